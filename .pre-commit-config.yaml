@@ -30,6 +30,6 @@ repos:
         types_or: [c, header]
       - id: gcc
         name: warnings of gcc
-        entry: gcc -std=c11 -D_GNU_SOURCE -Wall -Wextra -Wshadow -Wpedantic -Werror -Icext -Isrpnode/web -fsyntax-only
+        entry: gcc -std=c11 -D_GNU_SOURCE -Wall -Wextra -Wshadow -Wpedantic -Werror -Icext -Isrpnode/gateway -fsyntax-only
         language: system
         files: ^(cext|srpnode)/.*\.c$

@@ -38,7 +38,7 @@ MODULES: dict[str, list[str]] = {
     "srpnode.net.loop": ["udp"],
 }
 
-WEB = Path("srpnode/web")
+WEB = Path("srpnode/gateway")
 
 
 def write_if_new(path: Path, text: str) -> None:
@@ -133,7 +133,7 @@ def extension(module: str, c_files: list[str]) -> Extension:
 
 def gateway() -> Extension:
     """The gateway for browsers: all C files of its folder, OpenSSL and usrsctp."""
-    made = extension("srpnode.web.gateway", CODEC)
+    made = extension("srpnode.gateway.gateway", CODEC)
     made.sources += [str(path) for path in sorted(WEB.glob("*.c"))]
     made.include_dirs.append(str(WEB))
     made.depends += [str(path) for path in sorted(WEB.glob("*.h"))]

@@ -7,8 +7,8 @@ from contextlib import suppress
 from pathlib import Path
 
 from tests.daemon.node import Node
-from tests.web.browser import Browser
-from tests.web.server import Gateway
+from tests.gateway.browser import Browser
+from tests.gateway.server import Gateway
 
 NAME = "browsers"
 IDLE_SESSIONS = 500

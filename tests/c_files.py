@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 ROOT = Path(__file__).parents[1]
-FOLDERS = [ROOT / "cext", ROOT / "srpnode" / "web"]
+FOLDERS = [ROOT / "cext", ROOT / "srpnode" / "gateway"]
 LIBRARIES = ["-lssl", "-lcrypto", "-lusrsctp"]
 WARNINGS = ["-std=c11", "-D_GNU_SOURCE", "-Wall", "-Wextra", "-Wshadow", "-Wpedantic", "-Werror"]
 
@@ -39,7 +39,7 @@ def write_inputs(path: Path, inputs: Iterable[bytes]) -> int:
 def replay(target: str, needs: Iterable[str], inputs: Path, folder: Path) -> int:
     """Runs fuzz/fuzz_TARGET.c over all inputs under ASan and UBSan. Returns how many ran.
 
-    It is compiled with the files of cext/ and srpnode/web/ that it needs.
+    It is compiled with the files of cext/ and srpnode/gateway/ that it needs.
     """
     sources = [
         ROOT / "fuzz" / f"fuzz_{target}.c",

@@ -13,8 +13,8 @@ from pathlib import Path
 PACKAGE = Path(__file__).parents[1] / "srpnode"
 SUFFIXES = {".py", ".pyi", ".pyx", ".pxd"}  # one module may have several
 BELOW = {
-    "cli": {"web", "daemon", "peer", "config", "sim"},
-    "web": {"daemon", "config", "core"},
+    "cli": {"gateway", "daemon", "peer", "config", "sim"},
+    "gateway": {"daemon", "config", "core"},
     "daemon": {"config", "net", "core"},
     "peer": {"net", "core"},
     "sim": {"config", "core"},

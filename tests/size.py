@@ -14,7 +14,7 @@ PARTS = {
     "net+sim": ["srpnode/net/*.p*", "srpnode/sim/*.p*"],
     "Python": ["srpnode/*.py", *(f"srpnode/{name}/*.py" for name in PYTHON_FOLDERS)],
     "cext": ["cext/*.[ch]"],
-    "web": ["srpnode/web/*.[ch]", "srpnode/web/*.p*"],
+    "web": ["srpnode/gateway/*.[ch]", "srpnode/gateway/*.p*"],
 }
 NO_CODE = {
     "c": re.compile(r"/\*.*?\*/", re.DOTALL),

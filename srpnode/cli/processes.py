@@ -26,7 +26,7 @@ def web(options: argparse.Namespace) -> int:
     """Runs the gateway for browsers until a signal."""
     loaded = configuration.load(options.config)
     try:
-        from srpnode.web import service
+        from srpnode.gateway import service
     except ImportError as error:
         remedy = "apt install srpnode-web, or SRPNODE_WEB=1 for a build from source"
         raise OperatorError(f"the gateway for browsers is not installed: {remedy}") from error

@@ -1,6 +1,6 @@
 /**
  * Datagrams of a page: the gateway of a server gives us a UDP port of its own, and one data channel
- * carries what is sent and received there. srpnode/web/README.md describes the messages.
+ * carries what is sent and received there. srpnode/gateway/README.md describes the messages.
  */
 
 import { concat, toText } from './bytes.js'

@@ -18,8 +18,8 @@ from srpnode.daemon import journal, policy, signals, state_dir
 from srpnode.daemon import systemd as service_manager
 from srpnode.daemon.journal import Journal
 from srpnode.errors import OperatorError
-from srpnode.web import gateway
-from srpnode.web.nodes import Nodes
+from srpnode.gateway import gateway
+from srpnode.gateway.nodes import Nodes
 
 TURN_MS = 500  # between two status files
 ASK_S = 10.0  # between two questions to the nodes

@@ -16,7 +16,7 @@ from srpnode.core import codec
 from tests.core.world import Peer, named
 from tests.hostile.forge import Forger
 from tests.interop.waiting import DEADLINE_S, IS_LONG
-from tests.web.browser import (
+from tests.gateway.browser import (
     FIRST,
     GATEWAY,
     LAST,
@@ -26,7 +26,7 @@ from tests.web.browser import (
     is_refusal,
     stun,
 )
-from tests.web.server import Gateway, Outside, Page
+from tests.gateway.server import Gateway, Outside, Page
 
 SILENCE_S = 0.5
 

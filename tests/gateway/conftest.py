@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterator
 import pytest
 
 from tests.daemon.node import Node
-from tests.web.server import Gateway
+from tests.gateway.server import Gateway
 
 
 @pytest.fixture

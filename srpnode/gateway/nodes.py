@@ -8,7 +8,7 @@ import socket
 
 from srpnode.config.schema import Config, Listen
 from srpnode.core import codec
-from srpnode.web import gateway
+from srpnode.gateway import gateway
 
 FILL = bytes(32)  # a node answers with at most three bytes for each of ours
 

@@ -13,7 +13,7 @@ from typing import Any
 from srpnode.core import codec
 from tests.core.world import Peer, Sent
 from tests.daemon.node import Node, free_ports
-from tests.web.browser import TIMEOUT_S, Browser, Datagram, Endpoint
+from tests.gateway.browser import TIMEOUT_S, Browser, Datagram, Endpoint
 
 
 class Gateway(Node):

@@ -13,8 +13,8 @@ from srpnode.core import codec
 from tests.core.world import Peer, named
 from tests.daemon.command import srpnode
 from tests.daemon.node import Node
-from tests.web.browser import GATEWAY, Browser, fingerprint, is_refusal
-from tests.web.server import Gateway, Outside, Page
+from tests.gateway.browser import GATEWAY, Browser, fingerprint, is_refusal
+from tests.gateway.server import Gateway, Outside, Page
 
 SUBCLUSTER = {"cluster": named("cluster"), "subcluster": named("subcluster")}
 
