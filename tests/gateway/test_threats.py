@@ -14,8 +14,6 @@ from OpenSSL import SSL
 
 from srpnode.core import codec
 from tests.core.world import Peer, named
-from tests.hostile.forge import Forger
-from tests.interop.waiting import DEADLINE_S, IS_LONG
 from tests.gateway.browser import (
     FIRST,
     GATEWAY,
@@ -27,6 +25,8 @@ from tests.gateway.browser import (
     stun,
 )
 from tests.gateway.server import Gateway, Outside, Page
+from tests.hostile.forge import Forger
+from tests.interop.waiting import DEADLINE_S, IS_LONG
 
 SILENCE_S = 0.5
 
