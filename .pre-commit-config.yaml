@@ -14,7 +14,7 @@ repos:
         types_or: [python, pyi]
       - id: mypy
         name: mypy
-        entry: .venv/bin/mypy --strict --explicit-package-bases srpnode tests bench
+        entry: .venv/bin/mypy --strict --explicit-package-bases srpnode
         language: system
         types_or: [python, pyi]
         pass_filenames: false

@@ -13,4 +13,5 @@ jobs:
     steps:
       - run: apt-get update && apt-get install --yes git make
       - uses: actions/checkout@v4
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: .ci/run PACKAGES=${{ matrix.packages }}
