@@ -8,6 +8,8 @@ SRPNODE_ANNOTATE=1  Cython writes its annotated HTML beside the generated C
 SRPNODE_WEB=1       also the gateway for browsers, which needs libusrsctp-dev
 """
 
+import copy
+import multiprocessing
 import os
 import sys
 from pathlib import Path
@@ -15,15 +17,18 @@ from pathlib import Path
 from Cython.Build import cythonize
 from Cython.Compiler import Errors
 from setuptools import Extension, setup
+from setuptools.command.build_ext import build_ext
 
 sys.path.insert(0, str(Path(__file__).parent))
 from cext.declare import declare_counters, declare_headers
+from cext.dependencies import find_sources
 from srpnode.config.keys import keys
 from srpnode.config.schema import Limits
 
 CODEC = ["wire", "json", "message", "digest"]
 CORE = Path("srpnode/core")
 GENERATED = Path("build/cython")
+JOBS = len(os.sched_getaffinity(0))
 
 # module -> C files of cext/ that it links
 MODULES: dict[str, list[str]] = {
@@ -142,19 +147,37 @@ def gateway() -> Extension:
     return made
 
 
-def delete_stale_c() -> None:
-    """Deletes C files older than a .pxd. Cython overlooks some that a module depends on."""
-    newest = max(path.stat().st_mtime for path in Path("srpnode").rglob("*.px[di]"))
-    for path in GENERATED.rglob("*.c"):
-        if path.stat().st_mtime < newest:
-            path.unlink()
+class ParallelBuild(build_ext):
+    """Compiles the extensions side by side."""
+
+    def build_extensions(self) -> None:
+        self.parallel = self.parallel or JOBS
+        super().build_extensions()
+
+    def build_extension(self, ext: Extension) -> None:
+        # Extensions share C files, so each needs its own folder for object files.
+        own = copy.copy(self)
+        own.build_temp = str(Path(self.build_temp, ext.name))
+        build_ext.build_extension(own, ext)
+
+
+def delete_stale_c(pyx: Path) -> None:
+    """Deletes the generated C of a module if one of its sources is newer."""
+    generated = GENERATED / pyx.with_suffix(".c")
+    newest = max(path.stat().st_mtime for path in find_sources(pyx))
+    if generated.exists() and generated.stat().st_mtime < newest:
+        generated.unlink()
 
 
 def extensions() -> list[Extension]:
-    delete_stale_c()
+    wanted = [extension(module, c_files) for module, c_files in MODULES.items()]
+    wanted += [gateway()] if WITH_WEB else []
+    for each in wanted:
+        delete_stale_c(Path(each.sources[0]))
     return cythonize(
-        [extension(module, c_files) for module, c_files in MODULES.items()]
-        + ([gateway()] if WITH_WEB else []),
+        wanted,
+        # Workers that are not forked would run this script again.
+        nthreads=JOBS if multiprocessing.get_start_method() == "fork" else 0,
         build_dir=str(GENERATED),
         annotate=ANNOTATE,
         compiler_directives={
@@ -173,5 +196,6 @@ write_if_new(CORE / "counters.pxd", declare_counters())
 declare_limits()
 setup(
     ext_modules=[] if "sdist" in sys.argv else extensions(),
+    cmdclass={"build_ext": ParallelBuild},
     options={"bdist_wheel": {"py_limited_api": "cp{}{}".format(*PYTHON_ABI)}},
 )

@@ -9,7 +9,6 @@ from typing import TypeVar
 import pytest
 
 from tests import parallel
-from tests.core import build
 from tests.daemon.node import Node
 
 Report = TypeVar("Report", pytest.TestReport, pytest.CollectReport)
@@ -24,8 +23,6 @@ def pytest_configure(config: pytest.Config) -> None:
     )
     if parallel.is_worker(config):
         parallel.enter_own_network()
-    else:
-        build.ensure()
 
 
 def pytest_report_header() -> list[str]:

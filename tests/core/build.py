@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import fcntl
 import importlib
 import os
 import subprocess
 import sys
 from pathlib import Path
+
+from cext.dependencies import find_sources
 
 ROOT = Path(__file__).parents[2]
 HERE = Path(__file__).parent
@@ -15,12 +18,11 @@ HERE = Path(__file__).parent
 def inputs() -> list[Path]:
     """What the extension is made of. The layout of a Node's state is compiled into it."""
     return [
-        HERE / "inside.pyx",
+        *find_sources(HERE / "inside.pyx", ROOT),
         HERE / "steps.h",
         HERE / "build.py",
         *(ROOT / "fuzz").glob("*.h"),
         *(ROOT / "cext").glob("*.[ch]"),
-        *(ROOT / "srpnode" / "core").glob("*.p[xy][dix]"),
     ]
 
 
@@ -39,7 +41,10 @@ def stale() -> bool:
 
 def ensure() -> None:
     """Builds it if it is stale. Raises CalledProcessError."""
-    if stale():
+    with (HERE / "inside.pyx").open() as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)  # parallel test workers all import it
+        if not stale():
+            return
         environment = {**os.environ, "ASAN_OPTIONS": "detect_leaks=0"}
         environment.pop("LD_PRELOAD", None)
         subprocess.run(

@@ -7,10 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.core import build
 from tests.hostile.stage import Stage
-
-build.ensure()
 
 
 @pytest.fixture

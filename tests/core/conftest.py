@@ -1,5 +1,0 @@
-"""Builds what the tests of the core need beside the package."""
-
-from tests.core import build
-
-build.ensure()
