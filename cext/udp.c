@@ -169,6 +169,7 @@ uint32_t srp_udp_take(srp_udp_receiver *in, srp_datagram *out, uint32_t max)
 void srp_udp_sender_init(srp_udp_sender *out)
 {
     out->too_big = 0;
+    out->gso_max = SRP_UDP_RUN_BYTES;
     memset(out->controls, 0, sizeof out->controls);
     for (uint32_t i = 0; i < SRP_UDP_SENT; i++) {
         out->destinations[i] = (struct sockaddr_in){.sin_family = AF_INET};
@@ -263,7 +264,7 @@ static inline bool continues_run(const srp_udp_sender *out, const batch *b, uint
            item->len <= b->segment && b->last->len == b->segment &&
            b->bytes + item->len <= SRP_UDP_RUN_BYTES &&
            out->spans[b->messages - 1].datagrams < SRP_UDP_RUN && same_way(b->last, item) &&
-           item->endpoint.port != 0;
+           item->endpoint.port != 0 && b->segment <= out->gso_max;
 }
 
 static void make_it_a_run(srp_udp_sender *out, uint32_t at, uint32_t segment)
@@ -384,16 +385,23 @@ static void count_sent(srp_udp_sender *out, uint32_t first, uint32_t end)
     out->count[SRP_UDP_OUT_BYTES] += bytes;
 }
 
+/* The kernel refused a GSO run but accepted its first datagram alone. A run that exceeds the MTU
+ * fails with EMSGSIZE, or EINVAL on older kernels; runs of smaller datagrams still work. */
+static void restrict_gso(srp_udp_sender *out, uint32_t segment)
+{
+    if (out->suspect != EIO && segment > SRP_UDP_SMALL)
+        out->gso_max = segment - 1;
+    else if (out->suspect != EMSGSIZE || ++out->too_big >= TOO_BIG_LIMIT)
+        out->gso = false;
+}
+
 /* Counts sent messages, and continues after them. */
 static void on_sent(srp_udp_sender *out, uint32_t first, uint32_t end)
 {
     count_sent(out, first, end);
     out->next = out->spans[end - 1].end;
     out->repeated = false;
-    /* A datagram of a refused GSO run was sent singly. So GSO was the reason, and not the datagram.
-     */
-    if (out->suspect && (out->suspect != EMSGSIZE || ++out->too_big >= TOO_BIG_LIMIT))
-        out->gso = false;
+    if (out->suspect) restrict_gso(out, out->messages[first].msg_len);
     out->suspect = 0;
 }
 

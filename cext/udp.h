@@ -142,6 +142,7 @@ typedef struct srp_udp_sender {
     int suspect;      /* errno of this refusal: GSO or a datagram may be the reason */
     uint32_t too_big; /* GSO runs refused with EMSGSIZE */
     bool repeated;    /* the item at `next` was tried twice */
+    uint32_t gso_max; /* largest datagram of a GSO run; lowered when a run exceeds an MTU */
     srp_datagram sorted[SRP_UDP_SORTED];
     struct mmsghdr messages[SRP_UDP_SENT];
     struct iovec vectors[SRP_UDP_SENT];

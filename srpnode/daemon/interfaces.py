@@ -3,6 +3,7 @@
 import fcntl
 import importlib.util
 import ipaddress
+import os
 import socket
 import struct
 import sys
@@ -44,10 +45,13 @@ class Snapshot:
     addresses: tuple[Address, ...]
     outside: str
 
-    def only(self) -> str:
-        """The only address besides 127.0.0.1; "" when there are several, or it is not known."""
+    def only(self, advertised: str) -> str:
+        """The only address besides 127.0.0.1; "" when there may be several.
+
+        An advertised address that no interface has can still be local, through a `local` route.
+        """
         others = {item.address for item in self.addresses} - {LOOPBACK}
-        if len(others) > 1 or not self.addresses:
+        if len(others) > 1 or not self.addresses or advertised not in {*others, LOOPBACK}:
             return ""
         return others.pop() if others else LOOPBACK
 
@@ -109,7 +113,7 @@ def _read_addresses(probe: socket.socket) -> Iterator[Address]:
         message = ifaddrmsg(data)
         message.decode()
         address = message.get_attr("IFA_LOCAL") or message.get_attr("IFA_ADDRESS")
-        request = struct.pack("16sH14x", message.get_attr("IFA_LABEL").encode(), 0)
+        request = struct.pack("16s24x", os.fsencode(socket.if_indextoname(message["index"])))
         (flags,) = struct.unpack_from("H", fcntl.ioctl(probe, SIOCGIFFLAGS, request), 16)
         yield Address(address, flags & IFF_UP_AND_RUNNING == IFF_UP_AND_RUNNING)
 

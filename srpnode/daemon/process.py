@@ -81,9 +81,10 @@ class Daemon:
         self._known = [KnownPeers(config.state_dir, key.name, own, log) for key in keys]
         stack.callback(self._save_peers)
         kept = Inherited(service.stored())
-        self._identities.start(keys, self._addresses.snapshot, kept)
-        for address, port in kept.close_rest():  # not configured any more
+        wanted = {(at.address, port) for at in config.listen for port in (at.port, at.probe_port)}
+        for address, port in kept.close_rest(wanted):  # they may hold a port that we need
             service.forget(address, port)
+        self._identities.start(keys, self._addresses.snapshot, kept)
         self._addresses.follow(self._identities)
         self._monitor = Monitor(log)
         self._watchdog = Watchdog(self._identities.workers)

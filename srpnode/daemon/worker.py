@@ -136,19 +136,19 @@ class Worker:
 
         Raises OperatorError.
         """
-        only = addresses.only()
+        seen = set(self.views().values())
+        address = addresses.advertised(self.listen, min(seen) if len(seen) == 1 else "")
+        only = addresses.only(address)
         if only != self._only_address:
             try:
                 self.loop.set_only_address(_number(only or "0.0.0.0"), COMMAND_TIMEOUT_S)
             except (TimeoutError, RuntimeError, OSError) as error:
                 raise OperatorError(f"{self.name}: the loop does not answer: {error}") from None
             self._only_address = only
-        seen = set(self.views().values())
         if time.monotonic() >= self._next_question_s:
             self._next_question_s = time.monotonic() + (self._keep_alive_s if seen else RETRY_S)
             for peer in self._reflectors.values():
                 self.greet(peer.address, peer.port)
-        address = addresses.advertised(self.listen, seen.pop() if len(seen) == 1 else "")
         if address == self.advertised:
             return False
         self._ask(node.ADDRESS, node.pack_address(address))

@@ -80,6 +80,7 @@ cdef class Driver:
     cdef object main, probe
     cdef tuple bound                # address and port of the main socket
     cdef str only_address           # of this machine, 0.0.0.0: there are several
+    cdef dict earlier_drops         # by socket: an inherited socket keeps its drop count
     cdef object thread
     cdef object lock                # one poster at a time
     cdef list posted                # commands that the loop may still use
@@ -95,6 +96,9 @@ cdef class Driver:
         self.posted = []
         probe_fd = -1 if probe is None else probe.fileno()
         self.loop = Loop(node, main.fileno(), probe_fd, notify_fd, calls)
+        self.earlier_drops = {
+            sock: udp.look(sock.fileno()).drops for sock in (main, probe) if sock is not None
+        }
 
     # --- life ---
 
@@ -208,8 +212,10 @@ cdef class Driver:
         cdef int i
         names = [(<bytes>udp.count_name(i)).decode() for i in range(udp.COUNT)]
         counters = {name: self.loop.count[i] for i, name in enumerate(names)}
-        fds = [sock.fileno() for sock in (self.main, self.probe) if sock is not None]
-        counters["in_kernel_drops"] = sum(udp.look(fd).drops for fd in fds if fd >= 0)
+        counters["in_kernel_drops"] = sum(
+            (udp.look(sock.fileno()).drops - earlier) & 0xFFFFFFFF
+            for sock, earlier in self.earlier_drops.items() if sock.fileno() >= 0
+        )
         return counters
 
     def handling_times(self):

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import contextlib
 import errno
 import os
 import socket
-from collections.abc import Iterable
+import time
+from collections.abc import Container, Iterable
 
 from srpnode.errors import OperatorError
 from srpnode.net.loop import prepare
@@ -14,6 +16,11 @@ from srpnode.net.loop import prepare
 # only make datagrams wait longer.
 RECEIVE_BYTES = 4 << 20
 SEND_BYTES = 4 << 20
+RELEASE_TIMEOUT_S = 3.0
+LOW_PORT_REMEDY = (
+    "ports below 1024 need CAP_NET_BIND_SERVICE; with `systemctl edit`, add it to "
+    "AmbientCapabilities= and CapabilityBoundingSet=, and set PrivateUsers=no"
+)
 
 
 def open_udp(address: str, port: int) -> socket.socket:
@@ -39,6 +46,7 @@ class Inherited:
 
     def __init__(self, fds: Iterable[int]) -> None:
         self._sockets: dict[tuple[str, int], socket.socket] = {}
+        self._released: set[int] = set()  # ports
         for fd in fds:
             sock = _as_udp(fd)
             if sock is None:
@@ -55,14 +63,22 @@ class Inherited:
     def open_udp(self, address: str, port: int) -> socket.socket:
         """The inherited socket of this address and port with its datagrams, else a new one."""
         sock = self._sockets.pop((_numeric(address), port), None)
-        return open_udp(address, port) if sock is None else _prepared(sock)
+        if sock is not None:
+            return _prepared(sock)
+        # systemd closes its copy of a released socket asynchronously, even after a barrier.
+        deadline = time.monotonic() + RELEASE_TIMEOUT_S
+        while port in self._released and time.monotonic() < deadline:
+            with contextlib.suppress(OperatorError):
+                return open_udp(address, port)
+            time.sleep(0.01)
+        return open_udp(address, port)
 
-    def close_rest(self) -> list[tuple[str, int]]:
-        """Closes the sockets that nobody opened, and returns their addresses and ports."""
-        rest = list(self._sockets)
-        for sock in self._sockets.values():
-            sock.close()
-        self._sockets.clear()
+    def close_rest(self, keep: Container[tuple[str, int]] = ()) -> list[tuple[str, int]]:
+        """Closes the unopened sockets that are not in `keep`, and returns their endpoints."""
+        rest = [name for name in self._sockets if name not in keep]
+        for name in rest:
+            self._sockets.pop(name).close()
+            self._released.add(name[1])
         return rest
 
 
@@ -97,5 +113,5 @@ def _bind_problem(address: str, port: int, error: OSError) -> str:
     if error.errno == errno.EADDRNOTAVAIL:
         return f"cannot bind {where}: no interface of this machine has the address {address}"
     if error.errno in (errno.EACCES, errno.EPERM) and 0 < port < 1024:
-        return f"cannot bind {where}: ports below 1024 need CAP_NET_BIND_SERVICE"
+        return f"cannot bind {where}: {LOW_PORT_REMEDY}"
     return f"cannot bind {where}: {error.strerror}"

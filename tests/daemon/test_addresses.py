@@ -137,6 +137,26 @@ def test_answers_come_from_the_address_that_was_asked(net: Net, make_node: MakeN
     assert node.end() == 0
 
 
+def test_responses_come_from_an_address_of_a_local_route(net, make_node):
+    inside, router = net.add("in"), net.add("router")
+    net.link(inside, "198.51.100.2/24", router, "198.51.100.1/24", "first")
+    run("ip", "-n", inside, "route", "add", "local", "203.0.113.7", "dev", "first")
+    run("ip", "-n", router, "route", "add", "203.0.113.7", "via", "198.51.100.2")
+    node = make_node()
+    write(node, 'advertise = "203.0.113.7"')
+    node.start(inside=inside)
+    assert answers_from(router, "198.51.100.1", node, "203.0.113.7") == "203.0.113.7"
+
+
+def test_an_address_label_need_not_name_its_interface(net, make_node):
+    inside = net.add("in")
+    run("ip", "-n", inside, "addr", "add", "203.0.113.7/32", "dev", "lo", "label", "lo-vip")
+    node = make_node()
+    write(node)
+    node.start(inside=inside)
+    assert advertised(node) == "203.0.113.7"
+
+
 def test_follows_the_addresses_of_the_machine(net: Net, make_node: MakeNode) -> None:
     inside, router = net.add("in"), net.add("router")
     node = make_node()

@@ -42,6 +42,16 @@ def test_kernel_drops_are_counted() -> None:
         at.close()
 
 
+def test_drops_of_an_earlier_process_are_not_counted():
+    with contextlib.closing(Running(start=False)) as first, Client(first.to) as client:
+        first.main.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
+        for i in range(200):
+            client.sock.sendto(ping(i), first.to)
+        with contextlib.closing(Running(start=False, main=first.main.dup())) as second:
+            assert first.count("in_kernel_drops") > 0
+            assert second.count("in_kernel_drops") == 0
+
+
 def strangers(at: Running) -> int:
     """How many the core answers in a second now."""
     result, answer = at.loop.command(core.GAUGES, size=core.GAUGES_BYTES, timeout_s=30)

@@ -8,6 +8,7 @@ import os
 import socket
 import subprocess
 import sys
+import threading
 from pathlib import Path
 
 import pytest
@@ -132,3 +133,13 @@ def test_what_is_no_bound_udp_socket_is_left_alone() -> None:
             os.fstat(fd)
     os.close(reading)
     os.close(writing)
+
+
+def test_a_released_port_is_bound_once_the_service_manager_closes_its_copy():
+    stored = open_udp("0.0.0.0", 0)
+    port = stored.getsockname()[1]
+    inherited = Inherited([stored.dup().detach()])
+    assert inherited.close_rest(keep={("127.0.0.1", port)}) == [("0.0.0.0", port)]
+    threading.Timer(0.05, stored.close).start()
+    with inherited.open_udp("127.0.0.1", port) as sock:
+        assert sock.getsockname() == ("127.0.0.1", port)

@@ -349,6 +349,19 @@ def test_a_gso_run_too_big_for_one_route_does_not_end_the_others(
         assert not io.gso  # so often that it is no single route
 
 
+@pytest.mark.parametrize("error", [errno.EMSGSIZE, errno.EINVAL])
+def test_a_run_above_the_mtu_keeps_gso_for_smaller_datagrams(io, inject, error):
+    io.use(udp())
+    with udp() as peer:
+        large, smaller = payloads(10, 1400), payloads(10, 1200)
+        inject.inject_send(error, 0, 1)
+        for sent in (large, large, smaller):
+            io.send([Datagram(data, name_of(peer)) for data in sent])
+            assert all_of(peer, 10) == sent
+        counters = io.counters()
+        assert (counters["out_gso_refused"], counters["out_gso_runs"]) == (1, 1)
+
+
 # --- what arrives ---
 
 
