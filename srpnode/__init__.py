@@ -3,10 +3,15 @@
 from srpnode import network, Encryption
 """
 
+import sys
 from importlib import import_module
 from typing import Any
 
+from srpnode.compat import MovedModules
+
 __version__ = "0.2.0"
+
+sys.meta_path.insert(0, MovedModules())
 
 # What programs use, by file of srpnode/peer. Each file is loaded when a program first uses it.
 _PARTS = {

@@ -18,6 +18,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, NamedTuple, Self, Unpack
 
 from srpnode.core import codec
+from srpnode.peer import compat
 from srpnode.peer.core import Core
 from srpnode.peer.crypto import Encryption, check_length
 from srpnode.peer.errors import (
@@ -68,11 +69,25 @@ class Info:
     reflectors: tuple[Reflector, ...] = ()
 
 
-class Answer(NamedTuple):
-    """A packet that we asked for, and (address, port) of the peer that sent it."""
-
+class _Answer(NamedTuple):
     frame: Frame
     source: tuple[str, int]
+
+
+class Answer(_Answer):
+    """The response to a query. It unpacks as (frame, source).
+
+    frame        the packet
+    source       (address, port) of the peer that sent it
+    seconds      how long the query took
+    """
+
+    seconds: float = 0.0
+
+    def __new__(cls, frame: Frame, source: tuple[str, int], seconds: float = 0.0) -> Self:
+        answer = super().__new__(cls, frame, source)
+        answer.seconds = seconds
+        return answer
 
 
 class Pace:
@@ -105,9 +120,10 @@ class Network(Emitter):
     unreadable   number of packets that could not be handled
     """
 
-    def __init__(self, options: Options) -> None:
+    def __init__(self, options: Options | None = None, **keywords: Any) -> None:
         """Starts the peer; it becomes ready by itself. Raises NetworkError, ValueError."""
         super().__init__(self)
+        options = compat.read_options(options, keywords)
         self.cluster_id = check_length(options["cluster_id"], 32, "cluster_id")
         self.peer_id = _read_peer_id(options["peer_id"]).hex()
         self._signing_keys = options["signing_keys"] or Encryption.create_key_pair()
@@ -128,10 +144,26 @@ class Network(Emitter):
         self._answers: dict[bytes, asyncio.Future[Answer]] = {}
         self._tasks: set[asyncio.Task[Any]] = set()  # running callbacks …
         self._busy: set[asyncio.Task[Any]] = set()  # … of messages: others may run for ever
-        self._core = Core(bytes.fromhex(self.peer_id), known, options)
+        self._known, self._options = known, options
+        self._workers: list[asyncio.Task[None]] = []
+        if compat.has_event_loop():
+            self._start()
+
+    def _start(self) -> None:
+        """The part of construction that needs a running event loop."""
+        self._core = Core(bytes.fromhex(self.peer_id), self._known, self._options)
         self._workers = [asyncio.create_task(self._receive()), asyncio.create_task(self._repair())]
 
     # --- for programs ---
+
+    async def start(self) -> Self:
+        """Starts a peer that was constructed outside an event loop. Deprecated: use network().
+
+        :meta private:
+        """
+        if not self._workers and not self._closed:
+            self._start()
+        return self
 
     async def ready(self, timeout_s: float | None = 30.0) -> Info:
         """Waits until we know our address and NAT type. Raises NotReadyError, ClosedError."""
@@ -160,11 +192,11 @@ class Network(Emitter):
 
     def peers(self) -> list[dict[str, Any]]:
         """The peers that we know, as `srpnode peers --json` shows them."""
-        return self._core.peers()
+        return compat.add_old_peer_keys(self._core.peers())
 
     def counters(self) -> dict[str, int]:
         """The counters of the core."""
-        return self._core.counters()
+        return compat.add_old_counters(self._core.counters())
 
     def reconnect(self) -> None:
         """Discovers address and NAT type anew. Without it, that takes up to two keep-alives."""
@@ -177,6 +209,7 @@ class Network(Emitter):
         """
         check_length(packet_id, 32, "packet_id")
         loop = asyncio.get_running_loop()
+        started_s = loop.time()
         try:
             async with asyncio.timeout(timeout_s):
                 while True:
@@ -184,7 +217,7 @@ class Network(Emitter):
                     self._query(packet_id)
                     await asyncio.wait([answer], timeout=1.0)
                     if answer.done():
-                        return answer.result()
+                        return Answer(*answer.result(), seconds=loop.time() - started_s)
         except TimeoutError:
             text = f"nobody answered with this packet within {timeout_s:g} s"
             raise UnreachableError(text) from None
@@ -204,10 +237,11 @@ class Network(Emitter):
         try:
             await asyncio.gather(*others, return_exceptions=True)
         finally:
-            await self._core.stop()
+            if self._workers:
+                await self._core.stop()
 
     async def __aenter__(self) -> Self:
-        return self
+        return await self.start()
 
     async def __aexit__(self, *_: object) -> None:
         await self.close()
@@ -372,3 +406,6 @@ async def network(**options: Unpack[Options]) -> Network:
     found = await find_peers(places, settings["timeout_s"]) if places else []
     peers = [*(peer for peer in peers if not isinstance(peer, str)), *found]
     return Network({**settings, "peers": peers})
+
+
+compat.make_callable(__name__)
