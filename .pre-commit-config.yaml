@@ -33,3 +33,11 @@ repos:
         entry: gcc -std=c11 -D_GNU_SOURCE -Wall -Wextra -Wshadow -Wpedantic -Werror -Icext -Isrpnode/gateway -fsyntax-only
         language: system
         files: ^(cext|srpnode)/.*\.c$
+      - id: eslint
+        name: eslint
+        entry: .venv/bin/node web/node_modules/eslint/bin/eslint.js --config web/eslint.config.js
+        language: system
+        files: \.m?js$
+        require_serial: true
+        # These files are older than the rules and do not follow them.
+        exclude: ^(web/src/(call|gateway|relay|udp)\.js|tests/(lab/reference_client|reference/shims/dgram|vectors/make)\.mjs)$

@@ -120,7 +120,7 @@ reference: test-tools
 web: test-tools
 	@python -c 'from tests.node import web_dir; print(web_dir() / "dist" / "srpnode.js")'
 
-lint: build test-tools
+lint: build test-tools web
 	pre-commit run --all-files
 
 # Debian packages are installed first, because only one apt-get can run. The other preparations run side by side.

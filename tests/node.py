@@ -8,6 +8,7 @@ import contextlib
 import fcntl
 import functools
 import importlib.util
+import json
 import os
 import re
 import shutil
@@ -97,23 +98,26 @@ def npm_run(directory: Path, *words: str) -> None:
 
 
 @contextlib.contextmanager
-def _prepared(directory: Path, wanted: str, *options: str) -> Iterator[None]:
-    """Installs a directory's npm packages, unless the wanted one is there. Nobody else changes the
-    directory meanwhile."""
+def _prepared(directory: Path, *options: str) -> Iterator[None]:
+    """Locks a directory, and installs its npm packages if package.json asks for different ones."""
+    manifest = json.loads((directory / "package.json").read_text())
+    wanted = json.dumps([manifest.get("dependencies"), manifest.get("devDependencies")])
+    stamp = directory / "node_modules" / ".installed"
     with (directory / ".lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
-        if not (directory / "node_modules" / wanted).is_dir():
+        if not stamp.exists() or stamp.read_text() != wanted:
             if "PYTEST_XDIST_WORKER" in os.environ:  # these have no way out of the machine
-                raise RuntimeError(f"{wanted} is not installed: make reference web")
+                raise RuntimeError(f"{directory} lacks npm packages: run `make reference web`")
             quiet = ("--ignore-scripts", "--no-package-lock", "--no-audit", "--no-fund")
             npm_run(directory, "install", *quiet, *options)
+            stamp.write_text(wanted)
         yield
 
 
 @functools.cache
 def reference_dir() -> Path:
     """The directory of the reference peer's harness, with its npm packages."""
-    with _prepared(REFERENCE, "@socketsupply/socket/latica", "--omit=optional"):
+    with _prepared(REFERENCE, "--omit=optional"):
         return REFERENCE
 
 
@@ -121,7 +125,7 @@ def reference_dir() -> Path:
 def web_dir() -> Path:
     """The directory of srpnode.js, with its npm packages and its one file for pages."""
     built = WEB / "dist" / "srpnode.js"
-    with _prepared(WEB, "libsodium-wrappers"):
+    with _prepared(WEB):
         changed_s = max(path.stat().st_mtime for path in (WEB / "src").iterdir())
         if not built.exists() or built.stat().st_mtime < changed_s:
             npm_run(WEB, "run", "build")
