@@ -52,9 +52,12 @@ export class Direct {
   meet(peer) {
     this.joinMesh(peer.subcluster)
     this.meshes.get(peer.subcluster.id).mesh.stranger = peer.peerId
-    peer.on(SIGNAL, message => message.verified && this.take(peer, message.json()))
+    const failed = () => this.network.core.count('dial_failed')
+    peer.on(SIGNAL, message => message.verified && this.take(peer, message.json()).catch(failed))
     peer.on(MESH, message => message.verified && this.takeMesh(peer.peerId, message.json()))
-    if (this.network.peerId < peer.peerId && this.calls.size < FIRST_CALLS) this.call(peer)
+    if (this.network.peerId < peer.peerId && this.calls.size < FIRST_CALLS) {
+      this.call(peer).catch(failed)
+    }
   }
 
   // --- channels ---
@@ -72,7 +75,14 @@ export class Direct {
     if (this.calls.size >= most && !this.calls.has(id)) return null
     if (!(isAnswer ? this.answers : this.allowance).take(performance.now())) return null
     this.end(this.calls.get(id))
-    const call = new Call(id, endpoint, this.configuration)
+    let call
+    try {
+      call = new Call(id, endpoint, this.configuration)
+    } catch {
+      // Browsers limit the number of connections. The mesh dials again later.
+      this.network.core.count('dial_failed')
+      return null
+    }
     this.calls.set(id, call)
     call.opened = () => this.use(call)
     call.ended = () => this.end(call)

@@ -3,6 +3,7 @@
  * carries what is sent and received there. srpnode/gateway/README.md describes the messages.
  */
 
+import { drained } from './backpressure.js'
 import { concat, toText } from './bytes.js'
 import { FingerprintError, FullError, NoPeersError, UnreachableError } from './errors.js'
 import { keyOf } from './peers.js'
@@ -64,7 +65,7 @@ export class GatewayLink {
     this.isClosed = false
     /** @type {RTCDataChannel | null} */
     this.channel = null
-    /** @type {Map<string, {send: (datagram: Uint8Array) => boolean}>} */
+    /** @type {Map<string, import('./call.js').Call>} */
     this.routes = new Map() // by endpoint: ways that need no gateway
     this.keepOpen()
   }
@@ -74,7 +75,8 @@ export class GatewayLink {
     let waitMs = RETRY_MS
     while (!this.isClosed) {
       const [gateway] = this.gateways
-      const error = await this.serve(gateway)
+      const error = await this.serve(gateway).catch(explainException)
+      this.connection?.close()
       if (this.isClosed) return
       if (this.channel) {
         this.channel = null
@@ -125,9 +127,7 @@ export class GatewayLink {
     await connection.setLocalDescription()
     await connection.setRemoteDescription(answerOf(gateway))
     await ended
-    const error = explain(gateway, wasConnected, connection.sctp?.transport.state === 'failed')
-    connection.close()
-    return error
+    return explain(gateway, wasConnected, connection.sctp?.transport.state === 'failed')
   }
 
   /**
@@ -174,11 +174,27 @@ export class GatewayLink {
     this.channel.send(/** @type {any} */ (concat(writeHead(to), datagram)))
   }
 
+  /**
+   * Resolves once another datagram fits into the send buffer.
+   * @param {Endpoint} [to]  without it, the buffer towards the gateway
+   */
+  drained(to) {
+    return drained((to && this.routes.get(keyOf(to))?.channel) ?? this.channel)
+  }
+
   close() {
     this.isClosed = true
-    this.connection.close()
+    this.connection?.close()
   }
 }
+
+/** @param {Error} cause */
+const explainException = cause =>
+  new UnreachableError(
+    `the browser cannot open a WebRTC connection (${cause.message}): ` +
+      'check that WebRTC is enabled, or reload the page',
+    { cause }
+  )
 
 /**
  * Why a gateway could not be opened.
