@@ -3,6 +3,7 @@
  * others about each other, and both sides ping.
  */
 
+import { mayContact, networkOf } from './address.js'
 import { randomBytes, toBytes } from './bytes.js'
 import { BoundedMap, Bucket } from './limits.js'
 import { HOPS_MAX, INTRO, JOIN } from './packet.js'
@@ -23,10 +24,6 @@ const ENOUGH_MEMBERS = 24 // who knows so many …
 const FEW_JOINS = 8 // … joins so much more seldom
 const INDEXED = 3 // well-known peers that a join goes to
 const INTRODUCED = 2 // members that a joiner is told of
-
-const PORT_MIN = 1024
-const NOBODY = /^(0|22[4-9]|2[3-5]\d)\./ // multicast and reserved addresses
-const PRIVATE = /^(10|127|169\.254|172\.(1[6-9]|2\d|3[01])|192\.168)\./
 
 const isHard = natType => (natType & 2) === 0
 // Behind a hard NAT the port changes.
@@ -122,25 +119,22 @@ export class Joins {
    * @param {boolean} [isTrusted]  a well-known peer, a member or the endpoint itself tells it
    */
   allowEndpoint(endpoint, isTrusted = false) {
-    const { clock } = this.core
-    // All IPv6 addresses count as one network: only pages name them.
-    const network = endpoint.address.slice(0, Math.max(0, endpoint.address.lastIndexOf('.')))
-    const bucket =
-      this.networks.get(network) ?? new Bucket(ATTEMPTS_PER_NETWORK / 60, ATTEMPTS_PER_NETWORK)
-    this.networks.set(network, bucket)
-    const now = clock.now()
-    const take = limit => limit.take(now, isTrusted ? 1 : STRANGERS_PART)
-    if (this.isPlausible(endpoint) && take(bucket) && take(this.allowance)) return true
+    if (mayContact(endpoint, this.core.link) && this.takeBudget(endpoint, isTrusted)) return true
     this.core.count('drop_told')
     return false
   }
 
-  /** @param {Endpoint} endpoint */
-  isPlausible({ address, port }) {
-    const { link } = this.core
-    const isOurs = address === link.address && port === link.port
-    const isElsewhere = PRIVATE.test(address) && !PRIVATE.test(link.address)
-    return port >= PORT_MIN && !isOurs && !isElsewhere && !NOBODY.test(address)
+  /**
+   * @param {Endpoint} endpoint
+   * @param {boolean} isTrusted
+   */
+  takeBudget({ address }, isTrusted) {
+    const network = networkOf(address)
+    const bucket =
+      this.networks.get(network) ?? new Bucket(ATTEMPTS_PER_NETWORK / 60, ATTEMPTS_PER_NETWORK)
+    this.networks.set(network, bucket)
+    const take = limit => limit.take(this.core.clock.now(), isTrusted ? 1 : STRANGERS_PART)
+    return take(bucket) && take(this.allowance)
   }
 
   /**
