@@ -145,6 +145,7 @@ export class Page {
     this.nat = kind < HARD ? 'hard' : kind < HARD + ADDRESS ? 'address' : 'port'
     this.keepsPort = this.nat !== 'hard' && draw() < PRESERVING
     this.channels = new Set()
+    this.dialling = 0
     this.introduced = new Set()
     this.mesh = new Kind(this.record, this.host())
   }
@@ -159,6 +160,8 @@ export class Page {
       send: (id, message) => this.send(id, message),
       reaches: id => this.isServed(id),
       accepts: () => true,
+      dial: id => this.dial(id),
+      connections: () => this.channels.size + this.dialling,
       offer: (record, use) => {
         world.calls++
         use({ nat: this.nat, keepsPort: this.keepsPort })
@@ -178,10 +181,29 @@ export class Page {
     )
     for (let i = 0; i < INTRODUCED && others.length; i++) {
       const [other] = others.splice(Math.floor(world.random() * others.length), 1)
-      this.introduced.add(other.record.id)
-      other.introduced.add(this.record.id)
-      world.after(100, () => this.mesh.meet(other.record))
+      this.discover(other.record.id)
+      other.discover(this.record.id)
     }
+  }
+
+  /** As #join in a page: once for each member. */
+  discover(id) {
+    if (this.introduced.has(id)) return
+    this.introduced.add(id)
+    this.world.after(100, () => this.mesh.meet(id))
+  }
+
+  /** As call() in direct.js. */
+  dial(id) {
+    const { world } = this
+    const other = world.pages.get(id)
+    if (!other || this.channels.has(id)) return
+    world.calls++
+    world.messages += 2
+    this.dialling++
+    world.after(2 * this.delayTo(other), () =>
+      this.openChannel(other.record, () => this.dialling--)
+    )
   }
 
   /** Whether servers carry messages to another page. */

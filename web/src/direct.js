@@ -8,7 +8,7 @@
 
 import { Call, OPEN_MS } from './call.js'
 import { Bucket } from './limits.js'
-import { Mesh } from './mesh.js'
+import { FIRST_CALLS, Mesh } from './mesh.js'
 import { keyOf } from './peers.js'
 import { Records } from './record.js'
 import { openOwn, sealFor } from './seal.js'
@@ -19,7 +19,6 @@ const SIGNAL = 'srpnode.js signal'
 const MESH = 'srpnode.js mesh'
 const REPEAT_MS = 700
 const OFFERS = 4
-const FIRST_CALLS = 12 // peers that we call because we have met them
 const CALLS_MAX = 48
 const CALLS_PER_MINUTE = 60
 const RENEW_MS = 600_000
@@ -51,13 +50,10 @@ export class Direct {
   /** @param {Peer} peer */
   meet(peer) {
     this.joinMesh(peer.subcluster)
-    this.meshes.get(peer.subcluster.id).mesh.stranger = peer.peerId
     const failed = () => this.network.core.count('dial_failed')
     peer.on(SIGNAL, message => message.verified && this.take(peer, message.json()).catch(failed))
     peer.on(MESH, message => message.verified && this.takeMesh(peer.peerId, message.json()))
-    if (this.network.peerId < peer.peerId && this.calls.size < FIRST_CALLS) {
-      this.call(peer).catch(failed)
-    }
+    this.meshes.get(peer.subcluster.id).mesh.meet(peer.peerId)
   }
 
   // --- channels ---
@@ -200,6 +196,8 @@ export class Direct {
       random: Math.random,
       after: (ms, work) => clock.after(ms, work),
       accepts: record => records.accepts(record),
+      dial: id => this.call(subcluster.peers.get(id)).catch(() => core.count('dial_failed')),
+      connections: () => this.calls.size,
       reaches: id => {
         const peer = core.peers.byId.get(id)
         return this.link.channel !== null && subcluster.peers.has(id) && peer?.missed === 0

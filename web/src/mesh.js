@@ -28,7 +28,8 @@ const HEAL_MS = [30_000, 60_000] // between two looks whether others are nearer 
 const DIRECT_MIN = 6 // links that depend on nobody else …
 const FEW_MS = [8000, 12_000] // … and the time between two looks for another one while there are fewer
 const FIRST_LINKS = 3 // of a newcomer: through each it looks for its neighbours at once
-const FEW_LINKS = 12
+export const FIRST_CALLS = 12 // a page with fewer connections dials the members that it discovers
+const ALONE_MS = 2000 // a newcomer waits that long for its first channel
 const SETTLED_MS = 6000 // a newcomer carries requests of others from then on
 const NEAR_MS = 1500 // for an answer of a neighbour
 const BACK_MS = 3500 // for an answer, before the request takes another way …
@@ -94,6 +95,8 @@ const SERVER = '*'
  * @property {(record: PeerRecord, offer: any, use: (answer: any) => void) => void} answer
  * @property {(record: PeerRecord, answer: any, use: (isOpen: boolean) => void) => void} open
  * @property {(id: string) => void} close
+ * @property {(id: string) => void} dial  opens a channel with offer and answer sent through a server
+ * @property {() => number} connections  channels that are open or being opened
  */
 
 export class Mesh {
@@ -350,12 +353,16 @@ export class Mesh {
   }
 
   /**
-   * A server tells of another peer. Who has few links calls everybody.
-   * @param {PeerRecord} record
+   * The bootstrap rule. Two members discover each other at the same time, and the one with the
+   * lower peer ID dials. A page that gets no channel links to the member through a server.
+   * @param {string} id
    */
-  meet(record) {
-    if (this.links.size < FEW_LINKS) this.call(record)
-    else this.stranger = record.id
+  meet(id) {
+    this.stranger = id
+    if (this.record.id < id && this.host.connections() < FIRST_CALLS) this.host.dial(id)
+    this.host.after(ALONE_MS, () => {
+      if (!this.isClosed && !this.links.size) this.tell(id, true)
+    })
   }
 
   // --- neighbours tell each other of their neighbours ---
