@@ -10,6 +10,7 @@ import pytest
 
 from tests import parallel
 from tests.daemon.node import Node
+from tests.lab import link as links
 
 Report = TypeVar("Report", pytest.TestReport, pytest.CollectReport)
 
@@ -72,6 +73,15 @@ def pytest_runtest_makereport() -> Generator[None, pytest.TestReport, pytest.Tes
 @pytest.hookimpl(wrapper=True)
 def pytest_make_collect_report() -> Generator[None, pytest.CollectReport, pytest.CollectReport]:
     return _must_run((yield))
+
+
+@pytest.fixture
+def link() -> Iterator[links.Emulator]:
+    """Sends all UDP on the loopback interface through the realistic link."""
+    if not parallel.has_own_network():
+        pytest.skip("the realistic link needs root and `pytest -n`")
+    with links.on_loopback() as emulator:
+        yield emulator
 
 
 @pytest.fixture

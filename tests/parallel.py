@@ -18,6 +18,8 @@ import pytest
 CLONE_NEWNET = 0x40000000
 LOCKS = Path(__file__).parents[1] / "build" / "tests"
 
+_own_networks: set[str] = set()
+
 
 def is_worker(config: pytest.Config) -> bool:
     """Whether this process is one of several that run tests."""
@@ -35,6 +37,12 @@ def enter_own_network() -> None:
     if libc.unshare(CLONE_NEWNET) != 0:
         raise OSError(ctypes.get_errno(), "unshare(CLONE_NEWNET)")
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True, timeout=60)
+    _own_networks.add(os.readlink("/proc/thread-self/ns/net"))
+
+
+def has_own_network() -> bool:
+    """Whether this thread is in a namespace that enter_own_network() created."""
+    return os.readlink("/proc/thread-self/ns/net") in _own_networks
 
 
 @contextlib.contextmanager

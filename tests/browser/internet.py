@@ -19,9 +19,10 @@ from tests.browser.pages import Browser, Page, WebServer
 from tests.interop.reference import Client, Driver, ReferenceProcess
 from tests.interop.sut import executable
 from tests.interop.waiting import DEADLINE_S, eventually
+from tests.lab.link import Link
 from tests.lab.namespaces import Namespace
 from tests.lab.nat import NatKind
-from tests.lab.world import INTERNET, INTRODUCERS, World
+from tests.lab.world import INTERNET, INTRODUCERS, Host, Site, World
 
 CLUSTER = "cluster"
 SUBCLUSTER = "subcluster"
@@ -105,7 +106,9 @@ class Server:
 class Internet:
     """Homes, each with a browser, a server with a node, and a web server; a context manager."""
 
-    def __init__(self) -> None:
+    def __init__(self, link: Link | None = None) -> None:
+        self.link = link  # of each new home
+        self.homes: dict[str, Site] = {}
         self.world = World()
         self.programs: list[Browser | ReferenceProcess] = []
         self.server = Server(self.world.introducers, INTRODUCERS[0])
@@ -131,6 +134,11 @@ class Internet:
     def _serve_pages(self, namespace: Namespace, address: str) -> WebServer:
         return WebServer(namespace, address, lambda: [*self.server.entries])
 
+    def home(self, name: str) -> Host:
+        """A machine behind a new router."""
+        self.homes[name] = self.world.site(name, NatKind.PORT_RESTRICTED, link=self.link)
+        return self.homes[name].hosts[0]
+
     def page(
         self,
         browser: str,
@@ -143,7 +151,7 @@ class Internet:
         is_local    it comes from a web server at home, so the browser trusts it like https://
         """
         name = f"{browser}-{len(self.programs)}"
-        home = self.world.site(name, NatKind.PORT_RESTRICTED).hosts[0]
+        home = self.home(name)
         web = self.web
         if is_local:
             web = self.local_webs[name] = self._serve_pages(home.namespace, "127.0.0.1")
@@ -170,7 +178,7 @@ class Internet:
 
     def terminal(self, command: Sequence[str]) -> Driver:
         """A driver of peers in a program at home, started by a command."""
-        home = self.world.site(f"terminal-{len(self.programs)}", NatKind.PORT_RESTRICTED).hosts[0]
+        home = self.home(f"terminal-{len(self.programs)}")
         command = home.namespace.enter(["env", f"JSREF_NETS={INTERNET}", *command])
         process = ReferenceProcess(command)
         self.programs.append(process)

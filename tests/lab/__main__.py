@@ -12,7 +12,7 @@ from pathlib import Path
 from . import introducers, log, matrix, recovery
 from .attempt import Try
 from .clients import KINDS
-from .delay import Delay
+from .link import Link
 from .nat import NatKind, NatOptions
 from .pairing import PairSetup
 from .requirements import missing
@@ -104,12 +104,12 @@ def _setups(arguments: argparse.Namespace) -> list[PairSetup]:
     if len(clients) != 2 or not set(clients) <= set(KINDS):
         raise SystemExit(f"--clients: two of {', '.join(KINDS)}")
     unreplied_s, replied_s = (int(part) for part in arguments.timeouts.split(","))
-    delay = Delay(*(float(part) for part in arguments.delay.split(",")))
+    delay = Link(*(float(part) for part in arguments.delay.split(",")))
     common = {
         "clients": clients,
         "introducers": arguments.introducers,
         "loss_per_mille": arguments.loss,
-        "delay": delay,
+        "link": delay if delay != Link() else None,
         "silence_s": arguments.silence,
     }
     if not arguments.same_site:

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from .attempt import Try
-from .delay import Delay
+from .link import Link
 from .matrix import Cell, record
 from .nat import NatKind, NatOptions
 from .pairing import Mode, PairSetup, Start
@@ -29,7 +29,7 @@ def _setup(said: dict[str, Any]) -> PairSetup:
         options=NatOptions(**said["options"]),
         same_site=said["same_site"],
         loss_per_mille=said["loss_per_mille"],
-        delay=Delay(**said["delay"]),
+        link=Link(**said["link"]) if said["link"] else None,
         silence_s=said.get("silence_s", 0.0),
     )
 

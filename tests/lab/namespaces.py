@@ -14,8 +14,9 @@ import secrets
 import socket
 import struct
 import subprocess
-import threading
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from typing import TypeVar
 
 CLONE_NEWNET = 0x40000000
 KEEPER_END_S = 5
@@ -27,6 +28,7 @@ NLM_F_REQUEST = 1
 NLM_F_ACK = 4
 NETLINK_BYTES = 20
 
+T = TypeVar("T")
 _runs = itertools.count()
 
 
@@ -102,28 +104,21 @@ class Namespace:
         """Replace all rules of the namespace."""
         self.run("nft", "-f", "-", stdin="flush ruleset\n" + rules)
 
+    def call(self, function: Callable[..., T], *arguments: object) -> T:
+        """Call a function inside, in a new thread: setns moves only the thread that calls it."""
+
+        def enter_and_call() -> T:
+            with open(f"/proc/{self.keeper.pid}/ns/net", "rb") as namespace:
+                if ctypes.CDLL(None, use_errno=True).setns(namespace.fileno(), CLONE_NEWNET):
+                    raise OSError(ctypes.get_errno(), "setns")
+            return function(*arguments)
+
+        with ThreadPoolExecutor(1) as thread:
+            return thread.submit(enter_and_call).result()
+
     def socket(self, family: int, kind: int, protocol: int = 0) -> socket.socket:
         """A socket that belongs to this namespace, usable from any thread of ours."""
-        made: list[socket.socket] = []
-        failed: list[OSError] = []
-
-        def enter_and_open() -> (
-            None
-        ):  # in a thread of its own: setns moves only the thread that calls it
-            try:
-                with open(f"/proc/{self.keeper.pid}/ns/net", "rb") as namespace:
-                    if ctypes.CDLL(None, use_errno=True).setns(namespace.fileno(), CLONE_NEWNET):
-                        raise OSError(ctypes.get_errno(), "setns")
-                made.append(socket.socket(family, kind, protocol))
-            except OSError as error:
-                failed.append(error)
-
-        thread = threading.Thread(target=enter_and_open)
-        thread.start()
-        thread.join()
-        if failed:
-            raise failed[0]
-        return made[0]
+        return self.call(socket.socket, family, kind, protocol)
 
     def forget_connections(self) -> None:
         """Flush the connection tracking of the namespace, and with it every mapping of its NAT."""

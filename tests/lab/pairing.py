@@ -10,10 +10,10 @@ from enum import StrEnum
 
 from .capture import Capture
 from .clients import KINDS, Client, ClientHost, Known
-from .delay import Delay
 from .introducers import NODE_KEEP_ALIVE_S, introducers
+from .link import Link
 from .nat import NatKind, NatOptions
-from .world import NO_DELAY, Host, Site, World
+from .world import Host, Site, World
 
 READY_S = 30.0
 MEET_S = 20.0
@@ -35,7 +35,7 @@ class PairSetup:
     options: NatOptions = field(default_factory=NatOptions)
     same_site: bool = False
     loss_per_mille: int = 0
-    delay: Delay = NO_DELAY  # between each site and the internet
+    link: Link | None = None  # between each site and the internet
     silence_s: float = 0.0  # from the meeting to the texts
 
     @property
@@ -55,9 +55,9 @@ class PairSetup:
             words.append("mappings live {} s, {} s after an answer".format(*lives))
         if self.loss_per_mille:
             words.append(f"{self.loss_per_mille} of 1000 datagrams lost")
-        if self.delay:
+        if self.link:
             words.append(
-                f"{self.delay.base_ms:g} to {self.delay.base_ms + self.delay.jitter_ms:g} ms one "
+                f"{self.link.delay_ms:g} to {self.link.delay_ms + self.link.jitter_ms:g} ms one "
                 f"way at each site"
             )
         if self.silence_s:
@@ -175,15 +175,13 @@ class Pair:
     def _build_sites(self) -> list[Site]:
         setup = self.setup
         if setup.same_site:
-            return [
-                self.world.site("ab", setup.kinds[0], setup.options, hosts=2, delay=setup.delay)
-            ]
+            return [self.world.site("ab", setup.kinds[0], setup.options, hosts=2, link=setup.link)]
         return [
             self.world.site(
                 side,
                 kind,
                 NatOptions() if kind is NatKind.NONE else setup.options,
-                delay=setup.delay,
+                link=setup.link,
             )
             for side, kind in zip(SIDES, setup.kinds, strict=True)
         ]

@@ -7,7 +7,7 @@ from contextlib import ExitStack, contextmanager
 
 import pytest
 
-from .delay import Delay
+from .link import Link
 from .namespaces import Namespace
 from .nat import NAT_TYPE, NatKind, NatOptions, loss_rules, rules
 from .world import INTRODUCERS, Host, Site, World
@@ -192,7 +192,7 @@ def test_loss_hits_about_that_share_of_what_crosses_the_internet() -> None:
 
 def test_delay_holds_back_every_frame_and_loses_none() -> None:
     with World() as world, udp(world.introducers, ONE, 4000) as server:
-        site = world.site("s", NatKind.PORT_RESTRICTED, delay=Delay(20, 10))
+        site = world.site("s", NatKind.PORT_RESTRICTED, link=Link(20, 10))
         with udp(site.hosts[0].namespace) as client:
             observed(client, server)  # with ARP on the way
             for number in range(50):

@@ -13,7 +13,7 @@ import pytest
 
 from . import introducers
 from .attempt import Try, try_all
-from .delay import Delay
+from .link import Link
 from .matrix import all_pairs
 from .nat import NAT_TYPE, NatKind, NatOptions
 from .pairing import Mode, Pair, PairSetup, Start
@@ -74,7 +74,7 @@ def test_a_symmetric_peer_learns_of_an_easy_one_where_datagrams_overtake_each_ot
     kind: NatKind,
 ) -> None:
     """It is connected by a pong, which names no cluster: its #join has to come another way, whatever comes first."""
-    setup = PairSetup((kind, NatKind.SYMMETRIC), delay=Delay(30, 20))
+    setup = PairSetup((kind, NatKind.SYMMETRIC), link=Link(30, 20))
     offsets_s = {Mode.TOGETHER: 0.0, Mode.SOON: 0.5}
     starts = [
         Start(first, mode, offset_s) for first in (0, 1) for mode, offset_s in offsets_s.items()

@@ -10,7 +10,7 @@ could reach nobody.
 
 import ipaddress
 
-from .delay import Delay, DelayLine, send_full_checksums
+from .link import Emulator, Link, connect
 from .namespaces import Namespace, Namespaces
 from .nat import NatKind, NatOptions, loss_rules, parted_rules, rules
 
@@ -22,7 +22,6 @@ PROVIDER = "100.64.0"  # between the two routers of a double NAT
 FORWARD = {"ipv4/ip_forward": 1}
 # A bridge must not hand its frames to the IP rules of the namespace.
 PLAIN_BRIDGE = {"bridge/bridge-nf-call-iptables": 0}
-NO_DELAY = Delay()
 
 
 class Host:
@@ -43,7 +42,7 @@ class Site:
         kind: NatKind,
         options: NatOptions,
         hosts: int,
-        delay: Delay,
+        link: Link | None,
     ) -> None:
         if kind is NatKind.NONE and (hosts != 1 or options != NatOptions()):
             raise ValueError("without a NAT a site is one host on the internet")
@@ -57,7 +56,7 @@ class Site:
         )  # holds the public address
         self.routers: list[Namespace] = []
         self.hosts: list[Host] = []
-        world.attach(self.edge, "wan", self.address, delay=delay)
+        self.uplink = world.attach(self.edge, "wan", self.address, link=link)
         if kind is NatKind.NONE:
             self.hosts.append(Host(self.edge, self.address))
             return
@@ -128,7 +127,7 @@ class World:
         self.namespaces = Namespaces()
         self._next_address = FIRST_SITE
         self._next_port = 0
-        self._lines: list[DelayLine] = []
+        self._lines: list[Emulator] = []
         try:
             self.internet = self.namespaces.add("internet")
             self.internet.ip("link add internet type bridge", "link set internet up")
@@ -151,24 +150,22 @@ class World:
         return str(INTERNET[self._next_address - 1])
 
     def attach(
-        self, namespace: Namespace, name: str, *addresses: str, delay: Delay = NO_DELAY
-    ) -> None:
+        self, namespace: Namespace, name: str, *addresses: str, link: Link | None = None
+    ) -> Emulator | None:
         """Connect a namespace to the internet under some public addresses."""
         port = f"port{self._next_port}"
         self._next_port += 1
-        if delay:
-            wire = self.namespaces.add(f"wire-{port}")
-            self.namespaces.link(namespace, name, wire, "near")
-            self.namespaces.link(wire, "far", self.internet, port)
-            send_full_checksums(namespace, name)
-            send_full_checksums(self.internet, port)
-            self._lines.append(DelayLine(wire, ("near", "far"), delay, self._next_port))
+        emulator = None
+        if link:
+            emulator = connect(namespace, name, self.internet, port, link)
+            self._lines.append(emulator)
         else:
             self.namespaces.link(namespace, name, self.internet, port)
         self.internet.ip(f"link set {port} master internet")
         namespace.ip(
             *(f"addr add {address}/{INTERNET.prefixlen} dev {name}" for address in addresses)
         )
+        return emulator
 
     def site(
         self,
@@ -176,10 +173,10 @@ class World:
         kind: NatKind,
         options: NatOptions | None = None,
         hosts: int = 1,
-        delay: Delay = NO_DELAY,
+        link: Link | None = None,
     ) -> Site:
-        """A new site; `hosts` machines share its router, and all its traffic takes its time."""
-        return Site(self, name, kind, options or NatOptions(), hosts, delay)
+        """A new site; `hosts` machines share its router, and `link` connects it to the internet."""
+        return Site(self, name, kind, options or NatOptions(), hosts, link)
 
     def lose(self, per_mille: int) -> None:
         """From now on this many of every thousand UDP datagrams that cross the internet are lost."""

@@ -6,12 +6,12 @@ from pathlib import Path
 
 from srpnode.sim.chart import COLOURS, INK, drawing
 from tests.lab.attempt import attempt
-from tests.lab.delay import Delay
+from tests.lab.link import Link
 from tests.lab.nat import NatKind
 from tests.lab.pairing import Mode, Pair, PairSetup, Start
 from tests.lab.world import INTRODUCERS
 
-DELAY = Delay(20, 5)  # milliseconds, one way
+DELAY = Link(20, 5)  # milliseconds, one way
 PLACES = {"a": 0.0, "i": 3.0, "b": 6.0}
 NATS = {"a": 0.7, "b": 5.3}  # between a peer and the internet
 DATAGRAM = re.compile(r" *(-?[\d.]+)  (\w) > (\w|\?)  (.*?)  (join|intro|ping|pong|stream) (.*)")
@@ -33,7 +33,7 @@ def meet() -> str:
 
     async def work() -> str:
         nats = (NatKind.PORT_RESTRICTED, NatKind.PORT_RESTRICTED)
-        async with Pair(PairSetup(nats, ("srpnode", "srpnode"), delay=DELAY)) as pair:
+        async with Pair(PairSetup(nats, ("srpnode", "srpnode"), link=DELAY)) as pair:
             return (await attempt(pair, Start(0, Mode.SOON, 0.5))).evidence
 
     return asyncio.run(work())
