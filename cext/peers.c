@@ -1,6 +1,6 @@
 #include "peers.h"
 
-_Static_assert(sizeof(srp_peer) == 192, "three cache lines");
+_Static_assert(sizeof(srp_peer) == 256, "four cache lines");
 
 static uint32_t members_for(uint32_t capacity) { return capacity / 2u * 5u + 16u; }
 
@@ -49,11 +49,6 @@ void srp_peers_init(srp_peers *t, void *memory, uint32_t capacity, uint32_t inde
 static uint32_t slot_of(const srp_peers *t, const srp_peer *p) { return (uint32_t)(p - t->peer); }
 
 /* --- finding --- */
-
-uint64_t srp_endpoint_hash(const srp_peers *t, srp_endpoint at)
-{
-    return srp_hash_word(&t->key, (uint64_t)at.addr << 16 | at.port);
-}
 
 srp_peer *srp_peer_at(const srp_peers *t, uint64_t endpoint_hash, srp_endpoint at)
 {

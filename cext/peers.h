@@ -29,12 +29,9 @@ enum {
     SRP_PEER_SENDS_COOKIE = 32 /* sends our cookie back (validation.pxd) */
 };
 
-/* Three cache lines. Received datagrams need only the first one. Publishes to the peer also need
- * the second one. */
+/* Four cache lines. Received IPv4 datagrams need only the first one. Publishes to the peer also
+ * need the second one. */
 typedef struct srp_peer {
-    srp_endpoint endpoint;
-    uint8_t nat_type, flags;
-    uint16_t probed;        /* of a reflector: second in which our probe socket sent to it */
     int64_t last_update_us; /* its last datagram */
     int64_t last_proof_us;  /* its last valid pong; INT64_MIN: never */
     int64_t last_ping_us;   /* our ping without an answer; INT64_MIN: none */
@@ -43,25 +40,29 @@ typedef struct srp_peer {
     uint32_t live_at;       /* place in the live or indexed array */
     srp_bucket received;    /* limits the packets from it */
     uint64_t address_hash;  /* key of the bandwidth limit that all peers of its address share */
+    uint8_t nat_type, flags;
+    uint16_t probed;       /* of a reflector: second in which our probe socket sent to it */
+    srp_endpoint endpoint; /* its addr6 begins the second line */
 
     uint8_t id[32];
-    srp_bucket sent;      /* limits publishes and joins to it */
-    uint32_t generation;  /* changes when another peer gets this slot */
-    uint32_t members;     /* its first membership */
+    srp_bucket sent;     /* limits publishes and joins to it */
+    uint32_t generation; /* changes when another peer gets this slot */
+    uint32_t members;    /* its first membership */
+
     uint16_t sync_job;    /* number of its job, 0: none */
     uint16_t deferred;    /* number of its deferred joins */
     uint32_t uptime_s;    /* according to the peer */
     int64_t next_sync_us; /* earliest time for the next offer of our summary */
-
-    int64_t added_us; /* when we met it */
-    int64_t named_us; /* when it got its id; negative: a configured peer has introduced it */
-    int64_t due_us;   /* next heartbeat */
+    int64_t added_us;     /* when we met it */
+    int64_t named_us;     /* when it got its id; negative: a configured peer has introduced it */
+    int64_t due_us;       /* next heartbeat */
     uint32_t due_prev, due_next;
     srp_bucket introductions;
     srp_bucket summaries; /* limits summaries to it */
     srp_bucket sync_work; /* limits the ids that we hash for it */
     uint32_t cookie;      /* from its last pong */
     uint8_t sync_pauses;  /* offers of our summary since both summaries were equal */
+    uint8_t padding[48];
 } srp_peer;
 
 typedef struct srp_member {
@@ -105,13 +106,18 @@ size_t srp_peers_bytes(uint32_t capacity, uint32_t indexed, uint32_t clusters);
 void srp_peers_init(srp_peers *t, void *memory, uint32_t capacity, uint32_t indexed,
                     uint32_t clusters, srp_key key);
 
-uint64_t srp_endpoint_hash(const srp_peers *t, srp_endpoint at);
+static inline uint64_t srp_endpoint_hash(const srp_peers *t, srp_endpoint at)
+{
+    const uint64_t address = srp_is_ipv6(at.addr) ? srp_hash(&t->key, at.addr6, 16) : at.addr;
+    return srp_hash_word(&t->key, address << 16 | at.port);
+}
 /* The peer at this endpoint, or NULL. */
 srp_peer *srp_peer_at(const srp_peers *t, uint64_t endpoint_hash, srp_endpoint at);
 /* Whether srp_peer_at() would find this record, which may be unused. */
 static inline bool srp_is_at(const srp_peer *p, srp_endpoint at)
 {
-    return p->flags & SRP_PEER_USED && p->endpoint.addr == at.addr && p->endpoint.port == at.port;
+    return p->flags & SRP_PEER_USED && p->endpoint.port == at.port &&
+           srp_is_same_address(&p->endpoint, &at);
 }
 /* The peer with this peerId, or NULL. */
 srp_peer *srp_peer_named(const srp_peers *t, const uint8_t id[32]);

@@ -45,7 +45,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
         const uint8_t op = data[i] % 10, a = data[i + 1], b = data[i + 2];
         const unsigned address = a % ADDRESSES, port = b % PORTS;
         srp_peer **const here = &peer_at[address][port], *const peer = *here;
-        const srp_endpoint at = {address, (uint16_t)port, 0, 0};
+        const srp_endpoint at = {.addr = address, .port = (uint16_t)port};
         uint8_t id[32];
         const uint8_t which = (uint8_t)((a ^ data[i]) % NAMES);
         name_of(which, id);

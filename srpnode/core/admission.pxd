@@ -10,7 +10,7 @@ While the driver is overloaded the budget is halved each quarter of a second. It
 """
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
-from srpnode.core cimport counters, membership, rate, srp, state
+from srpnode.core cimport counters, ipv6, membership, rate, srp, state
 from srpnode.core.state cimport Packet, Refused, State
 
 cdef enum:
@@ -32,11 +32,14 @@ cdef enum:
 
 # --- access rules ---
 
-cdef inline bint is_prefix_allowed(const State *s, uint32_t addr) noexcept nogil:
+cdef inline bint is_prefix_allowed(const State *s, const srp.Endpoint *at) noexcept nogil:
     """Applies the first rule that matches the address."""
     cdef uint32_t i
     for i in range(s.rules.prefixes):
-        if (addr & s.rules.mask[i]) == s.rules.addr[i]:
+        if s.rules.is_ipv6[i] != srp.is_ipv6(at.addr):
+            continue
+        if ipv6.is_in_prefix(at.addr6, s.rules.addr6[i], s.rules.mask[i]) if s.rules.is_ipv6[i] \
+                else (at.addr & s.rules.mask[i]) == s.rules.addr[i]:
             return s.rules.allow[i]
     return s.rules.default_allow
 

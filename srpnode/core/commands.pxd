@@ -4,8 +4,8 @@ The driver runs them between two batches.
 """
 from libc.stdint cimport int32_t, uint8_t, uint32_t, uint64_t
 
-from srpnode.core cimport admission, events, membership, output, publish, query, reflection, srp
-from srpnode.core cimport stream, subscriptions, validation
+from srpnode.core cimport admission, events, ipv6, membership, output, publish, query, reflection
+from srpnode.core cimport srp, stream, subscriptions, validation
 from srpnode.core.state cimport Limits, Packet, Rules, State
 
 # Each command has its data, and a result: 0, the named number, or a negative errno.
@@ -105,6 +105,7 @@ cdef inline int32_t greet(State *s, srp.Endpoint at) noexcept nogil:
     """Pings an endpoint known from before a restart. Its answer validates it."""
     cdef output.Writer w
     cdef uint32_t allowance = 1
+    ipv6.adopt(s, &at)
     return 0 if validation.write_question(s, &w, at, True) \
         and output.probe(s, at, w.data, w.size, &allowance) else -srp.ENOBUFS
 

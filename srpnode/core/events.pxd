@@ -6,18 +6,18 @@ A record is a u16 (size of the rest), a u8 (kind) and a body.
 """
 from libc.stdint cimport uint8_t, uint16_t, uint32_t
 
-from srpnode.core cimport counters, rate, srp, state
+from srpnode.core cimport counters, ipv6, rate, srp, state
 from srpnode.core.state cimport Names, Packet, State
 
 cdef enum:
-    # For the operator. Body: reason u8, port u16, addr u32, wall_ms i64, peerId.
+    # For the operator. Body: reason u8, wall_ms i64, Endpoint, peerId.
     VALIDATED = 1
     CONNECTED = 2
     GONE = 3
     NAME_MOVED = 4
     NAME_TAKEN = 5
     REFUSED = 6
-    SEEN = 7                    # port and addr are ours, as this peer sees them
+    SEEN = 7                    # the endpoint is ours, as this peer sees it
     # For programs.
     # READY: nat_type u8, our Endpoint, and for each of two reflectors: its Endpoint, our Endpoint
     # as it sees us, u8 (1: its datagrams from another port arrived)
@@ -76,9 +76,8 @@ cdef inline void log(State *s, uint8_t kind, uint8_t reason, srp.Endpoint at,
         state.drop(s, counters.DROP_EVENTS_FULL)
         return
     add(&r, &reason, 1)
-    add(&r, &at.port, 2)
-    add(&r, &at.addr, 4)
     add(&r, &s.now.wall_ms, 8)
+    add(&r, &at, sizeof(srp.Endpoint))
     srp.memset(nobody, 0, sizeof(nobody))
     put(s, &r, peer_id if peer_id != NULL else <const uint8_t *>nobody, 32)
 
@@ -116,14 +115,10 @@ cdef inline void tell_packet(State *s, uint8_t kind, Packet *packet) noexcept no
 cdef inline void tell_ready(State *s) noexcept nogil:
     """Our NAT type and address are known. Tells also which reflectors found them."""
     cdef Record r = begin(READY)
-    cdef srp.Endpoint place
+    cdef srp.Endpoint place = ipv6.own(s)
     cdef srp.Peer *p
     cdef uint8_t knocked
     cdef int i
-    place.addr = s.me.address
-    place.port = s.me.port
-    place.socket = 0
-    place.local = 0
     add(&r, &s.me.nat_type, 1)
     add(&r, &place, sizeof(srp.Endpoint))
     for i in range(2):

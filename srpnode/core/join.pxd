@@ -7,8 +7,8 @@ relayed join   it comes from another peer. It goes on to members of its cluster.
 """
 from libc.stdint cimport int64_t, uint16_t, uint32_t, uint64_t
 
-from srpnode.core cimport counters, dedup, introduce, membership, output, peers, publish, punch
-from srpnode.core cimport rate, selection, srp, state, subscriptions, sync, validation
+from srpnode.core cimport counters, dedup, introduce, ipv6, membership, output, peers, publish
+from srpnode.core cimport punch, rate, selection, srp, state, subscriptions, sync, validation
 from srpnode.core.state cimport Choice, Deferred, Packet, State, Subscription
 
 cdef enum:
@@ -26,6 +26,8 @@ cdef inline bint is_claim_wrong(const State *s, const Packet *packet) noexcept n
 
     This is normal behind a hard NAT, or after the joiner has moved.
     """
+    if srp.is_ipv6(packet.source.addr):
+        return not srp.is_same_endpoint(ipv6.named_in(s, packet), packet.source)
     return packet.message.address != state.outside_address(s, packet.source.addr) \
         or packet.message.port != packet.source.port
 
@@ -38,8 +40,7 @@ cdef inline uint64_t direct_key(State *s, const Packet *packet) noexcept nogil:
     cdef const srp.Message *m = &packet.message
     cdef const srp.Peer *joiner = packet.sender
     cdef uint64_t words[4]
-    words[0] = (<uint64_t>packet.source.addr << 24) | (<uint64_t>packet.source.port << 8) \
-        | m.nat_type
+    words[0] = srp.endpoint_hash(&s.peers, packet.source) ^ m.nat_type
     words[1] = packet.cluster ^ packet.subcluster
     words[2] = srp.hash(&s.key, m.requester_peer_id, 32)
     if srp.has(m, srp.RENDEZVOUS_REQUESTER_PEER_ID):
@@ -125,7 +126,7 @@ cdef inline void relay_direct(State *s, Packet *packet, const Choice *met) noexc
     cdef uint32_t i, share
     cdef srp.Peer *p
     cdef bint quiet
-    if packet.frame.hops >= srp.HOPS_MAX or s.me.address == 0 \
+    if packet.frame.hops >= srp.HOPS_MAX or s.me.address == 0 or srp.is_ipv6(s.me.address) \
             or s.me.nat_type != srp.NAT_UNRESTRICTED:
         return
     choice.count = 0
@@ -221,7 +222,7 @@ cdef inline void relay_foreign(State *s, Packet *packet) noexcept nogil:
     cdef uint32_t i
     cdef bint first_hand = m.rendezvous_address == packet.source.addr \
         and m.rendezvous_port == packet.source.port
-    if s.me.address == 0:
+    if s.me.address == 0 or srp.is_ipv6(s.me.address):
         return
     if not validation.may_be_told(s, m.address, m.port) \
             or (not first_hand
@@ -238,6 +239,7 @@ cdef inline void relay_foreign(State *s, Packet *packet) noexcept nogil:
     w.message = m[0]
     w.message.address = s.me.address
     w.message.port = s.me.port
+    w.draft.field[srp.USR2].len = 0
     w.draft.hops = srp.HOPS_MAX
     if output.write(s, &w):
         for i in range(choice.count):

@@ -1,4 +1,4 @@
-from libc.stdint cimport int32_t, int64_t, uint16_t, uint32_t, uint64_t
+from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
 
 from srpnode.core cimport srp
 from srpnode.core.state cimport State
@@ -8,7 +8,7 @@ cdef class Node:
     cdef void *memory
     cdef readonly uint64_t table_bytes  # of all tables
 
-    cdef int add_configured(self, uint32_t addr, uint16_t port, bytes peer_id) except -1
+    cdef int add_configured(self, srp.Endpoint at, bytes peer_id) except -1
     cdef void receive_batch(self, srp.Datagram *batch, uint32_t count, srp.Now now) noexcept nogil
     cdef void tick_at(self, srp.Now now) noexcept nogil
     cdef void overloaded_at(self, srp.Now now) noexcept nogil

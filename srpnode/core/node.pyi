@@ -35,7 +35,7 @@ class Node:
         keep_alive: float = 30.0,
         mono_us: int = 0,
         wall_ms: int = 0,
-        indexed_peers: Sequence[tuple[int, int, bytes]] = (),
+        indexed_peers: Sequence[tuple[int | str, int, bytes]] = (),
         for_program: bool = False,
         cache_ttl: int = 21600,
         rules: bytes = b"",

@@ -12,10 +12,13 @@ call the system: all memory is allocated at construction, and random numbers com
 """
 from libc.stdint cimport int32_t, int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 
-from srpnode.core cimport admission, commands, counters, events, join, output, peers, ping, publish
-from srpnode.core cimport punch, receive, reflection, selection, srp, state, subscriptions, sync
+from srpnode.core cimport admission, commands, counters, events, ipv6, join, output, peers, ping
+from srpnode.core cimport publish, punch, receive, reflection, selection, srp, state, subscriptions
+from srpnode.core cimport sync
 from srpnode.core.state cimport Attempt, Deferred, Limits, Packet, Parked, Prefetch, Proxied, Rules
 from srpnode.core.state cimport State, Subscription, SyncJob
+
+from srpnode.core import addresses
 
 include "limits.pxi"
 
@@ -217,7 +220,7 @@ cdef class Node:
     """One identity. Not thread-safe: one thread drives it.
 
     peer_id, seed: 32 bytes each. address: the advertised IPv4 address as a number, host byte order
-    (0: not known yet, then joins are not stamped). nat_type 0: discover it. peers: (address number,
+    (0: not known yet, then joins are not stamped). nat_type 0: discover it. peers: (address,
     port, peer_id) of other indexed peers.
     for_program: events are packets and members, else what an operator wants to know. limits: SIZES,
     and the keys of [limits] in srpnode.toml that belong to a core. Tables keep their size.
@@ -266,7 +269,7 @@ cdef class Node:
         s.events.for_program = for_program
         begin(s, srp.Now(mono_us=mono_us, wall_ms=wall_ms))
         for peer_address, peer_port, other_id in indexed_peers:
-            self.add_configured(peer_address, peer_port, other_id)
+            self.add_configured(endpoint_of(peer_address, peer_port), other_id)
         if rules \
                 and commands.execute(s, commands.RULES, <uint8_t *><char *>rules,
                                      <uint32_t>len(rules)) != 0:
@@ -275,11 +278,8 @@ cdef class Node:
     def __dealloc__(self):
         PyMem_Free(self.memory)
 
-    cdef int add_configured(self, uint32_t addr, uint16_t port, bytes peer_id) except -1:
-        cdef srp.Endpoint at
-        srp.memset(&at, 0, sizeof(at))
-        at.addr = addr
-        at.port = port
+    cdef int add_configured(self, srp.Endpoint at, bytes peer_id) except -1:
+        ipv6.adopt(self.state, &at)
         if len(peer_id) != 32:
             raise ValueError("a peer_id is 32 bytes")
         if peer_id != self.state.me.peer_id[:32] \
@@ -415,8 +415,20 @@ cdef uint32_t address_number(text) except? 0:
     return parts[0] << 24 | parts[1] << 16 | parts[2] << 8 | parts[3]
 
 
+cdef srp.Endpoint endpoint_of(address, uint16_t port) except *:
+    """address: text of either family, or an IPv4 number. Raises ValueError."""
+    cdef bytes packed = addresses.pack(address)
+    cdef srp.Endpoint at = srp.ipv4_endpoint(int.from_bytes(packed[:4], "big"), port)
+    if len(packed) == 16:
+        at.addr = srp.IPV6
+        srp.memcpy(at.addr6, <const char *>packed, 16)
+    return at
+
+
 cdef tuple endpoint_pair(srp.Endpoint at):
     """(address, port)"""
+    if srp.is_ipv6(at.addr):
+        return addresses.unpack((<const char *>at.addr6)[:16]), at.port
     return f"{at.addr >> 24}.{at.addr >> 16 & 255}.{at.addr >> 8 & 255}.{at.addr & 255}", at.port
 
 
@@ -442,10 +454,7 @@ def pack_address(text):
 
 def pack_endpoint(text, uint16_t port):
     """The data of a GREET command."""
-    cdef srp.Endpoint at
-    srp.memset(&at, 0, sizeof(at))
-    at.addr = address_number(text)
-    at.port = port
+    cdef srp.Endpoint at = endpoint_of(text, port)
     return (<char *>&at)[:sizeof(at)]
 
 
@@ -463,9 +472,15 @@ def pack_rules(prefixes=(), bint default_allow=True, clusters=(), bint clusters_
     rules.prefixes = <uint32_t>len(prefixes)
     rules.clusters = <uint32_t>len(clusters)
     for i, (address, length, allow) in enumerate(prefixes):
-        check_range("length of a prefix", length, 0, 32)
-        rules.mask[i] = (0xffffffff << (32 - length)) & 0xffffffff
-        rules.addr[i] = address_number(address) & rules.mask[i]
+        packed = addresses.pack(address)
+        check_range("length of a prefix", length, 0, 8 * len(packed))
+        rules.is_ipv6[i] = len(packed) == 16
+        if rules.is_ipv6[i]:
+            rules.mask[i] = length
+            srp.memcpy(rules.addr6[i], <const char *>packed, 16)
+        else:
+            rules.mask[i] = (0xffffffff << (32 - length)) & 0xffffffff
+            rules.addr[i] = address_number(address) & rules.mask[i]
         rules.allow[i] = bool(allow)
     for i, cluster in enumerate(clusters):
         check_range("bytes of a cluster id", len(cluster), 32, 32)
@@ -511,13 +526,14 @@ def unpack_gauges(data):
 
 cdef tuple unpack_log_event(int kind, bytes body):
     reason = body[0]
+    address, port = read_endpoint(<const uint8_t *>body + 9)
     return ("log", {
         "event": LOG_EVENTS[kind],
         "reason": counters.name_of(reason).decode() if reason else None,
-        "address": ".".join(str(part) for part in body[6:2:-1]),
-        "port": int.from_bytes(body[1:3], "little"),
-        "peerId": body[15:47].hex(),
-        "wall_ms": int.from_bytes(body[7:15], "little"),
+        "address": address,
+        "port": port,
+        "peerId": body[9 + sizeof(srp.Endpoint):].hex(),
+        "wall_ms": int.from_bytes(body[1:9], "little"),
     })
 
 

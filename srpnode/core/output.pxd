@@ -8,7 +8,7 @@ Payloads are in the slab or in the receive buffers. Several datagrams may share 
 """
 from libc.stdint cimport int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 
-from srpnode.core cimport counters, rate, srp, state
+from srpnode.core cimport counters, ipv6, rate, srp, state
 from srpnode.core.state cimport Packet, State
 
 # --- writing ---
@@ -17,6 +17,7 @@ ctypedef struct Writer:
     srp.Draft draft
     srp.Message message
     uint64_t id[4]
+    uint8_t endpoint6[ipv6.WIRE_BYTES]
     uint8_t *data               # the written datagram
     uint32_t size
 
@@ -58,6 +59,10 @@ cdef inline void set_summary(State *s, Writer *w) noexcept nogil:
 cdef enum:
     DESCRIPTION = srp.REQUESTER_PEER_ID | srp.NAT_TYPE | srp.ADDRESS | srp.PORT
 
+cdef inline void set_ipv6(Writer *w, srp.Endpoint at) noexcept nogil:
+    ipv6.write(at, w.endpoint6)
+    set_field(w, srp.USR2, w.endpoint6, ipv6.WIRE_BYTES)
+
 cdef inline void describe(State *s, Writer *w, const uint8_t *peer_id, uint8_t nat_type,
                           srp.Endpoint at) noexcept nogil:
     """Describes a peer in an introduction or a join."""
@@ -66,6 +71,13 @@ cdef inline void describe(State *s, Writer *w, const uint8_t *peer_id, uint8_t n
     w.message.nat_type = nat_type
     w.message.address = state.outside_address(s, at.addr)
     w.message.port = at.port
+    w.draft.field[srp.USR2].len = 0
+    if srp.is_ipv6(at.addr):
+        # IPv4 peers send a few pings to our probe socket, which ignores them, then use the relay.
+        set_ipv6(w, at)
+        w.message.port = s.me.probe_port or at.port
+        if not srp.is_same_id(peer_id, s.me.peer_id):
+            w.message.nat_type = srp.NAT_ADDRESS_RESTRICTED
 
 cdef inline void write_new_id(State *s, uint8_t *id) noexcept nogil:
     """Writes a packetId that no packet has yet.

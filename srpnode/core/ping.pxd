@@ -3,8 +3,9 @@
 Peers learn their endpoint as we see it. We learn which peers are alive.
 """
 from libc.stdint cimport int64_t, uint8_t, uint16_t, uint32_t
+from libc.string cimport memmove
 
-from srpnode.core cimport counters, dedup, events, membership, output, peers, pong_form, punch
+from srpnode.core cimport counters, dedup, events, ipv6, membership, output, peers, pong_form, punch
 from srpnode.core cimport rate, reflection, srp, state, subscriptions, sync, validation
 from srpnode.core.state cimport Packet, State
 
@@ -80,12 +81,27 @@ cdef inline void set_pong(State *s, const Packet *packet, srp.Message *pong) noe
         pong.truth |= ping.truth & srp.IS_PROBE
     pong.has |= pong.truth
 
+cdef inline uint32_t add_observed_ipv6(uint8_t *pong, uint32_t size,
+                                       srp.Endpoint source) noexcept nogil:
+    """Puts an endpoint into the usr2 of a written pong. Returns the new size."""
+    cdef srp.Frame frame
+    cdef uint32_t at, end
+    srp.decode(pong, size, &frame)
+    at = frame.field[srp.USR2].at
+    end = at + pong[at - 1]
+    memmove(pong + at + ipv6.WIRE_BYTES, pong + end, size - end)
+    pong[at - 1] = ipv6.WIRE_BYTES
+    ipv6.write(source, pong + at)
+    return at + ipv6.WIRE_BYTES + size - end
+
 cdef inline bint send_pong(State *s, Packet *packet, const srp.Message *pong) noexcept nogil:
     cdef uint8_t *at = output.reserve(s)
     cdef uint32_t size
     if at == NULL:
         return False
     size = pong_form.write_pong(s, pong, at)
+    if srp.is_ipv6(packet.source.addr) and srp.has(pong, srp.ADDRESS):
+        size = add_observed_ipv6(at, size, packet.source)
     srp.put32(at + srp.CLOCK_OFFSET, validation.cookie_for(s, packet.source))
     return output.reply(s, packet, at, size)
 
@@ -188,7 +204,6 @@ cdef inline void note_introducer(State *s, Packet *packet) noexcept nogil:
     """
     cdef srp.Peer *p = packet.sender
     cdef const srp.Message *m = &packet.message
-    cdef srp.Endpoint us = packet.source
     cdef bint was_restarted = srp.has(m, srp.UPTIME) and m.uptime < 1000 * <double>p.uptime_s
     if s.subscriptions.count != 0 \
             and (was_restarted
@@ -199,15 +214,13 @@ cdef inline void note_introducer(State *s, Packet *packet) noexcept nogil:
     if not p.flags & srp.PEER_LIVE:
         peers.set_connected(s, p)
     if srp.has(m, srp.ADDRESS | srp.PORT):
-        us.addr = m.address
-        us.port = m.port
-        events.log(s, events.SEEN, 0, us, p.id)
+        events.log(s, events.SEEN, 0, ipv6.named_in(s, packet), p.id)
 
 cdef inline void on_pong(State *s, Packet *packet) noexcept nogil:
     """A pong with our pingId validates its source."""
     cdef srp.Message *m = &packet.message
     cdef srp.Peer *p
-    if reflection.take_pong(s, m):
+    if reflection.take_pong(s, packet):
         return
     p = packet.sender = find_responder(s, packet)
     if p == NULL:

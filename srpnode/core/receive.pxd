@@ -10,8 +10,8 @@ Each refusal has a counter of its own (cext/counters.h).
 """
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
-from srpnode.core cimport admission, counters, join, membership, ping, publish, punch, query, rate
-from srpnode.core cimport reflection, selection, srp, state, stream, sync, validation
+from srpnode.core cimport admission, counters, ipv6, join, membership, ping, publish, punch, query
+from srpnode.core cimport rate, reflection, selection, srp, state, stream, sync, validation
 from srpnode.core.state cimport Packet, Parked, Prefetch, State
 
 cdef enum:
@@ -21,14 +21,15 @@ cdef enum:
 # --- refusals before anything is read ---
 
 cdef inline bint is_refused_unread(State *s, const Packet *packet) noexcept nogil:
-    cdef srp.Endpoint source = packet.source
+    cdef const srp.Endpoint *source = &packet.source
     if source.port == 0:
         state.drop(s, counters.DROP_PORT_ZERO)
     elif source.socket == srp.SOCKET_PROBE and not s.reflection.wanted:
         state.drop(s, counters.DROP_PROBE_SOCKET)
-    elif source.port == s.me.port and (source.addr == s.me.address or source.addr == source.local):
+    elif source.port == s.me.port \
+            and (srp.is_same_endpoint(source[0], ipv6.own(s)) or source.addr == source.local):
         state.drop(s, counters.DROP_OWN_SOURCE)
-    elif not admission.is_prefix_allowed(s, source.addr):
+    elif not admission.is_prefix_allowed(s, source):
         state.drop(s, counters.DROP_DENIED_PREFIX)
     else:
         return False
@@ -231,14 +232,18 @@ cdef inline void prefetch_publish(State *s, const srp.Datagram *d, Prefetch *kno
         srp.recent_prefetch(&s.dedup.publishes, publish.key_of(d.data, known.content))
         srp.store_prefetch(&s.cache, d.data + at + 2)
 
-cdef inline void prefetch(State *s, const srp.Datagram *batch, uint32_t count,
+cdef inline void prefetch(State *s, srp.Datagram *batch, uint32_t count,
                           Prefetch *known) noexcept nogil:
-    """Prefetches memory for a batch: first the index, then the records of its senders."""
+    """Prefetches memory for a batch: first the index, then the records of its senders.
+
+    Completes IPv6 sources first, because the index needs them.
+    """
     cdef uint32_t i
     cdef bint is_same
     for i in range(count):
-        is_same = i != 0 and batch[i - 1].endpoint.addr == batch[i].endpoint.addr \
-            and batch[i - 1].endpoint.port == batch[i].endpoint.port
+        ipv6.adopt(s, &batch[i].endpoint)
+        is_same = i != 0 and batch[i - 1].endpoint.port == batch[i].endpoint.port \
+            and srp.is_same_address(&batch[i - 1].endpoint, &batch[i].endpoint)
         if is_same:
             known[i].endpoint = known[i - 1].endpoint
         else:

@@ -20,7 +20,7 @@ reference peer.
 """
 from libc.stdint cimport int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 
-from srpnode.core cimport counters, events, output, srp, state, subscriptions, validation
+from srpnode.core cimport counters, events, ipv6, output, srp, state, subscriptions, validation
 from srpnode.core.state cimport Packet, Reflection, State
 
 cdef enum:
@@ -104,6 +104,8 @@ cdef inline srp.Peer *choose_second(State *s, uint32_t from_, uint32_t n,
         if p == first or not is_usable(s, p):
             continue
         rank = (0 if was_probed(s, p) else 2) + (p.endpoint.addr != first.endpoint.addr)
+        if srp.is_ipv6(p.endpoint.addr) == srp.is_ipv6(first.endpoint.addr):
+            rank += 4  # mappings of different families cannot be compared
         if rank > best:
             best = rank
             chosen = p
@@ -197,10 +199,11 @@ cdef inline void finish(State *s) noexcept nogil:
     cdef srp.Endpoint seen = s.reflection.seen[0 if s.reflection.answers & FIRST else 1]
     cdef srp.Peer *p
     cdef uint32_t i
-    if s.me.address != 0 and (s.me.address != seen.addr or s.me.port != seen.port):
+    if s.me.address != 0 and not srp.is_same_endpoint(ipv6.own(s), seen):
         s.me.moved_us = s.now.us  # earlier validations do not hold for our new endpoint
     s.me.nat_type = nat_type(&s.reflection)
     s.me.address = seen.addr
+    srp.memcpy(s.me.address6, seen.addr6, 16)
     s.me.port = seen.port
     s.reflection.ready = True
     s.heartbeat.heard_us = s.now.us
@@ -260,25 +263,23 @@ cdef inline bint is_ours(State *s, const srp.Message *message) noexcept nogil:
     return srp.has(message, srp.REFLECTION_ID) \
         and srp.memcmp(message.reflection_id, s.reflection.id, 13) == 0
 
-cdef inline bint take_pong(State *s, const srp.Message *message) noexcept nogil:
+cdef inline bint take_pong(State *s, const Packet *packet) noexcept nogil:
     """A pong at the main socket; True when it belongs to the discovery."""
     cdef Reflection *r = &s.reflection
     cdef uint8_t who
-    cdef srp.Endpoint *seen
+    cdef const srp.Message *message = &packet.message
     if not r.wanted or not srp.has(message, srp.REFLECTION_ID):
         return False
     who = responder(s, message)
     if r.stage < ASK or not is_ours(s, message) or not srp.has(message, srp.PORT | srp.ADDRESS) \
             or who == 0 or r.answers & who:
         return True
-    seen = &r.seen[0 if who == FIRST else 1]
-    seen.addr = message.address
-    seen.port = message.port
+    r.seen[0 if who == FIRST else 1] = ipv6.named_in(s, packet)
     r.answers |= who
     if r.answers != BOTH:
         enter(s, SECOND, SECOND_ANSWER_US)
         return True
-    r.dependent = r.seen[0].port != r.seen[1].port or r.seen[0].addr != r.seen[1].addr
+    r.dependent = not srp.is_same_endpoint(r.seen[0], r.seen[1])
     r.again = False
     enter(s, WAIT, 0 if r.knocks == BOTH else WAIT_US // 2)
     return True
@@ -298,9 +299,14 @@ cdef inline void take_probe_pong(State *s, const srp.Message *message) noexcept 
 cdef inline void compare_mapping(State *s, Packet *packet) noexcept nogil:
     """Starts a discovery if an indexed peer sees us at a new endpoint."""
     cdef srp.Message *m = &packet.message
+    cdef srp.Endpoint seen, own = ipv6.own(s)
     if not s.reflection.ready or s.reflection.stage != IDLE \
             or not packet.sender.flags & srp.PEER_INDEXED \
             or packet.source.socket != srp.SOCKET_MAIN or not srp.has(m, srp.PORT | srp.ADDRESS):
         return
-    if m.address != s.me.address or (m.port != s.me.port and not srp.nat_is_hard(s.me.nat_type)):
+    seen = ipv6.named_in(s, packet)
+    if srp.is_ipv6(seen.addr) != srp.is_ipv6(own.addr):
+        return
+    if not srp.is_same_address(&seen, &own) \
+            or (seen.port != own.port and not srp.nat_is_hard(s.me.nat_type)):
         start(s)

@@ -44,6 +44,7 @@ ctypedef struct Identity:
     uint8_t peer_id[32]
     srp.Key secret              # makes pingIds that nobody can guess
     uint32_t address            # advertised; 0: not known
+    uint8_t address6[16]        # if `address` marks IPv6
     uint16_t port
     uint16_t probe_port
     uint8_t nat_type
@@ -331,6 +332,8 @@ ctypedef struct Rules:
     uint32_t clusters_allow     # 1: serves the listed clusters only; 0: serves all others
     uint32_t addr[RULES_MAX]
     uint32_t mask[RULES_MAX]
+    uint8_t is_ipv6[RULES_MAX]  # then `mask` is the length of the prefix in `addr6`
+    uint8_t addr6[RULES_MAX][16]
     uint8_t allow[RULES_MAX]
     uint8_t cluster[RULES_MAX][32]
 
@@ -371,7 +374,9 @@ cdef inline bint is_browser(const State *s, uint32_t addr) noexcept nogil:
     return s.me.browsers_mask != 0 and (addr & s.me.browsers_mask) == s.me.browsers
 
 cdef inline uint32_t outside_address(const State *s, uint32_t addr) noexcept nogil:
-    """The address at which others reach a peer. A browser session has a port of our own address."""
+    """The IPv4 address at which others reach a peer: our own for browser sessions and IPv6."""
+    if srp.is_ipv6(addr):
+        return srp.NO_IPV4 if srp.is_ipv6(s.me.address) else s.me.address
     return s.me.address if is_browser(s, addr) else addr
 
 cdef inline uint32_t keep_alives_ms(const State *s, uint32_t count) noexcept nogil:

@@ -21,7 +21,7 @@ cdef inline srp.Peer *find_named_sender(State *s, Packet *packet) noexcept nogil
         return NULL
     p = srp.peer_named(&s.peers, packet.data + id.at)
     if p != NULL and validation.is_validated(s, p):
-        return p if p.endpoint.addr == packet.source.addr else NULL
+        return p if srp.is_same_address(&p.endpoint, &packet.source) else NULL
     proxied = punch.find_proxied(s, packet.data + id.at)
     return srp.peer_of(&s.peers, proxied.proxy) if proxied != NULL \
         and proxied.place.addr == packet.source.addr else NULL

@@ -1,7 +1,7 @@
 """The subclusters that our application joined, and the joins that we send for them."""
 from libc.stdint cimport int64_t, uint8_t, uint32_t
 
-from srpnode.core cimport counters, membership, output, selection, srp, state, validation
+from srpnode.core cimport counters, ipv6, membership, output, selection, srp, state, validation
 from srpnode.core.state cimport Choice, Packet, State, Subscription
 
 cdef enum:
@@ -89,18 +89,10 @@ cdef inline int unsubscribe(State *s, const uint8_t *cluster,
 
 # --- joins ---
 
-cdef inline srp.Endpoint own_endpoint(State *s) noexcept nogil:
-    cdef srp.Endpoint at
-    at.addr = s.me.address
-    at.port = s.me.port
-    at.socket = 0
-    at.local = 0
-    return at
-
 cdef inline void start_join(State *s, output.Writer *w, const Subscription *own) noexcept nogil:
     output.start(w, srp.JOIN)
     output.set_clusters(w, own.cluster_id, own.subcluster_id)
-    output.describe(s, w, s.me.peer_id, s.me.nat_type, own_endpoint(s))
+    output.describe(s, w, s.me.peer_id, s.me.nat_type, ipv6.own(s))
 
 cdef inline void send_join(State *s, Subscription *own) noexcept nogil:
     """Sends a join to a few indexed peers and members. Other peers fill the remaining places."""

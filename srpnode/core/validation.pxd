@@ -5,7 +5,7 @@ source. One join or connection ping may be parked for an endpoint until its answ
 """
 from libc.stdint cimport int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 
-from srpnode.core cimport counters, output, srp, state
+from srpnode.core cimport counters, ipv6, output, srp, state
 from srpnode.core.state cimport Packet, Parked, State
 
 cdef enum:
@@ -29,17 +29,22 @@ cdef inline bint is_silent(State *s, const srp.Peer *p) noexcept nogil:
 cdef inline bint is_port_allowed(State *s, uint16_t port) noexcept nogil:
     return port >= PRIVILEGED_PORTS or (port != 0 and s.limits.privileged_ports)
 
-cdef inline bint may_be_told(State *s, uint32_t addr, uint16_t port) noexcept nogil:
+cdef inline bint may_be_used(State *s, srp.Endpoint at) noexcept nogil:
     """Whether we use an endpoint that a message names.
 
     It must be public or of the same scope as ours, not our own, and have no privileged port.
     """
-    cdef int scope = srp.scope_of(addr)
-    if scope == srp.SCOPE_INVALID or not is_port_allowed(s, port):
+    cdef int scope = srp.scope_at(at)
+    cdef srp.Endpoint own = ipv6.own(s)
+    if scope == srp.SCOPE_INVALID or not is_port_allowed(s, at.port):
         return False
-    if addr == s.me.address and (port == s.me.port or port == s.me.probe_port):
+    if srp.is_same_address(&at, &own) and (at.port == own.port or at.port == s.me.probe_port):
         return False
-    return scope == srp.SCOPE_PUBLIC or scope == srp.scope_of(s.me.address)
+    return scope == srp.SCOPE_PUBLIC or scope == srp.scope_at(own)
+
+cdef inline bint may_be_told(State *s, uint32_t addr, uint16_t port) noexcept nogil:
+    """may_be_used() for the IPv4 address of a JSON message."""
+    return may_be_used(s, srp.ipv4_endpoint(addr, port))
 
 cdef inline bint are_in_one_scope(const State *s, uint32_t a, uint32_t b) noexcept nogil:
     """Whether two addresses are of the same scope, so that each peer can use the other's address.
@@ -48,24 +53,35 @@ cdef inline bint are_in_one_scope(const State *s, uint32_t a, uint32_t b) noexce
     """
     return srp.scope_of(state.outside_address(s, a)) == srp.scope_of(state.outside_address(s, b))
 
+cdef inline int local_scope(const State *s, srp.Endpoint source) noexcept nogil:
+    """The scope of our address to which the source has sent."""
+    if source.local == 0:
+        return srp.scope_at(ipv6.own(s))
+    if srp.is_ipv6(source.addr):
+        return srp.SCOPE_PRIVATE if source.local & srp.LOCAL_PRIVATE else srp.SCOPE_PUBLIC
+    return srp.scope_of(source.local)
+
 cdef inline bint may_be_answered(State *s, srp.Endpoint source) noexcept nogil:
     """Whether an unvalidated source gets answers.
 
     Its address must be public, on this machine or of the same scope as ours, and its port not
     privileged. The kernel refuses datagrams of other machines with a loopback address.
     """
-    cdef int scope = srp.scope_of(source.addr)
+    cdef int scope = srp.scope_at(source)
     return is_port_allowed(s, source.port) \
         and (scope == srp.SCOPE_PUBLIC or scope == srp.SCOPE_LOOPBACK
-             or scope == srp.scope_of(source.local if source.local else s.me.address))
+             or scope == local_scope(s, source))
 
 # --- proofs ---
 
 cdef inline uint64_t secret_of(State *s, srp.Endpoint at, int64_t epoch) noexcept nogil:
     """What only the peer at an endpoint can learn from us."""
-    cdef uint64_t words[2]
+    cdef uint64_t words[4]
     words[0] = (<uint64_t>at.addr << 16) | at.port
     words[1] = <uint64_t>epoch
+    if not srp.is_ipv6(at.addr):
+        return srp.mac(&s.me.secret, words, 2 * sizeof(uint64_t))
+    srp.memcpy(&words[2], at.addr6, 16)
     return srp.mac(&s.me.secret, words, sizeof(words))
 
 cdef inline void write_ping_id(State *s, srp.Endpoint at, int64_t epoch, char *out) noexcept nogil:
@@ -193,7 +209,7 @@ cdef inline bint waits(State *s, const Parked *p) noexcept nogil:
     return p.expires_ms > s.now.ms
 
 cdef inline bint is_from(const Parked *p, srp.Endpoint at) noexcept nogil:
-    return p.source.addr == at.addr and p.source.port == at.port
+    return srp.is_same_endpoint(p.source, at)
 
 cdef inline void park(State *s, Packet *packet) noexcept nogil:
     """Keeps a packet until its source is validated and has its name.

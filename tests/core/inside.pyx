@@ -6,10 +6,12 @@ from cpython.bytes cimport PyBytes_FromStringAndSize
 from libc.stdint cimport int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 from libc.string cimport memcpy, memset
 
-from srpnode.core cimport membership, output, srp
+from srpnode.core cimport ipv6, membership, output, srp
 from srpnode.core.node cimport Node
 from srpnode.core.state cimport State
 from srpnode.sim.draws cimport below, draw
+
+from srpnode.core import addresses
 
 from srpnode.core import node as core
 
@@ -73,7 +75,7 @@ cdef class HandDriven(Node):
         d.data = at
         d.len = <uint32_t>len(data)
         d.endpoint = endpoint_of(source[0], source[1])
-        d.endpoint.local = endpoint_of(local, 0).addr
+        d.endpoint.local = 0 if ":" in source[0] else endpoint_of(local, 0).addr
         d.endpoint.socket = <uint16_t>socket
         now.mono_us = mono_us
         now.wall_ms = wall_ms
@@ -151,19 +153,24 @@ cdef class HandDriven(Node):
 
 cdef srp.Endpoint endpoint_of(str address, int port):
     cdef srp.Endpoint at
+    cdef bytes packed = addresses.pack(address)
     memset(&at, 0, sizeof(at))
-    at.addr = int.from_bytes(bytes(int(part) for part in address.split(".")), "big")
+    at.addr = int.from_bytes(packed, "big") if len(packed) == 4 else srp.IPV6
+    if len(packed) == 16:
+        memcpy(at.addr6, <const char *>packed, 16)
     at.port = <uint16_t>port
     return at
 
 
-def text_of(uint32_t addr):
-    return ".".join(str(part) for part in addr.to_bytes(4, "big"))
+def text_of(address):
+    """address: an IPv4 number, or the 16 bytes of an IPv6 address"""
+    return addresses.unpack(addresses.pack(address))
 
 
 def make_member(Node node, source, bytes cluster, bytes subcluster):
     """Makes a peer a member, without the introductions that a join causes."""
     cdef srp.Endpoint at = endpoint_of(source[0], source[1])
+    ipv6.adopt(node.state, &at)
     cdef State *s = node.state
     cdef srp.Peer *p = srp.peer_at(&s.peers, srp.endpoint_hash(&s.peers, at), at)
     cdef const uint8_t *c = cluster
@@ -235,7 +242,8 @@ cdef list outgoing(Node node):
     for i in range(n):
         result.append((
             PyBytes_FromStringAndSize(<char *>items[i].data, items[i].len),
-            items[i].endpoint.addr, items[i].endpoint.port, items[i].endpoint.local,
+            items[i].endpoint.addr6[:16] if srp.is_ipv6(items[i].endpoint.addr)
+            else items[i].endpoint.addr, items[i].endpoint.port, items[i].endpoint.local,
             items[i].endpoint.socket, <size_t>items[i].data,
         ))
     node.output_done()

@@ -142,7 +142,7 @@ def test_any_keep_alive_works(keep_alive: float) -> None:
 
 def test_an_operator_hears_what_happened() -> None:
     """Oldest first. A full ring keeps what it has, and counts the rest."""
-    world = World(event_bytes=4096)
+    world = World(event_bytes=8192)
     peer = world.connect(Peer("198.51.100.7", alive=False))
     events = world.node.events()
     assert [event["event"] for event in events] == ["validated", "connected"]
@@ -185,7 +185,7 @@ def test_a_program_that_does_not_listen_loses_the_newest_packets() -> None:
 
 
 def test_a_program_that_is_behind_hears_of_quiet_networks() -> None:
-    world = client(event_bytes=1 << 20)
+    world = client(event_bytes=2 << 20)  # half of it holds the burst that one network may add
     loud, quiet = world.connect(Peer("198.51.100.7")), world.connect(Peer("203.0.113.7"))
     world.node.app_events()
     for i in range(5000):

@@ -24,6 +24,7 @@ class RawDatagram(ctypes.Structure):
         ("port", ctypes.c_uint16),
         ("socket", ctypes.c_uint16),
         ("local", ctypes.c_uint32),
+        ("addr6", ctypes.c_uint8 * 16),
     )
 
 
