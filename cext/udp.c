@@ -20,11 +20,11 @@
 enum {
     RECEIVE_TRIES = 8,  /* of one call, after errors of earlier datagrams */
     TOO_BIG_LIMIT = 16, /* GSO runs refused for their size, until it stops using GSO */
-    PASSES = 6,         /* small and large datagrams of main, probe and pool */
+    IPV6_GROUP = 3,     /* groups of sockets: main, probe, pool, IPv6 */
+    PASSES = 8,         /* small and large datagrams of each group */
     RUNS_AT_ONCE = 4,   /* GRO runs of one call: at most 256 KB */
     RUN_LIKELY = 4096,  /* from this mean size on, messages are probably GRO runs */
-    SEGMENT_SPACE = CMSG_SPACE(sizeof(uint16_t)),
-    PKTINFO_SPACE = CMSG_SPACE(sizeof(struct in_pktinfo))
+    SEGMENT_SPACE = CMSG_SPACE(sizeof(uint16_t))
 };
 
 const srp_udp_calls srp_udp_kernel = {recvmmsg, sendmmsg, setsockopt};
@@ -103,14 +103,36 @@ int srp_udp_receive(srp_udp_receiver *in, uint16_t socket)
     return got;
 }
 
+/* The value of srp_endpoint.local for one of our IPv6 addresses. */
+static uint32_t number_local(srp_udp_receiver *in, const struct in6_addr *address)
+{
+    srp_udp_locals *locals = in->locals;
+    const uint32_t used = locals->added < SRP_UDP_LOCALS ? locals->added : SRP_UDP_LOCALS;
+    const int scope = srp_scope_of_ipv6(address->s6_addr);
+    uint32_t at = 0;
+    if (scope == SRP_SCOPE_INVALID) return 0;
+    while (at < used && memcmp(&locals->address[at], address, sizeof *address) != 0) at++;
+    if (at == used) {
+        at = locals->added++ % SRP_UDP_LOCALS;
+        locals->address[at] = *address;
+        in->count[SRP_UDP_IPV6_ADDRESSES]++;
+    }
+    return (at + 1) | (scope == SRP_SCOPE_PRIVATE ? SRP_LOCAL_PRIVATE : 0);
+}
+
 /* Reads our address and the datagram size of a GRO run from the control data of a message. */
-static void read_control(struct msghdr *message, uint32_t *local, uint32_t *segment)
+static void read_control(srp_udp_receiver *in, struct msghdr *message, uint32_t *local,
+                         uint32_t *segment)
 {
     for (struct cmsghdr *c = CMSG_FIRSTHDR(message); c; c = CMSG_NXTHDR(message, c)) {
         if (c->cmsg_level == IPPROTO_IP && c->cmsg_type == IP_PKTINFO) {
             struct in_pktinfo info;
             memcpy(&info, CMSG_DATA(c), sizeof info);
             *local = ntohl(info.ipi_spec_dst.s_addr);
+        } else if (c->cmsg_level == IPPROTO_IPV6 && c->cmsg_type == IPV6_PKTINFO) {
+            struct in6_pktinfo info;
+            memcpy(&info, CMSG_DATA(c), sizeof info);
+            *local = number_local(in, &info.ipi6_addr);
         } else if (c->cmsg_level == SOL_UDP && c->cmsg_type == UDP_GRO) {
             int size;
             memcpy(&size, CMSG_DATA(c), sizeof size);
@@ -119,19 +141,34 @@ static void read_control(struct msghdr *message, uint32_t *local, uint32_t *segm
     }
 }
 
+/* The source of the message at in->next. Its addr is 0 if the address is unspecified. */
+static inline srp_endpoint read_source(const srp_udp_receiver *in)
+{
+    const srp_udp_address *name = &in->sources[in->next];
+    srp_endpoint source = {.port = ntohs(name->v4.sin_port), .socket = in->socket};
+    if (in->socket >= SRP_UDP_IPV6) {
+        source.addr = IN6_IS_ADDR_UNSPECIFIED(&name->v6.sin6_addr) ? 0 : SRP_IPV6;
+        source.socket -= SRP_UDP_IPV6;
+        memcpy(source.addr6, &name->v6.sin6_addr, sizeof source.addr6);
+        return source;
+    }
+    source.addr = ntohl(name->v4.sin_addr.s_addr);
+    source.local = in->sockets[in->socket].local;
+    /* Programs of this machine may use the loopback address besides the only address. */
+    if (!in->sockets[in->socket].bound && srp_scope_of(source.addr) == SRP_SCOPE_LOOPBACK)
+        source.local = INADDR_LOOPBACK;
+    return source;
+}
+
 /* Takes at most max datagrams of the message at in->next. A GRO run may need several calls. */
 static uint32_t take_message(srp_udp_receiver *in, srp_datagram *out, uint32_t max)
 {
     struct mmsghdr *m = &in->messages[in->next];
-    const struct sockaddr_in *source = &in->sources[in->next];
+    srp_endpoint source = read_source(in);
     uint8_t *data = in->vectors[in->next].iov_base;
-    uint32_t local = in->sockets[in->socket].local, segment = m->msg_len, taken = 0;
-    if (!in->sockets[in->socket].bound &&
-        srp_scope_of(ntohl(source->sin_addr.s_addr)) == SRP_SCOPE_LOOPBACK) {
-        local = INADDR_LOOPBACK; /* programs of this machine may use it besides the only address */
-    }
-    read_control(&m->msg_hdr, &local, &segment);
-    if (source->sin_port == 0 || source->sin_addr.s_addr == 0) {
+    uint32_t segment = m->msg_len, taken = 0;
+    read_control(in, &m->msg_hdr, &source.local, &segment);
+    if (source.port == 0 || source.addr == 0) {
         /* It cannot be answered. An answer to 0.0.0.0 would reach ourselves. */
         in->count[SRP_UDP_IN_NO_SOURCE]++;
         in->next++;
@@ -143,8 +180,7 @@ static uint32_t take_message(srp_udp_receiver *in, srp_datagram *out, uint32_t m
         out[taken++] = (srp_datagram){
             .data = data + in->offset,
             .len = size,
-            .endpoint = {ntohl(source->sin_addr.s_addr), ntohs(source->sin_port), in->socket,
-                         local},
+            .endpoint = source,
         };
         in->offset += size;
         in->count[SRP_UDP_IN_BYTES] += size;
@@ -161,6 +197,7 @@ uint32_t srp_udp_take(srp_udp_receiver *in, srp_datagram *out, uint32_t max)
     uint32_t taken = 0;
     while (in->next < in->got && taken < max) taken += take_message(in, out + taken, max - taken);
     in->count[SRP_UDP_IN_DATAGRAMS] += taken;
+    if (in->socket >= SRP_UDP_IPV6) in->count[SRP_UDP_IN_IPV6] += taken;
     return taken;
 }
 
@@ -173,20 +210,14 @@ void srp_udp_sender_init(srp_udp_sender *out)
     memset(out->controls, 0, sizeof out->controls);
     for (uint32_t i = 0; i < SRP_UDP_SENT; i++) {
         out->destinations[i] = (struct sockaddr_in){.sin_family = AF_INET};
-        out->messages[i] = (struct mmsghdr){.msg_hdr = {
-                                                .msg_name = &out->destinations[i],
-                                                .msg_namelen = sizeof out->destinations[i],
-                                            }};
+        out->destinations6[i] = (struct sockaddr_in6){.sin6_family = AF_INET6};
+        out->messages[i] = (struct mmsghdr){0};
         /* UDP_SEGMENT stands before IP_PKTINFO. Beginning and size of a message's control data
          * decide which of them it uses. */
         struct cmsghdr *segment = (struct cmsghdr *)out->controls[i];
         *segment = (struct cmsghdr){.cmsg_level = SOL_UDP,
                                     .cmsg_type = UDP_SEGMENT,
                                     .cmsg_len = CMSG_LEN(sizeof(uint16_t))};
-        struct cmsghdr *info = (struct cmsghdr *)(out->controls[i] + SEGMENT_SPACE);
-        *info = (struct cmsghdr){.cmsg_level = IPPROTO_IP,
-                                 .cmsg_type = IP_PKTINFO,
-                                 .cmsg_len = CMSG_LEN(sizeof(struct in_pktinfo))};
     }
 }
 
@@ -194,8 +225,14 @@ void srp_udp_sender_init(srp_udp_sender *out)
 static inline bool same_way(const srp_datagram *first, const srp_datagram *second)
 {
     const srp_endpoint *a = &first->endpoint, *b = &second->endpoint;
-    return a->addr == b->addr && a->port == b->port && a->local == b->local &&
-           a->socket == b->socket;
+    return a->port == b->port && a->local == b->local && a->socket == b->socket &&
+           srp_is_same_address(a, b);
+}
+
+/* The index of the socket that sends an item. It is out of range for IPv6 from the pool. */
+static inline uint32_t socket_of(const srp_datagram *item)
+{
+    return item->endpoint.socket + (srp_is_ipv6(item->endpoint.addr) ? SRP_UDP_IPV6 : 0u);
 }
 
 /* The pass in which an item is sent. Each socket has its own passes, so that batches stay large.
@@ -206,6 +243,7 @@ static inline uint32_t pass_of(const srp_datagram *items, uint32_t i)
     const srp_datagram *item = &items[i];
     uint32_t socket =
         item->endpoint.socket < SRP_SOCKET_POOL ? item->endpoint.socket : SRP_SOCKET_POOL;
+    if (srp_is_ipv6(item->endpoint.addr)) socket = IPV6_GROUP;
     return 2 * socket + (item->len > SRP_UDP_SMALL ||
                          (i > 0 && item[-1].len > SRP_UDP_SMALL && same_way(item - 1, item)));
 }
@@ -233,24 +271,56 @@ typedef struct batch {
     const srp_datagram *last; /* its last datagram */
 } batch;
 
+static inline void set_source(struct msghdr *m, int level, int type, const void *info, size_t size)
+{
+    struct cmsghdr *c = m->msg_control;
+    *c = (struct cmsghdr){.cmsg_level = level, .cmsg_type = type, .cmsg_len = CMSG_LEN(size)};
+    memcpy(CMSG_DATA(c), info, size);
+    m->msg_controllen = CMSG_SPACE(size);
+}
+
+static inline void address_ipv4(srp_udp_sender *out, uint32_t at, const srp_endpoint *to)
+{
+    struct msghdr *m = &out->messages[at].msg_hdr;
+    out->destinations[at].sin_addr.s_addr = htonl(to->addr);
+    out->destinations[at].sin_port = htons(to->port);
+    m->msg_name = &out->destinations[at];
+    m->msg_namelen = sizeof out->destinations[at];
+    if (to->local && !out->sockets[to->socket].local) {
+        const struct in_pktinfo info = {.ipi_spec_dst.s_addr = htonl(to->local)};
+        set_source(m, IPPROTO_IP, IP_PKTINFO, &info, sizeof info);
+    }
+}
+
+static void address_ipv6(srp_udp_sender *out, uint32_t at, const srp_endpoint *to)
+{
+    struct msghdr *m = &out->messages[at].msg_hdr;
+    memcpy(&out->destinations6[at].sin6_addr, to->addr6, sizeof to->addr6);
+    out->destinations6[at].sin6_port = htons(to->port);
+    m->msg_name = &out->destinations6[at];
+    m->msg_namelen = sizeof out->destinations6[at];
+    if (to->local) {
+        const struct in6_pktinfo info = {
+            .ipi6_addr = out->locals->address[(to->local - 1) % SRP_UDP_LOCALS]};
+        set_source(m, IPPROTO_IPV6, IPV6_PKTINFO, &info, sizeof info);
+    }
+}
+
 /* Starts a new message with item i. */
 static void begin_message(srp_udp_sender *out, batch *b, uint32_t i)
 {
     const srp_datagram *item = &b->items[i];
     uint32_t at = b->messages++;
     struct msghdr *m = &out->messages[at].msg_hdr;
-    out->destinations[at].sin_addr.s_addr = htonl(item->endpoint.addr);
-    out->destinations[at].sin_port = htons(item->endpoint.port);
     out->vectors[b->vectors] = (struct iovec){.iov_base = item->data, .iov_len = item->len};
     m->msg_iov = &out->vectors[b->vectors++];
     m->msg_iovlen = 1;
     m->msg_control = out->controls[at] + SEGMENT_SPACE;
     m->msg_controllen = 0;
-    if (item->endpoint.local && !out->sockets[item->endpoint.socket].local) {
-        struct in_pktinfo info = {.ipi_spec_dst.s_addr = htonl(item->endpoint.local)};
-        memcpy(CMSG_DATA((struct cmsghdr *)m->msg_control), &info, sizeof info);
-        m->msg_controllen = PKTINFO_SPACE;
-    }
+    if (srp_is_ipv6(item->endpoint.addr))
+        address_ipv6(out, at, &item->endpoint);
+    else
+        address_ipv4(out, at, &item->endpoint);
     out->spans[at] = (struct srp_udp_span){.first = i, .end = i + 1, .datagrams = 1};
     b->bytes = b->segment = item->len;
     b->last = item;
@@ -328,7 +398,8 @@ static uint32_t gather(srp_udp_sender *out, const srp_datagram *items, uint32_t 
         if (b.messages > 0 && socket != b.last->endpoint.socket) break;
         if (continues_run(out, &b, i)) {
             i = extend_run(out, &b, i);
-        } else if (socket < SRP_UDP_SOCKETS && out->sockets[socket].fd >= 0) {
+        } else if (socket_of(&items[i]) < SRP_UDP_SOCKETS &&
+                   out->sockets[socket_of(&items[i])].fd >= 0) {
             begin_message(out, &b, i);
         } else {
             out->count[SRP_UDP_DROP_NO_SOCKET]++;
@@ -401,7 +472,9 @@ static void on_sent(srp_udp_sender *out, uint32_t first, uint32_t end)
     count_sent(out, first, end);
     out->next = out->spans[end - 1].end;
     out->repeated = false;
-    if (out->suspect) restrict_gso(out, out->messages[first].msg_len);
+    /* IPv6 learns an MTU for each destination, which says nothing about the others. */
+    if (out->suspect && (out->suspect == EIO || out->pass / 2 != IPV6_GROUP))
+        restrict_gso(out, out->messages[first].msg_len);
     out->suspect = 0;
 }
 
@@ -466,8 +539,8 @@ void srp_udp_send(srp_udp_sender *out, const srp_datagram *items, uint32_t count
         out->suspect = 0;
         out->repeated = false;
         while ((messages = gather(out, items, count)) > 0) {
-            srp_udp_socket *socket = &out->sockets[items[out->spans[0].first].endpoint.socket];
-            set_df(out, socket, out->pass % 2 == 0);
+            srp_udp_socket *socket = &out->sockets[socket_of(&items[out->spans[0].first])];
+            if (out->pass / 2 != IPV6_GROUP) set_df(out, socket, out->pass % 2 == 0);
             send_gathered(out, socket->fd, messages);
         }
     }
@@ -532,6 +605,8 @@ int srp_udp_prepare(int fd, int receive_bytes, int send_bytes)
      * ICMP messages about the MTU, which anybody can forge. The sender sets DF for small datagrams.
      */
     if (!error) error = set(fd, IPPROTO_IP, IP_MTU_DISCOVER, IP_PMTUDISC_OMIT);
+    /* Routers do not fragment IPv6, so it keeps the path MTU discovery of the kernel. */
+    if (error == -EAFNOSUPPORT) error = set(fd, IPPROTO_IPV6, IPV6_RECVPKTINFO, true);
     /* FORCE needs CAP_NET_ADMIN. Without it, the kernel limits the size to rmem_max. */
     if (!error && set(fd, SOL_SOCKET, SO_RCVBUFFORCE, receive_bytes) < 0)
         error = set(fd, SOL_SOCKET, SO_RCVBUF, receive_bytes);

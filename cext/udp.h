@@ -1,4 +1,4 @@
-/* Receives and sends batches of UDP datagrams over IPv4, with recvmmsg and sendmmsg.
+/* Receives and sends batches of UDP datagrams, with recvmmsg and sendmmsg.
  *
  * These functions do not wait, do not allocate memory, and keep their state in the caller's
  * structs. Each dropped datagram has a counter with its reason. Tests replace srp_udp_calls to let
@@ -12,7 +12,10 @@
  *
  * Datagrams that fit every link are sent with DF (IP_MTU_DISCOVER). The kernel then needs no IP
  * identification, which takes 7 % of the time of an echo. Larger datagrams are sent without DF, so
- * that links with a small MTU can fragment them. */
+ * that links with a small MTU can fragment them.
+ *
+ * The main and probe sockets may each have an IPv6 twin. Datagrams name only main or probe: the
+ * family of the endpoint selects the twin. */
 #ifndef SRP_UDP_H
 #define SRP_UDP_H
 
@@ -28,7 +31,9 @@
 #include "datagram.h"
 
 enum {
-    SRP_UDP_SOCKETS = 258, /* main, probe, and 256 of the hard-NAT pool */
+    SRP_UDP_IPV6 = 258, /* index of the twins, after main, probe and the hard-NAT pool */
+    SRP_UDP_SOCKETS = SRP_UDP_IPV6 + 2,
+    SRP_UDP_LOCALS = 64,   /* own IPv6 addresses that peers use at one time */
     SRP_UDP_RECEIVED = 64, /* most messages of one recvmmsg */
     SRP_UDP_SENT = 256,    /* most messages of one sendmmsg */
     SRP_UDP_SORTED = 1024, /* most datagrams that are sorted together by receiver */
@@ -65,6 +70,8 @@ extern const srp_udp_calls srp_udp_kernel; /* those of libc */
     X(IN_GRO_RUNS, "in_gro_runs")             /* messages of several datagrams */                 \
     X(IN_NO_SOURCE, "in_no_source")           /* dropped: source port 0 or 0.0.0.0 */             \
     X(IN_ERRORS, "in_errors")                 /* recvmmsg calls that failed */                    \
+    X(IN_IPV6, "in_ipv6")                     /* datagrams received over IPv6 */                  \
+    X(IPV6_ADDRESSES, "ipv6_addresses")       /* own IPv6 addresses learnt from datagrams */      \
     X(OUT_CALLS, "out_calls")                 /* sendmmsg calls that sent something */            \
     X(OUT_DATAGRAMS, "out_datagrams")                                                             \
     X(OUT_BYTES, "out_bytes")                                                                     \
@@ -99,11 +106,24 @@ typedef struct srp_udp_socket {
     bool df;        /* it sends with DF now; false after srp_udp_prepare() */
 } srp_udp_socket;
 
+/* Our IPv6 addresses, numbered for srp_endpoint.local, so that a response leaves from the address
+ * that the request was sent to. In a full table, a new address replaces the oldest. */
+typedef struct srp_udp_locals {
+    uint32_t added;
+    struct in6_addr address[SRP_UDP_LOCALS];
+} srp_udp_locals;
+
+typedef union srp_udp_address {
+    struct sockaddr_in v4;
+    struct sockaddr_in6 v6;
+} srp_udp_address;
+
 /* Receiving. The caller sets the first group once and calls srp_udp_receiver_init(). */
 typedef struct srp_udp_receiver {
     const srp_udp_calls *calls;
     uint64_t *count;               /* SRP_UDP_COUNT counters */
     const srp_udp_socket *sockets; /* SRP_UDP_SOCKETS sockets */
+    srp_udp_locals *locals;        /* shared by receiver and sender; only IPv6 needs it */
     uint8_t *data;                 /* SRP_UDP_RECEIVED * SRP_UDP_STRIDE bytes */
 
     uint32_t most; /* most messages of the next call: few GRO runs, to fit the processor's cache */
@@ -113,7 +133,7 @@ typedef struct srp_udp_receiver {
     uint16_t socket; /* of the last call */
     struct mmsghdr messages[SRP_UDP_RECEIVED];
     struct iovec vectors[SRP_UDP_RECEIVED];
-    struct sockaddr_in sources[SRP_UDP_RECEIVED];
+    srp_udp_address sources[SRP_UDP_RECEIVED];
     _Alignas(8) uint8_t controls[SRP_UDP_RECEIVED][96];
 } srp_udp_receiver;
 
@@ -132,6 +152,7 @@ typedef struct srp_udp_sender {
     const srp_udp_calls *calls;
     uint64_t *count;         /* SRP_UDP_COUNT counters */
     srp_udp_socket *sockets; /* SRP_UDP_SOCKETS sockets */
+    srp_udp_locals *locals;  /* shared by receiver and sender; only IPv6 needs it */
     bool gso;                /* uses UDP_SEGMENT; false after the kernel has refused it */
     bool small_df;           /* sends small datagrams with DF; false after the kernel refused it */
 
@@ -147,6 +168,7 @@ typedef struct srp_udp_sender {
     struct mmsghdr messages[SRP_UDP_SENT];
     struct iovec vectors[SRP_UDP_SENT];
     struct sockaddr_in destinations[SRP_UDP_SENT];
+    struct sockaddr_in6 destinations6[SRP_UDP_SENT];
     _Alignas(8) uint8_t controls[SRP_UDP_SENT][64];
     struct srp_udp_span {
         uint32_t first, end; /* items of a message; items of other passes may stand between them */

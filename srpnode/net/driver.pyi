@@ -1,3 +1,4 @@
+from collections.abc import Sequence
 from socket import socket
 from typing import Any
 
@@ -13,6 +14,7 @@ class Driver:
         *,
         notify_fd: int = -1,
         calls: Any = None,
+        ipv6: Sequence[socket] = (),
     ) -> None: ...
     def start(self, name: str = "loop") -> None: ...
     def stop(self, timeout_s: float = 1.0) -> bool: ...

@@ -71,6 +71,7 @@ cdef class Driver:
     """Runs one Node over its sockets, in a thread of its own.
 
     main, probe   sockets of srpnode.net.sockets; the caller closes them after the thread has ended
+    ipv6          the IPv6 twins of main and probe, or none
     notify_fd     an eventfd, written when something waits for the application, once per command
     calls         capsule "srp_udp_calls" (cext/udp.h): system calls for fault injection
     """
@@ -85,7 +86,8 @@ cdef class Driver:
     cdef object lock                # one poster at a time
     cdef list posted                # commands that the loop may still use
 
-    def __init__(self, Node node not None, main, probe=None, *, int notify_fd=-1, calls=None):
+    def __init__(self, Node node not None, main, probe=None, *, int notify_fd=-1, calls=None,
+                 ipv6=()):
         self.failure = ""
         self.main = main
         self.bound = main.getsockname()
@@ -96,8 +98,10 @@ cdef class Driver:
         self.posted = []
         probe_fd = -1 if probe is None else probe.fileno()
         self.loop = Loop(node, main.fileno(), probe_fd, notify_fd, calls)
+        for index, twin in enumerate(ipv6):
+            self.loop.add_ipv6(index, twin.fileno())
         self.earlier_drops = {
-            sock: udp.look(sock.fileno()).drops for sock in (main, probe) if sock is not None
+            sock: udp.look(sock.fileno()).drops for sock in (main, probe, *ipv6) if sock is not None
         }
 
     # --- life ---

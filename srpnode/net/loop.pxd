@@ -20,6 +20,7 @@ cdef class Loop:
     cdef object calls               # keeps an injected table of system calls
     cdef mailbox.Mailbox inbox
     cdef udp.Socket sockets[udp.SOCKETS]
+    cdef udp.Locals locals
     cdef udp.Receiver receiver
     cdef udp.Sender sender
     cdef srp.Datagram batch[udp.SENT]
@@ -37,6 +38,7 @@ cdef class Loop:
     cdef bint notified              # since its last command
 
     cdef uint32_t busy_turns        # in which the main socket had datagrams, without a break
+    cdef bint ipv6_busy             # its IPv6 twin filled the last batch
     cdef bint main_watched          # by the epoll
 
     cdef uint32_t unanswered        # balance of datagrams that led to no output
@@ -68,6 +70,8 @@ cdef class Loop:
     cdef void count_handling_time(self) noexcept nogil
     cdef void read_clock(self) noexcept nogil
     cdef int32_t add_socket(self, uint32_t index, int fd) noexcept nogil
+    cdef int add_ipv6(self, uint32_t twin_of, int fd) except -1
+    cdef bint has_room(self) noexcept nogil
     cdef int32_t ask_for_own_address(self, uint32_t index) noexcept nogil
     cdef int32_t set_only_address(self, uint32_t address) noexcept nogil
     cdef int32_t watch(self, uint32_t index, int fd) noexcept nogil

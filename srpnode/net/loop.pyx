@@ -113,6 +113,7 @@ cdef class Loop:
         self.receiver.calls = self.sender.calls = table
         self.receiver.count = self.sender.count = self.count
         self.receiver.sockets = self.sender.sockets = self.sockets
+        self.receiver.locals = self.sender.locals = &self.locals
         self.receiver.data = self.data
         self.sender.small_df = True
         self.sender.gso = udp.can_segment(main)
@@ -121,7 +122,7 @@ cdef class Loop:
 
     def __dealloc__(self):
         cdef int i
-        for i in range(srp.SOCKET_POOL, udp.SOCKETS):
+        for i in range(srp.SOCKET_POOL, udp.IPV6):
             if self.sockets[i].fd >= 0:
                 close(self.sockets[i].fd)
         if self.epoll >= 0:
@@ -149,6 +150,8 @@ cdef class Loop:
         cdef int i, ready = self.wait()
         cdef uint32_t index
         self.serve_socket(srp.SOCKET_MAIN)
+        if self.ipv6_busy:  # both families get the same share under load
+            self.serve_socket(udp.IPV6)
         for i in range(ready):
             index = self.events[i].data.u32
             if index == <uint32_t>WAKE:
@@ -163,6 +166,8 @@ cdef class Loop:
         cdef uint32_t count, sent = 0
         if index == srp.SOCKET_MAIN:
             self.note_main_socket(received > 0)
+        elif index == udp.IPV6:
+            self.ipv6_busy = received >= <int>self.receiver.most
         if received < 0:
             usleep(ERROR_PAUSE_US)
         if received <= 0:
@@ -206,7 +211,7 @@ cdef class Loop:
         A program that sends faster than its link gets -EAGAIN, and tries again.
         """
         if command.kind == commands.PUBLISH or command.kind == commands.STREAM:
-            if not udp.has_room(self.sockets[srp.SOCKET_MAIN].fd):
+            if not self.has_room():
                 return -EAGAIN
         if command.kind >= mailbox.CORE:
             self.notified = False  # the application may have taken what waited for it
@@ -330,6 +335,8 @@ cdef class Loop:
             or self.count[udp.DROP_BUFFER_FULL] != self.output_drops
         self.kernel_drops = buffer.drops
         self.output_drops = self.count[udp.DROP_BUFFER_FULL]
+        if self.ipv6_busy and udp.look(self.sockets[udp.IPV6].fd).half_full:
+            buffer.half_full = True
         if self.end_busy_window() or buffer.half_full or lost:
             self.node.overloaded_at(self.now)
 
@@ -385,6 +392,17 @@ cdef class Loop:
             self.sockets[index].fd = -1
         return error
 
+    cdef int add_ipv6(self, uint32_t twin_of, int fd) except -1:
+        """Serves the prepared IPv6 twin of the main or probe socket. Raises OSError."""
+        check(self.watch(udp.IPV6 + twin_of, fd))
+        self.sockets[udp.IPV6 + twin_of].fd = fd
+        return 0
+
+    cdef bint has_room(self) noexcept nogil:
+        """Whether the main socket and its twin accept more datagrams."""
+        cdef int twin = self.sockets[udp.IPV6].fd
+        return udp.has_room(self.sockets[srp.SOCKET_MAIN].fd) and (twin < 0 or udp.has_room(twin))
+
     cdef int32_t ask_for_own_address(self, uint32_t index) noexcept nogil:
         """Has the kernel tell our address with each datagram, unless only one is possible."""
         cdef udp.Socket *socket = &self.sockets[index]
@@ -395,7 +413,7 @@ cdef class Loop:
         cdef uint32_t i
         cdef int32_t error = 0
         self.only_address = address
-        for i in range(udp.SOCKETS):
+        for i in range(udp.IPV6):
             if self.sockets[i].fd >= 0 and error == 0:
                 error = self.ask_for_own_address(i)
         return error
@@ -411,7 +429,7 @@ cdef class Loop:
         """Opens as many sockets of the hard-NAT pool as there are descriptors for."""
         cdef uint32_t i
         cdef int fd
-        for i in range(srp.SOCKET_POOL, udp.SOCKETS):
+        for i in range(srp.SOCKET_POOL, udp.IPV6):
             fd = udp.open(self.sockets[srp.SOCKET_MAIN].bound, 0)
             if fd < 0:
                 break

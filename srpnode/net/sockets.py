@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import contextlib
 import errno
+import ipaddress
 import os
 import socket
 import time
-from collections.abc import Container, Iterable
+from collections.abc import Callable, Container, Iterable
 
 from srpnode.errors import OperatorError
 from srpnode.net.loop import prepare
@@ -24,24 +25,42 @@ LOW_PORT_REMEDY = (
 
 
 def open_udp(address: str, port: int) -> socket.socket:
-    """A bound and prepared IPv4 socket; with port 0 the system chooses one.
+    """A bound and prepared socket; with port 0 the system chooses one.
 
     Raises OperatorError.
     """
-    sock = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+    family = socket.AF_INET6 if ":" in address else socket.AF_INET
     try:
-        sock.bind((address, port))
-        return _prepared(sock)
+        with contextlib.ExitStack() as on_failure:
+            sock = on_failure.enter_context(socket.socket(family, socket.SOCK_DGRAM))
+            if family == socket.AF_INET6:
+                sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, True)
+            sock.bind((address, port))
+            _prepared(sock)
+            on_failure.pop_all()
+            return sock
     except OSError as error:
-        sock.close()
         raise OperatorError(_bind_problem(address, port, error)) from error
+
+
+def open_twins(
+    address: str,
+    sockets: Iterable[socket.socket],
+    open_one: Callable[[str, int], socket.socket] = open_udp,
+) -> list[socket.socket]:
+    """IPv6 sockets on the ports of these IPv4 sockets: all of them, or OperatorError."""
+    with contextlib.ExitStack() as on_failure:
+        ports = [sock.getsockname()[1] for sock in sockets]
+        twins = [on_failure.enter_context(open_one(address, port)) for port in ports]
+        on_failure.pop_all()
+        return twins
 
 
 class Inherited:
     """Sockets that a previous process left open, kept for us by the service manager.
 
     Each socket tells its own address; the order and the names of the descriptors mean nothing.
-    Descriptors that are not bound IPv4 UDP sockets are left alone.
+    Descriptors that are not bound UDP sockets are left alone.
     """
 
     def __init__(self, fds: Iterable[int]) -> None:
@@ -51,7 +70,7 @@ class Inherited:
             sock = _as_udp(fd)
             if sock is None:
                 continue
-            name: tuple[str, int] = sock.getsockname()
+            name: tuple[str, int] = sock.getsockname()[:2]
             if name in self._sockets:  # a second descriptor of the same port
                 sock.close()
             else:
@@ -93,8 +112,8 @@ def _as_udp(fd: int) -> socket.socket | None:
         sock = socket.socket(fileno=fd)
     except OSError:
         return None
-    kind = (sock.family, sock.type)
-    if kind != (socket.AF_INET, socket.SOCK_DGRAM) or sock.getsockname()[1] == 0:
+    is_udp = sock.family in (socket.AF_INET, socket.AF_INET6) and sock.type == socket.SOCK_DGRAM
+    if not is_udp or sock.getsockname()[1] == 0:
         sock.detach()
         return None
     os.set_inheritable(fd, False)
@@ -103,11 +122,11 @@ def _as_udp(fd: int) -> socket.socket | None:
 
 def _numeric(address: str) -> str:
     """The address as getsockname() writes it."""
-    return socket.inet_ntoa(socket.inet_aton(address)) if address else "0.0.0.0"
+    return str(ipaddress.ip_address(address or "0.0.0.0"))
 
 
 def _bind_problem(address: str, port: int, error: OSError) -> str:
-    where = f"{address}:{port}"
+    where = f"[{address}]:{port}" if ":" in address else f"{address}:{port}"
     if error.errno == errno.EADDRINUSE:
         return f"cannot bind {where}: UDP port {port} is taken; `ss -ulpn` names the process"
     if error.errno == errno.EADDRNOTAVAIL:

@@ -7,6 +7,7 @@ from srpnode.core cimport srp
 cdef extern from "udp.h" nogil:
     enum:
         SOCKETS "SRP_UDP_SOCKETS"
+        IPV6 "SRP_UDP_IPV6"
         RECEIVED "SRP_UDP_RECEIVED"
         SENT "SRP_UDP_SENT"
         STRIDE "SRP_UDP_STRIDE"
@@ -28,16 +29,20 @@ cdef extern from "udp.h" nogil:
         uint32_t bound
         uint32_t local
         bint df
+    ctypedef struct Locals "srp_udp_locals":
+        pass
     ctypedef struct Receiver "srp_udp_receiver":
         const Calls *calls
         uint64_t *count
         const Socket *sockets
+        Locals *locals
         uint8_t *data
         uint32_t most
     ctypedef struct Sender "srp_udp_sender":
         const Calls *calls
         uint64_t *count
         Socket *sockets
+        Locals *locals
         bint gso
         bint small_df
     ctypedef struct Buffer "srp_udp_buffer":

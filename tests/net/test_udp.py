@@ -512,7 +512,7 @@ def test_nothing_is_global_and_nothing_allocates(compile_c: Compile, tmp_path: P
     assert [
         name
         for kind, name in symbols
-        if kind in "bBdDcC" and name not in ("names.0", "srp_udp_kernel")
+        if kind in "bBdDcC" and name.partition(".")[0] not in ("names", "srp_udp_kernel")
     ] == []
     assert {name for kind, name in symbols if kind == "U"} & {
         "malloc",
