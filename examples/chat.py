@@ -5,7 +5,7 @@ python examples/chat.py ROOM NAME HOST:PORT HOST:PORT
 A line goes to the room; /name TEXT goes to one person alone.
 """
 
-from terminal import lines, run
+from terminal import lines, run, show
 
 from srpnode import Encryption, Message, Peer, Subcluster, UnreachableError, network
 
@@ -22,7 +22,7 @@ class Room:
         room.on("#leave", self.left)
 
     def show(self, text: str) -> None:
-        print(text, flush=True)
+        show(text)
 
     def said(self, message: Message) -> None:
         if message.verified:

@@ -22,7 +22,7 @@ async def main(peers: list[str]) -> None:
     greetings = await socket.subcluster(shared_key=shared_key)
 
     # A published message on this subcluster has arrived!
-    greetings.on("hello, world", lambda value: print(value.json(), flush=True))
+    greetings.on("hello, world", lambda value: print(repr(value.json()), flush=True))
 
     # A message will be published into this subcluster
     socket.on("#ready", lambda info: greetings.emit("hello, world", {"language": "english"}))
@@ -30,7 +30,7 @@ async def main(peers: list[str]) -> None:
     # Another peer from this subcluster has directly connected to you.
     @greetings.on("#join")
     def join(peer):
-        peer.on("hello, world", lambda value: print(value.json(), flush=True))
+        peer.on("hello, world", lambda value: print(repr(value.json()), flush=True))
 
     await asyncio.Event().wait()
 

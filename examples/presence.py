@@ -8,7 +8,7 @@ Type a line to change your state: busy, at lunch, …
 import asyncio
 import contextlib
 
-from terminal import lines, run
+from terminal import lines, run, show
 
 from srpnode import Encryption, Message, Peer, network
 
@@ -31,7 +31,7 @@ class Presence:
             return  # an older state that came later
         self.states[message.public_key] = (said["name"], said["state"], message.sent_s)
         if before is None or before[1] != said["state"]:
-            print(f"{said['name']}: {said['state']}", flush=True)
+            show(f"{said['name']}: {said['state']}")
 
 
 async def main(team: str, name: str, *peers: str) -> None:

@@ -1,4 +1,4 @@
-"""The examples' common part: typed lines, usage and errors."""
+"""The examples' common part: typed lines, safe output, usage and errors."""
 
 import asyncio
 import sys
@@ -6,6 +6,12 @@ from collections.abc import AsyncIterator, Callable, Coroutine
 from typing import Any
 
 from srpnode import NetworkError
+from srpnode.terminal import printable
+
+
+def show(text: str) -> None:
+    """Prints one line. Text from other peers can neither control the terminal nor add lines."""
+    print(printable(text).replace("\n", "\\n"), flush=True)
 
 
 async def lines() -> AsyncIterator[str]:
@@ -25,6 +31,6 @@ def run(main: Callable[..., Coroutine[Any, Any, None]], usage: str, words: int) 
     try:
         asyncio.run(main(*sys.argv[1:]))
     except (NetworkError, ValueError, OSError) as error:
-        sys.exit(str(error))
+        sys.exit(printable(str(error)))
     except KeyboardInterrupt:
         sys.exit(130)

@@ -12,9 +12,12 @@ from typing import Any
 
 from rich.console import Console, RenderableType
 from rich.progress import BarColumn, Progress, TaskProgressColumn, TextColumn, TimeRemainingColumn
+from rich.segment import Segments
 from rich.table import Table
 from rich.text import Text
 from rich.theme import Theme
+
+from srpnode.terminal import printable
 
 STYLES = {"fine": "green", "warning": "yellow", "bad": "red", "in": "green", "out": "cyan"}
 PIPE_COLUMNS = 200  # width without a terminal
@@ -43,8 +46,9 @@ def show(options: argparse.Namespace, value: Any, text: RenderableType) -> None:
 
 def write(text: RenderableType) -> None:
     """Prints text for people, without spaces at the ends of lines."""
+    parts = (part._replace(text=printable(part.text)) for part in console.render(text))
     with console.capture() as captured:
-        console.print(text)
+        console.print(Segments(parts), crop=False)
     print("\n".join(line.rstrip() for line in captured.get().split("\n")), end="", flush=True)
 
 
@@ -92,17 +96,17 @@ def meter(part: float, whole: float) -> Text:
 
 
 @contextmanager
-def progress(title: str, total: float) -> Iterator[Callable[..., None]]:
+def progress(title: str, total: float | None) -> Iterator[Callable[..., None]]:
     """Shows a progress bar on a terminal.
 
     Yields a function that updates the bar. It takes the amount done so far, and optionally a title.
     """
     screen = _open_console(stderr=True)
     screen.quiet = not screen.is_terminal
-    done = (TextColumn("{task.description}"), BarColumn(), TaskProgressColumn())
+    done = (TextColumn("{task.description}", markup=False), BarColumn(), TaskProgressColumn())
     left = (TimeRemainingColumn(), TextColumn("left"))
     with Progress(*done, *left, console=screen, transient=True, auto_refresh=False) as bar:
-        task = bar.add_task(title, total=total)
+        task = bar.add_task(printable(title), total=total)
         yield lambda value, now=title: bar.update(
-            task, completed=value, description=now, refresh=True
+            task, completed=value, description=printable(now), refresh=True
         )

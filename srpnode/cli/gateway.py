@@ -16,7 +16,8 @@ START_S = 10.0
 @contextlib.contextmanager
 def running(config: Config, path: str | None) -> Iterator[None]:
     """Runs `srpnode web` with the same configuration. Raises OperatorError."""
-    command = [sys.executable, "-m", "srpnode", "web", *(["-c", path] if path else [])]
+    # Without -P, Python would import a folder srpnode/ from the working directory.
+    command = [sys.executable, "-P", "-m", "srpnode", "web", *(["-c", path] if path else [])]
     with subprocess.Popen(command) as process:
         try:
             _await(config, process)

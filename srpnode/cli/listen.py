@@ -8,9 +8,12 @@ import json
 import sys
 from typing import Any
 
+from srpnode.cli import pipe
 from srpnode.cli.client import Clock, command, describe, member
 from srpnode.errors import OperatorError
 from srpnode.peer.events import Events, Message
+from srpnode.peer.network import Network
+from srpnode.terminal import printable
 
 
 @command
@@ -20,20 +23,47 @@ async def listen(options: argparse.Namespace) -> int:
     async with member(options, clock) as (net, sub):
         events = sub.events(options.event or "#message")
         info = await net.ready(clock.left_s())
-        if not options.raw:
-            place = {"address": info.address, "port": info.port, "natType": info.nat_type}
-            line({"ready": True, "peerId": info.peer_id, **place})
-            sub.on("#join", lambda peer: line({"join": peer.peer_id, "direct": peer.direct}))
-            sub.on("#leave", lambda peer: line({"leave": peer.peer_id, "direct": peer.direct}))
+        if options.raw:
+            return await _write_payloads(options, net, events)
+        place = {"address": info.address, "port": info.port, "natType": info.nat_type}
+        line({"ready": True, "peerId": info.peer_id, **place})
+        sub.on("#join", lambda peer: line({"join": peer.peer_id, "direct": peer.direct}))
+        sub.on("#leave", lambda peer: line({"leave": peer.peer_id, "direct": peer.direct}))
         heard = 0
         while heard != options.count:
             message = await _next(events, options.timeout)
-            if options.raw:
-                await asyncio.to_thread(_write, message)
-            else:
-                line(describe(message))
+            event = describe(message)
+            if part := pipe.read_part(message):
+                event |= {"train": part.pipe_id.hex(), "number": part.number, "last": part.is_last}
+            line(event)
             heard += 1
     return 0
+
+
+async def _write_payloads(options: argparse.Namespace, net: Network, events: Events) -> int:
+    """Writes payloads; a whole pipe counts as one event. Returns 1 if the output is damaged."""
+    last_problem = ""
+
+    def report(problem: str) -> None:
+        nonlocal last_problem
+        if problem != last_problem:
+            print(problem, file=sys.stderr)
+        last_problem = problem
+
+    pipes, complete = pipe.Reorderer(report), 0
+    try:
+        while complete != options.count:
+            message = await _next(events, options.timeout)
+            if net.dropped:
+                report("events were lost because the output is too slow: write to a file instead")
+            for part in pipes.add(message.public_key, message):
+                await asyncio.to_thread(_write, part.data)
+                complete += part.is_last
+    except (OperatorError, asyncio.CancelledError):
+        pipes.close(only_started=False)
+        raise
+    pipes.close(only_started=True)
+    return 1 if last_problem else 0
 
 
 async def _next(events: Events, timeout_s: float | None) -> Message:
@@ -53,5 +83,7 @@ def line(value: Any) -> None:
 
 
 def _write(data: bytes) -> None:
+    if sys.stdout.isatty():
+        data = printable(data.decode(errors="backslashreplace")).encode()
     sys.stdout.buffer.write(data)
     sys.stdout.buffer.flush()

@@ -6,6 +6,7 @@ import sys
 from importlib import import_module
 from pathlib import Path
 
+from srpnode.cli.compat import add_old_options
 from srpnode.cli.grammar import parser
 from srpnode.errors import OperatorError
 
@@ -26,7 +27,7 @@ def main(arguments: list[str] | None = None) -> int:
     try:
         if words[:1] == ["bench"]:
             return bench(words[1:])
-        options = parser().parse_args(words)
+        options = add_old_options(parser()).parse_args(words)
         file, function = SHARED.get(options.command, (options.command, options.command))
         status: int = getattr(import_module(f"srpnode.cli.{file}"), function)(options)
         sys.stdout.flush()

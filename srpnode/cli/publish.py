@@ -1,52 +1,86 @@
-"""The command `srpnode publish`: publishes its argument, or standard input, as one event."""
+"""The command `srpnode publish`: publishes its argument, or standard input of any size."""
 
 from __future__ import annotations
 
 import argparse
 import asyncio
+import os
 import sys
+from collections.abc import AsyncIterator
+from typing import Any
 
+from srpnode.cli import pipe
 from srpnode.cli.client import Clock, command, member
 from srpnode.cli.formatting import progress, show
 from srpnode.daemon.units import amount
+from srpnode.errors import OperatorError
 from srpnode.peer.network import Network
-from srpnode.peer.packing import MESSAGE_BYTES_MAX, PACKET_BYTES
+from srpnode.peer.packing import PACKET_BYTES
 
 PROGRESS_S = 0.2
-
-
-def publish(options: argparse.Namespace) -> int:
-    """Reads the payload, then publishes it. Raises OperatorError."""
-    if options.data in (None, "-"):
-        return _publish(options, sys.stdin.buffer.read(MESSAGE_BYTES_MAX + 1))
-    return _publish(options, options.data.encode())
+STDIN = 0
 
 
 @command
-async def _publish(options: argparse.Namespace, data: bytes) -> int:
+async def publish(options: argparse.Namespace) -> int:
+    """Publishes one event, or several for a long pipe. Raises OperatorError."""
+    result: dict[str, Any] = {"event": options.event, "events": 0, "packets": 0, "bytes": 0}
+    payloads = pipe.split(_read(options.data))
+    payload, size = await anext(payloads)
+    total = size if len(payload) == size else os.fstat(STDIN).st_size or None
     clock = Clock(options.timeout)
     async with member(options, clock, publish_per_minute=options.per_minute) as (net, sub):
-        shown = asyncio.create_task(_show_progress(net, len(data)))
+
+        async def send(payload: bytes, size: int) -> None:
+            timeout_s = options.timeout
+            ids = await sub.emit(options.event, payload, ttl_s=options.ttl, timeout_s=timeout_s)
+            await net.fetch(ids[-1], timeout_s)  # another peer has the last packet
+            result.setdefault("packetId", ids[0].hex())
+            result["events"] += 1
+            result["packets"] += len(ids)
+            result["bytes"] += size
+
+        shown = asyncio.create_task(_show_progress(net, total))
         try:
-            ids = await sub.emit(options.event, data, ttl_s=options.ttl, timeout_s=options.timeout)
+            await send(payload, size)
+            async for payload, size in payloads:
+                await send(payload, size)
         finally:
             shown.cancel()
-        await net.fetch(ids[-1], options.timeout)  # another peer has the last packet
-    result = {
-        "event": options.event,
-        "packets": len(ids),
-        "bytes": len(data),
-        "held": True,
-        "packetId": ids[0].hex(),
-    }
-    packets = f"{len(ids)} packet{'s' if len(ids) != 1 else ''}"
-    show(options, result, f"published {len(data):,} bytes in {packets}; the network holds them")
+    packets = f"{result['packets']} packet{'s' if result['packets'] != 1 else ''}"
+    text = f"published {result['bytes']:,} bytes in {packets}; the network holds them"
+    show(options, {**result, "held": True}, text)
     return 0
 
 
-async def _show_progress(net: Network, size: int) -> None:
+async def _read(argument: str | None) -> AsyncIterator[bytes]:
+    """Yields the argument, or else standard input in chunks. Raises OperatorError."""
+    if argument is not None and argument != "-":
+        yield os.fsencode(argument)
+        return
+    if sys.stdin is None:
+        raise OperatorError("standard input is closed: pass the data as an argument or in a pipe")
+    while chunk := await _read_chunk():
+        yield chunk
+
+
+async def _read_chunk() -> bytes:
+    """Waits in the event loop, because Ctrl-C could not interrupt a thread that blocks in read."""
+    loop, readable = asyncio.get_running_loop(), asyncio.Event()
+    try:
+        loop.add_reader(STDIN, readable.set)
+        await readable.wait()
+    except PermissionError:
+        pass  # epoll refuses regular files, which never block
+    finally:
+        loop.remove_reader(STDIN)
+    return os.read(STDIN, pipe.PART_BYTES)
+
+
+async def _show_progress(net: Network, total: int | None) -> None:
     """Shows how much is sent, until it is cancelled."""
-    with progress(f"publishing {amount(size, 'B')}", size) as show_done:
+    with progress("publishing", total) as show_done:
         while True:
-            show_done(PACKET_BYTES * net.counters()["published"])
+            sent = PACKET_BYTES * net.counters()["published"]
+            show_done(sent, f"publishing {amount(total or sent, 'B')}")
             await asyncio.sleep(PROGRESS_S)

@@ -15,6 +15,7 @@ from srpnode.daemon.units import amount
 from srpnode.errors import OperatorError
 from srpnode.sim import chart, report, scenario
 from srpnode.sim.parallel import Result, run_all
+from srpnode.terminal import printable
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
@@ -29,9 +30,10 @@ def sim(options: argparse.Namespace) -> int:
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, signal.default_int_handler)
     chosen = scenario.load(options.scenario, options.set)
-    title = chosen["title"] or options.scenario
-    if options.svg:
-        chart.check(options.svg)
+    title = printable(chosen["title"] or options.scenario)
+    charts = {kind: file for kind in ("svg", "png") if (file := getattr(options, kind))}
+    for file in charts.values():
+        chart.check(file)
     seeds = range(options.seed, options.seed + options.seeds)
     with progress(title, len(seeds)) as show_done:
         results = run_all(chosen, seeds, options.jobs or os.cpu_count() or 1, show_done)
@@ -42,8 +44,8 @@ def sim(options: argparse.Namespace) -> int:
         print(json.dumps(output))
     else:
         write(text(title, results))
-    if options.svg:
-        with chart.drawing(options.svg, 2) as (size, reach):
+    for kind, file in charts.items():
+        with chart.drawing(file, 2, as_png=kind == "png") as (size, reach):
             draw_size(size, title, results[0])
             draw_reach(reach, results)
     return int(len(results) < len(seeds) or any(result["interrupted"] for result in results))

@@ -37,7 +37,7 @@ class Blocks:
             raise OperatorError(f"there are {RULES_MAX} blocks already")
         self._blocks[what] = time.time() + duration_s
         self._file.write(self._blocks)
-        return {"what": what, "seconds": duration_s}
+        return {"what": what, "seconds": duration_s, "until": self._blocks[what]}
 
     def remove(self, what: str) -> str:
         """Ends a block. Returns what was blocked. Raises OperatorError when there is none."""

@@ -8,10 +8,12 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from srpnode import __version__
+from srpnode.compat import OLD_PEER_KEYS, add_aliases
 from srpnode.config import load as configuration
 from srpnode.daemon import gateway, journal
 from srpnode.daemon import systemd as service
 from srpnode.daemon.addresses import Addresses
+from srpnode.daemon.compat import add_old_status
 from srpnode.daemon.control import Command
 from srpnode.daemon.identities import Identities
 from srpnode.daemon.journal import Journal
@@ -40,7 +42,7 @@ class Commands:
         return {
             "info": lambda _request: self.identities.entries(),
             "status": lambda _request: self.status(),
-            "peers": lambda _request: list(self.identities.each_peer()),
+            "peers": self.peers,
             "overview": self.overview,
             "reload": self.reload,
             "block": self.block,
@@ -55,7 +57,7 @@ class Commands:
             "version": __version__,
             "pid": os.getpid(),
             "uptime": round(time.monotonic() - self._started_s, 3),
-            "identities": [worker.status() for worker in self.identities.workers],
+            "identities": [add_old_status(worker.status()) for worker in self.identities.workers],
             "views": {
                 peer_id: seen
                 for worker in self.identities.workers
@@ -69,6 +71,10 @@ class Commands:
             "blocks": len(self.policy.blocks.rows()),
             "web": gateway.read_status(self.identities.config.web),
         }
+
+    def peers(self, _request: dict[str, Any]) -> list[dict[str, Any]]:
+        """All known peers."""
+        return [add_aliases(row, OLD_PEER_KEYS) for row in self.identities.each_peer()]
 
     def overview(self, _request: dict[str, Any]) -> dict[str, Any]:
         """Peers by NAT type, and the clusters with most peers."""

@@ -15,6 +15,8 @@ from dataclasses import dataclass
 from enum import IntEnum
 from typing import Any, TextIO
 
+from srpnode.terminal import printable
+
 WINDOW_S = 60.0
 SOURCES_MAX = 1_024  # (kind, source) pairs remembered for suppression
 
@@ -161,7 +163,7 @@ class Journal:
             colour = {Level.ERROR: "31", Level.WARNING: "33", Level.NOTICE: "32"}.get(severity, "2")
             name = f"\x1b[{colour}m{name}\x1b[0m"
         with contextlib.suppress(OSError, ValueError):  # a closed terminal must not stop the node
-            line = f"{time.strftime('%H:%M:%S')} {name} {kind.name}: {text}"
+            line = f"{time.strftime('%H:%M:%S')} {name} {kind.name}: {printable(text)}"
             print(line, file=self._stream, flush=True)
 
 

@@ -7,6 +7,8 @@ import time
 from collections.abc import Iterable, Iterator
 from typing import Any
 
+from srpnode.daemon import compat
+
 # Beginning of a figure's place in the status, its metric, the label for the rest of the name, help.
 # The first row that fits decides. A row without a metric leaves the figure out, and says why.
 RULES = (
@@ -55,15 +57,20 @@ def _lines(status: dict[str, Any]) -> Iterator[str]:
     for identity in status["identities"]:
         for part in ("counters", "udp", "gauges"):
             for name, value in identity[part].items():
+                if part == "udp" and name in compat.OLD_UDP:
+                    continue
                 metric, labels = classify(f"{part}.{name}")
                 sample = f'{{identity="{identity["name"]}"{labels}}}', value
                 found.setdefault(metric, []).append(sample)
+    found["events_total"] += compat.old_events(status)
     for _, name, _, text in RULES:
         if name and name in found:
             yield from _metric("srpnode_" + name, text, found[name])
     yield from _handling_times(status["identities"])
     if status["web"]:
         yield from _gateway(status["web"])
+    for old in compat.old_metrics(status):
+        yield from _metric(*old)
 
 
 def _gateway(web: dict[str, Any]) -> Iterator[str]:

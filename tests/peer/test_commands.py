@@ -203,12 +203,6 @@ def test_progress_is_shown_on_a_terminal(via: list[str]) -> None:
         os.close(inside)
 
 
-def test_more_than_one_event_holds_is_refused(via: list[str]) -> None:
-    done = run("publish", "large", *WHERE, *via, data=bytes(9_000_000))
-    assert done.returncode == 1
-    assert b"examples/file_transfer.py" in done.stderr
-
-
 def test_trace_shows_publish_query_and_stream(via: list[str], node: Introducer) -> None:
     done = run("trace", "--json", *WHERE, *via)
     assert done.returncode == 0, (done.stdout, done.stderr)

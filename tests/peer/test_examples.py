@@ -98,6 +98,8 @@ def test_chat_carries_public_and_private_messages(
     bob.says("* alice is here")
     alice.type("good morning")
     bob.says("alice: good morning")
+    alice.type("\x1b[2J")
+    bob.says(r"alice: \x1b[2J")
     bob.type("/alice psst")
     alice.says("(bob): psst")
     bob.type("/carol hello?")
