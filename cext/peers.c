@@ -275,6 +275,14 @@ static void end_membership(srp_peers *t, uint32_t *link)
     member_remove(t, m);
 }
 
+void srp_leave(srp_peers *t, srp_peer *p, uint32_t cluster)
+{
+    uint32_t *link = &p->members;
+    while (*link != SRP_NONE && t->member[*link].cluster != cluster)
+        link = &t->member[*link].peer_next;
+    if (*link != SRP_NONE) end_membership(t, link);
+}
+
 void srp_leave_stale(srp_peers *t, srp_peer *p, uint32_t stale_s)
 {
     for (uint32_t *link = &p->members; *link != SRP_NONE;)

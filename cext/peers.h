@@ -62,7 +62,9 @@ typedef struct srp_peer {
     srp_bucket sync_work; /* limits the ids that we hash for it */
     uint32_t cookie;      /* from its last pong */
     uint8_t sync_pauses;  /* offers of our summary since both summaries were equal */
-    uint8_t padding[48];
+    uint8_t has_sessions; /* according to its last join (presence.pxd) */
+    uint8_t leaves;       /* subclusters that it has left: the next join is no duplicate */
+    uint8_t padding[46];
 } srp_peer;
 
 typedef struct srp_member {
@@ -184,6 +186,7 @@ void srp_release_cluster(srp_peers *t, uint32_t cluster);
 bool srp_add_member(srp_peers *t, srp_peer *p, uint32_t cluster, uint32_t now_s);
 /* Ends memberships that were not renewed since stale_s. */
 void srp_leave_stale(srp_peers *t, srp_peer *p, uint32_t stale_s);
+void srp_leave(srp_peers *t, srp_peer *p, uint32_t cluster);
 bool srp_is_member(const srp_peers *t, const srp_peer *p, uint32_t cluster);
 
 #endif

@@ -4,8 +4,8 @@ The driver runs them between two batches.
 """
 from libc.stdint cimport int32_t, uint8_t, uint32_t, uint64_t
 
-from srpnode.core cimport admission, events, ipv6, membership, output, publish, query, reflection
-from srpnode.core cimport srp, stream, subscriptions, validation
+from srpnode.core cimport admission, custody, events, ipv6, membership, output, presence, publish
+from srpnode.core cimport query, reflection, srp, stream, subscriptions, validation
 from srpnode.core.state cimport Limits, Packet, Rules, State
 
 # Each command has its data, and a result: 0, the named number, or a negative errno.
@@ -24,6 +24,8 @@ cdef enum:
     PUBLISH = 110
     STREAM = 111
     QUERY = 112
+    HAND_OVER = 120             # a publish whose receipt is wanted; it may be repeated
+    DEPART = 121                # none: tells the bootstrap nodes that we stop
 
 cdef enum:
     PEERS_AT_ONCE = 64
@@ -120,6 +122,8 @@ cdef inline int32_t send_own(State *s, uint32_t kind, const uint8_t *data,
     if not membership.read_kept(s, &packet, NULL, at, size):
         return -srp.EINVAL
     output.keep(s, size)
+    if kind == HAND_OVER:
+        return custody.hand_over(s, &packet)
     if kind == PUBLISH:
         return publish.publish(s, &packet)
     return stream.stream(s, &packet) if kind == STREAM else query.ask(s, &packet)
@@ -146,7 +150,9 @@ cdef inline int32_t execute(State *s, uint32_t kind, void *data, uint32_t size) 
         return subscriptions.subscribe(s, <uint8_t *>data, <uint8_t *>data + 32)
     elif kind == LEAVE and size == 64:
         return subscriptions.unsubscribe(s, <uint8_t *>data, <uint8_t *>data + 32)
-    elif PUBLISH <= kind <= QUERY:
+    elif kind == DEPART:
+        presence.send_leave(s, NULL, NULL)
+    elif PUBLISH <= kind <= QUERY or kind == HAND_OVER:
         return send_own(s, kind, <uint8_t *>data, size)
     else:
         return -srp.EINVAL

@@ -27,6 +27,7 @@ cdef enum:
     PACKET = 19                 # Endpoint of the sender, datagram
     STREAMED = 20               # the same
     ANSWERED = 21               # the same
+    CLAIMED = 30                # claim u8 (presence.pxd), peerId, subcluster
 
 ctypedef struct Record:
     uint16_t size               # of the rest

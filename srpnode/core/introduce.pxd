@@ -1,7 +1,8 @@
 """Introduces validated peers to each other, and sends deferred joins."""
-from libc.stdint cimport int64_t, uint8_t, uint16_t, uint32_t, uint64_t
+from libc.stdint cimport int64_t, uint8_t, uint16_t, uint32_t
 
-from srpnode.core cimport counters, membership, output, rate, selection, srp, state, validation
+from srpnode.core cimport counters, membership, output, presence, rate, selection, srp, state
+from srpnode.core cimport validation
 from srpnode.core.state cimport Choice, Deferred, Packet, State
 
 cdef enum:
@@ -66,6 +67,7 @@ cdef inline void echo_later(State *s, Packet *packet, srp.Peer *to, srp.Peer *ab
     output.copy_field(&w, srp.CLUSTER_ID, packet)
     output.copy_field(&w, srp.SUBCLUSTER_ID, packet)
     output.describe(s, &w, about.id, about.nat_type, about.endpoint)
+    presence.set_claim(&w, presence.claim_of(s, about, packet))
     w.draft.hops = srp.HOPS_MAX
     echo.size = <uint16_t>output.write_to(&w, echo.data)
 
@@ -98,6 +100,7 @@ cdef inline bint write_intro(State *s, Introduction *x, output.Writer *w,
     output.copy_field(w, srp.SUBCLUSTER_ID, x.join)
     output.set_field(w, srp.USR1, x.time, x.time_size)
     output.describe(s, w, about.id, about.nat_type, about.endpoint)
+    presence.set_claim(w, presence.claim_of(s, about, x.join))
     w.message.has |= srp.RESPONDER_PEER_ID | srp.IS_RENDEZVOUS
     w.message.truth = srp.IS_RENDEZVOUS if x.is_rendezvous else 0
     srp.copy_id(w.message.responder_peer_id, s.me.peer_id)
@@ -144,19 +147,23 @@ cdef inline bint allow_introduction(State *s, srp.Peer *joiner, srp.Peer *other,
     s.counter[counters.INTRODUCTIONS_FULL] += 1
     return False
 
-cdef inline uint32_t enough_introductions(State *s, uint64_t subcluster) noexcept nogil:
+cdef inline uint32_t enough_introductions(State *s, const Packet *join) noexcept nogil:
     """The number of members that a joiner is introduced to.
 
     These are all members of a small subcluster, and a third of the limit in a large one, where
     further connections bring little. Ordinary peers introduce few, because indexed peers do it.
+    Peers with sessions list who is present, so for them a small subcluster is twice as large.
     """
-    cdef uint32_t at = srp.find_cluster(&s.peers, subcluster)
+    cdef uint32_t at = srp.find_cluster(&s.peers, join.subcluster)
+    cdef uint32_t members = s.peers.cluster[at].members if at != srp.NONE else 0
     cdef uint32_t most = <uint32_t>s.limits.introductions
     if s.subscriptions.count != 0:
         return BY_PEERS
-    if at != srp.NONE and s.peers.cluster[at].members > most + 1:
-        return max(most // 3, <uint32_t>1)
-    return most
+    if members <= most + 1:
+        return most
+    if join.sender.has_sessions and members <= 2 * most + 1:
+        return members - 1
+    return max(most // 3, <uint32_t>1)
 
 cdef inline bint meets_by_pong(const srp.Peer *joiner, const srp.Peer *member) noexcept nogil:
     """Whether the joiner hears of the member only by a pong, which names no cluster.
@@ -183,7 +190,7 @@ cdef inline void introduce_to_members(State *s, Packet *join, bint joined_before
     cdef srp.Peer *other
     start(s, &x, join, False)
     choice.count = 0
-    selection.take_members(s, &choice, join, enough_introductions(s, join.subcluster), met)
+    selection.take_members(s, &choice, join, enough_introductions(s, join), met)
     selection.take_others(s, &choice, OTHERS, met)
     for i in range(choice.count):
         other = choice.peer[i]

@@ -7,8 +7,9 @@ relayed join   it comes from another peer. It goes on to members of its cluster.
 """
 from libc.stdint cimport int64_t, uint16_t, uint32_t, uint64_t
 
-from srpnode.core cimport counters, dedup, introduce, ipv6, membership, output, peers, publish
-from srpnode.core cimport punch, rate, selection, srp, state, subscriptions, sync, validation
+from srpnode.core cimport counters, dedup, introduce, ipv6, membership, output, peers, presence
+from srpnode.core cimport publish, punch, rate, selection, srp, state, subscriptions, sync
+from srpnode.core cimport validation
 from srpnode.core.state cimport Choice, Deferred, Packet, State, Subscription
 
 cdef enum:
@@ -46,7 +47,7 @@ cdef inline uint64_t direct_key(State *s, const Packet *packet) noexcept nogil:
     if srp.has(m, srp.RENDEZVOUS_REQUESTER_PEER_ID):
         words[1] ^= srp.hash(&s.key, m.rendezvous_requester_peer_id, 32)
         joiner = srp.peer_named(&s.peers, m.rendezvous_requester_peer_id)
-    words[3] = joiner.cookie if joiner != NULL else 0
+    words[3] = joiner.cookie | <uint64_t>joiner.leaves << 32 if joiner != NULL else 0
     return srp.hash(&s.key, words, sizeof(words))
 
 cdef inline bint drop_repeated(State *s, const Packet *packet) noexcept nogil:
@@ -170,6 +171,7 @@ cdef inline void on_direct_join(State *s, Packet *packet) noexcept nogil:
         if not p.flags & srp.PEER_INDEXED:
             validation.park_and_ask(s, packet)
         return
+    presence.note_own_claim(s, packet)
     if drop_repeated(s, packet):
         if not srp.has(&packet.message, srp.RENDEZVOUS_REQUESTER_PEER_ID):
             ask_for_restart(s, packet)
@@ -320,6 +322,7 @@ cdef inline void on_join(State *s, Packet *packet) noexcept nogil:
             ask_for_restart(s, packet)
         return
     if packet.frame.hops > 1:
+        presence.note_relayed_claim(s, packet)
         on_relayed_join(s, packet)
     else:
         on_direct_join(s, packet)

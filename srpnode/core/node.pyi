@@ -14,6 +14,8 @@ LEAVE: int
 PUBLISH: int
 STREAM: int
 QUERY: int
+HAND_OVER: int
+DEPART: int
 PEERS_BYTES: int
 GAUGES_BYTES: int
 LIMIT_DEFAULTS: dict[str, int]

@@ -386,6 +386,8 @@ LEAVE = commands.LEAVE
 PUBLISH = commands.PUBLISH
 STREAM = commands.STREAM
 QUERY = commands.QUERY
+HAND_OVER = commands.HAND_OVER
+DEPART = commands.DEPART
 PEERS_BYTES = sizeof(commands.PeersQuestion)
 GAUGES_BYTES = sizeof(commands.Gauges)
 
@@ -544,6 +546,8 @@ cdef tuple unpack_event(int kind, bytes body):
         return unpack_log_event(kind, body)
     if kind == events.LEFT:
         return "leave", body
+    if kind == events.CLAIMED:
+        return "claim", body[1:33], body[33:], body[0]
     if kind in PACKET_EVENTS:
         return PACKET_EVENTS[kind], body[size:], read_endpoint(at)
     if kind == events.JOINED:
@@ -566,6 +570,7 @@ def unpack_events(data):
     ("ready", nat_type, endpoint, reflectors), each reflector: (its endpoint, where it sees us,
     whether it reached our probe socket);
     ("join", peer_id, cluster, subcluster, nat_type, direct, endpoint); ("leave", peer_id);
+    ("claim", peer_id, subcluster, claim), see presence.pxd;
     ("packet", datagram, endpoint) with where it came from, likewise "stream" and "answer".
     """
     cdef bytes copy = bytes(data)

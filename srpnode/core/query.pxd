@@ -11,7 +11,9 @@ cdef enum:
     OURS = 0                    # route of our own questions; no handle is 0
     # Values of usr4.
     QUESTION = 1
+    QUESTION_DIGIT = 49         # "1"
     ANSWER_DIGIT = 50           # "2"
+    RECEIPT = 1                 # in usr2: the answer needs no payload
     TWINS = 4                   # most packets in an answer; packets may have the same packetId
 
 cdef inline uint64_t question_key(State *s, Packet *packet) noexcept nogil:
@@ -79,6 +81,25 @@ cdef inline bint answer(State *s, Packet *question) noexcept nogil:
     s.counter[counters.QUERIES_ANSWERED] += sent != 0
     return sent != 0
 
+cdef inline bint wants_receipt(const Packet *question) noexcept nogil:
+    cdef srp.Span mark = question.frame.field[srp.USR2]
+    return mark.len == 1 and question.data[mark.at] == RECEIPT \
+        and srp.has(&question.message, srp.WANTED_ID)
+
+cdef inline void send_receipt(State *s, Packet *question) noexcept nogil:
+    """Confirms that a packet has been in the cache. The receipt is smaller than the query."""
+    cdef output.Writer w
+    cdef uint8_t mark = ANSWER_DIGIT
+    cdef uint8_t *at = output.reserve(s)
+    if at == NULL or srp.store_find(&s.cache, question.message.wanted_id) == srp.NONE:
+        return
+    output.start(&w, srp.QUERY)
+    output.set_field(&w, srp.PACKET_ID, question.message.wanted_id, 32)
+    output.copy_field(&w, srp.USR3, question)
+    output.set_field(&w, srp.USR4, &mark, 1)
+    s.counter[counters.QUERIES_ANSWERED] += \
+        output.reply(s, question, at, srp.encode(&w.draft, at, srp.DATAGRAM_MAX))
+
 cdef inline void on_question(State *s, Packet *packet) noexcept nogil:
     """Answers a question from the cache, or relays it.
 
@@ -88,6 +109,9 @@ cdef inline void on_question(State *s, Packet *packet) noexcept nogil:
     cdef int64_t asked_ms = srp.read_decimal(packet.data + stamp.at, stamp.len)
     cdef uint64_t key = question_key(s, packet)
     if not validation.require_cookie(s, packet):
+        return
+    if wants_receipt(packet):
+        send_receipt(s, packet)
         return
     if asked_ms >= 0 and asked_ms < s.now.wall_ms - MAX_AGE_MS:
         state.drop(s, counters.DROP_STALE)
@@ -141,6 +165,9 @@ cdef inline void on_query(State *s, Packet *packet) noexcept nogil:
     else:
         on_answer(s, packet)
 
+cdef inline void expect_answer(State *s, uint64_t key) noexcept nogil:
+    srp.recent_add(&s.routes, key, s.now.ms, state.keep_alives_ms(s, ROUTE_KEEP_ALIVES), OURS)
+
 cdef inline int ask(State *s, Packet *packet) noexcept nogil:
     """Sends a question of the application. Returns the number of receivers, or -EINVAL.
 
@@ -151,6 +178,5 @@ cdef inline int ask(State *s, Packet *packet) noexcept nogil:
         return -srp.EINVAL
     key = question_key(s, packet)
     dedup.remember(s, &s.dedup.others, key, state.keep_alives_ms(s, ROUTE_KEEP_ALIVES))
-    srp.recent_add(&s.routes, key, s.now.ms,
-                   state.keep_alives_ms(s, ROUTE_KEEP_ALIVES), OURS)
+    expect_answer(s, key)
     return <int>relay(s, packet)

@@ -10,8 +10,9 @@ Each refusal has a counter of its own (cext/counters.h).
 """
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
-from srpnode.core cimport admission, counters, ipv6, join, membership, ping, publish, punch, query
-from srpnode.core cimport rate, reflection, selection, srp, state, stream, sync, validation
+from srpnode.core cimport admission, counters, ipv6, join, membership, ping, presence, publish
+from srpnode.core cimport punch, query, rate, reflection, selection, srp, state, stream, sync
+from srpnode.core cimport validation
 from srpnode.core.state cimport Packet, Parked, Prefetch, State
 
 cdef enum:
@@ -124,6 +125,7 @@ cdef inline void handle_validated(State *s, Packet *packet) noexcept nogil:
     elif packet.frame.type == srp.QUERY:
         query.on_query(s, packet)
     elif packet.frame.type == srp.INTRO:
+        presence.note_relayed_claim(s, packet)
         punch.on_intro(s, packet)
 
 cdef inline void handle_unvalidated(State *s, Packet *packet) noexcept nogil:

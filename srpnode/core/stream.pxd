@@ -1,7 +1,8 @@
 """Streams: packets for a single peer. Peers without a direct path use us as their proxy."""
 from libc.stdint cimport uint8_t
 
-from srpnode.core cimport counters, dedup, events, output, publish, punch, srp, state, validation
+from srpnode.core cimport counters, dedup, events, output, presence, publish, punch, srp, state
+from srpnode.core cimport validation
 from srpnode.core.state cimport Packet, Proxied, State
 
 cdef enum:
@@ -38,6 +39,9 @@ cdef inline void on_stream(State *s, Packet *packet) noexcept nogil:
             events.tell_packet(s, events.STREAMED, packet)
         return
     if to.len != 32:
+        if presence.is_leave(s, packet):
+            presence.on_leave(s, packet)
+            return
         p = NULL
     elif p == NULL or not srp.is_named(p, name):
         p = s.last_receiver = srp.peer_named(&s.peers, name)

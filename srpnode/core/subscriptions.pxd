@@ -1,7 +1,8 @@
 """The subclusters that our application joined, and the joins that we send for them."""
 from libc.stdint cimport int64_t, uint8_t, uint32_t
 
-from srpnode.core cimport counters, ipv6, membership, output, selection, srp, state, validation
+from srpnode.core cimport counters, ipv6, membership, output, presence, selection, srp, state
+from srpnode.core cimport validation
 from srpnode.core.state cimport Choice, Packet, State, Subscription
 
 cdef enum:
@@ -83,6 +84,7 @@ cdef inline int unsubscribe(State *s, const uint8_t *cluster,
     cdef Subscription *own = membership.find_subscription(s, cluster, subcluster)
     if own == NULL:
         return -srp.ENOENT
+    presence.send_leave(s, cluster, subcluster)
     own.used = False
     s.subscriptions.count -= 1
     return 0
@@ -92,6 +94,7 @@ cdef inline int unsubscribe(State *s, const uint8_t *cluster,
 cdef inline void start_join(State *s, output.Writer *w, const Subscription *own) noexcept nogil:
     output.start(w, srp.JOIN)
     output.set_clusters(w, own.cluster_id, own.subcluster_id)
+    presence.set_claim(w, presence.SESSIONS)
     output.describe(s, w, s.me.peer_id, s.me.nat_type, ipv6.own(s))
 
 cdef inline void send_join(State *s, Subscription *own) noexcept nogil:

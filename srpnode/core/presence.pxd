@@ -1,0 +1,102 @@
+"""Presence: which peers have joined a subcluster themselves, and which have left.
+
+claim    one byte in usr3 of a join or an introduction, about the peer that it describes. Nodes also
+         introduce peers of other subclusters, so an introduction alone shows no membership.
+leave    a stream without a receiver, with "leave" in usr1 and the receiver's cookie. It ends the
+         membership that it names, or else the whole connection.
+"""
+from libc.stdint cimport uint8_t, uint32_t
+
+from srpnode.core cimport counters, events, membership, output, selection, srp, validation
+from srpnode.core.state cimport Packet, State, Subscription
+
+cdef enum:
+    UNKNOWN = 0
+    STRANGER = 1                # has not joined this subcluster
+    BEST_EFFORT = 2             # has joined, and cannot prove that it has the key
+    SESSIONS = 3                # has joined, and proves it in a handshake (peer/roster.py)
+
+cdef enum:
+    LEAVE_BYTES = 5
+    LEAVE_COPIES = 2
+
+# --- claims ---
+
+cdef inline uint8_t read_claim(const Packet *packet) noexcept nogil:
+    cdef srp.Span field = packet.frame.field[srp.USR3]
+    if field.len != 1 or packet.data[field.at] > SESSIONS:
+        return UNKNOWN
+    return packet.data[field.at]
+
+cdef inline void set_claim(output.Writer *w, uint8_t claim) noexcept nogil:
+    cdef const char *claims = b"\x00\x01\x02\x03"
+    output.set_field(w, srp.USR3, <const uint8_t *>claims + claim, 1)
+
+cdef inline uint8_t claim_of(State *s, const srp.Peer *p, const Packet *join) noexcept nogil:
+    """What we know about a peer and the subcluster of a join."""
+    if p != join.sender and not membership.has_joined(s, p, join):
+        return STRANGER
+    return SESSIONS if p.has_sessions else BEST_EFFORT
+
+cdef inline void report(State *s, const Packet *packet, uint8_t claim) noexcept nogil:
+    cdef const Subscription *own = membership.subscription_of(s, packet)
+    cdef events.Record r
+    if own == NULL or not srp.has(&packet.message, srp.REQUESTER_PEER_ID):
+        return
+    r = events.begin(events.CLAIMED)
+    events.add(&r, &claim, 1)
+    events.add(&r, packet.message.requester_peer_id, 32)
+    events.put(s, &r, own.subcluster_id, 32)
+
+cdef inline void note_own_claim(State *s, const Packet *join) noexcept nogil:
+    """A peer has sent us its own join."""
+    join.sender.has_sessions = read_claim(join) == SESSIONS
+    report(s, join, claim_of(s, join.sender, join))
+
+cdef inline void note_relayed_claim(State *s, Packet *packet) noexcept nogil:
+    """An introduction or a relayed join describes a peer. Only bootstrap nodes are believed."""
+    if s.events.for_program and packet.sender.flags & srp.PEER_INDEXED \
+            and (validation.check_cookie(s, packet)
+                 or not packet.sender.flags & srp.PEER_SENDS_COOKIE):
+        report(s, packet, read_claim(packet))
+
+# --- leaving ---
+
+cdef inline bint is_leave(State *s, Packet *packet) noexcept nogil:
+    """Whether a stream without a receiver is an authentic leave."""
+    cdef srp.Span word = packet.frame.field[srp.USR1]
+    return word.len == LEAVE_BYTES \
+        and srp.memcmp(packet.data + word.at, <const char *>b"leave", LEAVE_BYTES) == 0 \
+        and srp.is_at(packet.sender, packet.source) \
+        and not packet.sender.flags & srp.PEER_INDEXED and validation.check_cookie(s, packet)
+
+cdef inline void on_leave(State *s, Packet *packet) noexcept nogil:
+    """Ends a membership, or forgets the peer."""
+    cdef srp.Peer *p = packet.sender
+    selection.end_runs(s)
+    membership.find_clusters(s, packet)
+    p.leaves += 1
+    if packet.subcluster != 0:
+        srp.leave(&s.peers, p, srp.find_cluster(&s.peers, packet.subcluster))
+        return
+    s.counter[counters.DEPARTURES] += 1
+    events.log(s, events.GONE, 0, p.endpoint, p.id)
+    if s.subscriptions.count != 0 and p.flags & srp.PEER_NAMED:
+        events.tell_left(s, p.id)
+    srp.remove_peer(&s.peers, p)
+    packet.sender = NULL
+
+cdef inline void send_leave(State *s, const uint8_t *cluster,
+                            const uint8_t *subcluster) noexcept nogil:
+    """Tells the bootstrap nodes that we leave a subcluster, or the network if both IDs are NULL."""
+    cdef output.Writer w
+    cdef uint8_t data[srp.DATAGRAM_MAX]
+    cdef uint32_t i, size
+    output.start(&w, srp.STREAM)
+    output.set_new_id(s, &w)
+    output.set_clusters(&w, cluster, subcluster)
+    output.set_field(&w, srp.USR1, <const uint8_t *><const char *>b"leave", LEAVE_BYTES)
+    size = srp.encode(&w.draft, data, sizeof(data))
+    for i in range(LEAVE_COPIES * s.peers.indexed_count):
+        output.send_with_cookie(s, &s.peers.peer[s.peers.indexed[i // LEAVE_COPIES]], data, size,
+                                output.URGENT)
