@@ -61,6 +61,9 @@ class Host:
         ids = await self.subclusters[client, subcluster].emit(event, b64decode(data))
         return {"packetIds": [packet_id.hex() for packet_id in ids]}
 
+    async def stream(self, client: str, subcluster: str, event: str, data: str, to: str) -> None:
+        await self.subclusters[client, subcluster].peers[to].emit(event, b64decode(data))
+
 
 async def main() -> None:
     """Serves requests, lines of JSON, until standard input ends."""
