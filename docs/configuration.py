@@ -8,15 +8,18 @@ from pathlib import Path
 from typing import Any
 
 from srpnode.config.keys import Key, entries, keys
-from srpnode.config.schema import DEFAULT_FILE, Config, Listen, Peer, default_listen
-from srpnode.config.validate import number
+from srpnode.config.schema import DEFAULT_FILE, Config, Listen, default_listen
+from srpnode.config.values import number
 
 WIDTH = 100
+ORDER = {"limits": 1, "listen": 2, "web": 3, "control": 4}  # long or rarely changed tables go last
 INTRODUCTION = (
-    "Configuration of srpnode. Every key is shown with its default: remove the # before it to "
-    "change it. `srpnode check` validates this file, `systemctl reload srpnode` applies it to the "
-    "running node. Files {file}.d/*.toml are read after it, in the order of their names: a later "
-    "value wins, a later [[listen]] or [[peer]] replaces all earlier ones. See srpnode.toml(5)."
+    "srpnode configuration; see srpnode.toml(5). Most servers need only advertise, [[peer]], "
+    "[cache] and [access], which come first, and perhaps the quota at the top of [limits].",
+    'Keys are shown with their defaults: remove the # to change one. Units work: "64MB", "2h", '
+    '"100Mbit/s". `srpnode check` validates this file and `systemctl reload srpnode` applies it. '
+    f"Drop-ins in {DEFAULT_FILE}.d/*.toml are read afterwards, in name order: a later value wins, "
+    "and a later [[table]] list replaces the earlier one.",
 )
 
 
@@ -76,30 +79,21 @@ def configuration_text() -> str:
     """conf/srpnode.toml: every key with its default, commented out and explained; it means the same
     without these #.
     """
-    lines = [*_comment(INTRODUCTION.format(file=DEFAULT_FILE)), ""]
-    lines += [*_assignments(Config), ""]
-    first, second = default_listen()
-    lines += [
-        *_comment(describe(Listen)),
-        "#[[listen]]",
-        *_assignments(Listen, first),
-        "",
-        "#[[listen]]",
-    ]
-    lines += [*_assignments(Listen, second, explained=False), ""]
-    lines += [*_comment(describe(Peer) + " None by default; an example:"), "##[[peer]]"]
-    lines += [
-        "#" + line if line.startswith("#") and not line.startswith("# ") else line
-        for line in _assignments(Peer)
-    ]
-    for table in entries(Config):
-        if not table.known and not table.array:
-            lines += [
-                "",
-                *_comment(describe(table.kind)),
-                f"[{table.name}]",
-                *_assignments(table.kind),
-            ]
+    lines = [line for paragraph in INTRODUCTION for line in (*_comment(paragraph), "")]
+    lines += _assignments(Config)
+    for table in sorted(entries(Config), key=lambda entry: ORDER.get(entry.name, 0)):
+        if table.known:
+            continue
+        lines += ["", *_comment(describe(table.kind))]
+        if table.kind is Listen:
+            first, second = default_listen()
+            lines += ["#[[listen]]", *_assignments(Listen, first), ""]
+            lines += ["#[[listen]]", *_assignments(Listen, second, explained=False)]
+        elif table.array:
+            lines += ["# None by default; an example:", f"##{table.header}"]
+            lines += [t if t.startswith("# ") else f"#{t}" for t in _assignments(table.kind)]
+        else:
+            lines += [table.header, *_assignments(table.kind)]
     return "\n".join(lines) + "\n"
 
 

@@ -22,7 +22,13 @@ BELOW = {
     "config": set(),
     "core": set(),
 }
-FOR_ALL = {"srpnode.compat", "srpnode.terminal", "srpnode.errors", "srpnode.__version__"}
+FOR_ALL = {
+    "srpnode.parse",
+    "srpnode.compat",
+    "srpnode.terminal",
+    "srpnode.errors",
+    "srpnode.__version__",
+}
 CYTHON_IMPORT = re.compile(r"^\s*from\s+(srpnode[\w.]*)\s+c?import\s+(\([^)]*\)|.*)", re.MULTILINE)
 
 Graph = dict[str, set[str]]

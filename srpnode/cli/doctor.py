@@ -42,8 +42,9 @@ SYSCTLS = (
 )
 
 CONNTRACK_REMEDY = (
-    "exempt the ports: `notrack` for their udp in a raw prerouting chain of nftables, "
-    "or raise net.netfilter.nf_conntrack_max"
+    "exempt the ports: in nftables chains of priority raw, `udp dport 3511-3514 notrack` in "
+    "prerouting and `udp sport 3511-3514 notrack` in output; or raise "
+    "net.netfilter.nf_conntrack_max"
 )
 
 Endpoint = tuple[str, int]

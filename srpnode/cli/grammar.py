@@ -5,42 +5,65 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from srpnode import __version__
+from srpnode import __version__, parse
 from srpnode.config.schema import DEFAULT_FILE
 from srpnode.sim import SHIPPED
 
 Option = tuple[tuple[str, ...], dict[str, Any]]
 
 
-def seconds(text: str) -> float:
-    """A positive time, for argparse."""
-    try:
-        value = float(text)
-    except ValueError:
-        value = 0.0
-    if not 0 < value <= 86_400:
-        problem = f"must be more than 0, at most 86400 seconds, not {text!r}"
-        raise argparse.ArgumentTypeError(problem)
-    return value
+def reader(read: Callable[[str], Any]) -> Callable[[str], Any]:
+    """Adapts a parser of srpnode.parse, so that argparse shows its error message."""
+
+    def read_argument(text: str) -> Any:
+        try:
+            return read(text)
+        except parse.InputError as error:
+            raise argparse.ArgumentTypeError(str(error)) from None
+
+    return read_argument
 
 
-def endpoint(text: str) -> tuple[str, int]:
-    """(host, port) of HOST:PORT, for argparse."""
-    host, _, port = text.rpartition(":")
-    if not host or not port.isascii() or not port.isdigit() or not 1 <= int(port) <= 65535:
-        raise argparse.ArgumentTypeError(f"must be HOST:PORT, not {text!r}")
-    return host, int(port)
+def duration(high_s: int) -> Callable[[str], Any]:
+    """Returns a reader of positive durations in seconds, such as 30 or 2h."""
+
+    def read(text: str) -> float:
+        value = parse.seconds(text)
+        if not 0 < value <= high_s:
+            raise parse.InputError(f"more than 0 and at most {high_s} seconds", text)
+        return value if value % 1 else int(value)
+
+    return reader(read)
 
 
-def integer(low: int, high: int) -> Callable[[str], int]:
-    """Returns a reader of integers in that range, for argparse."""
+def integer(low: int, high: int, kind: Callable[[str], int] = parse.count) -> Callable[[str], Any]:
+    """Returns a reader of integers in that range. `kind` parses their unit."""
 
     def read(text: str) -> int:
-        if not text.isascii() or not text.isdigit() or not low <= int(text) <= high:
-            raise argparse.ArgumentTypeError(f"must be {low} to {high}, not {text!r}")
-        return int(text)
+        if not low <= kind(text) <= high:
+            raise parse.InputError(f"{low} to {high}", text)
+        return kind(text)
 
-    return read
+    return reader(read)
+
+
+@reader
+def endpoint(text: str) -> tuple[str, int]:
+    """(host, port) of HOST[:PORT]."""
+    host, port = parse.endpoint(text)
+    return host, port or parse.DEFAULT_PORTS[0]
+
+
+@reader
+def endpoints(text: str) -> list[tuple[str, int]]:
+    """(host, port) of each bootstrap node in a list of HOST[:PORT], or in `info` output."""
+    entries = parse.bootstrap(text, "")
+    if not entries:
+        raise parse.InputError("HOST or HOST:PORT", text)
+    return [(entry["address"], entry["port"]) for entry in entries]
+
+
+seconds = duration(86_400)
 
 
 def option(words: str, text: str, kind: Any = str, default: Any = None, **more: Any) -> Option:
@@ -52,17 +75,21 @@ def option(words: str, text: str, kind: Any = str, default: Any = None, **more: 
 
 
 COUNT = integer(1, 1_000_000)
-DEFAULT = f"{DEFAULT_FILE}, or embedded defaults when that does not exist"
-CONFIG = option("-c --config FILE", f"configuration; {DEFAULT}")
+PER_MINUTE = integer(0, 1_000_000, lambda text: parse.rate(text, 60))
+BLOCK_TIME = duration(366 * 86_400)
+DEFAULT = f"{DEFAULT_FILE}, or embedded defaults if that does not exist"
+CONFIG = option("-c --config FILE", f"configuration file (default: {DEFAULT})")
 JSON = option("--json", "print JSON")
 NODE = (CONFIG, JSON)
 MANY: dict[str, Any] = {"action": "append", "default": []}
-VIA = "a peer to start from; at least two, so give it twice"
+NODES: dict[str, Any] = {"kind": endpoints, "action": "extend", "default": []}
+VIA = "bootstrap node: HOST for both default ports, or HOST:PORT; repeat it or use commas"
+SUBCLUSTER = "subcluster name, also the shared secret: anyone who knows it can read and publish"
 MEMBER = (
     JSON,
-    option("--via HOST:PORT", VIA, endpoint, required=True, **MANY),
-    option("--cluster NAME", "the application", required=True),
-    option("--subcluster NAME", "the part of it; whoever knows it reads", required=True),
+    option("--via HOST", VIA, required=True, **NODES),
+    option("--cluster NAME", "cluster name, which identifies the application", required=True),
+    option("--subcluster NAME", SUBCLUSTER, required=True),
 )
 SCENARIO = f"a TOML file, or one of {', '.join(sorted(SHIPPED))}"
 
@@ -70,97 +97,109 @@ SCENARIO = f"a TOML file, or one of {', '.join(sorted(SHIPPED))}"
 COMMANDS: dict[str, tuple[str, tuple[Option, ...]]] = {
     "run": (
         "run the node in the foreground",
-        (CONFIG, option("--web", "and the gateway for browsers")),
+        (CONFIG, option("--web", "also run the browser gateway")),
     ),
-    "web": ("run the gateway for browsers in the foreground", (CONFIG,)),
-    "check": ("validate the configuration", NODE),
-    "info": ("print the node's identities, as an application lists them", NODE),
-    "status": ("show what the running node does", NODE),
-    "peers": ("list the peers that the running node knows", NODE),
+    "web": ("run the browser gateway in the foreground", (CONFIG,)),
+    "check": (
+        "validate the configuration",
+        (*NODE, option("--print", "print the effective configuration")),
+    ),
+    "info": (
+        "print the node's bootstrap entries for applications",
+        (*NODE, option("--toml", "print peer tables for another node's configuration")),
+    ),
+    "status": ("show the health and counters of the running node", NODE),
+    "peers": ("list the peers of the running node", NODE),
     "top": (
-        "watch the running node; q ends it",
-        (*NODE, option("-n --frames N", "end after N frames", COUNT)),
+        "show live traffic of the running node; q quits",
+        (*NODE, option("-n --frames N", "exit after N frames", COUNT)),
     ),
     "doctor": (
-        "find out what is wrong, and what to do about it",
-        (*NODE, option("--via HOST:PORT", "a peer that looks from outside", endpoint, **MANY)),
+        "diagnose the node and suggest remedies",
+        (*NODE, option("--via HOST", "a node on another machine, to test reachability", **NODES)),
     ),
-    "reload": ("have the running node read its configuration again", NODE),
+    "reload": ("apply configuration changes to the running node", NODE),
     "block": (
-        "have the running node refuse a prefix or a cluster for a while",
+        "temporarily block an address, a prefix or a cluster",
         (
             *NODE,
-            option("what WHAT", "an IPv4 address, a prefix or a cluster's id"),
-            option("--for SECONDS", "how long (3600)", COUNT, 3600, dest="seconds"),
+            option("what WHAT", "an IP address, a prefix or a cluster ID"),
+            option("--for TIME", "duration (default: 1h)", BLOCK_TIME, 3600, dest="seconds"),
         ),
     ),
     "unblock": (
-        "end a block before its time",
-        (*NODE, option("what WHAT", "as it was blocked")),
+        "remove a block",
+        (*NODE, option("what WHAT", "the blocked address, prefix or cluster ID")),
     ),
-    "blocks": ("list what is blocked, and for how long", NODE),
+    "blocks": ("list the active blocks", NODE),
     "ping": (
-        "measure round trips to a peer, and show where it sees us",
+        "measure the round-trip time to a peer, and show our public endpoint",
         (
             JSON,
-            option("peer HOST:PORT", "any peer", endpoint),
-            option("-n --count N", "how many pings (3)", COUNT, 3),
-            option("--timeout SECONDS", "for each answer (2)", seconds, 2.0),
+            option("peer HOST", "a node or peer: HOST for port 3511, or HOST:PORT", endpoint),
+            option("-n --count N", "number of pings (default: 3)", COUNT, 3),
+            option("--timeout TIME", "timeout per ping (default: 2s)", seconds, 2.0),
         ),
     ),
     "publish": (
-        "publish an event, as any application would",
+        "publish an event to a subcluster",
         (
             *MEMBER,
-            option("event EVENT", "its name"),
-            option("data DATA", "a text; - or nothing: standard input", nargs="?"),
-            option("--ttl SECONDS", "how long peers keep it (21600)", seconds),
-            option("--per-minute N", "packets; 0: as fast as can be", integer(0, 1_000_000)),
-            option("--timeout SECONDS", "without any progress (30)", seconds, 30.0),
+            option("event EVENT", "event name"),
+            option("data DATA", "payload; standard input if omitted or -", nargs="?"),
+            option("--ttl TIME", "how long the event stays cached (default: 6h)", seconds),
+            option("--per-minute N", "packet rate limit; 0 disables it", PER_MINUTE),
+            option(
+                "--timeout TIME",
+                "fail after this long without progress (default: 30s)",
+                seconds,
+                30.0,
+            ),
         ),
     ),
     "listen": (
         "print a JSON line for each event",
         (
             *MEMBER,
-            option("event EVENT", "only those of this name", nargs="?"),
-            option("--raw", "write the bytes, as publish read them"),
-            option("-n --count N", "end after N events", COUNT),
-            option("--timeout SECONDS", "end when nothing comes for so long", seconds),
+            option("event EVENT", "print only events with this name", nargs="?"),
+            option("--raw", "write only the payload bytes"),
+            option("-n --count N", "exit after N events", COUNT),
+            option("--timeout TIME", "exit after this long without an event", seconds),
         ),
     ),
     "nat": (
-        "find out our NAT type, and who says so",
+        "discover the NAT type of this machine",
         (
             JSON,
-            option("--via HOST:PORT", VIA, endpoint, **MANY),
-            option("--timeout SECONDS", "in all (15)", seconds, 15.0),
+            option("--via HOST", VIA, **NODES),
+            option("--timeout TIME", "overall timeout (default: 15s)", seconds, 15.0),
         ),
     ),
     "trace": (
-        "show how a packet flows: hops, peers, times",
-        (*MEMBER, option("--timeout SECONDS", "for each step (15)", seconds, 15.0)),
+        "trace a published packet: hops, peers and latency",
+        (*MEMBER, option("--timeout TIME", "timeout per step (default: 15s)", seconds, 15.0)),
     ),
     "sim": (
         "simulate networks on the node's own core; a seed gives the same run on every machine",
         (
             JSON,
             option("scenario SCENARIO", SCENARIO),
-            option("--seed N", "of the first run (1)", integer(0, 2**63 - 1), 1),
-            option("--seeds K", "number of runs, with seeds N, N + 1, … (1)", COUNT, 1),
-            option("--jobs J", "runs at the same time; one for each processor", COUNT),
-            option("--set KEY=VALUE", "replace a key, such as peers.count=50", **MANY),
-            option("--svg FILE", "draw size and reach over time", Path),
+            option("--seed N", "seed of the first run (default: 1)", integer(0, 2**63 - 1), 1),
+            option("--seeds K", "number of runs, with seeds N, N + 1, … (default: 1)", COUNT, 1),
+            option("--jobs J", "parallel runs (default: one per CPU)", COUNT),
+            option("--set KEY=VALUE", "override a key, such as peers.count=50", **MANY),
+            option("--svg FILE", "plot network size and reach over time", Path),
         ),
     ),
-    "bench": ("measure the node of a source tree, as `make bench` does", ()),
+    "bench": ("run the benchmarks of a source tree, like `make bench`", ()),
 }
 
 
 def parser() -> argparse.ArgumentParser:
     """The parser. Help texts, manual and shell completions are made from it."""
     text = "Node of the Stream Relay Protocol: introduces peers, stores, forwards and relays."
-    root = argparse.ArgumentParser(prog="srpnode", description=text)
+    units = "TIME is a number of seconds, or has a unit: 500ms, 30s, 5min, 2h, 7d."
+    root = argparse.ArgumentParser(prog="srpnode", description=text, epilog=units)
     root.add_argument("--version", action="version", version=f"srpnode {__version__}")
     commands = root.add_subparsers(
         title="commands", metavar="COMMAND", required=True, dest="command"

@@ -34,7 +34,7 @@ async def ping(options: argparse.Namespace) -> int:
     text = f"{options.count} sent, {len(times)} answered"
     if times:
         mean = sum(times) / len(times)
-        text += f"; {min(times):.3f} ms least, {mean:.3f} mean, {max(times):.3f} most"
+        text += f"; min/avg/max {min(times):.3f}/{mean:.3f}/{max(times):.3f} ms"
         text += f"\npeerId {result['peerId']}"
     show(options, result, text)
     return 0 if pongs else 1

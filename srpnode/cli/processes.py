@@ -5,8 +5,9 @@ import json
 import sys
 
 from srpnode.config import load as configuration
-from srpnode.config.schema import DEFAULT_FILE
+from srpnode.config.schema import DEFAULT_FILE, Config, Peer
 from srpnode.errors import OperatorError
+from srpnode.terminal import printable
 
 
 def run(options: argparse.Namespace) -> int:
@@ -34,28 +35,43 @@ def web(options: argparse.Namespace) -> int:
 
 
 def check(options: argparse.Namespace) -> int:
-    """Validates the configuration."""
-    problems: list[str] = []
-    files: tuple[str, ...] = ()
+    """Validates the configuration, and with --print shows its effective values."""
+    from srpnode.daemon import preflight
+
     try:
-        files = configuration.load(options.config).files
+        loaded = configuration.load(options.config)
+        problems = preflight.find_problems(loaded)
     except OperatorError as error:
-        problems = str(error).split("\n")
-        print(error, file=sys.stderr)
-    origin = ", ".join(files) or f"no {DEFAULT_FILE}, the embedded defaults apply"
+        loaded, problems = configuration.Loaded(Config(), ()), str(error).split("\n")
+    for line in (*problems, *(f"warning: {text}" for text in loaded.warnings)):
+        print(printable(line), file=sys.stderr)
+    result: dict[str, object] = {"ok": not problems, "files": loaded.files, "problems": problems}
+    origin = ", ".join(loaded.files) or f"no {DEFAULT_FILE}, the embedded defaults apply"
+    text = printable(f"fine: {origin}")
+    if options.print and not problems:
+        from srpnode.config import write
+
+        result["configuration"] = settings = write.settings(loaded.config)
+        text = write.text(settings)
     if options.json:
-        print(json.dumps({"ok": not problems, "files": files, "problems": problems}, indent=2))
+        print(json.dumps({**result, "warnings": loaded.warnings}, indent=2))
     elif not problems:
-        print(f"fine: {origin}")
+        print(text)
     return 1 if problems else 0
 
 
 def info(options: argparse.Namespace) -> int:
-    """Prints the entries for an application."""
+    """Prints the bootstrap entries, for an application or for another node."""
     from srpnode.daemon import info as module
 
     entries = module.collect(configuration.load(options.config).config)
-    print(json.dumps(entries, indent=2) if options.json else module.text(entries))
+    if options.toml:
+        from srpnode.config import write
+
+        peers = [write.settings(Peer(at["address"], at["port"], at["peerId"])) for at in entries]
+        print(write.text({"peer": peers}))
+    else:
+        print(json.dumps(entries, indent=2) if options.json else module.text(entries))
     for remark in module.remarks(entries):
         print(remark, file=sys.stderr)
     return 0

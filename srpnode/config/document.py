@@ -1,32 +1,16 @@
 """Reads TOML files, and remembers the file and line of each key."""
 
-import re
-from collections.abc import Iterator
+import codecs
+from collections.abc import Mapping
 from typing import Any
 
-import toml
-
+from srpnode.config import syntax
+from srpnode.config.syntax import Where
 from srpnode.errors import OperatorError
 
-Where = tuple[str | int, ...]  # ("limits", "peers") or ("listen", 0, "port")
 Place = tuple[str, int]  # file and line
 FILE_MAX = 4_000_000  # bytes
-
-_NAME = r"[\w-]+(?:\.[\w-]+)*"
-_HEADER = re.compile(rf"(\[\[?)\s*({_NAME})\s*(\]\]?)")
-_ASSIGNMENT = re.compile(rf"({_NAME})\s*=\s*(\S.*)", re.DOTALL)
-_TOKENS = re.compile(
-    r"""
-    \"{3}(?:\\.|[^\\])*?\"{3} | '{3}.*?'{3} | "(?:\\.|[^"\\\n])*" | '[^'\n]*'  # strings
-    | \#[^\n]* | [^"'\#\[\]{}\n]+ | .
-    """,
-    re.VERBOSE | re.DOTALL,
-)
-
-
-def dotted(where: Where) -> str:
-    """A key as the operator writes it."""
-    return ".".join(part for part in where if isinstance(part, str))
+DEPTH_MAX = 8  # deeper tables are kept as values; no schema has them
 
 
 class Document:
@@ -40,65 +24,47 @@ class Document:
     def read(self, path: str) -> None:
         """Adds a file. Raises OperatorError."""
         self.files.append(path)
-        self.places[()] = path, 1
         self.add(path, _text(path))
 
     def add(self, name: str, text: str) -> None:
         """Adds the text of a file. Raises OperatorError with a line for each fault."""
-        problems = []
-        table: Where = ()
-        given: set[Where] = set()  # tables and keys of this file
-        for line, statement in _statements(text):
-            where, problem = table, ""
-            if (header := _HEADER.fullmatch(statement)) and len(header[1]) == len(header[3]):
-                where = tuple(header[2].split("."))
-                table = where if header[1] == "[" else self._next_element(where, given)
-                self.places[table] = name, line
-            elif assignment := _ASSIGNMENT.fullmatch(statement):
-                where = (*table, *assignment[1].split("."))
-                try:
-                    self.set(where, toml.loads(f"value = {assignment[2]}")["value"], (name, line))
-                except Exception:  # the package lets many kinds escape
-                    problem = f"not a TOML value: {assignment[2]}"
-            else:
-                problem = f"must be KEY = VALUE or [TABLE], not {statement}"
-            if where in given and not problem:
-                problem = "given twice"
-            given.add(table if header else where)
-            if problem:
-                problems.append(
-                    f"{name}:{line}: {dotted(where) or 'file'}: {problem.splitlines()[0]}"
-                )
-        if problems:
-            raise OperatorError("\n".join(problems))
+        values, lines = syntax.read(name, text)
+        self.set((), values, (name, 1), lines)
 
-    def _next_element(self, array: Where, given: set[Where]) -> Where:
-        """The new table of an [[array]]. The first one in a file removes those of earlier files."""
-        number = 0
-        while (*array, number) in given:
-            number += 1
-        if number == 0:
-            self._forget(array)
-        return (*array, number)
-
-    def set(self, where: Where, value: Any, place: Place) -> None:
-        """Sets one key, or all keys of a table that is given as a value."""
-        if isinstance(value, list) and value and all(isinstance(item, dict) for item in value):
-            self._forget(where)
-            for number, item in enumerate(value):
-                self.set((*where, number), item, place)
-            return
+    def set(
+        self, where: Where, value: Any, place: Place, lines: Mapping[Where, int] | None = None
+    ) -> None:
+        """Sets one key, or all keys of a table. `lines` has the line of each key, if known."""
+        place = place[0], (lines or {}).get(where, place[1])
+        is_table = isinstance(value, dict) and len(where) < DEPTH_MAX
+        if where in self.values:
+            del self.values[where]
+        elif where in self.places and (not is_table or (*where, 0) in self.places):
+            self.remove(where)
         self.places[where] = place
-        if isinstance(value, dict):
+        if is_table:
             for name, inner in value.items():
-                self.set((*where, name), inner, place)
+                self.set((*where, name), inner, place, lines)
+        elif isinstance(value, list) and any(isinstance(item, dict) for item in value):
+            for number, item in enumerate(value):
+                self.set((*where, number), item, place, lines)
         else:
             self.values[where] = value
 
-    def _forget(self, where: Where) -> None:
+    def remove(self, where: Where) -> None:
+        """Removes a key, or a table with everything in it."""
         for known in [known for known in self.places if known[: len(where)] == where]:
             del self.places[known]
             self.values.pop(known, None)
+
+    def rename(self, old: Where, new: Where) -> None:
+        """Moves a value to another key."""
+        self.set(new, self.values.pop(old), self.places.pop(old))
+
+    def order(self, where: Where) -> tuple[int, int]:
+        """Sorts keys by file and line."""
+        file, line = self.place(where)
+        return self.files.index(file) if file in self.files else len(self.files), line
 
     def place(self, where: Where) -> Place:
         """File and line of a key, or of the table that should have it."""
@@ -116,27 +82,8 @@ def _text(path: str) -> str:
     if len(data) > FILE_MAX:
         raise OperatorError(f"{path}:1: file: longer than {FILE_MAX} bytes")
     try:
-        return data.decode("utf-8-sig")
+        is_utf16 = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))  # from PowerShell
+        return data.decode("utf-16" if is_utf16 else "utf-8-sig")
     except UnicodeDecodeError as error:
         line = data.count(b"\n", 0, error.start) + 1
         raise OperatorError(f"{path}:{line}: file: not UTF-8 text") from None
-
-
-def _statements(text: str) -> Iterator[tuple[int, str]]:
-    """(line, text) of each header and assignment, without comments.
-
-    Strings and brackets may span lines.
-    """
-    start = line = 1
-    depth, statement = 0, ""
-    for token in [*_TOKENS.findall(text), "\n"]:
-        if token == "\n" and depth <= 0:
-            if statement.strip():
-                yield start, statement.strip()
-            start, depth, statement = line + 1, 0, ""
-        elif not token.startswith("#"):
-            depth += (token in ("[", "{")) - (token in ("]", "}"))
-            statement += token
-        line += token.count("\n")
-    if statement.strip():
-        yield start, statement.strip()

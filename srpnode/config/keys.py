@@ -19,7 +19,7 @@ class Key:
     unit: str = ""
     restart: bool = False  # a change needs a restart
     choices: tuple[str, ...] = ()
-    form: str = ""  # of a string: one of validate.FORMS
+    form: str = ""  # of a string: one of values.FORMS
     required: bool = False
     example: str = ""  # TOML text shown in place of the default
     core: bool = True  # in [limits]: whether it is a limit of the core, and not of the process

@@ -4,16 +4,22 @@ Every error is one line: FILE:LINE: key: reason.
 """
 
 import dataclasses
+import os
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from srpnode.config import schema
+from srpnode import parse
+from srpnode.config import compat, schema
 from srpnode.config.document import Document
 from srpnode.config.keys import Entry, entries
 from srpnode.config.schema import Access, Config, Listen, Peer
 from srpnode.config.validate import Validator
 from srpnode.errors import OperatorError
+
+# Keys of `srpnode info` that a pasted [[peer]] may have but does not need.
+INFO_KEYS = ("name", "address6", "probePort", "natType", "indexed", "web")
+EXTRA_PORTS = range(3521, 3700)  # for identities whose default ports are taken
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -22,6 +28,7 @@ class Loaded:
 
     config: Config
     files: tuple[str, ...]  # in the order of reading; empty: embedded defaults
+    warnings: tuple[str, ...] = ()
 
 
 def load(path: str | None) -> Loaded:
@@ -29,22 +36,26 @@ def load(path: str | None) -> Loaded:
 
     None means the default file, or embedded() if that does not exist.
     """
+    drop_ins, warnings = _drop_ins(path or schema.DEFAULT_FILE)
     if path is None:
-        if not Path(schema.DEFAULT_FILE).exists():
-            return Loaded(embedded(), ())
         path = schema.DEFAULT_FILE
+        if not os.path.lexists(path):
+            ignored = (f"{file}:1: file: ignored because {path} is missing" for file in drop_ins)
+            return Loaded(embedded(), (), tuple(ignored))
     document = Document()
-    document.read(path)
-    for drop_in in _drop_ins(path):
-        document.read(drop_in)
+    for file in (path, *drop_ins):
+        document.read(file)
+    _normalize_peers(document)
     config = Config(listen=schema.default_listen())
-    validator = Validator(document, schema.RENAMED)
+    validator = Validator(document, compat.RENAMED)
     validator.fill(config)
+    _complete_listen(config)
     _check_listen(validator, config.listen)
     _check_peers(validator, config.peer)
     _check_access(validator, config.access)
     validator.finish()
-    return Loaded(config, tuple(document.files))
+    _warn(validator, config)
+    return Loaded(config, tuple(document.files), (*warnings, *validator.warnings))
 
 
 def embedded() -> Config:
@@ -57,41 +68,105 @@ def embedded() -> Config:
     return config
 
 
-def _drop_ins(path: str) -> list[str]:
-    directory = Path(path + ".d")
+def _drop_ins(path: str) -> tuple[list[str], list[str]]:
+    """The drop-ins in order, and warnings about files that only look like drop-ins."""
+    directory = path + ".d"
     try:
-        return sorted(str(item) for item in directory.glob("*.toml"))
+        files = sorted(os.path.join(directory, name) for name in os.listdir(directory))
+    except (FileNotFoundError, NotADirectoryError):
+        return [], []
     except OSError as error:
-        raise OperatorError(f"{directory}:1: file: cannot be listed ({error.strerror})") from None
+        problem = f"cannot be listed ({error.strerror}); use sudo, or chmod 755 {directory}"
+        raise OperatorError(f"{directory}:1: file: {problem}") from None
+    misnamed = (file for file in files if file.endswith((".conf", ".TOML", ".toml.txt")))
+    warnings = [f"{file}:1: file: ignored; its name must end in .toml" for file in misnamed]
+    return [file for file in files if file.endswith(".toml")], warnings
+
+
+def _normalize_peers(document: Document) -> None:
+    """Accepts `peer = ["HOST", …]`, and entries with the keys that `srpnode info` prints."""
+    hosts = document.values.get(("peer",))
+    if isinstance(hosts, str | list):
+        tables = [{"address": host} for host in ([hosts] if isinstance(hosts, str) else hosts)]
+        document.set(("peer",), tables, document.place(("peer",)))
+    for where in list(document.places):
+        match where:
+            case ("peer", int(), name) if name in INFO_KEYS:
+                document.remove(where)
+            case ("peer", int(position), "peerId") if where in document.values:
+                if ("peer", position, "peer_id") not in document.places:
+                    document.rename(where, ("peer", position, "peer_id"))
+
+
+def _uses(listen: Listen, address: str, *ports: int) -> bool:
+    overlaps = address == listen.address or "0.0.0.0" in (address, listen.address)
+    return overlaps and (listen.port in ports or listen.probe_port in ports)
+
+
+def _complete_listen(config: Config) -> None:
+    """Fills in computed defaults. Once default ports collide, the rest come from EXTRA_PORTS."""
+    listen, crowded = config.listen[: schema.LISTEN_MAX], False
+    for position, item in enumerate(listen):
+        if position >= 2 and not item.port:
+            usual = schema.complete(dataclasses.replace(item), position)
+            others = [other for other in listen if other is not item]
+            crowded |= any(_uses(o, item.address, usual.port, usual.probe_port) for o in others)
+            if crowded:
+                taken = {port for other in listen for port in (other.port, other.probe_port)}
+                item.port = next(port for port in EXTRA_PORTS if not {port, port + 2} & taken)
+        schema.complete(item, position)
+        if item.advertise == "auto":
+            item.advertise = config.advertise
 
 
 def _check_listen(validator: Validator, listen: list[Listen]) -> None:
-    """Fills in computed defaults. Refuses identities with the same name or the same port."""
+    """Refuses identities with the same name or the same port."""
+    if not listen:
+        validator.report(("listen",), "at least one [[listen]] is needed")
     if len(listen) > schema.LISTEN_MAX:
         validator.report(("listen", schema.LISTEN_MAX), f"more than {schema.LISTEN_MAX}")
+        return
     names: dict[str, int] = {}
-    sockets: list[tuple[str, int, str]] = []
     for position, item in enumerate(listen):
-        schema.complete(item, position)
         first = names.setdefault(item.name, position)
         if first != position:
             where = ("listen", position, "name")
             validator.report(where, f"also the name of [[listen]] number {first + 1}")
-        for key, port in (("port", item.port), ("probe_port", item.probe_port)):
-            for address, taken, user in sockets:
-                overlaps = address == item.address or "0.0.0.0" in (address, item.address)
-                if port == taken and overlaps:
+        itself = dataclasses.replace(item, probe_port=0)
+        for key, port, own in (("port", item.port, []), ("probe_port", item.probe_port, [itself])):
+            for other in listen[:position] + own:
+                if _uses(other, item.address, port):
+                    user = f"{'port' if port == other.port else 'probe_port'} of {other.name}"
                     validator.report(("listen", position, key), f"{port} is already the {user}")
-            sockets.append((item.address, port, f"{key} of {item.name}"))
 
 
 def _check_peers(validator: Validator, peers: list[Peer]) -> None:
-    seen: dict[str, int] = {}
+    """Splits HOST:PORT. Refuses two entries with one peer ID, or two IDs for one endpoint."""
+    seen: dict[object, int] = {}
     for position, peer in enumerate(peers):
-        first = seen.setdefault(peer.peer_id, position)
-        if peer.peer_id and first != position:
-            where = ("peer", position, "peer_id")
-            validator.report(where, f"also that of [[peer]] number {first + 1}")
+        if not peer.address:
+            continue
+        peer.address, port = parse.endpoint(peer.address)
+        if port and peer.port not in (0, port):
+            validator.report(("peer", position, "port"), f"differs from the {port} in address")
+        peer.port = peer.port or port or (parse.DEFAULT_PORTS[0] if peer.peer_id else 0)
+        for key, value in (("peer_id", peer.peer_id), ("address", (peer.address, peer.port))):
+            if peer.peer_id and (first := seen.setdefault(value, position)) != position:
+                reason = f"also that of [[peer]] number {first + 1}; remove one of them"
+                validator.report(("peer", position, key), reason)
+
+
+def _warn(validator: Validator, config: Config) -> None:
+    """Points out valid settings that rarely do what the operator wants."""
+    if len(config.listen) == 1 and not config.peer:
+        reason = "clients need two identities to discover their NAT type; add a second [[listen]]"
+        validator.warn(("listen",), reason)
+    for position, item in enumerate(config.listen):
+        if item.nat == "auto" and not config.peer:
+            validator.warn(("listen", position, "nat"), "auto needs other nodes; add a [[peer]]")
+        if _uses(item, "0.0.0.0", config.web.port):
+            reason = f"{item.name} uses port {config.web.port}, so the gateway cannot start"
+            validator.warn(("web", "port"), reason)
 
 
 def _check_access(validator: Validator, access: Access) -> None:
@@ -99,8 +174,9 @@ def _check_access(validator: Validator, access: Access) -> None:
     for name in ("prefixes", "clusters"):
         rules = getattr(access, f"allow_{name}") + getattr(access, f"deny_{name}")
         if len(rules) > schema.RULES_MAX:
-            reason = f"more than {schema.RULES_MAX} rules together with allow_{name}"
-            validator.report(("access", f"deny_{name}"), reason)
+            reason = f"more than {schema.RULES_MAX} allowed and denied {name} together"
+            kind = "deny" if getattr(access, f"deny_{name}") else "allow"
+            validator.report(("access", f"{kind}_{name}"), reason)
     for cluster in set(access.allow_clusters) & set(access.deny_clusters):
         validator.report(("access", "deny_clusters"), f"{cluster} is also in allow_clusters")
 

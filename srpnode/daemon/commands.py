@@ -131,7 +131,10 @@ class Commands:
     def _take_over(self) -> tuple[list[str], list[str]]:
         """Applies the new configuration. Returns changed keys, and keys that need a restart."""
         config = copy.deepcopy(self.identities.config)
-        changed = configuration.take_over(config, configuration.load(self.path).config)
+        loaded = configuration.load(self.path)
+        for warning in loaded.warnings:
+            self.log.write(journal.CONFIGURATION, warning)
+        changed = configuration.take_over(config, loaded.config)
         self.identities.apply_policy(config)
         self.identities.config = config
         for worker, listen in zip(self.identities.workers, config.listen, strict=True):

@@ -1,8 +1,10 @@
 """HTTP for operators: /metrics for Prometheus, /healthz for a supervisor, / for people."""
 
+import os
 import socket
 from collections.abc import Callable
 
+from srpnode import parse
 from srpnode.daemon import metrics, welcome
 from srpnode.daemon.control import Command
 from srpnode.daemon.stream_server import Handler
@@ -16,20 +18,14 @@ POLICY = "default-src 'none'; style-src 'unsafe-inline'; frame-ancestors 'none'"
 
 def listen(address: str) -> socket.socket:
     """A listening TCP socket at ADDRESS:PORT. Raises OperatorError."""
-    host, _, port = address.rpartition(":")
-    sock = socket.socket(socket.AF_INET, socket.SOCK_STREAM)
-    sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    host, port = parse.endpoint(address)
+    family = socket.AF_INET6 if ":" in host else socket.AF_INET
     try:
-        sock.bind((host, int(port)))
-        sock.listen(16)
+        return socket.create_server((host, port), family=family, backlog=16)
     except OSError as error:
-        sock.close()
-        problem = f"TCP port {port} of {host} cannot be bound ({error.strerror})"
-        remedy = (
-            f"set another one, or \"\" for none; `ss -tlpn 'sport = :{port}'` names who holds it"
-        )
+        problem = f"TCP port {port} of {host} cannot be bound ({os.strerror(error.errno or 0)})"
+        remedy = f"set another one, or \"\" for none; `ss -tlpn 'sport = :{port}'` shows its owner"
         raise OperatorError(f"metrics.listen: {problem}; {remedy}") from None
-    return sock
 
 
 def handler(commands: dict[str, Command], find_problem: Callable[[], str]) -> Handler:

@@ -29,9 +29,14 @@ class Identity:
         return f"Identity({self.name!r}, {self.peer_id.hex()})"
 
 
+def path_of(directory: str, name: str) -> str:
+    """The key file of an identity."""
+    return os.path.join(directory, name + ".key")
+
+
 def load_or_make(directory: str, name: str) -> Identity:
     """The identity of that name. Makes and stores a new one if necessary. Raises OperatorError."""
-    path = os.path.join(directory, name + ".key")
+    path = path_of(directory, name)
     data = state_dir.load_or_make(path, lambda: _text(_from_seed(name, os.urandom(32))).encode())
     text = data.decode("ascii", "replace")
     if text.startswith("srpnode identity ") and not text.startswith(VERSION_LINE):
@@ -39,7 +44,7 @@ def load_or_make(directory: str, name: str) -> Identity:
     seed = re.search(r"^seed ([0-9a-f]{64})$", text, re.MULTILINE)
     identity = _from_seed(name, bytes.fromhex(seed[1])) if seed else None
     if identity is None or _text(identity) != text:  # a damaged seed would be another peer
-        remedy = "restore it from a backup, or move it away for a new identity (a new peerId)"
+        remedy = "restore it from a backup, or move it away for a new identity (a new peer ID)"
         raise OperatorError(f"{path}: identity is corrupt; {remedy}")
     return identity
 

@@ -40,6 +40,8 @@ def run(loaded: Loaded, path: str | None) -> int:
     try:
         with contextlib.ExitStack() as stack:
             daemon = Daemon(loaded, path, log, stack)
+            for warning in loaded.warnings:
+                log.write(journal.CONFIGURATION, warning)
             daemon.announce(loaded.files)
             daemon.serve()
     except OperatorError as error:

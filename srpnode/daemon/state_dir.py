@@ -13,6 +13,19 @@ READ = os.O_RDONLY | os.O_CLOEXEC | os.O_NOFOLLOW | os.O_NONBLOCK
 SECRET_MAX = 4_096  # bytes; keys have less than 1000
 
 
+def remedy_for(error: OSError, directory: str) -> str:
+    """What to do about a failure to use a directory or a file in it."""
+    if error.errno in (errno.ENOSPC, errno.EDQUOT):
+        return f"make room on the disk of {directory}"
+    if error.errno == errno.EROFS:
+        return f"create {directory}, and add ReadWritePaths={directory} with `systemctl edit`"
+    if not isinstance(error, PermissionError):
+        return f"check that {directory} is a directory of regular files"
+    if os.access(directory, os.W_OK):
+        return f"sudo chown -R --reference={directory} {directory}"
+    return f"use sudo; the service itself needs {directory} to belong to its user"
+
+
 def prepare(state_dir: str) -> None:
     """Makes the directory (0700) when it is missing. Raises OperatorError."""
     try:
@@ -22,7 +35,7 @@ def prepare(state_dir: str) -> None:
         problem = "not a directory; remove it or set another state_dir"
         raise OperatorError(f"{state_dir}: {problem}") from None
     except OSError as error:
-        problem = f"cannot be made ({error.strerror}); make it by hand or set another state_dir"
+        problem = f"cannot be created ({error.strerror}); {remedy_for(error, state_dir)}"
         raise OperatorError(f"{state_dir}: {problem}") from None
     if mode & (stat.S_IWGRP | stat.S_IWOTH):
         raise OperatorError(f"{state_dir}: others can write to it; chmod 700 {state_dir}")
@@ -38,7 +51,7 @@ def lock(state_dir: str, control_socket: str) -> Iterator[None]:
     try:
         descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW, 0o600)
     except OSError as error:
-        problem = f"cannot be opened ({error.strerror}); check the owner of {state_dir}"
+        problem = f"cannot be opened ({error.strerror}); {remedy_for(error, state_dir)}"
         raise OperatorError(f"{path}: {problem}") from None
     with open(descriptor, "r+") as file:
         try:
@@ -82,9 +95,9 @@ def load_or_make(path: str, make: Callable[[], bytes]) -> bytes:
     except FileExistsError:  # another process was faster
         pass
     except OSError as error:
-        full = error.errno in (errno.ENOSPC, errno.EDQUOT)
-        remedy = "make room on the disk" if full else "check owner and mode"
-        problem = f"cannot be written ({error.strerror}); {remedy} of {os.path.dirname(path)}"
+        problem = (
+            f"cannot be written ({error.strerror}); {remedy_for(error, os.path.dirname(path))}"
+        )
         raise OperatorError(f"{path}: {problem}") from None
     return _read_secret(path)
 
@@ -98,7 +111,7 @@ def _read_secret(path: str) -> bytes:
     except FileNotFoundError:
         raise
     except OSError as error:
-        remedy = "let the user that runs srpnode own it, or move it away for a new one"
+        remedy = remedy_for(error, os.path.dirname(path))
         raise OperatorError(f"{path}: cannot be read ({error.strerror}); {remedy}") from None
 
 

@@ -154,7 +154,7 @@ FAULTS = [
         id="key outside of its table",
     ),
     pytest.param("a = 1 b = 2\n", 1, "a", "not a TOML value", id="two on a line"),
-    pytest.param("keep_alive = \n", 1, "file", "KEY = VALUE", id="no value"),
+    pytest.param("keep_alive = \n", 1, "keep_alive", "KEY = VALUE", id="no value"),
     pytest.param('\n\nstate_dir = "x\n', 3, "state_dir", "not a TOML value", id="open string"),
     pytest.param(
         "keep_alive = 1\nkeep_alive = 2\n", 2, "keep_alive", "given twice", id="key twice"
@@ -265,7 +265,7 @@ def test_wrong_usage_exits_with_2() -> None:
         [],
         ["fly"],
         ["ping"],
-        ["ping", "host"],
+        ["ping", "host:"],
         ["ping", "host:0"],
         ["ping", "h:1", "-n", "0"],
     ):
@@ -309,18 +309,6 @@ def test_what_a_reload_can_take_over() -> None:
     )
     new.listen.pop()
     assert config.take_over(old, new) == ([], ["limits.peers", "listen"])
-
-
-def test_a_renamed_key_is_refused_with_its_new_name(tmp_path: Path) -> None:
-    path = tmp_path / "srpnode.toml"
-    path.write_text("[limits]\npeers = 100\nkept_peers = 50\n")
-    assert refused(path) == [f"{path}:3: limits.kept_peers: this key is now limits.saved_peers"]
-
-
-def test_a_key_without_successor_is_to_be_deleted(tmp_path: Path) -> None:
-    path = tmp_path / "srpnode.toml"
-    path.write_text("[limits]\naddress_per_minute = 1\n")
-    assert refused(path) == [f"{path}:2: limits.address_per_minute: this key is gone: delete it"]
 
 
 TOML_PIECES = st.sampled_from(

@@ -7,7 +7,7 @@ from docs import configuration
 from srpnode.config import load as config
 from srpnode.config import schema
 from srpnode.config.keys import entries, keys
-from srpnode.config.validate import find_problem
+from srpnode.config.values import convert
 
 ROOT = Path(__file__).parents[2]
 
@@ -44,6 +44,7 @@ def test_every_default_passes_its_own_check() -> None:
         if hasattr(table, "__dataclass_fields__"):
             for entry, known in keys(type(table)):
                 assert known.doc.endswith("."), entry.name
-                assert not find_problem(entry, known, getattr(table, entry.name)), entry.name
+                default = getattr(table, entry.name)
+                assert convert(entry, known, default) == default, entry.name
                 checked += 1
     assert checked > 40

@@ -272,7 +272,7 @@ def test_reload_takes_over_and_a_bad_edit_changes_nothing(machine: Machine) -> N
     assert f"{CONF}:" in said
     assert "nearest known one is limits.replicated_per_minute" in said
     assert (show(machine, "ActiveState"), show(machine, "MainPID")) == ("active", pid)
-    machine.run("systemctl", "restart", "srpnode", check=False)  # ExecStartPre refuses it
+    machine.run("systemctl", "restart", "srpnode", check=False)
     assert show(machine, "ActiveState") != "active"
     conf.write_text(good)
     machine.run("systemctl", "restart", "srpnode")
@@ -350,7 +350,7 @@ def test_pip_installs_a_peer_and_a_node_without_compiler(machine: Machine) -> No
     assert {entry["address"] for entry in json.loads(said)} == {"192.0.2.9"}
 
     machine.run(*command[:2], "uninstall", "--yes", "toml")
-    done = machine.run("/root/env/bin/srpnode", "check", check=False)
+    done = machine.run("/root/env/bin/srpnode", "check", "--print", check=False)
     assert done.returncode == 1
     assert done.stderr == (
         "the Python package toml is missing: apt install python3-toml, or pip install srpnode\n"

@@ -1,0 +1,72 @@
+"""Finds out whether a valid configuration can start on this machine, for `srpnode check`.
+
+It changes nothing and leaves the ports alone, because the running node may hold them.
+"""
+
+import errno
+import os
+import pwd
+import socket
+import subprocess
+from collections.abc import Iterator
+
+from srpnode import parse
+from srpnode.config.load import Loaded
+from srpnode.config.schema import DEFAULT_FILE, Config
+from srpnode.daemon import identity, state_dir
+from srpnode.errors import OperatorError
+
+SERVICE_USER = "srpnode"
+
+
+def find_problems(loaded: Loaded) -> list[str]:
+    """Reasons why `srpnode run` or the service would refuse to start."""
+    config = loaded.config
+    return [*_foreign_addresses(config), *_unusable_state(config), *_unreadable(loaded.files)]
+
+
+def _foreign_addresses(config: Config) -> Iterator[str]:
+    bound = {listen.address: "listen.address" for listen in config.listen}
+    bound |= {at.address6: "listen.address6" for at in config.listen if ":" in at.address6}
+    if config.metrics.listen:
+        bound.setdefault(parse.endpoint(config.metrics.listen)[0], "metrics.listen")
+    for address, key in bound.items():
+        try:
+            with socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET) as sock:
+                sock.bind((address, 0))
+        except OSError as error:
+            # Without a network, as during an image build, even loopback is down.
+            if error.errno == errno.EADDRNOTAVAIL and not address.startswith("127."):
+                remedy = "use one that `ip address` lists; a public NAT address goes in advertise"
+                yield f"{key}: no interface of this machine has the address {address}; {remedy}"
+
+
+def _unusable_state(config: Config) -> Iterator[str]:
+    try:
+        if os.path.exists(config.state_dir):
+            state_dir.prepare(config.state_dir)
+        for listen in config.listen:
+            if os.access(identity.path_of(config.state_dir, listen.name), os.R_OK):
+                identity.load_or_make(config.state_dir, listen.name)
+    except OperatorError as error:
+        yield str(error)
+
+
+def _unreadable(files: tuple[str, ...]) -> Iterator[str]:
+    """Files that root can read but the service cannot."""
+    try:
+        user = pwd.getpwnam(SERVICE_USER)
+    except KeyError:
+        return
+    if os.geteuid() != 0 or files[:1] != (DEFAULT_FILE,):
+        return
+    groups = os.getgrouplist(SERVICE_USER, user.pw_gid)
+    for path in filter(os.path.exists, (f"{DEFAULT_FILE}.d", *files)):
+        try:
+            subprocess.check_call(
+                ["test", "-r", path], user=user.pw_uid, group=user.pw_gid, extra_groups=groups
+            )
+        except subprocess.CalledProcessError:
+            yield f"{path}:1: file: the user {SERVICE_USER} cannot read it; chmod a+rX {path}"
+        except OSError:  # a container that forbids changing the user
+            return

@@ -1,0 +1,189 @@
+"""Configuration and flags as people type them. The first line of inputs/*.toml is its result."""
+
+import json
+import os
+import tomllib
+from pathlib import Path
+
+import pytest
+
+from srpnode.cli.grammar import parser
+from srpnode.cli.main import main
+from srpnode.config import compat, schema, values
+from srpnode.config import load as configuration
+from srpnode.config.keys import entries
+from srpnode.errors import OperatorError
+from srpnode.sim import scenario
+from tests.daemon.command import srpnode
+
+FILES = sorted(Path(__file__).with_name("inputs").glob("*.toml"))
+
+
+@pytest.fixture
+def file(tmp_path):
+    return tmp_path / "srpnode.toml"
+
+
+@pytest.fixture
+def load(file):
+    def load_text(text, encoding="utf-8"):
+        file.write_bytes(text.encode(encoding))
+        return configuration.load(str(file))
+
+    return load_text
+
+
+@pytest.mark.parametrize("path", FILES, ids=lambda path: path.stem)
+def test_a_file_gives_the_result_on_its_first_line(path, load, capsys):
+    kind, _, expected = path.read_text().splitlines()[0].removeprefix("# ").partition(":")
+    assert main(["check", "-c", str(path)]) == int(kind.startswith("refused"))
+    if kind == "same as":
+        assert configuration.load(str(path)).config == load(expected).config
+    else:
+        assert expected.strip() in capsys.readouterr().err.replace(str(path), "")
+
+
+@pytest.mark.parametrize(
+    ("typed", "plain"),
+    [
+        ('keep_alive = "1500ms"', "keep_alive = 1.5"),
+        ('web.bytes_per_second = "8Mbit/s"', "web.bytes_per_second = 1_000_000"),
+        ('limits.sync_per_minute = "2/s"', "limits.sync_per_minute = 120"),
+        ('limits.peers = "20k"', "limits.peers = 20_000"),
+        ('limits.volume_warn_percent = "90%"', "limits.volume_warn_percent = 90"),
+        ("limits.kernel_filter = false", 'limits.kernel_filter = "off"'),
+        ('log.level = "DEBUG"', 'log.level = "debug"'),
+        ('access.deny_prefixes = " 192.0.2.7"', 'access.deny_prefixes = ["192.0.2.7/32"]'),
+        ('metrics.listen = ":9000"', 'metrics.listen = "0.0.0.0:9000"'),
+        ('listen = [{address = "localhost"}]', 'listen = [{address = "127.0.0.1"}]'),
+        ('[ "cache" ]\r\nttl = 60\r\n', "cache = {ttl = 60}"),
+    ],
+)
+def test_two_spellings_mean_the_same(typed, plain, load):
+    assert load(typed).config == load(plain).config != load("").config
+
+
+@pytest.mark.parametrize(
+    "entry",
+    [
+        entry
+        for table in (schema.Config, *(t.kind for t in entries(schema.Config) if not t.known))
+        for entry in entries(table)
+        if entry.known and entry.known.unit
+    ],
+    ids=lambda entry: entry.name,
+)
+def test_every_key_with_a_unit_accepts_it(entry):
+    symbol = {"seconds": "s", "bytes": "B", "bytes per second": "B/s"}[entry.known.unit]
+    assert values.convert(entry, entry.known, f"{entry.known.high} {symbol}") == entry.known.high
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+def test_files_from_windows_are_read(encoding, load):
+    assert load("cache.ttl = 5\r\n", encoding).config.cache.ttl == 5
+
+
+@pytest.mark.parametrize(
+    ("text", "message"),
+    [
+        ('cache.ttl = "16MB"', "a number of seconds"),
+        ('cache.ttl = "1.5s"', "a whole number of seconds"),
+        ("log.level = “info”", "straight quotes"),
+        ('peer = [{"address": "192.0.2.1"}]', "info --toml"),
+        ("\n[log]\nprobe_port = 1", ":3: log.probe_port: unknown key; .* move it to ..listen"),
+        ("[[cache]]\nttl = 1", "must be a table"),
+        ("[[pear]]\nport = 1", "nearest known one is peer"),
+        ('"\\u001b[2J" = 1', r"\\x1b"),
+        ("a = " + "[" * 5000, "not a TOML value"),
+        ("[[peer]]\n" * 400_000, "more than 10000 keys"),
+        ("#" * 4_000_001, "longer than 4000000 bytes"),
+    ],
+    ids=lambda text: text[:20],
+)
+def test_a_mistake_is_explained(text, message, load):
+    with pytest.raises(OperatorError, match=message):
+        load(text)
+
+
+@pytest.mark.parametrize(("old", "new"), compat.RENAMED.items())
+def test_an_old_key_works_with_one_warning(old, new, load, file):
+    loaded = load(f"\n{old} = 500")
+    (warning,) = loaded.warnings
+    assert warning.startswith(f"{file}:2: {old}: deprecated")
+    assert (new or "no effect") in warning
+    assert loaded.config == load(new and f"{new} = 500").config
+
+
+def test_an_old_key_in_a_drop_in_overrides_the_new_one(load, file):
+    Path(f"{file}.d").mkdir()
+    Path(f"{file}.d/old.toml").write_text("limits.kept_peers = 7")
+    assert load("limits.saved_peers = 5").config.limits.saved_peers == 7
+
+
+def test_an_unreadable_drop_in_folder_is_an_error(load, file, monkeypatch):
+    Path(f"{file}.d").mkdir(mode=0)
+    file.parent.chmod(0o755)
+    file.write_text("")
+    monkeypatch.chdir(file.parent)
+    user = os.geteuid()
+    os.seteuid(user or 65534)
+    try:
+        with pytest.raises(OperatorError, match=r"toml\.d:1: file: cannot be listed"):
+            configuration.load(file.name)
+    finally:
+        os.seteuid(user)
+
+
+def test_default_ports_never_collide_and_released_ones_stay(load):
+    crowded = load("[[listen]]\n" * 16)
+    assert [at.port for at in crowded.config.listen[:4]] == [3511, 3512, 3521, 3522]
+    assert crowded.warnings == ()
+    assert load("listen = [{port = 4000}, {port = 4001}, {}]").config.listen[2].port == 3513
+
+
+def test_the_printed_configuration_means_the_same(load, file, capsys):
+    loaded = load("state_dir = '/tmp/\\x41 \"é'\ncache.ttl = '1h'\nmetrics.listen = ''")
+    assert main(["check", "--print", "-c", str(file)]) == 0
+    assert load(capsys.readouterr().out).config == loaded.config
+
+
+def test_info_prints_peers_for_another_node(load, file, tmp_path):
+    load(f"state_dir = '{tmp_path}/state'\ncontrol.socket = '{tmp_path}/s'")
+    entries = json.loads(srpnode("info", "-c", str(file)).stdout)
+    text = srpnode("info", "--toml", "-c", str(file)).stdout
+    assert list(tomllib.loads(text)) == ["peer"]
+    assert [peer.peer_id for peer in load(text).config.peer] == [at["peerId"] for at in entries]
+
+
+@pytest.mark.parametrize(
+    ("state", "line"), [("srpnode.toml", ""), ("state", "listen = [{address = '203.0.113.9'}]")]
+)
+def test_check_refuses_what_run_refuses(state, line, load, file, tmp_path):
+    load(f"state_dir = '{state}'\ncontrol.socket = 's'\nmetrics.listen = ''\n{line}")
+    results = [srpnode(command, "-c", str(file), cwd=tmp_path) for command in ("check", "run")]
+    assert [done.returncode for done in results] == [1, 1]
+    assert not any("Traceback" in done.stderr for done in results)
+
+
+@pytest.mark.parametrize(
+    ("words", "name", "value"),
+    [
+        ("ping host", "peer", ("host", 3511)),
+        ("ping [::1]:7", "peer", ("::1", 7)),
+        ("ping host --timeout 500ms", "timeout", 0.5),
+        ("nat --via host", "via", [("host", 3511), ("host", 3512)]),
+        ("doctor --via a:1,a:2 --via b:3", "via", [("a", 1), ("a", 2), ("b", 3)]),
+        ('nat --via [{"address":"a","port":1}]', "via", [("a", 1)]),
+        ("block 192.0.2.1 --for 1h", "seconds", 3600),
+        (f"sim draft --seed {2**63 - 1}", "seed", 2**63 - 1),
+    ],
+)
+def test_flags_take_units_and_hosts(words, name, value):
+    assert getattr(parser().parse_args(words.split()), name) == value
+
+
+def test_scenarios_take_units():
+    settings = ["duration_s=1h", "network.loss=2%", "network.latency_p99_ms=1s"]
+    made = scenario.load("draft", settings)
+    network = made["network"]
+    assert (made["duration_s"], network["loss"], network["latency_p99_ms"]) == (3600, 0.02, 1000)
