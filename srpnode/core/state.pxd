@@ -155,6 +155,7 @@ ctypedef struct Selection:
     Run stored                  # packets that leave the cache
     Choice others               # receivers outside the cluster, for all packets of this batch
     uint32_t others_left        # packets that may still use `others`
+    bint as_reference           # for comparisons in the simulator
 
 # The position of a walk through the packets of a cluster.
 ctypedef struct Cursor:
