@@ -24,7 +24,7 @@ EXTENSION_SOURCES := setup.py pyproject.toml srpnode/config/keys.py srpnode/conf
 PACKAGE_SOURCES   := $(EXTENSION_SOURCES) $(wildcard *.md) \
                      $(shell find conf docs packaging srpnode systemd -type f ! -name '*.so' ! -name '*.pyc')
 
-.PHONY: all build run conf docs layers lint test test-tools reference web sdist deb emulate-arm64 repo image release wheel wheelhouse machines hostile soak fuzz memcheck lab bench pictures clean
+.PHONY: all build run conf docs layers lint test test-tools reference web sdist deb emulate-arm64 repo image release released wheel wheelhouse machines hostile soak fuzz memcheck lab bench pictures clean
 .DELETE_ON_ERROR:
 
 all: build
@@ -126,7 +126,7 @@ lint: build test-tools web
 # Debian packages are installed first, because only one apt-get can run. The other preparations run side by side.
 # Tests cannot install anything: each process of theirs has a network of its own.
 test: $(STAMPS)/build-packages $(STAMPS)/test-packages $(STAMPS)/deb-packages
-	@$(MAKE) --no-print-directory --jobs=4 --output-sync=target docs lint machines reference web wheelhouse
+	@$(MAKE) --no-print-directory --jobs=4 --output-sync=target docs lint machines reference web wheelhouse released
 	python -m pytest -q -ra --timeout=600 --numprocesses=auto --dist=loadgroup tests $(ARGS)
 
 # Releases are made from one source: the tarball, from it the Debian package, and with that the wheel.
@@ -146,6 +146,13 @@ BEFORE_RELEASE := debian-news-entry-has-unknown-version
 $(STAMPS)/deb-%: $(STAMPS)/sdist | $(STAMPS)/deb-packages
 	packaging/build-deb $* $(VENV)/lib/python3*/site-packages
 	lintian --pedantic --fail-on error,warning --allow-root --suppress-tags $(BEFORE_RELEASE) dist/srpnode_*_$*.deb dist/srpnode-web_*_$*.deb
+	@touch $@
+
+# The previous release, from git history, for the tests of interoperation and upgrade.
+released: build/released/bd12910/root
+
+build/released/%/root: tests/compat/build-release | $(STAMPS)/deb-$(ARCH) $(STAMPS)/test-tools
+	tests/compat/build-release $*
 	@touch $@
 
 # A signed apt repository of the packages in dist/. KEY names the secret key of gpg.

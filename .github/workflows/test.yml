@@ -13,5 +13,7 @@ jobs:
     steps:
       - run: apt-get update && apt-get install --yes git make
       - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0 # the tests build the previous release
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: .ci/run PACKAGES=${{ matrix.packages }}

@@ -115,6 +115,9 @@ class SrpNode:
             self._kill()
             raise
 
+    def command(self) -> list[str]:
+        return [executable()]
+
     def _write_config(self) -> None:
         lines = [f'state_dir = "{self._directory}/state"']
         if self._settings.keep_alive_s is not None:
@@ -156,7 +159,7 @@ class SrpNode:
 
     def _json(self, command: str) -> Any:
         done = subprocess.run(
-            [executable(), command, "-c", str(self._config), "--json"],
+            [*self.command(), command, "-c", str(self._config), "--json"],
             capture_output=True,
             text=True,
             timeout=START_S,
@@ -176,7 +179,7 @@ class SrpNode:
         with self._log.open("ab") as log:
             process = self._process = subprocess.Popen(
                 # Should the test run be killed, the node goes with it.
-                ["setpriv", "--pdeathsig", "TERM", executable(), "run", "-c", str(self._config)],
+                ["setpriv", "--pdeathsig", "TERM", *self.command(), "run", "-c", str(self._config)],
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,

@@ -1,6 +1,8 @@
 """Hosts Python peers. Requests, answers and events are those of tests/reference/driver.mjs.
 
 python -m tests.peer.driver
+
+tests/compat also runs this file with the previous release.
 """
 
 from __future__ import annotations
@@ -31,6 +33,7 @@ class Host:
             cluster_id=Encryption.create_cluster_id(cluster),
             peer_id=more["peerId"],
             peers=more["nodes"],
+            address=more["address"] if more["address"].startswith("127.") else "0.0.0.0",
         )
         self.peers[client] = net
         net.on("#ready", lambda _: say(event="ready", client=client))
@@ -49,6 +52,7 @@ class Host:
                 client=client,
                 opened=True,
                 verified=message.signed,
+                isTagged=message.verified,
                 size=len(message),
                 sha256=hashlib.sha256(message).hexdigest(),
             )
@@ -63,6 +67,12 @@ class Host:
 
     async def stream(self, client: str, subcluster: str, event: str, data: str, to: str) -> None:
         await self.subclusters[client, subcluster].peers[to].emit(event, b64decode(data))
+
+    async def close(self, client: str) -> None:
+        await self.peers[client].close()
+
+    async def errors(self) -> list[str]:
+        return [f"{name}: unreadable packets" for name, net in self.peers.items() if net.unreadable]
 
 
 async def main() -> None:
