@@ -287,7 +287,7 @@ export class Catalog extends Emitter {
    * @param {Manifest} manifest
    */
   joinFiles({ signed }) {
-    return this.network.subcluster({ sharedKey: blake2b(signed, { dkLen: 32 }) })
+    return this.network.subcluster({ sharedKey: blake2b(signed, { dkLen: 32 }), replay: true })
   }
 }
 
@@ -333,5 +333,5 @@ function readIfValid(signed) {
  */
 export async function openCatalog(network) {
   const sharedKey = await Encryption.createSharedKey('applications')
-  return new Catalog(network, await network.subcluster({ sharedKey }))
+  return new Catalog(network, await network.subcluster({ sharedKey, replay: true }))
 }

@@ -43,3 +43,26 @@ export const isEqual = (a, b) => a.length === b.length && a.every((byte, i) => b
 
 /** @param {number} size */
 export const randomBytes = size => crypto.getRandomValues(new Uint8Array(size))
+
+/**
+ * A big-endian unsigned integer.
+ * @param {number} value
+ * @param {number} size  bytes
+ */
+export function toUint(value, size) {
+  const bytes = new Uint8Array(size)
+  for (let i = size - 1; value >= 1; i--, value = Math.floor(value / 256)) bytes[i] = value % 256
+  return bytes
+}
+
+/**
+ * The reverse of toUint(). NaN if the bytes are too short.
+ * @param {Uint8Array} bytes
+ * @param {number} at
+ * @param {number} size
+ */
+export function readUint(bytes, at, size) {
+  let value = 0
+  for (let i = at; i < at + size; i++) value = value * 256 + bytes[i]
+  return value
+}

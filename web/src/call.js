@@ -9,6 +9,8 @@ const SETTLE_MS = 20 // for others, once a server has told our public endpoint
 const BUFFERED_MAX = 256 * 1024 // datagrams are dropped, not delayed
 const NOTICED_MS = 8000 // after which a dead channel is noticed: what it took is sent again
 const KEPT_MAX = 128
+const RELIABLE_ID = 2 // the channel that is opened in band gets 0 or 1
+const RELIABLE_BUFFERED_MAX = 4_000_000 // session windows keep it far below
 const REFLEXIVE_PRIORITY = 1694498815 // of a candidate that a server told us, as RFC 8445 has it
 
 let publicAddress = '' // of this machine, as a server told it
@@ -30,6 +32,9 @@ export class Call {
     this.connection = new RTCPeerConnection(configuration)
     /** @type {RTCDataChannel | null} */
     this.channel = null // once it is open
+    this.reliable = this.connection.createDataChannel('', { negotiated: true, id: RELIABLE_ID })
+    this.reliable.binaryType = 'arraybuffer'
+    this.reliable.onmessage = ({ data }) => this.received(data)
     /** @type {import('./signal.js').Signal | null} */
     this.signal = null // our offer or answer
     this.offered = '' // ufrag of the other side's offer
@@ -137,6 +142,19 @@ export class Call {
       this.channel.send(/** @type {any} */ (datagram))
     }
     return this.connection.connectionState === 'connected'
+  }
+
+  /**
+   * Sends a session frame in order, with retransmission by the browser.
+   * @param {Uint8Array} datagram
+   * @returns {boolean} false: the channel cannot take it
+   */
+  sendReliably(datagram) {
+    const { bufferedAmount, readyState } = this.reliable
+    if (readyState !== 'open' || bufferedAmount > RELIABLE_BUFFERED_MAX) return false
+    if (this.connection.connectionState !== 'connected') return false
+    this.reliable.send(/** @type {any} */ (datagram))
+    return true
   }
 
   /** @param {string} text */

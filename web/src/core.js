@@ -9,6 +9,7 @@ import { Cache } from './cache.js'
 import { isEqual, toHex } from './bytes.js'
 import { Contacts } from './contacts.js'
 import { Joins } from './joins.js'
+import { HAS_SESSIONS, isLeave, onLeave, reportClaim } from './membership.js'
 import { INTRO, JOIN, PING, PONG, PUBLISH, QUERY, STREAM, SYNC, decode, encode } from './packet.js'
 import { Peers } from './peers.js'
 import { Relay } from './relay.js'
@@ -31,6 +32,7 @@ const REPLY_FACTOR = 3 // bytes sent back for each byte received (RFC 9000, sect
  * @property {() => void} opened  our endpoint is known, or known again
  * @property {(error: Error) => void} failed  nobody can be reached; the link goes on trying
  * @property {(endpoint: Endpoint) => boolean} isDirect  whether no server stands between us
+ * @property {(to?: Endpoint) => Promise<void>} [drained]  waits for room in the send buffer
  * @property {() => void} close
  */
 
@@ -47,6 +49,9 @@ const REPLY_FACTOR = 3 // bytes sent back for each byte received (RFC 9000, sect
  * @property {() => void} ready  a well-known peer answers
  * @property {(id: string, place: Place, subcluster: string) => void} joined
  * @property {(id: string) => void} left
+ * @property {(id: string, claim: number, subcluster: string) => void} [claimed]  membership.js
+ * @property {(packetId: string) => void} [confirmed]  another peer has a packet of ours
+ * @property {() => void} [connected]  one more peer takes our packets
  * @property {(packet: Received) => void} received  a packet of a subcluster of ours
  * @property {(packet: Received) => void} answered  the same, as an answer to a question of ours
  */
@@ -159,6 +164,7 @@ export class Core {
 
   /** @param {Received} packet */
   handle(packet) {
+    if (packet.type === INTRO || packet.type === JOIN) reportClaim(this, packet)
     switch (packet.type) {
       case PING:
         return this.contacts.onPing(packet)
@@ -171,7 +177,7 @@ export class Core {
       case PUBLISH:
         return this.relay.onPublish(packet)
       case STREAM:
-        return this.relay.onStream(packet)
+        return isLeave(packet) ? onLeave(this, packet) : this.relay.onStream(packet)
       case SYNC:
         return this.sync.onSummary(packet)
       case QUERY:
@@ -198,6 +204,7 @@ export class Core {
    */
   send(to, packet) {
     const { cookie } = to
+    if ('type' in packet && packet.type === JOIN) packet.usr3 = Uint8Array.of(HAS_SESSIONS)
     this.link.send(to, packet instanceof Uint8Array ? packet : encode({ clock: cookie, ...packet }))
   }
 }

@@ -59,3 +59,32 @@ export class StalledError extends NetworkError {
 export class ClosedError extends NetworkError {
   name = 'ClosedError'
 }
+
+/** The outbox is full, so the event was not accepted. */
+export class OutboxFullError extends StalledError {
+  name = 'OutboxFullError'
+}
+
+/** The stored state is damaged, too new or in use, or the disk is full. */
+export class StateError extends NetworkError {
+  name = 'StateError'
+}
+
+/** The environment forbids something that srpnode.js needs. */
+export class PlatformError extends NetworkError {
+  name = 'PlatformError'
+}
+
+/** Events were accepted, but no receiver confirmed them. */
+export class DeliveryError extends NetworkError {
+  name = 'DeliveryError'
+
+  /**
+   * @param {string} message
+   * @param {import('./failures.js').Undelivered[]} undelivered
+   */
+  constructor(message, undelivered = []) {
+    super(message)
+    this.undelivered = undelivered
+  }
+}

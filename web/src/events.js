@@ -3,6 +3,7 @@
 import { sha256 } from '@noble/hashes/sha2.js'
 import { toBytes, toHex, toText } from './bytes.js'
 import { ClosedError, SilentError } from './errors.js'
+import { milliseconds } from './parse.js'
 
 /** The payload of an event, with its origin. `String(message)` is its text. */
 export class Message extends Uint8Array {
@@ -12,12 +13,17 @@ export class Message extends Uint8Array {
   packetId = new Uint8Array() // of the first packet
   /** @type {Uint8Array} */
   publicKey = new Uint8Array() // the sender's Ed25519 key
-  verified = false // a member sent payload, name, key and time, in the last six hours
+  verified = false // a member sent payload, name, key and time, in the last 30 hours
   signed = false // the signature fits the payload from byte 64 on. Reference peers offer no more
   sentMs = 0 // since 1970, by the sender's clock; 0 if unverified
   keptMs = 0 // peers cache it for at most this time after it came
   peerId = '' // the sender's, hex, if the event was streamed
   hops = 0 // relays, as the packet tells
+  /** @type {Uint8Array | null} the key that signed payload, name, time and room */
+  author = null
+  clock = 0 // logical time of a published event
+  /** @type {Uint8Array | null} packetId of the event that this one replies to */
+  parent = null
 
   static get [Symbol.species]() {
     return Uint8Array
@@ -33,7 +39,21 @@ export class Message extends Uint8Array {
   }
 }
 
-/** Callbacks by event name. Names that begin with # are the peer's own. */
+/**
+ * What the callback of an event receives: the application's own events carry a Message.
+ * @template Events
+ * @template {string} Name
+ * @typedef {Name extends keyof Events ? Events[Name]
+ *   : Name extends `#${string}` ? any : string extends Name ? any : Message} ValueOf
+ */
+
+/** @param {string} event */
+export const eventIdOf = event => toHex(sha256(toBytes(event)))
+
+/**
+ * Callbacks by event name. Names that begin with # are the peer's own.
+ * @template [Events={}]
+ */
 export class Emitter {
   constructor() {
     /** @type {Map<string, Set<(value: any) => unknown>>} */
@@ -47,19 +67,21 @@ export class Emitter {
 
   /**
    * Calls back for each event of that name.
-   * @param {string} event
-   * @param {(value: any) => unknown} callback
+   * @template {(keyof Events & string) | (string & {})} Name
+   * @param {Name} event
+   * @param {(value: ValueOf<Events, Name>) => unknown} callback
    */
   on(event, callback) {
-    if (!event.startsWith('#')) this.names.set(toHex(sha256(toBytes(event))), event)
+    if (!event.startsWith('#')) this.names.set(eventIdOf(event), event)
     if (!this.callbacks.has(event)) this.callbacks.set(event, new Set())
     this.callbacks.get(event).add(callback)
     return this
   }
 
   /**
-   * @param {string} event
-   * @param {(value: any) => unknown} callback
+   * @template {(keyof Events & string) | (string & {})} Name
+   * @param {Name} event
+   * @param {(value: ValueOf<Events, Name>) => unknown} callback
    */
   off(event, callback) {
     this.callbacks.get(event)?.delete(callback)
@@ -68,11 +90,14 @@ export class Emitter {
 
   /**
    * The next event of that name. Throws SilentError, ClosedError.
-   * @param {string} event
-   * @returns {Promise<any>}
+   * @template {(keyof Events & string) | (string & {})} Name
+   * @param {Name} event
+   * @param {number | string} [timeoutMs]
+   * @returns {Promise<ValueOf<Events, Name>>}
    */
   once(event, timeoutMs = 60_000) {
     return new Promise((resolve, reject) => {
+      timeoutMs = milliseconds(timeoutMs, 'timeoutMs')
       const end = (settle, value) => {
         clearTimeout(timer)
         this.off(event, heard)

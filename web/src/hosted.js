@@ -4,17 +4,25 @@
  */
 
 import { toHex } from './bytes.js'
+import * as errors from './errors.js'
 import { Emitter, Message } from './events.js'
-import { Subcluster } from './subcluster.js'
+import { Failures, report } from './failures.js'
+import { milliseconds } from './parse.js'
+import { Peer, Subcluster, TIMEOUT_MS } from './subcluster.js'
 
 export * from './errors.js'
-export { Message }
+export { compareMessages } from './history.js'
+export { HostedNetwork as Network, Message, Peer, Subcluster }
+
+const CLOSE_MS = 5000
 
 const { port1: port, port2: portOfHost } = new MessageChannel()
 /** @type {Map<number, {resolve: (result: any) => void, reject: (error: Error) => void}>} */
 const pending = new Map() // requests, by number
 /** @type {Set<HostedNetwork>} */
 const networks = new Set()
+/** @type {Map<string, any[]>} */
+const early = new Map() // the history that a subcluster has when it is joined
 let requests = 0
 
 /**
@@ -43,6 +51,23 @@ export const Encryption = {
   createKeyPair: encrypt('createKeyPair')
 }
 
+/**
+ * Stands in for the Courier of a subcluster, which lives in the host page.
+ * @param {Subcluster} room
+ * @returns {Pick<import('./courier.js').Courier, 'publish' | 'send' | 'broadcast' | 'settle'>}
+ */
+const remoteCourier = ({ id, peers }) => ({
+  publish: (event, value, how) => request('emit', { id, event, value, ...how }),
+  send: ({ peerId }, event, value, how) => request('emit', { id, peerId, event, value, ...how }),
+  async broadcast(event, value, how) {
+    const members = [...peers.values()]
+    if (members.some(peer => peer.reliable)) return request('stream', { id, event, value, ...how })
+    // Host pages of earlier releases have no 'stream', and list no peer as reliable.
+    return (await Promise.all(members.map(peer => peer.emit(event, value, how)))).length
+  },
+  settle: (timeoutMs, peer) => request('settle', { id, peerId: peer?.peerId, timeoutMs })
+})
+
 /** A cluster of the application, in the network of the page around us. */
 class HostedNetwork extends Emitter {
   /**
@@ -56,6 +81,7 @@ class HostedNetwork extends Emitter {
     this.isReady = isReady
     /** @type {Map<string, Subcluster>} */
     this.subclusters = new Map()
+    this.failures = new Failures()
   }
 
   async ready(timeoutMs = 30_000) {
@@ -63,35 +89,44 @@ class HostedNetwork extends Emitter {
     return { peerId: this.peerId }
   }
 
-  /** @param {{sharedKey: Uint8Array}} options */
-  async subcluster({ sharedKey }) {
-    const subclusterId = await request('join', { clusterId: this.clusterId, sharedKey })
+  /** @param {{sharedKey: Uint8Array, replay?: boolean}} options */
+  async subcluster({ sharedKey, replay }) {
+    const subclusterId = await request('join', { clusterId: this.clusterId, sharedKey, replay })
     const id = toHex(subclusterId)
     const known = this.subclusters.get(id)
     if (known) return known
-    // The page packs and seals. Here, an event is its own packet.
-    const pack = (event, value, how) => [{ id, event, value, ttlMs: how?.ttlMs }]
-    const packer = /** @type {any} */ ({ subclusterId, pack })
+    const packer = /** @type {any} */ ({ subclusterId })
     const subcluster = new Subcluster(/** @type {any} */ (this), packer)
+    subcluster.courier = /** @type {any} */ (remoteCourier(subcluster))
+    for (const data of early.get(id) ?? []) subcluster.keep(toMessage(data))
+    early.delete(id)
     this.subclusters.set(id, subcluster)
     return subcluster
   }
 
-  close() {
-    networks.delete(this)
+  /** @param {number | string} [timeoutMs] */
+  async flush(timeoutMs = TIMEOUT_MS) {
+    this.failures.check(await this.settle(timeoutMs))
+  }
+
+  /** @param {number | string} [timeoutMs] */
+  async close(timeoutMs = CLOSE_MS) {
+    const settling = this.settle(timeoutMs).catch(() => true) // earlier host pages cannot tell
     this.end()
     for (const subcluster of this.subclusters.values()) this.leave(subcluster)
+    if (!(await settling))
+      console.warn('srpnode: events are unconfirmed; the host page keeps trying')
+    networks.delete(this)
+  }
+
+  /** @param {number | string} timeoutMs */
+  async settle(timeoutMs) {
+    const waitMs = milliseconds(timeoutMs, 'timeoutMs')
+    const rooms = [...this.subclusters.values()]
+    return (await Promise.all(rooms.map(({ courier }) => courier.settle(waitMs)))).every(Boolean)
   }
 
   // --- for subclusters and peers ---
-
-  publish(subcluster, packet) {
-    return request('emit', packet)
-  }
-
-  stream(peerId, packet) {
-    return request('emit', { ...packet, peerId })
-  }
 
   leave(subcluster) {
     if (!this.subclusters.delete(subcluster.id)) return
@@ -105,11 +140,11 @@ class HostedNetwork extends Emitter {
 }
 
 /**
- * Starts a peer. Of the options it needs only clusterId.
- * @param {{clusterId: Uint8Array}} options
+ * Starts a peer. Of the options it takes only clusterId and state.
+ * @param {{clusterId: Uint8Array, state?: string}} options
  */
-export async function network({ clusterId }) {
-  const started = new HostedNetwork(clusterId, await request('start'))
+export async function network({ clusterId, state }) {
+  const started = new HostedNetwork(clusterId, await request('start', { state }))
   networks.add(started)
   return started
 }
@@ -123,11 +158,15 @@ const networkEvents = {
   },
   offline(network, { error }) {
     network.handOut('#offline', toError(error))
+  },
+  undelivered(network, { roomId, undelivered }) {
+    const room = network.subclusters.get(roomId)
+    report(undelivered, room?.peers.get(undelivered.peerId), room, network)
   }
 }
 
 const subclusterEvents = {
-  join: (subcluster, { peerId, direct }) => subcluster.meet(peerId, { direct }),
+  join: (subcluster, { peerId, direct, session }) => subcluster.meet(peerId, { direct }, session),
   leave: (subcluster, { peerId }) => subcluster.lose(peerId),
   direct(subcluster, { peerId, direct }) {
     const peer = subcluster.peers.get(peerId)
@@ -135,12 +174,12 @@ const subclusterEvents = {
     peer.place = { direct }
     peer.handOut('#direct', direct)
   },
-  message(subcluster, { bytes, fields }) {
-    subcluster.deliver(Object.assign(new Message(bytes), fields))
-  }
+  message: (subcluster, data) => subcluster.deliver(toMessage(data)),
+  kept: (subcluster, data) => subcluster.keep(toMessage(data))
 }
 
-const toError = ({ name, message }) => Object.assign(new Error(message), { name })
+const toMessage = ({ bytes, fields }) => Object.assign(new Message(bytes), fields)
+const toError = ({ name, message }) => Object.assign(new (errors[name] ?? Error)(message), { name })
 
 function settle({ number, result, error }) {
   const { resolve, reject } = pending.get(number)
@@ -151,6 +190,7 @@ function settle({ number, result, error }) {
 
 port.onmessage = ({ data }) => {
   if (data.number) return settle(data)
+  if (data.event === 'history') return early.set(data.id, data.messages)
   for (const network of networks) {
     const subcluster = network.subclusters.get(data.id)
     if (subcluster) subclusterEvents[data.event](subcluster, data)

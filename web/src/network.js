@@ -1,23 +1,23 @@
 /** A peer for programs: the draft's API. */
 
-import sodium from 'libsodium-wrappers'
-import { toHex } from './bytes.js'
+import { isEqual, toHex } from './bytes.js'
 import { Clock } from './clock.js'
 import { Core } from './core.js'
-import {
-  ClosedError,
-  NoPeersError,
-  NotReadyError,
-  StalledError,
-  UnreachableError
-} from './errors.js'
+import { Courier } from './courier.js'
+import { ClosedError, NoPeersError, NotReadyError } from './errors.js'
 import { Emitter } from './events.js'
+import { Failures } from './failures.js'
 import { Bucket } from './limits.js'
+import { sendLeave } from './membership.js'
 import { isAddress } from './message.js'
-import { encode } from './packet.js'
+import { Outbox } from './outbox.js'
 import { Packer } from './packing.js'
-import { Encryption, checkLength } from './seal.js'
-import { Subcluster } from './subcluster.js'
+import { milliseconds } from './parse.js'
+import { Encryption, checkLength, sodiumReady } from './seal.js'
+import { HELLO, isSessionFrame, writeRefusal } from './session.js'
+import { State, openState } from './state.js'
+import { Subcluster, TIMEOUT_MS } from './subcluster.js'
+import { Waiters } from './waiters.js'
 
 const REPAIR_MS = 1000 // between two looks for missing packets
 const QUESTIONS = 64 // at each look, for messages with the head of a member …
@@ -25,6 +25,13 @@ const QUESTIONS_OTHERS = 4 // … and for all others, which anybody can invent
 const PUBLISH_PER_MINUTE = 900 // nodes take 1024 packets from an endpoint
 const SEND_PER_SECOND = 2000 // packets of events: receive buffers hold few
 const BURST = 32
+const REFUSALS_PER_SECOND = 100
+const CLOSE_MS = 30_000
+const PATIENCE_MS = 5000 // without any confirmation, when closing or leaving
+const GOODBYE_MS = 100 // for the last datagrams to leave
+
+/** @type {Set<Promise<void>>} */
+const closing = new Set() // networks that still hold their port and their state
 
 /**
  * An entry of `srpnode info --json`.
@@ -41,6 +48,8 @@ const BURST = 32
  * @property {Entry[]} peers  to start from, as `srpnode info --json` prints them
  * @property {import('./seal.js').KeyPair} [signingKeys]  sign this peer's events
  * @property {string} [peerId]  64 hex digits; a new one by default
+ * @property {string} [state]  keeps identity, outbox and delivered IDs across restarts: a folder in
+ *   Node.js, the name of an IndexedDB database in a page
  * @property {boolean} [direct]  whether pages connect without a server: it shows members of our
  *   subclusters our IP address. true by default
  * @property {string[]} [stun]  more servers that tell a page its public endpoint: stun:HOST:PORT
@@ -58,21 +67,29 @@ const DEFAULTS = {
   publishPerMinute: PUBLISH_PER_MINUTE
 }
 
+/** @typedef {{peerId: string, address: string, port: number, natType: number}} Info */
+
 /**
- * One peer of one cluster. Events of its own: #ready, #offline, and #join and #leave with a Peer.
+ * One peer of one cluster.
+ * @extends {Emitter<import('./subcluster.js').MemberEvents & {'#ready': Info, '#offline': Error}>}
  */
 export class Network extends Emitter {
   /**
    * @param {Options} options
    * @param {(options: Options, clock: Clock) => import('./core.js').Link} openLink
    */
-  constructor(options, openLink) {
+  constructor(options, openLink, state = new State()) {
     super()
+    this.options = options
+    this.state = state
+    this.capabilities = 0 // bits that our sessions announce
     this.clusterId = options.clusterId
     this.peerId = options.peerId
     this.signingKeys = options.signingKeys
     /** @type {Map<string, Subcluster>} */
     this.subclusters = new Map()
+    /** @type {Set<Subcluster>} */
+    this.rooms = new Set() // also those that were left and still deliver their last messages
     /** @type {Set<string>} */
     this.asked = new Set() // packetIds, in this second
     this.isReady = false
@@ -81,15 +98,26 @@ export class Network extends Emitter {
     /** @type {import('./direct.js').Direct | null} */
     this.direct = null // channels from page to page
     this.clock = new Clock()
-    this.pace = new Bucket((0.6 * options.publishPerMinute) / 60, 0.4 * options.publishPerMinute)
+    this.queries = new Bucket((0.6 * options.publishPerMinute) / 60, 0.4 * options.publishPerMinute)
     this.burst = new Bucket(SEND_PER_SECOND, BURST)
+    this.refusals = new Bucket(REFUSALS_PER_SECOND, REFUSALS_PER_SECOND)
+    this.waiters = new Waiters(this.clock)
+    this.failures = new Failures()
+    this.ticket = 0 // of the last accepted event
+    this.progressMs = 0 // the last confirmation
+    this.outbox = new Outbox(this, options.publishPerMinute)
     this.link = openLink(options, this.clock)
     const core = { ...options, indexed: options.peers, link: this.link, clock: this.clock }
     this.core = new Core(core, {
       ready: () => this.becomeReady(),
-      joined: (peerId, place, id) => this.meet(this.subclusters.get(id), peerId, place),
-      left: peerId => this.subclusters.forEach(subcluster => subcluster.lose(peerId)),
-      received: packet => this.unpack(packet, false),
+      joined: (peerId, place, id) => this.subclusters.get(id)?.courier.roster.reach(peerId, place),
+      claimed: (peerId, claim, id) =>
+        this.subclusters.get(id)?.courier.roster.noteClaim(peerId, claim),
+      left: peerId => this.rooms.forEach(room => room.courier.roster.lose(peerId)),
+      connected: () => this.outbox.work(),
+      confirmed: packetId => this.outbox.confirm(packetId),
+      received: packet =>
+        isSessionFrame(packet) ? this.route(packet) : this.unpack(packet, false),
       answered: packet => this.unpack(packet, this.asked.has(toHex(packet.packetId)))
     })
     this.link.failed = error => {
@@ -97,13 +125,14 @@ export class Network extends Emitter {
       this.handOut('#offline', error)
     }
     this.clock.every(REPAIR_MS, () => this.repair())
+    this.outbox.setTimer()
   }
 
   // --- what a program asks for ---
 
   /**
    * Waits until the network answers. Throws what keeps it away, or NotReadyError.
-   * @returns {Promise<{peerId: string, address: string, port: number, natType: number}>}
+   * @returns {Promise<Info>}
    */
   async ready(timeoutMs = 30_000) {
     if (!this.isReady) {
@@ -131,15 +160,20 @@ export class Network extends Emitter {
    * @param {object} options
    * @param {Uint8Array} options.sharedKey  32 bytes
    * @param {import('./seal.js').KeyPair} [options.signingKeys]  those of the network by default
+   * @param {boolean} [options.replay]  also deliver the events that `state` lists as delivered
    */
-  async subcluster({ sharedKey, signingKeys = this.signingKeys }) {
+  async subcluster({ sharedKey, signingKeys = this.signingKeys, replay = false }) {
     const keys = await Encryption.createKeyPair(checkLength(sharedKey, 32, 'sharedKey'))
     const id = toHex(keys.publicKey)
     const known = this.subclusters.get(id)
     if (known) return known
+    for (const room of this.rooms) if (room.id === id) this.dismiss(room)
     const packer = new Packer(this.clusterId, keys, signingKeys, this.clock)
     const subcluster = new Subcluster(this, packer)
+    subcluster.courier = new Courier(subcluster, replay ? new State() : this.state)
+    if (this.isClosed) subcluster.end()
     this.subclusters.set(id, subcluster)
+    this.rooms.add(subcluster)
     this.core.subscribe(keys.publicKey)
     return subcluster
   }
@@ -149,62 +183,127 @@ export class Network extends Emitter {
     return { ...this.core.counters }
   }
 
-  close() {
-    if (this.isClosed) return
+  /**
+   * Waits until all events so far are confirmed. Throws DeliveryError, StalledError.
+   * @param {number | string} [timeoutMs]
+   */
+  async flush(timeoutMs = TIMEOUT_MS) {
+    this.failures.check(await this.settle(milliseconds(timeoutMs, 'timeoutMs')))
+  }
+
+  /**
+   * Refuses further events at once. Then it flushes, reports what is left, and says goodbye.
+   * @param {number | string} [timeoutMs]  it gives up earlier after 5 s without any confirmation
+   * @returns {Promise<void>}
+   */
+  close(timeoutMs = CLOSE_MS) {
+    if (this.isClosed) return this.closed
+    const waitMs = milliseconds(timeoutMs, 'timeoutMs')
     this.end()
-    for (const subcluster of this.subclusters.values()) subcluster.end()
+    for (const room of this.rooms) room.end()
+    /** @type {Promise<void>} */
+    this.closed = this.shutDown(waitMs).finally(() => closing.delete(this.closed))
+    closing.add(this.closed)
+    return this.closed
+  }
+
+  // --- flushing and leaving ---
+
+  /** @param {number} timeoutMs */
+  settle(timeoutMs) {
+    const { ticket } = this
+    return this.waiters.until(() => !this.isPending(ticket), timeoutMs)
+  }
+
+  /** @param {number} ticket */
+  isPending(ticket) {
+    return (
+      this.outbox.isPending(ticket) || [...this.rooms].some(room => room.courier.isPending(ticket))
+    )
+  }
+
+  noteProgress() {
+    this.progressMs = this.clock.now()
+    this.waiters.notify()
+  }
+
+  /**
+   * Waits for a condition as long as confirmations keep coming.
+   * @param {() => boolean} isDone
+   * @param {number} timeoutMs
+   */
+  async linger(isDone, timeoutMs) {
+    const endMs = this.clock.now() + timeoutMs
+    let waitMs = Math.min(timeoutMs, PATIENCE_MS)
+    while (waitMs >= 1 && !this.waiters.isClosed && !(await this.waiters.until(isDone, waitMs))) {
+      waitMs = Math.min(endMs, this.progressMs + PATIENCE_MS) - this.clock.now()
+    }
+  }
+
+  /** @param {number} timeoutMs */
+  async shutDown(timeoutMs) {
+    const isDrained = () =>
+      [...this.rooms].map(room => room.courier.roster.dismissDrained()).every(Boolean) &&
+      !this.outbox.isPending(Infinity)
+    if (!isDrained()) await this.linger(isDrained, timeoutMs)
+    const failed = this.failures.count
+    const wasConnected = this.sayGoodbye('the network was closed')
+    this.outbox.close()
+    const [lost, kept] = [this.failures.count - failed, this.outbox.entries.size]
+    if (lost) console.warn(`srpnode: closed with ${lost} unconfirmed event(s), which may be lost`)
+    if (kept) console.warn(`srpnode: ${kept} unconfirmed event(s) will be sent at the next start`)
+    this.state.close()
+    this.link.receive = () => {}
+    if (wasConnected) await this.waiters.sleep(GOODBYE_MS)
+    this.waiters.close()
     this.direct?.close()
     this.clock.stop()
     this.link.close()
+    this.handOut('#closed', undefined)
+  }
+
+  /**
+   * Ends all sessions and memberships synchronously. Returns whether anybody was told.
+   * @param {string} reason
+   */
+  sayGoodbye(reason) {
+    for (const room of this.rooms) room.courier.roster.sayGoodbye(reason)
+    if (this.isClosed) for (const id of this.subclusters.keys()) this.core.unsubscribe(id)
+    return sendLeave(this.core)
+  }
+
+  /** @param {Subcluster} subcluster */
+  async leave(subcluster) {
+    const { courier, id } = subcluster
+    if (this.subclusters.get(id) !== subcluster) return
+    this.subclusters.delete(id)
+    subcluster.end()
+    const isDrained = () => courier.roster.dismissDrained()
+    if (!isDrained()) await this.linger(isDrained, CLOSE_MS)
+    this.dismiss(subcluster)
+  }
+
+  /** @param {Subcluster} room */
+  dismiss(room) {
+    if (!this.rooms.has(room)) return
+    room.courier.roster.sayGoodbye('the subcluster was left')
+    this.rooms.delete(room)
+    this.core.unsubscribe(room.id)
+    sendLeave(this.core, room.packer.subclusterId)
   }
 
   // --- for subclusters and peers ---
 
   /**
-   * Waits until one more packet may leave.
-   * @param {Bucket} limit
+   * Paces best-effort streams. A hidden page has slow timers, so only its send buffer paces it.
+   * @param {import('./core.js').Endpoint} to
    */
-  async takeTurn(limit) {
-    while (!limit.take(this.clock.now())) {
-      const ms = limit.wait(this.clock.now())
-      await new Promise(resolve => setTimeout(resolve, ms))
+  async takeTurn(to) {
+    const { burst, clock, link, waiters } = this
+    await link.drained?.(to)
+    while (!globalThis.document?.hidden && !waiters.isClosed && !burst.take(clock.now())) {
+      await waiters.sleep(Math.ceil(burst.wait(clock.now())))
     }
-  }
-
-  /**
-   * @param {Subcluster} subcluster
-   * @param {Partial<import('./packet.js').Packet>} packet
-   */
-  async publish(subcluster, packet) {
-    await this.takeTurn(this.pace)
-    await this.takeTurn(this.burst)
-    if (this.isClosed || subcluster.isClosed) {
-      throw new ClosedError('this peer is closed, or this subcluster was left')
-    }
-    if (!this.core.relay.publish(encode(packet))) {
-      throw new StalledError('too many events wait for the network: emit again when #ready comes')
-    }
-  }
-
-  /**
-   * @param {string} peerId
-   * @param {Partial<import('./packet.js').Packet>} packet
-   */
-  async stream(peerId, packet) {
-    await this.takeTurn(this.burst)
-    if (this.isClosed) throw new ClosedError('this peer is closed')
-    if (!this.core.relay.stream(peerId, encode(packet))) {
-      throw new UnreachableError('no way to this peer is known: wait for its next #join')
-    }
-  }
-
-  /** @param {Subcluster} subcluster */
-  leave(subcluster) {
-    const { id } = subcluster
-    if (this.subclusters.get(id) !== subcluster) return
-    this.subclusters.delete(id)
-    this.core.unsubscribe(id)
-    subcluster.end()
   }
 
   /** @param {import('./subcluster.js').Peer} peer */
@@ -220,19 +319,17 @@ export class Network extends Emitter {
     this.handOut('#ready', this.info)
   }
 
-  /**
-   * Notes where a member is. There can be half as many behind proxies as others: they can be invented.
-   * @param {Subcluster | undefined} subcluster
-   * @param {string} peerId
-   * @param {import('./subcluster.js').Place} place
-   */
-  meet(subcluster, peerId, place) {
-    if (!subcluster) return
-    const { most } = this.core.peers
-    const places = place.isProxied ? most / 2 : most
-    const known = [...subcluster.peers.values()]
-    const others = known.filter(peer => peer.place.isProxied === place.isProxied)
-    if (others.length < places || subcluster.peers.has(peerId)) subcluster.meet(peerId, place)
+  /** @param {import('./core.js').Received} packet  a session frame */
+  route(packet) {
+    const { clusterId, message, sender, subclusterId, usr4 } = packet
+    if (usr4.length !== 32) return this.core.count('drop_malformed')
+    const prefix = toHex(subclusterId)
+    const room =
+      isEqual(clusterId, this.clusterId) && [...this.rooms].find(({ id }) => id.startsWith(prefix))
+    if (room) room.courier.roster.receive(packet)
+    else if (message[0] === HELLO && this.refusals.take(this.clock.now())) {
+      this.core.send(sender, writeRefusal(packet))
+    }
   }
 
   /**
@@ -240,19 +337,7 @@ export class Network extends Emitter {
    * @param {boolean} isAsked
    */
   unpack(packet, isAsked) {
-    const subcluster = this.subclusters.get(this.core.ownSubcluster(packet))
-    const message = subcluster?.packer.unpack(packet, isAsked)
-    if (!message) return
-    if (message.verified && message.peerId && !subcluster.peers.has(message.peerId)) {
-      // Its stream was faster than its introduction: the program has a turn to say what it hears.
-      // Who sent it counts as the proxy, so the peer leaves if nobody introduces it.
-      const how = { place: '', introducer: packet.sender, subcluster: '', isOver: false }
-      if (!this.core.peers.byId.has(message.peerId)) this.core.joins.useProxy(message.peerId, how)
-      this.meet(subcluster, message.peerId, { ...packet.source, natType: 0, isProxied: true })
-      this.clock.after(0, () => subcluster.deliver(message))
-    } else {
-      subcluster.deliver(message)
-    }
+    this.subclusters.get(this.core.ownSubcluster(packet))?.courier.unpack(packet, isAsked)
   }
 
   /** Asks for packets of split messages that got lost on the way. */
@@ -263,7 +348,7 @@ export class Network extends Emitter {
       [...this.subclusters.values()].flatMap(({ packer }) => packer.composer.missing(now, isTagged))
     const others = find(false).sort(() => Math.random() - 0.5)
     for (const id of [...find(true).slice(0, QUESTIONS), ...others.slice(0, QUESTIONS_OTHERS)]) {
-      if (!this.pace.take(now)) return
+      if (!this.queries.take(now)) return
       this.asked.add(id)
       this.core.relay.ask(id)
     }
@@ -284,20 +369,23 @@ function isEntry(entry) {
  * Starts a peer. It is ready when its ready() or #ready says so.
  * @param {Options} options
  * @param {(options: Options, clock: Clock) => import('./core.js').Link} openLink
+ * @param {(name: string) => Promise<import('./state.js').Storage>} [openStorage]
  */
-export async function startNetwork(options, openLink) {
-  await sodium.ready
+export async function startNetwork(options, openLink, openStorage) {
+  await sodiumReady
   checkLength(options.clusterId, 32, 'clusterId')
   if (!Array.isArray(options.peers) || !options.peers.length || !options.peers.every(isEntry)) {
     throw new NoPeersError('peers: entries are wanted as `srpnode info --json` prints them')
   }
-  return new Network(
-    {
-      ...DEFAULTS,
-      ...options,
-      peerId: options.peerId ?? (await Encryption.createId()),
-      signingKeys: options.signingKeys ?? (await Encryption.createKeyPair())
-    },
-    openLink
-  )
+  if (options.state || 'port' in options) await Promise.all(closing)
+  const state = await openState(options.state, openStorage)
+  try {
+    const identity = await state.identify(options)
+    const network = new Network({ ...DEFAULTS, ...options, ...identity }, openLink, state)
+    state.forgetExpired(network.clock.time())
+    return network
+  } catch (error) {
+    state.close()
+    throw error
+  }
 }

@@ -173,10 +173,11 @@ export function fingerprint(packet) {
  * @param {Uint8Array} message
  * @param {number} time  milliseconds since 1970
  * @param {object} [meta]  what the head tells besides
+ * @param {boolean} [needsHead]  even if the message fits one packet
  * @returns {Partial<Packet>[]}
  */
-export function split(message, time, meta = {}) {
-  if (message.length <= MESSAGE_BYTES_MAX) {
+export function split(message, time, meta = {}, needsHead = false) {
+  if (message.length <= MESSAGE_BYTES_MAX && !needsHead) {
     return [{ index: -1, message, packetId: sha256(message) }]
   }
   const indexes = Math.ceil(message.length / MESSAGE_BYTES_MAX)

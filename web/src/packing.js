@@ -8,22 +8,24 @@
  */
 
 import { sha256 } from '@noble/hashes/sha2.js'
-import { concat, toBytes, toHex, toText } from './bytes.js'
+import { concat, readUint, toBytes, toHex, toText } from './bytes.js'
 import { TooLargeError } from './errors.js'
 import { Message } from './events.js'
 import { BoundedMap, Bucket } from './limits.js'
-import { PUBLISH, STREAM, TTL_MS, split } from './packet.js'
+import { PUBLISH, QUERY, STREAM, TTL_MS, split } from './packet.js'
 import { Composer } from './reassembly.js'
 import { Sealer, sign, verify } from './seal.js'
+import { TAG_AGE_MAX_MS, clockAt, findStamp, signStamp, stampFields, verifyStamp } from './stamp.js'
 
-const MESSAGE_BYTES_MAX = 8_000_000 // half of a default cache: larger ones push themselves out
+export const MESSAGE_BYTES_MAX = 8_000_000 // half of a default cache: larger ones push themselves out
 const HEARD_MAX = 32_768 // hashes of events, to recognize duplicates: two for each
 const FAILURES_PER_SECOND = 100 // unopened messages; after them a message needs a tag
 const TAG_BYTES = 32
 const TIME_BYTES = 8
+const RENEW_TAG_MS = 3_600_000
 
 /** @typedef {import('./packet.js').Packet} Packet */
-/** @typedef {string | Uint8Array | object} Value  bytes, a text, or what JSON can hold */
+/** @typedef {string | number | boolean | Uint8Array | object | null} Value  bytes, a text, or what JSON can hold */
 
 /** Packs and unpacks the events of one subcluster. */
 export class Packer {
@@ -36,6 +38,7 @@ export class Packer {
   constructor(clusterId, keys, signingKeys, clock) {
     this.clusterId = clusterId
     this.subclusterId = keys.publicKey
+    this.roomId = toHex(keys.publicKey)
     this.signingKeys = signingKeys
     this.clock = clock
     this.sealer = new Sealer(keys)
@@ -57,36 +60,63 @@ export class Packer {
    * @param {object} [how]
    * @param {Uint8Array[]} [how.route]  peerIds of receiver and sender, if the event is streamed
    * @param {number} [how.ttlMs]
+   * @param {number} [how.clock]  logical; with it, the whole event is signed
+   * @param {Uint8Array} [how.parent]  a packetId
    * @returns {Partial<Packet>[]}
    */
-  pack(event, value, { route = [], ttlMs = TTL_MS } = {}) {
-    if (typeof event !== 'string' || !event || event.startsWith('#')) {
-      throw new TypeError("event: a name is wanted, and only the peer's own ones begin with #")
-    }
+  pack(event, value, { route = [], ttlMs = TTL_MS, clock, parent } = {}) {
+    const usr1 = hashName(event)
     if (!(ttlMs > 0 && ttlMs <= TTL_MS)) {
       throw new RangeError(`ttlMs: more than 0, at most ${TTL_MS} milliseconds`)
     }
-    const plain = payload(value)
+    const plain = toPayload(value)
     const sealed = this.sealer.seal(plain)
     const [usr3, usr4] = route
     const common = {
       type: usr3 ? STREAM : PUBLISH,
       clusterId: this.clusterId,
       subclusterId: this.subclusterId,
-      usr1: sha256(toBytes(event)),
+      clock,
+      usr1,
       usr2: this.signingKeys.publicKey,
       sig: sign(plain, this.signingKeys.privateKey),
       ttl: ttlMs,
       ...(usr3 && { usr3, usr4, hops: 1 })
     }
     const time = Math.round(this.clock.time())
-    const meta = { sha256: toHex(sha256(sealed)), fields: hashFields(common) }
-    const packets = split(sealed, time, meta).map(part => ({
-      ...common,
-      ...part
-    }))
+    const digest = sha256(sealed)
+    const { privateKey } = this.signingKeys
+    const stamp = clock && signStamp({ clock, sentMs: time, parent }, common, digest, privateKey)
+    const author = stamp && toHex(stamp)
+    const meta = { sha256: toHex(digest), fields: hashFields(common), author }
+    const packets = split(sealed, time, meta, Boolean(parent)).map(part => ({ ...common, ...part }))
+    if (stamp && packets.length === 1) Object.assign(packets[0], stampFields(stamp))
     packets[0].previousId = this.tag(packets[0], time)
     return packets
+  }
+
+  /**
+   * Keeps an event verifiable that has waited in the outbox for long.
+   * @param {Packet} first
+   */
+  renewTag(first) {
+    const time = Math.round(this.clock.time())
+    if (Math.abs(time - readUint(first.previousId, 0, TIME_BYTES)) < RENEW_TAG_MS) return
+    first.previousId = this.tag(first, time)
+  }
+
+  /**
+   * An event of ours, as other members will see it.
+   * @param {Packet[]} packets
+   */
+  openOwn(packets) {
+    this.renewTag(packets[0])
+    return this.open(packets[0], sealedOf(packets))
+  }
+
+  /** @param {Packet[]} packets  all of one event, in order */
+  payloadOf(packets) {
+    return this.sealer.open(sealedOf(packets))
   }
 
   /**
@@ -96,9 +126,11 @@ export class Packer {
    * @returns {Message | null}
    */
   unpack(packet, isAsked) {
+    // A response to a query has lost the author's signature of an unfragmented event.
+    if (packet.type === QUERY && packet.index === -1) return null
     const now = this.clock.now()
     const promise = packet.index === 0 && this.promise(packet)
-    if (promise && this.heard.has(promise + hashFields(packet))) return null
+    if (promise && this.heard.has(promise + identify(packet))) return null
     if (packet.index !== -1) return this.composer.add(packet, now, isAsked)
     return this.open(packet, packet.message) ?? null
   }
@@ -111,9 +143,11 @@ export class Packer {
    * @param {number} [ttl]  the lowest one of its packets
    */
   open(first, sealed, ttl = first.ttl) {
-    const key = toHex(sha256(sealed))
-    const sentMs = this.readTag(first)
-    const fields = sentMs ? hashFields(first) : ''
+    const digest = sha256(sealed)
+    const key = toHex(digest)
+    const stamp = findStamp(first)
+    const sentMs = stamp ? this.readTag(first) : 0
+    const fields = sentMs ? identify(first) : ''
     if (this.heard.has(key + fields)) return null
     // To open a message takes 50 times as long as to read a tag.
     if (!sentMs && this.failures.wait(this.clock.now()) > 0) return undefined
@@ -124,7 +158,7 @@ export class Packer {
     }
     const message = new Message(plain)
     message.eventId = toHex(first.usr1)
-    message.packetId = first.packetId
+    message.packetId = sentMs && first.index === -1 ? digest : first.packetId
     message.publicKey = first.usr2
     message.peerId = first.type === STREAM ? toHex(first.usr4) : ''
     message.signed = verify(plain, first.sig, first.usr2)
@@ -132,6 +166,8 @@ export class Packer {
     message.sentMs = sentMs
     message.keptMs = first.type === STREAM ? 0 : ttl
     message.hops = first.hops
+    if (first.type !== STREAM)
+      placeInOrder(message, first, sentMs && verifyStamp(stamp, first, digest))
     this.heard.set(key, true).set(key + fields, true)
     return message
   }
@@ -157,7 +193,7 @@ export class Packer {
     const tag = first.previousId
     if (tag.length !== TAG_BYTES) return 0
     const sentMs = Number(new DataView(tag.buffer, tag.byteOffset).getBigUint64(0))
-    if (Math.abs(this.clock.time() - sentMs) > TTL_MS) return 0
+    if (Math.abs(this.clock.time() - sentMs) > TAG_AGE_MAX_MS) return 0
     return toHex(this.tag(first, sentMs)) === toHex(tag) ? sentMs : 0
   }
 
@@ -182,8 +218,40 @@ export class Packer {
 const hashFields = ({ usr1, usr2, sig }) =>
   toHex(sha256(concat(sha256(usr1), sha256(usr2), sha256(sig))))
 
+/** @param {Packet} first  with a valid tag */
+const identify = first => hashFields(first) + toHex(sha256(findStamp(first)).subarray(0, 8))
+
+/** @param {Packet[]} packets */
+const sealedOf = packets =>
+  concat(...packets.filter(({ index }) => index !== 0).map(({ message }) => message))
+
+/**
+ * Sets clock, parent and author from the best source that the sender offers.
+ * @param {Message} message
+ * @param {Packet} first
+ * @param {import('./stamp.js').Stamp | null} stamp
+ */
+function placeInOrder(message, { clock, previousId, usr2 }, stamp) {
+  if (stamp) {
+    Object.assign(message, stamp, { author: usr2 })
+  } else if (message.sentMs) {
+    message.clock = clockAt(message.sentMs)
+  } else {
+    const isParent = previousId.length === 32 && readUint(previousId, 0, 2) !== 0 // else a tag
+    Object.assign(message, { clock, parent: isParent ? previousId : null })
+  }
+}
+
+/** @param {string} event */
+export function hashName(event) {
+  if (typeof event !== 'string' || !event || event.startsWith('#')) {
+    throw new TypeError("event: a name is wanted, and only the peer's own ones begin with #")
+  }
+  return sha256(toBytes(event))
+}
+
 /** @param {Value} value */
-function payload(value) {
+export function toPayload(value) {
   const plain =
     value instanceof Uint8Array
       ? value

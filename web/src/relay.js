@@ -13,6 +13,7 @@ import {
   forward,
   withTtl
 } from './packet.js'
+import { isSessionFrame } from './session.js'
 
 const SEEN_MAX = 32_768
 const QUESTIONS_MAX = 1024
@@ -25,12 +26,11 @@ const INDEXED = 2 // well-known peers that a packet of ours goes to
 const FOREIGN_PER_MINUTE = 120 // packets that leave their cluster: every receiver relays them again
 const BRIEF_MS = 60_000
 const EXPIRE_MS = 5000
-const UNSENT_MAX = 4096
-const RESEND_AT_ONCE = 32
-const RESEND_MS = 20
 const QUESTION_MAX_MS = 2048
 const QUESTION = '1'
 const ANSWER = '2'
+const RECEIPT_SUFFICES = 1 // usr2 of a query
+const NO_COOKIE = 1
 
 /** @typedef {import('./core.js').Received} Received */
 /** @typedef {import('./peers.js').Known} Known */
@@ -44,8 +44,8 @@ export class Relay {
     /** @type {Map<string, boolean>} */
     this.questions = new BoundedMap(QUESTIONS_MAX) // whether they are ours
     this.foreign = new Bucket(FOREIGN_PER_MINUTE / 60, FOREIGN_PER_MINUTE / 4)
-    /** @type {Set<string>} */
-    this.unsent = new Set() // packetIds of ours that nobody got yet
+    /** @type {Map<string, string>} */
+    this.receipts = new BoundedMap(QUESTIONS_MAX) // the packetId that each query is to confirm
     core.clock.every(EXPIRE_MS, () => this.spreadLast(core.cache.expire(core.clock.now())))
   }
 
@@ -76,34 +76,35 @@ export class Relay {
   }
 
   /**
-   * Caches a packet of ours and sends it to a few peers. Without peers it waits for the network.
+   * Caches a packet of ours, sends it to a few peers, and asks for a receipt.
    * @param {Uint8Array} datagram
-   * @returns {boolean} false: too many wait already, and nothing was done
+   * @param {boolean} [isRetry]
    */
-  publish(datagram) {
+  publish(datagram, isRetry = false) {
     const { core } = this
-    if (this.unsent.size >= UNSENT_MAX) return false
     const packet = /** @type {Received} */ (decode(datagram))
-    if (!this.remember(packet)) return true
+    const subcluster = core.ownSubcluster(packet)
+    const receivers = this.choose(packet, subcluster)
+    const witnesses = chooseWitnesses([...receivers], subcluster).slice(0, isRetry ? 2 : 1)
+    this.remember(packet)
     this.spreadLast(core.cache.add(packet, true, core.clock.now()))
-    if (!this.spread(packet, core.ownSubcluster(packet))) this.unsent.add(toHex(packet.packetId))
-    return true
+    for (const peer of receivers) core.send(peer, forward(packet))
+    for (const peer of witnesses) {
+      const query = this.writeQuery(toHex(packet.packetId))
+      this.receipts.set(toHex(query.usr3), toHex(packet.packetId))
+      core.send(peer, { ...query, hops: HOPS_MAX, usr2: Uint8Array.of(RECEIPT_SUFFICES) })
+    }
   }
 
-  /** The network is back: packets that nobody got go out, a few at a time. */
+  /** Whether any peer would get a packet of ours. */
+  isConnected() {
+    const { core } = this
+    return [...core.peers].some(peer => peer.natType && !peer.missed && core.isValidated(peer))
+  }
+
+  /** The network is back, so the outbox can go on. */
   resend() {
-    const { cache, clock } = this.core
-    for (const id of [...this.unsent].slice(0, RESEND_AT_ONCE)) {
-      this.unsent.delete(id)
-      for (const { datagram } of cache.byId.get(id) ?? []) {
-        const packet = /** @type {Received} */ (decode(datagram))
-        if (this.spread(packet, this.core.ownSubcluster(packet)) === 0) {
-          this.unsent.add(id)
-          return
-        }
-      }
-    }
-    if (this.unsent.size) clock.after(RESEND_MS, () => this.resend())
+    this.core.program.connected?.()
   }
 
   /**
@@ -165,7 +166,7 @@ export class Relay {
     const { core } = this
     const to = toHex(packet.usr3)
     if (to === core.id) {
-      if (this.remember(packet)) core.program.received(packet)
+      if (isSessionFrame(packet) || this.remember(packet)) core.program.received(packet)
       return
     }
     const peer = core.peers.byId.get(to)
@@ -192,19 +193,28 @@ export class Relay {
   // --- questions for packets ---
 
   /**
+   * A query has no timestamp, so that no receiver judges it by its own clock.
+   * @param {string} packetId  hex
+   */
+  writeQuery(packetId) {
+    return {
+      type: QUERY,
+      hops: 1,
+      clusterId: this.core.clusterId,
+      packetId: randomBytes(32),
+      usr3: randomBytes(32),
+      usr4: toBytes(QUESTION),
+      message: toBytes(JSON.stringify({ packetId }))
+    }
+  }
+
+  /**
    * Asks a few peers for a packet.
    * @param {string} packetId  hex
    */
   ask(packetId) {
     const { core } = this
-    const question = {
-      type: QUERY,
-      hops: 1,
-      usr1: toBytes(String(Math.round(core.clock.time()))),
-      usr3: randomBytes(32),
-      usr4: toBytes(QUESTION),
-      message: toBytes(JSON.stringify({ packetId }))
-    }
+    const question = this.writeQuery(packetId)
     this.questions.set(toHex(question.usr3), true)
     const others = [...core.peers].filter(
       peer => peer.natType && !peer.missed && core.isValidated(peer)
@@ -243,6 +253,10 @@ export class Relay {
       .toLowerCase()
     for (const { datagram } of core.cache.byId.get(id) ?? []) {
       const { usr3 } = packet
+      if (packet.usr2[0] === RECEIPT_SUFFICES) {
+        const receipt = { type: QUERY, packetId: fromHex(id), usr3, usr4: toBytes(ANSWER) }
+        return core.send(packet.sender, receipt)
+      }
       if (!core.sync.allowPacket(packet.sender)) return
       core.send(packet.sender, { ...decode(datagram), type: QUERY, usr3, usr4: toBytes(ANSWER) })
     }
@@ -250,9 +264,33 @@ export class Relay {
 
   /** @param {Received} packet */
   onAnswer(packet) {
+    const packetId = toHex(packet.packetId)
+    if (this.receipts.get(toHex(packet.usr3)) === packetId) {
+      return this.core.program.confirmed(packetId)
+    }
     if (!this.questions.get(toHex(packet.usr3)) || !this.remember(packet)) return
     if (this.core.ownSubcluster(packet)) this.core.program.answered(packet)
   }
+}
+
+/**
+ * The receivers to ask for a receipt, best first: a bootstrap node, then a member. A reference peer
+ * damages its cached copy when it responds, so it is the last resort, and always the same one.
+ * @param {Known[]} receivers
+ * @param {string} subcluster
+ */
+function chooseWitnesses(receivers, subcluster) {
+  const ours = receivers.filter(peer => peer.cookie > NO_COOKIE)
+  const nodes = ours.filter(peer => peer.isIndexed)
+  const members = ours.filter(peer => peer.subclusters.has(subcluster))
+  /** @type {Set<Known>} */
+  const chosen = new Set()
+  addRandom(chosen, nodes, 1)
+  addRandom(chosen, members, 2)
+  addRandom(chosen, ours, 1)
+  if (chosen.size) return [...chosen]
+  const byRank = (a, b) => b.isIndexed - a.isIndexed || a.id.localeCompare(b.id)
+  return receivers.sort(byRank).slice(0, 1)
 }
 
 /**

@@ -7,13 +7,22 @@ import { blake2b } from '@noble/hashes/blake2.js'
 import { sha256 } from '@noble/hashes/sha2.js'
 import sodium from 'libsodium-wrappers'
 import { concat, fromHex, randomBytes, toBytes, toHex, toText } from './bytes.js'
-import { KeyLengthError } from './errors.js'
+import { KeyLengthError, PlatformError } from './errors.js'
 
 const SIGNATURE_BYTES = 64
 const PERSON = concat(toBytes('srpnode event'), new Uint8Array(3))
 
 /** @typedef {{publicKey: Uint8Array, privateKey: Uint8Array}} KeyPair  an Ed25519 key pair */
 /** @typedef {string | Uint8Array} Seed */
+
+export const sodiumReady = sodium.ready.catch(cause => {
+  throw new PlatformError(
+    "srpnode.js cannot compile WebAssembly: add 'wasm-unsafe-eval' to script-src in the page's " +
+      'Content-Security-Policy',
+    { cause }
+  )
+})
+sodiumReady.catch(() => {}) // the first call that needs it throws
 
 /** @param {Seed} [seed] */
 const seedBytes = (seed = randomBytes(32)) => (typeof seed === 'string' ? toBytes(seed) : seed)
@@ -62,7 +71,7 @@ export class Encryption {
    * @returns {Promise<KeyPair>}
    */
   static async createKeyPair(seed) {
-    await sodium.ready
+    await sodiumReady
     const bytes = seed instanceof Uint8Array ? seed : await Encryption.createSharedKey(seed)
     const { publicKey, privateKey } = sodium.crypto_sign_seed_keypair(
       checkLength(bytes, 32, 'seed')

@@ -1,10 +1,43 @@
 /** A subcluster as a program sees it, and the other peers in it. */
 
-import { fromHex, toHex } from './bytes.js'
-import { UnreachableError } from './errors.js'
-import { Emitter } from './events.js'
+import { toHex } from './bytes.js'
+import { Emitter, eventIdOf } from './events.js'
+import { Failures } from './failures.js'
+import { History } from './history.js'
+import { milliseconds } from './parse.js'
+
+export const TIMEOUT_MS = 60_000
 
 /** @typedef {import('./packing.js').Value} Value */
+/** @typedef {import('./events.js').Message} Message */
+/** @typedef {import('./failures.js').Undelivered} Undelivered */
+/** @typedef {{packetId: Uint8Array, clock: number}} Parent  usually a Message */
+/** @typedef {{'#join': Peer, '#leave': Peer, '#undelivered': Undelivered}} MemberEvents */
+
+/**
+ * @typedef {object} SendOptions
+ * @property {boolean} [reliable]  false: never wait and never report, as for a cursor position
+ * @property {number | string} [timeoutMs]  how long to wait for room in the queue: 60 s
+ */
+
+/**
+ * @typedef {object} PublishOptions
+ * @property {number | string} [ttlMs]  how long peers keep it, at most and by default six hours
+ * @property {Parent | null} [parent]  the event that this one replies to
+ */
+
+/** @param {SendOptions} [how] */
+const readSendOptions = how => ({
+  reliable: how?.reliable ?? true,
+  timeoutMs: milliseconds(how?.timeoutMs ?? TIMEOUT_MS, 'timeoutMs')
+})
+
+/** @param {Parent} parent */
+function readParent({ packetId, clock }) {
+  const isId = packetId instanceof Uint8Array && packetId.length === 32
+  if (isId && Number.isInteger(clock)) return { packetId, clock }
+  throw new TypeError('parent: pass a message from a listener or from history()')
+}
 
 /**
  * Where a peer is, and how it is reached.
@@ -18,6 +51,7 @@ import { Emitter } from './events.js'
 /**
  * Another peer of a subcluster. `on` hears what it streams to us, and #direct: whether a page can
  * be reached without a server now.
+ * @extends {Emitter<{'#direct': boolean, '#undelivered': Undelivered}>}
  */
 export class Peer extends Emitter {
   /**
@@ -30,6 +64,12 @@ export class Peer extends Emitter {
     this.subcluster = subcluster
     this.peerId = peerId
     this.place = place
+    /** Whether messages are acknowledged. To reference and older peers they are best effort. */
+    this.reliable = false
+    /** @type {Uint8Array | null} its signing key; of a best-effort peer, after its first message */
+    this.publicKey = null
+    this.capabilities = 0
+    this.failures = new Failures()
   }
 
   /** Whether no server stands between us. */
@@ -38,20 +78,30 @@ export class Peer extends Emitter {
   }
 
   /**
-   * Streams an event to this peer alone. Like any datagram it may get lost.
+   * Sends an event to this peer alone, and returns once it is queued. A later failure is reported
+   * by #undelivered and by flush().
    * @param {string} event
    * @param {Value} value
+   * @param {SendOptions} [how]
    */
-  async emit(event, value) {
-    const { network, packer } = this.subcluster
-    const route = [fromHex(this.peerId), fromHex(network.peerId)]
-    for (const packet of packer.pack(event, value, { route })) {
-      await network.stream(this.peerId, packet)
-    }
+  async emit(event, value, how) {
+    await this.subcluster.courier.send(this, event, value, readSendOptions(how))
+  }
+
+  /**
+   * Waits until the peer has all messages so far. Throws DeliveryError, StalledError.
+   * @param {number | string} [timeoutMs]
+   */
+  async flush(timeoutMs = TIMEOUT_MS) {
+    const { courier } = this.subcluster
+    this.failures.check(await courier.settle(milliseconds(timeoutMs, 'timeoutMs'), this))
   }
 }
 
-/** A partition of the cluster: all who hold its shared key. Made by Network.subcluster(). */
+/**
+ * A partition of the cluster: all who hold its shared key. Made by Network.subcluster().
+ * @extends {Emitter<MemberEvents & {'#message': Message}>}
+ */
 export class Subcluster extends Emitter {
   /**
    * @param {import('./network.js').Network} network
@@ -64,36 +114,54 @@ export class Subcluster extends Emitter {
     this.id = toHex(packer.subclusterId)
     /** @type {Map<string, Peer>} */
     this.peers = new Map() // by peerId
+    this.failures = new Failures()
+    this.kept = new History()
+    /** @type {import('./courier.js').Courier} */
+    this.courier = null // set by the network
   }
 
   /**
    * Publishes an event to all members, present or not. Returns the ids of its packets.
    * @param {string} event
    * @param {Value} value
-   * @param {{ttlMs?: number}} [how]  how long peers keep it, at most and by default six hours
+   * @param {PublishOptions} [how]
+   * @returns {Promise<Uint8Array[]>}
    */
   async emit(event, value, how) {
-    const packets = this.packer.pack(event, value, how)
-    for (const packet of packets) await this.network.publish(this, packet)
-    return packets.map(({ packetId }) => packetId)
+    const ttlMs = milliseconds(how?.ttlMs, 'ttlMs')
+    return this.courier.publish(event, value, {
+      ttlMs,
+      parent: how?.parent && readParent(how.parent)
+    })
   }
 
   /**
-   * Streams an event to all members that we have met. Returns how many it was sent to.
+   * Sends an event to all present members, like Peer.emit(). Returns for how many it was queued.
    * @param {string} event
    * @param {Value} value
+   * @param {SendOptions} [how]
+   * @returns {Promise<number>}
    */
-  async stream(event, value) {
-    let reached = 0
-    for (const peer of [...this.peers.values()]) {
-      try {
-        await peer.emit(event, value)
-        reached++
-      } catch (error) {
-        if (!(error instanceof UnreachableError)) throw error
-      }
-    }
-    return reached
+  async stream(event, value, how) {
+    return this.courier.broadcast(event, value, readSendOptions(how))
+  }
+
+  /**
+   * Waits until all events so far are confirmed. Throws DeliveryError, StalledError.
+   * @param {number | string} [timeoutMs]
+   */
+  async flush(timeoutMs = TIMEOUT_MS) {
+    this.failures.check(await this.courier.settle(milliseconds(timeoutMs, 'timeoutMs')))
+  }
+
+  /**
+   * The published events in memory, ours included, in causal order.
+   * @param {string} [event]  only those with this name
+   */
+  history(event) {
+    const messages = this.kept.list(event && eventIdOf(event))
+    for (const message of messages) message.event ||= event ?? this.names.get(message.eventId) ?? ''
+    return messages
   }
 
   /** Stops being a member. */
@@ -105,17 +173,25 @@ export class Subcluster extends Emitter {
    * Notes where a peer is.
    * @param {string} peerId
    * @param {Place} place
+   * @param {Pick<Peer, 'reliable' | 'publicKey' | 'capabilities'>} [session]
    */
-  meet(peerId, place) {
+  meet(peerId, place, session) {
     const known = this.peers.get(peerId)
-    if (known) {
-      known.place = place
-      return
-    }
-    const peer = new Peer(this, peerId, place)
+    const peer = Object.assign(known ?? new Peer(this, peerId, place), { place }, session)
     this.peers.set(peerId, peer)
-    this.handOut('#join', peer)
-    this.network.handOut('#join', peer)
+    if (!known) this.announce('#join', peer)
+    else if (session) this.handOut('#session', peer)
+    return peer
+  }
+
+  /**
+   * @param {string} event
+   * @param {Peer} peer
+   */
+  announce(event, peer) {
+    if (this.isClosed) return
+    this.handOut(event, peer)
+    this.network.handOut(event, peer)
   }
 
   /**
@@ -126,8 +202,7 @@ export class Subcluster extends Emitter {
     const peer = this.peers.get(peerId)
     if (!peer) return
     this.peers.delete(peerId)
-    this.handOut('#leave', peer)
-    this.network.handOut('#leave', peer)
+    this.announce('#leave', peer)
     peer.end()
   }
 
@@ -136,9 +211,22 @@ export class Subcluster extends Emitter {
    * @param {import('./events.js').Message} message
    */
   deliver(message) {
+    const peer = this.peers.get(message.peerId)
+    if (peer && message.signed) peer.publicKey ??= message.publicKey
+    if (!message.peerId) this.kept.add(message)
     this.handOutMessage(message)
-    this.peers.get(message.peerId)?.handOutMessage(message)
+    peer?.handOutMessage(message)
     this.handOut('#message', message)
+  }
+
+  /**
+   * Adds an event to the history only: it is ours, or was delivered before a restart.
+   * @param {Message} message
+   */
+  keep(message) {
+    if (message.peerId) return
+    this.kept.add(message)
+    this.handOut('#kept', message)
   }
 
   end() {

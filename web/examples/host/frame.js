@@ -3,7 +3,15 @@
  * may ask for anything: what it gets is decided here, by what its author has signed.
  */
 
-import { Encryption, checkFiles, readManifest, scopeKey } from '../../dist/srpnode.js'
+import {
+  Encryption,
+  Message,
+  Peer,
+  checkFiles,
+  network as startNetwork,
+  readManifest,
+  scopeKey
+} from '../../dist/srpnode.js'
 
 // Nothing comes from a server: what runs is what the author has signed.
 const POLICY = "default-src 'unsafe-inline' data: blob:; form-action 'none'"
@@ -12,6 +20,7 @@ const TYPES = { css: 'text/css', js: 'text/javascript', svg: 'image/svg+xml' }
 const SUBCLUSTERS_MAX = 32
 const WAITING_MAX = 1000 // requests of an application
 const SEEDED = ['createId', 'createClusterId', 'createSharedKey', 'createKeyPair']
+const MESSAGE_FIELDS = Object.keys(new Message())
 
 const library = fetch('../../dist/hosted.js').then(answer => answer.arrayBuffer())
 
@@ -84,10 +93,12 @@ class Session {
     this.last = Promise.resolve()
     this.operations = new Map([
       ['encrypt', ({ name, seed }) => SEEDED.includes(name) && Encryption[name](...seed)],
-      ['start', () => ({ peerId: network.peerId, isReady: network.isReady })],
+      ['start', request => this.inTurn(() => this.start(request))],
       ['join', request => this.inTurn(() => this.join(request))],
-      ['emit', request => this.inTurn(() => this.emit(request))],
-      ['leave', ({ id }) => this.leave(id)]
+      ['emit', request => (request.peerId ? this.send(request) : this.publish(request))],
+      ['stream', request => this.send(request)],
+      ['settle', request => this.counted(() => this.settle(request))],
+      ['leave', ({ id }) => this.inTurn(() => this.leave(id))]
     ])
     this.tellReady = () => port.postMessage({ event: 'ready' })
     this.tellOffline = error => port.postMessage({ event: 'offline', error: describe(error) })
@@ -104,22 +115,38 @@ class Session {
     }
   }
 
-  /** One request after the other: so limits hold, and each application has its turn. */
-  inTurn(work) {
+  counted(work) {
     if (this.waiting >= WAITING_MAX) throw new RangeError('too many requests wait: ask again later')
     this.waiting++
-    const done = this.last.then(work).finally(() => this.waiting--)
+    return work().finally(() => this.waiting--)
+  }
+
+  /** One request after the other: so limits hold, and each application has its turn. */
+  inTurn(work) {
+    const done = this.counted(() => this.last.then(work))
     this.last = done.catch(() => {})
     return done
   }
 
-  async join({ clusterId, sharedKey }) {
+  /** An application that asks for a state gets a peer of its own, because that has the identity. */
+  async start({ state }) {
+    if (state && !this.own) {
+      const { peerId, signingKeys, ...options } = this.network.options
+      this.own = await startNetwork({ ...options, state: `application ${this.manifest.id}` })
+      this.network.off('#ready', this.tellReady).off('#offline', this.tellOffline)
+      this.network = this.own.on('#ready', this.tellReady).on('#offline', this.tellOffline)
+    }
+    return { peerId: this.network.peerId, isReady: this.network.isReady }
+  }
+
+  async join({ clusterId, sharedKey, replay }) {
     if (this.subclusters.size >= SUBCLUSTERS_MAX) {
       throw new RangeError(`an application has at most ${SUBCLUSTERS_MAX} subclusters: leave one`)
     }
     const subcluster = await this.network.subcluster({
       sharedKey: scopeKey(this.manifest, clusterId, sharedKey),
-      signingKeys: this.signingKeys
+      signingKeys: this.signingKeys,
+      replay
     })
     if (!this.subclusters.has(subcluster.id)) this.forwardEvents(subcluster)
     this.subclusters.set(subcluster.id, subcluster)
@@ -128,25 +155,43 @@ class Session {
 
   forwardEvents(subcluster) {
     const tell = (event, details) => this.port.postMessage({ event, id: subcluster.id, ...details })
-    subcluster.on('#join', peer => {
-      const { peerId } = peer
-      tell('join', { peerId, direct: peer.direct })
-      peer.on('#direct', direct => tell('direct', { peerId, direct }))
+    const tellPeer = ({ peerId, direct, reliable, publicKey }) =>
+      tell('join', { peerId, direct, session: { reliable, publicKey } })
+    subcluster.on('#session', tellPeer).on('#join', peer => {
+      tellPeer(peer)
+      peer.on('#direct', direct => tell('direct', { peerId: peer.peerId, direct }))
     })
     subcluster.on('#leave', ({ peerId }) => tell('leave', { peerId }))
-    subcluster.on('#message', message => {
-      const { eventId, packetId, publicKey, verified, signed, sentMs, peerId, hops } = message
-      const fields = { eventId, packetId, publicKey, verified, signed, sentMs, peerId, hops }
-      tell('message', { bytes: Uint8Array.from(message), fields })
-    })
+    subcluster.on('#message', message => tell('message', describeMessage(message)))
+    subcluster.on('#kept', message => tell('kept', describeMessage(message)))
+    subcluster.on('#undelivered', undelivered =>
+      this.port.postMessage({ event: 'undelivered', roomId: subcluster.id, undelivered })
+    )
+    tell('history', { messages: subcluster.history().map(describeMessage) })
   }
 
-  /** Emits to a subcluster, or to one peer of it. */
-  async emit({ id, peerId, event, value, ttlMs }) {
+  /** The subcluster of a request, or its peer. Messages to a peer that has left are reported. */
+  find(id, peerId) {
     const subcluster = this.subclusters.get(id)
-    const receiver = peerId ? subcluster?.peers.get(peerId) : subcluster
-    if (!receiver) throw new RangeError('this subcluster or this peer is not there')
-    await receiver.emit(event, value, { ttlMs })
+    if (!subcluster) throw new RangeError('this subcluster is not there')
+    return peerId ? (subcluster.peers.get(peerId) ?? new Peer(subcluster, peerId)) : subcluster
+  }
+
+  publish({ id, event, value, ...how }) {
+    return this.inTurn(() => this.find(id).emit(event, value, how))
+  }
+
+  /** Direct messages skip the turns, so that a slow peer holds up nothing else. */
+  send({ id, peerId, event, value, ...how }) {
+    const receiver = this.find(id, peerId)
+    return this.counted(() => receiver[peerId ? 'emit' : 'stream'](event, value, how))
+  }
+
+  async settle({ id, peerId, timeoutMs }) {
+    const { courier } = this.find(id)
+    if (peerId) return courier.settle(timeoutMs, this.find(id, peerId))
+    await this.last
+    return courier.settle(timeoutMs)
   }
 
   leave(id) {
@@ -158,8 +203,15 @@ class Session {
     this.port.close()
     this.network.off('#ready', this.tellReady).off('#offline', this.tellOffline)
     for (const id of this.subclusters.keys()) this.leave(id)
+    this.last.then(() => this.own?.close())
   }
 }
+
+/** A cloned message would lose its fields. */
+const describeMessage = message => ({
+  bytes: new Uint8Array(message),
+  fields: Object.fromEntries(MESSAGE_FIELDS.map(name => [name, message[name]]))
+})
 
 /** Errors lose their names on the way to a frame. */
 const describe = ({ name, message }) => ({ name, message })

@@ -49,9 +49,9 @@ function close(name) {
 /** Shows an application, or all. The others run on. */
 function show(name = '') {
   for (const [other, { frame }] of running) frame.hidden = other !== name
-  $('all').hidden = name !== ''
+  $('top').hidden = $('all').hidden = name !== ''
   $('back').hidden = name === ''
-  $('title').textContent = name || 'Applications'
+  document.title = name || 'Applications'
 }
 
 // --- the list ---
@@ -97,6 +97,7 @@ function render() {
     if (installed.get(manifest.name)?.manifest.id === manifest.id) continue
     addButton(addLine(manifest), 'Install', manifest, install)
   }
+  $('empty').hidden = $('list').children.length > 0
 }
 
 $('back').onclick = () => show()
