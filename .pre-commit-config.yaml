@@ -30,7 +30,7 @@ repos:
         types_or: [c, header]
       - id: gcc
         name: warnings of gcc
-        entry: gcc -std=c11 -D_GNU_SOURCE -Wall -Wextra -Wshadow -Wpedantic -Werror -Icext -Isrpnode/gateway -fsyntax-only
+        entry: gcc -std=c11 -D_GNU_SOURCE -Wall -Wextra -Wshadow -Wpedantic -Werror -Icext -Isrpnode/gateway -Ibuild/ngtcp2/include -fsyntax-only
         language: system
         files: ^(cext|srpnode)/.*\.c$
       - id: eslint

@@ -9,13 +9,13 @@ ARGS   :=
 export PATH := $(CURDIR)/$(VENV)/bin:$(PATH)
 
 # Debian packages by purpose. Only what is missing is installed.
-BUILD_PACKAGES   := build-essential libssl-dev libsystemd-dev libusrsctp-dev pkg-config python3 python3-dev python3-venv
+BUILD_PACKAGES   := build-essential debian-archive-keyring libgnutls28-dev libssl-dev libsystemd-dev libusrsctp-dev pkg-config python3 python3-dev python3-venv
 TEST_PACKAGES    := chromium clang firefox-esr fish iproute2 libclang-rt-dev mmdebstrap nftables prometheus systemd-container zsh
 DEB_PACKAGES     := gnupg lintian mmdebstrap
 MACHINE_PACKAGES := dbus,iproute2,libusrsctp2,procps,python3-nacl,python3-pyroute2,python3-rich,python3-systemd,python3-toml,systemd,systemd-sysv
 # The runner of debian/tests, and what the examples for a first server run with: one on each release.
 TESTER_PACKAGES_bookworm := autopkgtest,cloud-init,curl,ufw
-TESTER_PACKAGES_trixie   := autopkgtest,ansible-core,python3-apt,ufw
+TESTER_PACKAGES_trixie   := autopkgtest,ansible-core,libgnutls30t64,python3-apt,ufw
 
 # Which of the Python packages that pyproject.toml allows: oldest (those of Debian 12) or newest.
 PACKAGES := oldest
@@ -71,8 +71,19 @@ $(STAMPS)/venv: pyproject.toml requirements/project.py | $(STAMPS)/build-package
 	@chmod 755 $(VENV)/bin/srpnode
 	@touch $@
 
+$(STAMPS)/ngtcp2-source: packaging/fetch-ngtcp2 | $(STAMPS)/build-packages
+	packaging/fetch-ngtcp2 build/ngtcp2-source
+	@touch $@
+
+$(STAMPS)/ngtcp2: packaging/build-ngtcp2 $(STAMPS)/ngtcp2-source
+	packaging/build-ngtcp2 build/ngtcp2-source build/ngtcp2
+	@touch $@
+
+# Byte streams use the system's ngtcp2 if it is recent enough, else one compiled from Debian's source.
+NGTCP2 := $(shell pkg-config --atleast-version=1.11 libngtcp2_crypto_gnutls 2>/dev/null || echo $(STAMPS)/ngtcp2)
+
 # Python prefers leftovers of a build for one version of Python.
-$(STAMPS)/extensions: $(EXTENSION_SOURCES) $(STAMPS)/venv
+$(STAMPS)/extensions: $(EXTENSION_SOURCES) $(STAMPS)/venv $(NGTCP2)
 	@find srpnode -name '*.cpython-*.so' -delete
 	SRPNODE_STRICT=1 SRPNODE_WEB=1 PYTHONWARNINGS=ignore python setup.py --quiet build_ext --inplace
 	@touch $@
@@ -143,7 +154,7 @@ $(STAMPS)/sdist: requirements/release.txt $(PACKAGE_SOURCES) $(STAMPS)/docs-tool
 BEFORE_RELEASE := debian-news-entry-has-unknown-version
 
 # For the other architecture: make deb ARCH=arm64
-$(STAMPS)/deb-%: $(STAMPS)/sdist | $(STAMPS)/deb-packages
+$(STAMPS)/deb-%: $(STAMPS)/sdist $(STAMPS)/ngtcp2-source | $(STAMPS)/deb-packages
 	packaging/build-deb $* $(VENV)/lib/python3*/site-packages
 	lintian --pedantic --fail-on error,warning --allow-root --suppress-tags $(BEFORE_RELEASE) dist/srpnode_*_$*.deb dist/srpnode-web_*_$*.deb
 	@touch $@

@@ -6,11 +6,15 @@ SRPNODE_STRICT=1    warnings of Cython and of the C compiler are errors (what th
 SRPNODE_SANITIZE=1  AddressSanitizer and UndefinedBehaviorSanitizer
 SRPNODE_ANNOTATE=1  Cython writes its annotated HTML beside the generated C
 SRPNODE_WEB=1       also the gateway for browsers, which needs libusrsctp-dev
+
+Byte streams need GnuTLS and ngtcp2: the library that packaging/build-ngtcp2 put into build/ngtcp2,
+else the system's. Without either they are left out, which SRPNODE_STRICT makes an error.
 """
 
 import copy
 import multiprocessing
 import os
+import subprocess
 import sys
 from pathlib import Path
 
@@ -44,6 +48,9 @@ MODULES: dict[str, list[str]] = {
 }
 
 WEB = Path("srpnode/gateway")
+QUIC = Path("srpnode/quic")
+OWN_NGTCP2 = Path("build/ngtcp2/libngtcp2.a")
+SYSTEM_NGTCP2 = ["libngtcp2_crypto_gnutls >= 1.11", "libngtcp2 >= 1.11", "gnutls"]
 
 
 def write_if_new(path: Path, text: str) -> None:
@@ -136,15 +143,44 @@ def extension(module: str, c_files: list[str]) -> Extension:
     )
 
 
-def gateway() -> Extension:
-    """The gateway for browsers: all C files of its folder, OpenSSL and usrsctp."""
-    made = extension("srpnode.gateway.gateway", CODEC)
-    made.sources += [str(path) for path in sorted(WEB.glob("*.c"))]
-    made.include_dirs.append(str(WEB))
-    made.depends += [str(path) for path in sorted(WEB.glob("*.h"))]
-    made.libraries += ["ssl", "usrsctp"]
+def add_folder(made: Extension, folder: Path) -> Extension:
+    """Adds all C files of a folder."""
+    made.sources += [str(path) for path in sorted(folder.glob("*.c"))]
+    made.include_dirs.append(str(folder))
+    made.depends += [str(path) for path in sorted(folder.glob("*.h"))]
     made.define_macros.append(("_GNU_SOURCE", "1"))
     return made
+
+
+def gateway() -> Extension:
+    """The gateway for browsers, with OpenSSL and usrsctp."""
+    made = add_folder(extension("srpnode.gateway.gateway", CODEC), WEB)
+    made.libraries += ["ssl", "usrsctp"]
+    return made
+
+
+def ask_pkg_config(option: str) -> list[str]:
+    return subprocess.check_output(["pkg-config", option, *SYSTEM_NGTCP2], text=True).split()
+
+
+def quic() -> list[Extension]:
+    """The extension for byte streams, if its libraries are there."""
+    made = add_folder(extension("srpnode.quic.engine", ["wire", "digest"]), QUIC)
+    if OWN_NGTCP2.exists():
+        made.include_dirs.append(str(OWN_NGTCP2.with_name("include")))
+        made.extra_objects.append(str(OWN_NGTCP2))
+        made.depends.append(str(OWN_NGTCP2))
+        made.libraries.append("gnutls")
+        return [made]
+    try:
+        made.extra_compile_args = cflags + ask_pkg_config("--cflags")
+        made.extra_link_args = ldflags + ask_pkg_config("--libs")
+    except (OSError, subprocess.CalledProcessError):
+        if STRICT:
+            sys.exit("ngtcp2 is missing: `make build` compiles it")
+        print("ngtcp2 is missing, so byte streams are left out", file=sys.stderr)
+        return []
+    return [made]
 
 
 class ParallelBuild(build_ext):
@@ -172,6 +208,7 @@ def delete_stale_c(pyx: Path) -> None:
 def extensions() -> list[Extension]:
     wanted = [extension(module, c_files) for module, c_files in MODULES.items()]
     wanted += [gateway()] if WITH_WEB else []
+    wanted += quic()
     for each in wanted:
         delete_stale_c(Path(each.sources[0]))
     return cythonize(

@@ -1,0 +1,152 @@
+"""The QUIC connections of one peer, for asyncio."""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import os
+from collections.abc import Callable
+from typing import Any
+
+from srpnode.quic import engine
+from srpnode.quic.transport import Stream
+
+UNUSED_S = 15.0  # a client closes a connection that has had no stream for this long
+REASONS = {
+    "closed": "the peer closed the connection",
+    "timed out": "the peer stopped responding",
+    "rejected": "the TLS handshake failed: one end did not prove the signing key it announced",
+    "failed": "the connection failed with a QUIC protocol error",
+}
+MTU_REASON = (
+    f"no path to the peer carries the {engine.CARRIER_BYTES}-byte UDP datagrams that byte streams "
+    "need: raise the MTU or let IP fragments pass"
+)
+
+
+class Connection:
+    """A connection and its streams.
+
+    extra       what get_extra_info() of its streams returns
+    on_stream   called for each stream that the other end opens; a server must set it
+    reason      why it is closing or has ended, else ""
+    """
+
+    def __init__(self, quic: engine.Connection, extra: dict[str, Any]) -> None:
+        self.quic = quic
+        self.extra = extra
+        self.on_stream: Callable[[Stream], None] | None = None
+        self.reason = ""
+        self.has_ended = False
+        self.binding = b""
+        self.streams: dict[int, Stream] = {}
+        self._changed = asyncio.Event()
+        self._unused: asyncio.TimerHandle | None = None
+
+    async def open_stream(self) -> Stream:
+        """Waits for the handshake and for a free stream. Raises ConnectionError."""
+        try:
+            while not self.reason:
+                if self.binding and (stream_id := self.quic.open_stream()) is not None:
+                    self.streams[stream_id] = Stream(self, stream_id)
+                    return self.streams[stream_id]
+                await self._wait_for_change()
+        finally:
+            self._restart_unused_timer()
+        raise ConnectionResetError(self.reason)
+
+    def release(self, stream_id: int) -> None:
+        """Forgets a stream, and aborts it unless it is over."""
+        del self.streams[stream_id]
+        self.quic.release(stream_id)
+        self._changed.set()
+        self._restart_unused_timer()
+
+    async def flush(self) -> None:
+        """Waits until the peer has all data of the streams that the application has finished."""
+        for stream in self.streams.values():
+            if stream.has_written_eof:
+                stream.close()
+        while any(stream.is_closing() for stream in self.streams.values()):
+            await self._wait_for_change()
+
+    def close(self, reason: str) -> None:
+        """Ends the connection within a second. Unfinished streams fail with this reason."""
+        if not self.reason:
+            self.reason = reason
+            self.quic.close()
+            self._changed.set()
+
+    def fail_streams(self) -> None:
+        """Aborts all streams now, rather than when a closing connection ends."""
+        for stream in list(self.streams.values()):
+            stream.finish(ConnectionAbortedError(self.reason))
+
+    async def wait_closed(self) -> None:
+        while not self.has_ended:
+            await self._wait_for_change()
+
+    def update(self) -> None:
+        """Passes on what the engine has done since the last call."""
+        state, path_error, changed = self.quic.take_news()
+        if state in REASONS:
+            self.reason = self.reason or REASONS[state]
+            self.has_ended = True
+            changed = list(self.streams)
+        elif state == "open":
+            self.binding = self.binding or self.quic.binding()
+        if path_error == errno.EMSGSIZE:
+            self.close(MTU_REASON)
+        for stream_id in changed:
+            if stream_id not in self.streams and self.on_stream:
+                self.streams[stream_id] = Stream(self, stream_id)
+                self.on_stream(self.streams[stream_id])
+            if stream := self.streams.get(stream_id):
+                stream.update()
+        if self.has_ended:
+            del self.quic  # frees its slot in the engine, whoever still refers to this object
+        self._changed.set()
+
+    async def _wait_for_change(self) -> None:
+        self._changed.clear()
+        await self._changed.wait()
+
+    def _restart_unused_timer(self) -> None:
+        if self._unused:
+            self._unused.cancel()
+        if not self.streams and not self.on_stream:
+            loop = asyncio.get_running_loop()
+            self._unused = loop.call_later(UNUSED_S, self.close, REASONS["timed out"])
+
+
+class Endpoint:
+    """Owns the engine, and hands its news to the connections. Attach `engine` to a driver."""
+
+    def __init__(self, peer_id: bytes) -> None:
+        self._notify_fd = os.eventfd(0, os.EFD_NONBLOCK | os.EFD_CLOEXEC)
+        self.engine = engine.Engine(peer_id, self._notify_fd)
+        self.connections: dict[bytes, Connection] = {}
+        asyncio.get_running_loop().add_reader(self._notify_fd, self._update)
+
+    def add(self, setup: engine.Setup, first: bytes | None, **extra: Any) -> Connection:
+        """Connects, or accepts a client's first packet. Raises ConnectionError at the limit."""
+        if len(self.connections) >= engine.CONNECTIONS_MAX:
+            raise ConnectionError(
+                f"this peer already has {engine.CONNECTIONS_MAX} connections: close some streams"
+            )
+        connection = Connection(engine.Connection(self.engine, setup, first), extra)
+        self.connections[setup.connection_id] = connection
+        return connection
+
+    def close(self) -> None:
+        """Call it after the driver has stopped."""
+        asyncio.get_running_loop().remove_reader(self._notify_fd)
+        os.close(self._notify_fd)
+
+    def _update(self) -> None:
+        os.eventfd_read(self._notify_fd)
+        for connection_id in self.engine.take_news():
+            connection = self.connections[connection_id]
+            connection.update()
+            if connection.has_ended:
+                del self.connections[connection_id]
