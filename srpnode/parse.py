@@ -160,6 +160,17 @@ def host(value: object, name: str = "") -> str:
     return text
 
 
+def prefix(value: str, name: str = "") -> str:
+    """An IP address or prefix in canonical CIDR form. An IPv4-mapped one becomes IPv4."""
+    try:
+        network = ipaddress.ip_network(value.strip().strip("[]"))
+    except ValueError:
+        raise InputError("an IP address or a prefix without host bits", value, name) from None
+    if mapped := getattr(network.network_address, "ipv4_mapped", None):
+        return f"{mapped}/{network.prefixlen - 96}"
+    return str(network)
+
+
 def port(value: object, name: str = "") -> int:
     """A port number from 1 to 65535."""
     with contextlib.suppress(InputError):

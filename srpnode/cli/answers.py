@@ -12,7 +12,7 @@ from rich.text import Text
 from srpnode.cli.formatting import fields, meter, show, table
 from srpnode.config import load as configuration
 from srpnode.daemon import control
-from srpnode.daemon.info import NAT_NAMES
+from srpnode.daemon.info import NAT_NAMES, endpoints
 from srpnode.daemon.units import amount, duration
 
 TYPES = ("ping", "pong", "intro", "join", "publish", "stream", "sync", "query")
@@ -58,7 +58,7 @@ def _identity(identity: Figures) -> Iterator[RenderableType]:
         f"{way} {amount(udp[way + '_datagrams'])} datagrams, {amount(udp[way + '_bytes'], 'B')}"
         for way in ("in", "out")
     )
-    place = f"\n{identity['name']}  {identity['address']}:{identity['port']}"
+    place = f"\n{identity['name']}  {endpoints(identity)}"
     yield Text.assemble((place, "bold"), ("" if gauges else "  its loop does not answer", "bad"))
     yield fields(
         {
@@ -112,7 +112,7 @@ def _peer(row: Figures) -> tuple[str | Text, ...]:
     states = [name for name in ("indexed", "browser", "connected", "validated") if row[name]]
     return (
         row["identity"],
-        f"{row['address']}:{row['port']}",
+        endpoints(row),
         (row["peerId"] or "-")[:16],
         str(row["natType"] or "-"),
         Text((states or ["unvalidated"])[0], "fine" if row["validated"] else "warning"),

@@ -12,6 +12,7 @@ from contextlib import asynccontextmanager, suppress
 from typing import Any, ParamSpec
 
 from srpnode.errors import OperatorError
+from srpnode.parse import format_endpoint
 from srpnode.peer.crypto import Encryption
 from srpnode.peer.errors import NetworkError
 from srpnode.peer.events import Message
@@ -92,7 +93,7 @@ def describe(message: Message) -> dict[str, Any]:
         "packetId": message.packet_id.hex(),
         "peerId": message.peer_id or None,
         "hops": message.hops,
-        "from": "{}:{}".format(*message.source),
+        "from": format_endpoint(*message.source),
         "bytes": len(message),
     }
     try:

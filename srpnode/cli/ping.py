@@ -6,6 +6,7 @@ from typing import Any
 
 from srpnode.cli.client import command
 from srpnode.cli.formatting import show
+from srpnode.parse import format_endpoint
 from srpnode.peer import probe
 from srpnode.peer.errors import UnreachableError
 
@@ -25,7 +26,7 @@ async def ping(options: argparse.Namespace) -> int:
                 line = str(error)
             else:
                 pongs.append(pong)
-                line = f"{pong.took_ms:.3f} ms from {pong.address}:{pong.port}"
+                line = f"{pong.took_ms:.3f} ms from {format_endpoint(pong.address, pong.port)}"
                 line += f", sees us at {pong.seen_as}" if pong.seen_as else ""
             if not options.json:
                 print(line, flush=True)

@@ -17,6 +17,7 @@ from rich.text import Text
 
 from srpnode.cli.client import Clock, command, member
 from srpnode.cli.formatting import show, table
+from srpnode.parse import format_endpoint
 from srpnode.peer.errors import UnreachableError
 from srpnode.peer.events import Events
 from srpnode.peer.network import Network
@@ -95,14 +96,14 @@ async def _arrival(events: Events, started_s: float, timeout_s: float) -> dict[s
 
 def _success(started_s: float, source: tuple[str, int], hops: int) -> dict[str, Any]:
     took_ms = round(1000 * (time.monotonic() - started_s), 3)
-    return {"ok": True, "ms": took_ms, "hops": hops, "from": f"{source[0]}:{source[1]}"}
+    return {"ok": True, "ms": took_ms, "hops": hops, "from": format_endpoint(*source)}
 
 
 def text(result: dict[str, Any]) -> Group:
     """The trace for people."""
     peers = (
         (
-            f"{peer['address']}:{peer['port']}",
+            format_endpoint(peer["address"], peer["port"]),
             "indexed" if peer["indexed"] else "met",
             str(peer["natType"]),
             "-" if peer["distance"] is None else f"{peer['distance']} ms",

@@ -154,8 +154,8 @@ FORMS: dict[str, tuple[Callable[[str], str | None], str]] = {
     "advertise6": (lambda text: _advertised(text, socket.AF_INET6), "auto or an IPv6 address"),
     "remote": (_remote, "HOST, HOST:PORT or [IPv6]:PORT"),
     "prefix": (
-        lambda text: str(IPv4Network(text.strip())),
-        "an IPv4 address, or a prefix without host bits such as 198.51.100.0/24",
+        parse.prefix,
+        "an IP address, or a prefix without host bits such as 198.51.100.0/24 or 2001:db8::/48",
     ),
     "loopback": (
         lambda text: _matching(r"127\..*/10", str(IPv4Network(text.strip()))),

@@ -1,11 +1,11 @@
 """Prefixes and clusters that `srpnode block` refuses for a while, in addition to [access]."""
 
-import ipaddress
 import os
 import re
 import time
 from typing import Any
 
+from srpnode import parse
 from srpnode.config.schema import RULES_MAX, Access
 from srpnode.daemon.journal import Journal
 from srpnode.daemon.state_files import StateFile
@@ -28,7 +28,7 @@ class Blocks:
             self._file.put_aside()
 
     def add(self, what: str, duration_s: float) -> dict[str, Any]:
-        """Blocks an IPv4 address, prefix or cluster. Returns its row. Raises OperatorError."""
+        """Blocks an IP address, prefix or cluster. Returns its row. Raises OperatorError."""
         what = canonical(what)
         if not 0 < duration_s <= DURATION_MAX_S:
             raise OperatorError(f"a block lasts up to {DURATION_MAX_S:.0f} seconds")
@@ -84,14 +84,14 @@ class Blocks:
 
 
 def canonical(what: str) -> str:
-    """An IPv4 prefix without host bits, or the 64 hexadecimal digits of a cluster.
+    """An IP prefix without host bits, or the 64 hexadecimal digits of a cluster.
 
     Raises OperatorError.
     """
     if re.fullmatch(r"[0-9A-Fa-f]{64}", what):
         return what.lower()
     try:
-        return str(ipaddress.IPv4Network(what))
+        return parse.prefix(what)
     except ValueError:
-        wanted = "an IPv4 address or prefix, or a cluster of 64 hexadecimal digits"
+        wanted = "an IP address or prefix, or a cluster of 64 hexadecimal digits"
         raise OperatorError(f"{what!r}: must be {wanted}") from None

@@ -7,6 +7,7 @@ from typing import Any
 from srpnode.config.schema import Config, Listen
 from srpnode.daemon import control, identity, interfaces, state_dir
 from srpnode.errors import OperatorError
+from srpnode.parse import format_endpoint
 
 NAT_UNRESTRICTED = 31
 NAT_NAMES = {
@@ -19,18 +20,30 @@ NAT_NAMES = {
 
 
 def entry(
-    listen: Listen, address: str, peer_id: bytes, nat_type: int = NAT_UNRESTRICTED
+    listen: Listen,
+    address: str,
+    peer_id: bytes,
+    nat_type: int = NAT_UNRESTRICTED,
+    has_ipv6: bool = True,
 ) -> dict[str, Any]:
     """The entry of one identity."""
+    address6 = interfaces.advertised_ipv6(listen) if has_ipv6 else ""
     return {
         "name": listen.name,
         "address": address,
+        **({"address6": address6} if address6 else {}),
         "port": listen.port,
         "probePort": listen.probe_port,
         "peerId": peer_id.hex(),
         "natType": nat_type,
         "indexed": True,
     }
+
+
+def endpoints(item: dict[str, Any]) -> str:
+    """The IPv4 and IPv6 endpoints of an entry, as text."""
+    keys = [key for key in ("address", "address6") if key in item]
+    return " and ".join(format_endpoint(item[key], item["port"]) for key in keys)
 
 
 def collect(config: Config) -> list[dict[str, Any]]:

@@ -1,5 +1,6 @@
-"""IPv4 addresses of this machine, and which one to advertise."""
+"""Addresses of this machine, and which one to advertise."""
 
+import contextlib
 import fcntl
 import importlib.util
 import ipaddress
@@ -19,8 +20,11 @@ NLMSG_DONE = 3
 NETLINK_TIMEOUT_S = 10.0
 SIOCGIFFLAGS = 0x8913
 IFF_UP_AND_RUNNING = 0x41
+IPV6_ADDR_PREFERENCES, IPV6_PREFER_SRC_PUBLIC = 72, 2  # a stable address, not a temporary one
 LOOPBACK = "127.0.0.1"
 OUTSIDE = "1.1.1.1"  # to look up the route to the Internet; nothing is sent there
+OUTSIDE6 = "2000::"  # the same for IPv6
+GLOBAL6 = ipaddress.IPv6Network("2000::/3")
 PRIVATE = [
     ipaddress.IPv4Network(text)
     for text in (
@@ -74,9 +78,35 @@ class Snapshot:
         return self.outside or next(usable, LOOPBACK)
 
 
+def bound_ipv6(listen: Listen) -> str:
+    """The IPv6 address that an identity binds, or ""."""
+    if listen.address6 != "auto":
+        return listen.address6
+    return "::" if listen.address == "0.0.0.0" else ""
+
+
+def advertised_ipv6(listen: Listen) -> str:
+    """The IPv6 address at which clients reach an identity, or ""."""
+    bound = bound_ipv6(listen)
+    if bound and listen.advertise6 != "auto":
+        return listen.advertise6
+    return public_ipv6() if bound == "::" else bound
+
+
+def public_ipv6() -> str:
+    """The source address of the IPv6 default route if it is a global one, else ""."""
+    with contextlib.suppress(OSError), socket.socket(socket.AF_INET6, socket.SOCK_DGRAM) as probe:
+        probe.setsockopt(socket.IPPROTO_IPV6, IPV6_ADDR_PREFERENCES, IPV6_PREFER_SRC_PUBLIC)
+        probe.connect((OUTSIDE6, 9))  # a route lookup
+        address = str(probe.getsockname()[0])
+        if ipaddress.IPv6Address(address) in GLOBAL6:
+            return address
+    return ""
+
+
 def is_private(address: str) -> bool:
     """Whether the Internet has no route to that address."""
-    return any(ipaddress.IPv4Address(address) in network for network in PRIVATE)
+    return any(ipaddress.ip_address(address) in network for network in PRIVATE)
 
 
 def snapshot() -> Snapshot:

@@ -8,6 +8,7 @@ The next line says how many were suppressed.
 import contextlib
 import hashlib
 import importlib
+import ipaddress
 import os
 import sys
 import time
@@ -15,6 +16,7 @@ from dataclasses import dataclass
 from enum import IntEnum
 from typing import Any, TextIO
 
+from srpnode.parse import format_endpoint
 from srpnode.terminal import printable
 
 WINDOW_S = 60.0
@@ -72,11 +74,11 @@ class AddressFormat:
         self._key = os.urandom(16)
 
     def show(self, address: str, port: int = 0) -> str:
-        """Text for one IPv4 address. Hashes have a new key at each start."""
+        """Text for one address. Hashes have a new key at each start."""
         if self.form == "full":
-            return f"{address}:{port}" if port else address
+            return format_endpoint(address, port) if port else address
         if self.form == "prefix":
-            return address.rpartition(".")[0] + ".0/24"
+            return str(ipaddress.ip_network((address, 48 if ":" in address else 24), strict=False))
         if self.form == "hash":
             return hashlib.blake2b(address.encode(), key=self._key, digest_size=4).hexdigest()
         return "-"

@@ -13,7 +13,7 @@ import re
 import time
 from collections.abc import Container, Iterable
 from dataclasses import asdict, dataclass
-from ipaddress import IPv4Address
+from ipaddress import ip_address
 from typing import Any
 
 from srpnode.daemon.journal import Journal
@@ -34,8 +34,9 @@ class Known:
 
     def __post_init__(self) -> None:
         """Raises TypeError or ValueError."""
-        address = IPv4Address(self.address)
-        if address.is_unspecified or address.is_multicast or address.is_reserved:
+        address = ip_address(self.address)
+        is_reserved = address.version == 4 and address.is_reserved
+        if address.is_unspecified or address.is_multicast or is_reserved:
             raise ValueError("not the address of a peer")
         if type(self.port) is not int or not 1 <= self.port <= 65535 or type(self.heard) is not int:
             raise ValueError("not a port or time")

@@ -1,21 +1,21 @@
 """Computes the present limits and access rules from configuration, blocks and monthly volume."""
 
 import copy
-from ipaddress import IPv4Network
+from ipaddress import IPv4Network, IPv6Network, ip_network
 
 from srpnode.config.schema import Access, Config, Limits
 from srpnode.daemon.blocks import Blocks
 from srpnode.daemon.journal import Journal
 from srpnode.daemon.volume import THROTTLED_BYTES_PER_SECOND, Volume
 
-EVERYBODY = "0.0.0.0/0"
+EVERYBODY = ("0.0.0.0/0", "::/0")
 
 
-def prefix_rules(access: Access) -> list[tuple[IPv4Network, bool]]:
+def prefix_rules(access: Access) -> list[tuple[IPv4Network | IPv6Network, bool]]:
     """Networks, and whether each is allowed. The first match decides, so denied ones come first."""
     rules = [(text, False) for text in access.deny_prefixes]
     rules += [(text, True) for text in access.allow_prefixes]
-    return [(IPv4Network(text), allow) for text, allow in rules]
+    return [(ip_network(text), allow) for text, allow in rules]
 
 
 class Policy:
@@ -35,7 +35,7 @@ class Policy:
             wanted = config.limits.bandwidth_out_bytes_per_second or THROTTLED_BYTES_PER_SECOND
             limits.bandwidth_out_bytes_per_second = min(wanted, THROTTLED_BYTES_PER_SECOND)
         if self.volume.exceeded and config.limits.volume_action == "refuse":
-            access.deny_prefixes = [EVERYBODY]
+            access.deny_prefixes = list(EVERYBODY)
             access.allow_prefixes = []
         return limits, access
 

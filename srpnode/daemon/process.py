@@ -19,6 +19,7 @@ from srpnode.daemon import systemd as service
 from srpnode.daemon.addresses import Addresses
 from srpnode.daemon.commands import Commands
 from srpnode.daemon.identities import Identities
+from srpnode.daemon.interfaces import bound_ipv6
 from srpnode.daemon.journal import Journal, Level
 from srpnode.daemon.known_peers import KnownPeers
 from srpnode.daemon.monitor import Monitor
@@ -83,7 +84,12 @@ class Daemon:
         self._known = [KnownPeers(config.state_dir, key.name, own, log) for key in keys]
         stack.callback(self._save_peers)
         kept = Inherited(service.stored())
-        wanted = {(at.address, port) for at in config.listen for port in (at.port, at.probe_port)}
+        wanted = {
+            (address, port)
+            for at in config.listen
+            for address in (at.address, bound_ipv6(at))
+            for port in (at.port, at.probe_port)
+        }
         for address, port in kept.close_rest(wanted):  # they may hold a port that we need
             service.forget(address, port)
         self._identities.start(keys, self._addresses.snapshot, kept)
@@ -118,13 +124,17 @@ class Daemon:
         if self._log.structured:
             for entry in entries:
                 text = (
-                    f"{entry['name']}: {entry['address']}:{entry['port']}, "
+                    f"{entry['name']}: {info.endpoints(entry)}, "
                     f"probe port {entry['probePort']}, peerId {entry['peerId']}"
                 )
                 self._log.write(journal.IDENTITY, text, fields={"peer": entry["peerId"]})
         else:
             print("For the list of indexed peers of an application:", info.text(entries), sep="\n")
             sys.stdout.flush()
+        for worker in self._identities.workers:
+            if worker.ipv6_problem:
+                text = f"{worker.name}: serves IPv4 only: {worker.ipv6_problem}"
+                self._log.write(journal.ADDRESS, text, level=journal.Level.NOTICE)
         for remark in info.remarks(entries):
             self._log.write(journal.ADDRESS, remark)
         what = "identity" if len(entries) == 1 else "identities"

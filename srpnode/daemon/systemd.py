@@ -55,12 +55,12 @@ def watchdog_s() -> float:
 
 
 def _store_name(address: str, port: int) -> str:
-    return f"udp-{address}-{port}"
+    return f"udp-{address}-{port}".replace(":", "_")  # systemd refuses colons
 
 
 def store(sock: socket.socket) -> None:
     """Has systemd keep a bound socket, so that a restart or a crash loses no datagram."""
-    _notify(f"FDSTORE=1\nFDNAME={_store_name(*sock.getsockname())}", sock.fileno())
+    _notify(f"FDSTORE=1\nFDNAME={_store_name(*sock.getsockname()[:2])}", sock.fileno())
 
 
 def forget(address: str, port: int) -> None:

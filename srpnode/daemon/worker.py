@@ -3,6 +3,7 @@
 import contextlib
 import ipaddress
 import os
+import socket
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -15,12 +16,12 @@ from srpnode.core.node import Node
 from srpnode.daemon import info
 from srpnode.daemon import systemd as service
 from srpnode.daemon.identity import Identity
-from srpnode.daemon.interfaces import Snapshot
+from srpnode.daemon.interfaces import Snapshot, bound_ipv6
 from srpnode.daemon.kernel_filter import Counts, KernelFilter
 from srpnode.daemon.policy import prefix_rules
 from srpnode.errors import OperatorError
 from srpnode.net.driver import Driver
-from srpnode.net.sockets import Inherited
+from srpnode.net.sockets import Inherited, open_twins
 
 COMMAND_TIMEOUT_S = 1.0
 EVENT_BYTES = 65_536  # of events taken at once
@@ -59,15 +60,28 @@ class Worker:
         self._views: dict[str, tuple[str, float]] = {}  # peerId: our address, when it was told
         main = start.inherited.open_udp(self.listen.address, self.listen.port)
         probe = start.inherited.open_udp(self.listen.address, self.listen.probe_port)
+        self.ipv6_problem = ""  # why address6 = "auto" could not be bound
+        self._twins = self._open_ipv6(start.inherited, main, probe)
         try:
             self.node = self._make_node(start)
         except MemoryError:
             problem = "not enough memory for its tables; lower [limits] or [cache]"
             raise OperatorError(f"listen {self.name}: {problem}") from None
-        self.filter = KernelFilter(main, probe)
-        self.loop = Driver(self.node, main, probe)
-        for sock in (main, probe):
+        self.filter = KernelFilter(main, probe, *self._twins)
+        self.loop = Driver(self.node, main, probe, ipv6=self._twins)
+        for sock in (main, probe, *self._twins):
             service.store(sock)
+
+    def _open_ipv6(self, inherited: Inherited, *sockets: socket.socket) -> list[socket.socket]:
+        """The IPv6 sockets. Only an explicit address6 makes their failure an OperatorError."""
+        address = bound_ipv6(self.listen)
+        try:
+            return open_twins(address, sockets, inherited.open_udp) if address else []
+        except OperatorError as error:
+            if self.listen.address6 != "auto":
+                raise
+            self.ipv6_problem = str(error)
+            return []
 
     def _make_node(self, start: Start) -> Node:
         config, (limits, access) = start.config, start.policy
@@ -171,7 +185,7 @@ class Worker:
                 yield {"event": "nat", "natType": self.nat_type}
             elif record[0]["event"] != "seen":
                 yield record[0]
-            elif record[0]["peerId"] in self._reflectors:
+            elif record[0]["peerId"] in self._reflectors and ":" not in record[0]["address"]:
                 self._views[record[0]["peerId"]] = record[0]["address"], time.monotonic()
 
     def greet(self, address: str, port: int) -> None:
@@ -202,7 +216,9 @@ class Worker:
     def entry(self) -> dict[str, Any]:
         """This identity as an application lists it."""
         nat_type = self.nat_type or info.NAT_UNRESTRICTED
-        return info.entry(self.listen, self.advertised, self.key.peer_id, nat_type)
+        return info.entry(
+            self.listen, self.advertised, self.key.peer_id, nat_type, bool(self._twins)
+        )
 
     def status(self) -> dict[str, Any]:
         """Everything counted so far. A loop that does not answer still shows its counters."""

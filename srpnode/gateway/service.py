@@ -140,6 +140,7 @@ def _start(config: Config) -> str:
     rules = [
         (int(network.network_address), int(network.netmask), allow)
         for network, allow in policy.prefix_rules(config.access)
+        if network.version == 4
     ]
     gateway.set_rules(rules, not config.access.allow_prefixes)
     return fingerprint.hex()

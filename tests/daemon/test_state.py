@@ -12,7 +12,7 @@ import pytest
 from srpnode.config.schema import Access, Config, Limits, default_listen
 from srpnode.daemon.blocks import Blocks
 from srpnode.daemon.journal import Journal
-from srpnode.daemon.policy import EVERYBODY, Policy
+from srpnode.daemon.policy import Policy
 from srpnode.daemon.state_files import StateFile
 from srpnode.daemon.volume import THROTTLED_BYTES_PER_SECOND, Volume
 from srpnode.errors import OperatorError
@@ -102,7 +102,7 @@ def test_blocks_expire_and_survive(tmp_path: Path, log: Journal, set_clock: SetC
     assert blocks.expire()
     assert not blocks.expire()
     assert [row["what"] for row in blocks.rows()] == ["10.0.0.0/8"]
-    for what in ("10.0.0.1/8", "::/0", "x", "", "ab"):
+    for what in ("10.0.0.1/8", "2001:db8::1/32", "x", "", "ab"):
         with pytest.raises(OperatorError):
             blocks.add(what, 1)
     for seconds in (0, -1, 1e12, float("nan")):
@@ -165,7 +165,7 @@ def test_an_exceeded_volume_narrows_what_the_cores_allow(tmp_path: Path, log: Jo
     config.limits.volume_action = "refuse"
     config.access.allow_prefixes = ["10.0.0.0/8"]
     access = policy.effective(config)[1]
-    assert (access.deny_prefixes, access.allow_prefixes) == ([EVERYBODY], [])
+    assert (access.deny_prefixes, access.allow_prefixes) == (["0.0.0.0/0", "::/0"], [])
     assert config.access.allow_prefixes == ["10.0.0.0/8"]
     config.limits.volume_bytes_per_month = 0
     assert policy.update(config, 11)
