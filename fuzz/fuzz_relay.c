@@ -17,8 +17,9 @@ int64_t web_now_ms = 1;
 uint64_t web_count[WEB_COUNTERS];
 
 /* In the place of sctp.c and session.c: what goes to the page. */
-bool web_sctp_send(const web_channel *channel, const void *message, uint32_t size)
+bool web_sctp_send(web_channel *channel, const void *message, uint32_t size, bool retransmit)
 {
+    CHECK(!retransmit);
     CHECK(channel != NULL && message != NULL && size > HEAD && size <= HEAD + WEB_DATAGRAM_ROOM);
     return true;
 }
@@ -43,7 +44,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
 {
     static web_session page = {.endpoint.fd = -1}; /* nothing leaves */
     const place friend = {0xc6336409, 4000};
-    const web_node node = {0xc6336401, LOOPBACK, 3511, 3513};
+    const web_node node = {0xc6336401, LOOPBACK, 3511, 3513, false};
     uint16_t port;
     uint64_t ticket;
     if (len < 2 || len > 1500) return 0;

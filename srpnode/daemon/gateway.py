@@ -1,21 +1,51 @@
-"""Reads the status of the gateway for browsers.
+"""Exchanges status and access rules with the gateway.
 
-The gateway runs as its own user, without access to the node. It writes its status to a file that
-everybody can read.
+The gateway runs as its own user, without access to the control socket. Each process writes a file
+that everybody can read.
 """
 
 import ipaddress
 import json
+import os
 import re
 import time
 from typing import Any
 
-from srpnode.config.schema import Web
+from srpnode.config.schema import Access, Config, Web
 
 OLDEST_S = 5.0  # the gateway writes its status twice a second
 FILE_MAX = 65_536  # bytes
+ACCESS_VERSION = 1
 
 Figures = dict[str, Any]
+
+
+def publish(path: str, content: Figures) -> None:
+    """Atomically replaces a file for the other process. Raises OSError."""
+    with open(path + ".new", "w") as file:
+        os.fchmod(file.fileno(), 0o644)
+        json.dump(content, file)
+    os.replace(path + ".new", path)
+
+
+def access_path(config: Config) -> str:
+    """The file with the prefix rules and blocks of the running node."""
+    return config.control.socket + ".access"
+
+
+def write_access(config: Config, access: Access) -> None:
+    """Publishes the prefix rules. Raises OSError."""
+    rules = {"allow": access.allow_prefixes, "deny": access.deny_prefixes}
+    publish(access_path(config), {"version": ACCESS_VERSION, **rules})
+
+
+def read_access(config: Config) -> Access:
+    """The published prefix rules. Raises OSError, ValueError, KeyError or TypeError."""
+    with open(access_path(config), "rb") as file:
+        content = json.loads(file.read(FILE_MAX))
+    if content["version"] != ACCESS_VERSION:
+        raise ValueError("unknown version")
+    return Access(allow_prefixes=content["allow"], deny_prefixes=content["deny"])
 
 
 def read_status(web: Web) -> Figures | None:

@@ -5,7 +5,7 @@ from collections import Counter
 from collections.abc import Iterator
 from typing import Any
 
-from srpnode.config.schema import Config
+from srpnode.config.schema import Access, Config
 from srpnode.daemon import gateway, journal
 from srpnode.daemon.identity import Identity
 from srpnode.daemon.interfaces import Snapshot
@@ -30,6 +30,7 @@ class Identities:
     def start(self, keys: list[Identity], addresses: Snapshot, inherited: Inherited) -> None:
         """Makes and starts all workers. Raises OperatorError."""
         policy = self._policy.effective(self.config)
+        self._tell_gateway(policy[1])
         start = Start(self.config, keys, addresses, inherited, policy)
         for position in range(len(keys)):
             self.workers.append(Worker(start, position))
@@ -54,6 +55,15 @@ class Identities:
         policy = self._policy.effective(config)
         for worker in self.workers:
             worker.apply(policy)
+        self._tell_gateway(policy[1])
+
+    def _tell_gateway(self, access: Access) -> None:
+        try:
+            gateway.write_access(self.config, access)
+        except OSError as error:
+            problem = f"cannot be written ({error.strerror}), so the gateway keeps its old rules"
+            path = gateway.access_path(self.config)
+            self._log.write(journal.STATE, f"{path}: {problem}; check space and owner")
 
     def use_filter(self) -> None:
         """Switches the kernel's filter as the configuration says. `auto` starts without it."""

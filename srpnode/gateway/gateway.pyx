@@ -4,6 +4,7 @@ import os
 import socket
 
 from libc.stdint cimport uint8_t, uint16_t, uint32_t, uint64_t
+from libc.string cimport memcpy
 
 cdef extern from "counts.h" nogil:
     enum:
@@ -21,14 +22,19 @@ cdef extern from "session.h" nogil:
         uint32_t per_prefix
         uint32_t connections_per_minute
         uint32_t bytes_per_second
+    void web_sessions_end_denied()
+    uint32_t web_sessions_count()
+
+cdef extern from "access.h" nogil:
     enum:
         WEB_RULES_MAX
+    struct in6_addr:
+        pass
     ctypedef struct web_rule:
-        uint32_t network
-        uint32_t mask
+        in6_addr network
+        uint8_t prefix_bits
         bint allow
-    void web_sessions_set_rules(const web_rule *rules, uint32_t count, bint allow_others)
-    uint32_t web_sessions_count()
+    void web_access_set(const web_rule *rules, uint32_t count, bint allow_others)
 
 cdef extern from "relay.h" nogil:
     enum:
@@ -38,6 +44,7 @@ cdef extern from "relay.h" nogil:
         uint32_t inside
         uint16_t port
         uint16_t probe_port
+        bint is_local
     void web_relay_set_nodes(const web_node *nodes, uint32_t count)
 
 cdef extern from "loop.h" nogil:
@@ -82,26 +89,28 @@ def start(bytes pem, *, uint16_t port, uint16_t session_port, uint32_t network, 
 
 
 def set_rules(rules, bint allow_others):
-    """Whom the operator serves: (network, mask, whether it is allowed), as numbers."""
+    """Applies (network of 16 bytes, prefix length, is allowed) to new and running sessions."""
     cdef web_rule known[WEB_RULES_MAX]
     cdef uint32_t count = 0
-    for network, mask, allow in rules[:WEB_RULES_MAX]:
-        known[count].network = network
-        known[count].mask = mask
+    for network, prefix_bits, allow in rules[:WEB_RULES_MAX]:
+        memcpy(&known[count].network, <const char *>network, sizeof(in6_addr))
+        known[count].prefix_bits = prefix_bits
         known[count].allow = allow
         count += 1
-    web_sessions_set_rules(known, count, allow_others)
+    web_access_set(known, count, allow_others)
+    web_sessions_end_denied()
 
 
 def set_nodes(nodes):
-    """Tells where the nodes are: (address that others are told, address here, port, probe port)."""
+    """Sets the identities of the node, each a nodes.Identity."""
     cdef web_node known[WEB_NODES_MAX]
     cdef uint32_t count = 0
-    for address, inside, port, probe_port in nodes[:WEB_NODES_MAX]:
-        known[count].address = int.from_bytes(socket.inet_aton(address), "big")
-        known[count].inside = int.from_bytes(socket.inet_aton(inside), "big")
-        known[count].port = port
-        known[count].probe_port = probe_port
+    for node in nodes[:WEB_NODES_MAX]:
+        known[count].address = int.from_bytes(socket.inet_aton(node.address), "big")
+        known[count].inside = int.from_bytes(socket.inet_aton(node.inside), "big")
+        known[count].port = node.port
+        known[count].probe_port = node.probe_port
+        known[count].is_local = node.is_local
         count += 1
     web_relay_set_nodes(known, count)
 

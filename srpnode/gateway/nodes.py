@@ -5,12 +5,23 @@ import ipaddress
 import secrets
 import selectors
 import socket
+from typing import NamedTuple
 
 from srpnode.config.schema import Config, Listen
 from srpnode.core import codec
 from srpnode.gateway import gateway
 
 FILL = bytes(32)  # a node answers with at most three bytes for each of ours
+
+
+class Identity(NamedTuple):
+    """One identity of the node."""
+
+    address: str  # advertised
+    inside: str  # where the gateway reaches it
+    port: int
+    probe_port: int
+    is_local: bool  # the advertised address belongs to this machine
 
 
 class Nodes:
@@ -20,7 +31,7 @@ class Nodes:
         self, config: Config, selector: selectors.BaseSelector, stack: contextlib.ExitStack
     ) -> None:
         self._listen = {listen.port: listen for listen in config.listen}
-        self._told: dict[int, str] = {}  # by port
+        self._told: dict[int, Identity] = {}  # by port
         self._socket = stack.enter_context(socket.socket(socket.AF_INET, socket.SOCK_DGRAM))
         self._socket.setblocking(False)
         self._socket.bind((str(ipaddress.IPv4Network(config.web.network)[1]), 0))
@@ -45,15 +56,19 @@ class Nodes:
             if codec.decode(data)["type"] != codec.PONG or port not in self._listen:
                 return
             address = str(codec.read_message(data)["address"])
-            if self._told.get(port) != address:
-                self._told[port] = address
-                gateway.set_nodes(
-                    [self._describe(each) for each in self._listen if each in self._told]
-                )
+            listen = self._listen[port]
+            self._told[port] = Identity(
+                address, _inside(listen), port, listen.probe_port, _is_local(address)
+            )
+            gateway.set_nodes([self._told[each] for each in self._listen if each in self._told])
 
-    def _describe(self, port: int) -> tuple[str, str, int, int]:
-        listen = self._listen[port]
-        return self._told[port], _inside(listen), port, listen.probe_port
+
+def _is_local(address: str) -> bool:
+    with contextlib.suppress(OSError), socket.socket(type=socket.SOCK_DGRAM) as probe:
+        probe.bind((address, 0))
+        probe.connect(probe.getsockname())  # bind() alone succeeds with ip_nonlocal_bind
+        return True
+    return False
 
 
 def _inside(listen: Listen) -> str:

@@ -17,12 +17,15 @@ enum {
     HEAD = 6, /* of a message: address and port */
     GREETING_MAX = 1024,
     LABEL_BYTES = 18, /* port, ticket and proof */
+    GREETING = '{',
     CHALLENGE = '?',
+    LEAVE_COPIES = 2,
     UNANSWERED_MAX = 8,          /* datagrams to one endpoint … */
     UNANSWERED_PER_MINUTE = 512, /* … and to a /24, of all sessions */
     NETWORKS = 4096,
-    CONTACT_MS = 120000, /* after an introduction, or the last datagram */
-    DATAGRAMS_MAX = 32,  /* of one port in one turn */
+    CONTACT_MS = 120000,     /* after an introduction, or the last datagram */
+    DATAGRAMS_MAX = 32,      /* of one port in one turn */
+    RECEIVE_BYTES = 1 << 20, /* holds a burst while other sessions are served */
     LOOPBACK = 0x7f000001,
     PORTS_MAX = 16,         /* contacts of one address, besides those that were introduced */
     PRIVILEGED_PORTS = 1024 /* all below */
@@ -66,7 +69,8 @@ static void send_to_page(web_session *session, place from, const void *data, uin
     memcpy(message, &address, 4);
     memcpy(message + 4, &port, 2);
     memcpy(message + HEAD, data, size);
-    if (web_sctp_send(&session->channel, message, HEAD + size)) {
+    const bool is_greeting = from.port == 0 && message[HEAD] == GREETING;
+    if (web_sctp_send(&session->channel, message, HEAD + size, is_greeting)) {
         web_count[WEB_TO_PAGES]++;
         web_count[WEB_TO_PAGES_BYTES] += size;
     } else {
@@ -119,6 +123,46 @@ void web_relay_challenge(web_session *session)
 
 /* --- the endpoint --- */
 
+/* Sends a datagram from the port of a session. With source address 0 the route chooses one. */
+static void send_from(web_session *session, uint32_t from, place to, const uint8_t *data,
+                      uint32_t size)
+{
+    struct sockaddr_in address = {
+        .sin_family = AF_INET, .sin_port = htons(to.port), .sin_addr.s_addr = htonl(to.address)};
+    struct iovec vector = {.iov_base = (void *)(uintptr_t)data, .iov_len = size};
+    _Alignas(8) uint8_t control[CMSG_SPACE(sizeof(struct in_pktinfo))] = {0};
+    struct msghdr message = {.msg_name = &address,
+                             .msg_namelen = sizeof address,
+                             .msg_iov = &vector,
+                             .msg_iovlen = 1,
+                             .msg_control = &control,
+                             .msg_controllen = sizeof control};
+    const struct in_pktinfo source = {.ipi_spec_dst.s_addr = htonl(from)};
+    struct cmsghdr *c = CMSG_FIRSTHDR(&message);
+    c->cmsg_level = IPPROTO_IP;
+    c->cmsg_type = IP_PKTINFO;
+    c->cmsg_len = CMSG_LEN(sizeof source);
+    memcpy(CMSG_DATA(c), &source, sizeof source);
+    if (sendmsg(session->endpoint.fd, &message, 0) < 0) web_count[WEB_DROP_SEND]++;
+}
+
+/* Has the nodes forget the peer of a session now, so that they introduce nobody to it. */
+static void send_leave(web_session *session)
+{
+    static const uint8_t leave[] = "leave";
+    uint8_t data[SRP_DATAGRAM_MAX];
+    srp_draft packet;
+    srp_init_draft(&packet, SRP_STREAM);
+    packet.field[SRP_USR1] = (srp_bytes){leave, sizeof leave - 1};
+    for (uint32_t i = 0; i < relay.node_count; i++) {
+        packet.clock = session->endpoint.cookies[i];
+        const place node = {relay.nodes[i].inside, relay.nodes[i].port};
+        const uint32_t size = srp_encode(&packet, data, sizeof data);
+        for (int copy = 0; packet.clock != 0 && copy < LEAVE_COPIES; copy++)
+            send_from(session, session->endpoint.inside, node, data, size);
+    }
+}
+
 static uint64_t hide(uint64_t number) { return srp_mac(&relay.secret, &number, sizeof number); }
 
 /* Where the node sees a session: a /24 for each prefix of browsers, in it their last byte. */
@@ -136,6 +180,7 @@ static int open_port(uint16_t port)
     struct epoll_event event = {.events = EPOLLIN, .data.u32 = port};
     const int fd = socket(AF_INET, SOCK_DGRAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     if (fd < 0) return -1;
+    setsockopt(fd, SOL_SOCKET, SO_RCVBUF, &(int){RECEIVE_BYTES}, sizeof(int));
     if (bind(fd, (const struct sockaddr *)&address, sizeof address) == 0 &&
         epoll_ctl(relay.settings.epoll, EPOLL_CTL_ADD, fd, &event) == 0)
         return fd;
@@ -170,6 +215,7 @@ static bool resume(web_session *session, uint16_t port, uint64_t ticket)
     web_session *before = *holder_of(port);
     if (before != NULL && before->endpoint.ticket != ticket) return false;
     if (before != NULL) {
+        if (before->endpoint.inside != choose_inside(&session->link.path)) send_leave(before);
         session->endpoint = before->endpoint;
         before->endpoint.fd = -1;
         web_session_end(before);
@@ -216,6 +262,7 @@ bool web_relay_open(web_session *session, const uint8_t *label, uint32_t size)
 void web_relay_close(web_session *session)
 {
     if (session->endpoint.fd < 0) return;
+    send_leave(session);
     close(session->endpoint.fd);
     *holder_of(session->endpoint.port) = NULL;
     session->endpoint.fd = -1;
@@ -348,6 +395,9 @@ void web_relay_from_port(uint16_t port)
         if (node == NULL) {
             receive_from_peer(session, from, data, (uint32_t)size);
         } else {
+            if (size >= SRP_FIELDS_OFFSET && data[SRP_TYPE_OFFSET] == SRP_PONG &&
+                from.port == node->port)
+                session->endpoint.cookies[node - relay.nodes] = srp_get32(data + SRP_CLOCK_OFFSET);
             learn_contact(session, data, (uint32_t)size);
             send_to_page(session, (place){node->address, from.port}, data, (uint32_t)size);
         }
@@ -359,28 +409,6 @@ static const web_node *find_node(place at)
     for (const web_node *n = relay.nodes; n < relay.nodes + relay.node_count; n++)
         if (at.address == n->address && (at.port == n->port || at.port == n->probe_port)) return n;
     return NULL;
-}
-
-/* Sends to a node, from the address that stands for the network of the browser. */
-static void send_to_node(web_session *session, place to, const uint8_t *data, uint32_t size)
-{
-    struct sockaddr_in address = {
-        .sin_family = AF_INET, .sin_port = htons(to.port), .sin_addr.s_addr = htonl(to.address)};
-    struct iovec vector = {.iov_base = (void *)(uintptr_t)data, .iov_len = size};
-    _Alignas(8) uint8_t control[CMSG_SPACE(sizeof(struct in_pktinfo))] = {0};
-    struct msghdr message = {.msg_name = &address,
-                             .msg_namelen = sizeof address,
-                             .msg_iov = &vector,
-                             .msg_iovlen = 1,
-                             .msg_control = &control,
-                             .msg_controllen = sizeof control};
-    const struct in_pktinfo source = {.ipi_spec_dst.s_addr = htonl(session->endpoint.inside)};
-    struct cmsghdr *c = CMSG_FIRSTHDR(&message);
-    c->cmsg_level = IPPROTO_IP;
-    c->cmsg_type = IP_PKTINFO;
-    c->cmsg_len = CMSG_LEN(sizeof source);
-    memcpy(CMSG_DATA(c), &source, sizeof source);
-    if (sendmsg(session->endpoint.fd, &message, 0) < 0) web_count[WEB_DROP_SEND]++;
 }
 
 /* Whether one more datagram may go to an endpoint that has not answered. */
@@ -428,7 +456,7 @@ void web_relay_from_page(web_session *session, const uint8_t *message, uint32_t 
     }
     const web_node *node = find_node(to);
     if (node != NULL) {
-        send_to_node(session, (place){node->inside, to.port}, data, size);
+        send_from(session, session->endpoint.inside, (place){node->inside, to.port}, data, size);
         return;
     }
     if (!allow_send(session, to) || !web_session_allow_bytes(session, size)) return;
@@ -437,9 +465,5 @@ void web_relay_from_page(web_session *session, const uint8_t *message, uint32_t 
         receive_from_peer(other, (place){to.address, session->endpoint.port}, data, size);
         return;
     }
-    const struct sockaddr_in outside = {
-        .sin_family = AF_INET, .sin_port = port, .sin_addr.s_addr = address};
-    if (sendto(session->endpoint.fd, data, size, 0, (const struct sockaddr *)&outside,
-               sizeof outside) < 0)
-        web_count[WEB_DROP_SEND]++;
+    send_from(session, relay.nodes[0].is_local ? relay.nodes[0].address : 0, to, data, size);
 }

@@ -8,13 +8,14 @@
 
 #include "session.h"
 
-enum { WEB_NODES_MAX = 16, WEB_PORTS = 16384 };
+enum { WEB_PORTS = 16384 };
 
 /* One identity of the node. Addresses are IPv4 in host byte order. */
 typedef struct web_node {
     uint32_t address; /* that others are told */
     uint32_t inside;  /* where the gateway reaches it */
     uint16_t port, probe_port;
+    bool is_local; /* `address` belongs to this machine */
 } web_node;
 
 typedef struct web_relay_settings {

@@ -1,25 +1,28 @@
 #include "sctp.h"
 #include <arpa/inet.h>
+#include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
 #define INET 1
 #include <usrsctp.h>
+#include "budget.h"
 
 enum {
     PORT = 5000, /* that browsers see */
     FIRST_OWN_PORT = 1024,
     OWN_PORTS = 32768,
-    STREAMS = 16,        /* the page opens one */
-    PACKET_MAX = 1160,   /* with DTLS, UDP and IPv6 less than 1280 bytes */
-    QUEUE_BYTES = 65536, /* for a browser that takes less than is sent to it */
-    REASSEMBLY_BYTES = 16384,
+    STREAMS = 16,                 /* the page opens one */
+    PACKET_MAX = 1160,            /* with DTLS, UDP and IPv6 less than 1280 bytes */
+    QUEUE_CHUNKS = 1024,          /* bounds the overhead of small messages */
+    REASSEMBLY_BYTES = 128 << 10, /* the receive window: 26 Mbit/s at 40 ms */
+    INITIAL_WINDOW_PACKETS = 10,
     HEARTBEAT_MS = 10000,
     RETRANSMIT_MS = 1000, /* before the round trip is known */
     RETRANSMIT_MIN_MS = 500,
     RETRANSMIT_MAX_MS = 2000,
-    ACKNOWLEDGE_MS = 50, /* later than this, or after so many packets */
-    ACKNOWLEDGE_PACKETS = 8,
+    ACKNOWLEDGE_MS = 50,     /* later than this, or after so many packets */
+    ACKNOWLEDGE_PACKETS = 2, /* RFC 9260, 6.2 */
     PPID_CONTROL = 50,
     PPID_BINARY = 53,
     CHANNEL_ACK = 2,
@@ -91,19 +94,27 @@ void web_sctp_start(const web_sctp_events *handlers)
     usrsctp_sysctl_set_sctp_ecn_enable(0);
     usrsctp_sysctl_set_sctp_asconf_enable(0);
     usrsctp_sysctl_set_sctp_auth_enable(0);
+    usrsctp_sysctl_set_sctp_max_chunks_on_queue(QUEUE_CHUNKS);
+    usrsctp_sysctl_set_sctp_initial_cwnd(INITIAL_WINDOW_PACKETS);
+    usrsctp_sysctl_set_sctp_max_burst_default(INITIAL_WINDOW_PACKETS);
+}
+
+static void apply_queue_limit(const web_channel *channel)
+{
+    const int bytes = (int)channel->queue_bytes;
+    usrsctp_setsockopt(channel->socket, SOL_SOCKET, SO_SNDBUF, &bytes, sizeof bytes);
 }
 
 static void set_socket_options(struct socket *socket)
 {
     const uint32_t on = 1;
-    const int queue = QUEUE_BYTES, reassembly = REASSEMBLY_BYTES;
+    const int reassembly = REASSEMBLY_BYTES;
     const struct linger abort_on_close = {.l_onoff = 1};
     const struct sctp_initmsg streams = {.sinit_num_ostreams = STREAMS,
                                          .sinit_max_instreams = STREAMS};
     const struct sctp_event changes = {
         .se_assoc_id = SCTP_ALL_ASSOC, .se_type = SCTP_ASSOC_CHANGE, .se_on = 1};
     usrsctp_set_non_blocking(socket, 1);
-    usrsctp_setsockopt(socket, SOL_SOCKET, SO_SNDBUF, &queue, sizeof queue);
     usrsctp_setsockopt(socket, SOL_SOCKET, SO_RCVBUF, &reassembly, sizeof reassembly);
     usrsctp_setsockopt(socket, SOL_SOCKET, SO_LINGER, &abort_on_close, sizeof abort_on_close);
     usrsctp_setsockopt(socket, IPPROTO_SCTP, SCTP_INITMSG, &streams, sizeof streams);
@@ -140,6 +151,8 @@ bool web_sctp_open(uint32_t session, web_channel *channel)
     if (channel->socket == NULL) return false;
     usrsctp_register_address(name);
     set_socket_options(channel->socket);
+    channel->queue_bytes = WEB_QUEUE_BYTES;
+    apply_queue_limit(channel);
     usrsctp_bind(channel->socket, (struct sockaddr *)&own, sizeof own);
     usrsctp_connect(channel->socket, (struct sockaddr *)&browser, sizeof browser);
     set_association_options(channel->socket, &browser);
@@ -149,6 +162,7 @@ bool web_sctp_open(uint32_t session, web_channel *channel)
 void web_sctp_close(uint32_t session, web_channel *channel)
 {
     if (channel->socket == NULL) return;
+    web_budget_repay(&channel->queue_bytes);
     usrsctp_close(channel->socket);
     usrsctp_deregister_address(name_of(session));
     channel->socket = NULL;
@@ -170,17 +184,33 @@ void web_sctp_accept(const web_channel *channel)
                   sizeof info, SCTP_SENDV_SNDINFO, 0);
 }
 
-bool web_sctp_send(const web_channel *channel, const void *message, uint32_t size)
+bool web_sctp_send(web_channel *channel, const void *message, uint32_t size, bool retransmit)
 {
     struct sctp_sendv_spa info = {
-        .sendv_flags = SCTP_SEND_SNDINFO_VALID | SCTP_SEND_PRINFO_VALID,
+        .sendv_flags = SCTP_SEND_SNDINFO_VALID | (retransmit ? 0 : SCTP_SEND_PRINFO_VALID),
         .sendv_sndinfo = {.snd_sid = channel->stream,
                           .snd_ppid = htonl(PPID_BINARY),
                           .snd_flags = SCTP_UNORDERED | SCTP_EOR},
         .sendv_prinfo = {.pr_policy = SCTP_PR_SCTP_RTX, .pr_value = 0},
     };
-    return usrsctp_sendv(channel->socket, message, size, NULL, 0, &info, sizeof info,
-                         SCTP_SENDV_SPA, 0) >= 0;
+    while (usrsctp_sendv(channel->socket, message, size, NULL, 0, &info, sizeof info,
+                         SCTP_SENDV_SPA, 0) < 0) {
+        if (errno != EWOULDBLOCK || !web_budget_borrow(&channel->queue_bytes)) return false;
+        apply_queue_limit(channel);
+    }
+    return true;
+}
+
+void web_sctp_shrink(web_channel *channel)
+{
+    if (channel->queue_bytes <= WEB_QUEUE_BYTES) return;
+    struct sctp_status status = {0};
+    socklen_t size = sizeof status;
+    if (usrsctp_getsockopt(channel->socket, IPPROTO_SCTP, SCTP_STATUS, &status, &size) != 0 ||
+        status.sstat_unackdata != 0)
+        return;
+    web_budget_repay(&channel->queue_bytes);
+    apply_queue_limit(channel);
 }
 
 void web_sctp_tick(uint32_t elapsed_ms) { usrsctp_handle_timers(elapsed_ms); }

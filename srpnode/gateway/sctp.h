@@ -13,6 +13,7 @@ struct socket; /* of usrsctp */
 typedef struct web_channel {
     struct socket *socket; /* NULL: there is none */
     uint16_t stream;
+    uint32_t queue_bytes; /* limit of the send queue */
 } web_channel;
 
 /* What usrsctp has for a session. */
@@ -36,8 +37,11 @@ void web_sctp_receive(uint32_t session, void *packet, uint32_t size);
 /* Accepts the channel that the page opens. */
 void web_sctp_accept(const web_channel *channel);
 
-/* Sends a binary message, once and in no order. False: the browser takes too little. */
-bool web_sctp_send(const web_channel *channel, const void *message, uint32_t size);
+/* Sends an unordered binary message. Returns false if the send queue is full. */
+bool web_sctp_send(web_channel *channel, const void *message, uint32_t size, bool retransmit);
+
+/* Repays what the send queue has borrowed, if it is empty. */
+void web_sctp_shrink(web_channel *channel);
 
 /* Runs the timers. */
 void web_sctp_tick(uint32_t elapsed_ms);

@@ -3,7 +3,6 @@
 import contextlib
 import errno
 import ipaddress
-import json
 import os
 import selectors
 import signal
@@ -14,12 +13,14 @@ import time
 from srpnode import __version__
 from srpnode.config.load import Loaded
 from srpnode.config.schema import Config
-from srpnode.daemon import journal, policy, signals, state_dir
+from srpnode.daemon import journal, signals, state_dir
 from srpnode.daemon import systemd as service_manager
+from srpnode.daemon.gateway import publish
 from srpnode.daemon.journal import Journal
 from srpnode.errors import OperatorError
 from srpnode.gateway import gateway
 from srpnode.gateway.nodes import Nodes
+from srpnode.gateway.rules import Rules
 
 TURN_MS = 500  # between two status files
 ASK_S = 10.0  # between two questions to the nodes
@@ -52,6 +53,7 @@ class Service:
         signals.register(self._selector, stack, self._on_signal)
         state_dir.prepare(config.web.state_dir)
         self._entry = {"port": config.web.port, "fingerprint": _start(config), **_find_ipv6()}
+        self._rules = Rules(config, log)
         self._nodes = Nodes(config, self._selector, stack)
         stack.callback(gateway.stop)
         stack.callback(self._remove_status)
@@ -69,6 +71,7 @@ class Service:
         self._log.write(journal.READY, text)
         service_manager.ready(text)
         while not self._stopping:
+            self._rules.follow()
             gateway.serve(self._selector.fileno(), TURN_MS)
             self._take_events()
             self._follow_nodes()
@@ -104,10 +107,7 @@ class Service:
             "counters": gateway.counters(),
         }
         try:
-            with open(path + ".new", "w") as file:
-                os.fchmod(file.fileno(), 0o644)
-                json.dump(status, file)
-            os.replace(path + ".new", path)
+            publish(path, status)
         except OSError as error:
             problem = f"{path}: cannot be written ({error.strerror}); make its directory writable"
             self._log.write(journal.STUCK, problem, source="status")
@@ -137,12 +137,6 @@ def _start(config: Config) -> str:
         )
     except OSError as error:
         raise OperatorError(_explain(error, config)) from None
-    rules = [
-        (int(network.network_address), int(network.netmask), allow)
-        for network, allow in policy.prefix_rules(config.access)
-        if network.version == 4
-    ]
-    gateway.set_rules(rules, not config.access.allow_prefixes)
     return fingerprint.hex()
 
 

@@ -2,6 +2,7 @@
 #include <openssl/err.h>
 #include <openssl/rand.h>
 #include <stdlib.h>
+#include "access.h"
 #include "clock.h"
 #include "counts.h"
 #include "ice.h"
@@ -29,9 +30,6 @@ static struct {
     srp_buckets connections; /* of addresses and prefixes */
     srp_bucket_cell traffic_cells[RATE_CELLS];
     srp_buckets traffic; /* of addresses */
-    web_rule rules[WEB_RULES_MAX];
-    uint32_t rule_count;
-    bool allow_others;
 } table;
 
 /* --- the table --- */
@@ -98,22 +96,11 @@ uint32_t web_sessions_count(void) { return table.count; }
 
 /* --- begin and end --- */
 
-void web_sessions_set_rules(const web_rule *rules, uint32_t count, bool allow_others)
+void web_sessions_end_denied(void)
 {
-    memcpy(table.rules, rules, count * sizeof *rules);
-    table.rule_count = count;
-    table.allow_others = allow_others;
-}
-
-/* Whether the operator serves this network. The rules are about IPv4. */
-static bool is_allowed(const web_path *path)
-{
-    uint32_t address;
-    memcpy(&address, &path->browser.s6_addr[12], sizeof address);
-    for (uint32_t i = 0; IN6_IS_ADDR_V4MAPPED(&path->browser) && i < table.rule_count; i++)
-        if ((ntohl(address) & table.rules[i].mask) == table.rules[i].network)
-            return table.rules[i].allow;
-    return table.allow_others;
+    web_session *session;
+    for (uint32_t place = 0; (session = web_session_next(&place)) != NULL;)
+        if (!web_access_admit(&session->link.path)) web_session_end(session);
 }
 
 /* Whether a browser may connect as often as it does. */
@@ -132,9 +119,8 @@ static bool allow_connection(const web_path *path)
 static bool admit(const web_path *path)
 {
     const web_limits *most = &table.limits;
-    if (!is_allowed(path))
-        web_count[WEB_DROP_DENIED]++;
-    else if (table.count >= most->sessions)
+    if (!web_access_admit(path)) return false;
+    if (table.count >= most->sessions)
         web_count[WEB_DROP_SESSIONS]++;
     else if (most->per_address != 0 &&
              srp_tally_get(&table.addresses, key_of_address(path)) >= most->per_address)
@@ -301,6 +287,7 @@ void web_session_prove(web_session *session, const uint8_t *answer, uint32_t siz
     add_path(session);
     move->challenge = 0;
     web_count[WEB_MOVED]++;
+    if (!web_access_admit(&move->to)) web_session_end(session);
 }
 
 void web_session_receive(web_session *session, const web_datagram *datagram)
@@ -323,6 +310,7 @@ void web_sessions_tick(void)
     web_session *session;
     for (uint32_t place = 0; (session = web_session_next(&place)) != NULL;) {
         const bool is_open = session->endpoint.fd >= 0;
+        web_sctp_shrink(&session->channel);
         if (web_now_ms - session->heard_ms > SILENCE_MS ||
             (!is_open && web_now_ms - session->started_ms > HANDSHAKE_MS))
             web_session_end(session);

@@ -8,7 +8,7 @@
 #include "sctp.h"
 #include "port.h"
 
-enum { WEB_SESSIONS_MAX = 16384, WEB_CONTACTS = 96, WEB_RULES_MAX = 512 };
+enum { WEB_SESSIONS_MAX = 16384, WEB_CONTACTS = 96, WEB_NODES_MAX = 16 };
 
 /* An endpoint that was introduced to a session. */
 typedef struct web_contact {
@@ -24,8 +24,9 @@ typedef struct web_contact {
 typedef struct web_endpoint {
     int fd; /* -1: not open */
     uint16_t port;
-    uint32_t inside; /* its address towards the node */
-    uint64_t ticket; /* who knows it gets the same port again */
+    uint32_t inside;                 /* its address towards the node */
+    uint64_t ticket;                 /* who knows it gets the same port again */
+    uint32_t cookies[WEB_NODES_MAX]; /* from the latest pong of each node; 0: none */
     web_contact contacts[WEB_CONTACTS];
 } web_endpoint;
 
@@ -57,17 +58,11 @@ typedef struct web_limits {
     uint32_t bytes_per_second;        /* of one address */
 } web_limits;
 
-/* Whether browsers in an IPv4 network are served. */
-typedef struct web_rule {
-    uint32_t network, mask;
-    bool allow;
-} web_rule;
-
 /* Once. False: out of memory. */
 bool web_sessions_start(const web_limits *limits, const srp_key *secret);
 
-/* The first rule that fits a browser decides, else the default. */
-void web_sessions_set_rules(const web_rule *rules, uint32_t count, bool allow_others);
+/* Ends the sessions that the access rules no longer allow. */
+void web_sessions_end_denied(void);
 
 /* NULL: there is none. */
 web_session *web_session_of(uint32_t id);

@@ -81,7 +81,8 @@ def packet(kind: int, value: bytes, tag: int = 0, flags: int = 0) -> bytes:
 def init(tsn: int) -> bytes:
     """Asks for an association."""
     tag, window, streams = 0x12345678, 1 << 20, 16
-    return struct.pack("!IIHHI", tag, window, streams, streams, tsn)
+    partial_reliability = struct.pack("!HH", 0xC000, 4)
+    return struct.pack("!IIHHI", tag, window, streams, streams, tsn) + partial_reliability
 
 
 def is_refusal(answer: bytes) -> bool:

@@ -152,6 +152,12 @@ class Outside(Member):
     def send(self, to: Endpoint, data: bytes) -> None:
         self.socket.sendto(data, to)
 
+    def send_paced(self, to: Endpoint, datagrams: list[bytes]) -> None:
+        """Sends slowly enough for the receive buffer of a session."""
+        for data in datagrams:
+            self.send(to, data)
+            time.sleep(0.001)
+
     def receive(self, timeout_s: float = TIMEOUT_S) -> Datagram:
         self.socket.settimeout(timeout_s)
         data, source = self.socket.recvfrom(2048)

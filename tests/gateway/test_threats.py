@@ -199,8 +199,7 @@ def test_a_page_that_takes_nothing_holds_nobody_up(
 ) -> None:
     slow, outside = introduced
     slow.acknowledges = False
-    for _ in range(500):
-        outside.send(slow.peer.endpoint, bytes(1400))
+    outside.send_paced(slow.peer.endpoint, [bytes(1400)] * 1500)
     await_count(gateway, "drop_slow")
     with Browser(gateway.at) as other:
         assert other.dial()["port"]

@@ -13,7 +13,7 @@ from tests.core import test_tables
 GATEWAY = {
     "stun": ["stun", "digest"],
     "dtls": ["dtls", "digest"],
-    "sctp": ["sctp"],
+    "sctp": ["sctp", "budget"],
     "relay": test_sanitized.TARGETS["message"] + ["wire"],
 }
 TARGETS = {**test_sanitized.TARGETS, **test_tables.TARGETS, **GATEWAY}

@@ -1,0 +1,61 @@
+"""Sessions survive bursts and loss, and follow the rules and the addresses of the node."""
+
+import pytest
+
+from tests.daemon.command import srpnode
+from tests.gateway.browser import GATEWAY, SACK
+from tests.gateway.server import Outside, Page
+from tests.gateway.test_threats import SILENCE_S, await_count, introduced
+
+__all__ = ["introduced"]
+
+
+def test_a_burst_waits_for_a_page_that_acknowledges_late(gateway, introduced):
+    page, outside = introduced
+    outside.send_paced(page.peer.endpoint, [bytes(1400)] * 400 + [b"last"])
+    page.await_data(b"last")
+    assert gateway.count("drop_slow") == 0
+
+
+def test_every_second_packet_is_acknowledged(gateway):
+    with Page(gateway.at) as page:
+        page.dial()
+        for _ in range(40):
+            page.send(GATEWAY, b"?")
+        for _ in range(19):
+            page.await_chunk(SACK, 5)
+
+
+def test_a_lost_greeting_is_retransmitted(gateway):
+    with Page(gateway.at) as page:
+        page.shake_hands()
+        page.associate()
+        page.acknowledges = False
+        page.open_channel()
+        assert page.receive() == page.receive(9)
+
+
+@pytest.mark.parametrize("how", ["reload", "block"])
+def test_new_rules_of_the_node_end_sessions_and_refuse_new_ones(gateway, how):
+    with Page(gateway.at, "127.9.1.1") as old, Page(gateway.at, "127.9.1.2") as new:
+        old.dial()
+        if how == "reload":
+            gateway.configure(access='deny_prefixes = ["127.8.0.0/15"]')
+        arguments = ["127.8.0.0/15"] if how == "block" else []
+        assert srpnode(how, *arguments, "-c", str(gateway.file)).returncode == 0
+        with pytest.raises(ConnectionError):
+            old.receive()
+        with pytest.raises(TimeoutError):
+            new.shake_hands(2 * SILENCE_S)
+        await_count(gateway, "drop_denied", 2)
+    with Page(gateway.at, "127.10.1.1") as neighbour:
+        assert neighbour.dial()["port"]
+
+
+def test_sessions_send_from_the_advertised_address(make_gateway):
+    gateway = make_gateway(advertise="127.0.0.77")
+    with Page(gateway.at) as page, Outside(("127.0.0.1", gateway.node.ports[0])) as outside:
+        outside.join()
+        page.join()
+        page.send(page.await_intro(), b"hello")
+        assert outside.await_data(b"hello") == ("127.0.0.77", page.peer.port)
