@@ -19,6 +19,7 @@ _PARTS = {
     "errors": (
         *("ClosedError", "KeyLengthError", "NetworkError", "NoPeersError", "NotReadyError"),
         *("SilentError", "StalledError", "TooLargeError", "UnreachableError"),
+        *("DeliveryError", "OutboxFullError", "StateError", "Undelivered"),
     ),
     "events": ("Message",),
     "find": ("find_peers",),

@@ -1,13 +1,17 @@
 from srpnode.peer.crypto import Encryption as Encryption
 from srpnode.peer.crypto import KeyPair as KeyPair
 from srpnode.peer.errors import ClosedError as ClosedError
+from srpnode.peer.errors import DeliveryError as DeliveryError
 from srpnode.peer.errors import KeyLengthError as KeyLengthError
 from srpnode.peer.errors import NetworkError as NetworkError
 from srpnode.peer.errors import NoPeersError as NoPeersError
 from srpnode.peer.errors import NotReadyError as NotReadyError
+from srpnode.peer.errors import OutboxFullError as OutboxFullError
 from srpnode.peer.errors import SilentError as SilentError
 from srpnode.peer.errors import StalledError as StalledError
+from srpnode.peer.errors import StateError as StateError
 from srpnode.peer.errors import TooLargeError as TooLargeError
+from srpnode.peer.errors import Undelivered as Undelivered
 from srpnode.peer.errors import UnreachableError as UnreachableError
 from srpnode.peer.events import Message as Message
 from srpnode.peer.find import find_peers as find_peers

@@ -14,6 +14,7 @@ from srpnode.cli.client import Clock, command, member
 from srpnode.cli.formatting import progress, show
 from srpnode.daemon.units import amount
 from srpnode.errors import OperatorError
+from srpnode.peer.errors import StalledError
 from srpnode.peer.network import Network
 from srpnode.peer.packing import PACKET_BYTES
 
@@ -30,11 +31,12 @@ async def publish(options: argparse.Namespace) -> int:
     total = size if len(payload) == size else os.fstat(STDIN).st_size or None
     clock = Clock(options.timeout)
     async with member(options, clock, publish_per_minute=options.per_minute) as (net, sub):
+        net._publisher.warns_of_throttling = False  # the progress bar shows the rate
 
         async def send(payload: bytes, size: int) -> None:
             timeout_s = options.timeout
             ids = await sub.emit(options.event, payload, ttl_s=options.ttl, timeout_s=timeout_s)
-            await net.fetch(ids[-1], timeout_s)  # another peer has the last packet
+            await _flush(net, timeout_s)
             result.setdefault("packetId", ids[0].hex())
             result["events"] += 1
             result["packets"] += len(ids)
@@ -51,6 +53,18 @@ async def publish(options: argparse.Namespace) -> int:
     text = f"published {result['bytes']:,} bytes in {packets}; the network holds them"
     show(options, {**result, "held": True}, text)
     return 0
+
+
+async def _flush(net: Network, timeout_s: float) -> None:
+    """Waits as long as confirmations keep coming: older nodes give only 17 a second."""
+    outbox = net._publisher.outbox
+    while True:
+        before = outbox.confirmations
+        try:
+            return await net.flush(timeout_s)
+        except StalledError:
+            if outbox.confirmations == before:
+                raise
 
 
 async def _read(argument: str | None) -> AsyncIterator[bytes]:

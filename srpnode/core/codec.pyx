@@ -117,16 +117,16 @@ def sha256(*parts):
     return hashlib.sha256(b"".join(parts)).digest()
 
 
-def split(bytes message not None, str meta not None="{}", *, ts):
+def split(bytes message not None, str meta not None="{}", *, ts, bint with_head=False):
     """The packets of a message.
 
-    The message itself, or a head and its fragments when it is over FRAGMENT_BYTES.
+    The message itself, or a head and its fragments when it is over FRAGMENT_BYTES or `with_head`.
 
     Each is the part of encode()'s arguments that differs: index, message, packet_id, previous_id,
     next_id. `ts` is the time in ms for the head, `meta` the JSON text kept in it. Rules: protocol
     of split messages, docs/protocol.md.
     """
-    if len(message) <= FRAGMENT_BYTES:
+    if len(message) <= FRAGMENT_BYTES and not with_head:
         return [{"index": -1, "message": message, "packet_id": sha256(message),
                  "previous_id": UNSET, "next_id": UNSET}]
     fragments = [message[at:at + FRAGMENT_BYTES] for at in range(0, len(message), FRAGMENT_BYTES)]

@@ -66,6 +66,8 @@ class Core:
 
     async def stop(self) -> None:
         """Sends the queue, ends the thread and closes the sockets."""
+        with contextlib.suppress(NetworkError):
+            self._command(node.DEPART)
         loop, self._loop = self._loop, None
         if loop is None:
             return
@@ -98,6 +100,16 @@ class Core:
 
     def query(self, datagram: bytes) -> None:
         self._command(node.QUERY, datagram)
+
+    def offer(self, datagram: bytes) -> None:
+        """Sends a session frame if the core can. The session repeats what does not arrive."""
+        with contextlib.suppress(NetworkError):
+            self._ask(node.STREAM, datagram)
+
+    def hand_over(self, datagram: bytes) -> None:
+        """Publishes a packet and asks for a receipt. The outbox repeats it until one comes."""
+        with contextlib.suppress(NetworkError):
+            self._ask(node.HAND_OVER, datagram)
 
     async def send(self, packet: dict[str, Any], timeout_s: float | None) -> None:
         """Sends a publish or a stream packet, with the arguments of codec.encode().

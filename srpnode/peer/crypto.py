@@ -78,15 +78,25 @@ def _to_bytes(seed: str | bytes | None) -> bytes:
 
 def sign(message: bytes, private_key: bytes) -> bytes:
     """Signs an event. Like the reference peer, it leaves out the first 64 bytes of the message."""
-    return bytes(bindings.crypto_sign(message[SIGNATURE_BYTES:], private_key)[:SIGNATURE_BYTES])
+    return sign_whole(message[SIGNATURE_BYTES:], private_key)
 
 
 def verify(message: bytes, signature: bytes, public_key: bytes) -> bool:
     """Whether sign() made this signature."""
+    return verify_whole(message[SIGNATURE_BYTES:], signature, public_key)
+
+
+def sign_whole(message: bytes, private_key: bytes) -> bytes:
+    """A detached Ed25519 signature."""
+    return bytes(bindings.crypto_sign(message, private_key)[:SIGNATURE_BYTES])
+
+
+def verify_whole(message: bytes, signature: bytes, public_key: bytes) -> bool:
+    """Whether sign_whole() made this signature."""
     if len(signature) != SIGNATURE_BYTES or len(public_key) != 32:
         return False
     try:
-        bindings.crypto_sign_open(signature + message[SIGNATURE_BYTES:], public_key)
+        bindings.crypto_sign_open(signature + message, public_key)
     except (CryptoError, ValueError):
         return False
     return True

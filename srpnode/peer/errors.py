@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass, field
+
 
 class KeyLengthError(ValueError):
     """A key or an id has the wrong length."""
@@ -37,3 +39,40 @@ class SilentError(NetworkError, TimeoutError):
 
 class ClosedError(NetworkError):
     """The peer is closed, or the subcluster is left."""
+
+
+class OutboxFullError(StalledError):
+    """The outbox has no room for this event. Earlier events are kept."""
+
+
+class StateError(NetworkError):
+    """The state folder is damaged, in use, of a newer format, or cannot be written."""
+
+
+@dataclass(frozen=True)
+class Undelivered:
+    """An event without a confirmation. It may have arrived if only the confirmation was lost.
+
+    event     its name
+    value     its payload
+    peer_id   the recipient; "" for a published event
+    reason    what happened, in words
+    """
+
+    event: str
+    value: bytes = field(repr=False)
+    peer_id: str
+    reason: str
+
+    def __str__(self) -> str:
+        recipient = f" to {self.peer_id[:12]}" if self.peer_id else ""
+        return f"{self.event!r}{recipient} was not delivered: {self.reason}"
+
+
+class DeliveryError(NetworkError):
+    """Events were not delivered. `undelivered` lists them, so that they can be sent again."""
+
+    def __init__(self, undelivered: list[Undelivered]) -> None:
+        more = f" (and {len(undelivered) - 1} more)" if len(undelivered) > 1 else ""
+        super().__init__(f"{undelivered[0]}{more}")
+        self.undelivered = undelivered

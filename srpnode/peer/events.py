@@ -5,18 +5,21 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
+import logging
+import time
 from collections import deque
 from collections.abc import Awaitable, Callable
 from hashlib import sha256
 from typing import TYPE_CHECKING, Any, Self, TypeVar, overload
 from weakref import WeakSet
 
-from srpnode.peer.errors import ClosedError, SilentError
+from srpnode.peer.errors import ClosedError, SilentError, Undelivered
 
 if TYPE_CHECKING:
     from srpnode.peer.network import Network
 
 EVENTS_MAX = 1024  # waiting events of one iterator
+ABANDONED_S = 10.0  # a full iterator that is not read for so long stops slowing senders down
 
 Callback = Callable[[Any], Awaitable[Any] | object]
 C = TypeVar("C", bound=Callback)
@@ -29,13 +32,16 @@ class Message(bytes):
     event_id      SHA-256 of the name; packets have only this hash
     packet_id     32 bytes; the packetId of the head if the message was split
     public_key    the sender's Ed25519 key, 32 bytes
-    verified      a member of the subcluster made payload, name, key and time, in the last six hours
+    author        the same key if its owner provably made the whole event, else None
+    verified      a member of the subcluster made payload, name, key and time, and sent it recently
     signed        the signature is valid. It covers the payload from byte 64 on. Events of reference
                   peers are signed, but never verified
     sent_s        the time of sending in seconds since 1970, by the sender's clock; 0 if unverified
     peer_id       the sender's peerId, 64 hex digits; "" if the event was published, not streamed
     source        (address, port) of the peer that sent it to us: the sender or a relay
     hops          the number of relays, according to the packet
+    clock         the logical clock of a published event; 0 for a direct message
+    parent        the packet_id of the event that this one replies to, or None
     """
 
     event: str = ""
@@ -48,6 +54,16 @@ class Message(bytes):
     peer_id: str
     source: tuple[str, int]
     hops: int
+    author: bytes | None = None
+    clock: int = 0
+    parent: bytes | None = None
+    _keys: tuple[bytes, ...] = ()  # by which copies are recognized; the last is the most exact
+    _on_read: Callable[[], None] | None = None
+
+    @property
+    def order(self) -> tuple[int, float, bytes]:
+        """A sort key that is the same for all members, and puts a reply after its parent."""
+        return self.clock, self.sent_s, self.packet_id
 
     def json(self) -> Any:
         """The payload as JSON. Raises ValueError."""
@@ -66,6 +82,7 @@ class Emitter:
         self._iterators: dict[str, WeakSet[Events]] = {}
         self._names: dict[bytes, str] = {}  # by the hash that travels
         self._closed = False
+        self._evicted_failure: Undelivered | None = None
 
     @overload
     def on(self, event: str) -> Callable[[C], C]: ...
@@ -92,7 +109,8 @@ class Emitter:
     def events(self, event: str) -> Events:
         """Iterates over the events of that name, from this call on, until the peer is closed.
 
-        At most EVENTS_MAX wait; then the oldest is dropped and counted (Network.dropped).
+        At most 1024 events wait. Then senders of reliable messages are slowed down; any other event
+        replaces the oldest one, which is counted in Network.dropped.
         """
         self._listen_to(event)
         waiting = Events(self._closed)
@@ -116,6 +134,17 @@ class Emitter:
         if not event.startswith("#"):  # nobody else can emit these
             self._names[sha256(event.encode()).digest()] = event
 
+    def _listens(self, event: str) -> bool:
+        return bool(self._callbacks.get(event) or self._iterators.get(event))
+
+    def _iterators_for(self, event_id: bytes) -> list[Events]:
+        names = (self._names.get(event_id, ""), "#message")
+        return [iterator for name in names for iterator in self._iterators.get(name, ())]
+
+    def _is_behind(self, event_id: bytes) -> bool:
+        """Whether one more such message would overflow an iterator that is still being read."""
+        return any(iterator._is_behind() for iterator in self._iterators_for(event_id))
+
     def _hand_out_message(self, message: Message) -> None:
         """Hands a message to those who listen to its name."""
         name = self._names.get(message.event_id)
@@ -125,7 +154,11 @@ class Emitter:
 
     def _hand_out(self, event: str, value: Any) -> None:
         for iterator in tuple(self._iterators.get(event, ())):
-            self._network.dropped += iterator._put(value)
+            if iterator._put(value):
+                self._network.dropped += 1
+                if self._network.dropped == 1:
+                    text = "an iterator over %r is full and drops events: read it faster"
+                    logging.getLogger("srpnode").warning(text, event)
         for callback in tuple(self._callbacks.get(event, ())):
             self._network._call(callback, value)
 
@@ -144,6 +177,7 @@ class Events:
         self._values: deque[Any] = deque()
         self._changed = asyncio.Event()
         self._closed = closed
+        self._active_s = time.monotonic()  # when it was last read or empty
 
     def __aiter__(self) -> Self:
         return self
@@ -154,10 +188,20 @@ class Events:
                 raise StopAsyncIteration
             self._changed.clear()
             await self._changed.wait()
-        return self._values.popleft()
+        self._active_s = time.monotonic()
+        value = self._values.popleft()
+        if isinstance(value, Message) and value._on_read:
+            value._on_read()
+            del value._on_read
+        return value
+
+    def _is_behind(self) -> bool:
+        return len(self._values) >= EVENTS_MAX and time.monotonic() - self._active_s < ABANDONED_S
 
     def _put(self, value: Any) -> int:
         """Adds a value. Returns how many were dropped for it."""
+        if not self._values:
+            self._active_s = time.monotonic()
         full = len(self._values) >= EVENTS_MAX
         if full:
             self._values.popleft()

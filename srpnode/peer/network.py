@@ -11,32 +11,44 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import inspect
+import logging
 import secrets
 import time
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, NamedTuple, Self, Unpack
 
+from srpnode import parse
 from srpnode.core import codec
 from srpnode.peer import compat
 from srpnode.peer.core import Core
+from srpnode.peer.courier import LINGER_S, Courier
 from srpnode.peer.crypto import Encryption, check_length
 from srpnode.peer.errors import (
     ClosedError,
     NetworkError,
     NoPeersError,
     NotReadyError,
+    StalledError,
     UnreachableError,
 )
 from srpnode.peer.events import Callback, Emitter, Message
+from srpnode.peer.failures import Failures
 from srpnode.peer.find import find_peers
+from srpnode.peer.handshake import LABEL_BYTES, refuse
 from srpnode.peer.options import Options, complete, read_peer
-from srpnode.peer.subcluster import Place, Subcluster
+from srpnode.peer.outbox import Entry, Pace
+from srpnode.peer.publisher import Publisher
+from srpnode.peer.roster import Claim
+from srpnode.peer.state import State
+from srpnode.peer.subcluster import EMIT_TIMEOUT_S, Peer, Place, Subcluster
+from srpnode.peer.waiting import Waiters
 
 if TYPE_CHECKING:
     from srpnode.core.codec import Frame
 
-TASKS_MAX = 256  # running callbacks of messages; while there are more, events wait in the core
+TASKS_MAX = 256  # running callbacks of messages; while there are more, events wait
+ABORT_S = 1.0  # to flush when an exception leaves `async with`
 REPAIR_S = 1.0  # between two searches for missing packets
 # Questions in each second: for messages with the head of a member (True), and for all others, which
 # anybody can invent.
@@ -90,27 +102,6 @@ class Answer(_Answer):
         return answer
 
 
-class Pace:
-    """Limits the packets sent in a minute. Two fifths of them may be sent in one burst."""
-
-    def __init__(self, per_minute: int) -> None:
-        self._per_second = 0.6 * per_minute / 60
-        self._most = self._left = 0.4 * per_minute
-        self._at_s = time.monotonic()
-
-    def take(self) -> float:
-        """Returns 0 if one more packet may be sent now, else the seconds to wait."""
-        if self._per_second == 0:
-            return 0.0
-        now_s = time.monotonic()
-        self._left = min(self._most, self._left + self._per_second * (now_s - self._at_s))
-        self._at_s = now_s
-        if self._left < 1:
-            return (1 - self._left) / self._per_second
-        self._left -= 1
-        return 0.0
-
-
 class Network(Emitter):
     """One peer of one cluster. Made by network(); an async context manager.
 
@@ -118,6 +109,7 @@ class Network(Emitter):
     subclusters  by subcluster_id
     dropped      number of events that slow iterators lost
     unreadable   number of packets that could not be handled
+    public_key   our signing key, which others see as Message.author and Peer.public_key
     """
 
     def __init__(self, options: Options | None = None, **keywords: Any) -> None:
@@ -145,14 +137,30 @@ class Network(Emitter):
         self._tasks: set[asyncio.Task[Any]] = set()  # running callbacks …
         self._busy: set[asyncio.Task[Any]] = set()  # … of messages: others may run for ever
         self._known, self._options = known, options
+        self.capabilities = 0
+        self._couriers: dict[bytes, Courier] = {}  # by label; they outlive leave() while they flush
+        self._waiters = Waiters()
+        self._failures = Failures()
+        self._is_closing = False
+        self._state = None if options["state"] is None else State(options["state"])
         self._workers: list[asyncio.Task[None]] = []
-        if compat.has_event_loop():
-            self._start()
+        with contextlib.ExitStack() as undo:
+            if self._state:
+                undo.callback(self._state.close)
+                self.peer_id, self._signing_keys = self._state.identity(
+                    self.cluster_id, options["peer_id"] and self.peer_id, options["signing_keys"]
+                )
+            self.public_key = self._signing_keys.public_key
+            self._publisher = Publisher(self, self._pace)
+            if compat.has_event_loop():
+                self._start()
+            undo.pop_all()
 
     def _start(self) -> None:
         """The part of construction that needs a running event loop."""
         self._core = Core(bytes.fromhex(self.peer_id), self._known, self._options)
         self._workers = [asyncio.create_task(self._receive()), asyncio.create_task(self._repair())]
+        self._workers.append(asyncio.create_task(self._publisher.run()))
 
     # --- for programs ---
 
@@ -184,10 +192,14 @@ class Network(Emitter):
 
         Raises KeyLengthError, NetworkError.
         """
+        if self._closed:
+            raise ClosedError("this peer is closed")
         sub = Subcluster(self, shared_key)
         if sub.subcluster_id not in self.subclusters:
             self._core.join(self.cluster_id, sub.subcluster_id)
             self.subclusters[sub.subcluster_id] = sub
+            self._publisher.restore_history(sub)
+            sub._courier.start()
         return self.subclusters[sub.subcluster_id]
 
     def peers(self) -> list[dict[str, Any]]:
@@ -224,18 +236,58 @@ class Network(Emitter):
         finally:
             self._answers.pop(packet_id, None)
 
-    async def close(self) -> None:
-        """Sends queued packets, cancels running callbacks, and ends the peer."""
-        if self._closed:
+    async def flush(self, timeout_s: float | str | None = EMIT_TIMEOUT_S) -> None:
+        """Waits until all publishes and reliable messages emitted so far are confirmed.
+
+        Raises DeliveryError for failures since the last flush, StalledError after the timeout, and
+        StateError if the state folder could not be written meanwhile.
+        """
+        peers = [peer for each in self._couriers.values() for peer in each.room.peers.values()]
+        await self._flush(self, peers, self._publisher.pending(), timeout_s)
+
+    async def close(self, timeout_s: float | str | None = LINGER_S) -> None:
+        """Flushes, tells the other members, cancels running callbacks, and stops the peer.
+
+        It gives up flushing after the timeout, or earlier if nothing is confirmed for five seconds.
+        What is left causes #undelivered and a warning.
+        """
+        timeout_s = parse.seconds(timeout_s, "timeout_s")
+        if self._is_closing:
+            await self._waiters.wait(lambda: self._closed, None)
             return
+        self._is_closing = True
+        failed = self._failures.count
+        for courier in self._couriers.values():
+            courier.wind_down()
+        try:
+            if self._workers:
+                await self._waiters.drain(self._unconfirmed, timeout_s)
+        finally:
+            await self._stop()
+            if count := self._failures.count - failed:
+                logging.getLogger("srpnode").warning(
+                    "closed with %d undelivered event(s): call flush() first to wait longer", count
+                )
+
+    def _unconfirmed(self) -> int:
+        direct = sum(courier.queued_bytes() for courier in self._couriers.values())
+        return direct + self._publisher.outbox.packets
+
+    async def _stop(self) -> None:
+        running = {*self._tasks, *self._workers}
+        for courier in tuple(self._couriers.values()):
+            running.update(courier.tasks)
+            courier.stop()
+        self._publisher.close()
         for emitter in (self, *self.subclusters.values()):
             emitter._end()
         self._ready.set()
-        others = {*self._tasks, *self._workers} - {asyncio.current_task()}
-        for task in others:
-            task.cancel()
+        self._waiters.check()
+        if self._state:
+            self._state.close()
         try:
-            await asyncio.gather(*others, return_exceptions=True)
+            await _cancel(running)
+            await _cancel(self._tasks)  # coroutines for #undelivered, which have had one turn
         finally:
             if self._workers:
                 await self._core.stop()
@@ -243,28 +295,46 @@ class Network(Emitter):
     async def __aenter__(self) -> Self:
         return await self.start()
 
-    async def __aexit__(self, *_: object) -> None:
-        await self.close()
+    async def __aexit__(self, *raised: object) -> None:
+        await self.close(ABORT_S if any(raised) else LINGER_S)
 
     # --- sending ---
 
-    async def _send(
-        self, sub: Subcluster, packets: list[dict[str, Any]], timeout_s: float | None
-    ) -> list[bytes]:
-        """Publishes or streams the packets of an event. Returns their ids."""
-        for packet in packets:
-            while packet["kind"] == codec.PUBLISH and (wait_s := self._pace.take()) > 0:
-                await asyncio.sleep(wait_s)
-            if sub._closed:
-                raise ClosedError("this peer is closed, or this subcluster was left")
-            await self._core.send(packet, timeout_s)
-        return [packet["packet_id"] for packet in packets]
+    async def _flush(
+        self,
+        scope: Emitter,
+        peers: Iterable[Peer],
+        entries: list[Entry],
+        timeout_s: float | str | None,
+    ) -> None:
+        """Waits for these publishes and the present queues of these peers."""
+        timeout_s = parse.seconds(timeout_s, "timeout_s")
+        marks = {peer: peer._session.sender.written for peer in peers if peer._session}
+
+        def is_settled() -> bool:
+            while entries and entries[-1] not in self._publisher.outbox.entries:
+                entries.pop()
+            return not entries and all(
+                not peer._session or peer._session.sender.acknowledged >= mark
+                for peer, mark in marks.items()
+            )
+
+        await self._waiters.wait(lambda: self._closed or is_settled(), timeout_s)
+        self._failures.raise_for(scope)
+        if self._state and (failure := self._state.failure):
+            self._state.failure = None
+            raise failure
+        if self._closed and not is_settled():
+            raise ClosedError("this peer is closed; its state folder keeps the unconfirmed events")
+        if not is_settled():
+            raise StalledError(
+                f"no peer confirmed all events within {timeout_s:g} s: check the network"
+            )
 
     def _query(self, packet_id: bytes) -> None:
         question = codec.encode(
             codec.QUERY,
             cluster_id=self.cluster_id,
-            usr1=str(time.time_ns() // 1_000_000).encode(),
             usr3=secrets.token_bytes(32),
             usr4=b"1",
             message=b'{"packetId":"%s"}' % packet_id.hex().encode(),
@@ -276,6 +346,7 @@ class Network(Emitter):
             del self.subclusters[sub.subcluster_id]
             sub._end()
             if not self._closed:
+                sub._courier.leave()
                 self._core.leave(self.cluster_id, sub.subcluster_id)
 
     async def _repair(self) -> None:
@@ -294,7 +365,7 @@ class Network(Emitter):
         """Asks for packets, within the limit for publishes. Nodes count a question as a publish."""
         with contextlib.suppress(NetworkError):
             for packet_id in packet_ids[: self._questions[announced]]:
-                if self._pace.take() == 0:
+                if self._pace.take(time.monotonic()) == 0:
                     self._questions[announced] -= 1
                     self._asked.add(packet_id)
                     self._query(packet_id)
@@ -302,15 +373,13 @@ class Network(Emitter):
     # --- receiving ---
 
     async def _receive(self) -> None:
-        """Handles events of the core. Waits while too many callbacks run."""
+        """Handles events of the core."""
         while True:
             for record in await self._core.take():
                 try:
                     await self._handle(record)
                 except Exception:  # no packet of another peer may end this task
                     self.unreadable += 1
-                while len(self._busy) >= TASKS_MAX:
-                    await asyncio.wait(self._busy, return_when=asyncio.FIRST_COMPLETED)
 
     async def _handle(self, record: tuple[Any, ...]) -> None:
         match record:
@@ -322,19 +391,42 @@ class Network(Emitter):
             case ("join", peer_id, cluster_id, subcluster_id, nat_type, direct, endpoint):
                 sub = self.subclusters.get(subcluster_id)
                 if sub is not None and cluster_id == self.cluster_id:
-                    await self._meet(sub, peer_id.hex(), Place(nat_type, direct, *endpoint))
+                    sub._meet(peer_id.hex(), Place(nat_type, direct, *endpoint))
+            case ("claim", peer_id, subcluster_id, claim):
+                if sub := self.subclusters.get(subcluster_id):
+                    sub._claim(peer_id, Claim(claim))
             case ("leave", peer_id):
                 for sub in tuple(self.subclusters.values()):
                     sub._lose(peer_id.hex())
             case ("answer", datagram, source):
-                answer = Answer(codec.decode(datagram), source)
-                packet_id = answer.frame["packet_id"]
-                waiting = self._answers.get(packet_id)
-                if waiting is not None and not waiting.done():
-                    waiting.set_result(answer)
-                await self._unpack(*answer, asked=packet_id in self._asked)
+                await self._on_answer(codec.decode(datagram), source)
             case (_, datagram, source):
-                await self._unpack(codec.decode(datagram), source, asked=False)
+                frame = codec.decode(datagram)
+                if frame["type"] == codec.STREAM and len(frame["subcluster_id"]) == LABEL_BYTES:
+                    self._on_session_frame(frame, source)
+                else:
+                    await self._unpack(frame, source, asked=False)
+
+    async def _on_answer(self, frame: Frame, source: tuple[str, int]) -> None:
+        packet_id = frame["packet_id"]
+        self._publisher.confirm(packet_id)
+        if frame["cluster_id"] == frame["message"] == codec.UNSET:  # only a receipt
+            return
+        waiting = self._answers.get(packet_id)
+        if waiting is not None and not waiting.done():
+            waiting.set_result(Answer(frame, source))
+        asked = packet_id in self._asked
+        if asked or waiting or frame["usr2"] != self.public_key:
+            await self._unpack(frame, source, asked)
+
+    def _on_session_frame(self, frame: Frame, source: tuple[str, int]) -> None:
+        courier = self._couriers.get(frame["subcluster_id"])
+        if courier and frame["cluster_id"] == self.cluster_id:
+            place = Place(0, frame["hops"] <= 1, *source)
+            courier.roster.receive(frame, place, time.monotonic())
+            courier.alarm.ring()
+        elif refusal := refuse(frame):
+            self._core.offer(refusal)
 
     async def _unpack(self, frame: Frame, source: tuple[str, int], asked: bool) -> None:
         sub = self.subclusters.get(frame["subcluster_id"])
@@ -345,15 +437,10 @@ class Network(Emitter):
             for announced in self._questions if asked else ():
                 self._ask_for(sub._packer.composer.following(frame, announced), announced)
             return
-        if message.peer_id and message.verified and message.peer_id not in sub.peers:
-            # Its stream arrived before its introduction.
-            await self._meet(sub, message.peer_id, Place(0, False, *source))
-        sub._deliver(message)
+        await sub._receive(message)
 
-    async def _meet(self, sub: Subcluster, peer_id: str, place: Place) -> None:
-        """Notes where a peer is. After #join, the program can add callbacks for its events."""
-        if sub._meet(peer_id, place):
-            await asyncio.sleep(0)
+    def _is_busy(self) -> bool:
+        return len(self._busy) >= TASKS_MAX
 
     def _call(self, callback: Callback, value: Any) -> None:
         try:
@@ -370,9 +457,19 @@ class Network(Emitter):
 
     def _called(self, task: asyncio.Task[Any]) -> None:
         self._tasks.discard(task)
+        if len(self._busy) == TASKS_MAX:
+            for courier in self._couriers.values():
+                courier.alarm.ring()
         self._busy.discard(task)
         if not task.cancelled() and (error := task.exception()) is not None:
             _report(error)
+
+
+async def _cancel(tasks: set[asyncio.Task[Any]]) -> None:
+    others = tasks - {asyncio.current_task()}
+    for task in others:
+        task.cancel()
+    await asyncio.gather(*others, return_exceptions=True)
 
 
 def _report(error: BaseException) -> None:

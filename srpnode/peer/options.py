@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ipaddress
+import os
 from collections.abc import Iterable, Mapping
 from typing import Any, Required, TypedDict, cast
 
@@ -24,6 +25,7 @@ class Options(TypedDict, total=False):
     publish_per_minute  packets; by default as many as the peers in `peers` accept. 0: no limit
     privileged_ports    whether peers may be on ports below 1024
     timeout_s           for "HOST:PORT" in `peers` to answer: 5
+    state               a folder that keeps identity, known peers, outbox and delivered event IDs
     """
 
     cluster_id: Required[bytes]
@@ -38,6 +40,7 @@ class Options(TypedDict, total=False):
     publish_per_minute: int | None
     privileged_ports: bool
     timeout_s: float
+    state: str | os.PathLike[str] | None
 
 
 DEFAULTS: dict[str, Any] = {
@@ -52,6 +55,7 @@ DEFAULTS: dict[str, Any] = {
     "publish_per_minute": None,
     "privileged_ports": False,
     "timeout_s": 5.0,
+    "state": None,
 }
 RANGES = {
     "port": (0, 65535),
@@ -73,6 +77,8 @@ def complete(options: Options) -> Options:
         is_number = isinstance(value, int | float)
         if value != DEFAULTS[name] and not (is_number and least <= value <= most):
             raise ValueError(f"{name}: {least} to {most}, not {value!r}")
+    if settings["state"] == "" or not isinstance(settings["state"], str | os.PathLike | None):
+        raise ValueError(f"state: the path of a folder, not {settings['state']!r}")
     return cast(Options, settings)
 
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import json
 import time
-from collections import Counter, OrderedDict
+from collections import Counter
 from collections.abc import Mapping
 from contextlib import suppress
 from hashlib import sha256
@@ -18,9 +18,11 @@ from hmac import compare_digest
 from typing import TYPE_CHECKING, Any
 
 from srpnode.core import codec
+from srpnode.peer.authorship import Proof, read_proof, tagged_part, was_altered
 from srpnode.peer.crypto import Encryption, KeyPair, Sealer, SealError, check_length, sign, verify
 from srpnode.peer.errors import TooLargeError
 from srpnode.peer.events import Message
+from srpnode.peer.history import Seen, clock_at
 from srpnode.peer.reassembly import Composer
 
 if TYPE_CHECKING:
@@ -29,7 +31,8 @@ if TYPE_CHECKING:
 PACKET_BYTES = codec.FRAGMENT_BYTES  # of an event in one packet
 MESSAGE_BYTES_MAX = 8_000_000  # half of a default cache, which must hold a whole message
 EVENT_AGE_S_MAX = 21_600.0  # peers keep a packet for six hours
-HEARD_MAX = 131_072  # hashes of events, to recognize duplicates: two for each
+TAG_AGE_S_MAX = EVENT_AGE_S_MAX + 86_400  # clocks may be a day apart
+TAG_RENEWAL_S = 3600
 FAILURES_PER_SECOND = 500  # of one peer; if more messages do not open, only tagged ones are tried
 SEVERAL = ("", 0)  # the source of a message in several packets, which may come from many peers
 FIELDS = ("usr1", "usr2", "sig")
@@ -50,40 +53,69 @@ class Packer:
         self._sealer = Sealer(keys)
         # The digest of each event, alone and with the hash of its fields. Another member may send a
         # copy as its own: that is another event.
-        self._heard: OrderedDict[bytes, None] = OrderedDict()
+        self._heard = Seen()
         self._failures: Counter[tuple[str, int]] = Counter()  # by source, in this second
         self._second = 0
         self.composer = Composer(self._promise, self._try_open)
 
     def pack(
-        self, event: str, value: Value, ttl_s: float | None = None, route: tuple[bytes, ...] = ()
+        self,
+        event: str,
+        value: Value,
+        ttl_s: float | None = None,
+        route: tuple[bytes, ...] = (),
+        position: tuple[int, bytes] = (1, b""),
     ) -> list[dict[str, Any]]:
         """The packets of an event, as arguments of codec.encode().
 
         route    the peerIds of receiver and sender, if the event is streamed and not published
+        position the clock of a published event, and the packetId of its parent if it has one
         """
-        if not isinstance(event, str) or not event or event.startswith("#"):
-            raise ValueError("event: a name is wanted, and only the peer's own ones begin with #")
+        event_id = hash_name(event)
         if ttl_s is not None and not 0 < ttl_s <= EVENT_AGE_S_MAX:
             raise ValueError(f"ttl_s: more than 0, at most {EVENT_AGE_S_MAX:g} seconds")
-        plain = _to_bytes(value)
+        plain = to_bytes(value)
         sealed = self._sealer.seal(plain)
         time_ms = time.time_ns() // 1_000_000
         common = {
             "kind": codec.STREAM if route else codec.PUBLISH,
             "cluster_id": self._cluster_id,
             "subcluster_id": self.subcluster_id,
-            "usr1": sha256(event.encode()).digest(),
+            "usr1": event_id,
             "usr2": self._signing_keys.public_key,
             "sig": sign(plain, self._signing_keys.private_key),
             "ttl": codec.TTL_MS if ttl_s is None else max(1, round(1000 * ttl_s)),
-            **({"usr3": route[0], "usr4": route[1], "hops": 1} if route else {}),
+            **(
+                {"usr3": route[0], "usr4": route[1], "hops": 1} if route else {"clock": position[0]}
+            ),
         }
-        meta = {"sha256": sha256(sealed).hexdigest(), "fields": _hash_fields(common).hex()}
-        parts = codec.split(sealed, json.dumps(meta, separators=(",", ":")), ts=time_ms)
+        digest = sha256(sealed).digest()
+        meta = {"sha256": digest.hex(), "fields": _hash_fields(common).hex()}
+        proof = Proof(position[0], time_ms, position[1])
+        if not route:
+            proof = proof.sign(common, digest, self._signing_keys.private_key)
+            meta["author"] = proof.for_head()
+        text = json.dumps(meta, separators=(",", ":"))
+        parts = codec.split(sealed, text, ts=time_ms, with_head=bool(proof.parent))
         packets = [{**common, **part} for part in parts]
+        if len(packets) == 1 and not route:
+            packets[0] |= proof.for_packet()
         packets[0]["previous_id"] = self._tag(packets[0], time_ms, route)
         return packets
+
+    def renew_tag(self, datagram: bytes) -> bytes:
+        """The first packet of one of our publishes, with the present time in its tag."""
+        first = codec.decode(datagram)
+        tag = self._tag(first, time.time_ns() // 1_000_000, ())
+        return datagram.replace(first["previous_id"], tag, 1)
+
+    def open_own(self, datagrams: list[bytes]) -> Message:
+        """One of our publishes as others receive it. From now on, copies of it are duplicates."""
+        first, *fragments = map(codec.decode, datagrams)
+        sealed = b"".join(each["message"] for each in fragments or [first])
+        message = self._read(first, sealed, _tag_time_ms(first))
+        message.source, message.hops = SEVERAL, 0
+        return message
 
     def unpack(self, frame: Frame, source: tuple[str, int], asked: bool) -> Message | None:
         """The event that this packet completes. None for a duplicate or an incomplete event.
@@ -94,7 +126,7 @@ class Packer:
         message: Message | None = None
         now_s = time.monotonic()
         promise = self._promise(frame) if frame["index"] == 0 else ""
-        if promise and bytes.fromhex(promise) + _hash_fields(frame) in self._heard:
+        if promise and _exact_key(frame, bytes.fromhex(promise)) in self._heard:
             return None
         if frame["index"] != -1:
             message = self.composer.add(frame, now_s, asked=asked)
@@ -126,10 +158,14 @@ class Packer:
     def _open(self, first: Frame, sealed: bytes) -> Message | None:
         """The event that begins with this packet. None for a duplicate. Raises SealError."""
         digest = sha256(sealed).digest()
-        sent_ms = self._read_tag(first)
-        fields = _hash_fields(first) if sent_ms else b""
-        if digest + fields in self._heard:
+        tag_ms = self._read_tag(first)
+        if (_exact_key(first, digest) if tag_ms else digest) in self._heard:
             return None
+        return self._read(first, sealed, tag_ms)
+
+    def _read(self, first: Frame, sealed: bytes, tag_ms: int) -> Message:
+        """Opens an event and remembers it. tag_ms: 0 without a valid tag. Raises SealError."""
+        digest = sha256(sealed).digest()
         try:
             message = Message(self._sealer.open(sealed))
         except SealError:
@@ -140,11 +176,16 @@ class Packer:
         message.public_key = first["usr2"]
         message.peer_id = first["usr4"].hex() if first["type"] == codec.STREAM else ""
         message.signed = verify(message, first["sig"], first["usr2"])
-        message.verified = message.signed and sent_ms > 0
-        message.sent_s = sent_ms / 1000
-        self._heard |= {digest: None, digest + fields: None}
-        while len(self._heard) > HEARD_MAX:
-            self._heard.popitem(last=False)
+        message.sent_s = tag_ms / 1000
+        if first["type"] != codec.STREAM:
+            _set_position(message, first, digest, tag_ms)
+        # Any member can use another's key without a proof, so such events are tracked apart.
+        sender = message.public_key + (message.author or b"")
+        message.verified = message.signed and not self._heard.may_be_replay(sender, tag_ms)
+        if not message.verified:
+            message.author = None
+        message._keys = (digest, _exact_key(first, digest)) if tag_ms else (digest,)
+        self._heard.add(message._keys, sender, tag_ms)
         return message
 
     def _promise(self, head: Frame) -> str:
@@ -160,8 +201,12 @@ class Packer:
     def _read_tag(self, first: Frame) -> int:
         """The time (ms) at which a member emitted the event. 0 if the tag is wrong or too old."""
         tag = first["previous_id"]
-        sent_ms = int.from_bytes(tag[:8], "big")
-        if len(tag) != 32 or abs(time.time() - sent_ms / 1000) > EVENT_AGE_S_MAX:
+        sent_ms = _tag_time_ms(first)
+        if (
+            len(tag) != 32
+            or abs(time.time() - sent_ms / 1000) > TAG_AGE_S_MAX
+            or was_altered(first)
+        ):
             return 0
         route = (first["usr3"], first["usr4"]) if first["type"] == codec.STREAM else ()
         return sent_ms if compare_digest(tag, self._tag(first, sent_ms, route)) else 0
@@ -171,12 +216,50 @@ class Packer:
         return sent + self._sealer.authenticate(sent, *(first[name] for name in TAGGED), *route)
 
 
+def hash_name(event: str) -> bytes:
+    """The ID of an event name. Raises ValueError."""
+    if not isinstance(event, str) or not event or event.startswith("#"):
+        raise ValueError("event: a name is wanted, and only the peer's own ones begin with #")
+    return sha256(event.encode()).digest()
+
+
+def has_old_tag(datagram: bytes) -> bool:
+    return abs(time.time() - _tag_time_ms(codec.decode(datagram)) / 1000) > TAG_RENEWAL_S
+
+
+def _tag_time_ms(first: Frame) -> int:
+    return int.from_bytes(first["previous_id"][:8], "big")
+
+
+def _set_position(message: Message, first: Frame, digest: bytes, tag_ms: int) -> None:
+    """Sets the clock, parent and author of a published event."""
+    if not tag_ms:
+        previous = first["previous_id"]
+        is_parent = len(previous) == 32 and not previous.startswith(bytes(2))  # else a bad tag
+        message.clock, message.parent = first["clock"], previous if is_parent else None
+        return
+    if first["index"] == -1:
+        message.packet_id = digest  # the tag does not cover the field
+    proof = read_proof(first)
+    if proof and proof.holds(first, digest):
+        message.author = message.public_key
+    elif proof is None or proof.signature:
+        proof = Proof(clock_at(tag_ms / 1000), tag_ms)
+    message.clock, message.parent = proof.clock, proof.parent or None
+    message.sent_s = proof.sent_ms / 1000
+
+
+def _exact_key(first: Frame, digest: bytes) -> bytes:
+    """Identifies a tagged event together with everything that its sender states about it."""
+    return sha256(digest + _hash_fields(first) + tagged_part(first)).digest()
+
+
 def _hash_fields(first: Mapping[str, Any]) -> bytes:
     """A hash of what the sender says of an event: its name, its key and its signature."""
     return sha256(b"".join(sha256(first[name]).digest() for name in FIELDS)).digest()
 
 
-def _to_bytes(value: Value) -> bytes:
+def to_bytes(value: Value) -> bytes:
     """The payload of an event. Raises TooLargeError, ValueError and TypeError."""
     if isinstance(value, str):
         plain = value.encode()

@@ -107,14 +107,17 @@ def test_a_changed_copy_of_an_old_head_fetches_nothing() -> None:
     assert member.composer.missing(time.monotonic() + 1, announced=True, most=64) == []
 
 
-def test_an_event_of_yesterday_is_not_verified() -> None:
+@pytest.mark.parametrize(
+    ("hours", "verified"), [(-31, False), (-29, True), (24, True), (31, False)]
+)
+def test_a_tag_is_valid_for_six_hours_and_a_day_of_clock_skew(hours: int, verified: bool) -> None:
     (packet,) = packer().pack("news", b"old")
     member = packer()
-    yesterday = packer()._tag(packet, packet_time_ms(packet) - 86_400_000, ())
-    event = member.unpack(frame(packet, previous_id=yesterday), PEER, asked=False)
+    tag = packer()._tag(packet, packet_time_ms(packet) + hours * 3_600_000, ())
+    event = member.unpack(frame(packet, previous_id=tag), PEER, asked=False)
     assert event == b"old"
     assert event.signed
-    assert not event.verified
+    assert event.verified == verified
 
 
 def packet_time_ms(packet: dict[str, Any]) -> int:

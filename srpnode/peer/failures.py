@@ -1,0 +1,53 @@
+"""Reports undelivered events: at once by #undelivered, later by flush(), else in the log."""
+
+from __future__ import annotations
+
+import logging
+from collections import deque
+from dataclasses import replace
+
+from srpnode.peer.errors import DeliveryError, Undelivered
+from srpnode.peer.events import Emitter
+
+KEPT_MAX = 4096
+BYTES_MAX = 16_000_000
+
+log = logging.getLogger("srpnode")
+
+
+class Failures:
+    """The failures that no flush() has raised yet, each with the peer, room and network it hit."""
+
+    def __init__(self) -> None:
+        self.count = 0
+        self._kept: deque[tuple[Undelivered, list[Emitter]]] = deque()
+        self._bytes = 0
+        self._has_warned = False
+
+    def report(self, failure: Undelivered, *concerned: Emitter | None) -> None:
+        emitters = [each for each in concerned if each]
+        self.count += 1
+        kept = failure if self._bytes < BYTES_MAX else replace(failure, value=b"")
+        self._kept.append((kept, emitters))
+        self._bytes += len(kept.value)
+        if len(self._kept) > KEPT_MAX:
+            oldest, its_emitters = self._kept.popleft()
+            self._bytes -= len(oldest.value)
+            for emitter in its_emitters:
+                emitter._evicted_failure = replace(oldest, value=b"")
+        for emitter in emitters:
+            emitter._hand_out("#undelivered", failure)
+        if not self._has_warned and not any(each._listens("#undelivered") for each in emitters):
+            self._has_warned = True
+            log.warning("%s. Handle #undelivered or call flush() to see all failures", failure)
+
+    def raise_for(self, emitter: Emitter) -> None:
+        """Raises DeliveryError with the failures of a peer, room or network, and forgets them."""
+        found = [failure for failure, emitters in self._kept if emitter in emitters]
+        self._kept = deque(each for each in self._kept if emitter not in each[1])
+        self._bytes -= sum(len(failure.value) for failure in found)
+        if emitter._evicted_failure:
+            found.insert(0, emitter._evicted_failure)
+            emitter._evicted_failure = None
+        if found:
+            raise DeliveryError(found)

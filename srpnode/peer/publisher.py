@@ -1,0 +1,114 @@
+"""Connects the outbox to asyncio, the core and the state folder."""
+
+from __future__ import annotations
+
+import logging
+import time
+from typing import TYPE_CHECKING
+
+from srpnode.peer.errors import OutboxFullError, Undelivered
+from srpnode.peer.events import Message
+from srpnode.peer.outbox import Entry, Outbox, Pace
+from srpnode.peer.packing import Packer, has_old_tag
+from srpnode.peer.waiting import Alarm
+
+if TYPE_CHECKING:
+    from srpnode.peer.network import Network
+    from srpnode.peer.subcluster import Subcluster
+
+log = logging.getLogger("srpnode")
+
+
+class Publisher:
+    """Sends the published events of one peer until they are confirmed."""
+
+    def __init__(self, network: Network, pace: Pace) -> None:
+        self.outbox = Outbox(pace)
+        self.warns_of_throttling = True
+        self._network = network
+        self._alarm = Alarm()
+        for entry in network._state.outbox() if network._state else ():
+            self.outbox.add(entry)
+
+    def pending(self, subcluster_id: bytes | None = None) -> list[Entry]:
+        return [each for each in self.outbox.entries if subcluster_id in (None, each.subcluster_id)]
+
+    async def publish(self, room: Subcluster, entry: Entry, timeout_s: float | None) -> None:
+        """Accepts an event, then waits for its turn. An exception means that it is not accepted."""
+        network, outbox = self._network, self.outbox
+        if not await network._waiters.wait(
+            lambda: room._closed or not outbox.is_full, timeout_s, lambda: outbox.confirmations
+        ):
+            raise OutboxFullError(
+                f"the outbox is full, and no peer confirmed a packet for {timeout_s:g} s: check "
+                "the network and emit this event again. Earlier events are kept"
+            )
+        room._check_open()
+        message = self._read(entry, room._packer)
+        if network._state:
+            network._state.add(entry, message, room._history.clock)
+        room._history.add(message, time.time())
+        outbox.add(entry)
+        self._alarm.ring()
+        await network._waiters.wait(
+            lambda: network._closed or entry.sent == len(entry.ids) or entry not in outbox.entries,
+            None,
+        )
+
+    def restore_history(self, room: Subcluster) -> None:
+        for entry in self.pending(room.subcluster_id):
+            room._history.add(self._read(entry, room._packer), time.time())
+
+    def confirm(self, packet_id: bytes) -> None:
+        entry = self.outbox.confirm(packet_id)
+        if entry and self._network._state:
+            self._network._state.note_done(entry)
+        self._alarm.ring()
+
+    async def run(self) -> None:
+        while True:
+            for entry in self.outbox.expire(time.monotonic()):
+                self._fail(entry, "its time to live ended before a peer confirmed it")
+            for entry, index in self.outbox.transmit(time.monotonic()):
+                self._send(entry, index)
+            if self.outbox.was_throttled and self.warns_of_throttling:
+                self.warns_of_throttling = False
+                log.warning(
+                    "publishing is throttled to %g packets a second. Send frequent or large "
+                    "messages with room.stream() or peer.emit()",
+                    self.outbox.pace.per_second,
+                )
+            self._network._waiters.check()
+            await self._alarm.sleep_until(self.outbox.due_s)
+
+    def close(self) -> None:
+        """Reports the events that are left, unless the state folder keeps them."""
+        if not self._network._state:
+            for entry in self.pending():
+                self.outbox.remove(entry)
+                self._fail(entry, "the peer was closed before another peer confirmed it")
+        elif count := len(self.outbox.entries):
+            log.warning("%d unconfirmed event(s) will be sent after the next start", count)
+
+    def _send(self, entry: Entry, index: int) -> None:
+        if entry not in self.outbox.entries:
+            return
+        if index == 0 and has_old_tag(entry.datagrams[0]):
+            entry.datagrams[0] = self._packer(entry).renew_tag(entry.datagrams[0])
+        self._network._core.hand_over(entry.datagrams[index])
+
+    def _fail(self, entry: Entry, reason: str) -> None:
+        network = self._network
+        value = bytes(self._read(entry, self._packer(entry)))
+        room = network.subclusters.get(entry.subcluster_id)
+        network._failures.report(Undelivered(entry.event, value, "", reason), room, network)
+        if network._state:
+            network._state.note_done(entry)
+
+    def _packer(self, entry: Entry) -> Packer:
+        return Packer(self._network.cluster_id, entry.shared_key, self._network._signing_keys)
+
+    def _read(self, entry: Entry, packer: Packer) -> Message:
+        message = packer.open_own(entry.datagrams)
+        message.event = entry.event
+        return message
