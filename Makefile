@@ -241,7 +241,7 @@ bench: build test-tools
 # The pictures of the manual, from real runs. ARGS=--measure repeats the long measurements, too.
 pictures: build test-tools
 	$(call install,coturn)
-	python -m tests.pictures $(ARGS)
+	python -m tools.pictures $(ARGS)
 
 clean:
 	rm -rf build dist $(VENV) .srpnode

@@ -41,7 +41,7 @@ def find_commands(text: str) -> Iterator[str]:
 @pytest.mark.parametrize("name", DOCUMENTS)
 def test_commands_of_a_document_are_understood(name: str) -> None:
     for line in find_commands(DOCUMENTS[name]):
-        parser().parse_known_args(shlex.split(line)[1:])
+        parser().parse_args(shlex.split(line)[1:])
 
 
 @pytest.mark.parametrize("name", DOCUMENTS)

@@ -1,4 +1,4 @@
-"""Makes the pictures of docs/browser.md in a real browser: python -m tests.browser.pictures"""
+"""Makes the pictures of docs/browser.md in a real browser: python -m tools.pictures.browser"""
 
 from __future__ import annotations
 

@@ -1,5 +1,5 @@
 """Simulates the mesh of pages, draws docs/pictures/mesh.svg and prints the table of docs/mesh.md:
-python -m tests.pictures.mesh [FILE...]
+python -m tools.pictures.mesh [FILE...]
 
 Files with the output of web/sim/run.js take the place of the simulation, which takes a quarter of
 an hour.
@@ -16,7 +16,7 @@ from typing import Any
 
 from srpnode.sim.chart import drawing
 from tests.node import node, web_dir
-from tests.pictures import FOLDER
+from tools.pictures import FOLDER
 
 SEEDS = 5
 PAGES = 1000

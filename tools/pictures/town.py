@@ -47,7 +47,7 @@ def town() -> Iterator[tuple[Node, Namespace, str]]:
         ]
         for number, kind in enumerate(NatKind):
             host = world.site(f"site{number}", kind).hosts[0].namespace
-            words = ["tests.pictures.talker", CLUSTERS[number % 3], str(PEERS), *known]
+            words = ["tools.pictures.talker", CLUSTERS[number % 3], str(PEERS), *known]
             talker = subprocess.Popen(host.enter([sys.executable, "-m", *words]))
             stack.callback(talker.wait)
             stack.callback(talker.kill)

@@ -8,8 +8,8 @@ import argparse
 import subprocess
 
 from tests.daemon.command import EXECUTABLE
-from tests.pictures import FOLDER, figures, meeting, mesh, terminal
-from tests.pictures.town import town
+from tools.pictures import FOLDER, figures, meeting, mesh, terminal
+from tools.pictures.town import town
 
 FRAMES = 40  # of `srpnode top`, one a second
 SIMULATION = ("sim", "draft", "--seeds", "4", "--set", "duration_s=300")
@@ -30,7 +30,7 @@ def draw_commands() -> None:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(prog="python -m tests.pictures", description=__doc__)
+    parser = argparse.ArgumentParser(prog="python -m tools.pictures", description=__doc__)
     parser.add_argument("--measure", action="store_true", help="measure everything anew")
     measure_all = parser.parse_args().measure
     for name in figures.COMMANDS:

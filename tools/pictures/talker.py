@@ -1,4 +1,4 @@
-"""Peers that publish now and then: python -m tests.pictures.talker CLUSTER PEERS HOST:PORT…"""
+"""Peers that publish now and then: python -m tools.pictures.talker CLUSTER PEERS HOST:PORT…"""
 
 import asyncio
 import random

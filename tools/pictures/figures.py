@@ -11,7 +11,7 @@ from typing import Any
 from srpnode.daemon.units import amount
 from srpnode.sim.chart import COLOURS, drawing
 from tests.lab.nat import NatKind
-from tests.pictures import FOLDER
+from tools.pictures import FOLDER
 
 COMMANDS = {
     "nat": "-m tests.lab --clients srpnode,srpnode --tries 4 --worlds 2",

@@ -1,4 +1,4 @@
-"""The pictures of the manual, made from real runs: python -m tests.pictures"""
+"""The pictures of the manual, made from real runs: python -m tools.pictures"""
 
 from pathlib import Path
 
