@@ -22,6 +22,7 @@ def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line(
         "markers", "alone: measures the machine, so no other test runs at the same time"
     )
+    config.addinivalue_line("markers", "end_to_end: runs real nodes; `make quick` leaves it out")
     if parallel.is_worker(config):
         parallel.enter_own_network()
 
@@ -40,6 +41,11 @@ def pytest_xdist_auto_num_workers() -> int:
 def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, object, object]:
     with parallel.machine(alone=item.get_closest_marker("alone") is not None):
         return (yield)
+
+
+def pytest_itemcollected(item):
+    if {"link", "make_node", "shared_net", "start_node", "laboratory"} & set(item.fixturenames):
+        item.add_marker("end_to_end")
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
