@@ -1,0 +1,95 @@
+"""Writes tests/vectors/delivery.json: python -m tests.peer.vectors"""
+
+import json
+import time
+from pathlib import Path
+from unittest.mock import patch
+
+from nacl.bindings import crypto_scalarmult_base
+
+from srpnode import Encryption
+from srpnode.core import codec
+from srpnode.peer.channel import Record
+from srpnode.peer.handshake import NO_ECHO, Handshake, Identity, refuse
+from srpnode.peer.packing import Packer
+from srpnode.peer.session import Session
+
+PATH = Path(__file__).parents[1] / "vectors/delivery.json"
+CLUSTER_ID, SHARED_KEY, PARENT = (codec.sha256(name) for name in (b"cluster", b"key", b"parent"))
+TIME_MS = 1_800_000_000_000
+A, B = (
+    {part: codec.sha256(name, part.encode()) for part in ("peerId", "seed", "ephemeralSecret")}
+    for name in (b"a", b"b")
+)
+
+
+def session_vectors():
+    """A greets B, sends an unreliable and a reliable message, and B closes."""
+    a, b = (
+        Handshake(
+            Identity(CLUSTER_ID, end["peerId"], Encryption.create_key_pair(end["seed"]), 1),
+            SHARED_KEY,
+        )
+        for end in (A, B)
+    )
+    key_a, key_b = (crypto_scalarmult_base(end["ephemeralSecret"]) for end in (A, B))
+    to_a, to_b, salt = A["peerId"], B["peerId"], bytes(range(8))
+    hellos = [
+        a.address(to_b, a.write(to_b, (key_a, NO_ECHO), False, salt)),
+        b.address(to_a, b.write(to_a, (key_b, key_a), False, salt)),
+        a.address(to_b, a.write(to_b, (key_a, key_b), True, salt)),
+    ]
+    sender, receiver = Session(A["ephemeralSecret"], key_b), Session(B["ephemeralSecret"], key_a)
+    sender.send(Record(codec.sha256(b"news"), TIME_MS, b"cursor"), reliable=False)
+    sender.send(Record(codec.sha256(b"news"), TIME_MS, b"x" * 1000), reliable=True)
+    datagram, first, second = sender.transmit(0)
+    receiver.receive(second, 0)
+    (gap,) = receiver.transmit(0)
+    receiver.receive(first, 0)
+    receiver.receiver.read()
+    (complete,) = receiver.transmit(0)
+    return {
+        "capabilities": 1,
+        "salt": salt.hex(),
+        "hellos": [hello.hex() for hello in hellos],
+        "refusal": refuse(codec.decode(hellos[0])).hex(),
+        "unreliableText": "cursor",
+        "reliableText": "x" * 1000,
+        "datagram": a.address(to_b, datagram).hex(),
+        "segments": [a.address(to_b, each).hex() for each in (first, second)],
+        "ackOfSecondSegment": b.address(to_a, gap).hex(),
+        "ackOfBoth": b.address(to_a, complete).hex(),
+        "close": b.address(to_a, receiver.close()[0]).hex(),
+    }
+
+
+def publish_vector(text, parent=b""):
+    """An event of A. Seals are random, so only its reading can be compared."""
+    keys = Encryption.create_key_pair(A["seed"])
+    with patch.object(time, "time_ns", lambda: TIME_MS * 1_000_000):
+        packets = Packer(CLUSTER_ID, SHARED_KEY, keys).pack("news", text, position=(77, parent))
+    return {
+        "text": text,
+        "author": keys.public_key.hex(),
+        "clock": 77,
+        "parent": parent.hex() or None,
+        "datagrams": [codec.encode(**packet).hex() for packet in packets],
+    }
+
+
+if __name__ == "__main__":
+    vectors = {
+        "clusterId": CLUSTER_ID,
+        "sharedKey": SHARED_KEY,
+        "event": "news",
+        "timeMs": TIME_MS,
+        "a": A,
+        "b": B,
+        "session": session_vectors(),
+        "publishes": [
+            publish_vector("hi"),
+            publish_vector("re", PARENT),
+            publish_vector("x" * 900),
+        ],
+    }
+    PATH.write_text(json.dumps(vectors, indent=1, default=bytes.hex) + "\n")
