@@ -6,7 +6,7 @@ from typing import Any
 
 OLD_OPTIONS: dict[str, dict[str, dict[str, Any]]] = {
     "ping": {"-c --config": {}},  # never had an effect
-    "sim": {"--png": {"type": Path}},
+    "sim": {"--png": {"type": Path}, "--compare": {"action": "store_true"}},
 }
 
 

@@ -6,6 +6,7 @@ import argparse
 import json
 import os
 import signal
+import sys
 from typing import TYPE_CHECKING
 
 from rich.console import Group
@@ -13,7 +14,7 @@ from rich.console import Group
 from srpnode.cli.formatting import fields, progress, table, write
 from srpnode.daemon.units import amount
 from srpnode.errors import OperatorError
-from srpnode.sim import chart, report, scenario
+from srpnode.sim import chart, compat, report, scenario
 from srpnode.sim.parallel import Result, run_all
 from srpnode.terminal import printable
 
@@ -35,20 +36,40 @@ def sim(options: argparse.Namespace) -> int:
     for file in charts.values():
         chart.check(file)
     seeds = range(options.seed, options.seed + options.seeds)
-    with progress(title, len(seeds)) as show_done:
-        results = run_all(chosen, seeds, options.jobs or os.cpu_count() or 1, show_done)
+    if (
+        chosen["introducers"]["relayed_joins_per_minute"]
+        != scenario.Introducers.relayed_joins_per_minute
+    ):
+        print("introducers.relayed_joins_per_minute has no effect: remove it", file=sys.stderr)
+
+    def run(selection: str) -> list[Result]:
+        variant = {**chosen, "peers": {**chosen["peers"], "selection": selection}}
+        with progress(title, len(seeds)) as show_done:
+            return run_all(variant, seeds, options.jobs or os.cpu_count() or 1, show_done)
+
+    def is_complete(runs: list[Result]) -> bool:
+        return len(runs) == len(seeds) and not any(each["interrupted"] for each in runs)
+
+    results = run(chosen["peers"]["selection"])
+    groups = {chosen["peers"]["selection"]: results}
+    if options.compare and is_complete(results):
+        groups["reference"] = run("reference")
     if not results:
         raise OperatorError("interrupted before there was anything to show")
     if options.json:
         output = {"scenario": chosen, "summary": report.summarize(results), "runs": results}
-        print(json.dumps(output))
+        print(json.dumps(compat.add_old_keys(output, groups)))
     else:
         write(text(title, results))
+        if options.compare and (others := groups.get("reference")):
+            rows = compat.difference_rows(results, others)
+            difference = table("difference for the same seed", ">mean", ">±", "", rows=rows)
+            write(Group("", text(f"{title} (reference selection)", others), "", difference))
     for kind, file in charts.items():
         with chart.drawing(file, 2, as_png=kind == "png") as (size, reach):
             draw_size(size, title, results[0])
             draw_reach(reach, results)
-    return int(len(results) < len(seeds) or any(result["interrupted"] for result in results))
+    return int(not all(map(is_complete, groups.values())))
 
 
 def draw_size(axes: Axes, title: str, result: Result) -> None:

@@ -27,6 +27,7 @@ def where(node):
     return ["files", f"--cluster={os.urandom(8).hex()}", "--subcluster=room", *via]
 
 
+@pytest.mark.end_to_end
 def test_a_pipe_larger_than_one_event_arrives_whole(start_node, tmp_path):
     limits = ("address_out_bytes_per_second = 0", "sync_per_minute = 0")
     node = start_node(replicated_per_minute=1_000_000, limits=limits)

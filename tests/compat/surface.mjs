@@ -1,0 +1,69 @@
+// Lists the public surface of srpnode.js: node surface.mjs WEB-FOLDER BOOTSTRAP-ENTRIES
+
+import { readFileSync, readdirSync } from 'node:fs'
+
+// JavaScript does not mark the members that are meant for applications, so they are listed here.
+const PUBLIC = {
+  Network: 'on off once ready info subcluster subclusters counters close peerId clusterId isReady',
+  Subcluster: 'on off once emit stream leave peers id',
+  Peer: 'on off once emit direct peerId place',
+  Message: 'json event eventId packetId publicKey verified signed sentMs keptMs peerId hops',
+  Catalog: 'on off once publish fetch known'
+}
+const ARGUMENTS_MAX = 3
+
+const [web, entries] = process.argv.slice(2)
+const facts = []
+
+function describe(owner, object, names = Object.keys(object)) {
+  for (const name of names.filter(name => name in object)) {
+    const value = object[name]
+    facts.push(`${owner}.${name} is ${typeof value}`)
+    if (typeof value !== 'function' || /^[A-Z]/.test(name)) continue
+    for (let count = value.length; count <= ARGUMENTS_MAX; count++) {
+      facts.push(`${owner}.${name} needs at most ${count} arguments`)
+    }
+  }
+}
+
+globalThis.parent = { postMessage() {} } // hosted.js greets the page around its frame
+for (const file of ['index', 'node', 'hosted']) {
+  const library = await import(`${web}/src/${file}.js`)
+  describe(file, library)
+  describe(`${file}.Encryption`, library.Encryption)
+}
+const { exports } = JSON.parse(readFileSync(`${web}/package.json`))
+facts.push(...Object.keys(exports).map(path => `export ${path}`))
+
+// Counters appear only once they count, and options only in type declarations.
+for (const file of readdirSync(`${web}/src`, { recursive: true })) {
+  const text = file.endsWith('.js') ? readFileSync(`${web}/src/${file}`, 'utf8') : ''
+  for (const [name] of text.matchAll(/\bdrop_\w+/g)) facts.push(`counter ${name}`)
+  for (const [, name] of text.matchAll(/'(#[a-z]+)'/g)) facts.push(`event ${name}`)
+  const options = text.match(/@typedef \{object\} Options\b.*?\*\//s)?.[0] ?? ''
+  for (const [, name] of options.matchAll(/\} \[(\w+)\]/g)) facts.push(`option ${name}`)
+}
+
+const { network, openCatalog } = await import(`${web}/src/node.js`)
+const key = new Uint8Array(32).fill(7)
+const start = () => network({ clusterId: key, peers: JSON.parse(entries) })
+const [net, other] = await Promise.all([start(), start()])
+await Promise.all([net.ready(), other.ready()])
+const room = await net.subcluster({ sharedKey: key })
+const [joined, received] = [room.once('#join'), room.once('news')]
+const otherRoom = await other.subcluster({ sharedKey: key })
+const peer = await joined
+await otherRoom.emit('news', 'text')
+const objects = {
+  Network: net,
+  Subcluster: room,
+  Peer: peer,
+  Message: await received,
+  Catalog: await openCatalog(net)
+}
+for (const [name, object] of Object.entries(objects)) {
+  describe(name, object, PUBLIC[name].split(' '))
+}
+describe('Network.info', net.info)
+describe('Peer.place', peer.place, ['address', 'port', 'natType', 'isProxied'])
+process.stdout.write(facts.map(fact => `javascript ${fact}\n`).join(''), () => process.exit(0))

@@ -1,0 +1,36 @@
+"""Everything that a release offered is still there. The snapshots in released/ never change."""
+
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.daemon.command import clean_environment, srpnode
+from tests.node import node, web_dir
+
+HERE = Path(__file__).parent
+RELEASES = sorted(path.stem for path in HERE.glob("released/*.txt"))
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="a network namespace needs root")
+def test_nothing_that_was_released_has_disappeared():
+    isolated = ["unshare", "--net", "sh", "-ec", 'ip link set lo up; exec "$@"', "sh"]
+    command = [*isolated, sys.executable, "-P", HERE / "surface.py", "-", web_dir()]
+    environment = {**clean_environment(), "SRPNODE_NODE": node()}
+    today = set(subprocess.check_output(command, env=environment, text=True).splitlines())
+    missing = [
+        f"{release}: {fact}"
+        for release in RELEASES
+        for fact in (HERE / f"released/{release}.txt").read_text().splitlines()
+        if fact not in today
+    ]
+    assert len(RELEASES) >= 2
+    assert not missing, "restore these, or add aliases to a compat.py:\n" + "\n".join(missing)
+
+
+@pytest.mark.parametrize("release", RELEASES)
+def test_every_released_configuration_key_is_accepted(release):
+    done = srpnode("check", "-c", str(HERE / f"released/{release}.toml"))
+    assert done.returncode == 0, done.stderr
