@@ -126,7 +126,14 @@ def web_dir() -> Path:
     """The directory of srpnode.js, with its npm packages and its one file for pages."""
     built = WEB / "dist" / "srpnode.js"
     with _prepared(WEB):
-        changed_s = max(path.stat().st_mtime for path in (WEB / "src").iterdir())
+        sources = [*WEB.glob("src/*"), *WEB.glob("examples/*.js")]
+        changed_s = max(path.stat().st_mtime for path in sources)
         if not built.exists() or built.stat().st_mtime < changed_s:
             npm_run(WEB, "run", "build")
         return WEB
+
+
+def installed(directory: Path) -> Path:
+    """A directory, with the npm packages of its package.json."""
+    with _prepared(directory):
+        return directory

@@ -86,6 +86,7 @@ def test_files_go_from_page_to_page_and_to_a_terminal(internet: Internet, tmp_pa
     bob = Visitor(internet.page("firefox", "/tests/visitor.html"), "files.html", "bob")
     alice.does("choose", selector="#drop input", file="holiday.jpg", size=333_333)
     bob.sees("holiday.jpg")
+    bob.sees("from alice")
     bob.does("click", selector="#files button")
     bob.sees("Save")
     target = tmp_path / "target"

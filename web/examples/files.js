@@ -4,19 +4,18 @@ import { Encryption } from '../dist/srpnode.js'
 import { enter } from './room.js'
 
 const PART_BYTES = 50_000
-const AGAIN_MS = 1000 // a part that did not come is asked for again
+const AGAIN_MS = 1000 // older peers are best effort: offers and requests are repeated for them
 const AT_ONCE = 4 // parts on their way
 const TRIES = 30
 
 const list = document.getElementById('files')
 const drop = document.getElementById('drop')
-const { room } = await enter('srpnode files')
+const { room, name: ownName } = await enter('srpnode files')
 /** @type {Map<string, {bytes: Uint8Array, offer: object}>} */
 const ours = new Map() // by hash
-const theirs = new Set() // hashes of files that others offer
+const theirs = new Map() // who offers each file, and its row, by hash
 let taken = Promise.resolve() // one file after the other: parts do not tell theirs
 
-const wait = ms => new Promise(resolve => setTimeout(resolve, ms))
 const sizeOf = bytes =>
   bytes < 1e6 ? `${Math.ceil(bytes / 1e3)} kB` : `${(bytes / 1e6).toFixed(1)} MB`
 
@@ -41,7 +40,9 @@ async function give(file) {
   const parts = Math.ceil(bytes.length / PART_BYTES)
   const { detail } = addLine(file.name, bytes.length)
   detail.textContent += ' · offered to everybody here'
-  ours.set(sha256, { bytes, offer: { name: file.name, size: bytes.length, parts, sha256 } })
+  const offer = { name: file.name, from: ownName, size: bytes.length, parts, sha256 }
+  ours.set(sha256, { bytes, offer })
+  await room.stream('offer', offer)
 }
 
 room.on('ask', async message => {
@@ -60,9 +61,13 @@ room.on('ask', async message => {
   await room.peers.get(message.peerId)?.emit('part', data)
 })
 
+function offerTo(peer) {
+  for (const { offer } of ours.values()) peer.emit('offer', offer)
+}
+
+room.on('#join', offerTo)
 setInterval(() => {
-  // who comes late hears the next one
-  for (const { offer } of ours.values()) room.stream('offer', offer)
+  for (const peer of room.peers.values()) if (!peer.reliable) offerTo(peer)
 }, AGAIN_MS)
 
 // --- taking ---
@@ -71,10 +76,12 @@ room.on('offer', message => {
   const offer = message.json()
   const peer = room.peers.get(message.peerId)
   if (!message.verified || !peer || theirs.has(offer.sha256)) return
-  theirs.add(offer.sha256)
   const button = document.createElement('button')
   button.textContent = 'Get'
   const row = addLine(offer.name ?? 'A file from a terminal', offer.size, button)
+  const sender = offer.from ?? peer.peerId.slice(0, 8)
+  row.detail.append(` · from ${sender}`)
+  theirs.set(offer.sha256, { peer, sender, button, ...row })
   button.onclick = () => {
     button.remove()
     taken = taken
@@ -83,6 +90,15 @@ room.on('offer', message => {
         row.detail.textContent = error.message
         row.line.append(button)
       })
+  }
+})
+
+room.on('#leave', left => {
+  for (const [sha256, { peer, sender, button, detail }] of theirs) {
+    if (peer !== left) continue
+    theirs.delete(sha256)
+    button.hidden = true
+    detail.append(` · ${sender} left`)
   }
 })
 
@@ -110,6 +126,7 @@ async function take(peer, offer, { text, detail }) {
 /** Asks for the parts of a file, a few at a time, again and again until they are here. */
 async function fetchParts(peer, { parts: count, sha256 }, progress) {
   const parts = []
+  const waiting = new Map() // wakes the request for a part
   let next = 0
   let done = 0
   const arrived = message => {
@@ -117,11 +134,16 @@ async function fetchParts(peer, { parts: count, sha256 }, progress) {
     if (parts[part]) return
     parts[part] = message.slice(4)
     progress(++done)
+    waiting.get(part)?.()
   }
   const fetchOne = async part => {
-    for (let i = 0; i < TRIES && !parts[part]; i++) {
-      await peer.emit('ask', { part, sha256 })
-      for (let ms = 0; ms < AGAIN_MS && !parts[part]; ms += 10) await wait(10)
+    for (let i = 0; i < TRIES && !parts[part] && !peer.isClosed; i++) {
+      const woken = new Promise(resolve => {
+        waiting.set(part, resolve)
+        setTimeout(resolve, AGAIN_MS)
+      })
+      if (i === 0 || !peer.reliable) await peer.emit('ask', { part, sha256 })
+      await woken
     }
     if (!parts[part]) throw new Error(`part ${part + 1} did not come: is the sender still there?`)
   }

@@ -10,6 +10,15 @@ const $ = id => document.getElementById(id)
  * @param {string} cluster  the application
  */
 export async function enter(cluster) {
+  const { title, name, peers } = await askForRoom()
+  const net = await network({ clusterId: await Encryption.createClusterId(cluster), peers })
+  const room = await net.subcluster({ sharedKey: await Encryption.createSharedKey(title) })
+  showState(net, room)
+  return { room, name }
+}
+
+/** The room's title, the visitor's name, and the bootstrap entries. */
+export async function askForRoom() {
   const door = /** @type {HTMLFormElement} */ ($('door'))
   const isHosted = origin === 'null' // in a frame of host/, without address, storage and server
   door.room.value = decodeURIComponent(location.hash.slice(1))
@@ -29,10 +38,7 @@ export async function enter(cluster) {
 
   // srpnode info --json > peers.json
   const peers = isHosted ? [] : await (await fetch('peers.json')).json()
-  const net = await network({ clusterId: await Encryption.createClusterId(cluster), peers })
-  const room = await net.subcluster({ sharedKey: await Encryption.createSharedKey(title) })
-  showState(net, room)
-  return { room, name }
+  return { title, name, peers }
 }
 
 function keepInAddress(title, name) {
@@ -43,7 +49,7 @@ function keepInAddress(title, name) {
     navigator.share?.({ url: location.href }) ?? prompt('Link', location.href)
 }
 
-function showState(net, room) {
+export function showState(net, room) {
   const show = () => {
     const people = [...room.peers.values()]
     const direct = people.filter(peer => peer.direct).length

@@ -11,6 +11,11 @@ export function makeActions(findPage) {
       find(selector).value = text
       find(selector).dispatchEvent(new Event('change'))
     },
+    value: ({ selector }) => find(selector).value,
+    insert({ selector, text, at }) {
+      find(selector).setRangeText(text, at, at, 'end')
+      find(selector).dispatchEvent(new Event('input'))
+    },
     click({ selector }) {
       find(selector).click()
     },

@@ -1,0 +1,130 @@
+"""Pages that reload, go offline and come late, in Chromium and Firefox on a realistic link."""
+
+import os
+
+import pytest
+
+from tests.browser.internet import Internet
+from tests.interop.waiting import eventually
+from tests.lab.conftest import laboratory
+from tests.lab.link import REALISTIC
+
+__all__ = ["laboratory"]
+
+pytestmark = pytest.mark.xdist_group("visits")  # they share two browsers
+
+
+@pytest.fixture(scope="module")
+def internet(laboratory):
+    with Internet(link=REALISTIC.half()) as made:
+        yield made
+
+
+@pytest.fixture(scope="module")
+def pages(internet):
+    return [internet.page(browser, "/tests/visitor.html") for browser in ("chromium", "firefox")]
+
+
+def sees(page, text):
+    eventually(lambda: text in page.request("text"), f"{text!r} in {page.name}", nap_s=0.2)
+    return page.request("text")
+
+
+def leave(page):
+    page.request("visit", url="about:blank", **{"as": ""})
+    eventually(lambda: not page.request("text"), "an empty page")
+
+
+def visit(page, url, name=""):
+    leave(page)
+    page.request("visit", url=url, **{"as": name})
+
+
+def test_a_strict_content_security_policy_is_explained(pages):
+    for page in pages:
+        visit(page, "/tests/strict.html")
+        assert "'wasm-unsafe-eval'" in sees(page, "PlatformError")
+
+
+def test_an_empty_host_page_says_how_to_publish(pages):
+    visit(pages[0], "/examples/host/")
+    assert "publish.js" in sees(pages[0], "No applications yet")
+
+
+def test_a_reloaded_chat_has_left_and_lists_no_former_self(pages):
+    alice, bob = pages
+    visit(alice, "/examples/chat.html#reload", "alice")
+    visit(bob, "/examples/chat.html#reload", "bob")
+    sees(bob, "alice is here")
+    for page, other, text in ((alice, bob, "question"), (bob, alice, "answer")):
+        sees(page, "is here")
+        page.request("type", selector="#say input", text=text)
+        sees(other, text)
+
+    for page, other, name in ((alice, bob, "alice"), (bob, alice, "bob")):
+        sees(other, f"{name} is here")
+        page.request("reload")
+        sees(other, f"{name} left")
+        sees(page, "1 other here")
+        sees(page, "question")
+        text = sees(page, "answer")
+        assert text.index("question") < text.index("answer")
+
+
+def test_pages_keep_identity_outbox_and_delivered_events(internet, pages):
+    url = f"/tests/notebook.html#{os.urandom(4).hex()}"
+    pairs = [pages, pages[::-1]]
+    internet.server.kill()
+    for page in pages:
+        visit(page, url)
+        identity = sees(page, "started").split()[0]
+        page.request("type", selector="input", text=page.name)
+        sees(page, "stored")
+        page.request("reload")
+        sees(page, identity)
+
+    internet.server.start()
+    for page, other in pairs:
+        sees(page, f"signed {other.name}")
+
+    for page, other in pairs:
+        page.request("reload")
+        sees(page, "reliable member")
+        other.request("type", selector="input", text=f"again {other.name}")
+        assert f"signed {other.name}" not in sees(page, f"signed again {other.name}")
+
+
+def test_a_second_tab_is_told_that_the_state_is_in_use(pages):
+    for page in pages:
+        visit(page, "/tests/twice.html")
+    for page in pages:
+        assert "in use" in sees(page, "StateError")
+        sees(page, "started")
+
+
+def test_the_editor_merges_edits_and_keeps_the_text_for_a_latecomer(pages):
+    def reads(page, text):
+        eventually(
+            lambda: page.request("value", selector="#text") == text, f"{text} in {page.name}"
+        )
+
+    alice, bob = pages
+    visit(alice, "/examples/editor.html#draft", "alice")
+    visit(bob, "/examples/editor.html#draft", "bob")
+    sees(alice, "bob is in line 1")
+    sees(bob, "alice is in line 1")
+    alice.request("insert", selector="#text", text="😀", at=0)
+    reads(bob, "😀")
+    bob.request("insert", selector="#text", text=" world", at=2)
+    alice.request("insert", selector="#text", text="😁 hello ", at=0)
+    for page in pages:
+        reads(page, "😁 hello 😀 world")
+        sees(page, "saved")
+
+    leave(alice)
+    assert "alice" not in sees(bob, "nobody else")
+    leave(bob)
+    visit(alice, "/examples/editor.html#draft", "carol")
+
+    sees(alice, "nobody else")
+    reads(alice, "😁 hello 😀 world")
