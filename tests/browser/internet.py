@@ -134,9 +134,9 @@ class Internet:
     def _serve_pages(self, namespace: Namespace, address: str) -> WebServer:
         return WebServer(namespace, address, lambda: [*self.server.entries])
 
-    def home(self, name: str) -> Host:
+    def home(self, name: str, nat: NatKind = NatKind.PORT_RESTRICTED) -> Host:
         """A machine behind a new router."""
-        self.homes[name] = self.world.site(name, NatKind.PORT_RESTRICTED, link=self.link)
+        self.homes[name] = self.world.site(name, nat, link=self.link)
         return self.homes[name].hosts[0]
 
     def page(
@@ -176,9 +176,9 @@ class Internet:
         """The same, as a member of the subcluster that listens."""
         return settle(self.peer(browser, server, **options))
 
-    def terminal(self, command: Sequence[str]) -> Driver:
+    def terminal(self, command: Sequence[str], nat: NatKind = NatKind.PORT_RESTRICTED) -> Driver:
         """A driver of peers in a program at home, started by a command."""
-        home = self.home(f"terminal-{len(self.programs)}")
+        home = self.home(f"terminal-{len(self.programs)}", nat)
         command = home.namespace.enter(["env", f"JSREF_NETS={INTERNET}", *command])
         process = ReferenceProcess(command)
         self.programs.append(process)

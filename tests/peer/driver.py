@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import json
+import os
 import sys
 from base64 import b64decode
 from typing import Any
@@ -27,6 +28,7 @@ class Host:
     def __init__(self) -> None:
         self.peers: dict[str, Network] = {}
         self.subclusters: dict[tuple[str, str], Subcluster] = {}
+        self.series: dict[str, list[Message]] = {}
 
     async def create(self, client: str, cluster: str, **more: Any) -> dict[str, int]:
         net = await network(
@@ -43,6 +45,8 @@ class Host:
         joined = await self.peers[client].subcluster(Encryption.create_shared_key(subcluster))
         self.subclusters[client, subcluster] = joined
         joined.on("#join", lambda peer: say(event="join", client=client, peerId=peer.peer_id))
+        joined.on("#leave", lambda peer: say(event="leave", client=client, peerId=peer.peer_id))
+        joined.on("series", self.series.setdefault(client, []).append)
         return {"subclusterId": joined.subcluster_id.hex()}
 
     async def listen(self, client: str, subcluster: str, event: str) -> None:
@@ -67,6 +71,43 @@ class Host:
 
     async def stream(self, client: str, subcluster: str, event: str, data: str, to: str) -> None:
         await self.subclusters[client, subcluster].peers[to].emit(event, b64decode(data))
+
+    async def send(self, client, subcluster, sizes, to):
+        """Sends random direct messages, and returns their digests."""
+        peer = self.subclusters[client, subcluster].peers[to]
+        payloads = [os.urandom(size) for size in sizes]
+        for payload in payloads:
+            await peer.emit("series", payload)
+        return [hashlib.sha256(payload).hexdigest()[:8] for payload in payloads]
+
+    async def received(self, client, sender):
+        messages = [each for each in self.series[client] if each.peer_id == sender]
+        return [hashlib.sha256(message).hexdigest()[:8] for message in messages]
+
+    async def flush(self, client):
+        await self.peers[client].flush()
+
+    async def members(self, client, subcluster):
+        return {
+            peer_id: {"reliable": peer.reliable, "key": peer.public_key and peer.public_key.hex()}
+            for peer_id, peer in self.subclusters[client, subcluster].peers.items()
+        }
+
+    async def reply(self, client, subcluster, text):
+        room = self.subclusters[client, subcluster]
+        await room.emit("thread", text, parent=[None, *room.history("thread")][-1])
+
+    async def thread(self, client, subcluster):
+        return [
+            {
+                "text": message.decode(),
+                "clock": message.clock,
+                "id": message.packet_id.hex(),
+                "parent": message.parent and message.parent.hex(),
+                "author": message.author and message.author.hex(),
+            }
+            for message in self.subclusters[client, subcluster].history("thread")
+        ]
 
     async def close(self, client: str) -> None:
         await self.peers[client].close()

@@ -4,10 +4,17 @@
  */
 
 import { sha256 } from '@noble/hashes/sha2.js'
-import { toHex } from '../src/bytes.js'
+import { randomBytes, toHex } from '../src/bytes.js'
 
 const fromBase64 = text => Uint8Array.from(atob(text), digit => digit.charCodeAt(0))
 const digest = data => ({ size: data.length, sha256: toHex(sha256(data)) })
+const shortDigest = data => digest(data).sha256.slice(0, 8)
+
+function randomPayload(size) {
+  const bytes = new Uint8Array(size)
+  for (let at = 0; at < size; at += 65_536) bytes.set(randomBytes(Math.min(65_536, size - at)), at)
+  return bytes
+}
 
 export class Actor {
   /**
@@ -40,7 +47,7 @@ export class Actor {
       ...(keepAlive && { keepAliveMs: keepAlive }),
       ...options
     })
-    this.clients.set(client, { net, subclusters: new Map() })
+    this.clients.set(client, { net, subclusters: new Map(), series: [] })
     net.on('#ready', info => this.say({ event: 'ready', client, ...info }))
     net.on('#offline', error =>
       this.say({ event: 'offline', client, name: error.name, text: error.message })
@@ -49,7 +56,7 @@ export class Actor {
   }
 
   async join({ client, subcluster: name }) {
-    const { net, subclusters } = this.clients.get(client)
+    const { net, subclusters, series } = this.clients.get(client)
     const sharedKey = await this.Encryption.createSharedKey(name)
     const subcluster = await net.subcluster({ sharedKey })
     if (!subclusters.has(name)) {
@@ -58,6 +65,7 @@ export class Actor {
         ({ peerId, place, direct }) =>
           this.say({ event, client, subcluster: name, peerId, direct, ...place })
       subcluster.on('#join', tell('join')).on('#leave', tell('leave'))
+      subcluster.on('series', message => series.push(message))
       subclusters.set(name, subcluster)
     }
     return { subclusterId: toHex(subcluster.packer.subclusterId) }
@@ -99,6 +107,53 @@ export class Actor {
     if (!peer) throw new Error(`${client} has not met ${to}`)
     await peer.emit(event, fromBase64(data))
     return {}
+  }
+
+  roomOf({ client, subcluster }) {
+    return this.clients.get(client).subclusters.get(subcluster)
+  }
+
+  /** Sends random direct messages, and returns their digests. */
+  async send({ sizes, to, ...where }) {
+    const peer = this.roomOf(where).peers.get(to)
+    const payloads = sizes.map(randomPayload)
+    for (const payload of payloads) await peer.emit('series', payload)
+    return payloads.map(shortDigest)
+  }
+
+  received({ client, sender }) {
+    const { series } = this.clients.get(client)
+    return series.filter(({ peerId }) => peerId === sender).map(shortDigest)
+  }
+
+  async flush({ client }) {
+    await this.clients.get(client).net.flush()
+    return {}
+  }
+
+  members(where) {
+    const describe = ({ reliable, publicKey }) => ({ reliable, key: publicKey && toHex(publicKey) })
+    return Object.fromEntries(
+      [...this.roomOf(where).peers].map(([id, peer]) => [id, describe(peer)])
+    )
+  }
+
+  async reply({ text, ...where }) {
+    const room = this.roomOf(where)
+    await room.emit('thread', text, { parent: room.history('thread').at(-1) })
+    return {}
+  }
+
+  thread(where) {
+    return this.roomOf(where)
+      .history('thread')
+      .map(message => ({
+        text: String(message),
+        clock: message.clock,
+        id: toHex(message.packetId),
+        parent: message.parent && toHex(message.parent),
+        author: message.author && toHex(message.author)
+      }))
   }
 
   info({ client }) {
