@@ -1,13 +1,19 @@
-"""A chat room. Its name is its key. Late guests hear the last six hours.
+"""A chat room. Its name is its key. Latecomers see the last six hours.
 
 python examples/chat.py ROOM NAME HOST:PORT HOST:PORT
 
-A line goes to the room; /name TEXT goes to one person alone.
+A line goes to the room; /name TEXT goes to one person alone; /history shows all lines in order.
 """
+
+import asyncio
+import contextlib
+import time
 
 from terminal import lines, run, show
 
 from srpnode import Encryption, Message, Peer, Subcluster, UnreachableError, network
+
+BACKFILL_S = 1.0  # stored lines arrive in any order, so they are collected and sorted
 
 
 class Room:
@@ -17,6 +23,9 @@ class Room:
         self.room = room
         self.name = name
         self.people: dict[str, Peer] = {}
+        self.started_s = time.time()
+        self.unshown: list[Message] = []
+        room.on("#undelivered", lambda failure: self.show(f"* {failure}"))
         room.on("said", self.said)
         room.on("#join", self.joined)
         room.on("#leave", self.left)
@@ -24,10 +33,19 @@ class Room:
     def show(self, text: str) -> None:
         show(text)
 
-    def said(self, message: Message) -> None:
-        if message.verified:
-            said = message.json()
-            self.show(f"{said['name']}: {said['text']}")
+    async def said(self, message: Message) -> None:
+        self.unshown.append(message)
+        if len(self.unshown) == 1:
+            await asyncio.sleep(BACKFILL_S if message.sent_s < self.started_s else 0)
+            messages, self.unshown = self.unshown, []
+            self.show_lines(messages)
+
+    def show_lines(self, messages: list[Message]) -> None:
+        for message in sorted(messages, key=lambda message: message.order):
+            with contextlib.suppress(ValueError, KeyError, TypeError):  # not a chat line
+                if message.verified:
+                    said = message.json()
+                    self.show(f"{said['name']}: {said['text']}")
 
     async def joined(self, peer: Peer) -> None:
         peer.on("name", lambda message: self.named(peer, message))
@@ -51,6 +69,9 @@ class Room:
         )
 
     async def say(self, line: str) -> None:
+        if line == "/history":
+            self.show_lines(self.room.history("said"))
+            return
         if not line.startswith("/"):
             await self.room.emit("said", {"name": self.name, "text": line})
             return

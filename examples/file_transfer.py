@@ -1,4 +1,4 @@
-"""Sends a file from peer to peer, in streams with an acknowledgement for each part.
+"""Sends a file from peer to peer, in direct messages that the receiver asks for.
 
 On one machine, then on another, which ends when the first has the file:
 
@@ -9,6 +9,7 @@ python examples/file_transfer.py put SECRET FILE HOST:PORT HOST:PORT
 import asyncio
 import hashlib
 import sys
+from collections.abc import AsyncIterator
 from pathlib import Path
 
 from terminal import run
@@ -16,7 +17,8 @@ from terminal import run
 from srpnode import Encryption, Message, Network, Peer, Subcluster, UnreachableError, network
 
 PART_BYTES = 50_000
-AGAIN_S = 1.0  # a part that is not acknowledged is sent again
+AHEAD = 16  # parts requested in advance
+AGAIN_S = 1.0  # a best-effort peer is asked again after this time
 TRIES = 30
 
 
@@ -38,7 +40,8 @@ async def put(room: Subcluster, path: Path) -> None:
 
     async def offer() -> None:
         while True:  # who comes late hears the next one
-            await room.stream("offer", {"size": size, "parts": parts, "sha256": digest})
+            details = {"size": size, "parts": parts, "sha256": digest}
+            await room.stream("offer", details, reliable=False)
             await asyncio.sleep(AGAIN_S)
 
     offering = asyncio.create_task(offer())
@@ -68,34 +71,41 @@ async def get(room: Subcluster, path: Path) -> None:
         offer = await room.once("offer", timeout_s=None)
     wanted = offer.json()
     sender: Peer = room.peers[offer.peer_id]
-    arriving = sender.events("part")
     digest = hashlib.sha256()
     with path.open("wb") as file:
-        for number in range(wanted["parts"]):
-            data = await _fetch(sender, number, arriving)
+        async for data in _fetch(sender, wanted["parts"]):
             digest.update(data)
             await asyncio.to_thread(file.write, data)
     if digest.hexdigest() != wanted["sha256"]:
         raise ValueError("the file that arrived is not the one that was offered")
-    for _ in range(3):  # tells the sender that it may end
+    for _ in range(1 if sender.reliable else 3):  # tells the sender that it may exit
         await sender.emit("ask", {"part": wanted["parts"]})
-        await asyncio.sleep(0.05)
     print(f"{path}: {wanted['size']} bytes", file=sys.stderr)
 
 
-async def _fetch(sender: Peer, number: int, arriving) -> bytes:
-    for _ in range(TRIES):
-        await sender.emit("ask", {"part": number})
-        try:
-            async with asyncio.timeout(AGAIN_S):
-                async for message in arriving:
-                    if int.from_bytes(message[:4], "big") == number:
-                        return bytes(message[4:])
-        except TimeoutError:
-            continue
-    raise UnreachableError(
-        f"part {number} did not come after {TRIES} tries: is the sender still there?"
-    )
+async def _fetch(sender: Peer, parts: int) -> AsyncIterator[bytes]:
+    """The parts in order. Raises UnreachableError if the sender leaves or stays silent."""
+    arriving = sender.events("part")
+    early: dict[int, bytes] = {}
+    asked = 0
+    for number in range(parts):
+        while asked < min(parts, number + (AHEAD if sender.reliable else 1)):
+            await sender.emit("ask", {"part": asked})
+            asked += 1
+        tries = 0
+        while number not in early:
+            try:
+                message = await asyncio.wait_for(anext(arriving), AGAIN_S)
+            except (TimeoutError, StopAsyncIteration):
+                tries += 1
+                if tries == TRIES:
+                    raise UnreachableError(f"the sender stopped at part {number}") from None
+                if not sender.reliable:
+                    await sender.emit("ask", {"part": number})
+                continue
+            if number <= (index := int.from_bytes(message[:4], "big")) < asked:
+                early[index] = message[4:]
+        yield early.pop(number)
 
 
 async def main(what: str, secret: str, file: str, *peers: str) -> None:

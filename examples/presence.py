@@ -21,9 +21,12 @@ class Presence:
 
     def __init__(self) -> None:
         self.states: dict[bytes, tuple[str, str, float]] = {}
+        self.authors: set[bytes] = set()  # they sign whole events, so anything less is forged
 
     def heard(self, message: Message) -> None:
-        if not message.verified:
+        if message.author:
+            self.authors.add(message.author)
+        elif not message.verified or message.public_key in self.authors:
             return
         said = message.json()
         before = self.states.get(message.public_key)
@@ -32,6 +35,12 @@ class Presence:
         self.states[message.public_key] = (said["name"], said["state"], message.sent_s)
         if before is None or before[1] != said["state"]:
             show(f"{said['name']}: {said['state']}")
+
+    def left(self, peer: Peer) -> None:
+        before = self.states.get(peer.public_key or b"")
+        if peer.public_key and before and before[1] != "gone":
+            self.states[peer.public_key] = (before[0], "gone", before[2])
+            show(f"{before[0]}: gone")
 
 
 async def main(team: str, name: str, *peers: str) -> None:
@@ -50,6 +59,7 @@ async def main(team: str, name: str, *peers: str) -> None:
     ) as net:
         room = await net.subcluster(Encryption.create_shared_key(team))
         room.on("state", presence.heard)
+        room.on("#leave", presence.left)
 
         @room.on("#join")
         def joined(peer: Peer) -> None:

@@ -106,9 +106,19 @@ def test_chat_carries_public_and_private_messages(
     bob.says("* nobody here is called carol")
     bob.end_of_input()
     assert bob.process.wait(DEADLINE_S) == 0
+    alice.says("* bob left")
+    counted = [f"alice: {number}" for number in range(10)]
+    for number in range(10):
+        alice.type(str(number))
     carol = Program("chat.py", room, "carol", *peers)
     programs.append(carol)
     carol.says("alice: good morning")  # said before carol came
+    for line in counted:
+        carol.says(line)
+    carol.said.clear()
+    carol.type("/history")
+    carol.says(counted[-1])
+    assert [line for line in carol.said if line in counted] == counted
 
 
 def test_a_file_arrives_unchanged(
