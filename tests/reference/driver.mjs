@@ -7,7 +7,7 @@
 //   introducer {client, address, port, probePort, peerId, nodes, keepAlive}    a reference peer with the node's own job
 //   join       {client, subcluster}                  also makes the client listen to #join there
 //   listen     {client, subcluster, event}           api clients: joins, too; opened events are told as {event: "message", …}
-//   emit       {client, subcluster, event, data: base64, ttl} -> {packetIds}
+//   emit       {client, subcluster, event, data: base64, ttl, parent: {packetId, clock}} -> {packetIds}
 //   stream     {client, subcluster, event, data, to: peerId} -> {packets}
 //   query      {client, packetId}                    answers are told as {event: "answer", …}
 //   pack       {cluster, subcluster, event, data, ttl} -> {datagrams: [hex]}   what a publisher would send, sent to nobody
@@ -243,11 +243,12 @@ const operations = {
     return {}
   },
 
-  async emit ({ client: name, subcluster, event, data, ttl }) {
+  async emit ({ client: name, subcluster, event, data, ttl, parent }) {
+    const packet = parent && { ...parent, packetId: Buffer.from(parent.packetId, 'hex') }
     const client = get(name)
     let packets
     if (client.bus) {
-      packets = await (await subclusterOf(client, subcluster)).emit(event, Buffer.from(data, 'base64'), ttl ? { ttl } : {})
+      packets = await (await subclusterOf(client, subcluster)).emit(event, Buffer.from(data, 'base64'), { ...(ttl && { ttl }), ...(packet && { packet }) })
     } else {
       packets = await client.peer.publish(await sharedKeyOf(subcluster), await pack(client, event, data, ttl))
     }
