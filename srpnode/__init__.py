@@ -20,10 +20,12 @@ _PARTS = {
         *("ClosedError", "KeyLengthError", "NetworkError", "NoPeersError", "NotReadyError"),
         *("SilentError", "StalledError", "TooLargeError", "UnreachableError"),
         *("DeliveryError", "OutboxFullError", "StateError", "Undelivered"),
+        *("StreamRefusedError", "StreamsUnsupportedError"),
     ),
     "events": ("Message",),
     "find": ("find_peers",),
     "network": ("Info", "Network", "network"),
+    "server": ("Server",),
     "subcluster": ("Peer", "Subcluster"),
 }
 _HOME = {name: part for part, names in _PARTS.items() for name in names}

@@ -10,6 +10,8 @@ from srpnode.peer.errors import OutboxFullError as OutboxFullError
 from srpnode.peer.errors import SilentError as SilentError
 from srpnode.peer.errors import StalledError as StalledError
 from srpnode.peer.errors import StateError as StateError
+from srpnode.peer.errors import StreamRefusedError as StreamRefusedError
+from srpnode.peer.errors import StreamsUnsupportedError as StreamsUnsupportedError
 from srpnode.peer.errors import TooLargeError as TooLargeError
 from srpnode.peer.errors import Undelivered as Undelivered
 from srpnode.peer.errors import UnreachableError as UnreachableError
@@ -18,6 +20,7 @@ from srpnode.peer.find import find_peers as find_peers
 from srpnode.peer.network import Info as Info
 from srpnode.peer.network import Network as Network
 from srpnode.peer.network import network as network
+from srpnode.peer.server import Server as Server
 from srpnode.peer.subcluster import Peer as Peer
 from srpnode.peer.subcluster import Subcluster as Subcluster
 

@@ -6,6 +6,7 @@ import socket
 import threading
 import time
 
+from cpython.pycapsule cimport PyCapsule_GetPointer
 from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t
 from libc.stdlib cimport calloc, free
 from libc.string cimport memcpy
@@ -13,6 +14,7 @@ from libc.string cimport memcpy
 from srpnode.core.node cimport Node
 from srpnode.net cimport mailbox, udp
 from srpnode.net.loop cimport HANDLING_TIMES, Loop
+from srpnode.net.transport cimport Transport
 
 cdef extern from "wire.h" nogil:
     enum:
@@ -83,6 +85,7 @@ cdef class Driver:
     cdef str only_address           # of this machine, 0.0.0.0: there are several
     cdef dict earlier_drops         # by socket: an inherited socket keeps its drop count
     cdef object thread
+    cdef object engine              # owns the memory of the loop's transport
     cdef object lock                # one poster at a time
     cdef list posted                # commands that the loop may still use
 
@@ -181,6 +184,15 @@ cdef class Driver:
         if result < 0:
             raise OSError(-result, os.strerror(-result))
         self.only_address = socket.inet_ntoa(int(address).to_bytes(4, "big"))
+
+    def attach(self, engine, double timeout_s=1.0):
+        """Runs a transport in the loop from now on. engine.capsule() holds it (transport.pxd)."""
+        cdef void *transport = PyCapsule_GetPointer(engine.capsule(), "srp_transport")
+        if self.engine is not None:
+            raise RuntimeError("the loop has a transport already")
+        self.engine = engine
+        (<Transport *>transport).wake_fd = self.loop.inbox.wake_fd
+        self._post(mailbox.TRANSPORT, (<char *>&transport)[: sizeof(transport)], 0, timeout_s)
 
     def _post(self, kind, bytes data, size, double timeout_s):
         cdef PostedCommand posted = PostedCommand(kind, data, max(size, len(data)))

@@ -3,6 +3,7 @@ from libc.stdint cimport int32_t, int64_t, uint8_t, uint32_t, uint64_t
 from srpnode.core.node cimport Node
 from srpnode.core cimport srp
 from srpnode.net cimport mailbox, udp
+from srpnode.net.transport cimport Transport
 
 cdef extern from "<sys/epoll.h>" nogil:
     ctypedef union epoll_data_t:
@@ -36,6 +37,8 @@ cdef class Loop:
     cdef uint32_t only_address      # of this machine, 0: there are several
     cdef int notify_fd              # eventfd of the application, -1: none
     cdef bint notified              # since its last command
+    cdef Transport *transport       # of byte streams, or NULL
+    cdef int64_t transport_due_us
 
     cdef uint32_t busy_turns        # in which the main socket had datagrams, without a break
     cdef bint ipv6_busy             # its IPv6 twin filled the last batch
@@ -59,6 +62,7 @@ cdef class Loop:
     cdef int32_t execute(self, mailbox.Command *command) noexcept nogil
     cdef void tick_core(self) noexcept nogil
     cdef int64_t next_tick_us(self) noexcept nogil
+    cdef void serve_transport(self) noexcept nogil
     cdef void serve_application(self) noexcept nogil
     cdef void check_load(self) noexcept nogil
     cdef bint end_busy_window(self) noexcept nogil

@@ -4,7 +4,8 @@
 another; driver.pyx starts it.
 
 Nothing here waits for the send buffer of a socket: a datagram that finds it full is dropped and
-counted. Nothing below `serve` touches a Python object, allocates memory or takes a lock.
+counted. Nothing below `serve` touches a Python object, allocates memory or takes a lock. The
+transport of a peer with byte streams does the last two.
 """
 
 import os
@@ -21,6 +22,7 @@ from posix.unistd cimport close, usleep, write
 from srpnode.core cimport commands, counters, srp
 from srpnode.core.node cimport Node
 from srpnode.net cimport mailbox, udp
+from srpnode.net.transport cimport Transport
 
 cdef extern from "<sys/epoll.h>" nogil:
     enum:
@@ -76,6 +78,17 @@ cdef int check(int result) except -1:
     return result
 
 
+cdef int32_t carry(void *loop, srp.Datagram *items, uint32_t count) noexcept nogil:
+    """The Carry of transport.pxd."""
+    cdef int32_t result = 0
+    cdef uint32_t i
+    for i in range(count):
+        result = (<Loop>loop).node.command(commands.STREAM, items[i].data, items[i].len,
+                                           (<Loop>loop).now)
+    (<Loop>loop).send_output(count)
+    return result
+
+
 cdef class Loop:
     """The state and the steps of the thread.
 
@@ -90,7 +103,7 @@ cdef class Loop:
         self.node = node
         self.calls = calls
         self.notify_fd = notify_fd
-        self.due_us = INT64_MAX
+        self.due_us = self.transport_due_us = INT64_MAX
         self.inbox.wake_fd = self.epoll = -1
         for i in range(udp.SOCKETS):
             self.sockets[i].fd = -1
@@ -142,6 +155,7 @@ cdef class Loop:
             self.serve_sockets()
             self.serve_commands()
             self.tick_core()
+            self.serve_transport()
             self.serve_application()
             self.check_load()
 
@@ -177,10 +191,13 @@ cdef class Loop:
             if count == 0:
                 break
             self.read_clock()
+            if self.transport != NULL:
+                count = self.transport.receive(self.transport.context, self.batch, count,
+                                               self.now.mono_us)
             self.node.receive_batch(self.batch, count, self.now)
             sent += self.send_output(count)
             self.count_handling_time()
-        if index == srp.SOCKET_MAIN:
+        if index == srp.SOCKET_MAIN and self.transport == NULL:  # a pause would disturb pacing
             streams = self.node.state.counter[counters.OUT_STREAM] - streams
             self.back_off(<uint32_t>received, sent - <uint32_t>streams)
 
@@ -218,6 +235,9 @@ cdef class Loop:
             return self.node.command(command.kind, command.data, command.size, self.now)
         if command.kind == mailbox.ADDRESS and command.size >= sizeof(uint32_t):
             return self.set_only_address((<uint32_t *>command.data)[0])
+        if command.kind == mailbox.TRANSPORT:
+            self.transport = (<Transport **>command.data)[0]
+            return 0
         return -EINVAL
 
     cdef void tick_core(self) noexcept nogil:
@@ -231,6 +251,12 @@ cdef class Loop:
         """The earliest tick that the core has asked for since its last one."""
         self.due_us = min(self.due_us, self.node.due_us())
         return self.due_us
+
+    cdef void serve_transport(self) noexcept nogil:
+        if self.transport != NULL:
+            self.read_clock()
+            self.transport_due_us = self.transport.serve(self.transport.context, carry,
+                                                         <void *>self, self.now.mono_us)
 
     cdef void serve_application(self) noexcept nogil:
         """Opens the socket pool that a peer behind a hard NAT needs, and wakes the peer's program
@@ -265,6 +291,7 @@ cdef class Loop:
                 timeout_us = UNWATCHED_SLEEP_US
         self.read_clock()
         start_us = self.now.mono_us
+        timeout_us = min(timeout_us, self.transport_due_us - start_us)
         ready = self.poll_events(max(0, min(timeout_us, self.next_tick_us() - start_us)))
         self.read_clock()
         self.rested_us += self.now.mono_us - start_us

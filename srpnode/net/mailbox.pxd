@@ -5,6 +5,7 @@ from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
 cdef extern from "mailbox.h" nogil:
     enum:
         ADDRESS "SRP_COMMAND_ADDRESS"
+        TRANSPORT "SRP_COMMAND_TRANSPORT"
         CORE "SRP_COMMAND_CORE"
     ctypedef struct Command "srp_command":
         uint32_t kind

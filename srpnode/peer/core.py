@@ -7,7 +7,7 @@ import contextlib
 import errno
 import os
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any
 
 from srpnode.core import codec, node
@@ -76,6 +76,13 @@ class Core:
         finally:
             if loop.stop(1.0):
                 self._resources.close()
+
+    def attach(self, engine: object, after_stop: Callable[[], None]) -> None:
+        """Runs the QUIC engine in the core's thread."""
+        assert self._loop is not None
+        self._resources.callback(after_stop)
+        with contextlib.suppress(TimeoutError):  # the loop still executes the command
+            self._loop.attach(engine, COMMAND_TIMEOUT_S)
 
     def counters(self) -> dict[str, int]:
         return self._node.counters()

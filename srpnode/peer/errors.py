@@ -25,6 +25,14 @@ class UnreachableError(NetworkError):
     """No way to this peer is known, or it does not answer."""
 
 
+class StreamsUnsupportedError(NetworkError):
+    """This installation or the other peer cannot be an end of a byte stream."""
+
+
+class StreamRefusedError(NetworkError, ConnectionRefusedError):
+    """The peer has no server of this name, or handles too many streams."""
+
+
 class TooLargeError(NetworkError, ValueError):
     """The message is larger than peers keep."""
 

@@ -41,6 +41,7 @@ from srpnode.peer.outbox import Entry, Pace
 from srpnode.peer.publisher import Publisher
 from srpnode.peer.roster import Claim
 from srpnode.peer.state import State
+from srpnode.peer.streams import Streams, is_carrier, own_capabilities
 from srpnode.peer.subcluster import EMIT_TIMEOUT_S, Peer, Place, Subcluster
 from srpnode.peer.waiting import Waiters
 
@@ -137,7 +138,8 @@ class Network(Emitter):
         self._tasks: set[asyncio.Task[Any]] = set()  # running callbacks …
         self._busy: set[asyncio.Task[Any]] = set()  # … of messages: others may run for ever
         self._known, self._options = known, options
-        self.capabilities = 0
+        self.capabilities = own_capabilities()
+        self._streams = Streams(self)
         self._couriers: dict[bytes, Courier] = {}  # by label; they outlive leave() while they flush
         self._waiters = Waiters()
         self._failures = Failures()
@@ -207,8 +209,8 @@ class Network(Emitter):
         return compat.add_old_peer_keys(self._core.peers())
 
     def counters(self) -> dict[str, int]:
-        """The counters of the core."""
-        return compat.add_old_counters(self._core.counters())
+        """The counters of the core and of byte streams."""
+        return compat.add_old_counters(self._core.counters()) | self._streams.counters
 
     def reconnect(self) -> None:
         """Discovers address and NAT type anew. Without it, that takes up to two keep-alives."""
@@ -249,7 +251,8 @@ class Network(Emitter):
         """Flushes, tells the other members, cancels running callbacks, and stops the peer.
 
         It gives up flushing after the timeout, or earlier if nothing is confirmed for five seconds.
-        What is left causes #undelivered and a warning.
+        What is left causes #undelivered and a warning. Byte streams that were closed get the same
+        timeout before that; open ones are reset.
         """
         timeout_s = parse.seconds(timeout_s, "timeout_s")
         if self._is_closing:
@@ -257,9 +260,10 @@ class Network(Emitter):
             return
         self._is_closing = True
         failed = self._failures.count
-        for courier in self._couriers.values():
-            courier.wind_down()
         try:
+            await self._streams.close(timeout_s)  # first: our goodbye ends the members' streams
+            for courier in self._couriers.values():
+                courier.wind_down()
             if self._workers:
                 await self._waiters.drain(self._unconfirmed, timeout_s)
         finally:
@@ -404,6 +408,8 @@ class Network(Emitter):
                 frame = codec.decode(datagram)
                 if frame["type"] == codec.STREAM and len(frame["subcluster_id"]) == LABEL_BYTES:
                     self._on_session_frame(frame, source)
+                elif frame["type"] == codec.STREAM and is_carrier(frame):
+                    self._streams.receive(frame, datagram)
                 else:
                     await self._unpack(frame, source, asked=False)
 

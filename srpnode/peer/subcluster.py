@@ -12,14 +12,16 @@ from typing import TYPE_CHECKING, NamedTuple
 from srpnode import parse
 from srpnode.core import codec
 from srpnode.peer.channel import Record
-from srpnode.peer.courier import Courier
+from srpnode.peer.courier import LINGER_S, Courier
 from srpnode.peer.errors import ClosedError, StalledError, Undelivered, UnreachableError
 from srpnode.peer.events import Emitter, Message
 from srpnode.peer.history import History
 from srpnode.peer.outbox import Entry
 from srpnode.peer.packing import Packer, Value, hash_name, to_bytes
 from srpnode.peer.roster import Claim, Joined
+from srpnode.peer.server import Handler, Server
 from srpnode.peer.session import BACKLOG_BYTES, Session
+from srpnode.peer.streams import OPEN_TIMEOUT_S
 
 if TYPE_CHECKING:
     from srpnode.peer.network import Network
@@ -104,6 +106,20 @@ class Peer(Emitter):
         """
         await self._network._flush(self, [self._current()], [], timeout_s)
 
+    async def open_connection(
+        self, name: str, *, timeout_s: float | str | None = OPEN_TIMEOUT_S
+    ) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+        """Opens a reliable, encrypted byte stream to this peer's server of that name.
+
+        Raises StreamRefusedError, StreamsUnsupportedError, UnreachableError, ClosedError.
+        """
+        timeout_s = parse.seconds(timeout_s, "timeout_s")
+        return await self._network._streams.open(self._current(), name, timeout_s)
+
+    def _end(self) -> None:
+        super()._end()
+        self._network._streams.end_peer(self)
+
     def _current(self) -> Peer:
         """This peer, or its successor if it has left and come back with the same key."""
         peer = self._subcluster.peers.get(self.peer_id, self)
@@ -165,8 +181,11 @@ class Subcluster(Emitter):
     async def __aenter__(self) -> Subcluster:
         return self
 
-    async def __aexit__(self, *_: object) -> None:
-        self.leave()
+    async def __aexit__(self, *raised: object) -> None:
+        try:
+            await self._network._streams.flush(0 if any(raised) else LINGER_S, self)
+        finally:
+            self.leave()
 
     async def emit(
         self,
@@ -233,6 +252,15 @@ class Subcluster(Emitter):
         """
         entries = self._network._publisher.pending(self.subcluster_id)
         await self._network._flush(self, self.peers.values(), entries, timeout_s)
+
+    def start_server(self, name: str, handler: Handler) -> Server:
+        """Calls handler(reader, writer) for each byte stream that a member opens to this name.
+
+        writer.get_extra_info("peer") is that member.
+
+        Raises StreamsUnsupportedError, ClosedError; ValueError if the name is in use.
+        """
+        return self._network._streams.start_server(self, name, handler)
 
     def history(self, event: str | None = None) -> list[Message]:
         """The published events received or emitted so far, in causal order; all or of one name.
@@ -345,6 +373,7 @@ class Subcluster(Emitter):
 
     def _end(self) -> None:
         super()._end()
+        self._network._streams.end_room(self)
         for peer in self.peers.values():
             peer._end()
 

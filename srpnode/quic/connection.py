@@ -62,14 +62,6 @@ class Connection:
         self._changed.set()
         self._restart_unused_timer()
 
-    async def flush(self) -> None:
-        """Waits until the peer has all data of the streams that the application has finished."""
-        for stream in self.streams.values():
-            if stream.has_written_eof:
-                stream.close()
-        while any(stream.is_closing() for stream in self.streams.values()):
-            await self._wait_for_change()
-
     def close(self, reason: str) -> None:
         """Ends the connection within a second. Unfinished streams fail with this reason."""
         if not self.reason:
@@ -140,6 +132,7 @@ class Endpoint:
 
     def close(self) -> None:
         """Call it after the driver has stopped."""
+        self.engine.detach()
         asyncio.get_running_loop().remove_reader(self._notify_fd)
         os.close(self._notify_fd)
 

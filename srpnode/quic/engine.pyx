@@ -53,6 +53,10 @@ cdef class Engine:
         """The Transport of net/transport.pxd, for Driver.attach()."""
         return PyCapsule_New(&self.table.transport, "srp_transport", NULL)
 
+    def detach(self):
+        """The loop has ended, and its eventfd may be closed."""
+        self.table.transport.wake_fd = -1
+
     def take_news(self):
         """The IDs of the connections that have changed since the last call."""
         cdef uint64_t ids[table.CONNECTIONS_MAX]

@@ -34,22 +34,21 @@ class Stream(asyncio.Transport):
         self._connection = connection
         self._id = stream_id
         self._loop = asyncio.get_running_loop()
-        self._protocol = asyncio.Protocol()
+        self._reader = Reader()
+        self._protocol = asyncio.StreamReaderProtocol(self._reader)
         self._low, self._high = HIGH_WATER_BYTES // 2, HIGH_WATER_BYTES
         self._is_reading = True
         self._is_writing = True
         self._has_received_eof = False
         self._is_closing = False
         self._is_released = False  # the engine has forgotten the stream
-        self._is_lost = False  # the protocol has been told
+        self.outcome: asyncio.Future[Exception | None] = self._loop.create_future()
         self.has_written_eof = False
 
     def wrap(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-        """Makes the reader and the writer."""
-        reader = Reader()
-        self._protocol = asyncio.StreamReaderProtocol(reader)
+        """Returns the reader and the writer. Call it once."""
         self._protocol.connection_made(self)
-        return reader, asyncio.StreamWriter(self, self._protocol, reader, self._loop)
+        return self._reader, asyncio.StreamWriter(self, self._protocol, self._reader, self._loop)
 
     def get_protocol(self) -> asyncio.BaseProtocol:
         return self._protocol
@@ -154,6 +153,11 @@ class Stream(asyncio.Transport):
             self._connection.quic.close_stream(self._id)
             self._loop.call_soon(self.update)
 
+    def interrupt_reader(self) -> None:
+        """Before a close() that the application did not ask for, which must not look like EOF."""
+        if not self._is_closing:
+            self._reader.set_exception(ConnectionAbortedError("this peer has left the subcluster"))
+
     def abort(self) -> None:
         """Ends the stream at once. The peer gets ConnectionResetError."""
         self.finish(None)
@@ -170,6 +174,7 @@ class Stream(asyncio.Transport):
     def finish(self, error: Exception | None) -> None:
         """Ends the stream at once, and passes the error to the reader and the writer."""
         self._release()
-        if not self._is_lost:
-            self._is_lost = self._is_closing = True
+        if not self.outcome.done():
+            self._is_closing = True
+            self.outcome.set_result(error)
             self._protocol.connection_lost(error)

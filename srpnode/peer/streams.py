@@ -1,0 +1,297 @@
+"""Byte streams between the members of a subcluster: who may connect, and to which server.
+
+1. The client's first QUIC packet holds a token made with the room key. Others start no handshake.
+2. In the TLS handshake, both ends prove the signing keys that their session announced.
+3. Each stream begins with a request: the hash of a server's name. The response is one byte.
+   Both end with a MAC of the TLS session under the room key.
+
+QUIC is loaded when it is first needed.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import secrets
+from functools import partial
+from hashlib import sha256
+from hmac import compare_digest
+from importlib.util import find_spec
+from typing import TYPE_CHECKING
+
+from srpnode.peer.errors import (
+    ClosedError,
+    StreamRefusedError,
+    StreamsUnsupportedError,
+    UnreachableError,
+)
+from srpnode.peer.server import Handler, Server
+
+if TYPE_CHECKING:
+    from srpnode.core.codec import Frame
+    from srpnode.peer.network import Network
+    from srpnode.peer.subcluster import Peer, Subcluster
+    from srpnode.quic.connection import Connection, Endpoint
+    from srpnode.quic.transport import Stream
+
+Pair = tuple[asyncio.StreamReader, asyncio.StreamWriter]
+
+CAPABILITY = 1  # in Peer.capabilities
+CONNECTION_ID_BYTES = 8  # in the subclusterId field, where no other packet has this length
+TOKEN = slice(6, 26)  # the destination connection ID in a QUIC long header
+NAME_BYTES, PROOF_BYTES = 32, 24
+ACCEPTED, NO_SERVER, BUSY = b"\0", b"\1", b"\2"
+
+OPEN_TIMEOUT_S = 30.0
+LINGER_S = 2.0
+INCOMING_PER_PEER = 4  # connections; a client uses one at a time
+HANDLERS_MAX = 1024
+COUNTERS = ("streams_opened", "streams_accepted", "streams_refused", "stream_packets_ignored")
+REMEDY = (
+    "install the Debian package or the wheel of srpnode, with libgnutls30; or install "
+    "libgnutls28-dev, libngtcp2-dev and libngtcp2-crypto-gnutls-dev (1.11 or later) and reinstall "
+    "srpnode with pip --no-cache-dir"
+)
+
+
+def own_capabilities() -> int:
+    """CAPABILITY if this installation includes QUIC, else 0."""
+    return CAPABILITY if find_spec("srpnode.quic.engine") else 0
+
+
+def is_carrier(frame: Frame) -> bool:
+    """Whether a stream packet holds a QUIC datagram."""
+    return len(frame["subcluster_id"]) == CONNECTION_ID_BYTES
+
+
+class Streams:
+    """The byte streams and servers of one Network."""
+
+    def __init__(self, network: Network) -> None:
+        self._network = network
+        self._endpoint: Endpoint | None = None
+        self._servers: dict[tuple[Subcluster, bytes], Server] = {}
+        self._handlers: set[asyncio.Task[None]] = set()
+        self._is_closing = False
+        self.counters = dict.fromkeys(COUNTERS, 0)
+
+    def load(self) -> Endpoint:
+        """Starts QUIC in the peer's thread. Raises StreamsUnsupportedError, ClosedError."""
+        if self._is_closing:
+            raise ClosedError("this peer is closed")
+        if self._endpoint is None:
+            try:
+                from srpnode.quic.connection import Endpoint
+            except ImportError as error:
+                text = f"this installation has no byte streams: {REMEDY}"
+                raise StreamsUnsupportedError(text) from error
+            self._endpoint = Endpoint(bytes.fromhex(self._network.peer_id))
+            self._network._core.attach(self._endpoint.engine, self._endpoint.close)
+        return self._endpoint
+
+    # --- the client ---
+
+    async def open(self, peer: Peer, name: str, timeout_s: float | None) -> Pair:
+        """See Peer.open_connection()."""
+        name_hash = _hash_name(name)
+        self.load()
+        peer._subcluster._check_open()
+        if not peer.capabilities & CAPABILITY:
+            raise StreamsUnsupportedError(
+                f"{peer!r} cannot accept byte streams from Python: it is a JavaScript peer, an "
+                "older release or an installation without QUIC. Use emit() instead"
+            )
+        if peer._closed:
+            raise UnreachableError(f"{peer!r} has left: wait for its #join")
+        try:
+            async with asyncio.timeout(timeout_s):
+                response, (reader, writer) = await self._request(peer, name_hash)
+        except TimeoutError:
+            raise UnreachableError(
+                f"{peer!r} did not accept a stream within {timeout_s:g} s: it is unreachable, or "
+                "too many streams to it are open"
+            ) from None
+        except (ConnectionError, asyncio.IncompleteReadError) as error:
+            raise UnreachableError(f"cannot open a stream to {peer!r}: {error}") from None
+        if response != ACCEPTED:
+            writer.transport.abort()
+            if response == BUSY:
+                raise StreamRefusedError(f"{peer!r} handles too many streams: try again later")
+            raise StreamRefusedError(f"{peer!r} has no server {name!r}: call start_server() there")
+        self.counters["streams_opened"] += 1
+        return reader, writer
+
+    async def _request(self, peer: Peer, name_hash: bytes) -> tuple[bytes, Pair]:
+        usable = [each for each in self._find(peer) if not each.on_stream and not each.reason]
+        connection = (
+            usable[0] if usable else self._add(peer, secrets.token_bytes(CONNECTION_ID_BYTES))
+        )
+        stream = await connection.open_stream()
+        reader, writer = stream.wrap()
+        try:
+            writer.write(_add_proof(connection, b"stream request", name_hash))
+            response = await _read_proved(connection, b"stream response", reader, len(ACCEPTED))
+        except BaseException:
+            stream.abort()
+            raise
+        return response, (reader, writer)
+
+    # --- the server ---
+
+    def start_server(self, room: Subcluster, name: str, handler: Handler) -> Server:
+        """See Subcluster.start_server()."""
+        key = (room, _hash_name(name))
+        if not callable(handler):
+            raise TypeError("handler: must be a function of a reader and a writer")
+        if key in self._servers:
+            raise ValueError(f"this subcluster already has a server {name!r}: close it first")
+        room._check_open()
+        self.load()
+        self._servers[key] = Server(name, handler, partial(self._servers.pop, key))
+        return self._servers[key]
+
+    def receive(self, frame: Frame, datagram: bytes) -> None:
+        """Handles a carrier of an unknown connection. A member's first packet starts one."""
+        connection_id, sender = frame["subcluster_id"], frame["usr4"].hex()
+        for room in () if self._is_closing else self._network.subclusters.values():
+            peer = room.peers.get(sender)
+            if peer is None or not peer.capabilities & CAPABILITY:
+                continue
+            token = _make_token(room, connection_id, sender, self._network.peer_id)
+            if (
+                compare_digest(frame["message"][TOKEN], token)
+                and connection_id not in self.load().connections
+                and sum(bool(each.on_stream) for each in self._find(peer)) < INCOMING_PER_PEER
+            ):
+                with contextlib.suppress(ConnectionError):
+                    connection = self._add(peer, connection_id, datagram)
+                    connection.on_stream = partial(self._accept, connection)
+                    return
+        self.counters["stream_packets_ignored"] += 1
+
+    def _accept(self, connection: Connection, stream: Stream) -> None:
+        task = asyncio.create_task(self._respond(connection, *stream.wrap()))
+        self._handlers.add(task)
+        task.add_done_callback(self._handlers.discard)
+
+    async def _respond(
+        self, connection: Connection, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+    ) -> None:
+        try:
+            async with asyncio.timeout(OPEN_TIMEOUT_S):
+                name_hash = await _read_proved(connection, b"stream request", reader, NAME_BYTES)
+        except (OSError, asyncio.IncompleteReadError):
+            self.counters["streams_refused"] += 1
+            writer.transport.abort()
+            return
+        server = self._servers.get((connection.extra["peer"]._subcluster, name_hash))
+        if server is None or len(self._handlers) > HANDLERS_MAX:
+            self.counters["streams_refused"] += 1
+            writer.write(_add_proof(connection, b"stream response", BUSY if server else NO_SERVER))
+            writer.close()
+            return
+        self.counters["streams_accepted"] += 1
+        writer.write(_add_proof(connection, b"stream response", ACCEPTED))
+        await server._serve(reader, writer)
+
+    # --- connections ---
+
+    def _add(self, peer: Peer, connection_id: bytes, first: bytes | None = None) -> Connection:
+        from srpnode.quic.engine import Setup
+
+        network = self._network
+        ends = (peer.peer_id, network.peer_id) if first else (network.peer_id, peer.peer_id)
+        setup = Setup(
+            connection_id=connection_id,
+            token=_make_token(peer._subcluster, connection_id, *ends),
+            cluster_id=network.cluster_id,
+            peer_id=bytes.fromhex(peer.peer_id),
+            public_key=peer.public_key or b"",
+            private_key=bytes(network._signing_keys.private_key),
+        )
+        return self.load().add(setup, first, peer=peer, peername=(peer.address, peer.port))
+
+    def _all(self) -> list[Connection]:
+        return list(self._endpoint.connections.values()) if self._endpoint else []
+
+    def _find(self, peer: Peer) -> list[Connection]:
+        return [each for each in self._all() if each.extra["peer"] is peer]
+
+    def end_peer(self, peer: Peer) -> None:
+        """Ends the streams with a peer that is no longer listed."""
+        is_ours = peer._subcluster._closed
+        for connection in self._find(peer):
+            connection.close(
+                "the subcluster was left" if is_ours else "the peer left or stopped responding"
+            )
+
+    def end_room(self, room: Subcluster) -> None:
+        """Closes the servers of a subcluster that was left."""
+        for (owner, _), server in list(self._servers.items()):
+            if owner is room:
+                server.close()
+
+    async def flush(self, timeout_s: float | None, room: Subcluster | None = None) -> None:
+        """Waits for the streams that the application has finished, and warns if data is lost."""
+        finished = [
+            stream
+            for connection in self._all()
+            if room in (None, connection.extra["peer"]._subcluster)
+            for stream in connection.streams.values()
+            if stream.has_written_eof
+        ]
+        for stream in finished:
+            stream.interrupt_reader()
+            stream.close()
+        if finished:
+            await asyncio.wait([stream.outcome for stream in finished], timeout=timeout_s)
+        if any(not stream.outcome.done() or stream.outcome.result() for stream in finished):
+            logging.getLogger("srpnode").warning(
+                "closing before a peer confirmed all data of a byte stream"
+            )
+
+    async def close(self, timeout_s: float | None) -> None:
+        """Delivers finished streams for at most timeout_s, then aborts the others."""
+        self._is_closing = True
+        if self._endpoint is None:
+            return
+        await self.flush(timeout_s)
+        for connection in self._all():
+            connection.close("this peer was closed")
+            connection.fail_streams()
+        handlers = self._handlers - {asyncio.current_task()}
+        for task in handlers:
+            task.cancel()
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(LINGER_S):
+                ends = [each.wait_closed() for each in self._all()]
+                await asyncio.gather(*handlers, *ends, return_exceptions=True)
+
+
+def _hash_name(name: str) -> bytes:
+    if not isinstance(name, str):
+        raise TypeError(f"name: must be a str, not {type(name).__name__}")
+    return sha256(name.encode()).digest()
+
+
+def _make_token(room: Subcluster, connection_id: bytes, client: str, server: str) -> bytes:
+    ends = bytes.fromhex(client + server)
+    code = room._packer._sealer.authenticate(b"stream token", connection_id, ends)
+    return code[: TOKEN.stop - TOKEN.start]
+
+
+def _add_proof(connection: Connection, label: bytes, data: bytes) -> bytes:
+    room: Subcluster = connection.extra["peer"]._subcluster
+    return data + room._packer._sealer.authenticate(label, connection.binding, data)
+
+
+async def _read_proved(
+    connection: Connection, label: bytes, reader: asyncio.StreamReader, size: int
+) -> bytes:
+    """Reads what _add_proof() wrote. A wrong proof ends the whole connection."""
+    received = await reader.readexactly(size + PROOF_BYTES)
+    if not compare_digest(received, _add_proof(connection, label, received[:size])):
+        connection.close("the peer did not prove the key of the subcluster")
+        raise ConnectionResetError(connection.reason)
+    return received[:size]

@@ -1,0 +1,247 @@
+"""Byte streams between Python peers, through a real node."""
+
+import asyncio
+import os
+import sys
+from contextlib import AsyncExitStack, asynccontextmanager
+from types import SimpleNamespace
+
+import pytest
+
+from srpnode import (
+    ClosedError,
+    Encryption,
+    StreamRefusedError,
+    StreamsUnsupportedError,
+    UnreachableError,
+)
+from srpnode.peer import streams
+from srpnode.quic import connection, engine
+from tests.peer.conftest import asynchronous, eventually
+
+KEY = Encryption.create_shared_key("streams")
+
+
+@asynccontextmanager
+async def two_members(new_world):
+    """`room` is the server's; `peer` is the server as the client sees it."""
+    async with AsyncExitStack() as stack:
+        world = new_world(stack)
+        client, server = await world.peer(), await world.peer()
+        own_room, room = await client.subcluster(KEY), await server.subcluster(KEY)
+        await eventually(lambda: own_room.peers and room.peers, "both have joined")
+        room.start_server("echo", echo)
+        yield SimpleNamespace(
+            world=world,
+            client=client,
+            server=server,
+            own_room=own_room,
+            room=room,
+            peer=own_room.peers[server.peer_id],
+        )
+
+
+async def echo(reader, writer):
+    writer.write(await reader.read())
+    writer.close()
+
+
+async def ask(peer, data):
+    reader, writer = await peer.open_connection("echo")
+    writer.write(data)
+    writer.write_eof()
+    response = await reader.read()
+    writer.close()
+    await writer.wait_closed()
+    return response
+
+
+async def open_both_ends(pair):
+    accepted = asyncio.Future()
+    async with await pair.room.start_server("once", lambda *ends: accepted.set_result(ends)):
+        return *await pair.peer.open_connection("once"), *await accepted
+
+
+@asynchronous
+async def test_streams_in_both_directions_arrive_intact_on_a_lossy_link(new_world, link):
+    async with two_members(new_world) as pair:
+        pair.own_room.start_server("echo", echo)
+        peers = [pair.peer, pair.room.peers[pair.client.peer_id]]
+        sent = [os.urandom(size) for size in (0, 1, 1200, 32768, 500_000, 700_000)]
+        assert await asyncio.gather(*map(ask, peers * 3, sent)) == sent
+
+
+@asynchronous
+async def test_streams_above_the_limit_wait_for_their_turn(new_world):
+    async with two_members(new_world) as pair:
+        sent = [b"%d" % number for number in range(2 * engine.STREAMS_MAX + 1)]
+        assert await asyncio.gather(*(ask(pair.peer, data) for data in sent)) == sent
+        assert pair.server.counters()["streams_accepted"] == len(sent)
+
+
+@asynchronous
+async def test_a_reader_that_stops_holds_up_only_its_own_writer(new_world):
+    async with two_members(new_world) as pair:
+        _, writer, far_reader, _far_writer = await open_both_ends(pair)
+        data = os.urandom(8_000_000)
+        writer.write(data)
+        drained = asyncio.create_task(writer.drain())
+        await eventually(lambda: writer.transport.get_write_buffer_size() < 6e6, "a full window")
+        assert await ask(pair.peer, data[:500_000]) == data[:500_000]
+        assert not drained.done()
+        assert await far_reader.readexactly(len(data)) == data
+        await drained
+
+
+@asynchronous
+async def test_the_server_knows_who_has_connected(new_world):
+    async with two_members(new_world) as pair:
+        *_, far_writer = await open_both_ends(pair)
+        assert far_writer.get_extra_info("peer").public_key == pair.client.public_key
+
+
+@asynchronous
+async def test_a_name_is_served_once_in_its_own_room_until_it_is_closed(new_world):
+    async with two_members(new_world) as pair:
+        (await pair.server.subcluster(os.urandom(32))).start_server("once", echo)
+        await open_both_ends(pair)
+        with pytest.raises(StreamRefusedError, match="no server 'once'"):
+            await pair.peer.open_connection("once")
+        with pytest.raises(ValueError, match="already has a server"):
+            pair.room.start_server("echo", echo)
+
+
+@asynchronous
+async def test_a_peer_that_never_used_streams_refuses_them(new_world):
+    async with two_members(new_world) as pair:
+        with pytest.raises(ConnectionRefusedError):
+            await pair.room.peers[pair.client.peer_id].open_connection("echo")
+
+
+@asynchronous
+async def test_a_server_with_too_many_handlers_says_so(new_world, monkeypatch):
+    monkeypatch.setattr(streams, "HANDLERS_MAX", 1)
+    async with two_members(new_world) as pair:
+        _first = await pair.peer.open_connection("echo")
+        with pytest.raises(StreamRefusedError, match="too many streams"):
+            await pair.peer.open_connection("echo")
+
+
+@asynchronous
+async def test_a_failing_handler_is_logged_and_resets_the_stream(new_world, caplog):
+    async def fail(reader, writer):
+        raise KeyError(await reader.readline())
+
+    async with two_members(new_world) as pair:
+        pair.room.start_server("fail", fail)
+        reader, writer = await pair.peer.open_connection("fail")
+        writer.write(b"\n")
+        with pytest.raises(ConnectionResetError, match="aborted"):
+            await reader.read()
+    assert "the handler of stream 'fail' failed" in caplog.text
+
+
+@asynchronous
+async def test_writing_to_a_closed_stream_fails_but_its_response_stays_readable(new_world):
+    async with two_members(new_world) as pair:
+        reader, writer, _, far_writer = await open_both_ends(pair)
+        far_writer.write(bytes(600_000))
+        far_writer.close()
+        await far_writer.wait_closed()
+        writer.write(b"too late")
+        with pytest.raises(BrokenPipeError):
+            await writer.wait_closed()
+        assert await reader.read() == bytes(600_000)
+
+
+@asynchronous
+async def test_closing_a_peer_delivers_closed_streams_and_resets_open_ones(new_world, link):
+    async with two_members(new_world) as pair:
+        _, finished, complete, _one = await open_both_ends(pair)
+        _, _unfinished, truncated, _other = await open_both_ends(pair)
+        finished.write(bytes(1_000_000))
+        finished.close()
+        await pair.client.close(30)
+        assert await complete.read() == bytes(1_000_000)
+        with pytest.raises(ConnectionResetError):
+            await truncated.read()
+        with pytest.raises(ClosedError):
+            await pair.peer.open_connection("echo")
+
+
+@asynchronous
+async def test_closing_a_peer_warns_about_data_that_it_cannot_deliver(new_world, caplog):
+    async with two_members(new_world) as pair:
+        _, writer, *_far = await open_both_ends(pair)
+        writer.write(bytes(20_000_000))
+        writer.close()
+        await pair.client.close(0.1)
+    assert "before a peer confirmed all data" in caplog.text
+
+
+@asynchronous
+async def test_leaving_ends_the_servers_and_streams_of_a_room(new_world):
+    async with two_members(new_world) as pair:
+        reader, *_others = await open_both_ends(pair)
+        server = pair.room.start_server("other", echo)
+        pair.room.leave()
+        await server.serve_forever()
+        with pytest.raises(ConnectionResetError):
+            await reader.read()
+        await eventually(lambda: not pair.own_room.peers, "the server has left")
+        with pytest.raises(UnreachableError, match="has left"):
+            await pair.peer.open_connection("echo")
+
+
+@asynchronous
+async def test_an_unused_connection_is_closed_and_replaced_on_demand(new_world, monkeypatch):
+    """Connections are invisible to applications, so this looks at the table."""
+    monkeypatch.setattr(connection, "UNUSED_S", 0.01)
+    async with two_members(new_world) as pair:
+        for _ in range(streams.INCOMING_PER_PEER + 1):
+            assert await ask(pair.peer, b"again") == b"again"
+            await eventually(lambda: not pair.server._streams._all(), "no connection is left")
+
+
+@pytest.mark.parametrize("end", ["client", "server"])
+@asynchronous
+async def test_an_end_without_the_announced_signing_key_is_rejected(new_world, end):
+    """No option makes a peer announce one key and use another."""
+    async with two_members(new_world) as pair:
+        getattr(pair, end)._signing_keys = Encryption.create_key_pair()
+        with pytest.raises(UnreachableError, match="signing key"):
+            await pair.peer.open_connection("echo")
+        assert pair.server.counters()["streams_accepted"] == 0
+
+
+@pytest.mark.parametrize(
+    ("is_connected", "counter"), [(False, "stream_packets_ignored"), (True, "streams_refused")]
+)
+@asynchronous
+async def test_a_client_without_the_room_key_is_not_served(new_world, is_connected, counter):
+    """The client's key is replaced after it has joined, because it could not join without."""
+    async with two_members(new_world) as pair:
+        if is_connected:
+            await ask(pair.peer, b"")
+        pair.own_room._packer = (await pair.client.subcluster(os.urandom(32)))._packer
+        with pytest.raises(UnreachableError):
+            await pair.peer.open_connection("echo", timeout_s="500ms")
+        await eventually(lambda: pair.server.counters()[counter], counter)
+        assert pair.server.counters()["streams_accepted"] == is_connected
+
+
+@asynchronous
+async def test_without_quic_events_work_and_streams_name_the_remedy(new_world, monkeypatch):
+    async with two_members(new_world) as pair:
+        for module in ("engine", "connection"):
+            monkeypatch.setitem(sys.modules, f"srpnode.quic.{module}", None)
+        plain = await pair.world.peer()
+        room = await plain.subcluster(KEY)
+        greetings = room.events("hello")
+        peer = await eventually(lambda: pair.room.peers.get(plain.peer_id), "it has joined")
+        await peer.emit("hello", "there")
+        assert await anext(greetings) == b"there"
+        with pytest.raises(StreamsUnsupportedError, match="Use emit"):
+            await peer.open_connection("echo")
+        with pytest.raises(StreamsUnsupportedError, match="libngtcp2-dev"):
+            await room.peers[pair.server.peer_id].open_connection("echo")
