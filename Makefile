@@ -10,7 +10,7 @@ export PATH := $(CURDIR)/$(VENV)/bin:$(PATH)
 
 # Debian packages by purpose. Only what is missing is installed.
 BUILD_PACKAGES   := build-essential debian-archive-keyring libgnutls28-dev libssl-dev libsystemd-dev libusrsctp-dev pkg-config python3 python3-dev python3-venv
-TEST_PACKAGES    := chromium clang firefox-esr fish iproute2 libclang-rt-dev mmdebstrap nftables prometheus systemd-container zsh
+TEST_PACKAGES    := chromium clang firefox-esr fish iproute2 libclang-rt-dev mmdebstrap nftables openssh-client prometheus systemd-container zsh
 DEB_PACKAGES     := gnupg lintian mmdebstrap
 MACHINE_PACKAGES := dbus,iproute2,libusrsctp2,procps,python3-nacl,python3-pyroute2,python3-rich,python3-systemd,python3-toml,systemd,systemd-sysv
 # The runner of debian/tests, and what the examples for a first server run with: one on each release.
@@ -24,7 +24,7 @@ EXTENSION_SOURCES := setup.py pyproject.toml srpnode/config/keys.py srpnode/conf
 PACKAGE_SOURCES   := $(EXTENSION_SOURCES) $(wildcard *.md) \
                      $(shell find conf docs packaging srpnode systemd -type f ! -name '*.so' ! -name '*.pyc')
 
-.PHONY: all build run conf docs layers lint quick test test-tools reference web sdist deb emulate-arm64 repo image release released wheel wheelhouse machines hostile soak fuzz memcheck lab bench pictures clean
+.PHONY: all build run conf docs layers lint quick test test-tools reference sshd web sdist deb emulate-arm64 repo image release released wheel wheelhouse machines hostile soak fuzz memcheck lab bench pictures clean
 .DELETE_ON_ERROR:
 
 all: build
@@ -127,6 +127,15 @@ test-tools: $(STAMPS)/test-packages $(STAMPS)/test-tools
 reference: $(STAMPS)/test-tools
 	@python -c 'from tests.node import reference_dir; print(reference_dir())'
 
+# The tests run sshd from here. Installing its package would open this machine to remote logins.
+sshd: $(STAMPS)/sshd
+
+$(STAMPS)/sshd: | $(STAMPS)/test-packages
+	$(call install,$$(LC_ALL=C apt-cache depends openssh-server | sed -n 's/^ *Depends: lib/lib/p'))
+	@rm -rf build/openssh && mkdir build/openssh
+	cd build/openssh && apt-get -qq download openssh-server && dpkg-deb --extract *.deb .
+	@touch $@
+
 # The peer for web pages, in one file: web/dist/srpnode.js.
 web: $(STAMPS)/test-tools
 	@python -c 'from tests.node import web_dir; print(web_dir() / "dist" / "srpnode.js")'
@@ -141,7 +150,7 @@ quick: build web
 
 # Debian packages are installed first, because only one apt-get can run. The other preparations run side by side.
 # Tests cannot install anything: each process of theirs has a network of its own.
-test: $(STAMPS)/build-packages $(STAMPS)/test-packages $(STAMPS)/deb-packages
+test: $(STAMPS)/build-packages $(STAMPS)/test-packages $(STAMPS)/deb-packages $(STAMPS)/sshd
 	@$(MAKE) --no-print-directory --jobs=4 --output-sync=target docs lint machines reference web wheelhouse released
 	python -m pytest -q -ra --timeout=600 --numprocesses=auto --dist=loadgroup tests $(ARGS)
 
