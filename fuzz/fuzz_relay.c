@@ -23,6 +23,10 @@ bool web_sctp_send(web_channel *channel, const void *message, uint32_t size, boo
     CHECK(channel != NULL && message != NULL && size > HEAD && size <= HEAD + WEB_DATAGRAM_ROOM);
     return true;
 }
+bool web_tcp_send(uint32_t id, const void *message, uint32_t size)
+{
+    return id == 0 && web_sctp_send(&(web_channel){0}, message, size, false);
+}
 void web_session_prove(web_session *session, const uint8_t *answer, uint32_t size)
 {
     CHECK(session != NULL && (size == 0 || answer != NULL));
@@ -44,7 +48,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
 {
     static web_session page = {.endpoint.fd = -1}; /* nothing leaves */
     const place friend = {0xc6336409, 4000};
-    const web_node node = {0xc6336401, LOOPBACK, 3511, 3513, false};
+    const web_node node = {0xc6336401, LOOPBACK, 3511, 3513, "", false};
     uint16_t port;
     uint64_t ticket;
     if (len < 2 || len > 1500) return 0;

@@ -195,7 +195,11 @@ class Web:
     """The browser gateway, srpnode-web. The node sees each browser session as a peer."""
 
     port: int = key(3515, low=1, high=65535, restart=True)
-    """Port that browsers connect to."""
+    """UDP port of the gateway."""
+    tcp: bool = key(True, restart=True)
+    """Accept TCP connections from clients whose network blocks UDP."""
+    tcp_port: int = key(0, low=0, high=65535, restart=True)
+    """TCP port of the gateway. 0 uses the number of `port`. Most firewalls allow 443."""
     sessions: int = size(4_096, 1, 16_384)
     """Concurrent browser sessions."""
     sessions_per_address: int = rate(64, restart=True)

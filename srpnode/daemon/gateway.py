@@ -51,7 +51,7 @@ def read_access(config: Config) -> Access:
 def read_status(web: Web) -> Figures | None:
     """The status of the gateway. None if it does not run.
 
-    "entry" is for web pages: port, fingerprint, and address6 if there is one.
+    "entry" is for web pages: port, tcpPort, fingerprint, and address6 if there is one.
     """
     try:
         with open(web.status_file, "rb") as file:
@@ -72,6 +72,8 @@ def _read_entry(status: Figures) -> Figures:
     if not re.fullmatch("[0-9a-f]{64}", status["fingerprint"]):
         raise ValueError("fingerprint")
     entry = {"port": int(status["port"]), "fingerprint": status["fingerprint"]}
+    if "tcpPort" in status:
+        entry["tcpPort"] = int(status["tcpPort"])
     if "address6" in status:
         entry["address6"] = str(ipaddress.IPv6Address(status["address6"]))
     return entry

@@ -20,6 +20,13 @@
     X(FROM_PAGES_BYTES, from_pages_bytes)                                                       \
     X(TO_PAGES, to_pages)                                                                       \
     X(TO_PAGES_BYTES, to_pages_bytes)                                                           \
+    X(TUNNELS, tunnels) /* TCP sessions opened by Python and Node.js clients */ \
+    X(TCP_ACCEPTED, tcp_accepted) /* TCP connections accepted */ \
+    X(TCP_CLOSED, tcp_closed) /* TCP connections closed */ \
+    X(TCP_ERRORS, tcp_errors) /* failures to accept: out of descriptors or memory */ \
+    X(DROP_TCP_LIMIT, drop_tcp_limit) /* TCP connections above a connection limit */ \
+    X(DROP_TCP_TIMEOUT, drop_tcp_timeout) /* TCP connections without a session in time */ \
+    X(DROP_TCP_FRAME, drop_tcp_frame) /* TCP connections closed for an oversized frame */ \
     X(DROP_MALFORMED, drop_malformed)   /* neither STUN nor DTLS, or broken */                  \
     X(DROP_UNKNOWN, drop_unknown)       /* DTLS of no session: it ended, or we restarted */     \
     X(DROP_DENIED, drop_denied) /* connections that [access] refuses */ \

@@ -18,7 +18,7 @@ typedef struct cookie {
     struct in6_addr browser;
     uint16_t port;
     uint16_t issued; /* in units of COOKIE_LIFE_MS */
-    uint32_t unused;
+    uint32_t connection;
     uint64_t proof;
 } cookie;
 _Static_assert(sizeof(cookie) == 32, "no padding");
@@ -76,7 +76,10 @@ static uint64_t prove(const cookie *c)
 static int make_cookie(SSL *connection, unsigned char *out, unsigned *size)
 {
     const web_link *link = SSL_get_app_data(connection);
-    cookie c = {.browser = link->path.browser, .port = link->path.port, .issued = dtls.now};
+    cookie c = {.browser = link->path.browser,
+                .port = link->path.port,
+                .issued = dtls.now,
+                .connection = link->path.connection};
     c.proof = prove(&c);
     memcpy(out, &c, sizeof c);
     *size = sizeof c;
@@ -94,6 +97,7 @@ static int check_cookie(SSL *connection, const unsigned char *in, unsigned size)
         link->path.own = web_any_own(&c.browser);
     link->path.browser = c.browser;
     link->path.port = c.port;
+    link->path.connection = c.connection;
     return 1;
 }
 

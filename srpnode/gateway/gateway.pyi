@@ -6,7 +6,8 @@ def make_certificate() -> bytes: ...
 def start(
     pem: bytes,
     *,
-    port: int,
+    udp_fd: int,
+    tcp_fd: int,
     session_port: int,
     network: int,
     sessions: int,

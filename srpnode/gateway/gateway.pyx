@@ -44,12 +44,14 @@ cdef extern from "relay.h" nogil:
         uint32_t inside
         uint16_t port
         uint16_t probe_port
+        char peer_id[64]
         bint is_local
     void web_relay_set_nodes(const web_node *nodes, uint32_t count)
 
 cdef extern from "loop.h" nogil:
     ctypedef struct web_settings:
-        uint16_t port
+        int udp_fd
+        int tcp_fd
         uint16_t first_port
         uint32_t network
         web_limits limits
@@ -68,13 +70,14 @@ def make_certificate():
     return pem[:size]
 
 
-def start(bytes pem, *, uint16_t port, uint16_t session_port, uint32_t network, uint32_t sessions,
-          uint32_t sessions_per_address, uint32_t sessions_per_prefix,
+def start(bytes pem, *, int udp_fd, int tcp_fd, uint16_t session_port, uint32_t network,
+          uint32_t sessions, uint32_t sessions_per_address, uint32_t sessions_per_prefix,
           uint32_t connections_per_minute, uint32_t bytes_per_second):
-    """Opens the port. Returns the fingerprint of the certificate, 32 bytes. Raises OSError."""
+    """Takes the sockets. Returns the fingerprint of the certificate, 32 bytes. Raises OSError."""
     cdef uint8_t fingerprint[32]
     cdef web_settings settings
-    settings.port = port
+    settings.udp_fd = udp_fd
+    settings.tcp_fd = tcp_fd
     settings.first_port = session_port
     settings.network = network
     settings.limits.sessions = sessions
@@ -110,6 +113,7 @@ def set_nodes(nodes):
         known[count].inside = int.from_bytes(socket.inet_aton(node.inside), "big")
         known[count].port = node.port
         known[count].probe_port = node.probe_port
+        known[count].peer_id = node.peer_id.encode()
         known[count].is_local = node.is_local
         count += 1
     web_relay_set_nodes(known, count)

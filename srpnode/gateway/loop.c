@@ -7,6 +7,8 @@
 #include "counts.h"
 #include "ice.h"
 #include "stun.h"
+#include "tcp.h"
+#include "tunnel.h"
 #include "wire.h"
 
 enum {
@@ -23,7 +25,7 @@ int64_t web_now_ms;
 uint64_t web_count[WEB_COUNTERS];
 
 static struct {
-    int epoll, browsers_fd, wake_fd;
+    int epoll, wake_fd;
     int64_t sctp_ms, sessions_ms; /* last ticks */
 } loop = {.wake_fd = -1};
 
@@ -104,23 +106,30 @@ static void receive_dtls(const web_datagram *datagram)
     }
 }
 
+static void receive_datagram(const web_datagram *d)
+{
+    if (d->size == 0 || d->path.port == 0 || d->size == WEB_DATAGRAM_ROOM)
+        web_count[WEB_DROP_MALFORMED]++;
+    else if (is_srp(d))
+        web_count[WEB_KNOCKS]++;
+    else if (web_is_stun(d->data, d->size))
+        web_ice_receive(d);
+    else
+        receive_dtls(d);
+}
+
+static void receive_frame(const web_datagram *frame)
+{
+    if (!web_tunnel_receive(frame)) receive_datagram(frame);
+}
+
 static void serve_browsers(void)
 {
     web_datagram datagrams[WEB_BATCH];
     uint32_t got = WEB_BATCH;
     for (int batch = 0; batch < BATCHES_MAX && got == WEB_BATCH; batch++) {
         got = web_port_receive(datagrams);
-        for (uint32_t i = 0; i < got; i++) {
-            const web_datagram *d = &datagrams[i];
-            if (d->size == 0 || d->path.port == 0 || d->size == WEB_DATAGRAM_ROOM)
-                web_count[WEB_DROP_MALFORMED]++;
-            else if (is_srp(d))
-                web_count[WEB_KNOCKS]++;
-            else if (web_is_stun(d->data, d->size))
-                web_ice_receive(d);
-            else
-                receive_dtls(d);
-        }
+        for (uint32_t i = 0; i < got; i++) receive_datagram(&datagrams[i]);
     }
 }
 
@@ -141,9 +150,11 @@ int web_start(const web_settings *settings, const char *pem, uint32_t pem_size,
     if (!web_dtls_start(pem, pem_size, fingerprint, secret)) return -EINVAL;
     memcpy(keys, secret, sizeof keys);
     loop.epoll = epoll_create1(EPOLL_CLOEXEC);
-    loop.browsers_fd = web_port_open(settings->port);
-    if (loop.browsers_fd < 0) return loop.browsers_fd;
-    if (loop.epoll < 0 || watch(loop.browsers_fd, BROWSERS) != 0) return -errno;
+    if (loop.epoll < 0 || watch(settings->udp_fd, BROWSERS) != 0) return -errno;
+    int error = web_port_start(settings->udp_fd);
+    if (error == 0 && settings->tcp_fd >= 0)
+        error = web_tcp_start(settings->tcp_fd, loop.epoll, &settings->limits, receive_frame);
+    if (error != 0) return error;
     if (!web_sessions_start(&settings->limits, &keys[0])) return -ENOMEM;
     web_relay_start(&(web_relay_settings){.first_port = settings->first_port,
                                           .network = settings->network,
@@ -162,6 +173,7 @@ static void run_timers(void)
     }
     if (web_now_ms - loop.sessions_ms >= SESSIONS_TICK_MS) {
         web_sessions_tick();
+        web_tcp_tick();
         loop.sessions_ms = web_now_ms;
     }
 }
@@ -180,12 +192,15 @@ void web_serve(int wake_fd, uint32_t timeout_ms)
                 is_woken = true;
             else if (events[i].data.u32 == BROWSERS)
                 serve_browsers();
+            else if (events[i].data.u32 & WEB_TCP_EVENT)
+                web_tcp_serve(events[i].data.u32, events[i].events);
             else
                 web_relay_from_port((uint16_t)events[i].data.u32);
         }
         run_timers();
         web_sessions_sweep();
         web_port_flush();
+        web_tcp_flush();
     }
 }
 
@@ -196,4 +211,5 @@ void web_stop(void)
         web_session_end(session);
     web_sessions_sweep();
     web_port_flush();
+    web_tcp_flush();
 }

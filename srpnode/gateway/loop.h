@@ -6,14 +6,15 @@
 #include "relay.h"
 
 typedef struct web_settings {
-    uint16_t port;       /* for browsers */
+    int udp_fd;          /* bound */
+    int tcp_fd;          /* listening, or -1 */
     uint16_t first_port; /* of the sessions */
     uint32_t network;    /* of the sessions towards the node */
     web_limits limits;
 } web_settings;
 
-/* Opens the port and loads the certificate, once in a process. Returns 0, else -errno; EINVAL: the
- * certificate cannot be used. */
+/* Takes the sockets and loads the certificate, once in a process. Returns 0, else -errno; EINVAL:
+ * the certificate cannot be used. */
 int web_start(const web_settings *settings, const char *pem, uint32_t pem_size,
               uint8_t fingerprint[32]);
 

@@ -13,13 +13,13 @@ typedef struct web_datagram {
     uint32_t size;
 } web_datagram;
 
-/* Opens the port. Returns the descriptor, or -errno. */
-int web_port_open(uint16_t port);
+/* Takes over a bound UDP socket. Returns 0 or -errno. */
+int web_port_start(int fd);
 
 /* Returns how many came, at most WEB_BATCH; 0: none waits. */
 uint32_t web_port_receive(web_datagram *out);
 
-/* Queues a datagram. */
+/* Queues a datagram, on the TCP connection of the path if it has one. */
 void web_port_send(const web_path *to, const void *data, uint32_t size);
 
 /* Sends what is queued. */

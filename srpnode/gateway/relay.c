@@ -11,11 +11,12 @@
 #include "endpoint.h"
 #include "message.h"
 #include "table.h"
+#include "tcp.h"
 #include "wire.h"
 
 enum {
     HEAD = 6, /* of a message: address and port */
-    GREETING_MAX = 1024,
+    GREETING_MAX = 1800,
     LABEL_BYTES = 18, /* port, ticket and proof */
     GREETING = '{',
     CHALLENGE = '?',
@@ -70,7 +71,9 @@ static void send_to_page(web_session *session, place from, const void *data, uin
     memcpy(message + 4, &port, 2);
     memcpy(message + HEAD, data, size);
     const bool is_greeting = from.port == 0 && message[HEAD] == GREETING;
-    if (web_sctp_send(&session->channel, message, HEAD + size, is_greeting)) {
+    if (session->dtls == NULL
+            ? web_tcp_send(session->link.path.connection, message, HEAD + size)
+            : web_sctp_send(&session->channel, message, HEAD + size, is_greeting)) {
         web_count[WEB_TO_PAGES]++;
         web_count[WEB_TO_PAGES_BYTES] += size;
     } else {
@@ -110,7 +113,12 @@ static void greet(web_session *session)
     for (uint32_t i = 0; i < relay.node_count; i++)
         size += snprintf(text + size, sizeof text - (size_t)size, "%s[\"%s\",%u]", i ? "," : "",
                          text_of(relay.nodes[i].address), relay.nodes[i].port);
-    size += snprintf(text + size, sizeof text - (size_t)size, "]}");
+    size += snprintf(text + size, sizeof text - (size_t)size, "],\"peerIds\":[");
+    for (uint32_t i = 0; i < relay.node_count; i++)
+        size += snprintf(text + size, sizeof text - (size_t)size, "%s\"%.64s\"", i ? "," : "",
+                         relay.nodes[i].peer_id);
+    size += snprintf(text + size, sizeof text - (size_t)size, "],\"tcp\":%s}",
+                     session->link.path.connection != 0 ? "true" : "false");
     send_to_page(session, (place){0, 0}, text, (uint32_t)size);
 }
 
@@ -390,6 +398,10 @@ void web_relay_from_port(uint16_t port)
         if (size < 0 && errno == EAGAIN) return;
         if (size <= 0) continue;            /* an ICMP error of an earlier datagram */
         if (source.sin_port == 0) continue; /* to the page it would be a message of ours */
+        if (size > SRP_DATAGRAM_MAX) {
+            web_count[WEB_DROP_MESSAGE]++;
+            continue;
+        }
         const place from = {ntohl(source.sin_addr.s_addr), ntohs(source.sin_port)};
         const web_node *node = find_sending_node(from);
         if (node == NULL) {

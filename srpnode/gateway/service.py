@@ -13,19 +13,18 @@ import time
 from srpnode import __version__
 from srpnode.config.load import Loaded
 from srpnode.config.schema import Config
-from srpnode.daemon import journal, signals, state_dir
+from srpnode.daemon import interfaces, journal, signals, state_dir
 from srpnode.daemon import systemd as service_manager
 from srpnode.daemon.gateway import publish
 from srpnode.daemon.journal import Journal
 from srpnode.errors import OperatorError
-from srpnode.gateway import gateway
+from srpnode.gateway import gateway, ports
 from srpnode.gateway.nodes import Nodes
 from srpnode.gateway.rules import Rules
 
 TURN_MS = 500  # between two status files
 ASK_S = 10.0  # between two questions to the nodes
 FIRST_ANSWERS_S = 2.0  # longest time to wait for them at the start
-OUTSIDE6 = "2606:4700:4700::1111"  # only the route to it is looked up, nothing is sent
 
 
 def run(loaded: Loaded) -> int:
@@ -52,11 +51,30 @@ class Service:
         self._selector = stack.enter_context(selectors.EpollSelector())
         signals.register(self._selector, stack, self._on_signal)
         state_dir.prepare(config.web.state_dir)
-        self._entry = {"port": config.web.port, "fingerprint": _start(config), **_find_ipv6()}
+        udp = stack.enter_context(ports.open_udp(config.web))
+        tcp = self._open_tcp(stack)
+        self._entry = {
+            "port": config.web.port,
+            "tcpPort": tcp.getsockname()[1] if tcp else 0,
+            "fingerprint": _start(config, udp, tcp),
+        }
+        if address6 := interfaces.advertised_ipv6(config.listen[0]) or interfaces.public_ipv6():
+            self._entry["address6"] = address6
         self._rules = Rules(config, log)
         self._nodes = Nodes(config, self._selector, stack)
         stack.callback(gateway.stop)
         stack.callback(self._remove_status)
+
+    def _open_tcp(self, stack: contextlib.ExitStack) -> socket.socket | None:
+        """Only a port that the operator has chosen is worth refusing to start."""
+        try:
+            listener = ports.open_tcp(self._config.web)
+        except OperatorError as error:
+            if self._config.web.tcp_port:
+                raise
+            self._log.write(journal.STUCK, f"no TCP fallback: {error}", source="tcp")
+            return None
+        return stack.enter_context(listener) if listener else None
 
     def _on_signal(self, number: signal.Signals) -> None:
         if number != signal.SIGHUP:
@@ -68,6 +86,8 @@ class Service:
         self._await_nodes()
         self._write_status()
         text = f"srpnode {__version__} serves browsers at UDP port {self._config.web.port}"
+        if self._entry["tcpPort"]:
+            text += f" and TCP port {self._entry['tcpPort']}"
         self._log.write(journal.READY, text)
         service_manager.ready(text)
         while not self._stopping:
@@ -117,8 +137,8 @@ class Service:
             os.unlink(self._config.web.status_file)
 
 
-def _start(config: Config) -> str:
-    """Opens the port; the fingerprint as hexadecimal digits. Raises OperatorError."""
+def _start(config: Config, udp: socket.socket, tcp: socket.socket | None) -> str:
+    """Starts the gateway; the fingerprint as hexadecimal digits. Raises OperatorError."""
     web = config.web
     # Pages know the gateway by the certificate's fingerprint: a damaged file stays as it is.
     path = os.path.join(web.state_dir, "gateway.pem")
@@ -126,7 +146,8 @@ def _start(config: Config) -> str:
     try:
         fingerprint = gateway.start(
             pem,
-            port=web.port,
+            udp_fd=udp.fileno(),
+            tcp_fd=tcp.fileno() if tcp else -1,
             session_port=web.session_port,
             network=int(ipaddress.IPv4Network(web.network).network_address),
             sessions=web.sessions,
@@ -141,23 +162,8 @@ def _start(config: Config) -> str:
 
 
 def _explain(error: OSError, config: Config) -> str:
-    port = config.web.port
     if error.errno == errno.EINVAL:
         path = os.path.join(config.web.state_dir, "gateway.pem")
         remedy = "restore it from a backup, or move it away for a new fingerprint"
         return f"{path}: key and certificate cannot be used; {remedy}"
-    if error.errno == errno.EADDRINUSE:
-        return f"web.port: UDP port {port} is taken; `ss -ulpn` names the process"
-    if error.errno == errno.EAFNOSUPPORT:
-        return "the kernel has no IPv6; start it without ipv6.disable=1"
-    return f"web.port: UDP port {port} cannot be opened: {error.strerror}"
-
-
-def _find_ipv6() -> dict[str, str]:
-    """The public IPv6 address of this machine, if it has one."""
-    with contextlib.suppress(OSError), socket.socket(socket.AF_INET6, socket.SOCK_DGRAM) as probe:
-        probe.connect((OUTSIDE6, 9))
-        address = str(probe.getsockname()[0])
-        if ipaddress.IPv6Address(address).is_global:
-            return {"address6": address}
-    return {}
+    return f"the gateway cannot start: {error.strerror}"

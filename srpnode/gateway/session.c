@@ -8,10 +8,10 @@
 #include "ice.h"
 #include "relay.h"
 #include "table.h"
+#include "tcp.h"
 
 enum {
     PLACES = WEB_SESSIONS_MAX, /* the rest of an id counts the sessions of its place */
-    HANDSHAKE_MS = 10000,
     SILENCE_MS = 30000,
     CHALLENGE_MS = 1000, /* between two */
     RATE_CELLS = 16384,
@@ -49,15 +49,6 @@ bool web_sessions_start(const web_limits *limits, const srp_key *secret)
     srp_buckets_init(&table.connections, table.connection_cells, RATE_CELLS);
     srp_buckets_init(&table.traffic, table.traffic_cells, RATE_CELLS);
     return true;
-}
-
-static uint32_t key_of_address(const web_path *path)
-{
-    return (uint32_t)srp_hash_word(&table.key, web_address_of(path));
-}
-static uint32_t key_of_prefix(const web_path *path)
-{
-    return (uint32_t)srp_hash_word(&table.key, ~web_prefix_of(path));
 }
 
 web_session *web_session_of(uint32_t id)
@@ -110,9 +101,10 @@ static bool allow_connection(const web_path *path)
     const uint32_t most = table.limits.connections_per_minute;
     const srp_rate address = srp_rate_of(most, minute_ns),
                    prefix = srp_rate_of(PREFIX_ADDRESSES * (uint64_t)most, minute_ns);
-    return srp_take(srp_bucket_at(&table.connections, key_of_address(path)), &address, now_ns, 1,
-                    0) &&
-           srp_take(srp_bucket_at(&table.connections, key_of_prefix(path)), &prefix, now_ns, 1, 0);
+    return srp_take(srp_bucket_at(&table.connections, web_address_key(&table.key, path)), &address,
+                    now_ns, 1, 0) &&
+           srp_take(srp_bucket_at(&table.connections, web_prefix_key(&table.key, path)), &prefix,
+                    now_ns, 1, 0);
 }
 
 /* Whether there is room for one more session (counted if not). */
@@ -123,10 +115,11 @@ static bool admit(const web_path *path)
     if (table.count >= most->sessions)
         web_count[WEB_DROP_SESSIONS]++;
     else if (most->per_address != 0 &&
-             srp_tally_get(&table.addresses, key_of_address(path)) >= most->per_address)
+             srp_tally_get(&table.addresses, web_address_key(&table.key, path)) >=
+                 most->per_address)
         web_count[WEB_DROP_ADDRESS]++;
     else if (most->per_prefix != 0 &&
-             srp_tally_get(&table.prefixes, key_of_prefix(path)) >= most->per_prefix)
+             srp_tally_get(&table.prefixes, web_prefix_key(&table.key, path)) >= most->per_prefix)
         web_count[WEB_DROP_PREFIX]++;
     else if (!allow_connection(path))
         web_count[WEB_DROP_RATE]++;
@@ -140,15 +133,15 @@ static void add_path(const web_session *session)
 {
     const web_path *path = &session->link.path;
     srp_index_add(&table.by_path, web_hash_path(&table.key, path), session->id % PLACES);
-    srp_tally_add(&table.addresses, key_of_address(path));
-    srp_tally_add(&table.prefixes, key_of_prefix(path));
+    srp_tally_add(&table.addresses, web_address_key(&table.key, path));
+    srp_tally_add(&table.prefixes, web_prefix_key(&table.key, path));
 }
 static void remove_path(const web_session *session)
 {
     const web_path *path = &session->link.path;
     srp_index_remove(&table.by_path, web_hash_path(&table.key, path), session->id % PLACES);
-    srp_tally_drop(&table.addresses, key_of_address(path));
-    srp_tally_drop(&table.prefixes, key_of_prefix(path));
+    srp_tally_drop(&table.addresses, web_address_key(&table.key, path));
+    srp_tally_drop(&table.prefixes, web_prefix_key(&table.key, path));
 }
 
 static void add(web_session *session)
@@ -164,13 +157,27 @@ static void add(web_session *session)
     if (session->user != 0) srp_index_add(&table.by_user, session->user, place);
 }
 
+web_session *web_session_start(const web_path *path)
+{
+    web_session *session = admit(path) ? calloc(1, sizeof *session) : NULL;
+    if (session == NULL) return NULL;
+    session->link.path = *path;
+    session->endpoint.fd = -1;
+    session->user = web_ice_user(path);
+    session->started_ms = session->heard_ms = web_now_ms;
+    add(session);
+    web_count[WEB_CONNECTIONS]++;
+    return session;
+}
+
 static void remove_session(web_session *session)
 {
     const uint32_t place = session->id % PLACES;
     web_sctp_close(session->id, &session->channel);
     web_relay_close(session);
-    SSL_shutdown(session->dtls);
+    if (session->dtls != NULL) SSL_shutdown(session->dtls);
     SSL_free(session->dtls);
+    web_tcp_close(session->link.path.connection);
     remove_path(session);
     if (session->user != 0) srp_index_remove(&table.by_user, session->user, place);
     table.at[place] = NULL;
@@ -236,7 +243,7 @@ void web_session_greet(const web_datagram *datagram)
         web_session_receive(session, datagram);
         return;
     }
-    if (admit(&link.path)) session = calloc(1, sizeof *session);
+    session = web_session_start(&link.path);
     if (session == NULL) {
         SSL_free(dtls);
         web_ice_refuse(&link.path);
@@ -244,19 +251,15 @@ void web_session_greet(const web_datagram *datagram)
     }
     session->link = link;
     session->dtls = dtls;
-    session->endpoint.fd = -1;
-    session->user = web_ice_user(&link.path);
-    session->started_ms = session->heard_ms = web_now_ms;
     web_dtls_attach(dtls, &session->link);
-    add(session);
-    web_count[WEB_CONNECTIONS]++;
     read_records(session);
 }
 
 bool web_session_allow_bytes(const web_session *session, uint32_t bytes)
 {
     const srp_rate rate = srp_rate_of(table.limits.bytes_per_second, 1000000000);
-    srp_bucket *bucket = srp_bucket_at(&table.traffic, key_of_address(&session->link.path));
+    srp_bucket *bucket =
+        srp_bucket_at(&table.traffic, web_address_key(&table.key, &session->link.path));
     if (srp_take(bucket, &rate, web_now_ms * 1000000, bytes, 0)) return true;
     web_count[WEB_DROP_BANDWIDTH]++;
     return false;
@@ -294,7 +297,7 @@ void web_session_receive(web_session *session, const web_datagram *datagram)
 {
     const int64_t heard_ms = session->heard_ms;
     web_count[WEB_IN_RECORDS]++;
-    if (session->has_ended) return;
+    if (session->has_ended || session->dtls == NULL) return;
     session->heard_ms = 0;
     session->link.received = datagram->data;
     session->link.received_size = datagram->size;
@@ -312,9 +315,10 @@ void web_sessions_tick(void)
         const bool is_open = session->endpoint.fd >= 0;
         web_sctp_shrink(&session->channel);
         if (web_now_ms - session->heard_ms > SILENCE_MS ||
-            (!is_open && web_now_ms - session->started_ms > HANDSHAKE_MS))
+            (!is_open && web_now_ms - session->started_ms > WEB_HANDSHAKE_MS))
             web_session_end(session);
-        else if (!SSL_is_init_finished(session->dtls) && DTLSv1_handle_timeout(session->dtls) < 0)
+        else if (session->dtls != NULL && !SSL_is_init_finished(session->dtls) &&
+                 DTLSv1_handle_timeout(session->dtls) < 0)
             web_session_end(session);
     }
 }

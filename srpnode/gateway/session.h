@@ -8,7 +8,7 @@
 #include "sctp.h"
 #include "port.h"
 
-enum { WEB_SESSIONS_MAX = 16384, WEB_CONTACTS = 96, WEB_NODES_MAX = 16 };
+enum { WEB_SESSIONS_MAX = 16384, WEB_CONTACTS = 96, WEB_NODES_MAX = 16, WEB_HANDSHAKE_MS = 10000 };
 
 /* An endpoint that was introduced to a session. */
 typedef struct web_contact {
@@ -41,7 +41,7 @@ typedef struct web_move {
 typedef struct web_session {
     uint32_t id; /* of its place in the table, and of all sessions that were there */
     web_link link;
-    SSL *dtls;
+    SSL *dtls; /* NULL in a tunnel */
     web_channel channel;
     web_endpoint endpoint;
     web_move move;
@@ -68,6 +68,9 @@ void web_sessions_end_denied(void);
 web_session *web_session_of(uint32_t id);
 web_session *web_session_at(const web_path *path);
 web_session *web_session_of_user(uint64_t user);
+
+/* Starts a session. Returns NULL if a rule or a limit refuses it (counted). */
+web_session *web_session_start(const web_path *path);
 
 /* Answers a ClientHello. */
 void web_session_greet(const web_datagram *datagram);

@@ -31,6 +31,7 @@ CHANNEL_OPEN = 3
 GATEWAY = ("0.0.0.0", 0)
 TIMEOUT_S = 60.0  # a busy machine may take long
 CHECK_S = 0.2
+WINDOW_BYTES = 50_000  # fits into the default receive buffer of the socket
 
 Endpoint = tuple[str, int]
 Datagram = tuple[Endpoint, bytes]
@@ -238,7 +239,7 @@ class Browser:
         elif kind == ABORT:
             raise ConnectionAbortedError("the gateway ended the association")
         if kind in (DATA, FORWARD_TSN) and self.acknowledges:
-            self.send_chunk(SACK, struct.pack("!IIHH", self.seen_tsn, 1 << 20, 0, 0))
+            self.send_chunk(SACK, struct.pack("!IIHH", self.seen_tsn, WINDOW_BYTES, 0, 0))
 
     # --- the socket
 

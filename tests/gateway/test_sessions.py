@@ -6,14 +6,16 @@ from tests.daemon.command import srpnode
 from tests.gateway.browser import GATEWAY, SACK
 from tests.gateway.server import Outside, Page
 from tests.gateway.test_threats import SILENCE_S, await_count, introduced
+from tests.interop.waiting import eventually
 
 __all__ = ["introduced"]
 
 
 def test_a_burst_waits_for_a_page_that_acknowledges_late(gateway, introduced):
     page, outside = introduced
-    outside.send_paced(page.peer.endpoint, [bytes(1400)] * 400 + [b"last"])
-    page.await_data(b"last")
+    outside.send_paced(page.peer.endpoint, [bytes(1400)] * 400)
+    for _ in range(380):  # SCTP abandons what is in flight at a timeout
+        page.await_data(bytes(1400))
     assert gateway.count("drop_slow") == 0
 
 
@@ -59,3 +61,15 @@ def test_sessions_send_from_the_advertised_address(make_gateway):
         page.join()
         page.send(page.await_intro(), b"hello")
         assert outside.await_data(b"hello") == ("127.0.0.77", page.peer.port)
+
+
+def test_the_node_forgets_a_peer_when_its_session_ends(gateway):
+    def sessions():
+        return [peer for peer in gateway.node.ask("peers") if peer["browser"]]
+
+    with Page(gateway.at) as page:
+        page.join()
+        eventually(sessions, "the page at the node")
+        page.dtls.shutdown()
+        page.flush()
+    eventually(lambda: not sessions(), "that the node forgets the page", 20)

@@ -13,6 +13,7 @@ from tests.core import test_tables
 GATEWAY = {
     "stun": ["stun", "digest"],
     "dtls": ["dtls", "digest"],
+    "frames": ["frames"],
     "sctp": ["sctp", "budget"],
     "relay": test_sanitized.TARGETS["message"] + ["wire"],
 }

@@ -1,0 +1,159 @@
+"""The TCP port of the gateway: ICE-TCP for browsers, tunnels for other clients, and limits."""
+
+import contextlib
+import json
+import socket
+import sys
+
+import pytest
+
+from tests.daemon.command import srpnode
+from tests.daemon.node import free_ports
+from tests.gateway.browser import GATEWAY, TIMEOUT_S, stun
+from tests.gateway.server import Outside, Page
+from tests.gateway.test_threats import await_count
+
+
+class Framed(socket.socket):
+    """A TCP connection that is used like a connected UDP socket."""
+
+    def __init__(self, gateway, source="127.0.0.1"):
+        super().__init__()
+        self.settimeout(TIMEOUT_S)
+        self.bind((source, 0))
+        self.connect(gateway)
+
+    def send(self, data):
+        self.sendall(len(data).to_bytes(2) + data)
+
+    def recv(self, _size=0):
+        return self._exactly(int.from_bytes(self._exactly(2)))
+
+    def _exactly(self, size):
+        data = b""
+        while len(data) < size:
+            if not (part := super().recv(size - len(data))):
+                raise ConnectionResetError
+            data += part
+        return data
+
+
+class TcpPage(Page):
+    def __init__(self, gateway):
+        super().__init__(gateway)
+        self.socket.close()
+        self.socket = Framed(gateway)
+
+
+class Tunnel(TcpPage):
+    def dial(self, label=""):
+        self.send(GATEWAY, b"+" + label.encode())
+        self.greeting = json.loads(self.receive()[1])
+        return self.greeting
+
+    def send(self, to, data):
+        self.socket.send(socket.inet_aton(to[0]) + to[1].to_bytes(2) + data)
+
+    def receive(self, timeout_s=TIMEOUT_S):
+        frame = self.read(timeout_s)
+        return (socket.inet_ntoa(frame[:4]), int.from_bytes(frame[4:6])), frame[6:]
+
+
+def assert_closed(connection):
+    with pytest.raises(ConnectionResetError):
+        connection.recv()
+
+
+@pytest.mark.parametrize("kind", [TcpPage, Tunnel])
+def test_a_tcp_client_reaches_introduced_peers_only(gateway, kind):
+    with kind(gateway.at) as client, Outside(("127.0.0.1", gateway.node.ports[0])) as outside:
+        client.join()
+        client.send(outside.socket.getsockname(), b"too early")
+        await_count(gateway, "drop_not_introduced")
+        outside.join()
+        client.send(client.await_intro(), bytes(1421))
+        outside.send(outside.await_data(bytes(1421)), b"back")
+        assert client.await_data(b"back") == outside.peer.endpoint
+    assert client.greeting["tcp"]
+    await_count(gateway, "ended")
+
+
+def test_a_label_moves_an_endpoint_from_tcp_to_udp(gateway):
+    with Tunnel(gateway.at) as tunnel, Page(gateway.at) as page:
+        before = tunnel.dial()
+        assert page.dial(before["label"]) | {"time": 0} == before | {"time": 0, "tcp": False}
+        assert_closed(tunnel.socket)
+
+
+def test_a_slow_reader_loses_whole_frames_and_stalls_nobody(gateway):
+    data = bytes(range(200)) * 7
+    with Tunnel(gateway.at) as slow, Outside(("127.0.0.1", gateway.node.ports[0])) as outside:
+        outside.join()
+        slow.join()
+        slow.await_intro()
+        while not gateway.count("drop_slow"):
+            outside.send_paced(slow.peer.endpoint, [data] * 500)
+        with Tunnel(gateway.at) as other:
+            assert other.dial()["port"]
+        received = [each for each in slow.received(1) if len(each) > 1000]
+    assert len(received) > 700
+    assert set(received) == {data}
+
+
+def test_connections_are_limited_in_number_frame_size_and_handshake_time(make_gateway):
+    gateway = make_gateway(sessions_per_address=1, access='deny_prefixes = ["127.9.0.0/16"]')
+    with contextlib.ExitStack() as stack:
+
+        def connect(source="127.0.0.1"):
+            return stack.enter_context(Framed(gateway.at, source))
+
+        served, refused = connect(), connect()
+        assert_closed(connect())
+        assert_closed(connect("127.9.0.1"))
+        served.send(bytes(6) + b"+")
+        assert served.recv()[6:7] == b"{"
+        refused.send(bytes(6) + b"+")
+        assert refused.recv() == bytes(6) + b"!"
+        http, idle = connect("127.0.0.2"), connect("127.0.0.3")
+        http.sendall(b"GET / HTTP/1.1\r\n\r\n")
+        assert_closed(http)
+        assert_closed(idle)
+        served.send(b"")
+        assert served.recv() == b""
+    reasons = ["tcp_limit", "denied", "address", "tcp_frame", "tcp_timeout"]
+    assert {each: gateway.count(f"drop_{each}") for each in reasons} == dict.fromkeys(reasons, 1)
+
+
+def test_dtls_with_the_ice_user_of_a_tunnel_does_not_disturb_it(gateway):
+    with Tunnel(gateway.at) as tunnel, Page(gateway.at) as other:
+        tunnel.check()
+        tunnel.dial()
+        other.socket.send(stun(tunnel.user))
+        other.socket.send(b"\x17" + bytes(40))
+        await_count(gateway, "in_records")
+        tunnel.socket.send(b"")
+        assert tunnel.read() == b""
+
+
+def test_a_taken_tcp_port_is_an_error_only_if_it_was_chosen(make_gateway):
+    (port,) = free_ports(1)
+    gateway = make_gateway(tcp_port=port)
+    assert gateway.ask("info")[0]["web"]["tcpPort"] == port
+    gateway.end()
+    with socket.create_server(("127.0.0.1", port)), socket.create_server(gateway.at):
+        assert f"TCP port {port} is taken" in srpnode("web", "-c", str(gateway.file)).stderr
+        gateway.configure()
+        gateway.start()
+        assert gateway.ask("info")[0]["web"]["tcpPort"] == 0
+
+
+def test_the_gateway_serves_without_ipv6_sockets(gateway):
+    """A namespace cannot remove the address family, so Python is told that it is missing."""
+    script = "import socket; socket.has_ipv6 = False; from srpnode.cli.main import main; main()"
+    gateway.end()
+    gateway.command = lambda *_: [sys.executable, "-c", script, "web", "-c", str(gateway.file)]
+    gateway.start()
+    with Page(("127.0.0.5", gateway.port)) as page, Tunnel(gateway.at) as tunnel:
+        assert page.dial()["nodes"] == tunnel.dial()["nodes"]
+    with pytest.raises(ConnectionRefusedError):
+        socket.create_connection(("::1", gateway.port))
