@@ -1,5 +1,6 @@
 /** IP addresses, their binary form and their scope. tests/policy/scope.json holds the rules. */
 
+import { toHex } from './bytes.js'
 import { isAddress } from './message.js'
 
 const PORT_MIN = 1024
@@ -89,3 +90,22 @@ export function mayContact({ address, port }, own) {
   if (address === own.address && port === own.port) return false
   return scope === 'public' || scope === scopeOf(own.address)
 }
+
+/**
+ * The canonical text of an address (RFC 5952).
+ * @param {Uint8Array} bytes
+ */
+export function formatAddress(bytes) {
+  if (bytes.length === 4) return bytes.join('.')
+  return new URL(`http://[${toHex(bytes).match(/.{4}/g).join(':')}]`).hostname.slice(1, -1)
+}
+
+/** @param {Endpoint} endpoint */
+export const writeEndpoint = ({ address, port }) =>
+  Uint8Array.of(...parseAddress(address), port >> 8, port & 255)
+
+/** @param {Uint8Array} bytes  an address and a port */
+export const readEndpoint = bytes => ({
+  address: formatAddress(bytes.subarray(0, -2)),
+  port: (bytes.at(-2) << 8) | bytes.at(-1)
+})

@@ -7,8 +7,7 @@ const WAIT_MS = 20_000 // from the first signal to an open channel
 const GATHER_MS = 1000 // for our candidates: they travel with the signal
 const SETTLE_MS = 20 // for others, once a server has told our public endpoint
 const BUFFERED_MAX = 256 * 1024 // datagrams are dropped, not delayed
-const NOTICED_MS = 8000 // after which a dead channel is noticed: what it took is sent again
-const KEPT_MAX = 128
+const DISCONNECTED_MS = 8000 // after which a new connection is more promising
 const RELIABLE_ID = 2 // the channel that is opened in band gets 0 or 1
 const RELIABLE_BUFFERED_MAX = 4_000_000 // session windows keep it far below
 const REFLEXIVE_PRIORITY = 1694498815 // of a candidate that a server told us, as RFC 8445 has it
@@ -18,8 +17,8 @@ let publicAddress = '' // of this machine, as a server told it
 export class Call {
   opened = () => {}
   ended = () => {}
-  received = data => {}
-  lost = datagrams => {} // by a channel that may be dead
+  received = _data => {}
+  changed = () => {} // isConnected has another value
 
   /**
    * @param {string} id  peerId
@@ -38,9 +37,7 @@ export class Call {
     /** @type {import('./signal.js').Signal | null} */
     this.signal = null // our offer or answer
     this.offered = '' // ufrag of the other side's offer
-    /** @type {{ms: number, datagram: Uint8Array}[]} */
-    this.kept = []
-    this.settle = isOpen => {}
+    this.settle = _isOpen => {}
     /** @type {Promise<boolean>} */
     this.settled = new Promise(resolve => {
       this.settle = resolve
@@ -124,10 +121,23 @@ export class Call {
     else channel.onopen = use
   }
 
+  get isConnected() {
+    return this.connection.connectionState === 'connected'
+  }
+
+  /** Whether the other side is a page, but the network keeps us apart. */
+  get isBlocked() {
+    const { connectionState, remoteDescription } = this.connection
+    return !['connected', 'closed'].includes(connectionState) && remoteDescription !== null
+  }
+
   watch() {
     const { connectionState } = this.connection
+    clearTimeout(this.disconnected)
+    this.changed()
     if (connectionState === 'failed') this.ended()
-    else if (connectionState === 'disconnected') this.giveBack()
+    if (connectionState !== 'disconnected') return
+    this.disconnected = setTimeout(() => this.ended(), DISCONNECTED_MS)
   }
 
   /**
@@ -136,12 +146,10 @@ export class Call {
    */
   send(datagram) {
     if (this.channel?.readyState !== 'open') return false
-    this.kept.push({ ms: performance.now(), datagram })
-    if (this.kept.length > KEPT_MAX) this.kept.shift()
     if (this.channel.bufferedAmount <= BUFFERED_MAX) {
       this.channel.send(/** @type {any} */ (datagram))
     }
-    return this.connection.connectionState === 'connected'
+    return this.isConnected
   }
 
   /**
@@ -164,16 +172,8 @@ export class Call {
     return true
   }
 
-  /** Hands back what the channel has taken since it may be dead. */
-  giveBack() {
-    const kept = this.kept.filter(({ ms }) => performance.now() - ms < NOTICED_MS)
-    this.kept = []
-    this.lost(kept.map(({ datagram }) => datagram))
-  }
-
   close() {
     this.settle(false)
-    this.giveBack()
     this.connection.close()
   }
 }

@@ -5,19 +5,19 @@
 import { sha256 } from '@noble/hashes/sha2.js'
 import { concat, randomBytes, toBytes, toHex } from './bytes.js'
 import { BoundedMap } from './limits.js'
-import { JOIN, PING, PONG } from './packet.js'
+import { PING_ID_DIGITS, pad, testedSize } from './mtu.js'
+import { JOIN, PING, PONG, encode } from './packet.js'
+import { METERED, SERVED, describe, readTrailer, writeTrailer } from './pathwire.js'
 import { keyOf } from './peers.js'
 
 const EPOCH_MS = 64_000 // a pingId is good for one to two of them
-const TICK_MS = 1000
 const ANSWER_MS = 1500 // a ping without an answer is repeated
-const MISSED_MAX = 5
+const REORDERING_MS = 100 // by which an uptime may go back without a restart
 const PINGED_MS = 100
 const PARKED_MAX = 64
 const PARKED_MS = 4000
-const STATIC = 31
 const COOKIE_MS = 3_600_000 // a cookie is good for one to two of them
-const NO_COOKIE = 1
+export const NO_COOKIE = 1
 const COOKIES = 1e9
 
 /** @typedef {import('./core.js').Received} Received */
@@ -25,30 +25,12 @@ const COOKIES = 1e9
 /** @typedef {import('./peers.js').Known} Known */
 
 export class Contacts {
-  /**
-   * @param {import('./core.js').Core} core
-   * @param {(Endpoint & {peerId: string})[]} indexed
-   */
-  constructor(core, indexed) {
+  /** @param {import('./core.js').Core} core */
+  constructor(core) {
     this.core = core
     this.secret = randomBytes(32)
-    this.isReady = false
     /** @type {Map<string, {packet: Received, untilMs: number}>} */
     this.parked = new BoundedMap(PARKED_MAX)
-    for (const { address, port, peerId } of indexed) {
-      const peer = core.peers.add({ address, port }, core.clock.now())
-      if (!peer) continue
-      peer.isIndexed = true
-      core.peers.name(peer, peerId)
-    }
-    core.clock.every(TICK_MS, () => this.pingSilent())
-  }
-
-  /** Looks for everybody: at the start, and when the link was lost and is back. */
-  start() {
-    this.isReady = false
-    for (const peer of this.core.peers) this.greet(peer)
-    this.core.joins.joinAll()
   }
 
   // --- pings ---
@@ -147,7 +129,7 @@ export class Contacts {
   onPing(packet) {
     const { json, sender, source } = packet
     if (json.requesterPeerId === this.core.id) return
-    if (sender) this.checkCookie(packet)
+    if (sender && this.checkCookie(packet)) sender.pingedMs = this.core.clock.now()
     if (json.natType && sender) this.welcome(packet)
     else if (json.natType) this.park(packet)
     // The question goes first: whoever has our pong may stream at once. A reference peer takes a
@@ -155,7 +137,8 @@ export class Contacts {
     if (!sender && !json.isProbe && this.allowAsking(source)) {
       this.core.reply(packet, this.question(source))
     }
-    this.core.reply(packet, this.pong(packet))
+    const size = testedSize(packet) === packet.size ? packet.size : 0
+    this.core.reply(packet, pad(encode(this.pong(packet)), size))
   }
 
   /**
@@ -184,14 +167,13 @@ export class Contacts {
     for (const name of ['reflectionId', 'pingId']) if (json[name]) answer[name] = json[name]
     if (json.isReflection) answer.isReflection = true
     else Object.assign(answer, this.natType)
-    if (json.isConnection && json.natType) {
-      answer.isConnection = true
-    } else {
-      Object.assign(answer, source)
-      if (json.isProbe) answer.isProbe = true
-    }
-    const clock = this.cookieFor(source)
-    return { type: PONG, clock, json: answer, packetId: randomBytes(32) }
+    const traits = (core.isMetered ? METERED : 0) | (core.nodes.isReady ? SERVED : 0)
+    const packetId = writeTrailer(traits, core.clock.time())
+    const pong = { type: PONG, clock: this.cookieFor(source), packetId }
+    if (json.isConnection && json.natType)
+      return { ...pong, json: { ...answer, isConnection: true } }
+    if (json.isProbe) answer.isProbe = true
+    return { ...pong, ...describe(source, answer) }
   }
 
   /**
@@ -234,7 +216,7 @@ export class Contacts {
     this.connect(sender, json.natType)
     const subcluster = this.core.ownSubcluster(packet)
     if (subcluster) sender.subclusters.add(subcluster)
-    this.tell(sender)
+    if (subcluster) this.core.paths.onMember(sender)
     if (json.isConnection && json.cacheSummaryHash) {
       this.core.sync.offer(sender, json.cacheSummaryHash)
     }
@@ -243,21 +225,29 @@ export class Contacts {
   /** @param {Received} packet */
   onPong(packet) {
     const { core } = this
-    const { clock, json, source } = packet
+    const { json, source } = packet
     const now = core.clock.now()
     const epoch = Math.floor(now / EPOCH_MS)
-    const isProof = [epoch, epoch - 1].some(each => json.pingId === this.pingId(source, each))
-    if (!isProof || json.responderPeerId === core.id) return core.count('drop_pong_unasked')
+    const { pingId = '', responderPeerId: id } = json
+    const isProof = [epoch, epoch - 1].some(
+      each => pingId.slice(0, PING_ID_DIGITS) === this.pingId(source, each)
+    )
+    if (!isProof || id === core.id) return core.count('drop_pong_unasked')
+    if (!core.nodes.bootstrap.adopt(source, id)) return
     const peer = core.peers.at(source) ?? this.admit(source)
-    if (!peer || !this.claimName(peer, json.responderPeerId)) return
-    const wasSilent = now - peer.provenMs > 2 * core.keepAliveMs && peer.provenMs > 0
-    const hasForgotten = wasSilent || json.uptime < peer.uptime
-    Object.assign(peer, { provenMs: now, missed: 0, uptime: json.uptime ?? 0 })
-    peer.sendsCookie &&= clock === peer.cookie // else it has restarted, or another peer is there now
-    peer.cookie = clock
-    if (peer.isIndexed) this.noteIndexed(peer, hasForgotten)
+    if (!peer) return
+    if (!this.claimName(peer, id)) {
+      // The peer may prefer another of its paths than we do, so we accept packets on both.
+      if (!peer.id && core.paths.isIntroduced(peer, id)) this.noteProof(peer, packet)
+      return
+    }
+    const wasSilent = peer.missed > 0 || now - peer.provenMs > 2 * core.keepAliveMs
+    const isStranger = wasSilent || json.uptime < peer.uptime - REORDERING_MS
+    this.noteProof(peer, packet)
+    core.paths.update(id)
+    if (peer.isIndexed) core.nodes.onPong(peer, packet, isStranger)
     else if (json.natType && json.isConnection) this.connect(peer, json.natType)
-    if (json.cacheSummaryHash) {
+    if (json.cacheSummaryHash && !json.isProbe) {
       // It takes no summaries until it has validated us, too.
       core.clock.after(PINGED_MS, () => core.sync.offer(peer, json.cacheSummaryHash))
     }
@@ -265,19 +255,35 @@ export class Contacts {
   }
 
   /**
-   * A well-known peer answers.
    * @param {Known} peer
-   * @param {boolean} hasForgotten  it was restarted, or was silent for long
+   * @param {Received} pong
    */
-  noteIndexed(peer, hasForgotten) {
-    peer.natType = STATIC
-    this.core.relay.resend()
-    if (!this.isReady) {
-      this.isReady = true
-      this.core.program.ready()
-    } else if (hasForgotten) {
-      this.core.joins.joinAll()
-    }
+  noteProof(peer, pong) {
+    const trailer = readTrailer(pong.packetId)
+    peer.provenMs = this.core.clock.now()
+    peer.uptime = pong.json.uptime ?? 0
+    peer.sendsCookie &&= pong.clock === peer.cookie // else it has restarted, or is another peer
+    peer.cookie = pong.clock
+    peer.traits = trailer?.traits ?? 0
+    peer.clockOffsetMs = trailer ? trailer.timeMs - peer.provenMs : undefined
+    this.core.liveness.onPong(peer)
+    this.core.mtu.onPong(peer, pong)
+  }
+
+  /**
+   * Whether a deadline has not passed on the clock of the peer that sent it (counted if it has).
+   * @param {Known} sender
+   * @param {number} deadlineMs  NaN or undefined: there is none
+   */
+  requireFresh(sender, deadlineMs) {
+    const { clock, liveness } = this.core
+    const isClockKnown = sender.clockOffsetMs !== undefined
+    if (!isClockKnown && sender.sendsCookie) return true // the cookie expires, too
+    const isStale = deadlineMs < (isClockKnown ? clock.now() + sender.clockOffsetMs : clock.time())
+    if (!isStale) return true
+    this.core.count('drop_stale')
+    if (isClockKnown) liveness.checkInUse(sender) // its clock may have been set
+    return false
   }
 
   // --- the table ---
@@ -307,16 +313,21 @@ export class Contacts {
     const holder = this.core.peers.byId.get(id)
     if (holder === peer) return true
     if (peer.isIndexed || holder?.isIndexed) return false
-    const isIntroduced = this.core.joins.isIntroduced(peer, id)
+    const isIntroduced = this.core.paths.isIntroduced(peer, id)
     if (isIntroduced === false) return false
     const isHeld = holder && this.core.isValidated(holder) && holder.missed === 0
-    if (isHeld && holder.isIntroduced === Boolean(isIntroduced)) {
-      if (holder.askedMs <= holder.provenMs) this.ask(holder)
+    const route = this.core.paths.routes.get(id)
+    const isCloser = isHeld && route?.isLocal(peer) && !route.isLocal(holder)
+    if (isHeld && !isCloser && holder.isIntroduced === Boolean(isIntroduced)) {
+      this.core.liveness.checkInUse(holder)
       return false
     }
-    if (holder) this.forget(holder)
-    if (peer.id) this.core.program.left(peer.id)
+    const formerId = peer.id
+    if (isCloser) this.core.peers.unname(holder)
+    else if (holder) this.core.peers.remove(holder)
+    if (formerId) this.core.peers.unname(peer)
     this.core.peers.name(peer, id)
+    if (formerId) this.core.paths.remove(formerId)
     peer.isIntroduced = Boolean(isIntroduced)
     return true
   }
@@ -324,7 +335,8 @@ export class Contacts {
   /** @param {Known} peer */
   forget(peer) {
     this.core.peers.remove(peer)
-    if (peer.id) this.core.program.left(peer.id)
+    if (this.core.paths.routes.has(peer.id)) this.core.paths.update(peer.id)
+    else if (peer.id) this.core.program.left(peer.id)
   }
 
   /**
@@ -333,9 +345,11 @@ export class Contacts {
    * @param {number} natType
    */
   connect(peer, natType) {
-    if (!peer.natType) this.core.clock.after(0, () => this.core.relay.resend())
+    const isNew = !peer.natType
     peer.natType = natType
-    this.core.joins.reach(peer)
+    if (!isNew) return
+    this.core.clock.after(0, () => this.core.program.connected?.())
+    this.core.paths.onConnected(peer)
   }
 
   /**
@@ -347,37 +361,7 @@ export class Contacts {
     if (peer.isIndexed) return
     peer.subclusters.add(subcluster)
     // It takes no streams until it has validated us. Reference peers may never ask for that.
-    if (peer.hasPinged) this.tell(peer)
-    else this.core.clock.after(PINGED_MS, () => this.tell(peer))
-  }
-
-  /**
-   * The program hears of a member.
-   * @param {Known} peer
-   */
-  tell(peer) {
-    const { address, port, natType } = peer
-    for (const subcluster of peer.subclusters) {
-      this.core.program.joined(peer.id, { address, port, natType, isProxied: false }, subcluster)
-    }
-  }
-
-  /** Pings who was not heard for a while, and forgets who does not answer. */
-  pingSilent() {
-    const { core } = this
-    const now = core.clock.now()
-    for (const peer of [...core.peers]) {
-      const isAsked = peer.askedMs > peer.provenMs
-      if (isAsked ? now - peer.askedMs < ANSWER_MS : now - peer.provenMs < core.keepAliveMs * 0.8) {
-        continue
-      }
-      if (isAsked) peer.missed++
-      if (peer.missed > MISSED_MAX && !peer.isIndexed) {
-        this.forget(peer)
-        continue
-      }
-      if (peer.isIndexed) this.greet(peer)
-      this.ask(peer)
-    }
+    if (peer.hasPinged) this.core.paths.onMember(peer)
+    else this.core.clock.after(PINGED_MS, () => this.core.paths.onMember(peer))
   }
 }

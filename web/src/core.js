@@ -2,16 +2,21 @@
  * The protocol of one peer: what a datagram leads to. It has no keys and knows no application.
  *
  * contacts.js has pings and pongs, joins.js introductions and joins, relay.js publishes, streams and
- * queries. sync.js compares caches.
+ * queries. sync.js compares caches. nodes.js watches the bootstrap nodes, paths.js all other peers.
  */
 
 import { Cache } from './cache.js'
 import { isEqual, toHex } from './bytes.js'
 import { Contacts } from './contacts.js'
 import { Joins } from './joins.js'
-import { HAS_SESSIONS, isLeave, onLeave, reportClaim } from './membership.js'
+import { Liveness } from './liveness.js'
+import { Mtu } from './mtu.js'
+import { Nodes } from './nodes.js'
+import { isLeave, onLeave, reportClaim } from './membership.js'
 import { INTRO, JOIN, PING, PONG, PUBLISH, QUERY, STREAM, SYNC, decode, encode } from './packet.js'
+import { Paths } from './paths.js'
 import { Peers } from './peers.js'
+import { Punch } from './punch.js'
 import { Relay } from './relay.js'
 import { Sync } from './sync.js'
 
@@ -20,6 +25,7 @@ const REPLY_FACTOR = 3 // bytes sent back for each byte received (RFC 9000, sect
 
 /** @typedef {{address: string, port: number}} Endpoint */
 /** @typedef {import('./subcluster.js').Place} Place */
+/** @typedef {import('./route.js').PathKind} PathKind */
 
 /**
  * Carries datagrams: gateway.js in a page, udp.js in Node.js.
@@ -34,12 +40,18 @@ const REPLY_FACTOR = 3 // bytes sent back for each byte received (RFC 9000, sect
  * @property {(endpoint: Endpoint) => boolean} isDirect  whether no server stands between us
  * @property {(to?: Endpoint) => Promise<void>} [drained]  waits for room in the send buffer
  * @property {() => void} close
+ * @property {() => void} changed  set by the core: the network of this machine has changed
+ * @property {(entry: import('./parse.js').Bootstrap) => Promise<string[]>} [resolve]  its addresses
+ * @property {(nodes: Endpoint[]) => Promise<boolean>} [discover]  finds our endpoint and NAT type
+ * @property {() => void} [stalled]  called about once a second while no node answers
+ * @property {() => Endpoint[]} [candidates]  our local and IPv6 endpoints
+ * @property {(address: string) => boolean} [isOnLink]  whether an address is in our own subnet
  */
 
 /**
  * A received packet, with what the core knows about its sender.
  * @typedef {import('./packet.js').Packet & {
- *   source: Endpoint, sender?: import('./peers.js').Known, replyBytes: number
+ *   source: Endpoint, sender?: import('./peers.js').Known, size: number, replyBytes: number
  * }} Received
  */
 
@@ -49,6 +61,7 @@ const REPLY_FACTOR = 3 // bytes sent back for each byte received (RFC 9000, sect
  * @property {() => void} ready  a well-known peer answers
  * @property {(id: string, place: Place, subcluster: string) => void} joined
  * @property {(id: string) => void} left
+ * @property {(id: string, kind: PathKind, before: PathKind) => void} [moved]  to another path
  * @property {(id: string, claim: number, subcluster: string) => void} [claimed]  membership.js
  * @property {(packetId: string) => void} [confirmed]  another peer has a packet of ours
  * @property {() => void} [connected]  one more peer takes our packets
@@ -61,12 +74,13 @@ export class Core {
    * @param {object} options
    * @param {string} [options.peerId]
    * @param {Uint8Array} options.clusterId
-   * @param {(Endpoint & {peerId: string})[]} options.indexed  the peers to start from
+   * @param {import('./parse.js').Bootstrap[]} options.indexed  the peers to start from
    * @param {Link} options.link
    * @param {import('./clock.js').Clock} options.clock
    * @param {number} [options.keepAliveMs]
    * @param {number} [options.cacheBytes]
    * @param {number} [options.maxPeers]
+   * @param {boolean} [options.metered]
    * @param {Program} program
    */
   constructor(options, program) {
@@ -75,6 +89,7 @@ export class Core {
     this.link = options.link
     this.clock = options.clock
     this.keepAliveMs = options.keepAliveMs
+    this.isMetered = Boolean(options.metered)
     this.program = program
     /** @type {Map<string, Uint8Array>} */
     this.subclusters = new Map() // ours
@@ -82,12 +97,18 @@ export class Core {
     this.cache = new Cache(options.cacheBytes)
     /** @type {Record<string, number>} */
     this.counters = {}
-    this.contacts = new Contacts(this, options.indexed)
+    this.contacts = new Contacts(this)
+    this.liveness = new Liveness(this)
+    this.mtu = new Mtu(this)
+    this.punch = new Punch(this)
+    this.paths = new Paths(this)
+    this.nodes = new Nodes(this, options.indexed)
     this.joins = new Joins(this)
     this.relay = new Relay(this)
     this.sync = new Sync(this)
     this.link.receive = (from, datagram) => this.receive(from, datagram)
-    this.link.opened = () => this.contacts.start()
+    this.link.opened = () => this.nodes.onOpened()
+    this.link.changed = () => this.nodes.recover()
   }
 
   /**
@@ -122,6 +143,7 @@ export class Core {
     this.subclusters.delete(id)
     this.joins.due.delete(id)
     for (const peer of this.peers) peer.subclusters.delete(id)
+    this.paths.release(id)
   }
 
   /** @param {string} name */
@@ -154,11 +176,14 @@ export class Core {
     const sender = this.peers.at(from)
     packet.source = from
     packet.sender = sender && this.isValidated(sender) ? sender : undefined
+    packet.size = datagram.length // with padding
     packet.replyBytes = REPLY_FACTOR * datagram.length
     const isDirectJoin = packet.type === JOIN && packet.hops <= 1
     if (!packet.sender && packet.type > PONG && !isDirectJoin) {
       return this.count('drop_unvalidated')
     }
+    const isCarried = this.isMetered && (packet.type === PUBLISH || packet.type === INTRO)
+    if (isCarried && !isEqual(packet.clusterId, this.clusterId)) return this.count('drop_metered')
     this.handle(packet)
   }
 
@@ -188,10 +213,10 @@ export class Core {
   /**
    * Answers an unvalidated source, with at most three bytes for each byte received.
    * @param {Received} packet
-   * @param {Partial<import('./packet.js').Packet>} answer
+   * @param {Uint8Array | Partial<import('./packet.js').Packet>} answer
    */
   reply(packet, answer) {
-    const datagram = encode(answer)
+    const datagram = answer instanceof Uint8Array ? answer : encode(answer)
     packet.replyBytes -= datagram.length
     if (!packet.sender && packet.replyBytes < 0) return this.count('drop_reply_budget')
     this.link.send(packet.source, datagram)
@@ -204,7 +229,6 @@ export class Core {
    */
   send(to, packet) {
     const { cookie } = to
-    if ('type' in packet && packet.type === JOIN) packet.usr3 = Uint8Array.of(HAS_SESSIONS)
     this.link.send(to, packet instanceof Uint8Array ? packet : encode({ clock: cookie, ...packet }))
   }
 }

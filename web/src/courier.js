@@ -6,11 +6,14 @@ import { ClosedError, StalledError } from './errors.js'
 import { Message } from './events.js'
 import { report } from './failures.js'
 import { Ledger } from './ledger.js'
+import { checkFit, largestOf } from './mtu.js'
 import { encode } from './packet.js'
 import { hashName, toPayload } from './packing.js'
 import { Roster } from './roster.js'
 
 const QUEUE_BYTES_MAX = 8_000_000 // for one peer
+const FRAME_BYTES_MAX = 1202 // a session frame as a datagram
+const FRAME_OVERHEAD_BYTES = 196
 const BUSY_BYTES = 1_000_000
 
 /** @typedef {import('./subcluster.js').Peer} Peer */
@@ -49,6 +52,7 @@ export class Courier {
     if (room.isClosed) throw new ClosedError('this peer is closed, or this subcluster was left')
     const clock = this.ledger.tick(parent?.clock)
     const packets = room.packer.pack(event, value, { ttlMs, clock, parent: parent?.packetId })
+    checkFit(network.core.mtu.checkNodes(), () => largestOf(packets))
     await network.outbox.add({ event, packer: room.packer, packets, ttlMs }, stored =>
       this.keepOwn(room.packer.openOwn(stored))
     )
@@ -90,9 +94,24 @@ export class Courier {
    */
   async send(peer, event, value, { reliable, timeoutMs }) {
     const message = this.prepare(event, value, reliable)
+    this.checkMtu(peer, message)
     const hasRoom = () => !reliable || this.queuedBytes(peer) < QUEUE_BYTES_MAX
     if ((await this.accept(message, peer, hasRoom, timeoutMs)) !== null) return
     throw new StalledError(`the peer's queue stayed full for ${timeoutMs} ms: emit again later`)
+  }
+
+  /**
+   * @param {Peer} peer
+   * @param {Outgoing} message
+   */
+  checkMtu(peer, { event, record }) {
+    const { paths } = this.network.core
+    paths.use(peer.peerId) // so that an old limit is measured again
+    checkFit(paths.maxDatagram(peer.peerId), () => {
+      if (peer.reliable) return Math.min(FRAME_OVERHEAD_BYTES + record.length, FRAME_BYTES_MAX)
+      const route = this.roster.candidates.get(peer.peerId)?.framer.outbound
+      return largestOf(this.room.packer.pack(event, readRecord(record).payload, { route }))
+    })
   }
 
   /**
@@ -208,6 +227,7 @@ export class Courier {
    */
   transmit(peer, datagram, isReliable) {
     const { core, direct } = this.network
+    core.paths.use(peer.peerId)
     const call = isReliable && direct?.calls.get(peer.peerId)
     if (call && peer.direct && call.sendReliably(datagram)) return
     core.relay.stream(peer.peerId, datagram)

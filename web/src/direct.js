@@ -6,8 +6,9 @@
  * further on: its messages travel along the channels, so it needs no server.
  */
 
+import { isIpv6 } from './address.js'
 import { Call, OPEN_MS } from './call.js'
-import { Bucket } from './limits.js'
+import { BoundedMap, Bucket } from './limits.js'
 import { FIRST_CALLS, Mesh } from './mesh.js'
 import { keyOf } from './peers.js'
 import { Records } from './record.js'
@@ -17,10 +18,13 @@ import { fromHex } from './bytes.js'
 
 const SIGNAL = 'srpnode.js signal'
 const MESH = 'srpnode.js mesh'
+const UNRELIABLE = { reliable: false } // signals have their own retries
 const REPEAT_MS = 700
 const OFFERS = 4
 const CALLS_MAX = 48
 const CALLS_PER_MINUTE = 60
+const REDIAL_MS = 3000 // between two dials of blocked pages
+const REDIAL_MAX_MS = 300_000
 const RENEW_MS = 600_000
 
 /** @typedef {import('./subcluster.js').Peer} Peer */
@@ -35,7 +39,11 @@ export class Direct {
   constructor(network, stun) {
     this.network = network
     this.link = /** @type {import('./gateway.js').GatewayLink} */ (network.link)
-    const gateways = this.link.gateways.map(({ address, port }) => `stun:${address}:${port}`)
+    const gateways = this.link.gateways.flatMap(({ address, address6, port }) =>
+      [address, address6]
+        .filter(Boolean)
+        .map(host => `stun:${isIpv6(host) ? `[${host}]` : host}:${port}`)
+    )
     this.configuration = { iceServers: [{ urls: [...stun, ...gateways] }] }
     this.allowance = new Bucket(CALLS_PER_MINUTE / 60, CALLS_PER_MINUTE)
     this.answers = new Bucket(CALLS_PER_MINUTE / 60, CALLS_PER_MINUTE)
@@ -43,6 +51,14 @@ export class Direct {
     this.calls = new Map() // by peerId
     /** @type {Map<string, {mesh: Mesh, records: Records}>} */
     this.meshes = new Map() // by subcluster
+    /** @type {Map<string, {sinceMs: number, dueMs: number, wasOpen: boolean}>} */
+    this.blocked = new BoundedMap(CALLS_MAX) // pages to dial again, by peerId
+    network.clock.every(REDIAL_MS, () => this.redial())
+    network.clock.every(RENEW_MS, () => this.renewRecords())
+    network.on('#ready', () => {
+      this.renewRecords()
+      for (const page of this.blocked.values()) page.dueMs = 0
+    })
     network.on('#join', peer => this.meet(peer))
     network.on('#leave', peer => this.end(this.calls.get(peer.peerId)))
   }
@@ -86,16 +102,16 @@ export class Direct {
       if (typeof data === 'string') this.takeMesh(id, JSON.parse(data))
       else this.link.receive(call.endpoint, new Uint8Array(data))
     }
-    call.lost = datagrams => {
-      for (const datagram of datagrams) this.link.sendByGateway(call.endpoint, datagram)
-    }
+    call.changed = () => this.network.core.paths.update(id)
     return call
   }
 
   /** @param {Call} call */
   use(call) {
     this.link.routes.set(keyOf(call.endpoint), call)
-    this.tellDirect(call, true)
+    this.blocked.delete(call.id)
+    this.follow(call.id)
+    call.changed()
     // The other side counts on the channel when it hears from us there.
     for (const id of this.network.subclusters.keys()) {
       this.network.core.contacts.greet(call.endpoint, id)
@@ -109,17 +125,48 @@ export class Direct {
     this.calls.delete(call.id)
     for (const [key, route] of this.link.routes) if (route === call) this.link.routes.delete(key)
     for (const { mesh } of this.meshes.values()) mesh.remove(call.id)
-    if (call.channel) this.tellDirect(call, false)
+    if (call.isBlocked) this.noteBlocked(call)
+    call.changed()
     call.close()
   }
 
   /**
-   * @param {Call} call
-   * @param {boolean} isDirect
+   * Keeps the channel to a page that has moved to another gateway.
+   * @param {string} id
    */
-  tellDirect(call, isDirect) {
-    for (const subcluster of this.network.subclusters.values()) {
-      subcluster.peers.get(call.id)?.handOut('#direct', isDirect)
+  follow(id) {
+    const call = this.calls.get(id)
+    const peer = this.network.core.peers.byId.get(id)
+    if (!call?.channel || !peer || keyOf(peer) === keyOf(call.endpoint)) return
+    this.link.routes.delete(keyOf(call.endpoint))
+    call.endpoint = endpointOf(peer)
+    this.link.routes.set(keyOf(peer), call)
+  }
+
+  /**
+   * Plans the next dial after a tenth of the outage so far. The lower peer ID dials.
+   * @param {Call} call
+   */
+  noteBlocked({ id, channel }) {
+    if (id < this.network.peerId) return
+    const now = this.network.clock.now()
+    const { sinceMs = now, wasOpen = channel !== null } = this.blocked.get(id) ?? {}
+    const dueMs = now + Math.min((now - sinceMs) / 10, REDIAL_MAX_MS)
+    this.blocked.set(id, { sinceMs, dueMs, wasOpen })
+  }
+
+  /** Dials one blocked page. A channel that worked and is needed now has no backoff. */
+  redial() {
+    const { clock, core, subclusters } = this.network
+    for (const [id, page] of this.blocked) {
+      const peer = [...subclusters.values()].map(({ peers }) => peers.get(id)).find(Boolean)
+      const route = core.paths.routes.get(id)
+      if (!peer || !route || this.calls.has(id)) continue
+      if (clock.now() < page.dueMs && !(page.wasOpen && core.paths.isInUse(route))) continue
+      this.blocked.delete(id)
+      this.blocked.set(id, page) // the others go first next time
+      this.call(peer).catch(() => core.count('dial_failed'))
+      return
     }
   }
 
@@ -136,7 +183,7 @@ export class Direct {
     if (!call) return
     const signal = await call.offer()
     for (let i = 0; i < OFFERS && call.isWaiting; i++) {
-      await peer.emit(SIGNAL, signal).catch(() => {})
+      await peer.emit(SIGNAL, signal, UNRELIABLE).catch(() => {})
       await new Promise(resolve => setTimeout(resolve, REPEAT_MS))
     }
     if (call.isWaiting) this.end(call) // it is no page
@@ -150,21 +197,21 @@ export class Direct {
   async take(peer, signal) {
     const known = this.calls.get(peer.peerId)
     if (signal.type === 'offer' && known?.offered === signal.ufrag) {
-      if (known.signal) await peer.emit(SIGNAL, known.signal) // the answer was lost
+      if (known.signal) await peer.emit(SIGNAL, known.signal, UNRELIABLE) // the answer was lost
       return
     }
     const description = this.read(signal)
     if (description?.type === 'answer') {
       await known?.accept(description)
-    } else if (description && !known?.channel && peer.peerId < this.network.peerId) {
+    } else if (description && !known?.isConnected && peer.peerId < this.network.peerId) {
       const call = this.open(peer.peerId, peer.place, true)
-      if (call) await peer.emit(SIGNAL, await call.answer(description, signal.ufrag))
+      if (call) await peer.emit(SIGNAL, await call.answer(description, signal.ufrag), UNRELIABLE)
     }
   }
 
   /** @param {any} signal */
   read(signal) {
-    return lengthen(signal, endpoint => this.network.core.joins.allowEndpoint(endpoint, true))
+    return lengthen(signal, endpoint => this.network.core.punch.allowEndpoint(endpoint, true))
   }
 
   // --- the mesh ---
@@ -172,13 +219,13 @@ export class Direct {
   /** @param {import('./subcluster.js').Subcluster} subcluster */
   joinMesh(subcluster) {
     if (this.meshes.has(subcluster.id)) return
-    const { clock } = this.network
     const records = new Records(subcluster)
     const mesh = new Mesh(records.own(), this.host(subcluster, records))
     this.meshes.set(subcluster.id, { mesh, records })
-    clock.every(RENEW_MS, () => {
-      mesh.record = records.own()
-    })
+  }
+
+  renewRecords() {
+    for (const { mesh, records } of this.meshes.values()) mesh.record = records.own()
   }
 
   /**
@@ -199,15 +246,16 @@ export class Direct {
       dial: id => this.call(subcluster.peers.get(id)).catch(() => core.count('dial_failed')),
       connections: () => this.calls.size,
       reaches: id => {
-        const peer = core.peers.byId.get(id)
-        return this.link.channel !== null && subcluster.peers.has(id) && peer?.missed === 0
+        const route = subcluster.peers.has(id) && core.paths.routes.get(id)
+        if (!route || !this.link.channel) return false
+        return route.direct ? !route.direct.missed : route.answersProbes && !route.misses
       },
       send: (id, message) => {
         const text = JSON.stringify({ ...message, subcluster: subcluster.id })
         if (this.calls.get(id)?.say(text)) return
         subcluster.peers
           .get(id)
-          ?.emit(MESH, text)
+          ?.emit(MESH, text, UNRELIABLE)
           .catch(() => {})
       },
       offer: (record, use) => {

@@ -40,6 +40,11 @@ export class TooLargeError extends NetworkError {
   name = 'TooLargeError'
 }
 
+/** Every path drops datagrams of the size that a message needs. */
+export class PathMtuError extends NetworkError {
+  name = 'PathMtuError'
+}
+
 /** An application breaks the rules, or its author has not signed it so. */
 export class BundleError extends NetworkError {
   name = 'BundleError'

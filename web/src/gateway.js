@@ -3,13 +3,19 @@
  * carries what is sent and received there. srpnode/gateway/README.md describes the messages.
  */
 
+import { isIpv6, readEndpoint, writeEndpoint } from './address.js'
 import { drained } from './backpressure.js'
 import { concat, toText } from './bytes.js'
 import { FingerprintError, FullError, NoPeersError, UnreachableError } from './errors.js'
+import { isAddress } from './message.js'
+import { bootstrap } from './parse.js'
 import { keyOf } from './peers.js'
 import { answerOf } from './signal.js'
 
 const DIAL_MS = 10_000
+const STAGGER_MS = 200 // between the dials of two gateways
+const SILENT_MS = 500 // of a connection whose nodes do not answer, before it is replaced
+const TRIAL_MS = 3000 // for the nodes of a new connection to answer
 const RETRY_MS = 1000
 const RETRY_MAX_MS = 4000 // pages are back within 10 s of their server
 const BUFFERED_MAX = 256 * 1024 // datagrams are dropped, not delayed
@@ -26,26 +32,18 @@ const GREETING = 0x7b // "{"
  * @property {string} fingerprint
  * @property {string} [address6]
  * @property {string} label  names our endpoint there when we come back
+ * @property {string} [nodeAddress]  from its last greeting
  */
-
-/** @param {Endpoint} endpoint */
-const writeHead = ({ address, port }) =>
-  Uint8Array.of(...address.split('.').map(Number), port >> 8, port & 255)
-
-/** @param {Uint8Array} message */
-const readHead = message => ({
-  address: message.subarray(0, 4).join('.'),
-  port: (message[4] << 8) | message[5]
-})
 
 /** @implements {Link} */
 export class GatewayLink {
   address = ''
   port = 0
   natType = 0
-  receive = (from, datagram) => {}
+  receive = (_from, _datagram) => {}
   opened = () => {}
-  failed = error => {}
+  changed = () => {}
+  failed = _error => {}
 
   /**
    * @param {import('./network.js').Options} options
@@ -53,10 +51,9 @@ export class GatewayLink {
    */
   constructor({ peers }, clock) {
     /** @type {Gateway[]} */
-    this.gateways = peers
-      .filter(
-        ({ address, web }, i) => web && peers.findIndex(other => other.address === address) === i
-      )
+    this.gateways = bootstrap(peers)
+      .filter(({ web }) => web)
+      .filter(({ address }, i, all) => all.findIndex(other => other.address === address) === i)
       .map(({ address, web }) => ({ address, ...web, label: '' }))
     if (!this.gateways.length) {
       throw new NoPeersError('peers: no server has a gateway for pages: install srpnode-web there')
@@ -67,52 +64,99 @@ export class GatewayLink {
     this.channel = null
     /** @type {Map<string, import('./call.js').Call>} */
     this.routes = new Map() // by endpoint: ways that need no gateway
-    this.keepOpen()
+    /** @type {RTCPeerConnection | null} */
+    this.connection = null // of the channel
+    /** @type {Set<RTCPeerConnection> | null} */
+    this.race = null // dials in progress: the first one that is greeted wins
+    this.greetedMs = -Infinity
+    this.heardMs = -Infinity
+    this.listening = new AbortController()
+    this.watchNetwork()
+    this.startRace()
   }
 
-  /** Dials one gateway after the other, and again whenever a connection is lost. */
-  async keepOpen() {
-    let waitMs = RETRY_MS
-    while (!this.isClosed) {
-      const [gateway] = this.gateways
-      const error = await this.serve(gateway).catch(explainException)
-      this.connection?.close()
-      if (this.isClosed) return
-      if (this.channel) {
-        this.channel = null
-        waitMs = RETRY_MS
-        continue
-      }
-      this.failed(error)
-      this.gateways.push(this.gateways.shift())
-      await this.pause(waitMs * (0.5 + Math.random()))
-      waitMs = Math.min(2 * waitMs, RETRY_MAX_MS)
+  watchNetwork() {
+    const { signal } = this.listening
+    const { connection } = /** @type {any} */ (globalThis.navigator ?? {})
+    const onChange = () => {
+      if (this.race) this.startRace()
+      this.changed()
+    }
+    let type = connection?.type
+    const onEstimate = () => {
+      if (connection.type !== type) onChange() // the event also reports new bandwidth estimates
+      type = connection.type
+    }
+    globalThis.addEventListener?.('online', onChange, { signal })
+    globalThis.addEventListener?.('offline', onChange, { signal })
+    globalThis.document?.addEventListener('resume', onChange, { signal })
+    connection?.addEventListener('change', onEstimate, { signal })
+  }
+
+  /** No node answers. The connection stays in use until another one is open. */
+  stalled() {
+    const now = this.clock.now()
+    if (this.race || now - this.heardMs < SILENT_MS) return
+    if (this.heardMs >= this.greetedMs) this.startRace()
+    else if (now - this.greetedMs > TRIAL_MS && this.gateways.length > 1) {
+      this.gateways.push(this.gateways.shift()) // the gateway runs, but its node does not
+      this.startRace(this.gateways.slice(0, -1))
     }
   }
 
+  /** Dials gateways in parallel. The last one used has a head start, because it keeps our port. */
+  startRace(gateways = this.gateways) {
+    this.endRace()
+    const race = (this.race = new Set())
+    for (const [i, gateway] of gateways.entries()) {
+      this.clock.after(i * STAGGER_MS, () => this.keepDialling(gateway, race))
+    }
+  }
+
+  endRace() {
+    for (const connection of this.race ?? []) if (connection !== this.connection) connection.close()
+    this.race = null
+  }
+
   /**
-   * Waits, but not longer than until the browser is online again.
-   * @param {number} ms
+   * @param {Gateway} gateway
+   * @param {Set<RTCPeerConnection>} race
    */
-  pause(ms) {
-    return new Promise(resolve => {
-      globalThis.addEventListener?.('online', resolve, { once: true })
-      this.clock.after(ms, () => resolve(null))
-    })
+  async keepDialling(gateway, race, waitMs = RETRY_MS) {
+    if (this.race !== race) return
+    let connection, error
+    try {
+      connection = new RTCPeerConnection()
+      race.add(connection)
+      error = await this.serve(gateway, connection)
+    } catch (cause) {
+      error = explainException(cause)
+    }
+    connection?.close()
+    race.delete(connection)
+    if (connection === this.connection && !this.isClosed) {
+      this.connection = this.channel = null
+      if (!this.race || this.heardMs < this.greetedMs) this.startRace()
+    } else if (this.race === race) {
+      this.failed(error)
+      this.clock.after(waitMs * (0.5 + Math.random()), () =>
+        this.keepDialling(gateway, race, Math.min(2 * waitMs, RETRY_MAX_MS))
+      )
+    }
   }
 
   /**
    * Dials a gateway. Returns when the connection has ended, with the reason if it never opened.
    * @param {Gateway} gateway
+   * @param {RTCPeerConnection} connection
    */
-  async serve(gateway) {
-    const connection = (this.connection = new RTCPeerConnection())
+  async serve(gateway, connection) {
     const channel = connection.createDataChannel(gateway.label, {
       ordered: false,
       maxRetransmits: 0
     })
     channel.binaryType = 'arraybuffer'
-    channel.onmessage = ({ data }) => this.take(gateway, channel, new Uint8Array(data))
+    channel.onmessage = ({ data }) => this.take(gateway, connection, channel, new Uint8Array(data))
     let wasConnected = false
     const ended = new Promise(resolve => {
       channel.onclose = resolve
@@ -133,18 +177,26 @@ export class GatewayLink {
   /**
    * Takes a message of the gateway.
    * @param {Gateway} gateway
+   * @param {RTCPeerConnection} connection
    * @param {RTCDataChannel} channel
    * @param {Uint8Array} message
    */
-  take(gateway, channel, message) {
-    const from = readHead(message)
+  take(gateway, connection, channel, message) {
+    const from = readEndpoint(message.subarray(0, HEAD_BYTES))
     const datagram = message.subarray(HEAD_BYTES)
     if (from.port) {
+      this.heardMs = this.clock.now()
+      if (channel === this.channel) this.endRace()
       this.receive(from, datagram)
     } else if (datagram[0] === GREETING) {
       const { address, port, natType, label, time } = JSON.parse(toText(datagram))
-      Object.assign(this, { address, port, natType, channel })
-      gateway.label = label
+      if (!this.race?.has(connection)) return
+      this.connection?.close()
+      Object.assign(this, { address, port, natType, connection, channel })
+      Object.assign(gateway, { label, nodeAddress: address })
+      this.endRace()
+      this.gateways = [gateway, ...this.gateways.filter(other => other !== gateway)]
+      this.greetedMs = this.clock.now()
       this.clock.offsetMs = time - Date.now()
       this.opened()
     } else {
@@ -152,9 +204,18 @@ export class GatewayLink {
     }
   }
 
+  /**
+   * A page cannot query DNS. The browser resolves a gateway's name, and the greeting has the result.
+   * @param {import('./parse.js').Bootstrap} entry
+   */
+  async resolve({ address }) {
+    if (isAddress(address)) return [address]
+    return this.gateways.flatMap(each => (each.address === address && each.nodeAddress) || [])
+  }
+
   /** @param {Endpoint} endpoint */
   isDirect(endpoint) {
-    return this.routes.has(keyOf(endpoint))
+    return this.routes.get(keyOf(endpoint))?.isConnected ?? false
   }
 
   /**
@@ -171,7 +232,8 @@ export class GatewayLink {
    */
   sendByGateway(to, datagram) {
     if (this.channel?.readyState !== 'open' || this.channel.bufferedAmount > BUFFERED_MAX) return
-    this.channel.send(/** @type {any} */ (concat(writeHead(to), datagram)))
+    if (isIpv6(to.address)) return // the gateway's ports are IPv4: such peers are relayed
+    this.channel.send(/** @type {any} */ (concat(writeEndpoint(to), datagram)))
   }
 
   /**
@@ -184,6 +246,8 @@ export class GatewayLink {
 
   close() {
     this.isClosed = true
+    this.listening.abort()
+    this.endRace()
     this.connection?.close()
   }
 }

@@ -134,6 +134,10 @@ class HostedNetwork extends Emitter {
     request('leave', { id: subcluster.id })
   }
 
+  pathTo({ place }) {
+    return place.direct ? 'direct' : 'relay'
+  }
+
   isDirect({ place }) {
     return place.direct
   }
@@ -172,6 +176,7 @@ const subclusterEvents = {
     const peer = subcluster.peers.get(peerId)
     if (!peer) return
     peer.place = { direct }
+    peer.handOut('#path', peer.path)
     peer.handOut('#direct', direct)
   },
   message: (subcluster, data) => subcluster.deliver(toMessage(data)),

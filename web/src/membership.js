@@ -61,5 +61,8 @@ export function onLeave(core, packet) {
   const { sender, subclusterId } = packet
   if (!core.contacts.checkCookie(packet)) return core.count('drop_forged')
   if (subclusterId.length === 32) sender.subclusters.delete(core.ownSubcluster(packet))
-  else if (!sender.isIndexed) core.contacts.forget(sender)
+  else if (!sender.isIndexed) {
+    core.peers.remove(sender)
+    core.paths.remove(sender.id)
+  }
 }

@@ -9,10 +9,9 @@ import { Emitter } from './events.js'
 import { Failures } from './failures.js'
 import { Bucket } from './limits.js'
 import { sendLeave } from './membership.js'
-import { isAddress } from './message.js'
 import { Outbox } from './outbox.js'
 import { Packer } from './packing.js'
-import { milliseconds } from './parse.js'
+import { bootstrap, milliseconds } from './parse.js'
 import { Encryption, checkLength, sodiumReady } from './seal.js'
 import { HELLO, isSessionFrame, writeRefusal } from './session.js'
 import { State, openState } from './state.js'
@@ -36,16 +35,21 @@ const closing = new Set() // networks that still hold their port and their state
 /**
  * An entry of `srpnode info --json`.
  * @typedef {object} Entry
- * @property {string} address
- * @property {number} port
- * @property {string} peerId
+ * @property {string} address  an IP address or a host name
+ * @property {number} [port]
+ * @property {string} [peerId]  pins the node's identity
+ * @property {string} [address6]
  * @property {{port: number, fingerprint: string, address6?: string}} [web]  its gateway for pages
  */
 
 /**
  * @typedef {object} Options
  * @property {Uint8Array} clusterId  32 bytes: the application; Encryption.createClusterId()
- * @property {Entry[]} peers  to start from, as `srpnode info --json` prints them
+ * @property {(Entry | string)[] | Entry | string} peers  bootstrap nodes, as `srpnode info --json`
+ *   prints them; in Node.js also HOST or HOST:PORT
+ * @property {boolean} [metered]  carry no packets of other applications
+ * @property {boolean} [localAddresses]  Node.js: whether peers behind our router learn our private
+ *   address, to connect directly. true by default
  * @property {import('./seal.js').KeyPair} [signingKeys]  sign this peer's events
  * @property {string} [peerId]  64 hex digits; a new one by default
  * @property {string} [state]  keeps identity, outbox and delivered IDs across restarts: a folder in
@@ -59,7 +63,7 @@ const closing = new Set() // networks that still hold their port and their state
  * @property {number} [publishPerMinute]  packets; 900, as many as nodes take
  */
 
-const DEFAULTS = {
+export const DEFAULTS = {
   direct: true,
   keepAliveMs: 30_000,
   cacheBytes: 16_000_000,
@@ -78,7 +82,7 @@ export class Network extends Emitter {
    * @param {Options} options
    * @param {(options: Options, clock: Clock) => import('./core.js').Link} openLink
    */
-  constructor(options, openLink, state = new State()) {
+  constructor(options, openLink, state = new State(), clock = new Clock()) {
     super()
     this.options = options
     this.state = state
@@ -97,7 +101,7 @@ export class Network extends Emitter {
     this.problem = null
     /** @type {import('./direct.js').Direct | null} */
     this.direct = null // channels from page to page
-    this.clock = new Clock()
+    this.clock = clock
     this.queries = new Bucket((0.6 * options.publishPerMinute) / 60, 0.4 * options.publishPerMinute)
     this.burst = new Bucket(SEND_PER_SECOND, BURST)
     this.refusals = new Bucket(REFUSALS_PER_SECOND, REFUSALS_PER_SECOND)
@@ -107,7 +111,12 @@ export class Network extends Emitter {
     this.progressMs = 0 // the last confirmation
     this.outbox = new Outbox(this, options.publishPerMinute)
     this.link = openLink(options, this.clock)
-    const core = { ...options, indexed: options.peers, link: this.link, clock: this.clock }
+    const core = {
+      ...options,
+      indexed: bootstrap(options.peers),
+      link: this.link,
+      clock: this.clock
+    }
     this.core = new Core(core, {
       ready: () => this.becomeReady(),
       joined: (peerId, place, id) => this.subclusters.get(id)?.courier.roster.reach(peerId, place),
@@ -116,6 +125,7 @@ export class Network extends Emitter {
       left: peerId => this.rooms.forEach(room => room.courier.roster.lose(peerId)),
       connected: () => this.outbox.work(),
       confirmed: packetId => this.outbox.confirm(packetId),
+      moved: (peerId, kind, before) => this.changePath(peerId, kind, before),
       received: packet =>
         isSessionFrame(packet) ? this.route(packet) : this.unpack(packet, false),
       answered: packet => this.unpack(packet, this.asked.has(toHex(packet.packetId)))
@@ -307,11 +317,30 @@ export class Network extends Emitter {
   }
 
   /** @param {import('./subcluster.js').Peer} peer */
-  isDirect({ place }) {
-    return !place.isProxied && this.link.isDirect(place)
+  pathTo({ peerId }) {
+    return this.core.paths.routes.get(peerId)?.kind ?? 'relay'
+  }
+
+  /** @param {import('./subcluster.js').Peer} peer */
+  isDirect(peer) {
+    return peer.path !== 'relay'
   }
 
   // --- what the core tells ---
+
+  /**
+   * @param {string} peerId
+   * @param {import('./route.js').PathKind} kind
+   * @param {import('./route.js').PathKind} before
+   */
+  changePath(peerId, kind, before) {
+    this.direct?.follow(peerId)
+    if (kind === before) return
+    for (const { peers } of this.subclusters.values()) {
+      peers.get(peerId)?.handOut('#path', kind)
+      if ([kind, before].includes('relay')) peers.get(peerId)?.handOut('#direct', kind !== 'relay')
+    }
+  }
 
   becomeReady() {
     this.isReady = true
@@ -355,14 +384,14 @@ export class Network extends Emitter {
   }
 }
 
-/** @param {Entry} entry */
-function isEntry(entry) {
-  return (
-    isAddress(entry?.address) &&
-    entry.port > 0 &&
-    entry.port < 65536 &&
-    /^[0-9a-f]{64}$/.test(entry.peerId)
-  )
+/** @param {Options['peers']} peers */
+function checkPeers(peers) {
+  try {
+    if (bootstrap(peers).length) return
+  } catch (cause) {
+    throw new NoPeersError(cause.message, { cause })
+  }
+  throw new NoPeersError('peers: is empty; pass the output of `srpnode info --json`')
 }
 
 /**
@@ -374,9 +403,7 @@ function isEntry(entry) {
 export async function startNetwork(options, openLink, openStorage) {
   await sodiumReady
   checkLength(options.clusterId, 32, 'clusterId')
-  if (!Array.isArray(options.peers) || !options.peers.length || !options.peers.every(isEntry)) {
-    throw new NoPeersError('peers: entries are wanted as `srpnode info --json` prints them')
-  }
+  checkPeers(options.peers)
   if (options.state || 'port' in options) await Promise.all(closing)
   const state = await openState(options.state, openStorage)
   try {

@@ -25,7 +25,17 @@ export class Known {
     this.addedMs = now
     this.provenMs = -Infinity // its last pong
     this.askedMs = -Infinity // our last ping
-    this.missed = 0 // pings without an answer since the last pong
+    this.pingedMs = -Infinity // its last ping with our cookie
+    this.greetedMs = now // our last heartbeat that named subclusters
+    /** @type {{sinceMs: number} | null} */
+    this.check = null // pings that are repeated until it answers
+    this.timeouts = 0 // since the last pong
+    this.missed = 0 // timeouts beyond those that ordinary loss explains
+    this.rttMs = 0
+    this.traits = 0 // from its last pong
+    /** @type {number | undefined} */
+    this.clockOffsetMs = undefined // its wall clock minus our monotonic clock, if its pongs tell
+    this.seesUsAt = '' // our endpoint in the last pong of a bootstrap node
     this.hasPinged = false
     this.cookie = 1 // from its last pong
     this.sendsCookie = false // it sends ours back
@@ -81,6 +91,15 @@ export class Peers {
     if (this.byId.get(peer.id) === peer) this.byId.delete(peer.id)
     peer.id = id
     this.byId.set(id, peer)
+  }
+
+  /**
+   * Takes the peer ID from an endpoint, which stays validated.
+   * @param {Known} peer
+   */
+  unname(peer) {
+    this.byId.delete(peer.id)
+    Object.assign(peer, { id: '', natType: 0, subclusters: new Set() })
   }
 
   /** @param {Known} peer */

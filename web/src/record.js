@@ -22,9 +22,10 @@ const SIZE_MAX = 600 // as JSON: others pass it on
 /** Makes and checks the records of one subcluster. */
 export class Records {
   /** @param {import('./subcluster.js').Subcluster} subcluster */
-  constructor({ network, packer }) {
+  constructor({ network, packer, peers = new Map() }) {
     this.network = network
     this.packer = packer
+    this.members = peers
     /** @type {Map<string, true>} */
     this.accepted = new BoundedMap(ACCEPTED_MAX) // as JSON
   }
@@ -64,9 +65,15 @@ export class Records {
     return isRight
   }
 
-  /** @param {any} record */
+  /**
+   * Pages take the time from their gateways, which may disagree: the clock of any member counts.
+   * @param {any} record
+   */
   isFresh(record) {
-    return Math.abs(this.network.clock.time() - record?.time) < AGE_MAX_MS
+    const { clock, core } = this.network
+    const isFreshAt = timeMs => Math.abs(timeMs - record?.time) < AGE_MAX_MS
+    const timeOf = id => clock.now() + core.peers.byId.get(id)?.clockOffsetMs
+    return isFreshAt(clock.time()) || [...this.members.keys()].map(timeOf).some(isFreshAt)
   }
 
   /** @param {any} record */

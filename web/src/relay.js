@@ -1,18 +1,10 @@
 /** Packets with events: published for all members of a subcluster, or streamed to one peer. */
 
 import { fromHex, randomBytes, toBytes, toHex, toText } from './bytes.js'
+import { NO_COOKIE } from './contacts.js'
 import { BoundedMap, Bucket } from './limits.js'
-import {
-  HOPS_MAX,
-  PUBLISH,
-  QUERY,
-  STREAM,
-  encode,
-  decode,
-  fingerprint,
-  forward,
-  withTtl
-} from './packet.js'
+import { HOPS_MAX, QUERY, decode, fingerprint, forward, withTtl } from './packet.js'
+import { METERED, SERVED } from './pathwire.js'
 import { isSessionFrame } from './session.js'
 
 const SEEN_MAX = 32_768
@@ -30,7 +22,6 @@ const QUESTION_MAX_MS = 2048
 const QUESTION = '1'
 const ANSWER = '2'
 const RECEIPT_SUFFICES = 1 // usr2 of a query
-const NO_COOKIE = 1
 
 /** @typedef {import('./core.js').Received} Received */
 /** @typedef {import('./peers.js').Known} Known */
@@ -89,6 +80,7 @@ export class Relay {
     this.remember(packet)
     this.spreadLast(core.cache.add(packet, true, core.clock.now()))
     for (const peer of receivers) core.send(peer, forward(packet))
+    if (isRetry) core.nodes.check()
     for (const peer of witnesses) {
       const query = this.writeQuery(toHex(packet.packetId))
       this.receipts.set(toHex(query.usr3), toHex(packet.packetId))
@@ -100,11 +92,6 @@ export class Relay {
   isConnected() {
     const { core } = this
     return [...core.peers].some(peer => peer.natType && !peer.missed && core.isValidated(peer))
-  }
-
-  /** The network is back, so the outbox can go on. */
-  resend() {
-    this.core.program.connected?.()
   }
 
   /**
@@ -124,10 +111,14 @@ export class Relay {
    * @param {Received} packet
    * @param {string} subcluster
    */
-  choose({ sender, hops }, subcluster) {
+  choose({ sender, hops, datagram }, subcluster) {
     const { core } = this
     const others = [...core.peers].filter(
-      peer => peer !== sender && peer.natType && !peer.missed && core.isValidated(peer)
+      peer =>
+        peer !== sender &&
+        peer.natType &&
+        core.paths.isUp(peer) &&
+        !(peer.isIndexed && datagram.length > core.mtu.limitOf(peer))
     )
     const indexed = others.filter(peer => peer.isIndexed)
     const members = others.filter(peer => subcluster && peer.subclusters.has(subcluster))
@@ -137,9 +128,10 @@ export class Relay {
     addRandom(chosen, members, fanout)
     const mayCross = !sender || this.foreign.take(core.clock.now())
     if (chosen.size < FANOUT && mayCross) {
+      const unwanted = indexed.length || sender ? METERED | SERVED : METERED
       addRandom(
         chosen,
-        others.filter(peer => !peer.isIndexed),
+        others.filter(peer => !peer.isIndexed && !(peer.traits & unwanted)),
         FANOUT
       )
     }
@@ -166,6 +158,7 @@ export class Relay {
     const { core } = this
     const to = toHex(packet.usr3)
     if (to === core.id) {
+      if (!core.paths.onStream(packet)) return
       if (isSessionFrame(packet) || this.remember(packet)) core.program.received(packet)
       return
     }
@@ -183,11 +176,7 @@ export class Relay {
    * @returns {boolean} false: no way to it is known
    */
   stream(id, datagram) {
-    const { core } = this
-    const peer = core.peers.byId.get(id) ?? core.joins.proxied.get(id)?.proxy
-    if (!peer || !core.isValidated(peer)) return false
-    core.send(peer, datagram)
-    return true
+    return this.core.paths.send(id, datagram)
   }
 
   // --- questions for packets ---
@@ -244,9 +233,10 @@ export class Relay {
     const { core } = this
     const key = toHex(packet.usr3)
     const now = core.clock.now()
-    const isOld = Number(toText(packet.usr1)) < core.clock.time() - QUESTION_MAX_MS
     if (!core.contacts.requireCookie(packet)) return
-    if (isOld || this.questions.has(key) || !packet.sender.questions.take(now)) return
+    const deadlineMs = Number(toText(packet.usr1)) + QUESTION_MAX_MS
+    if (!core.contacts.requireFresh(packet.sender, deadlineMs)) return
+    if (this.questions.has(key) || !packet.sender.questions.take(now)) return
     this.questions.set(key, false)
     const id = toText(packet.message)
       .match(/^\{"packetId":"([0-9a-f]{64})"/i)?.[1]

@@ -99,10 +99,8 @@ export class Roster {
    * @param {Received} packet
    */
   follow(id, packet) {
-    const { core } = this.network
-    const how = { place: '', introducer: packet.sender, subcluster: '', isOver: false }
-    if (!core.peers.byId.has(id) && !core.joins.proxied.has(id)) core.joins.useProxy(id, how)
-    return this.admit(id, { ...packet.source, natType: 0, isProxied: packet.sender.id !== id })
+    const place = this.network.core.paths.follow(id, packet, this.room.id)
+    return place && this.admit(id, place)
   }
 
   /**
@@ -274,7 +272,8 @@ export class Roster {
       end: (reason, isGoodbye) => {
         this.endSession(candidate, reason)
         candidate.hasLeft = isGoodbye
-        if (!isGoodbye) this.consider(candidate)
+        if (isGoodbye) network.core.paths.release(this.room.id, id)
+        else this.consider(candidate)
       }
     })
   }

@@ -11,6 +11,7 @@ export const TIMEOUT_MS = 60_000
 /** @typedef {import('./packing.js').Value} Value */
 /** @typedef {import('./events.js').Message} Message */
 /** @typedef {import('./failures.js').Undelivered} Undelivered */
+/** @typedef {import('./route.js').PathKind} PathKind */
 /** @typedef {{packetId: Uint8Array, clock: number}} Parent  usually a Message */
 /** @typedef {{'#join': Peer, '#leave': Peer, '#undelivered': Undelivered}} MemberEvents */
 
@@ -51,7 +52,7 @@ function readParent({ packetId, clock }) {
 /**
  * Another peer of a subcluster. `on` hears what it streams to us, and #direct: whether a page can
  * be reached without a server now.
- * @extends {Emitter<{'#direct': boolean, '#undelivered': Undelivered}>}
+ * @extends {Emitter<{'#direct': boolean, '#path': PathKind, '#undelivered': Undelivered}>}
  */
 export class Peer extends Emitter {
   /**
@@ -70,6 +71,14 @@ export class Peer extends Emitter {
     this.publicKey = null
     this.capabilities = 0
     this.failures = new Failures()
+  }
+
+  /**
+   * The path in use; #path reports changes. A gateway counts as a relay.
+   * @returns {PathKind}
+   */
+  get path() {
+    return this.subcluster.network.pathTo(this)
   }
 
   /** Whether no server stands between us. */

@@ -5,7 +5,8 @@
 
 import { toBytes, toHex } from './bytes.js'
 import { BoundedMap, Bucket } from './limits.js'
-import { SYNC, TTL_MS, withTtl } from './packet.js'
+import { SYNC, TTL_MS, decode, withTtl } from './packet.js'
+import { METERED } from './pathwire.js'
 import { decodeSummary, encodeSummary, summarize } from './summary.js'
 
 const OFFER_MS = 6000 // between two offers to a peer …
@@ -145,6 +146,8 @@ export class Sync {
   sendPackets(peer, id) {
     const now = this.core.clock.now()
     return (this.core.cache.byId.get(id) ?? []).every(({ datagram, expiresMs }) => {
+      const isMetered = peer.traits & METERED
+      if (isMetered && !peer.subclusters.has(this.core.ownSubcluster(decode(datagram)))) return true
       if (!this.allowPacket(peer)) return false
       this.core.send(peer, withTtl(datagram, expiresMs - now))
       return true

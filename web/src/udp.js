@@ -1,135 +1,210 @@
-/** Datagrams over a UDP socket: srpnode.js in Node.js. */
+/** Datagrams over UDP sockets of both address families: srpnode.js in Node.js. */
 
 import { createSocket } from 'node:dgram'
+import { lookup } from 'node:dns/promises'
 import { once } from 'node:events'
-import { randomBytes, toHex } from './bytes.js'
-import { UnreachableError } from './errors.js'
-import { BoundedMap } from './limits.js'
-import { PING, PONG, decode, encode } from './packet.js'
-import { EMPTY } from './summary.js'
+import { networkInterfaces } from 'node:os'
+import { formatAddress, hasPrefix, isIpv6, parseAddress, scopeOf } from './address.js'
+import { concat } from './bytes.js'
+import { Reflection } from './reflection.js'
 
-const ANSWER_MS = 1024
-const KNOCK_MS = 256
-const RETRY_MS = 512
-const QUESTIONS_MAX = 16
 const RECEIVE_BYTES = 1 << 20
-// NAT types: one bit for each thing known of the mapping and of the firewall.
-const MAPPING_DEPENDENT = 0b00001
-const MAPPING_INDEPENDENT = 0b00011
-const FIREWALLS = [0b00100, 0b01100, 0b11100] // by knocks that arrive: known port, address, anybody
+const WATCH_MS = 500 // Node.js has no event for changes of interfaces
+const ANY = ['0.0.0.0', '::']
+const LOCAL_MAX = 4 // local addresses that we offer
+const NAT64_PREFIX_BYTES = 12
 
 /** @typedef {import('./core.js').Endpoint} Endpoint */
 /** @typedef {import('./core.js').Link} Link */
+/** @typedef {import('./reflection.js').Role} Role */
+/** @typedef {import('node:dgram').Socket} Socket */
 
-/**
- * @param {string} address
- * @param {number} port
- */
-async function openSocket(address, port) {
-  const socket = createSocket({ type: 'udp4', recvBufferSize: RECEIVE_BYTES })
-  socket.bind(port, address)
-  await once(socket, 'listening')
-  return socket
+/** What the link needs of the operating system. A simulation has its own. */
+const SYSTEM = {
+  /**
+   * @param {string} address
+   * @param {number} port
+   */
+  async bind(address, port) {
+    const socket = createSocket({
+      type: isIpv6(address) ? 'udp6' : 'udp4',
+      ipv6Only: isIpv6(address),
+      recvBufferSize: RECEIVE_BYTES
+    })
+    try {
+      await once(socket.bind(port, address), 'listening')
+    } catch (error) {
+      socket.close()
+      throw error
+    }
+    return socket
+  },
+
+  /** @param {string} name */
+  lookup: async name => (await lookup(name, { all: true })).map(({ address }) => address),
+
+  /** @returns {string[]} the addresses of all interfaces, in CIDR notation */
+  interfaces() {
+    try {
+      return Object.values(networkInterfaces()).flatMap(all =>
+        all.flatMap(({ cidr }) => cidr ?? [])
+      )
+    } catch {
+      return [] // a sandbox may forbid netlink
+    }
+  }
 }
 
 /** @implements {Link} */
-class UdpLink {
+export class UdpLink {
   address = ''
   port = 0
   natType = 0 // 0: not known yet
-  receive = (from, datagram) => {}
+  receive = (_from, _datagram) => {}
   opened = () => {}
-  failed = error => {}
+  changed = () => {}
+  failed = _error => {}
 
   /**
    * @param {import('./network.js').Options & {address?: string, port?: number}} options
    * @param {import('./clock.js').Clock} clock
    */
-  constructor({ peers, peerId, address = '0.0.0.0', port = 0 }, clock) {
-    this.peers = peers
-    this.peerId = peerId
-    this.clock = clock
-    this.sockets = []
-    /** @type {Map<string, {answer: (json: object) => void, knocks: number}>} */
-    this.questions = new BoundedMap(QUESTIONS_MAX) // by reflectionId
-    this.open(address, port).catch(error => this.failed(error))
+  constructor({ peerId, address = '::', port = 0, localAddresses = true }, clock, system = SYSTEM) {
+    this.system = system
+    this.bound = address === '::' ? ANY : [address || ANY[0]]
+    this.offersLocal = localAddresses
+    this.isClosed = false
+    /** @type {Partial<Record<Role, Socket>>} */
+    this.ipv4 = {}
+    /** @type {Partial<Record<Role, Socket>>} */
+    this.ipv6 = {}
+    /** @type {Map<string, Promise<string[]>>} */
+    this.lookups = new Map() // in progress, by name
+    this.interfaces = this.readInterfaces()
+    this.reflection = new Reflection(peerId, clock, (...what) => this.send(...what))
+    clock.every(WATCH_MS, () => this.watchInterfaces())
+    this.open(port).catch(error => {
+      this.failed(error)
+      this.failed = () => {} // the silence of the nodes would hide the cause
+    })
+  }
+
+  /** @param {number} port */
+  async open(port) {
+    const [required, optional] = this.bound
+    await this.openFamily(required, port)
+    if (optional) await this.openFamily(optional, port).catch(() => {}) // IPv6 may be off
+    if (!this.isClosed) this.changed()
   }
 
   /**
    * @param {string} address
    * @param {number} port
    */
-  async open(address, port) {
-    this.main = await openSocket(address, port)
-    this.probe = await openSocket(address, 0)
-    this.sockets = [this.main, this.probe]
-    if (this.isClosed) return this.close()
-    this.main.on('message', (datagram, from) => this.take(datagram, from))
-    this.probe.on('message', datagram => this.takeKnock(datagram))
-    for (let waitMs = RETRY_MS; !(await this.reflect()); waitMs += RETRY_MS) {
-      this.failed(new UnreachableError('no given peer answers: does a firewall drop UDP?'))
-      await this.pause(waitMs)
+  async openFamily(address, port) {
+    for (const role of /** @type {Role[]} */ (['main', 'probe'])) {
+      const socket = await this.system.bind(address, role === 'main' ? port : 0)
+      this.socketsFor(address)[role] = socket
+      if (this.isClosed) return this.close()
+      socket.on('message', (datagram, from) => {
+        if (this.reflection.take(datagram, role) || role === 'probe') return
+        if (isIpv6(from.address) && /[%.]/.test(from.address)) return // link-local, or embeds IPv4
+        // slice() of a Buffer is no copy.
+        this.receive({ address: from.address, port: from.port }, new Uint8Array(datagram))
+      })
     }
-    this.opened()
   }
 
-  /** @param {number} ms */
-  pause(ms) {
-    return new Promise(resolve => this.clock.after(ms, () => resolve(null)))
+  /** @param {string} address */
+  socketsFor(address) {
+    return isIpv6(address) ? this.ipv6 : this.ipv4
   }
 
-  // --- our NAT: the draft's STATE_0 and STATE_2 ---
+  // --- our addresses ---
 
-  /** Asks two peers where they see us, and what our firewall lets in. False: they are silent. */
-  async reflect() {
-    const [first, second = first] = this.peers
-    const probed = await this.ask(this.probe, first, { isProbe: true }).answered
-    if (!probed) return false
-    const keys = { probeExternalPort: probed.port }
-    const questions = [first, second].map(peer => this.ask(this.main, peer, keys))
-    const [seen, alsoSeen] = await Promise.all(questions.map(question => question.answered))
-    if (!seen || !alsoSeen) return false
-    await this.pause(KNOCK_MS)
-    const knocks = questions.reduce((sum, question) => sum + question.knocks, 0)
-    const mapping = seen.port === alsoSeen.port ? MAPPING_INDEPENDENT : MAPPING_DEPENDENT
-    this.address = seen.address
-    this.port = seen.port
-    this.natType = mapping | FIREWALLS[Math.min(knocks, 2)]
-    return true
+  /** @param {Endpoint[]} nodes */
+  async discover(nodes) {
+    const mapping = await this.reflection.discover(nodes)
+    if (mapping && Object.entries(mapping).some(([key, value]) => this[key] !== value)) {
+      Object.assign(this, mapping)
+      this.opened()
+    }
+    return mapping !== null
+  }
+
+  readInterfaces() {
+    return this.system
+      .interfaces()
+      .map(cidr => cidr.split('/'))
+      .map(([address, bits]) => ({ address, bits: Number(bits), scope: scopeOf(address) }))
+      .filter(({ scope }) => scope === 'private' || scope === 'public')
+  }
+
+  watchInterfaces() {
+    const before = this.interfaces
+    this.interfaces = this.readInterfaces()
+    if (JSON.stringify(before) !== JSON.stringify(this.interfaces)) this.changed()
+  }
+
+  /** Our private IPv4 endpoints and one public IPv6 endpoint. */
+  candidates() {
+    if (scopeOf(this.address) === 'loopback') return []
+    const isBound = address => this.bound.some(each => each === address || ANY.includes(each))
+    const own = this.interfaces.filter(
+      ({ address }) => isBound(address) && this.socketsFor(address).main
+    )
+    const local = own.filter(({ address, scope }) => !isIpv6(address) && scope === 'private')
+    const ipv6 = own.filter(({ address, scope }) => isIpv6(address) && scope === 'public')
+    return [...local.slice(0, this.offersLocal ? LOCAL_MAX : 0), ...ipv6.slice(0, 1)].map(
+      ({ address }) => ({ address, port: this.socketsFor(address).main.address().port })
+    )
   }
 
   /**
-   * @param {import('node:dgram').Socket} socket
-   * @param {Endpoint} peer
-   * @param {object} keys
+   * Whether an address is a private IPv4 address in the subnet of one of our interfaces.
+   * @param {string} address
    */
-  ask(socket, peer, keys) {
-    const reflectionId = toHex(randomBytes(6))
-    const question = { knocks: 0, answer: json => {}, answered: Promise.resolve(null) }
-    question.answered = new Promise(resolve => {
-      question.answer = resolve
-      this.clock.after(ANSWER_MS, () => resolve(null))
-    })
-    this.questions.set(reflectionId, question)
-    // A peer answers with at most three bytes for each of ours: the summary makes room.
-    const json = {
-      requesterPeerId: this.peerId,
-      cacheSummaryHash: EMPTY,
-      isReflection: true,
-      reflectionId,
-      ...keys
-    }
-    socket.send(encode({ type: PING, json }), peer.port, peer.address)
-    return question
+  isOnLink(address) {
+    if (isIpv6(address) || scopeOf(address) !== 'private') return false
+    const bytes = parseAddress(address)
+    return this.interfaces.some(own => hasPrefix(bytes, parseAddress(own.address), own.bits))
   }
 
-  /** @param {Uint8Array} datagram */
-  takeKnock(datagram) {
-    const packet = decode(datagram)
-    const question = packet?.type === PONG && this.questions.get(packet.json.reflectionId)
-    if (!question) return
-    question.knocks++
-    if (packet.json.isProbe) question.answer(packet.json)
+  // --- names ---
+
+  /** @param {import('./parse.js').Bootstrap} entry */
+  async resolve({ address, address6 }) {
+    const found = parseAddress(address) ? [address] : await this.lookup(address)
+    const all = [...found, address6].map(each => parseAddress(String(each))).filter(Boolean)
+    const addresses = all.map(formatAddress)
+    return addresses.some(isIpv6) ? addresses : [...addresses, ...(await this.translate(addresses))]
+  }
+
+  /**
+   * Entries of one name share a lookup, because Node.js runs only two lookups at a time.
+   * @param {string} name
+   */
+  lookup(name) {
+    if (!this.lookups.has(name)) {
+      this.lookups.set(
+        name,
+        this.system.lookup(name).finally(() => this.lookups.delete(name))
+      )
+    }
+    return this.lookups.get(name)
+  }
+
+  /**
+   * The NAT64 form of public IPv4 addresses, if this machine has only IPv6 (RFC 7050).
+   * @param {string[]} addresses
+   */
+  async translate(addresses) {
+    const wanted = addresses.filter(address => scopeOf(address) === 'public')
+    const isIpv6Only = this.interfaces.every(({ address }) => isIpv6(address))
+    if (!wanted.length || !this.interfaces.length || !isIpv6Only) return []
+    const synthetic = (await this.lookup('ipv4only.arpa').catch(() => [])).find(isIpv6)
+    const prefix = synthetic && parseAddress(synthetic)?.subarray(0, NAT64_PREFIX_BYTES)
+    return prefix ? wanted.map(address => formatAddress(concat(prefix, parseAddress(address)))) : []
   }
 
   // --- datagrams ---
@@ -139,28 +214,19 @@ class UdpLink {
   }
 
   /**
-   * @param {Uint8Array} datagram
-   * @param {Endpoint} from
-   */
-  take(datagram, { address, port }) {
-    const packet = this.natType ? null : decode(datagram)
-    const question = packet?.type === PONG && this.questions.get(packet.json.reflectionId)
-    if (question) question.answer(packet.json)
-    else this.receive({ address, port }, new Uint8Array(datagram)) // slice() of a Buffer is no copy
-  }
-
-  /**
    * @param {Endpoint} to
    * @param {Uint8Array} datagram
+   * @param {Role} [role]
    */
-  send({ address, port }, datagram) {
-    if (!this.isClosed) this.main?.send(datagram, port, address)
+  send({ address, port }, datagram, role = 'main') {
+    this.socketsFor(address)[role]?.send(datagram, port, address)
   }
 
   close() {
-    this.isClosed = true
-    for (const socket of this.sockets) socket.close()
-    this.sockets = []
+    const sockets = [...Object.values(this.ipv4), ...Object.values(this.ipv6)]
+    Object.assign(this, { isClosed: true, ipv4: {}, ipv6: {} })
+    // send() passes its datagram to the kernel in the next tick.
+    process.nextTick(() => sockets.forEach(socket => socket.close()))
   }
 }
 

@@ -1,0 +1,97 @@
+/** Whether an endpoint still answers: heartbeats, and pings that are repeated after a timeout. */
+
+import { NO_COOKIE } from './contacts.js'
+
+export const IN_USE_PROBE_MS = 1000
+export const TIMEOUT_MIN_MS = 250
+const TIMEOUT_MAX_MS = 3000
+const TICK_MS = 1000
+const DOWN_TIMEOUTS = 3
+const GONE_TIMEOUTS = 12
+const GREET_KEEP_ALIVES = 4 // memberships at other peers expire unless a ping names them
+// When a heartbeat is due, in keep-alives.
+const UNSHARED = 0.8
+const LEADING = 0.9
+const FOLLOWING = 1.05
+const PROOF_AGE_MAX = 2.6
+
+/** @typedef {import('./peers.js').Known} Known */
+
+/** @param {Known} peer */
+const timeoutOf = peer => Math.min(Math.max(TIMEOUT_MIN_MS, 2 * peer.rttMs), TIMEOUT_MAX_MS)
+
+export class Liveness {
+  /** @param {import('./core.js').Core} core */
+  constructor(core) {
+    this.core = core
+    core.clock.every(TICK_MS, () => this.sendHeartbeats())
+  }
+
+  /**
+   * Pings an endpoint until it answers or is given up.
+   * @param {Known} peer
+   * @param {boolean} [isAsked]  the caller has sent the first ping
+   */
+  check(peer, isAsked = false) {
+    const { clock, contacts, nodes, paths, peers } = this.core
+    if (peer.check) return
+    const check = (peer.check = { sinceMs: clock.now() })
+    const onTimeout = () => {
+      if (peer.check !== check || peers.at(peer) !== peer) return
+      if (++peer.timeouts >= DOWN_TIMEOUTS) peer.missed++
+      paths.update(peer.id)
+      if (peer.isIndexed ? nodes.onTimeout(peer) : peer.timeouts < GONE_TIMEOUTS) {
+        contacts.ask(peer)
+        clock.after(Math.max(timeoutOf(peer), peer.missed ? IN_USE_PROBE_MS : 0), onTimeout)
+      } else if (peer.isIndexed) peer.check = null
+      else contacts.forget(peer)
+    }
+    if (!isAsked) contacts.ask(peer)
+    clock.after(timeoutOf(peer), onTimeout)
+  }
+
+  /**
+   * Checks an endpoint that traffic depends on, unless it has just answered.
+   * @param {Known} peer
+   */
+  checkInUse(peer) {
+    if (this.core.clock.now() - peer.provenMs >= IN_USE_PROBE_MS) this.check(peer)
+  }
+
+  /** @param {Known} peer */
+  onPong(peer) {
+    if (peer.check) {
+      // A late answer may follow a loss or an outage, so it raises the estimate only gradually.
+      const sampleMs = Math.min(this.core.clock.now() - peer.check.sinceMs, 2 * timeoutOf(peer))
+      peer.rttMs += (sampleMs - peer.rttMs) / 4
+    }
+    Object.assign(peer, { check: null, timeouts: 0, missed: 0 })
+  }
+
+  /**
+   * One heartbeat serves both ends: the end with the lower peer ID sends it. The other end pings
+   * only when the heartbeat is late, or to renew its own validation.
+   * @param {Known} peer
+   */
+  isHeartbeatDue(peer) {
+    const { clock, id, keepAliveMs } = this.core
+    const proofAge = (clock.now() - peer.provenMs) / keepAliveMs
+    if (peer.isIndexed || peer.clockOffsetMs === undefined) return proofAge >= UNSHARED
+    const silence = Math.min(proofAge, (clock.now() - peer.pingedMs) / keepAliveMs)
+    return proofAge >= PROOF_AGE_MAX || silence >= (id < peer.id ? LEADING : FOLLOWING)
+  }
+
+  sendHeartbeats() {
+    const { clock, contacts, keepAliveMs, peers } = this.core
+    for (const peer of peers) {
+      if (peer.check || peer.missed || !this.isHeartbeatDue(peer)) continue
+      if (peer.isIndexed && peer.cookie === NO_COOKIE) contacts.greet(peer) // for reference nodes
+      const isRenewal = clock.now() - peer.greetedMs >= GREET_KEEP_ALIVES * keepAliveMs
+      if (isRenewal) {
+        peer.greetedMs = clock.now()
+        for (const subcluster of peer.subclusters) contacts.greet(peer, subcluster)
+      }
+      this.check(peer, isRenewal && peer.subclusters.size > 0)
+    }
+  }
+}
