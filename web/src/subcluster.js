@@ -93,7 +93,7 @@ export class Peer extends Emitter {
    * @param {Value} value
    * @param {SendOptions} [how]
    */
-  async emit(event, value, how) {
+  async emit(event, value, how = {}) {
     await this.subcluster.courier.send(this, event, value, readSendOptions(how))
   }
 
@@ -136,7 +136,7 @@ export class Subcluster extends Emitter {
    * @param {PublishOptions} [how]
    * @returns {Promise<Uint8Array[]>}
    */
-  async emit(event, value, how) {
+  async emit(event, value, how = {}) {
     const ttlMs = milliseconds(how?.ttlMs, 'ttlMs')
     return this.courier.publish(event, value, {
       ttlMs,
@@ -151,7 +151,7 @@ export class Subcluster extends Emitter {
    * @param {SendOptions} [how]
    * @returns {Promise<number>}
    */
-  async stream(event, value, how) {
+  async stream(event, value, how = {}) {
     return this.courier.broadcast(event, value, readSendOptions(how))
   }
 
