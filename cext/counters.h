@@ -82,6 +82,11 @@
     X(reflections) X(reflections_failed)                                                           \
     X(attempts) X(attempts_direct) X(attempts_proxied) X(proxies_upgraded) X(ports_opened)         \
     X(published) X(unpublished) X(delivered)                                                       \
+    X(network_changes)    /* recoveries from a new address, NAT mapping, outage or suspend */      \
+    X(paths_failed)       /* direct paths that were replaced by a relay */                         \
+    X(paths_narrow)       /* paths whose MTU is too small for a full packet */                     \
+    X(relay_probes)       /* end-to-end probes sent through a relay */                             \
+    X(route_table_full)   /* routes evicted or refused because the table was full */               \
     X(admission_cuts)     /* times that an overload halved the limit of unvalidated sources */
 
 enum srp_counter {

@@ -10,7 +10,7 @@ from pathlib import Path
 HEADERS = ("endpoint", "datagram", "wire", "message", "digest", "table", "peers", "store")
 FOLDER = Path(__file__).parent
 HEAD = """# Written by setup.py: what cext/ defines, and what the core uses of C's library.
-from libc.errno cimport EAGAIN, EEXIST, EHOSTUNREACH, EINVAL, ENOBUFS, ENOENT, ENOSPC
+from libc.errno cimport EAGAIN, EEXIST, EHOSTUNREACH, EINVAL, EMSGSIZE, ENOBUFS, ENOENT, ENOSPC
 from libc.stdint cimport int8_t, int32_t, int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 from libc.string cimport memcmp, memcpy, memset
 

@@ -26,7 +26,9 @@ enum {
     /* connected: valid NAT type, in the live array (INDEXED ones have an array of their own) */
     SRP_PEER_LIVE = 8,
     SRP_PEER_JOINED = 16, /* has joined a subcluster: later ones need an echo (introduce.pxd) */
-    SRP_PEER_SENDS_COOKIE = 32 /* sends our cookie back (validation.pxd) */
+    SRP_PEER_SENDS_COOKIE = 32, /* sends our cookie back (validation.pxd) */
+    SRP_PEER_METERED = 64,      /* takes no packets of other clusters (traits.pxd) */
+    SRP_PEER_SERVED = 128       /* takes them from its bootstrap nodes only */
 };
 
 /* Four cache lines. Received IPv4 datagrams need only the first one. Publishes to the peer also
@@ -64,7 +66,17 @@ typedef struct srp_peer {
     uint8_t sync_pauses;  /* offers of our summary since both summaries were equal */
     uint8_t has_sessions; /* according to its last join (presence.pxd) */
     uint8_t leaves;       /* subclusters that it has left: the next join is no duplicate */
-    uint8_t padding[46];
+    uint8_t retries;      /* repetitions of the unanswered ping */
+
+    int64_t clock_ms;      /* its wall clock minus our monotonic clock */
+    int64_t mtu_due_us;    /* next round of MTU probes (mtu.pxd) */
+    uint32_t mapping;      /* hash of our endpoint as it sees us; 0: unknown */
+    uint16_t max_datagram; /* that its path carries; 0: unknown */
+    uint16_t mtu_best;     /* largest probe that it has answered */
+    uint8_t mtu_round;
+    uint8_t has_traits; /* its pongs tell its clock */
+    uint8_t has_pinged; /* with our cookie, since our last heartbeat was due */
+    uint8_t padding[21];
 } srp_peer;
 
 typedef struct srp_member {

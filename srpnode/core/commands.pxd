@@ -2,11 +2,11 @@
 
 The driver runs them between two batches.
 """
-from libc.stdint cimport int32_t, uint8_t, uint32_t, uint64_t
+from libc.stdint cimport int32_t, uint8_t, uint16_t, uint32_t, uint64_t
 
-from srpnode.core cimport admission, custody, events, ipv6, membership, output, presence, publish
-from srpnode.core cimport query, reflection, srp, stream, subscriptions, validation
-from srpnode.core.state cimport Limits, Packet, Rules, State
+from srpnode.core cimport admission, bootstrap, custody, events, ipv6, membership, output, paths
+from srpnode.core cimport presence, publish, query, srp, state, stream, subscriptions, validation
+from srpnode.core.state cimport Interfaces, Limits, Packet, Rules, State
 
 # Each command has its data, and a result: 0, the named number, or a negative errno.
 cdef enum:
@@ -17,13 +17,16 @@ cdef enum:
     EVENTS = 104                # room for events; number of bytes written
     GAUGES = 105                # Gauges
     GREET = 106                 # Endpoint of a peer that was known before a restart: pings it
-    REFLECT = 107               # none: discovers the NAT again
+    REFLECT = 107               # none: the network has changed
     JOIN = 108                  # cluster id and subcluster id, 64 bytes
     LEAVE = 109                 # the same
     # These send a datagram that the application made. The result is the number of receivers.
     PUBLISH = 110
     STREAM = 111
     QUERY = 112
+    ADD_BOOTSTRAP = 113         # BootstrapNode; replaces any peer with its endpoint or ID
+    REMOVE_BOOTSTRAP = 114      # BootstrapNode
+    INTERFACES = 115            # Interfaces
     HAND_OVER = 120             # a publish whose receipt is wanted; it may be repeated
     DEPART = 121                # none: tells the bootstrap nodes that we stop
 
@@ -31,6 +34,10 @@ cdef enum:
     PEERS_AT_ONCE = 64
     SCAN_AT_ONCE = 1024
     CLUSTERS_SHOWN = 4
+
+ctypedef struct BootstrapNode:
+    srp.Endpoint endpoint
+    uint8_t id[32]
 
 ctypedef struct PeerView:
     srp.Endpoint endpoint
@@ -43,6 +50,8 @@ ctypedef struct PeerView:
     uint8_t nat_type
     uint8_t flags
     uint8_t validated
+    uint8_t is_browser
+    uint16_t max_datagram       # 0: unknown
 
 ctypedef struct PeersQuestion:
     uint32_t next               # 0 at first
@@ -70,6 +79,8 @@ cdef inline void view_peer(const State *s, const srp.Peer *p, PeerView *view) no
     view.uptime_s = p.uptime_s
     view.nat_type = p.nat_type
     view.flags = p.flags
+    view.is_browser = state.is_browser(s, p.endpoint.addr)
+    view.max_datagram = p.max_datagram
     view.validated = validation.is_validated(<State *>s, p)
     view.clusters = 0
     while m != srp.NONE:
@@ -122,11 +133,19 @@ cdef inline int32_t send_own(State *s, uint32_t kind, const uint8_t *data,
     if not membership.read_kept(s, &packet, NULL, at, size):
         return -srp.EINVAL
     output.keep(s, size)
+    if kind != STREAM:
+        bootstrap.check(s, bootstrap.responsive(s, 0))
     if kind == HAND_OVER:
         return custody.hand_over(s, &packet)
     if kind == PUBLISH:
         return publish.publish(s, &packet)
     return stream.stream(s, &packet) if kind == STREAM else query.ask(s, &packet)
+
+cdef inline int32_t configure(State *s, uint32_t kind, BootstrapNode node) noexcept nogil:
+    ipv6.adopt(s, &node.endpoint)
+    if kind == ADD_BOOTSTRAP:
+        return bootstrap.replace(s, node.endpoint, node.id)
+    return bootstrap.remove(s, node.endpoint, node.id)
 
 cdef inline int32_t execute(State *s, uint32_t kind, void *data, uint32_t size) noexcept nogil:
     """Executes one command."""
@@ -145,7 +164,11 @@ cdef inline int32_t execute(State *s, uint32_t kind, void *data, uint32_t size) 
     elif kind == GREET and size == sizeof(srp.Endpoint):
         return greet(s, (<srp.Endpoint *>data)[0])
     elif kind == REFLECT:
-        reflection.start(s)
+        paths.on_network_change(s)
+    elif ADD_BOOTSTRAP <= kind <= REMOVE_BOOTSTRAP and size == sizeof(BootstrapNode):
+        return configure(s, kind, (<BootstrapNode *>data)[0])
+    elif kind == INTERFACES and size == sizeof(Interfaces):
+        s.interfaces = (<Interfaces *>data)[0]
     elif kind == JOIN and size == 64:
         return subscriptions.subscribe(s, <uint8_t *>data, <uint8_t *>data + 32)
     elif kind == LEAVE and size == 64:

@@ -27,6 +27,8 @@ cdef enum:
     PACKET = 19                 # Endpoint of the sender, datagram
     STREAMED = 20               # the same
     ANSWERED = 21               # the same
+    PATH = 22                   # direct u8, Endpoint, peerId
+    NODE = 23                   # u8 (1: this bootstrap node answers), max_datagram u16, peerId
     CLAIMED = 30                # claim u8 (presence.pxd), peerId, subcluster
 
 ctypedef struct Record:
@@ -95,6 +97,19 @@ cdef inline void tell_joined(State *s, srp.Endpoint at, uint8_t nat_type, bint d
 cdef inline void tell_left(State *s, const uint8_t *peer_id) noexcept nogil:
     cdef Record r = begin(LEFT)
     put(s, &r, peer_id, 32)
+
+cdef inline void tell_path(State *s, const uint8_t *peer_id, uint8_t is_direct,
+                           srp.Endpoint at) noexcept nogil:
+    cdef Record r = begin(PATH)
+    add(&r, &is_direct, 1)
+    add(&r, &at, sizeof(srp.Endpoint))
+    put(s, &r, peer_id, 32)
+
+cdef inline void tell_node(State *s, const srp.Peer *p, uint8_t is_up) noexcept nogil:
+    cdef Record r = begin(NODE)
+    add(&r, &is_up, 1)
+    add(&r, &p.max_datagram, 2)
+    put(s, &r, p.id, 32)
 
 cdef inline void tell_packet(State *s, uint8_t kind, Packet *packet) noexcept nogil:
     """Hands a packet to the program.

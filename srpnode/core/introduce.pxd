@@ -1,8 +1,8 @@
 """Introduces validated peers to each other, and sends deferred joins."""
 from libc.stdint cimport int64_t, uint8_t, uint16_t, uint32_t
 
-from srpnode.core cimport counters, membership, output, presence, rate, selection, srp, state
-from srpnode.core cimport validation
+from srpnode.core cimport counters, membership, output, presence, rate, renewal, selection, srp
+from srpnode.core cimport state, validation
 from srpnode.core.state cimport Choice, Deferred, Packet, State
 
 cdef enum:
@@ -173,6 +173,11 @@ cdef inline bint meets_by_pong(const srp.Peer *joiner, const srp.Peer *member) n
     return srp.nat_is_hard(joiner.nat_type) and not srp.nat_is_hard(member.nat_type) \
         and srp.nat_lets_address_in(member.nat_type)
 
+cdef inline bint is_missing(State *s, const Packet *join, const srp.Peer *other) noexcept nogil:
+    """Whether the sender of a renewal lacks a member. It has given up members that are silent."""
+    return not renewal.lists(join, other.id) and membership.has_joined(s, other, join) \
+        and s.now.us - other.last_update_us < s.keep_alive_us * 7 // 6
+
 cdef inline void introduce_to_members(State *s, Packet *join, bint joined_before,
                                       Choice *met) noexcept nogil:
     """Introduces a joiner to members of its subcluster and cluster, and to others if these are few.
@@ -191,10 +196,14 @@ cdef inline void introduce_to_members(State *s, Packet *join, bint joined_before
     start(s, &x, join, False)
     choice.count = 0
     selection.take_members(s, &choice, join, enough_introductions(s, join), met)
-    selection.take_others(s, &choice, OTHERS, met)
+    if not joiner.flags & srp.PEER_METERED:
+        selection.take_others(s, &choice, OTHERS, met)
     for i in range(choice.count):
         other = choice.peer[i]
         is_member = i < choice.members
+        if renewal.is_renewal(join) and not is_missing(s, join, other):
+            selection.add(met, other)
+            continue
         if not is_member and srp.nat_is_hard(joiner.nat_type) and srp.nat_is_hard(other.nat_type):
             continue
         if not validation.are_in_one_scope(s, joiner.endpoint.addr, other.endpoint.addr) \

@@ -8,8 +8,8 @@ relayed join   it comes from another peer. It goes on to members of its cluster.
 from libc.stdint cimport int64_t, uint16_t, uint32_t, uint64_t
 
 from srpnode.core cimport counters, dedup, introduce, ipv6, membership, output, peers, presence
-from srpnode.core cimport publish, punch, rate, selection, srp, state, subscriptions, sync
-from srpnode.core cimport validation
+from srpnode.core cimport publish, punch, rate, renewal, selection, srp, state, subscriptions, sync
+from srpnode.core cimport traits, validation
 from srpnode.core.state cimport Choice, Deferred, Packet, State, Subscription
 
 cdef enum:
@@ -42,7 +42,7 @@ cdef inline uint64_t direct_key(State *s, const Packet *packet) noexcept nogil:
     cdef const srp.Peer *joiner = packet.sender
     cdef uint64_t words[4]
     words[0] = srp.endpoint_hash(&s.peers, packet.source) ^ m.nat_type
-    words[1] = packet.cluster ^ packet.subcluster
+    words[1] = packet.cluster ^ packet.subcluster ^ renewal.is_renewal(packet)
     words[2] = srp.hash(&s.key, m.requester_peer_id, 32)
     if srp.has(m, srp.RENDEZVOUS_REQUESTER_PEER_ID):
         words[1] ^= srp.hash(&s.key, m.rendezvous_requester_peer_id, 32)
@@ -140,6 +140,7 @@ cdef inline void relay_direct(State *s, Packet *packet, const Choice *met) noexc
     selection.take_indexed(s, &choice, met)
     output.copy_packet(&w, packet)
     w.message = packet.message
+    output.set_field(&w, srp.SIG, NULL, 0)  # the filter of a renewal is for us alone
     # With fewer hops it would count as a direct join of ours.
     w.draft.hops = max(packet.frame.hops + 1, <uint32_t>2)
     stamp(s, &w, packet)
@@ -167,13 +168,16 @@ cdef inline void on_direct_join(State *s, Packet *packet) noexcept nogil:
     peers.connect_sender(s, packet)
     if is_news:
         sync.send_members_first(s, p, packet.cluster)
+        if p.flags & srp.PEER_METERED:  # it got no packets while its cluster was unknown
+            sync.offer(s, p)
     if not peers.claim_name(s, p, packet.message.requester_peer_id, False):
         if not p.flags & srp.PEER_INDEXED:
             validation.park_and_ask(s, packet)
         return
     presence.note_own_claim(s, packet)
     if drop_repeated(s, packet):
-        if not srp.has(&packet.message, srp.RENDEZVOUS_REQUESTER_PEER_ID):
+        if not srp.has(&packet.message, srp.RENDEZVOUS_REQUESTER_PEER_ID) \
+                and not renewal.is_renewal(packet):
             ask_for_restart(s, packet)
         return
     p.flags |= srp.PEER_JOINED
@@ -241,6 +245,8 @@ cdef inline void relay_foreign(State *s, Packet *packet) noexcept nogil:
     w.message = m[0]
     w.message.address = s.me.address
     w.message.port = s.me.port
+    if srp.has(m, srp.RENDEZVOUS_DEADLINE):  # receivers read it on our clock
+        w.message.rendezvous_deadline -= <double>traits.skew_ms(s, packet.sender)
     w.draft.field[srp.USR2].len = 0
     w.draft.hops = srp.HOPS_MAX
     if output.write(s, &w):
@@ -299,7 +305,7 @@ cdef inline int64_t work_on_deferred(State *s) noexcept nogil:
 
 # --- receiving ---
 
-cdef inline bint is_valid_join(State *s, const Packet *packet) noexcept nogil:
+cdef inline bint is_valid_join(State *s, Packet *packet) noexcept nogil:
     """Whether a join is complete and not expired (counted if not)."""
     cdef const srp.Message *m = &packet.message
     if packet.cluster == 0:
@@ -308,7 +314,8 @@ cdef inline bint is_valid_join(State *s, const Packet *packet) noexcept nogil:
         state.drop(s, counters.DROP_CLAIM)
     elif srp.is_same_id(m.requester_peer_id, s.me.peer_id):
         state.drop(s, counters.DROP_SELF_NAMED)
-    elif srp.has(m, srp.RENDEZVOUS_DEADLINE) and m.rendezvous_deadline < <double>s.now.wall_ms:
+    elif srp.has(m, srp.RENDEZVOUS_DEADLINE) \
+            and not traits.check_deadline(s, packet, m.rendezvous_deadline):
         state.drop(s, counters.DROP_STALE)
     else:
         return True

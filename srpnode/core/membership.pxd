@@ -5,7 +5,7 @@ introductions, but only for subclusters that it has joined itself.
 """
 from libc.stdint cimport uint8_t, uint32_t, uint64_t
 
-from srpnode.core cimport counters, events, srp
+from srpnode.core cimport counters, events, routes, srp
 from srpnode.core.state cimport Names, Packet, State, Subscription
 
 cdef enum:
@@ -108,7 +108,7 @@ cdef inline void tell(State *s, srp.Peer *p, const Subscription *own) noexcept n
     srp.copy_id(names.peer_id, p.id)
     srp.copy_id(names.cluster_id, own.cluster_id)
     srp.copy_id(names.subcluster_id, own.subcluster_id)
-    events.tell_joined(s, p.endpoint, p.nat_type, True, &names)
+    events.tell_joined(s, p.endpoint, p.nat_type, routes.note_member(s, p, own), &names)
 
 cdef inline void tell_all(State *s, srp.Peer *p) noexcept nogil:
     """Tells the application of a member that has its name back."""
@@ -127,3 +127,13 @@ cdef inline void note_member(State *s, srp.Peer *p, const Subscription *own) noe
         tell(s, p, own)
     add(s, p, own.cluster, own.cluster_id, 32)
     add(s, p, own.subcluster, own.subcluster_id, 32)
+
+cdef inline bint is_own_cluster(const State *s, const Packet *packet) noexcept nogil:
+    cdef uint32_t i
+    for i in range(s.subscriptions.capacity):
+        if s.subscriptions.item[i].used and s.subscriptions.item[i].cluster == packet.cluster:
+            return True
+    return False
+
+cdef inline bint is_unwanted(const State *s, const Packet *packet) noexcept nogil:
+    return s.me.is_metered and not is_own_cluster(s, packet)

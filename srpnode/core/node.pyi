@@ -14,6 +14,9 @@ LEAVE: int
 PUBLISH: int
 STREAM: int
 QUERY: int
+ADD_BOOTSTRAP: int
+REMOVE_BOOTSTRAP: int
+INTERFACES: int
 HAND_OVER: int
 DEPART: int
 PEERS_BYTES: int
@@ -49,6 +52,8 @@ class Node:
 def pack_limits(**limits: int | bool) -> bytes: ...
 def pack_address(text: str) -> bytes: ...
 def pack_endpoint(text: str, port: int) -> bytes: ...
+def pack_bootstrap(address: str, port: int, peer_id: bytes) -> bytes: ...
+def pack_interfaces(port: int, subnets: Sequence[tuple[str, int]], address6: str = "") -> bytes: ...
 def pack_rules(
     prefixes: Sequence[Rule] = (),
     default_allow: bool = True,

@@ -12,11 +12,11 @@ call the system: all memory is allocated at construction, and random numbers com
 """
 from libc.stdint cimport int32_t, int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 
-from srpnode.core cimport admission, commands, counters, events, ipv6, join, output, peers, ping
-from srpnode.core cimport publish, punch, receive, reflection, selection, srp, state, subscriptions
-from srpnode.core cimport sync
-from srpnode.core.state cimport Attempt, Deferred, Limits, Packet, Parked, Prefetch, Proxied, Rules
-from srpnode.core.state cimport State, Subscription, SyncJob
+from srpnode.core cimport admission, bootstrap, commands, counters, events, ipv6, join, output
+from srpnode.core cimport paths, ping, publish, punch, receive, reflection, selection, srp, state
+from srpnode.core cimport subscriptions, sync
+from srpnode.core.state cimport Attempt, Deferred, Interfaces, Limits, Packet, Parked, Prefetch
+from srpnode.core.state cimport Route, Rules, State, Subscription, SyncJob
 
 from srpnode.core import addresses
 
@@ -54,7 +54,7 @@ cdef dict SIZES = {
     "event_bytes": (65536, 2048, 1 << 30),
     "queue_bytes": (0, 0, 1 << 31),
     "attempts": (0, 0, 65536),
-    "subclusters": (0, 0, 65536),
+    "subclusters": (0, 0, 64),  # a route has one bit for each
     "unsent": (0, 0, 65536),
 }
 
@@ -121,7 +121,10 @@ cdef size_t lay_out(State *s, const Sizes *n, uint8_t *memory, bint place) noexc
     s.events.data = <uint8_t *>take(&at, n.event_bytes)
     s.punch.capacity = n.attempts
     s.punch.attempt = <Attempt *>take(&at, sizeof(Attempt) * <size_t>n.attempts)
-    s.punch.proxied = <Proxied *>take(&at, sizeof(Proxied) * <size_t>n.attempts)
+    s.routing.capacity = capacity if n.attempts != 0 else 0
+    s.routing.route = <Route *>take(&at, sizeof(Route) * <size_t>s.routing.capacity)
+    s.routing.by_id.count = srp.index_cells(s.routing.capacity)
+    s.routing.by_id.cells = <uint64_t *>take(&at, sizeof(uint64_t) * s.routing.by_id.count)
     s.subscriptions.capacity = n.subclusters
     s.subscriptions.item = <Subscription *>take(&at, sizeof(Subscription) * <size_t>n.subclusters)
     s.publish.unsent_capacity = n.unsent
@@ -160,9 +163,12 @@ cdef void run(State *s, uint32_t task, Work work) noexcept nogil:
 
 
 cdef void run_tasks(State *s) noexcept nogil:
+    paths.notice_resume(s)
     run(s, state.HEARTBEATS, ping.send_heartbeats)
     run(s, state.REFLECT, reflection.work_on_reflection)
     run(s, state.ATTEMPTS, punch.work_on_attempts)
+    run(s, state.BOOTSTRAP, bootstrap.watch_nodes)
+    run(s, state.PATHS, paths.tend_routes)
     run(s, state.JOINS, subscriptions.send_joins)
     run(s, state.DELIVER_STORED, publish.deliver_stored)
     run(s, state.RESEND, publish.resend_unsent)
@@ -233,7 +239,7 @@ cdef class Node:
                   uint16_t probe_port=0, uint8_t nat_type=srp.NAT_UNRESTRICTED,
                   double keep_alive=30.0, int64_t mono_us=0, int64_t wall_ms=0,
                   indexed_peers=(), bint for_program=False, uint32_t cache_ttl=21600,
-                  bytes rules=b"", tuple browsers=(0, 0), **limits):
+                  bytes rules=b"", tuple browsers=(0, 0), bint metered=False, **limits):
         cdef State *s
         cdef State measured
         cdef Sizes n
@@ -262,6 +268,7 @@ cdef class Node:
         s.me.port = port
         s.me.probe_port = probe_port
         s.me.nat_type = nat_type
+        s.me.is_metered = metered
         s.me.browsers, s.me.browsers_mask = browsers
         s.reflection.wanted = nat_type == srp.NAT_UNKNOWN
         s.keep_alive_us = <int64_t>(keep_alive * 1e6)
@@ -283,7 +290,7 @@ cdef class Node:
         if len(peer_id) != 32:
             raise ValueError("a peer_id is 32 bytes")
         if peer_id != self.state.me.peer_id[:32] \
-                and not peers.add_configured(self.state, at, peer_id):
+                and bootstrap.add(self.state, at, peer_id) == NULL:
             raise ValueError(
                 "two peers with one address and port, or one peer_id: " + peer_id.hex())
         return 0
@@ -386,6 +393,9 @@ LEAVE = commands.LEAVE
 PUBLISH = commands.PUBLISH
 STREAM = commands.STREAM
 QUERY = commands.QUERY
+ADD_BOOTSTRAP = commands.ADD_BOOTSTRAP
+REMOVE_BOOTSTRAP = commands.REMOVE_BOOTSTRAP
+INTERFACES = commands.INTERFACES
 HAND_OVER = commands.HAND_OVER
 DEPART = commands.DEPART
 PEERS_BYTES = sizeof(commands.PeersQuestion)
@@ -460,6 +470,26 @@ def pack_endpoint(text, uint16_t port):
     return (<char *>&at)[:sizeof(at)]
 
 
+def pack_bootstrap(address, uint16_t port, bytes peer_id):
+    """The data of an ADD_BOOTSTRAP or REMOVE_BOOTSTRAP command."""
+    check_range("bytes of a peer ID", len(peer_id), 32, 32)
+    return pack_endpoint(address, port) + peer_id
+
+
+def pack_interfaces(uint16_t port, subnets, str address6=""):
+    """The data of an INTERFACES command. subnets: our (IPv4 address, prefix length), best first"""
+    cdef Interfaces own
+    srp.memset(&own, 0, sizeof(own))
+    own.port = port
+    for address, length in subnets[:state.SUBNETS]:
+        own.addr[own.subnets] = address_number(address)
+        own.mask[own.subnets] = (0xffffffff << (32 - length)) & 0xffffffff
+        own.subnets += 1
+    if address6:
+        own.ipv6 = endpoint_of(address6, port)
+    return (<char *>&own)[:sizeof(own)]
+
+
 def pack_rules(prefixes=(), bint default_allow=True, clusters=(), bint clusters_allow=False):
     """The data of a RULES command.
 
@@ -511,6 +541,8 @@ def unpack_peers(data):
             "distance": None if v.distance_ms == srp.DISTANCE_UNKNOWN else v.distance_ms,
             "age": v.age_ms / 1000,
             "uptime": v.uptime_s,
+            "path": "gateway" if v.is_browser else addresses.path_to(address),
+            "maxDatagram": v.max_datagram or None,
             "clusters": [(<const char *>v.cluster[j])[:8].hex()
                          for j in range(min(v.clusters, commands.CLUSTERS_SHOWN))],
         })
@@ -548,6 +580,10 @@ cdef tuple unpack_event(int kind, bytes body):
         return "leave", body
     if kind == events.CLAIMED:
         return "claim", body[1:33], body[33:], body[0]
+    if kind == events.PATH:
+        return "path", body[1 + size:], bool(body[0]), read_endpoint(at + 1)
+    if kind == events.NODE:
+        return "node", body[3:], bool(body[0]), int.from_bytes(body[1:3], "little")
     if kind in PACKET_EVENTS:
         return PACKET_EVENTS[kind], body[size:], read_endpoint(at)
     if kind == events.JOINED:
@@ -571,6 +607,7 @@ def unpack_events(data):
     whether it reached our probe socket);
     ("join", peer_id, cluster, subcluster, nat_type, direct, endpoint); ("leave", peer_id);
     ("claim", peer_id, subcluster, claim), see presence.pxd;
+    ("path", peer_id, direct, endpoint); ("node", peer_id, answers, max_datagram or 0);
     ("packet", datagram, endpoint) with where it came from, likewise "stream" and "answer".
     """
     cdef bytes copy = bytes(data)

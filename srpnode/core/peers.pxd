@@ -1,8 +1,8 @@
 """The table of peers: admits endpoints, connects peers and assigns peerIds."""
 from libc.stdint cimport int64_t, uint8_t, uint32_t
 
-from srpnode.core cimport counters, events, membership, punch, rate, srp, state, validation
-from srpnode.core.state cimport Packet, State
+from srpnode.core cimport counters, events, membership, punch, rate, routes, srp, state, validation
+from srpnode.core.state cimport Packet, Route, State
 
 cdef enum:
     YIELD_US = 600000           # a peer that does not answer for so long can lose its name
@@ -39,11 +39,17 @@ cdef inline void adapt_heartbeats(State *s, const srp.Peer *p) noexcept nogil:
 
 cdef inline void tell_gone(State *s, const srp.Peer *p) noexcept nogil:
     """Tells an application with subscriptions that nobody has the peerId of this endpoint now."""
+    cdef Route *r
     if s.subscriptions.count != 0 and p.flags & srp.PEER_NAMED:
         events.tell_left(s, p.id)
+        r = routes.find(s, p.id)
+        if r != NULL:
+            routes.remove(s, r)
 
 cdef inline void forget(State *s, srp.Peer *p) noexcept nogil:
-    tell_gone(s, p)
+    """Removes an endpoint. A peer with a route has not left yet: a relay may still reach it."""
+    if routes.find(s, p.id) == NULL:
+        tell_gone(s, p)
     srp.remove_peer(&s.peers, p)
 
 cdef inline bint make_room(State *s, srp.Endpoint newcomer) noexcept nogil:
@@ -110,21 +116,22 @@ cdef inline srp.Peer *admit(State *s, srp.Endpoint at) noexcept nogil:
         return NULL
     return add(s, at, heartbeat_interval_us(s))
 
-cdef inline bint add_configured(State *s, srp.Endpoint at, const uint8_t *peer_id) noexcept nogil:
+cdef inline srp.Peer *add_configured(State *s, srp.Endpoint at,
+                                     const uint8_t *peer_id) noexcept nogil:
     """Adds an indexed peer: a configured one, or another identity of this process.
 
-    It is not validated yet. Returns False if it is known already or the table is full.
+    It is not validated yet. Returns NULL if it is known already or the table is full.
     """
     cdef srp.Peer *p
     if srp.peer_at(&s.peers, srp.endpoint_hash(&s.peers, at), at) != NULL \
             or srp.peer_named(&s.peers, peer_id) != NULL:
-        return False
+        return NULL
     p = add(s, at, 0)
     if p != NULL:
         p.flags |= srp.PEER_INDEXED
         p.nat_type = srp.NAT_UNRESTRICTED
         srp.name_peer(&s.peers, p, peer_id)
-    return p != NULL
+    return p
 
 cdef inline void set_connected(State *s, srp.Peer *p) noexcept nogil:
     """Makes a peer available as a receiver. Joins and packets that waited for one are sent."""
@@ -181,6 +188,19 @@ cdef inline bint allow_rename(State *s, const srp.Peer *p) noexcept nogil:
     state.drop(s, counters.DROP_NAME_TAKEN)
     return False
 
+cdef inline int64_t claimed_since_us(State *s, const srp.Peer *p, const uint8_t *peer_id,
+                                     srp.Endpoint place) noexcept nogil:
+    """The seniority of a claim. A local path precedes every other one."""
+    cdef const Route *r = routes.find(s, peer_id)
+    cdef int64_t since_us = s.now.us
+    if p.named_us != 0 and srp.is_same_id(p.id, peer_id):
+        since_us = p.named_us
+    if routes.is_candidate(r, state.LOCAL, p.endpoint):
+        return punch.introduced_us(s) - s.now.us
+    if punch.is_at(p, place) or punch.is_at_candidate(p, r):
+        return min(since_us, punch.introduced_us(s))
+    return since_us
+
 cdef inline bint claim_name(State *s, srp.Peer *p, const uint8_t *peer_id,
                             bint is_proven) noexcept nogil:
     """Gives a peerId to a validated endpoint. Returns whether the endpoint has it now.
@@ -193,16 +213,13 @@ cdef inline bint claim_name(State *s, srp.Peer *p, const uint8_t *peer_id,
     """
     cdef srp.Peer *holder
     cdef bint is_silent
-    cdef int64_t since_us = s.now.us
+    cdef int64_t since_us
     cdef srp.Endpoint place
     if srp.is_named(p, peer_id):
         return True
     holder = srp.peer_named(&s.peers, peer_id)
-    if p.named_us != 0 and srp.is_same_id(p.id, peer_id):
-        since_us = p.named_us
     place = punch.introduced_at(s, peer_id)
-    if punch.is_at(p, place):
-        since_us = min(since_us, punch.introduced_us(s))
+    since_us = claimed_since_us(s, p, peer_id, place)
     if srp.is_same_id(peer_id, s.me.peer_id):
         state.drop(s, counters.DROP_SELF_NAMED)
         return False

@@ -5,9 +5,10 @@ Peers learn their endpoint as we see it. We learn which peers are alive.
 from libc.stdint cimport int64_t, uint8_t, uint16_t, uint32_t
 from libc.string cimport memmove
 
-from srpnode.core cimport counters, dedup, events, ipv6, membership, output, peers, pong_form, punch
-from srpnode.core cimport rate, reflection, srp, state, subscriptions, sync, validation
-from srpnode.core.state cimport Packet, State
+from srpnode.core cimport counters, dedup, events, ipv6, membership, mtu, output, paths, peers
+from srpnode.core cimport pong_form, punch, rate, reflection, routes, srp, state, subscriptions
+from srpnode.core cimport sync, traits, validation
+from srpnode.core.state cimport Packet, Route, State
 
 cdef enum:
     ASK_AGAIN_MS = 10000
@@ -103,7 +104,7 @@ cdef inline bint send_pong(State *s, Packet *packet, const srp.Message *pong) no
     if srp.is_ipv6(packet.source.addr) and srp.has(pong, srp.ADDRESS):
         size = add_observed_ipv6(at, size, packet.source)
     srp.put32(at + srp.CLOCK_OFFSET, validation.cookie_for(s, packet.source))
-    return output.reply(s, packet, at, size)
+    return output.reply(s, packet, at, mtu.pad_pong(packet, at, size))
 
 cdef inline void send_probe_pong(State *s, Packet *packet, srp.Message *pong) noexcept nogil:
     """Sends a pong from our probe socket to another port of the source.
@@ -140,7 +141,7 @@ cdef inline void on_ping(State *s, Packet *packet) noexcept nogil:
             and srp.has(&packet.message, srp.PROBE_EXTERNAL_PORT) and s.me.probe_port != 0:
         send_probe_pong(s, packet, &pong)
     if packet.sender != NULL:
-        validation.check_cookie(s, packet)
+        packet.sender.has_pinged |= validation.check_cookie(s, packet)
     if srp.has(&packet.message, srp.NAT_TYPE):
         if packet.sender != NULL:
             accept_connection(s, packet)
@@ -157,7 +158,7 @@ cdef inline srp.Peer *find_responder(State *s, Packet *packet) noexcept nogil:
     cdef srp.Message *m = &packet.message
     cdef srp.Peer *p = srp.peer_at(&s.peers, srp.endpoint_hash(&s.peers, packet.source),
                                    packet.source)
-    if not validation.proves(s, packet.source, m):
+    if not validation.proves(s, packet.source, m) or (p == NULL and m.ping_id[mtu.DIGIT_AT] != 0):
         state.drop(s, counters.DROP_PONG_UNASKED)
     elif srp.is_same_id(m.responder_peer_id, s.me.peer_id):
         state.drop(s, counters.DROP_SELF_NAMED)
@@ -185,6 +186,8 @@ cdef inline void note_proof(State *s, Packet *packet) noexcept nogil:
     if p.cookie != packet.frame.clock:  # the peer has restarted, or another one is there now
         p.cookie = packet.frame.clock
         p.flags &= ~srp.PEER_SENDS_COOKIE
+    traits.read(s, packet)
+    mtu.note_pong(packet)
     note_summary(p, m)
     if srp.has(m, srp.UPTIME):
         p.uptime_s = <uint32_t>min(max(m.uptime / 1000, <double>0), <double>UPTIME_MAX_S)
@@ -194,8 +197,10 @@ cdef inline void note_proof(State *s, Packet *packet) noexcept nogil:
         delta_ms = (s.now.us - p.last_ping_us) // 1000
         if p.distance_ms != srp.DISTANCE_UNKNOWN:
             delta_ms = (3 * <int64_t>p.distance_ms + delta_ms) // 4
-        p.distance_ms = <uint16_t>min(delta_ms, <int64_t>DISTANCE_MAX_MS)
+        if p.retries <= 1:  # after more, the time is that of an outage
+            p.distance_ms = <uint16_t>min(delta_ms, <int64_t>DISTANCE_MAX_MS)
         p.last_ping_us = -1
+    p.retries = 0
 
 cdef inline void note_introducer(State *s, Packet *packet) noexcept nogil:
     """Handles the answer of an indexed peer: joins again if the peer may have forgotten us.
@@ -231,8 +236,9 @@ cdef inline void on_pong(State *s, Packet *packet) noexcept nogil:
     if not peers.claim_name(s, p, m.responder_peer_id, True):
         return
     if p.flags & srp.PEER_INDEXED:
-        reflection.compare_mapping(s, packet)
+        paths.note_node_pong(s, packet)
         return
+    paths.note_pong(s, packet)
     if srp.has(m, srp.NAT_TYPE):
         if p.flags & srp.PEER_LIVE:
             p.nat_type = m.nat_type
@@ -254,8 +260,28 @@ cdef inline bint is_gone(State *s, const srp.Peer *p, int64_t every_us) noexcept
         or (not p.flags & srp.PEER_INDEXED and validation.is_silent(s, p)
             and s.now.us - p.last_update_us > MISSED_HEARTBEATS * every_us)
 
+cdef inline bint needs_heartbeat(State *s, const srp.Peer *p, int64_t every_us) noexcept nogil:
+    """One heartbeat serves both ends: the peer with the higher ID pings only to renew its proof.
+
+    An endpoint that has lost its peer ID to a better path of the same peer may expire.
+    """
+    cdef const Route *r
+    if p.flags & srp.PEER_INDEXED:
+        return True
+    if not p.flags & srp.PEER_NAMED:
+        r = routes.find(s, p.id)
+        return r == NULL or not routes.is_candidate(r, state.LOCAL, r.candidate[state.LAST])
+    # With a shortened interval, many peers come and go, and each end must notice that in time.
+    return not (p.has_pinged and p.has_traits and every_us >= s.keep_alive_us * 4 // 5
+                and s.now.us - p.last_proof_us < s.keep_alive_us * 19 // 10
+                and srp.memcmp(s.me.peer_id, p.id, 32) > 0)
+
 cdef inline void send_heartbeat(State *s, srp.Peer *p) noexcept nogil:
-    if p.flags & srp.PEER_INDEXED:  # keeps us among its connected peers
+    # A connection ping keeps us among a node's connected peers, and starts a sync. A node that
+    # tells its traits connects us on any heartbeat.
+    if p.flags & srp.PEER_INDEXED and not (
+            s.reflection.ready and p.has_traits
+            and srp.memcmp(&p.summary, s.cache.top, sizeof(p.summary)) == 0):
         validation.greet(s, p, NULL, NULL)
         if not s.reflection.ready:
             p.last_ping_us = s.now.us
@@ -293,5 +319,7 @@ cdef inline int64_t send_heartbeats(State *s) noexcept nogil:
         s.heartbeat.paced_us += step_us
         srp.set_due(&s.peers, p, s.now.us + every_us)
         membership.end_stale(s, p)
-        send_heartbeat(s, p)
+        if needs_heartbeat(s, p, every_us):
+            send_heartbeat(s, p)
+        p.has_pinged = False
     return s.now.us + state.SECOND_US // 1000

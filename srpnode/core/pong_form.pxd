@@ -5,7 +5,7 @@ ping costs a fifth more instructions.
 """
 from libc.stdint cimport uint8_t, uint32_t
 
-from srpnode.core cimport output, srp
+from srpnode.core cimport output, srp, traits
 from srpnode.core.state cimport PongForm, State
 
 cdef inline void write_form(State *s, PongForm *f) noexcept nogil:
@@ -34,6 +34,7 @@ cdef inline uint32_t write_pong(State *s, const srp.Message *pong, uint8_t *at) 
         write_form(s, f)
     srp.memcpy(at, f.data, f.brace_at)
     output.write_new_id(s, at + f.packet_id_at)
+    traits.write(s, at + f.packet_id_at)
     end = f.brace_at + srp.write_keys(pong, <char *>at + f.brace_at)
     message_size = end + 1 - f.message_at
     at[f.message_at - 2] = <uint8_t>(message_size >> 8)

@@ -217,6 +217,9 @@ cdef inline void on_publish(State *s, Packet *packet) noexcept nogil:
     if packet.frame.field[srp.PACKET_ID].len != 32:
         state.drop(s, counters.DROP_PACKET_ID)
         return
+    if membership.is_unwanted(s, packet):
+        state.drop(s, counters.DROP_DENIED_CLUSTER)
+        return
     if drop_known(s, packet):
         return
     packet.quiet = count_packet(s, packet.source)

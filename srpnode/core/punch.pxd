@@ -11,17 +11,17 @@ open      one byte to each of 1024 random ports of the other side. It opens our 
           these ports
 connect   1024 pings from up to 256 sockets to the one port of the other side, the last ones when it
           has opened all its ports. Both meet in 98.35 % of cases
-proxy     the introducer forwards our streams. This also follows if another strategy has no success
-          within two seconds
+proxy     no attempt: the route stays relayed (paths.pxd), as it does if another strategy has no
+          success within two seconds
 
 An introduction makes us send to an address that another peer told us. So each attempt needs an
 allowance of datagrams (output.allow_probes). Without one its strategy is proxy.
 """
 from libc.stdint cimport int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 
-from srpnode.core cimport counters, dedup, events, membership, output, rate, srp, state
-from srpnode.core cimport validation
-from srpnode.core.state cimport Attempt, Packet, Proxied, State
+from srpnode.core cimport counters, dedup, events, ipv6, membership, output, rate, routes, srp
+from srpnode.core cimport state, traits, validation
+from srpnode.core.state cimport Attempt, Packet, Route, State
 
 cdef enum:
     FREE = 0
@@ -58,6 +58,11 @@ cdef inline int strategy_for(unsigned int ours, unsigned int theirs) noexcept no
         return CONNECT
     return DIRECT
 
+cdef inline int strategy_to(const State *s, srp.Endpoint at, uint8_t nat_type) noexcept nogil:
+    if srp.is_ipv6(at.addr):
+        return DIRECT
+    return PROXY if srp.is_ipv6(s.me.address) else strategy_for(s.me.nat_type, nat_type)
+
 cdef inline int64_t direct_at_us(uint32_t sent) noexcept nogil:
     """The time of the next direct ping after `sent` pings, from the start of the attempt."""
     return 200000 if sent == 1 else 500000 if sent == 2 else 1000000 if sent == 3 else 1500000 \
@@ -71,7 +76,7 @@ cdef inline int64_t round_at_us(uint32_t number) noexcept nogil:
     """
     return 320000 if number == 1 else 768000 if number == 2 else 1344000
 
-# --- proxies ---
+# --- introducers ---
 
 cdef inline bint is_configured(const State *s, uint32_t introducer) noexcept nogil:
     cdef const srp.Peer *p = srp.peer_of(&s.peers, introducer)
@@ -83,54 +88,25 @@ cdef inline srp.Endpoint place_of(srp.Endpoint at, uint8_t nat_type) noexcept no
         at.port = 0
     return at
 
-cdef inline Proxied *find_proxied(State *s, const uint8_t *peer_id) noexcept nogil:
-    """The entry of a peer with a proxy, or NULL. Removes the entry if the proxy is gone."""
-    cdef uint32_t i
-    cdef Proxied *p
-    cdef srp.Peer *proxy
-    for i in range(s.punch.capacity):
-        p = &s.punch.proxied[i]
-        if p.used and srp.is_same_id(p.id, peer_id):
-            proxy = srp.peer_of(&s.peers, p.proxy)
-            if proxy != NULL and validation.is_validated(s, proxy):
-                return p
-            p.used = False
-    return NULL
-
 cdef inline uint32_t first_place(State *s, const srp.Peer *introducer) noexcept nogil:
     """Introducers that are not configured may use half of the places, as they can invent peers."""
     return 0 if introducer.flags & srp.PEER_INDEXED else s.punch.capacity // 2
 
-cdef inline Proxied *place_for_proxied(State *s, const srp.Peer *introducer) noexcept nogil:
-    """A free place, or the one unused for the longest time."""
-    cdef uint32_t i, first = first_place(s, introducer)
-    cdef Proxied *chosen = &s.punch.proxied[first]
-    for i in range(first, s.punch.capacity):
-        if not s.punch.proxied[i].used:
-            return &s.punch.proxied[i]
-        if s.punch.proxied[i].used_us < chosen.used_us:
-            chosen = &s.punch.proxied[i]
-    return chosen
-
-cdef inline bint add_proxied(State *s, const Attempt *a) noexcept nogil:
-    """Makes the introducer the proxy of a peer. Returns False if the introducer is gone.
-
-    Only a configured introducer replaces a proxy.
-    """
-    cdef Proxied *chosen = find_proxied(s, a.names.peer_id)
-    cdef srp.Peer *introducer = srp.peer_of(&s.peers, a.introducer)
-    if introducer == NULL or not validation.is_validated(s, introducer):
-        return False
-    if chosen != NULL and not introducer.flags & srp.PEER_INDEXED:
-        return True
-    if chosen == NULL:
-        chosen = place_for_proxied(s, introducer)
-    chosen.used = True
-    srp.copy_id(chosen.id, a.names.peer_id)
-    chosen.place = place_of(a.endpoint, a.nat_type)
-    chosen.proxy = a.introducer
-    chosen.used_us = s.now.us
-    return True
+cdef inline void set_introducer(State *s, Route *r, const srp.Peer *introducer, srp.Endpoint at,
+                                uint8_t nat_type) noexcept nogil:
+    """Makes an introducer the relay of a route. Only a bootstrap node replaces another one."""
+    cdef bint is_trusted = introducer.flags & srp.PEER_INDEXED != 0
+    if not r.answers_probes and not r.was_direct:
+        r.heard_us = s.now.us
+    if not is_trusted and (r.is_trusted or srp.peer_of(&s.peers, r.relay) != NULL):
+        return
+    if not srp.is_same_endpoint(place_of(at, nat_type),
+                                place_of(r.candidate[state.PUBLIC], r.nat_type)):
+        r.punches = 0
+    r.is_trusted = is_trusted
+    r.relay = srp.handle_of(&s.peers, introducer)
+    r.candidate[state.PUBLIC] = at
+    r.nat_type = nat_type
 
 cdef inline int64_t introduced_us(const State *s) noexcept nogil:
     """The time since when an endpoint has its name if a configured peer introduces it now.
@@ -144,21 +120,29 @@ cdef inline void note_introduced(State *s, srp.Peer *p) noexcept nogil:
         p.named_us = introduced_us(s)
 
 cdef inline void use_proxy(State *s, const Attempt *a) noexcept nogil:
-    """Makes the introducer the proxy of a peer, and tells the application that the peer joined.
+    """An attempt has failed: tells the application that the peer joined through a relay.
 
     If another endpoint has the name, only a configured introducer takes it away, and not from an
     endpoint that was introduced before and still answers.
     """
     cdef srp.Peer *holder = srp.peer_named(&s.peers, a.names.peer_id)
+    cdef Route *r = routes.find(s, a.names.peer_id)
     if holder != NULL and validation.is_validated(s, holder):
         if not is_configured(s, a.introducer) \
                 or (holder.named_us < 0 and holder.last_proof_us >= a.started_us):
             return
         srp.unname_peer(&s.peers, holder)
         srp.set_live(&s.peers, holder, False)
-    if add_proxied(s, a):
-        s.counter[counters.ATTEMPTS_PROXIED] += 1
-        events.tell_joined(s, a.endpoint, a.nat_type, False, &a.names)
+    if r == NULL:
+        return
+    if not r.answers_probes:  # from now on its introductions show that it is alive
+        r.was_direct = False
+    r.direct = 0
+    r.punches += 1
+    r.announced |= routes.bit_of(
+        s, membership.find_subscription(s, a.names.cluster_id, a.names.subcluster_id))
+    s.counter[counters.ATTEMPTS_PROXIED] += 1
+    events.tell_joined(s, a.endpoint, a.nat_type, False, &a.names)
 
 # --- the pool of sockets ---
 
@@ -183,23 +167,33 @@ cdef inline Attempt *find_attempt(State *s, const uint8_t *peer_id) noexcept nog
             return &s.punch.attempt[i]
     return NULL
 
+cdef inline bint is_listening(State *s, const uint8_t *peer_id) noexcept nogil:
+    cdef const Attempt *a = find_attempt(s, peer_id)
+    return a != NULL and a.strategy == LISTEN
+
 cdef inline srp.Endpoint introduced_at(State *s, const uint8_t *peer_id) noexcept nogil:
     """Where a configured peer has introduced this name last. Its address is 0 if none has."""
     cdef const Attempt *a = find_attempt(s, peer_id)
-    cdef const Proxied *proxied = find_proxied(s, peer_id)
+    cdef const Route *r = routes.find(s, peer_id)
     cdef const srp.Peer *holder = srp.peer_named(&s.peers, peer_id)
     cdef srp.Endpoint nowhere
     if a != NULL and is_configured(s, a.introducer):
         return place_of(a.endpoint, a.nat_type)
-    if proxied != NULL and is_configured(s, proxied.proxy):
-        return proxied.place
+    if r != NULL and r.is_trusted and routes.direct_peer(s, r) == NULL:
+        return place_of(r.candidate[state.PUBLIC], r.nat_type)
     if holder != NULL and holder.named_us < 0:
         return place_of(holder.endpoint, holder.nat_type)
     srp.memset(&nowhere, 0, sizeof(nowhere))
     return nowhere
 
 cdef inline bint is_at(const srp.Peer *p, srp.Endpoint place) noexcept nogil:
-    return p.endpoint.addr == place.addr and (place.port == 0 or p.endpoint.port == place.port)
+    return srp.is_same_address(&p.endpoint, &place) \
+        and (place.port == 0 or p.endpoint.port == place.port)
+
+cdef inline bint is_at_candidate(const srp.Peer *p, const Route *r) noexcept nogil:
+    """Whether a peer is at an endpoint that it has advertised through a bootstrap node."""
+    return routes.is_candidate(r, state.LOCAL, p.endpoint) \
+        or routes.is_candidate(r, state.IPV6, p.endpoint)
 
 cdef inline void end_attempt(State *s, Attempt *a) noexcept nogil:
     a.strategy = FREE
@@ -301,15 +295,13 @@ cdef inline int64_t work_on_attempts(State *s) noexcept nogil:
 
 # --- introductions ---
 
-cdef inline bint is_elsewhere(const srp.Peer *p, const srp.Message *message) noexcept nogil:
+cdef inline bint is_elsewhere(State *s, const srp.Peer *p, const Packet *intro) noexcept nogil:
     """Whether a known peer is introduced with another endpoint.
 
     Behind a hard NAT each destination sees another port, so only the address counts.
     """
-    if p.endpoint.addr != message.address:
-        return True
-    return p.endpoint.port != message.port and not srp.nat_is_hard(p.nat_type) \
-        and not srp.nat_is_hard(message.nat_type)
+    return not is_at_candidate(p, routes.find(s, p.id)) and not is_at(
+        p, place_of(place_of(ipv6.named_in(s, intro), intro.message.nat_type), p.nat_type))
 
 cdef inline bint is_valid_intro(State *s, Packet *packet) noexcept nogil:
     """Whether an introduction is complete, recent and names a usable endpoint (counted if not)."""
@@ -317,17 +309,19 @@ cdef inline bint is_valid_intro(State *s, Packet *packet) noexcept nogil:
     cdef srp.Message *m = &packet.message
     cdef int64_t sent_ms = srp.read_decimal(packet.data + stamp.at, stamp.len)
     cdef const srp.Peer *known = srp.peer_named(&s.peers, m.requester_peer_id)
-    if s.punch.capacity == 0 or s.subscriptions.count == 0 or s.me.address == 0:
+    if s.punch.capacity == 0 or s.subscriptions.count == 0 or s.me.address == 0 \
+            or membership.is_unwanted(s, packet):
         state.drop(s, counters.DROP_INTRO_IGNORED)
     elif not srp.has(m, output.DESCRIPTION) or packet.cluster == 0:
         state.drop(s, counters.DROP_CLAIM)
     elif packet.frame.hops >= srp.HOPS_MAX \
-            or (sent_ms >= 0 and sent_ms + state.keep_alives_ms(s, 1) < s.now.wall_ms):
+            or (sent_ms >= 0 and not traits.check_deadline(
+                s, packet, <double>sent_ms + state.keep_alives_ms(s, 1))):
         state.drop(s, counters.DROP_INTRO_STALE)
     elif srp.is_same_id(m.requester_peer_id, s.me.peer_id) \
             or (known != NULL and known.flags & srp.PEER_INDEXED):
         state.drop(s, counters.DROP_SELF_NAMED)
-    elif not validation.may_be_told(s, m.address, m.port):
+    elif not validation.may_be_used(s, ipv6.named_in(s, packet)):
         state.drop(s, counters.DROP_SCOPE)
     else:
         return True
@@ -341,7 +335,7 @@ cdef inline bint remember_intro(State *s, Packet *packet) noexcept nogil:
     """
     cdef uint64_t words[4]
     words[0] = srp.hash(&s.key, packet.message.requester_peer_id, 32)
-    words[1] = (<uint64_t>packet.message.address << 16) | packet.message.port
+    words[1] = srp.endpoint_hash(&s.peers, ipv6.named_in(s, packet))
     words[2] = packet.subcluster ^ <uint64_t>s.me.moved_us
     words[3] = (membership.subscription_of(s, packet) != NULL) \
         | (packet.sender.flags & srp.PEER_INDEXED) << 1
@@ -357,9 +351,11 @@ cdef inline bint greet_connected(State *s, Packet *packet) noexcept nogil:
     cdef srp.Span c = packet.frame.field[srp.CLUSTER_ID]
     cdef srp.Span sub = packet.frame.field[srp.SUBCLUSTER_ID]
     cdef srp.Peer *known = srp.peer_named(&s.peers, packet.message.requester_peer_id)
+    cdef const Route *r = routes.find(s, packet.message.requester_peer_id)
     if known == NULL or not known.flags & srp.PEER_LIVE or not validation.is_validated(s, known):
         return False
-    if is_elsewhere(known, &packet.message) or known.last_proof_us < s.me.moved_us:
+    if is_elsewhere(s, known, packet) or known.last_proof_us < s.me.moved_us \
+            or (r != NULL and r.direct == 0):
         validation.ask_unless_asked(s, known, True)
         return False
     if packet.sender.flags & srp.PEER_INDEXED:
@@ -395,7 +391,7 @@ cdef inline bint allow_punch(State *s, bint trusted) noexcept nogil:
 
 cdef inline void choose_strategy(State *s, Attempt *a, bint trusted) noexcept nogil:
     """Chooses a strategy by both NAT types, and by the allowance for this address."""
-    cdef int strategy = strategy_for(s.me.nat_type, a.nat_type)
+    cdef int strategy = strategy_to(s, a.endpoint, a.nat_type)
     if strategy == DIRECT:
         a.allowance = output.allow_probes(s, a.endpoint.addr, DIRECT_PINGS, trusted)
     elif strategy != PROXY and allow_punch(s, trusted):
@@ -412,9 +408,7 @@ cdef inline void begin_attempt(State *s, Attempt *a, Packet *packet) noexcept no
     if sub.len == 32:
         srp.copy_id(a.names.subcluster_id, packet.data + sub.at)
     a.nat_type = packet.message.nat_type
-    a.endpoint.addr = packet.message.address
-    a.endpoint.port = packet.message.port
-    a.endpoint.local = packet.source.local
+    a.endpoint = ipv6.named_in(s, packet)
     a.introducer = srp.handle_of(&s.peers, packet.sender)
     a.started_us = a.next_us = s.now.us
     a.deadline_us = s.now.us + DEADLINE_US
@@ -436,14 +430,18 @@ cdef inline bint is_better(State *s, const Packet *packet, const Attempt *a) noe
     """Whether a configured peer repeats an introduction that another peer has sent."""
     return packet.sender.flags & srp.PEER_INDEXED and not is_configured(s, a.introducer)
 
-cdef inline void on_intro(State *s, Packet *packet) noexcept nogil:
-    """A validated peer introduces another: starts an attempt to reach it."""
-    cdef Attempt *a
+cdef inline bint accept_intro(State *s, Packet *packet) noexcept nogil:
+    """Whether an introduction is authentic, valid and new (counted if not)."""
     if not validation.require_cookie(s, packet) or not is_valid_intro(s, packet):
-        return
+        return False
     if not remember_intro(s, packet):
         state.drop(s, counters.DROP_INTRO_KNOWN)
-        return
+        return False
+    return True
+
+cdef inline void connect(State *s, Packet *packet) noexcept nogil:
+    """Starts an attempt to reach an introduced peer directly."""
+    cdef Attempt *a
     if greet_connected(s, packet):
         return
     a = find_attempt(s, packet.message.requester_peer_id)
@@ -466,28 +464,23 @@ cdef inline void use_opened_port(State *s, Packet *packet) noexcept nogil:
     streams, and pings keep the port open.
     """
     cdef Attempt *a = find_attempt(s, packet.message.requester_peer_id)
-    if a != NULL and a.strategy == OPEN and a.endpoint.addr == packet.source.addr \
-            and add_proxied(s, a):
+    if a != NULL and a.strategy == OPEN and a.endpoint.addr == packet.source.addr:
         a.endpoint.port = packet.source.port
         a.sent = 0
         wait_for(s, a, LISTEN, s.now.us + PROVE_US, s.now.us + 4 * s.keep_alive_us)
 
 cdef inline void note_reached(State *s, srp.Peer *p) noexcept nogil:
-    """A peer is connected directly: ends the attempt to reach it, and removes its proxy."""
+    """A peer is connected directly: ends the attempt to reach it."""
     cdef Attempt *a
-    cdef Proxied *proxied
     if s.punch.capacity == 0 or not p.flags & srp.PEER_NAMED:
         return
     if is_at(p, introduced_at(s, p.id)):
         note_introduced(s, p)
-    proxied = find_proxied(s, p.id)
-    if proxied != NULL:
-        proxied.used = False
-        s.counter[counters.PROXIES_UPGRADED] += 1
     if p.endpoint.socket >= srp.SOCKET_POOL:
         s.punch.pool_user[p.endpoint.socket - srp.SOCKET_POOL] = srp.handle_of(&s.peers, p)
     a = find_attempt(s, p.id)
-    if a == NULL or a.strategy == CONFIRM or not is_at(p, place_of(a.endpoint, a.nat_type)):
+    if a == NULL or a.strategy == CONFIRM or not (is_at(p, place_of(a.endpoint, a.nat_type))
+                                                  or is_at_candidate(p, routes.find(s, p.id))):
         return
     s.counter[counters.ATTEMPTS_DIRECT] += 1
     if a.strategy == OPEN or a.strategy == CONNECT or a.strategy == LISTEN:

@@ -1,8 +1,8 @@
 """Queries: questions for packets, and their answers, which go back the way of the question."""
 from libc.stdint cimport int32_t, int64_t, uint8_t, uint32_t, uint64_t
 
-from srpnode.core cimport admission, counters, dedup, events, output, publish, selection, srp, state
-from srpnode.core cimport validation
+from srpnode.core cimport admission, counters, dedup, events, output, publish, selection, srp
+from srpnode.core cimport state, traits, validation
 from srpnode.core.state cimport Choice, Packet, State
 
 cdef enum:
@@ -113,7 +113,7 @@ cdef inline void on_question(State *s, Packet *packet) noexcept nogil:
     if wants_receipt(packet):
         send_receipt(s, packet)
         return
-    if asked_ms >= 0 and asked_ms < s.now.wall_ms - MAX_AGE_MS:
+    if asked_ms >= 0 and not traits.check_deadline(s, packet, <double>asked_ms + MAX_AGE_MS):
         state.drop(s, counters.DROP_STALE)
         return
     if dedup.drop_known(s, &s.dedup.others, key, ROUTE_KEEP_ALIVES):

@@ -10,9 +10,9 @@ Each refusal has a counter of its own (cext/counters.h).
 """
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
-from srpnode.core cimport admission, counters, ipv6, join, membership, ping, presence, publish
-from srpnode.core cimport punch, query, rate, reflection, selection, srp, state, stream, sync
-from srpnode.core cimport validation
+from srpnode.core cimport admission, counters, ipv6, join, membership, paths, ping, presence
+from srpnode.core cimport publish, query, rate, reflection, routes, selection, srp, state, stream
+from srpnode.core cimport sync, validation
 from srpnode.core.state cimport Packet, Parked, Prefetch, State
 
 cdef enum:
@@ -55,7 +55,8 @@ cdef inline bint admit_unvalidated(State *s, const Packet *packet,
     if packet.frame.type != srp.PING and (packet.frame.type != srp.JOIN or packet.frame.hops > 1):
         state.drop(s, counters.DROP_UNVALIDATED)
         return False
-    if not validation.may_be_answered(s, packet.source):
+    if not validation.may_be_answered(s, packet.source) \
+            and not routes.is_local_candidate(s, packet.source):
         state.drop(s, counters.DROP_SCOPE)
         return False
     return admission.admit_source(s, packet.source, endpoint)
@@ -126,7 +127,7 @@ cdef inline void handle_validated(State *s, Packet *packet) noexcept nogil:
         query.on_query(s, packet)
     elif packet.frame.type == srp.INTRO:
         presence.note_relayed_claim(s, packet)
-        punch.on_intro(s, packet)
+        paths.on_intro(s, packet)
 
 cdef inline void handle_unvalidated(State *s, Packet *packet) noexcept nogil:
     """Answers a ping. Parks a join until its source is validated."""

@@ -40,14 +40,14 @@ cdef enum:
     RETRIES = 16
     PROBED_S = 300              # our NAT may let in answers to the probe socket for that time
     LOOK = 64                   # peers looked at for a reflector, and peers that are told our type
-    AGAIN_US = 10000000         # least time between two discoveries
+    AGAIN_US = 10000000         # between two checks whether anybody is still heard
     FIRST = 1                   # bits of answers and knocks
     OTHER = 2
     BOTH = 3
 
-cdef inline void start(State *s) noexcept nogil:
-    """Starts a discovery, if none is running."""
-    if s.reflection.wanted and s.reflection.stage == IDLE:
+cdef inline void restart(State *s) noexcept nogil:
+    """Starts a discovery. A running one is void, because its answers may be stale."""
+    if s.reflection.wanted:
         s.reflection.stage = SEARCH
         s.reflection.retries = 0
         s.reflection.due_us = s.now.us
@@ -65,7 +65,7 @@ cdef inline void search_again(State *s) noexcept nogil:
 # --- reflectors ---
 
 cdef inline bint is_usable(State *s, const srp.Peer *p) noexcept nogil:
-    return validation.is_validated(s, p) and p.flags & srp.PEER_NAMED \
+    return validation.is_responsive(s, p) and p.flags & srp.PEER_NAMED \
         and (p.flags & srp.PEER_INDEXED
              or (srp.nat_lets_address_in(p.nat_type) and not srp.nat_is_hard(p.nat_type)))
 
@@ -180,9 +180,9 @@ cdef inline void search(State *s) noexcept nogil:
         enter(s, PROBE, PROBE_US)
         ask(s, 0, True)
         return
-    for i in range(min(s.peers.capacity, <uint32_t>LOOK)):  # configured peers are at the front
-        p = &s.peers.peer[i]
-        if p.flags & srp.PEER_INDEXED and not validation.is_validated(s, p):
+    for i in range(s.bootstrap.count):
+        p = s.bootstrap.node[i].peer
+        if not validation.is_validated(s, p):
             validation.ask_peer(s, p, True)
     search_again(s)
 
@@ -208,6 +208,7 @@ cdef inline void finish(State *s) noexcept nogil:
     s.reflection.ready = True
     s.heartbeat.heard_us = s.now.us
     enter(s, IDLE, AGAIN_US)
+    state.wake(s, state.BOOTSTRAP, s.now.us)
     for i in range(LOOK):
         p = candidate(s, i)
         if p == NULL:
@@ -235,9 +236,9 @@ cdef inline int64_t work_on_reflection(State *s) noexcept nogil:
     if s.now.us < s.reflection.due_us:
         return s.reflection.due_us
     if s.reflection.stage == IDLE:
-        s.reflection.due_us = s.now.us + state.SECOND_US
+        s.reflection.due_us = s.now.us + min(<int64_t>AGAIN_US, s.keep_alive_us)
         if not s.reflection.ready or s.now.us - s.heartbeat.heard_us > s.keep_alive_us * 3 // 2:
-            start(s)
+            restart(s)
     elif s.reflection.stage == SEARCH:
         search(s)
     elif s.reflection.stage == WAIT:
@@ -263,6 +264,16 @@ cdef inline bint is_ours(State *s, const srp.Message *message) noexcept nogil:
     return srp.has(message, srp.REFLECTION_ID) \
         and srp.memcmp(message.reflection_id, s.reflection.id, 13) == 0
 
+cdef inline bint note_mapping(State *s, srp.Peer *p, const Packet *pong) noexcept nogil:
+    """Notes where a peer sees us. Returns whether it saw us elsewhere before.
+
+    Each peer is compared with itself, because a symmetric NAT shows each another endpoint.
+    """
+    cdef uint32_t before = p.mapping
+    if pong.source.socket == srp.SOCKET_MAIN and srp.has(&pong.message, srp.PORT | srp.ADDRESS):
+        p.mapping = <uint32_t>srp.endpoint_hash(&s.peers, ipv6.named_in(s, pong)) | 1
+    return before != 0 and before != p.mapping
+
 cdef inline bint take_pong(State *s, const Packet *packet) noexcept nogil:
     """A pong at the main socket; True when it belongs to the discovery."""
     cdef Reflection *r = &s.reflection
@@ -275,6 +286,7 @@ cdef inline bint take_pong(State *s, const Packet *packet) noexcept nogil:
             or who == 0 or r.answers & who:
         return True
     r.seen[0 if who == FIRST else 1] = ipv6.named_in(s, packet)
+    note_mapping(s, srp.peer_of(&s.peers, r.reflector[0 if who == FIRST else 1]), packet)
     r.answers |= who
     if r.answers != BOTH:
         enter(s, SECOND, SECOND_ANSWER_US)
@@ -295,18 +307,3 @@ cdef inline void take_probe_pong(State *s, const srp.Message *message) noexcept 
         s.reflection.knocks |= responder(s, message)
         if s.reflection.stage == WAIT and s.reflection.knocks == BOTH:
             enter(s, WAIT, 0)
-
-cdef inline void compare_mapping(State *s, Packet *packet) noexcept nogil:
-    """Starts a discovery if an indexed peer sees us at a new endpoint."""
-    cdef srp.Message *m = &packet.message
-    cdef srp.Endpoint seen, own = ipv6.own(s)
-    if not s.reflection.ready or s.reflection.stage != IDLE \
-            or not packet.sender.flags & srp.PEER_INDEXED \
-            or packet.source.socket != srp.SOCKET_MAIN or not srp.has(m, srp.PORT | srp.ADDRESS):
-        return
-    seen = ipv6.named_in(s, packet)
-    if srp.is_ipv6(seen.addr) != srp.is_ipv6(own.addr):
-        return
-    if not srp.is_same_address(&seen, &own) \
-            or (seen.port != own.port and not srp.nat_is_hard(s.me.nat_type)):
-        start(s)

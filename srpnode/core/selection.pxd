@@ -6,7 +6,7 @@ docs/simulation.md has the figures behind these rules.
 """
 from libc.stdint cimport int64_t, uint16_t, uint32_t, uint64_t
 
-from srpnode.core cimport counters, rate, srp, state
+from srpnode.core cimport counters, membership, rate, srp, state
 from srpnode.core.output cimport LIVE, STORED
 from srpnode.core.state cimport Choice, Packet, Run, State
 from srpnode.core.validation cimport is_silent, is_validated
@@ -240,6 +240,9 @@ cdef inline void take_members(State *s, Choice *choice, const Packet *packet, ui
         take_round_robin(s, choice, packet.cluster, want, exclude, silent_too)
     choice.members = choice.count
 
+cdef inline bint may_carry(State *s, const srp.Peer *p) noexcept nogil:
+    return not p.flags & srp.PEER_METERED and not is_silent(s, p)
+
 cdef inline void take_others(State *s, Choice *choice, uint32_t want,
                              const Choice *exclude) noexcept nogil:
     """Adds random connected peers until there are `want`.
@@ -271,9 +274,9 @@ cdef inline void take_others(State *s, Choice *choice, uint32_t want,
         far = drawn[2 * ahead + 1]
         if far.distance_ms < near.distance_ms:
             near, far = far, near
-        if is_silent(s, near) or not is_free(s, choice, exclude, near):
+        if not may_carry(s, near) or not is_free(s, choice, exclude, near):
             near = far
-        if not is_silent(s, near) and is_free(s, choice, exclude, near):
+        if may_carry(s, near) and is_free(s, choice, exclude, near):
             add(choice, near)
             add(others, near)
 
@@ -381,6 +384,8 @@ cdef inline uint32_t choose_as_member(State *s, Choice *choice, const Packet *pa
     cdef Ranking r
     cdef uint32_t fanout = FANOUT if packet.frame.hops < LATE_HOPS else LATE_FANOUT
     if packet.sender != NULL and packet.sender.flags & srp.PEER_INDEXED:
+        if s.bootstrap.up != 0 and not membership.is_own_cluster(s, packet):
+            return 0  # we only store it: the hub has sent it to its members
         fanout = FROM_HUB_FANOUT
     take_round_robin(s, choice, packet.subcluster, fanout - NEWEST, exclude)
     srp.memset(&r, 0, sizeof(r))
@@ -444,6 +449,30 @@ cdef inline void end_runs(State *s) noexcept nogil:
     """Lets the next packet choose anew, because the table of peers may change."""
     s.selection.live.left = s.selection.stored.left = s.selection.others_left = 0
 
+cdef inline bint is_served_elsewhere(State *s, const srp.Peer *p, uint32_t share) noexcept nogil:
+    """Whether a foreign packet from us would be a second copy for this peer.
+
+    A peer with a bootstrap node gets such packets once, from the hub that is responsible for it.
+    """
+    cdef Ranking r
+    if not p.flags & srp.PEER_SERVED:
+        return False
+    if s.events.for_program:
+        return s.bootstrap.up != 0
+    rank_among_hubs(s, &r)
+    return share == STORED or p.id[31] % r.hubs != r.place
+
+cdef inline void take_carriers(State *s, Choice *choice, const Choice *exclude,
+                               uint32_t share) noexcept nogil:
+    """Fills the fan-out of a publish with peers of other clusters."""
+    cdef uint32_t i, first = choice.count, kept = choice.count
+    take_others(s, choice, FANOUT, exclude)
+    for i in range(first, choice.count):
+        if not is_served_elsewhere(s, choice.peer[i], share):
+            choice.peer[kept] = choice.peer[i]
+            kept += 1
+    choice.count = kept
+
 cdef inline const Choice *choose_for_publish(State *s, const Packet *packet,
                                              uint32_t share) noexcept nogil:
     """Chooses the receivers of a publish.
@@ -471,7 +500,7 @@ cdef inline const Choice *choose_for_publish(State *s, const Packet *packet,
     if run.wanted >= FANOUT and choice.count < FANOUT \
             and s.peers.live_count > choice.count + exclude.count \
             and (is_own or allow_stored_crossing(s, packet.entry, packet.quiet)):
-        take_others(s, choice, FANOUT, &exclude)
+        take_carriers(s, choice, &exclude, share)
     if is_own or s.subscriptions.count == 0:
         take_indexed(s, choice, &exclude)
     if is_own:

@@ -14,6 +14,8 @@ cdef enum:
     POOL_SOCKETS = 256
     JOB_CLUSTERS = 8            # clusters of a peer whose packets are sent first
     JOB_RANGES = 16
+    WATCHED_MAX = 64            # bootstrap nodes of an application
+    SUBNETS = 4                 # local addresses that are offered as candidates
     RULES_MAX = 256             # prefixes, and also clusters
 
 # Work that no datagram starts. Each task says when it wants to run again.
@@ -27,6 +29,8 @@ cdef enum:
     DEFERRED
     REFLECT
     ATTEMPTS
+    BOOTSTRAP
+    PATHS
     JOINS
     DELIVER_STORED
     RESEND
@@ -52,6 +56,7 @@ ctypedef struct Identity:
     uint32_t browsers_mask      # 0: no browsers
     int64_t started_us
     int64_t moved_us            # when our address last changed
+    bint is_metered             # carries no packets of other clusters
 
 # A datagram on its way through the core.
 ctypedef struct Packet:
@@ -217,18 +222,76 @@ ctypedef struct Attempt:
     int64_t started_us
     int64_t deadline_us
 
-# A peer that is reached through its introducer.
-ctypedef struct Proxied:
+# The direct candidates of a route.
+cdef enum:
+    PUBLIC                      # from the introduction
+    LOCAL
+    IPV6
+    LAST                        # the last endpoint that worked, with our socket
+    CANDIDATES
+
+# The paths to one peer (paths.pxd).
+ctypedef struct Route:
+    int64_t due_us              # when a timer may be due
+    uint8_t used
+    uint8_t is_trusted          # a bootstrap node introduced the peer
+    uint8_t answers_probes      # through a relay
+    uint8_t was_direct
+    uint8_t has_candidates      # it has answered a relay probe since its introduction
+    uint8_t is_our_turn         # the last relay probe was the peer's
+    uint8_t nat_type
+    uint8_t openings            # tries left to learn or ping its candidates
     uint8_t id[32]
-    bint used
-    srp.Endpoint place          # in the introduction
-    uint32_t proxy              # handle of the introducer
-    int64_t used_us             # time of the last stream to it, or of the introduction
+    uint32_t direct             # handle of the peer's endpoint; 0: the route is relayed
+    uint32_t relay              # handle
+    uint32_t misses             # probes since the last answer on the current path
+    uint32_t punches            # attempts that failed in a row
+    uint16_t relay_max_datagram  # between the relay and the peer; 0: unknown
+    uint64_t shared             # bit n: introduced for subscription n
+    uint64_t announced          # the same, as far as the application knows
+    srp.Endpoint candidate[CANDIDATES]  # addr 0: none
+    int64_t used_us             # the last stream in either direction
+    int64_t heard_us            # the last sign of life on any path
+    int64_t answered_us         # the last answer on the current path
+    int64_t relayed_us          # the last answer through a relay
+    int64_t failing_us          # the first of the missed probes
+    int64_t probed_us           # the last of them
+    int64_t retried_us          # the last pings to the direct candidates
+    int64_t opening_us          # the next of the openings
+    int64_t renewed_us          # the last renewal of our memberships
+
+ctypedef struct Routing:
+    Route *route
+    uint32_t capacity
+    uint32_t high               # no slot from here on was ever used
+    srp.Index by_id
+
+# Our own candidates, as pack_interfaces() writes them.
+ctypedef struct Interfaces:
+    uint32_t subnets
+    uint32_t addr[SUBNETS]
+    uint32_t mask[SUBNETS]
+    uint16_t port
+    srp.Endpoint ipv6           # addr 0: none
+
+# A bootstrap node, and what the application was told about it.
+ctypedef struct Watched:
+    srp.Peer *peer
+    int64_t retried_us
+    uint16_t max_datagram
+    bint is_up
+
+ctypedef struct Bootstrap:
+    Watched node[WATCHED_MAX]
+    uint32_t count
+    uint32_t up                 # watched nodes that answer
+    uint32_t configured         # all nodes, watched or not
+    uint32_t greetings          # rounds left after a network change
+    int64_t greet_us            # the next round
 
 ctypedef struct Punch:
     Attempt *attempt
-    Proxied *proxied
-    uint32_t capacity           # of `attempt` and of `proxied`
+    uint32_t capacity
     uint32_t active
     srp.Bucket datagrams
     srp.Bucket punches          # attempts that used many ports without success
@@ -360,6 +423,9 @@ ctypedef struct State:
     Subscriptions subscriptions
     Introduce introduce
     Punch punch
+    Routing routing
+    Interfaces interfaces
+    Bootstrap bootstrap
     Publish publish
     srp.Recent routes           # query id -> handle of the peer that asked
     Sync sync

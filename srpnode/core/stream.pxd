@@ -1,9 +1,9 @@
 """Streams: packets for a single peer. Peers without a direct path use us as their proxy."""
 from libc.stdint cimport uint8_t
 
-from srpnode.core cimport counters, dedup, events, output, presence, publish, punch, srp, state
-from srpnode.core cimport validation
-from srpnode.core.state cimport Packet, Proxied, State
+from srpnode.core cimport counters, dedup, events, output, paths, presence, publish, punch
+from srpnode.core cimport relay_probe, routes, srp, state, validation
+from srpnode.core.state cimport Packet, Route, State
 
 cdef enum:
     SEEN_KEEP_ALIVES = 1
@@ -17,15 +17,16 @@ cdef inline srp.Peer *find_named_sender(State *s, Packet *packet) noexcept nogil
     """
     cdef srp.Span id = packet.frame.field[srp.USR4]
     cdef srp.Peer *p
-    cdef Proxied *proxied
-    if id.len != 32:
+    cdef Route *r
+    if id.len != 32 or (s.events.for_program and relay_probe.has_label(packet)):
         return NULL
     p = srp.peer_named(&s.peers, packet.data + id.at)
     if p != NULL and validation.is_validated(s, p):
         return p if srp.is_same_address(&p.endpoint, &packet.source) else NULL
-    proxied = punch.find_proxied(s, packet.data + id.at)
-    return srp.peer_of(&s.peers, proxied.proxy) if proxied != NULL \
-        and proxied.place.addr == packet.source.addr else NULL
+    r = routes.find(s, packet.data + id.at)
+    if r == NULL or not srp.is_same_address(&r.candidate[state.PUBLIC], &packet.source):
+        return NULL
+    return paths.relay_of(s, r) if r.announced != 0 or punch.is_listening(s, r.id) else NULL
 
 cdef inline void on_stream(State *s, Packet *packet) noexcept nogil:
     """Forwards a stream to its receiver. The added hop ends loops between proxies."""
@@ -35,7 +36,7 @@ cdef inline void on_stream(State *s, Packet *packet) noexcept nogil:
     if to.len == 32 and s.events.for_program and srp.is_same_id(name, s.me.peer_id):
         if not dedup.drop_known(s, &s.dedup.others,
                                 publish.fingerprint(s, packet.data, packet.frame.size),
-                                SEEN_KEEP_ALIVES):
+                                SEEN_KEEP_ALIVES) and not paths.take_stream(s, packet):
             events.tell_packet(s, events.STREAMED, packet)
         return
     if to.len != 32:
@@ -60,23 +61,17 @@ cdef inline int stream(State *s, Packet *packet) noexcept nogil:
     0               sent
     -EINVAL         it is no valid stream
     -EHOSTUNREACH   no way to this peer is known
+    -EMSGSIZE       no path to this peer carries a datagram of this size
     -ENOBUFS        a queue or limit is full
     """
     cdef const uint8_t *name = packet.data + packet.frame.field[srp.USR3].at
-    cdef srp.Peer *p
-    cdef Proxied *proxied
+    cdef srp.Peer *p = NULL
+    cdef int result
     if packet.frame.type != srp.STREAM or packet.frame.field[srp.USR3].len != 32:
         return -srp.EINVAL
-    p = srp.peer_named(&s.peers, name)
-    if p == NULL or not validation.is_validated(s, p):
-        proxied = punch.find_proxied(s, name)
-        if proxied != NULL:
-            proxied.used_us = s.now.us
-            p = srp.peer_of(&s.peers, proxied.proxy)
-        elif s.peers.indexed_count != 0:
-            p = &s.peers.peer[s.peers.indexed[0]]  # a configured peer may know the way
-        else:
-            return -srp.EHOSTUNREACH
+    result = paths.choose(s, name, packet.frame.size, &p)
+    if result != 0:
+        return result
     if not output.send(s, p, packet.data, packet.frame.size, output.COMMON):
         return -srp.ENOBUFS
     return 0

@@ -1,8 +1,8 @@
 """The subclusters that our application joined, and the joins that we send for them."""
 from libc.stdint cimport int64_t, uint8_t, uint32_t
 
-from srpnode.core cimport counters, ipv6, membership, output, presence, selection, srp, state
-from srpnode.core cimport validation
+from srpnode.core cimport counters, ipv6, membership, output, presence, renewal, routes, selection
+from srpnode.core cimport srp, state, validation
 from srpnode.core.state cimport Choice, Packet, State, Subscription
 
 cdef enum:
@@ -86,6 +86,7 @@ cdef inline int unsubscribe(State *s, const uint8_t *cluster,
         return -srp.ENOENT
     presence.send_leave(s, cluster, subcluster)
     own.used = False
+    routes.unsubscribe(s, own)
     s.subscriptions.count -= 1
     return 0
 
@@ -102,6 +103,8 @@ cdef inline void send_join(State *s, Subscription *own) noexcept nogil:
     cdef output.Writer w
     cdef Packet packet
     cdef Choice choice, nobody
+    cdef uint8_t settled[renewal.BYTES]
+    cdef bint is_renewal = own.joins >= 2
     cdef uint32_t _, i
     choice.count = nobody.count = 0
     for _ in range(INTRODUCERS):
@@ -110,12 +113,16 @@ cdef inline void send_join(State *s, Subscription *own) noexcept nogil:
     packet.subcluster = own.subcluster
     selection.take_members(s, &choice, &packet, choice.count + (2 if choice.count < 2 else 0),
                            &nobody)
-    selection.take_others(s, &choice, 3, &nobody)
+    if not is_renewal or s.bootstrap.up < 2:
+        selection.take_others(s, &choice, 3, &nobody)
     start_join(s, &w, own)
     w.message.has |= srp.JOIN_KEY
     w.message.join_key = own.text
     w.message.join_key_bytes = own.text_size
     w.draft.hops = 1
+    if is_renewal:
+        renewal.write(s, own, settled)
+        output.set_field(&w, srp.SIG, settled, renewal.BYTES)
     if choice.count != 0 and output.write(s, &w):
         for i in range(choice.count):
             output.send_join(s, choice.peer[i], w.data, w.size, output.LIVE)
@@ -159,6 +166,15 @@ cdef inline void join_again(State *s) noexcept nogil:
         s.subscriptions.item[i].joins = 0
     state.wake(s, state.JOINS, s.now.us)
 
+cdef inline void validate_rendezvous(State *s, srp.Endpoint at) noexcept nogil:
+    """Pings an unknown rendezvous peer, whose introduction we would otherwise drop."""
+    cdef output.Writer w
+    cdef uint32_t allowance
+    if srp.peer_at(&s.peers, srp.endpoint_hash(&s.peers, at), at) == NULL:
+        allowance = output.allow_probes(s, at.addr, 1, False)
+        if validation.write_question(s, &w, at, True):
+            output.probe(s, at, w.data, w.size, &allowance)
+
 cdef inline void answer_rendezvous(State *s, Packet *packet,
                                    const Subscription *own) noexcept nogil:
     """Answers a relayed join of another member: asks its rendezvous peer to introduce us."""
@@ -167,7 +183,8 @@ cdef inline void answer_rendezvous(State *s, Packet *packet,
     cdef srp.Endpoint to = packet.source
     cdef uint32_t allowance
     if srp.has(m, srp.RENDEZVOUS_REQUESTER_PEER_ID) or not srp.nat_is_valid(s.me.nat_type) \
-            or s.me.address == 0:
+            or s.me.address == 0 \
+            or renewal.is_settled(s, routes.find(s, m.requester_peer_id), own):
         return
     if not validation.may_be_told(s, m.rendezvous_address, m.rendezvous_port):
         state.drop(s, counters.DROP_SCOPE)
@@ -175,6 +192,8 @@ cdef inline void answer_rendezvous(State *s, Packet *packet,
     to.addr = m.rendezvous_address
     to.port = m.rendezvous_port
     to.socket = srp.SOCKET_MAIN
+    if packet.sender.flags & srp.PEER_INDEXED:
+        validate_rendezvous(s, to)
     start_join(s, &w, own)
     w.draft.clock = validation.cookie_of(s, to)
     w.message.has |= srp.RENDEZVOUS_REQUESTER_PEER_ID | srp.RENDEZVOUS_TYPE

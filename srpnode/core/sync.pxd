@@ -212,7 +212,7 @@ cdef inline void offer(State *s, srp.Peer *p) noexcept nogil:
     of other clusters.
     """
     cdef SyncJob *job
-    if s.now.us < p.next_sync_us:
+    if s.now.us < p.next_sync_us or (p.flags & srp.PEER_METERED and p.members == srp.NONE):
         return
     job = job_of(s, p)
     if job == NULL:
@@ -319,6 +319,8 @@ cdef inline bint send_entry(State *s, srp.Peer *p, uint32_t entry) noexcept nogi
         if not allow_refill(s, p):
             return False
     elif not srp.is_member(&s.peers, p, s.cache.entry[entry].cluster):
+        if p.flags & srp.PEER_METERED:
+            return True
         share = output.FOREIGN
         if not selection.allow_stored_crossing(s, entry, False):
             return False

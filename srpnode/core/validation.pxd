@@ -12,6 +12,9 @@ cdef enum:
     EPOCH_US = 64000000         # a pingId is valid for one to two epochs
     VALID_KEEP_ALIVES = 4
     SILENT_US = 1000000
+    TIMEOUT_MIN_US = 250000
+    TIMEOUT_MAX_US = 2000000
+    RETRIES_MAX = 255
     PARKED_MS = 4000
     PRIVILEGED_PORTS = 1024
     COOKIES = 1000000000        # number of cookies: reference peers write no clock above 2e9
@@ -23,6 +26,17 @@ cdef inline bint is_validated(State *s, const srp.Peer *p) noexcept nogil:
 cdef inline bint is_silent(State *s, const srp.Peer *p) noexcept nogil:
     """Whether the peer is probably gone, because it has not answered our last ping in time."""
     return p.last_ping_us >= 0 and s.now.us - p.last_ping_us > SILENT_US
+
+cdef inline bint is_responsive(State *s, const srp.Peer *p) noexcept nogil:
+    """Whether a validated peer has missed fewer than two pings in a row."""
+    return is_validated(s, p) and p.retries < 2
+
+cdef inline int64_t timeout_us(const srp.Peer *p, int64_t legs=1) noexcept nogil:
+    """Two round trips. legs: 2 estimates a path for which this peer is the relay"""
+    cdef int64_t wait_us = 2000 * <int64_t>p.distance_ms
+    if p.distance_ms == srp.DISTANCE_UNKNOWN:
+        wait_us = TIMEOUT_MIN_US
+    return min(max(legs * wait_us, <int64_t>TIMEOUT_MIN_US), <int64_t>TIMEOUT_MAX_US)
 
 # --- addresses ---
 
@@ -91,16 +105,16 @@ cdef inline void write_ping_id(State *s, srp.Endpoint at, int64_t epoch, char *o
     out[12] = 0
 
 cdef inline bint proves(State *s, srp.Endpoint at, const srp.Message *message) noexcept nogil:
-    """Whether a pong carries the pingId of a ping to this endpoint."""
+    """Whether a pong carries the pingId of a ping to this endpoint. mtu.pxd may add a digit."""
     cdef char wanted[13]
     cdef int64_t epoch = s.now.us // EPOCH_US
     if not srp.has(message, srp.PING_ID):
         return False
     write_ping_id(s, at, epoch, wanted)
-    if srp.memcmp(wanted, message.ping_id, 13) == 0:
+    if srp.memcmp(wanted, message.ping_id, 12) == 0:
         return True
     write_ping_id(s, at, epoch - 1, wanted)
-    return srp.memcmp(wanted, message.ping_id, 13) == 0
+    return srp.memcmp(wanted, message.ping_id, 12) == 0
 
 # --- cookies ---
 # Each pong has a cookie for its receiver in the field `clock`, which reference peers do not use in
@@ -143,9 +157,9 @@ cdef inline void start_ping(State *s, output.Writer *w, uint32_t truths) noexcep
     w.message.truth = truths
     srp.copy_id(w.message.requester_peer_id, s.me.peer_id)
 
-cdef inline bint write_question(State *s, output.Writer *w, srp.Endpoint to,
+cdef inline void start_question(State *s, output.Writer *w, srp.Endpoint to,
                                 bint is_reflection) noexcept nogil:
-    """Writes a ping whose answer validates the endpoint. Heartbeats are such pings, too.
+    """Starts a ping whose answer validates the endpoint. Heartbeats are such pings, too.
 
     is_reflection: a reference client can answer it before it knows its NAT type. Answers to other
     pings tell the type.
@@ -156,6 +170,10 @@ cdef inline bint write_question(State *s, output.Writer *w, srp.Endpoint to,
     if s.reflection.ready:  # for a peer that was restarted and does not know us any more
         w.message.has |= srp.NAT_TYPE
         w.message.nat_type = s.me.nat_type
+
+cdef inline bint write_question(State *s, output.Writer *w, srp.Endpoint to,
+                                bint is_reflection) noexcept nogil:
+    start_question(s, w, to, is_reflection)
     return output.write(s, w)
 
 cdef inline bint write_greeting(State *s, output.Writer *w, srp.Endpoint to, const uint8_t *cluster,
@@ -180,6 +198,19 @@ cdef inline void ask_peer(State *s, srp.Peer *p, bint is_reflection) noexcept no
     if write_question(s, &w, p.endpoint, is_reflection) \
             and output.send_with_cookie(s, p, w.data, w.size, output.URGENT):
         p.last_ping_us = s.now.us
+
+cdef inline void note_asked(State *s, srp.Peer *p) noexcept nogil:
+    """Notes a ping. If an earlier one is unanswered, the silence still counts from that one."""
+    if p.last_ping_us < 0:
+        p.last_ping_us = s.now.us
+    elif p.retries < RETRIES_MAX:
+        p.retries += 1
+
+cdef inline void ask_again(State *s, srp.Peer *p) noexcept nogil:
+    cdef int64_t first_us = p.last_ping_us
+    ask_peer(s, p, True)
+    p.last_ping_us = first_us
+    note_asked(s, p)
 
 cdef inline void ask_unless_asked(State *s, srp.Peer *p, bint is_reflection) noexcept nogil:
     """Pings a peer, unless it still has time to answer the last ping."""

@@ -54,6 +54,7 @@ cdef enum:
     CLOSE_FACTOR = 16           # delays of a close host are divided by it
     SIGNALS_EVERY = 4096        # events
     NEWEST = 4096               # hosts among which choose_ready() looks first
+    BOTTLENECKS = 16
 
 
 # Bytes of one datagram on its way to one or several hosts.
@@ -75,11 +76,19 @@ ctypedef struct Host:
     uint8_t away                # off, and will come back
     uint8_t silent              # relays nothing
     uint8_t close               # to everybody
+    uint8_t observed            # its events are kept for take_events()
+    int64_t skew_ms             # of its wall clock
     int64_t started_us
     int64_t ready_us
     int64_t stopped_us
     int64_t tick_us             # of the tick that stands in the queue, 0: none
     int64_t up_free_us          # when its uplink has sent everything
+
+# Limits the datagrams from one public address to another.
+ctypedef struct Bottleneck:
+    uint32_t source
+    uint32_t to
+    uint32_t max_bytes
 
 ctypedef struct Traffic:
     uint64_t sent
@@ -127,6 +136,9 @@ cdef class World:
     cdef int64_t up_queue_us
     cdef uint32_t partition_share       # millionths of addresses on one side, 0: no partition
     cdef uint64_t partition_salt
+    cdef Bottleneck bottleneck[BOTTLENECKS]
+    cdef uint32_t bottlenecks
+    cdef dict records                   # by observed host
 
     cdef Host *host
     cdef uint32_t hosts, host_capacity
@@ -173,6 +185,7 @@ cdef class World:
         self.free_flight = NONE
         self.nodes = []
         self.calls = []
+        self.records = {}
         self.packets = Packets()
 
     def __dealloc__(self):
@@ -239,10 +252,10 @@ cdef class World:
                 PyErr_CheckSignals()
         self.now_us_ = max(self.now_us_, end_us)
 
-    cdef srp.Now now(self) noexcept:
+    cdef srp.Now now(self, uint32_t host) noexcept:
         cdef srp.Now now
         now.mono_us = self.now_us_
-        now.wall_ms = START_WALL_MS + self.now_us_ // 1000
+        now.wall_ms = START_WALL_MS + self.now_us_ // 1000 + self.host[host].skew_ms
         return now
 
     cdef void add_to_trace(self, uint32_t kind, uint32_t index, uint64_t what) noexcept nogil:
@@ -319,13 +332,15 @@ cdef class World:
         identity: peerId and seed. join: (cluster, subcluster) pairs. settings: of Node.
         """
         cdef Host *h = &self.host[host]
-        cdef srp.Now now = self.now()
+        cdef srp.Now now = self.now(host)
         cdef Node node
         cdef bytes names
         if h.node != NULL:
             raise ValueError("the host is on")
+        as_reference = settings.pop("reference_selection", False)
         node = Node(peer_id=identity[0], seed=identity[1], port=PORT, probe_port=PORT + 1,
                     mono_us=now.mono_us, wall_ms=now.wall_ms, **settings)
+        node.state.selection.as_reference = as_reference
         self.nodes[host] = node
         h.node = <void *>node
         h.ready = settings["nat_type"] != 0
@@ -396,6 +411,54 @@ cdef class World:
         if share != 0:
             self.partition_salt = draw(&self.random)
 
+    # --- disruptions, and applications that notice them ---
+
+    cdef Host *host_at(self, uint32_t host) except NULL:
+        if host >= self.hosts:
+            raise IndexError(host)
+        return &self.host[host]
+
+    cdef uint32_t public_address(self, uint32_t host) except 0:
+        cdef Host *h = self.host_at(host)
+        return h.addr if h.box == <uint32_t>NONE else self.box[h.box].addr
+
+    def restrict(self, uint32_t source, uint32_t to, uint32_t max_bytes=0):
+        """Drops larger datagrams from the public address of one host to that of another."""
+        if self.bottlenecks == BOTTLENECKS:
+            raise ValueError(f"at most {BOTTLENECKS} paths can be restricted")
+        self.bottleneck[self.bottlenecks] = Bottleneck(self.public_address(source),
+                                                       self.public_address(to), max_bytes)
+        self.bottlenecks += 1
+
+    def lift_restrictions(self):
+        self.bottlenecks = 0
+
+    def move(self, uint32_t host, uint32_t box):
+        """Moves a host from its NAT to another one. Its core is not told."""
+        if box >= self.boxes or self.host_at(host).box == <uint32_t>NONE:
+            raise ValueError("no such box, or the host has a public address")
+        self.host[host].box = box
+
+    def set_skew(self, uint32_t host, int64_t skew_ms):
+        """Sets how far the wall clock of a host is ahead."""
+        self.host_at(host).skew_ms = skew_ms
+
+    def command(self, uint32_t host, uint32_t kind, bytes data=b""):
+        """Runs a command of srpnode.core.node on a host. Returns its result."""
+        cdef Node node = self.nodes[host]
+        cdef int32_t result
+        if node is None or len(data) > BUFFER:
+            raise ValueError("the host is off, or the data too long")
+        memcpy(self.buffer, <char *>data, len(data))
+        result = node.command(kind, self.buffer, len(data), self.now(host))
+        self.serve(host, node)
+        return result
+
+    def take_events(self, uint32_t host):
+        """The events of a host since the last call, for unpack_events(). None are kept before."""
+        self.host_at(host).observed = True
+        return self.records.pop(host, b"")
+
     # --- a core's turn ---
 
     cdef void serve(self, uint32_t index, Node node) noexcept:
@@ -428,7 +491,7 @@ cdef class World:
             self.plan_tick(index, due_us)
             return
         self.add_to_trace(EVENT_TICK, index, 0)
-        node.tick_at(self.now())
+        node.tick_at(self.now(index))
         self.serve(index, node)
 
     cdef void read_events(self, uint32_t index, Node node) noexcept:
@@ -443,9 +506,11 @@ cdef class World:
         cdef uint8_t *datagram
         cdef Packet *packet
         while True:
-            size = node.command(commands.EVENTS, self.event_buffer, EVENT_BUFFER, self.now())
+            size = node.command(commands.EVENTS, self.event_buffer, EVENT_BUFFER, self.now(index))
             if size <= 0:
                 return
+            if h.observed:
+                self.records[index] = self.records.get(index, b"") + self.event_buffer[:size]
             at = 0
             while at + 3 <= size:
                 record = self.event_buffer + at
@@ -495,7 +560,7 @@ cdef class World:
         if chance(&self.link_random, self.loss):
             self.lost += 1
             return
-        if self.partition_share != 0 and self.side_of(route.source) != self.side_of(route.to):
+        if self.is_cut(&route, d.len):
             self.cut += 1
             return
         self.plan_arrival(p, &route, leaves_us)
@@ -530,6 +595,9 @@ cdef class World:
     cdef bint pass_box(self, uint32_t index, Route *route) noexcept nogil:
         """Passes the NAT of a host, if it has one. Returns False if the NAT drops the datagram."""
         cdef Box *box
+        cdef uint32_t neighbour = self.inside_host(route.to)
+        if neighbour != <uint32_t>NONE:
+            return self.host[neighbour].box == self.host[index].box
         if self.host[index].box == <uint32_t>NONE:
             return True
         box = &self.box[self.host[index].box]
@@ -538,6 +606,18 @@ cdef class World:
             return False
         route.source = index
         return pass_outward(&self.nats, box, route, self.now_us_)
+
+    cdef uint32_t inside_host(self, uint32_t addr) noexcept nogil:
+        """The host with this private address, or NONE."""
+        return addr - INSIDE_ADDR if addr - INSIDE_ADDR < self.hosts else <uint32_t>NONE
+
+    cdef bint is_cut(self, const Route *route, uint32_t size) noexcept nogil:
+        cdef uint32_t i
+        for i in range(self.bottlenecks):
+            if self.bottleneck[i].source == route.source and self.bottleneck[i].to == route.to \
+                    and size > self.bottleneck[i].max_bytes:
+                return True
+        return self.partition_share != 0 and self.side_of(route.source) != self.side_of(route.to)
 
     cdef bint side_of(self, uint32_t addr) noexcept nogil:
         return mix(self.partition_salt ^ addr) % 1000000 < self.partition_share
@@ -608,19 +688,21 @@ cdef class World:
             return
         self.count_received(index, &d)
         node = <Node>self.host[index].node
-        node.receive_batch(&d, 1, self.now())
+        node.receive_batch(&d, 1, self.now(index))
         self.serve(index, node)
 
     cdef uint32_t find_host(self, Route *route) noexcept nogil:
         """The host that gets a datagram, or NONE."""
-        cdef uint32_t place = (route.to - FIRST_ADDR) >> 8, index
-        if route.to < <uint32_t>FIRST_ADDR or place >= self.addresses:
+        cdef uint32_t place = (route.to - FIRST_ADDR) >> 8, index = self.inside_host(route.to), box
+        if route.to >= <uint32_t>FIRST_ADDR and place < self.addresses:
+            index = self.owner[place]
+        if index == <uint32_t>NONE:
             self.unroutable += 1
             return NONE
-        index = self.owner[place]
         if index & <uint32_t>IS_BOX:
-            index &= ~<uint32_t>IS_BOX
-            if not pass_inward(&self.nats, &self.box[index], route, self.now_us_):
+            box = index & ~<uint32_t>IS_BOX
+            if not pass_inward(&self.nats, &self.box[box], route, self.now_us_) \
+                    or self.host[route.to].box != box:
                 return NONE
             index = route.to
         if self.host[index].node == NULL \
@@ -678,15 +760,7 @@ cdef class World:
 
     def publish_datagram(self, uint32_t publisher, bytes datagram):
         """Has a host publish a datagram that nobody watches. Returns the result of its core."""
-        cdef Node node
-        cdef int32_t result
-        if self.host[publisher].node == NULL or len(datagram) > BUFFER:
-            raise ValueError("the publisher is off, or the datagram too long")
-        node = <Node>self.host[publisher].node
-        memcpy(self.buffer, <char *>datagram, len(datagram))
-        result = node.command(commands.PUBLISH, self.buffer, len(datagram), self.now())
-        self.serve(publisher, node)
-        return result
+        return self.command(publisher, commands.PUBLISH, datagram)
 
     def reach(self, uint32_t number):
         """The way of a packet to its subscribers.

@@ -107,7 +107,6 @@ CONSTRUCTOR = {
     "node_lay_out",
     "node_take",
     "node_take_recent",
-    "peers_add_configured",
 }
 FUNCTION = re.compile(
     r"^(?:static |extern |CYTHON_INLINE |__PYX_EXTERN_C )[^;={}]*?\b(__pyx_f\w+)\([^;{}]*\) \{$",

@@ -1,0 +1,128 @@
+"""The table of routes, by peer ID. paths.pxd decides what happens to a route.
+
+The table of peers holds validated endpoints. A route holds what outlives an endpoint: the candidate
+paths to a peer, and the subclusters that we share with it. Only applications have routes.
+"""
+from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t
+
+from srpnode.core cimport counters, events, srp, state, validation
+from srpnode.core.state cimport Route, State, Subscription
+
+cdef inline Route *find(State *s, const uint8_t *peer_id) noexcept nogil:
+    cdef uint32_t at = srp.NONE, slot
+    cdef uint64_t hash
+    if s.routing.high == 0:
+        return NULL
+    hash = srp.hash(&s.key, peer_id, 32)
+    while True:
+        slot = srp.index_next(&s.routing.by_id, hash, &at)
+        if slot == srp.NONE:
+            return NULL
+        if srp.is_same_id(s.routing.route[slot].id, peer_id):
+            return &s.routing.route[slot]
+
+cdef inline void wake(State *s, Route *r, int64_t at_us) noexcept nogil:
+    r.due_us = min(r.due_us, at_us)
+    state.wake(s, state.PATHS, at_us)
+
+cdef inline srp.Peer *direct_peer(State *s, const Route *r) noexcept nogil:
+    """The endpoint that carries a direct route, or NULL."""
+    cdef srp.Peer *p = srp.peer_of(&s.peers, r.direct) if r.direct != 0 else NULL
+    return p if p != NULL and srp.is_named(p, r.id) and validation.is_validated(s, p) else NULL
+
+cdef inline void remove(State *s, Route *r) noexcept nogil:
+    srp.index_remove(&s.routing.by_id, srp.hash(&s.key, r.id, 32), <uint32_t>(r - s.routing.route))
+    r.used = False
+
+cdef inline bint is_weaker(const Route *a, const Route *b) noexcept nogil:
+    if a.is_trusted != b.is_trusted:
+        return b.is_trusted
+    return max(a.used_us, a.heard_us) < max(b.used_us, b.heard_us)
+
+cdef inline Route *free_slot(State *s, bint is_trusted) noexcept nogil:
+    """An unused slot, else that of the weakest route. NULL (counted) if all routes stay.
+
+    Any peer can forge introductions, so these never evict what a bootstrap node introduced.
+    """
+    cdef Route *weakest = s.routing.route
+    cdef uint32_t i
+    for i in range(s.routing.capacity):
+        if not s.routing.route[i].used:
+            s.routing.high = max(s.routing.high, i + 1)
+            return &s.routing.route[i]
+        if is_weaker(&s.routing.route[i], weakest):
+            weakest = &s.routing.route[i]
+    s.counter[counters.ROUTE_TABLE_FULL] += 1
+    if weakest.is_trusted and not is_trusted:
+        return NULL
+    if direct_peer(s, weakest) == NULL:
+        events.tell_left(s, weakest.id)
+    remove(s, weakest)
+    return weakest
+
+cdef inline void set_direct(State *s, Route *r, const srp.Peer *p) noexcept nogil:
+    r.direct = srp.handle_of(&s.peers, p)
+    r.candidate[state.LAST] = p.endpoint
+    r.answered_us = p.last_proof_us
+    r.answers_probes = p.has_traits
+    r.was_direct = True
+    r.misses = r.punches = 0
+
+cdef inline Route *get(State *s, const uint8_t *peer_id, bint is_trusted) noexcept nogil:
+    """Finds or adds a route. NULL without room, and for a bootstrap node."""
+    cdef Route *r = find(s, peer_id)
+    cdef srp.Peer *p
+    if r != NULL or s.routing.capacity == 0:
+        return r
+    p = srp.peer_named(&s.peers, peer_id)
+    r = free_slot(s, is_trusted) if p == NULL or not p.flags & srp.PEER_INDEXED else NULL
+    if r == NULL:
+        return NULL
+    srp.memset(r, 0, sizeof(Route))
+    srp.copy_id(r.id, peer_id)
+    srp.index_add(&s.routing.by_id, srp.hash(&s.key, peer_id, 32), <uint32_t>(r - s.routing.route))
+    r.used = True
+    r.heard_us = r.renewed_us = r.retried_us = s.now.us
+    r.used_us = s.now.us - state.MINUTE_US
+    if p != NULL and validation.is_validated(s, p):
+        set_direct(s, r, p)
+    wake(s, r, s.now.us + s.keep_alive_us)
+    return r
+
+cdef inline bint is_candidate(const Route *r, uint32_t kind, srp.Endpoint at) noexcept nogil:
+    return r != NULL and srp.is_same_endpoint(r.candidate[kind], at)
+
+cdef inline bint is_local_candidate(State *s, srp.Endpoint at) noexcept nogil:
+    cdef uint32_t i
+    for i in range(s.routing.high):
+        if s.routing.route[i].used and is_candidate(&s.routing.route[i], state.LOCAL, at):
+            return True
+    return False
+
+# --- shared subclusters ---
+
+cdef inline uint64_t bit_of(const State *s, const Subscription *own) noexcept nogil:
+    """The bit of a subscription in Route.shared. 0 for NULL."""
+    return <uint64_t>1 << (own - s.subscriptions.item) if own != NULL else 0
+
+cdef inline Subscription *take_next(State *s, uint64_t *bits) noexcept nogil:
+    """Removes the first subscription from a set that is not empty, and returns it."""
+    cdef uint32_t i = 0
+    while not bits[0] >> i & 1:
+        i += 1
+    bits[0] &= bits[0] - 1
+    return &s.subscriptions.item[i]
+
+cdef inline bint note_member(State *s, const srp.Peer *p, const Subscription *own) noexcept nogil:
+    """The application is told of a connected member. Returns whether its route is direct."""
+    cdef Route *r = get(s, p.id, False)
+    if r != NULL:
+        r.shared |= bit_of(s, own)
+        r.announced |= bit_of(s, own)
+    return r == NULL or r.direct != 0
+
+cdef inline void unsubscribe(State *s, const Subscription *own) noexcept nogil:
+    cdef uint32_t i
+    for i in range(s.routing.high):
+        s.routing.route[i].shared &= ~bit_of(s, own)
+        s.routing.route[i].announced &= ~bit_of(s, own)

@@ -1,0 +1,60 @@
+"""What a pong says about its sender: its wall clock, and which foreign packets it accepts.
+
+Both travel in the last 12 bytes of the packetId, which other implementations do not interpret:
+"srp1", the traits, a zero byte, and milliseconds since 1970 in six bytes.
+
+A timestamp is judged on the clock of the peer that sent it. Wall clocks therefore need not agree,
+and a replayed packet still expires.
+"""
+from libc.stdint cimport int64_t, uint8_t, uint32_t
+
+from srpnode.core cimport srp, validation
+from srpnode.core.state cimport Packet, State
+
+cdef enum:
+    TRAILER_AT = 20             # in the packetId
+    MARK = 0x73727031           # "srp1"
+    METERED = 1
+    SERVED = 2
+    AGREE_MS = 1000             # clocks that differ by less count as equal
+
+cdef inline void write(const State *s, uint8_t *packet_id) noexcept nogil:
+    cdef uint8_t *at = packet_id + TRAILER_AT
+    srp.put32(at, MARK)
+    srp.put32(at + 4, <uint32_t>(s.now.wall_ms >> 32) & 0xffff)
+    srp.put32(at + 8, <uint32_t>s.now.wall_ms)
+    at[4] = (METERED if s.me.is_metered else 0) | (SERVED if s.bootstrap.up != 0 else 0)
+
+cdef inline void read(const State *s, const Packet *pong) noexcept nogil:
+    """Takes the trailer of a pong that has validated its sender."""
+    cdef srp.Span id = pong.frame.field[srp.PACKET_ID]
+    cdef const uint8_t *at = pong.data + id.at + TRAILER_AT
+    cdef srp.Peer *p = pong.sender
+    p.flags &= ~(srp.PEER_METERED | srp.PEER_SERVED)
+    p.has_traits = id.len == 32 and srp.get32(at) == MARK
+    if not p.has_traits:
+        return
+    p.clock_ms = (<int64_t>(srp.get32(at + 4) & 0xffff) << 32 | srp.get32(at + 8)) - s.now.ms
+    if at[4] & METERED:
+        p.flags |= srp.PEER_METERED
+    if at[4] & SERVED:
+        p.flags |= srp.PEER_SERVED
+
+cdef inline int64_t skew_ms(const State *s, const srp.Peer *p) noexcept nogil:
+    """How far a peer's wall clock is ahead of ours. 0 if they agree, or if it has not told."""
+    cdef int64_t skew = p.clock_ms + s.now.ms - s.now.wall_ms
+    return skew if p.has_traits and not -AGREE_MS < skew < AGREE_MS else 0
+
+cdef inline bint check_deadline(State *s, Packet *packet, double deadline_ms) noexcept nogil:
+    """Whether a time on the sender's clock is still to come.
+
+    If not, the sender is pinged, because its clock may have been set back. Older releases do not
+    tell their time. Their packets expire with our cookie instead.
+    """
+    cdef srp.Peer *p = packet.sender
+    if deadline_ms >= <double>(s.now.wall_ms + skew_ms(s, p)):
+        return True
+    if not p.has_traits:
+        return validation.check_cookie(s, packet)
+    validation.ask_unless_asked(s, p, True)
+    return False
