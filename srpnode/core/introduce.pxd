@@ -79,6 +79,7 @@ cdef inline void send_echo(State *s, srp.Peer *p, const Deferred *echo) noexcept
 ctypedef struct Introduction:
     Packet *join                # the join that causes it
     bint is_rendezvous
+    bint hides_private          # one of the two peers is outside our private network
     uint8_t time[20]
     uint32_t time_size
     uint8_t *about              # the datagram that describes the joiner; NULL: not written
@@ -88,8 +89,12 @@ cdef inline void start(State *s, Introduction *x, Packet *join, bint is_rendezvo
     """Prepares the introductions that follow one join."""
     x.join = join
     x.is_rendezvous = is_rendezvous
+    x.hides_private = False
     x.time_size = srp.write_decimal(s.now.wall_ms, x.time)
     x.about = NULL
+
+cdef inline bint is_inside(const State *s, const srp.Peer *p) noexcept nogil:
+    return srp.scope_of(state.outside_address(s, p.endpoint.addr)) == srp.SCOPE_PRIVATE
 
 cdef inline bint write_intro(State *s, Introduction *x, output.Writer *w,
                              const srp.Peer *about) noexcept nogil:
@@ -100,6 +105,10 @@ cdef inline bint write_intro(State *s, Introduction *x, output.Writer *w,
     output.copy_field(w, srp.SUBCLUSTER_ID, x.join)
     output.set_field(w, srp.USR1, x.time, x.time_size)
     output.describe(s, w, about.id, about.nat_type, about.endpoint)
+    if x.hides_private and is_inside(s, about):
+        # The other peer sends a few pings to our probe socket, then uses us as its relay.
+        output.describe(s, w, about.id, srp.NAT_ADDRESS_RESTRICTED,
+                        srp.ipv4_endpoint(s.me.address, s.me.probe_port))
     presence.set_claim(w, presence.claim_of(s, about, x.join))
     w.message.has |= srp.RESPONDER_PEER_ID | srp.IS_RENDEZVOUS
     w.message.truth = srp.IS_RENDEZVOUS if x.is_rendezvous else 0
@@ -173,6 +182,20 @@ cdef inline bint meets_by_pong(const srp.Peer *joiner, const srp.Peer *member) n
     return srp.nat_is_hard(joiner.nat_type) and not srp.nat_is_hard(member.nat_type) \
         and srp.nat_lets_address_in(member.nat_type)
 
+cdef inline void bridge(State *s, Packet *join, srp.Peer *other) noexcept nogil:
+    """Introduces members inside and outside the private network of a node with forwarded ports."""
+    cdef Introduction x
+    cdef srp.Peer *joiner = join.sender
+    cdef srp.Peer *outer = other if is_inside(s, joiner) else joiner
+    if not s.events.for_program and srp.scope_of(s.me.address) == srp.SCOPE_PUBLIC \
+            and is_inside(s, joiner) != is_inside(s, other) \
+            and validation.are_in_one_scope(s, outer.endpoint.addr, s.me.address) \
+            and membership.has_joined(s, other, join) \
+            and allow_introduction(s, joiner, other, join):
+        start(s, &x, join, False)
+        x.hides_private = True
+        introduce(s, &x, joiner, other)
+
 cdef inline bint is_missing(State *s, const Packet *join, const srp.Peer *other) noexcept nogil:
     """Whether the sender of a renewal lacks a member. It has given up members that are silent."""
     return not renewal.lists(join, other.id) and membership.has_joined(s, other, join) \
@@ -206,9 +229,12 @@ cdef inline void introduce_to_members(State *s, Packet *join, bint joined_before
             continue
         if not is_member and srp.nat_is_hard(joiner.nat_type) and srp.nat_is_hard(other.nat_type):
             continue
-        if not validation.are_in_one_scope(s, joiner.endpoint.addr, other.endpoint.addr) \
-                or not other.flags & srp.PEER_NAMED \
-                or not allow_introduction(s, joiner, other, join):
+        if not other.flags & srp.PEER_NAMED:
+            continue
+        if not validation.are_in_one_scope(s, joiner.endpoint.addr, other.endpoint.addr):
+            bridge(s, join, other)
+            continue
+        if not allow_introduction(s, joiner, other, join):
             continue
         introduce(s, &x, joiner, other)
         if is_member and meets_by_pong(joiner, other):

@@ -14,6 +14,7 @@ cdef enum:
     ASK_AGAIN_MS = 10000
     FORGOTTEN_KEEP_ALIVES = 2   # an indexed peer may forget us after that time
     MISSED_HEARTBEATS = 3
+    SYNC_KEEP_ALIVES = 4        # summaries always differ while packets flow
     VISITS = 256                # peers looked at in one tick
     BURST_US = 250000           # heartbeats due within this time may be sent together
     DISTANCE_MAX_MS = 60000
@@ -276,12 +277,19 @@ cdef inline bint needs_heartbeat(State *s, const srp.Peer *p, int64_t every_us) 
                 and s.now.us - p.last_proof_us < s.keep_alive_us * 19 // 10
                 and srp.memcmp(s.me.peer_id, p.id, 32) > 0)
 
+cdef inline bint allow_greeting(State *s, const srp.Peer *node) noexcept nogil:
+    """Whether a heartbeat includes a connection ping, which keeps us connected and starts a sync.
+
+    A node that tells its traits connects us on any ping, so only the sync is a reason.
+    """
+    if not s.reflection.ready or not node.has_traits:
+        return True
+    return srp.memcmp(&node.summary, s.cache.top, sizeof(node.summary)) != 0 \
+        and dedup.remember(s, &s.dedup.others, ~srp.hash(&s.key, node.id, 32),
+                           state.keep_alives_ms(s, SYNC_KEEP_ALIVES))
+
 cdef inline void send_heartbeat(State *s, srp.Peer *p) noexcept nogil:
-    # A connection ping keeps us among a node's connected peers, and starts a sync. A node that
-    # tells its traits connects us on any heartbeat.
-    if p.flags & srp.PEER_INDEXED and not (
-            s.reflection.ready and p.has_traits
-            and srp.memcmp(&p.summary, s.cache.top, sizeof(p.summary)) == 0):
+    if p.flags & srp.PEER_INDEXED and allow_greeting(s, p):
         validation.greet(s, p, NULL, NULL)
         if not s.reflection.ready:
             p.last_ping_us = s.now.us
