@@ -21,8 +21,9 @@ cdef inline srp.Peer *find_named_sender(State *s, Packet *packet) noexcept nogil
     if id.len != 32 or (s.events.for_program and relay_probe.has_label(packet)):
         return NULL
     p = srp.peer_named(&s.peers, packet.data + id.at)
-    if p != NULL and validation.is_validated(s, p):
-        return p if srp.is_same_address(&p.endpoint, &packet.source) else NULL
+    if p != NULL and validation.is_validated(s, p) \
+            and srp.is_same_address(&p.endpoint, &packet.source):
+        return p
     r = routes.find(s, packet.data + id.at)
     if r == NULL or not srp.is_same_address(&r.candidate[state.PUBLIC], &packet.source):
         return NULL

@@ -181,9 +181,19 @@ def test_a_silent_room_of_ten_costs_at_most_50_megabytes_a_day(nat):
     assert idle.silent_room(nat) < 50
 
 
-@pytest.mark.parametrize(("metered", "most"), [(False, 130), (True, 30)])
-def test_another_application_costs_little(metered, most):
-    assert idle.bystander(metered) < most
+@pytest.mark.parametrize(("metered", "copies"), [(False, 1), (True, 0)])
+def test_a_packet_of_another_application_arrives_at_most_once(metered, copies):
+    internet = Internet()
+    alone, busy = internet.peer(metered=metered), internet.peer(cluster=bytes(range(32)))
+    internet.wait(10)
+    for _ in range(20):
+        busy.publish()
+        internet.wait(0.5)
+    assert (alone.count("in_publish"), alone.count("out_publish")) == (20 * copies, 0)
+
+
+def test_a_metered_bystander_costs_at_most_30_megabytes_a_day():
+    assert idle.bystander(metered=True) < 30
 
 
 def test_connected_peers_stay_members_without_further_introductions():
