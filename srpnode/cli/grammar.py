@@ -63,6 +63,15 @@ def endpoints(text: str) -> list[tuple[str, int]]:
     return [(entry["address"], entry["port"]) for entry in entries]
 
 
+@reader
+def listener(text: str) -> tuple[str, int]:
+    """(address, port) of [ADDRESS:]PORT. The default is the loopback address."""
+    address, port = parse.endpoint(text) if ":" in text else ("127.0.0.1", parse.port(text))
+    if port is None:
+        raise parse.InputError("PORT or ADDRESS:PORT", text)
+    return address, port
+
+
 seconds = duration(86_400)
 
 
@@ -91,6 +100,18 @@ MEMBER = (
     option("--cluster NAME", "cluster name, which identifies the application", required=True),
     option("--subcluster NAME", SUBCLUSTER, required=True),
 )
+TICKET_HOST = (
+    option("--via HOST", VIA, required=True, **NODES),
+    option("--key-file FILE", "keep the same ticket across restarts; created if missing", Path),
+)
+TICKET_GUEST = (
+    option("ticket TICKET", "as the other machine printed it, or @FILE to read it from a file"),
+    option(
+        "--timeout SECONDS", "how long to wait for the other machine (default: 30)", seconds, 30
+    ),
+)
+SEND_TIMEOUT = "how long to wait for a receiver (default: no limit, but 600 after a failed attempt)"
+LISTEN = "accept TCP connections on PORT of 127.0.0.1, or on ADDRESS:PORT"
 SCENARIO = f"a TOML file, or one of {', '.join(sorted(SHIPPED))}"
 
 # name: (help, options)
@@ -166,6 +187,29 @@ COMMANDS: dict[str, tuple[str, tuple[Option, ...]]] = {
             option("-n --count N", "exit after N events", COUNT),
             option("--timeout TIME", "exit after this long without an event", seconds),
         ),
+    ),
+    "send": (
+        "offer a file or folder, and print a ticket for it",
+        (
+            option("path PATH", "the file or folder", Path),
+            *TICKET_HOST,
+            option("--timeout SECONDS", SEND_TIMEOUT, seconds),
+        ),
+    ),
+    "receive": (
+        "fetch the file or folder of a ticket, or resume fetching it",
+        (*TICKET_GUEST, option("--into FOLDER", "where to save it (default: here)", Path, Path())),
+    ),
+    "expose": (
+        "offer a local TCP port, and print a ticket for it",
+        (
+            option("port PORT", "a TCP port on the loopback interface", reader(parse.port)),
+            *TICKET_HOST,
+        ),
+    ),
+    "connect": (
+        "connect standard input and output, or a local port, to the port of a ticket",
+        (*TICKET_GUEST, option("--listen PORT", LISTEN, listener)),
     ),
     "nat": (
         "discover the NAT type of this machine",

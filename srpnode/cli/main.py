@@ -12,6 +12,7 @@ from srpnode.errors import OperatorError
 
 # Commands that share a file or a function. All others have a file and a function of their name.
 SHARED = {
+    **{name: ("tunnel", name) for name in ("expose", "connect")},
     **{name: ("processes", name) for name in ("run", "web", "check", "info")},
     **dict.fromkeys(
         ("status", "peers", "reload", "block", "unblock", "blocks"), ("answers", "ask")
