@@ -10,18 +10,26 @@ const PUBLIC = {
   Message: 'json event eventId packetId publicKey verified signed sentMs keptMs peerId hops',
   Catalog: 'on off once publish fetch known'
 }
-const ARGUMENTS_MAX = 3
+const REST_PARAMETERS = 8
 
 const [web, entries] = process.argv.slice(2)
 const facts = []
+
+/** Unlike Function.length, this includes parameters that have a default. */
+function countParameters(method) {
+  const head = String(method).match(/^[\w ]*\((.*?)\) (?:\{|=>)/s)
+  if (!head) return method.length
+  const list = head[1].replace(/\{.*?\}/gs, 'object')
+  return list.includes('...') ? REST_PARAMETERS : list.split(',').filter(Boolean).length
+}
 
 function describe(owner, object, names = Object.keys(object)) {
   for (const name of names.filter(name => name in object)) {
     const value = object[name]
     facts.push(`${owner}.${name} is ${typeof value}`)
     if (typeof value !== 'function' || /^[A-Z]/.test(name)) continue
-    for (let count = value.length; count <= ARGUMENTS_MAX; count++) {
-      facts.push(`${owner}.${name} needs at most ${count} arguments`)
+    for (let position = countParameters(value); position > 0; position--) {
+      facts.push(`${owner}.${name} takes argument ${position}`)
     }
   }
 }

@@ -13,6 +13,7 @@ from srpnode.daemon import compat, metrics
 from tests.compat.release import ROOT
 from tests.daemon.command import srpnode
 from tests.interop.waiting import DEADLINE_S
+from tests.sim.test_command import TOML
 
 
 def file_of_first_release(path):
@@ -89,6 +90,20 @@ def test_the_old_alert_rules_fire(node, tmp_path):
     (tmp_path / "rules.yml").write_text(rules)
     (tmp_path / "test.yml").write_text(json.dumps({"rule_files": ["rules.yml"], "tests": [case]}))
     assert subprocess.call(["promtool", "test", "rules", "test.yml"], cwd=tmp_path) == 0
+
+
+def test_the_simulator_compares_selections_and_draws_a_png(tmp_path):
+    (tmp_path / "a.toml").write_text(TOML + "[introducers]\nrelayed_joins_per_minute = 0\n")
+    done = srpnode("sim", "a.toml", "--compare", "--json", "--png=chart", cwd=tmp_path, check=True)
+    output = json.loads(done.stdout)
+    summary = output["summary"]
+    assert [run["selection"] for run in output["runs"]] == ["weighed", "reference"]
+    assert summary["hops"] == summary["weighed"]["hops"] != summary["reference"]["hops"]
+    assert summary["reference"]["reach_end"][0] > 0.5
+    assert output["runs"][0]["counters"]["peers"]["proofs"] > 0
+    assert "relayed_joins_per_minute" in done.stderr
+    assert (tmp_path / "chart").read_bytes().startswith(b"\x89PNG")
+    assert "difference" in srpnode("sim", "a.toml", "--compare", cwd=tmp_path).stdout
 
 
 def test_old_options_are_not_advertised():
