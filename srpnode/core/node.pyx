@@ -15,6 +15,7 @@ from libc.stdint cimport int32_t, int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 from srpnode.core cimport admission, bootstrap, commands, counters, events, ipv6, join, output
 from srpnode.core cimport paths, ping, publish, punch, receive, reflection, selection, srp, state
 from srpnode.core cimport subscriptions, sync
+from srpnode.core cimport stream
 from srpnode.core.state cimport Attempt, Deferred, Interfaces, Limits, Packet, Parked, Prefetch
 from srpnode.core.state cimport Route, Rules, State, Subscription, SyncJob
 
@@ -363,6 +364,11 @@ cdef class Node:
         """
         set_time(self.state, now)
         return commands.execute(self.state, kind, data, <uint32_t>size)
+
+    cdef int32_t carry(self, srp.Datagram *items, uint32_t count, srp.Now now) noexcept nogil:
+        """Queues a burst of a byte stream, whose memory must stay valid until output_done()."""
+        set_time(self.state, now)
+        return stream.carry(self.state, items, count)
 
     cdef bint wants_pool(self) noexcept nogil:
         """Whether the 256 sockets of the hard-NAT pool are needed and not open yet."""

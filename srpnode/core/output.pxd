@@ -180,6 +180,10 @@ cdef inline bint send(State *s, srp.Peer *p, uint8_t *data, uint32_t size,
         return False
     return queue(s, p.endpoint, data, size)
 
+cdef inline bint send_paced(State *s, srp.Peer *p, uint8_t *data, uint32_t size) noexcept nogil:
+    """Like send(), for byte streams: their congestion control replaces the limit per address."""
+    return queue(s, p.endpoint, data, size)
+
 cdef inline uint8_t *add_cookie(State *s, srp.Peer *p, const uint8_t *data,
                                 uint32_t size) noexcept nogil:
     """Copies a datagram, and adds the cookie that the receiver gave us (validation.pxd).

@@ -1,5 +1,5 @@
 """Streams: packets for a single peer. Peers without a direct path use us as their proxy."""
-from libc.stdint cimport uint8_t
+from libc.stdint cimport uint8_t, uint32_t
 
 from srpnode.core cimport counters, dedup, events, output, paths, presence, publish, punch
 from srpnode.core cimport relay_probe, routes, srp, state, validation
@@ -75,4 +75,23 @@ cdef inline int stream(State *s, Packet *packet) noexcept nogil:
         return result
     if not output.send(s, p, packet.data, packet.frame.size, output.COMMON):
         return -srp.ENOBUFS
+    return 0
+
+cdef inline int carry(State *s, const srp.Datagram *items, uint32_t count) noexcept nogil:
+    """Sends a burst of streams to the peer that the first one names. Results as for stream()."""
+    cdef srp.Frame frame
+    cdef srp.Peer *p = NULL
+    cdef uint32_t i, largest = 0
+    cdef int result
+    if count == 0 or srp.decode(items[0].data, items[0].len, &frame) != srp.OK \
+            or frame.field[srp.USR3].len != 32:
+        return -srp.EINVAL
+    for i in range(count):
+        largest = max(largest, items[i].len)
+    result = paths.choose(s, items[0].data + frame.field[srp.USR3].at, largest, &p)
+    if result != 0:
+        return result
+    for i in range(count):
+        if not output.send_paced(s, p, items[i].data, items[i].len):
+            return -srp.ENOBUFS
     return 0

@@ -41,7 +41,7 @@ typedef struct quic_connection {
     uint8_t binding[32]; /* of the TLS session, once it is open */
     ngtcp2_ccerr error;
     bool owes_close; /* CONNECTION_CLOSE with this error is still to be sent */
-    int path_error;  /* errno of the last burst; the caller sets it */
+    int path_error;  /* of the last refused burst; the caller sets it */
     uint64_t now_ns;
     uint64_t close_ns; /* when a requested close takes effect */
     uint64_t due_ns;   /* of the next quic_send(); set it to 0 after changing a stream */

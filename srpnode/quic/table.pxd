@@ -107,7 +107,8 @@ cdef inline void send_bursts(Table *t, Carry carry, void *loop, uint64_t now_ns)
         unlock(t)
         error = -carry(loop, t.burst.item, t.burst.count)
         lock(t)
-        if i <= t.count and t.item[i - 1] == c and c.path_error != error:  # unless it was removed
+        # The application may have removed the connection meanwhile.
+        if error != 0 and i <= t.count and t.item[i - 1] == c and c.path_error != error:
             c.path_error = error
             c.streams.has_news = True
 
