@@ -18,7 +18,7 @@ _PARTS = {
     "crypto": ("Encryption", "KeyPair"),
     "errors": (
         *("ClosedError", "KeyLengthError", "NetworkError", "NoPeersError", "NotReadyError"),
-        *("SilentError", "StalledError", "TooLargeError", "UnreachableError"),
+        *("PathMtuError", "SilentError", "StalledError", "TooLargeError", "UnreachableError"),
         *("DeliveryError", "OutboxFullError", "StateError", "Undelivered"),
         *("StreamRefusedError", "StreamsUnsupportedError"),
     ),

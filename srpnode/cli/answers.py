@@ -104,8 +104,8 @@ def status(figures: Figures) -> Group:
 
 def peers(rows: list[Figures]) -> Table:
     """The text of `srpnode peers`."""
-    heads = ("identity", "address", "peer", "NAT", "state", ">distance", ">seen", "clusters")
-    return table(*heads, rows=map(_peer, rows))
+    heads = ("identity", "address", "peer", "NAT", "state", "path", ">distance", ">seen")
+    return table(*heads, "clusters", rows=map(_peer, rows))
 
 
 def _peer(row: Figures) -> tuple[str | Text, ...]:
@@ -116,6 +116,7 @@ def _peer(row: Figures) -> tuple[str | Text, ...]:
         (row["peerId"] or "-")[:16],
         str(row["natType"] or "-"),
         Text((states or ["unvalidated"])[0], "fine" if row["validated"] else "warning"),
+        row.get("path", "-"),  # an older node does not tell
         "-" if row["distance"] is None else f"{row['distance']} ms",
         duration(row["age"]),
         " ".join(row["clusters"]) or "-",

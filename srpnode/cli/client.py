@@ -16,9 +16,11 @@ from srpnode.parse import format_endpoint
 from srpnode.peer.crypto import Encryption
 from srpnode.peer.errors import NetworkError
 from srpnode.peer.events import Message
-from srpnode.peer.find import find_peers
 from srpnode.peer.network import Network, network
+from srpnode.peer.options import RANGES
 from srpnode.peer.subcluster import Subcluster
+
+SECOND_ADDRESS_S = 1.0
 
 Given = ParamSpec("Given")
 
@@ -64,11 +66,19 @@ async def opened(
     via: list[tuple[str, int]], clock: Clock, cluster_id: bytes, **more: Any
 ) -> AsyncIterator[Network]:
     """Starts a peer of a cluster from the peers in `via`. Raises OperatorError, NetworkError."""
-    peers = await find_peers(via, clock.left_s()) if via else []
-    if len(peers) < 2:
-        text = "two different peers are needed: name a second one with --via HOST:PORT"
-        raise OperatorError(text)
+    too_few = OperatorError(
+        "two different peers are needed: name a second one with --via HOST:PORT"
+    )
+    if not via:
+        raise too_few
+    peers = [{"address": host, "port": port} for host, port in via]
+    least_s, most_s = RANGES["timeout_s"]
+    more["timeout_s"] = min(max(clock.left_s(), least_s), most_s)
     async with await network(cluster_id=cluster_id, peers=peers, **more) as net:
+        try:  # a single name may have several addresses
+            await net._bootstrap.wait(SECOND_ADDRESS_S, nodes=2)
+        except NetworkError:
+            raise too_few from None
         yield net
 
 

@@ -28,6 +28,7 @@ KNOCKS = 3  # unasked datagrams that another peer sends to test a port
 FIREWALLS = "the provider's firewall, port forwarding"
 PING_TIMEOUT_S = 2.0
 KNOCK_TIMEOUT_S = 0.5
+SKEW_MS = 2000  # the Socket runtime drops queries that seem older
 FREE_DISK_BYTES = 16 << 20
 CONNTRACK_SHARE = 0.8
 # name, its value in systemd/60-srpnode.conf, how another value must compare to it, harm otherwise
@@ -166,6 +167,7 @@ async def _outside(config: Config, status: dict[str, Any], others: list[Endpoint
         remedy = "srpnode doctor --via HOST:PORT with any indexed peer, or list some as [[peer]]"
         return [Finding("reachable", WARNING, "nobody outside can be asked", remedy)]
     findings = []
+    skews_ms: dict[str, int] = {}
     for identity, listen in zip(status["identities"], config.listen, strict=False):
         name, views = identity["name"], set()
         for host, port in others:
@@ -173,6 +175,8 @@ async def _outside(config: Config, status: dict[str, Any], others: list[Endpoint
                 async with probe.opened(host, port, listen.address) as peer:
                     pong = await peer.ping(PING_TIMEOUT_S)
                     views.add((pong.seen_as or "").rpartition(":")[0])
+                    if pong.skew_ms is not None:
+                        skews_ms[host] = pong.skew_ms
             except UnreachableError as error:
                 remedy = "check its address and our firewall"
                 findings.append(Finding(f"{name}: {host}:{port}", WARNING, str(error), remedy))
@@ -191,7 +195,14 @@ async def _outside(config: Config, status: dict[str, Any], others: list[Endpoint
         remedy = f"let udp {number} in: `ufw allow srpnode-web`, {FIREWALLS}"
         gateway = Port("browsers: reachable", number, partial(_knocks_at_gateway, config), remedy)
         findings.append(await _knock(gateway, (*others[0], config.listen[0].address)))
-    return findings
+    return findings + [_compare_clock(*each) for each in skews_ms.items()]
+
+
+def _compare_clock(host: str, skew_ms: int) -> Finding:
+    text = f"{abs(skew_ms) / 1000:.1f} s {'behind' if skew_ms > 0 else 'ahead of'} {host}"
+    harm = "the Socket runtime and older releases drop queries, and from 30 s on introductions"
+    remedy = "timedatectl set-ntp true, on the machine whose clock is wrong"
+    return _judge("clock", text, harm if abs(skew_ms) >= SKEW_MS else "", remedy)
 
 
 def _compare_address(identity: dict[str, Any], views: list[str]) -> Finding:
@@ -219,7 +230,10 @@ async def _knock(port: Port, way: tuple[str, int, str]) -> Finding:
     before = port.count_knocks()
     async with probe.opened(*way) as peer:
         for _ in range(KNOCKS):
-            keys = {"probeExternalPort": port.number, "reflectionId": secrets.token_hex(6)}
+            keys: dict[str, Any] = {
+                "probeExternalPort": port.number,
+                "reflectionId": secrets.token_hex(6),
+            }
             with contextlib.suppress(UnreachableError):
                 await peer.ping(PING_TIMEOUT_S, isReflection=True, **keys)
             await asyncio.sleep(KNOCK_TIMEOUT_S)

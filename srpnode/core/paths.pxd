@@ -311,6 +311,7 @@ cdef inline void notice_resume(State *s) noexcept nogil:
 cdef inline void note_node_pong(State *s, Packet *pong) noexcept nogil:
     cdef bint was_offline = bootstrap.note_pong(s, pong.sender)
     cdef bint has_moved = reflection.note_mapping(s, pong.sender, pong)
+    reflection.hurry(s)
     if s.reflection.ready and (has_moved or (was_offline and not bootstrap.is_greeting(s))):
         on_network_change(s)
 
@@ -331,7 +332,7 @@ cdef inline void note_pong(State *s, Packet *pong) noexcept nogil:
 
 cdef inline void on_intro(State *s, Packet *packet) noexcept nogil:
     """Starts a route through the introducer, and an attempt to connect directly."""
-    cdef Subscription *own = membership.subscription_of(s, packet)
+    cdef Subscription *own = punch.shared_in(s, packet)
     cdef Route *r = NULL
     if not punch.accept_intro(s, packet):
         return

@@ -19,9 +19,9 @@ allowance of datagrams (output.allow_probes). Without one its strategy is proxy.
 """
 from libc.stdint cimport int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 
-from srpnode.core cimport counters, dedup, events, ipv6, membership, output, rate, routes, srp
-from srpnode.core cimport state, traits, validation
-from srpnode.core.state cimport Attempt, Packet, Route, State
+from srpnode.core cimport counters, dedup, events, ipv6, membership, output, presence, rate, routes
+from srpnode.core cimport srp, state, traits, validation
+from srpnode.core.state cimport Attempt, Packet, Route, State, Subscription
 
 cdef enum:
     FREE = 0
@@ -295,6 +295,12 @@ cdef inline int64_t work_on_attempts(State *s) noexcept nogil:
 
 # --- introductions ---
 
+cdef inline Subscription *shared_in(State *s, const Packet *intro) noexcept nogil:
+    """The subscription that we share with an introduced peer. NULL if either is no member."""
+    if presence.read_claim(intro) == presence.STRANGER:
+        return NULL
+    return membership.subscription_of(s, intro)
+
 cdef inline bint is_elsewhere(State *s, const srp.Peer *p, const Packet *intro) noexcept nogil:
     """Whether a known peer is introduced with another endpoint.
 
@@ -337,7 +343,7 @@ cdef inline bint remember_intro(State *s, Packet *packet) noexcept nogil:
     words[0] = srp.hash(&s.key, packet.message.requester_peer_id, 32)
     words[1] = srp.endpoint_hash(&s.peers, ipv6.named_in(s, packet))
     words[2] = packet.subcluster ^ <uint64_t>s.me.moved_us
-    words[3] = (membership.subscription_of(s, packet) != NULL) \
+    words[3] = (shared_in(s, packet) != NULL) \
         | (packet.sender.flags & srp.PEER_INDEXED) << 1
     words[0] = srp.hash(&s.key, words, sizeof(words))
     return dedup.remember(s, &s.dedup.others, words[0], KNOWN_MS)
@@ -349,7 +355,7 @@ cdef inline bint greet_connected(State *s, Packet *packet) noexcept nogil:
     A peer that is introduced elsewhere is asked whether it is still at its old place.
     """
     cdef srp.Span c = packet.frame.field[srp.CLUSTER_ID]
-    cdef srp.Span sub = packet.frame.field[srp.SUBCLUSTER_ID]
+    cdef Subscription *own = shared_in(s, packet)
     cdef srp.Peer *known = srp.peer_named(&s.peers, packet.message.requester_peer_id)
     cdef const Route *r = routes.find(s, packet.message.requester_peer_id)
     if known == NULL or not known.flags & srp.PEER_LIVE or not validation.is_validated(s, known):
@@ -360,8 +366,8 @@ cdef inline bint greet_connected(State *s, Packet *packet) noexcept nogil:
         return False
     if packet.sender.flags & srp.PEER_INDEXED:
         note_introduced(s, known)
-    membership.note_member(s, known, membership.subscription_of(s, packet))
-    validation.greet(s, known, packet.data + c.at, packet.data + sub.at if sub.len == 32 else NULL)
+    membership.note_member(s, known, own)
+    validation.greet(s, known, packet.data + c.at, &own.subcluster_id[0] if own != NULL else NULL)
     return True
 
 cdef inline Attempt *new_attempt(State *s, const srp.Peer *introducer) noexcept nogil:
@@ -400,13 +406,16 @@ cdef inline void choose_strategy(State *s, Attempt *a, bint trusted) noexcept no
     if a.strategy == CONNECT:
         s.punch.pool_wanted = True
 
-cdef inline void begin_attempt(State *s, Attempt *a, Packet *packet) noexcept nogil:
+cdef inline void name_attempt(State *s, Attempt *a, Packet *packet) noexcept nogil:
     cdef srp.Span c = packet.frame.field[srp.CLUSTER_ID]
-    cdef srp.Span sub = packet.frame.field[srp.SUBCLUSTER_ID]
+    cdef const Subscription *own = shared_in(s, packet)
     srp.copy_id(a.names.peer_id, packet.message.requester_peer_id)
     srp.copy_id(a.names.cluster_id, packet.data + c.at)
-    if sub.len == 32:
-        srp.copy_id(a.names.subcluster_id, packet.data + sub.at)
+    if own != NULL:
+        srp.copy_id(a.names.subcluster_id, own.subcluster_id)
+
+cdef inline void begin_attempt(State *s, Attempt *a, Packet *packet) noexcept nogil:
+    name_attempt(s, a, packet)
     a.nat_type = packet.message.nat_type
     a.endpoint = ipv6.named_in(s, packet)
     a.introducer = srp.handle_of(&s.peers, packet.sender)
@@ -447,6 +456,8 @@ cdef inline void connect(State *s, Packet *packet) noexcept nogil:
     a = find_attempt(s, packet.message.requester_peer_id)
     if a != NULL:
         if not is_better(s, packet, a):
+            if membership.find_subscription(s, a.names.cluster_id, a.names.subcluster_id) == NULL:
+                name_attempt(s, a, packet)
             state.drop(s, counters.DROP_INTRO_KNOWN)
             return
         end_attempt(s, a)

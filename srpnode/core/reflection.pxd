@@ -38,6 +38,7 @@ cdef enum:
     WAIT_US = 512000
     RETRY_US = 256000
     RETRIES = 16
+    GATHER_US = 100000          # for further nodes, so that the reflectors have two addresses
     PROBED_S = 300              # our NAT may let in answers to the probe socket for that time
     LOOK = 64                   # peers looked at for a reflector, and peers that are told our type
     AGAIN_US = 10000000         # between two checks whether anybody is still heard
@@ -57,6 +58,11 @@ cdef inline void enter(State *s, uint8_t stage, int64_t timeout_us) noexcept nog
     s.reflection.stage = stage
     s.reflection.due_us = s.now.us + timeout_us
     state.wake(s, state.REFLECT, s.reflection.due_us)
+
+cdef inline void hurry(State *s) noexcept nogil:
+    """A node has answered: a search that has backed off goes on."""
+    if s.reflection.stage == SEARCH and s.bootstrap.up >= 2:
+        enter(s, SEARCH, min(s.reflection.due_us - s.now.us, <int64_t>GATHER_US))
 
 cdef inline void search_again(State *s) noexcept nogil:
     s.reflection.retries = s.reflection.retries + 1 if s.reflection.retries < RETRIES else 1

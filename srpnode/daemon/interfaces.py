@@ -1,29 +1,16 @@
 """Addresses of this machine, and which one to advertise."""
 
 import contextlib
-import fcntl
-import importlib.util
 import ipaddress
-import os
 import socket
-import struct
-import sys
-import types
-from collections.abc import Iterator
 from dataclasses import dataclass
 
 from srpnode.config.schema import Listen
+from srpnode.net.netlink import OUTSIDE6, Address, read_addresses, source_towards
 
-RTM_GETADDR = 22
-NLM_F_REQUEST, NLM_F_DUMP = 0x1, 0x300
-NLMSG_DONE = 3
-NETLINK_TIMEOUT_S = 10.0
-SIOCGIFFLAGS = 0x8913
-IFF_UP_AND_RUNNING = 0x41
 IPV6_ADDR_PREFERENCES, IPV6_PREFER_SRC_PUBLIC = 72, 2  # a stable address, not a temporary one
 LOOPBACK = "127.0.0.1"
 OUTSIDE = "1.1.1.1"  # to look up the route to the Internet; nothing is sent there
-OUTSIDE6 = "2000::"  # the same for IPv6
 GLOBAL6 = ipaddress.IPv6Network("2000::/3")
 PRIVATE = [
     ipaddress.IPv4Network(text)
@@ -32,14 +19,6 @@ PRIVATE = [
         *("127.0.0.0/8", "169.254.0.0/16", "0.0.0.0/8"),
     )
 ]
-
-
-@dataclass(frozen=True, slots=True)
-class Address:
-    """One IPv4 address of this machine."""
-
-    address: str
-    up: bool  # its link is up and has a carrier
 
 
 @dataclass(frozen=True, slots=True)
@@ -111,53 +90,4 @@ def is_private(address: str) -> bool:
 
 def snapshot() -> Snapshot:
     """The present addresses of this machine."""
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
-        try:
-            addresses = tuple(_read_addresses(probe))
-        except OSError:  # no netlink here, or an interface has gone meanwhile
-            addresses = ()
-        try:
-            probe.connect((OUTSIDE, 9))  # a route lookup
-            return Snapshot(addresses, str(probe.getsockname()[0]))
-        except OSError:
-            return Snapshot(addresses, "")
-
-
-def _read_addresses(probe: socket.socket) -> Iterator[Address]:
-    """Asks the kernel for all IPv4 addresses, by netlink. pyroute2 encodes and decodes messages.
-
-    The __init__ of pyroute2 loads 20 MB in 100 ms. An empty package in its place avoids that.
-    """
-    if "pyroute2" not in sys.modules:
-        spec = importlib.util.find_spec("pyroute2")
-        package = types.ModuleType("pyroute2")
-        package.__path__ = list(spec.submodule_search_locations or []) if spec else []
-        sys.modules["pyroute2"] = package
-    from pyroute2.netlink.rtnl.ifaddrmsg import ifaddrmsg  # type: ignore[import-untyped]
-
-    question = ifaddrmsg()
-    question["family"] = socket.AF_INET
-    question["header"].update(type=RTM_GETADDR, flags=NLM_F_REQUEST | NLM_F_DUMP)
-    question.encode()
-    for data in _ask_kernel(question.data):
-        message = ifaddrmsg(data)
-        message.decode()
-        address = message.get_attr("IFA_LOCAL") or message.get_attr("IFA_ADDRESS")
-        request = struct.pack("16s24x", os.fsencode(socket.if_indextoname(message["index"])))
-        (flags,) = struct.unpack_from("H", fcntl.ioctl(probe, SIOCGIFFLAGS, request), 16)
-        yield Address(address, flags & IFF_UP_AND_RUNNING == IFF_UP_AND_RUNNING)
-
-
-def _ask_kernel(question: bytes) -> Iterator[bytes]:
-    """The messages of the kernel's answer to a netlink dump request."""
-    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, 0) as netlink:
-        netlink.settimeout(NETLINK_TIMEOUT_S)
-        netlink.send(question)
-        while True:
-            data = netlink.recv(65_536)
-            while data:
-                size, kind = struct.unpack_from("IH", data)
-                if kind == NLMSG_DONE:
-                    return
-                yield data[:size]
-                data = data[(size + 3) & ~3 :]
+    return Snapshot(read_addresses(), source_towards(OUTSIDE))

@@ -20,6 +20,7 @@ from srpnode.daemon.interfaces import Snapshot, bound_ipv6
 from srpnode.daemon.kernel_filter import Counts, KernelFilter
 from srpnode.daemon.policy import prefix_rules
 from srpnode.errors import OperatorError
+from srpnode.net.clock import now_ns
 from srpnode.net.driver import Driver
 from srpnode.net.sockets import Inherited, open_twins
 
@@ -100,7 +101,7 @@ class Worker:
             probe_port=self.listen.probe_port,
             nat_type=self.nat_type,
             keep_alive=config.keep_alive,
-            mono_us=time.monotonic_ns() // 1000,
+            mono_us=now_ns() // 1000,
             wall_ms=time.time_ns() // 1_000_000,
             indexed_peers=[(address, port, bytes.fromhex(name)) for address, port, name in known],
             cache_max_bytes=config.cache.max_bytes,

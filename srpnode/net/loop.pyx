@@ -16,7 +16,7 @@ from libc.errno cimport errno as c_errno
 from libc.stdint cimport INT64_MAX, int32_t, int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 from libc.stdlib cimport calloc, free
 from libc.string cimport memset
-from posix.time cimport CLOCK_MONOTONIC, CLOCK_REALTIME, clock_gettime, timespec
+from posix.time cimport CLOCK_BOOTTIME, CLOCK_REALTIME, clock_gettime, timespec
 from posix.unistd cimport close, usleep, write
 
 from srpnode.core cimport commands, counters, srp
@@ -399,7 +399,7 @@ cdef class Loop:
 
     cdef void read_clock(self) noexcept nogil:
         cdef timespec time
-        clock_gettime(CLOCK_MONOTONIC, &time)
+        clock_gettime(CLOCK_BOOTTIME, &time)  # as clock.py
         self.now.mono_us = <int64_t>time.tv_sec * 1000000 + time.tv_nsec // 1000
         clock_gettime(CLOCK_REALTIME, &time)
         self.now.wall_ms = <int64_t>time.tv_sec * 1000 + time.tv_nsec // 1000000

@@ -13,12 +13,14 @@ from typing import Any
 from srpnode.core import codec, node
 from srpnode.core.node import Node
 from srpnode.errors import OperatorError
+from srpnode.net.clock import now_ns
 from srpnode.net.driver import Driver
-from srpnode.net.sockets import open_udp
+from srpnode.net.sockets import open_twins, open_udp
 from srpnode.peer.errors import (
     ClosedError,
     NetworkError,
     NoPeersError,
+    PathMtuError,
     StalledError,
     UnreachableError,
 )
@@ -36,7 +38,7 @@ class Core:
     """One running core with its sockets."""
 
     def __init__(
-        self, peer_id: bytes, known: Sequence[tuple[int, int, bytes]], options: Options
+        self, peer_id: bytes, known: Sequence[tuple[str, int, bytes]], options: Options
     ) -> None:
         """Opens the sockets and starts the thread. Raises NetworkError, NoPeersError, ValueError.
 
@@ -53,11 +55,16 @@ class Core:
                 probe = stack.enter_context(open_udp(options["address"], 0))
             except OperatorError as error:
                 raise NetworkError(str(error)) from None
+            twins = []
+            with contextlib.suppress(OperatorError):  # IPv6 is off
+                if options["address"] == "0.0.0.0":
+                    twins = [stack.enter_context(each) for each in open_twins("::", (main, probe))]
+            self.has_ipv6 = bool(twins)
             self.port: int = main.getsockname()[1]
             self._node = _make_node(
                 peer_id, known, options, ports=(self.port, probe.getsockname()[1])
             )
-            loop = Driver(self._node, main, probe, notify_fd=self._notify_fd)
+            loop = Driver(self._node, main, probe, notify_fd=self._notify_fd, ipv6=twins)
             asyncio.get_running_loop().add_reader(self._notify_fd, self._wake)
             stack.callback(asyncio.get_running_loop().remove_reader, self._notify_fd)
             loop.start("srp-peer")
@@ -102,8 +109,17 @@ class Core:
         self._command(node.LEAVE, cluster_id + subcluster_id)
 
     def reflect(self) -> None:
-        """Discovers address and NAT type anew."""
+        """The network has changed: tests all paths, and discovers address and NAT type anew."""
         self._command(node.REFLECT)
+
+    def add_bootstrap(self, address: str, port: int, peer_id: bytes) -> None:
+        self._command(node.ADD_BOOTSTRAP, node.pack_bootstrap(address, port, peer_id))
+
+    def remove_bootstrap(self, address: str, port: int, peer_id: bytes) -> None:
+        self._command(node.REMOVE_BOOTSTRAP, node.pack_bootstrap(address, port, peer_id))
+
+    def set_interfaces(self, subnets: Sequence[tuple[str, int]], address6: str) -> None:
+        self._command(node.INTERFACES, node.pack_interfaces(self.port, subnets, address6))
 
     def query(self, datagram: bytes) -> None:
         self._command(node.QUERY, datagram)
@@ -172,6 +188,11 @@ class Core:
 def _check(result: int) -> None:
     if result == -errno.EHOSTUNREACH:
         raise UnreachableError("no way to this peer is known: wait for its #join")
+    if result == -errno.EMSGSIZE:
+        raise PathMtuError(
+            "no path to this peer carries datagrams of this size: allow IP fragments, raise the "
+            "MTU, or send smaller events"
+        )
     if result == -errno.ENOSPC:
         raise NetworkError("too many subclusters at a time: leave one first")
     if result < 0:
@@ -180,7 +201,7 @@ def _check(result: int) -> None:
 
 def _make_node(
     peer_id: bytes,
-    known: Sequence[tuple[int, int, bytes]],
+    known: Sequence[tuple[str, int, bytes]],
     options: Options,
     ports: tuple[int, int],
 ) -> Node:
@@ -192,7 +213,7 @@ def _make_node(
             port=ports[0],
             probe_port=ports[1],
             keep_alive=options["keep_alive_s"],
-            mono_us=time.monotonic_ns() // 1000,
+            mono_us=now_ns() // 1000,
             wall_ms=time.time_ns() // 1_000_000,
             indexed_peers=known,
             peers=options["max_peers"],
@@ -208,6 +229,7 @@ def _make_node(
             subclusters=32,
             unsent=4096,
             attempts=64,
+            metered=options["metered"],
             privileged_ports=options["privileged_ports"],
         )
     except ValueError as error:

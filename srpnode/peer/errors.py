@@ -37,6 +37,10 @@ class TooLargeError(NetworkError, ValueError):
     """The message is larger than peers keep."""
 
 
+class PathMtuError(UnreachableError):
+    """No path carries datagrams as large as this event needs."""
+
+
 class StalledError(NetworkError, TimeoutError):
     """An emitted event could not leave in time."""
 

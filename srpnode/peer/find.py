@@ -1,13 +1,37 @@
-"""Finds out address and peerId of the peers at HOST:PORT."""
+"""Finds the endpoints and peer IDs behind bootstrap entries."""
 
 import asyncio
-from collections.abc import Iterable
+import concurrent.futures
+import contextlib
+import ipaddress
+import socket
+import threading
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
 from typing import Any
 
+from srpnode import parse
 from srpnode.peer import probe
 from srpnode.peer.errors import NoPeersError, UnreachableError
 
 FIRST_WAIT_S = 0.25  # for the first answer; twice as long for each further one
+IPV6_DELAY_S = 0.4  # IPv4 is preferred, even after one lost ping: all peers understand it
+LOOKUP_AGAIN_S = 1.0
+ADDRESSES_MAX = 16  # of one name
+
+
+@dataclass(eq=False)
+class Entry:
+    """A bootstrap entry: names or addresses, a port, and perhaps a pinned peer ID."""
+
+    hosts: tuple[str, ...]
+    port: int
+    pinned: str | None
+    problem: str = ""  # why the last search failed, if more is known than silence
+
+    def __str__(self) -> str:
+        problem = f" ({self.problem})" if self.problem else ""
+        return f"{parse.format_endpoint(self.hosts[0], self.port)}{problem}"
 
 
 def endpoint(text: str) -> tuple[str, int]:
@@ -18,45 +42,133 @@ def endpoint(text: str) -> tuple[str, int]:
     return host, int(port)
 
 
-async def find_peers(
-    places: Iterable[str | tuple[str, int]], timeout_s: float = 5.0
-) -> list[dict[str, Any]]:
-    """Pings all places. Returns {"address", "port", "peerId"} for each peer that answers.
-
-    Waits for all answers, at most timeout_s. Raises NoPeersError for a text that is not HOST:PORT,
-    and UnreachableError for an unknown name, or if fewer than two peers answer. One answer is
-    enough for a single place.
-    """
-    asked = list(
-        dict.fromkeys(place if isinstance(place, tuple) else endpoint(place) for place in places)
-    )
-    if not asked:
-        raise NoPeersError("no peers given: name at least two, HOST:PORT each")
-    answers = await asyncio.gather(*(_find(place, timeout_s) for place in asked))
-    found = {(pong.address, pong.port): pong.peer_id for pong in answers if pong}
-    if len(found) < min(2, len(asked)):
-        silent = [
-            f"{host}:{port}" for (host, port), pong in zip(asked, answers, strict=True) if not pong
-        ]
-        raise UnreachableError(
-            f"no answer from {', '.join(silent)} within {timeout_s:g} s: "
-            "is the port right, does a firewall drop UDP?"
-        )
+def read_entries(peers: object) -> list[Entry]:
+    """The entries of the option `peers`. Raises NoPeersError."""
+    try:
+        given = parse.bootstrap(peers or ())
+    except ValueError as error:
+        raise NoPeersError(str(error)) from None
     return [
-        {"address": address, "port": port, "peerId": peer_id}
-        for (address, port), peer_id in found.items()
+        Entry(
+            tuple(str(each[key]) for key in ("address", "address6") if each.get(key)),
+            each["port"],
+            each.get("peerId"),
+        )
+        for each in given
     ]
 
 
-async def _find(place: tuple[str, int], timeout_s: float) -> probe.Pong | None:
+def is_address(host: str) -> bool:
     try:
-        async with asyncio.timeout(timeout_s), probe.opened(*place) as peer:
+        ipaddress.ip_address(host)
+    except ValueError:
+        return False
+    return True
+
+
+async def resolve(host: str) -> list[str]:
+    """All addresses of a host. Raises OSError, UnicodeError.
+
+    The lookup has a daemon thread, because the loop's executor would delay the program's exit.
+    """
+    if is_address(host):
+        return [host]
+    result: concurrent.futures.Future[list[Any]] = concurrent.futures.Future()
+    result.set_running_or_notify_cancel()
+
+    def look_up() -> None:
+        try:
+            result.set_result(socket.getaddrinfo(host, None, type=socket.SOCK_DGRAM))
+        except (OSError, UnicodeError) as error:
+            result.set_exception(error)
+
+    threading.Thread(target=look_up, name="srp-dns", daemon=True).start()
+    return [row[4][0] for row in await asyncio.wrap_future(result)][:ADDRESSES_MAX]
+
+
+async def search(entry: Entry, seconds: float, on_found: Callable[[probe.Pong], None]) -> None:
+    """Looks an entry up once, and pings each address until it answers or the time is over."""
+    addresses: list[str] = []
+    for host in entry.hosts:
+        try:
+            addresses += await resolve(host)
+            entry.problem = ""
+        except (OSError, UnicodeError) as error:
+            entry.problem = f"{error}: check the name"
+
+    async def ask(address: str) -> None:
+        if ":" in address and any(":" not in other for other in addresses):
+            await asyncio.sleep(IPV6_DELAY_S)
+        pong = await _ping_until_answered(address, entry.port, seconds)
+        if pong is not None and entry.pinned not in (None, pong.peer_id):
+            entry.problem = f"its peer ID is {pong.peer_id}, not the given one"
+        elif pong is not None:
+            on_found(pong)
+
+    await asyncio.gather(*map(ask, dict.fromkeys(addresses)))
+
+
+async def _ping_until_answered(address: str, port: int, seconds: float) -> probe.Pong | None:
+    with contextlib.suppress(TimeoutError, UnreachableError):
+        async with asyncio.timeout(seconds), probe.opened(address, port) as peer:
             wait_s = FIRST_WAIT_S
             while True:
                 try:
                     return await peer.ping(wait_s)
                 except UnreachableError:  # perhaps it is about to start
-                    await asyncio.sleep(FIRST_WAIT_S / 4)
-                    wait_s *= 2
+                    await asyncio.sleep(min(wait_s / 4, 1.0))
+                    wait_s = min(2 * wait_s, seconds)
+    return None
+
+
+def unreachable(silent: Iterable[Entry], timeout_s: float) -> UnreachableError:
+    return UnreachableError(
+        f"no answer from {', '.join(map(str, silent))} within {timeout_s:g} s: "
+        "is the port right, does a firewall drop UDP?"
+    )
+
+
+async def find_peers(
+    places: Iterable[str | tuple[str, int]], timeout_s: float = 5.0
+) -> list[dict[str, Any]]:
+    """Pings all places. Returns {"address", "port", "peerId"} for each peer that answers.
+
+    Waits for an answer from each place, at most timeout_s. Raises NoPeersError for a text that is
+    not HOST[:PORT], and UnreachableError if fewer than two peers answer. One answer is enough for a
+    single place. network() needs no such list: given names, it keeps looking them up.
+    """
+    entries = read_entries(places)
+    if not entries:
+        raise NoPeersError("no peers given: name at least two, HOST:PORT each")
+    answers = await asyncio.gather(*(_first_answer(entry, timeout_s) for entry in entries))
+    found = {pong.peer_id: pong for pong in answers if pong}
+    if len(found) < min(2, len(entries)):
+        silent = [entry for entry, pong in zip(entries, answers, strict=True) if not pong]
+        raise unreachable(silent, timeout_s) if silent else same_peer(entries)
+    return [
+        {"address": pong.address, "port": pong.port, "peerId": pong.peer_id}
+        for pong in found.values()
+    ]
+
+
+def same_peer(entries: Iterable[Entry]) -> UnreachableError:
+    names = " and ".join(map(str, entries))
+    return UnreachableError(f"{names} are the same peer: two different peers are needed")
+
+
+async def _first_answer(entry: Entry, timeout_s: float) -> probe.Pong | None:
+    answers: asyncio.Queue[probe.Pong] = asyncio.Queue()
+
+    async def keep_searching() -> None:
+        while True:
+            await search(entry, timeout_s, answers.put_nowait)
+            await asyncio.sleep(LOOKUP_AGAIN_S)
+
+    task = asyncio.create_task(keep_searching())
+    try:
+        return await asyncio.wait_for(answers.get(), timeout_s)
     except TimeoutError:
         return None
+    finally:
+        task.cancel()
+        await asyncio.wait([task])

@@ -14,13 +14,15 @@ import inspect
 import logging
 import secrets
 import time
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, NamedTuple, Self, Unpack
 
 from srpnode import parse
 from srpnode.core import codec
 from srpnode.peer import compat
+from srpnode.peer.bootstrap import Bootstrap
+from srpnode.peer.connectivity import Connectivity
 from srpnode.peer.core import Core
 from srpnode.peer.courier import LINGER_S, Courier
 from srpnode.peer.crypto import Encryption, check_length
@@ -34,9 +36,8 @@ from srpnode.peer.errors import (
 )
 from srpnode.peer.events import Callback, Emitter, Message
 from srpnode.peer.failures import Failures
-from srpnode.peer.find import find_peers
 from srpnode.peer.handshake import LABEL_BYTES, refuse
-from srpnode.peer.options import Options, complete, read_peer
+from srpnode.peer.options import Options, complete
 from srpnode.peer.outbox import Entry, Pace
 from srpnode.peer.publisher import Publisher
 from srpnode.peer.roster import Claim
@@ -55,7 +56,6 @@ REPAIR_S = 1.0  # between two searches for missing packets
 # anybody can invent.
 QUESTIONS = {True: 64, False: 4}
 PUBLISH_PER_MINUTE = 900  # for each indexed peer; nodes accept 1024 from one endpoint
-PROXIED_KEEP_ALIVES = 16  # after them a silent peer behind a proxy counts as gone
 
 
 class Reflector(NamedTuple):
@@ -107,6 +107,7 @@ class Network(Emitter):
     """One peer of one cluster. Made by network(); an async context manager.
 
     info         how other peers see us; None until it is ready
+    online       False until #ready, and from #offline (no bootstrap node answers) to the next one
     subclusters  by subcluster_id
     dropped      number of events that slow iterators lost
     unreadable   number of packets that could not be handled
@@ -122,12 +123,14 @@ class Network(Emitter):
         self._signing_keys = options["signing_keys"] or Encryption.create_key_pair()
         private_key = getattr(self._signing_keys, "private_key", b"")
         check_length(private_key, 64, "signing_keys.private_key")
-        known = [read_peer(peer) for peer in options["peers"] if not isinstance(peer, str)]
+        self._bootstrap = Bootstrap(options["peers"])
+        nodes = len(self._bootstrap.entries)
         per_minute = options["publish_per_minute"]
-        self._pace = Pace(PUBLISH_PER_MINUTE * len(known) if per_minute is None else per_minute)
+        self._pace = Pace(PUBLISH_PER_MINUTE * nodes if per_minute is None else per_minute)
         self.keep_alive_s = options["keep_alive_s"]
         self.max_peers = options["max_peers"]
         self.info: Info | None = None
+        self.online = False
         self.subclusters: dict[bytes, Subcluster] = {}
         self.dropped = 0
         self.unreadable = 0
@@ -137,7 +140,7 @@ class Network(Emitter):
         self._answers: dict[bytes, asyncio.Future[Answer]] = {}
         self._tasks: set[asyncio.Task[Any]] = set()  # running callbacks …
         self._busy: set[asyncio.Task[Any]] = set()  # … of messages: others may run for ever
-        self._known, self._options = known, options
+        self._options = options
         self.capabilities = own_capabilities()
         self._streams = Streams(self)
         self._couriers: dict[bytes, Courier] = {}  # by label; they outlive leave() while they flush
@@ -160,9 +163,12 @@ class Network(Emitter):
 
     def _start(self) -> None:
         """The part of construction that needs a running event loop."""
-        self._core = Core(bytes.fromhex(self.peer_id), self._known, self._options)
+        self._core = Core(bytes.fromhex(self.peer_id), self._bootstrap.known, self._options)
+        self._connectivity = Connectivity(self._core, self._bootstrap, self._options)
         self._workers = [asyncio.create_task(self._receive()), asyncio.create_task(self._repair())]
         self._workers.append(asyncio.create_task(self._publisher.run()))
+        self._workers.append(asyncio.create_task(self._bootstrap.run(self._core)))
+        self._workers.append(asyncio.create_task(self._connectivity.run()))
 
     # --- for programs ---
 
@@ -213,8 +219,8 @@ class Network(Emitter):
         return compat.add_old_counters(self._core.counters()) | self._streams.counters
 
     def reconnect(self) -> None:
-        """Discovers address and NAT type anew. Without it, that takes up to two keep-alives."""
-        self._core.reflect()
+        """Tests all paths and discovers the NAT type anew, as the peer does after any change."""
+        self._connectivity.recover()
 
     async def fetch(self, packet_id: bytes, timeout_s: float = 5.0) -> Answer:
         """Asks the network for one packet (32 bytes), again every second.
@@ -354,13 +360,12 @@ class Network(Emitter):
                 self._core.leave(self.cluster_id, sub.subcluster_id)
 
     async def _repair(self) -> None:
-        """Asks for lost packets, and forgets silent peers behind proxies."""
+        """Asks for lost packets."""
         while True:
             await asyncio.sleep(REPAIR_S)
             self._asked.clear()
             self._questions = QUESTIONS.copy()
             for sub in tuple(self.subclusters.values()):
-                sub._lose_silent(PROXIED_KEEP_ALIVES * self.keep_alive_s)
                 for announced, most in self._questions.items():
                     ids = sub._packer.composer.missing(time.monotonic(), announced, most)
                     self._ask_for(ids, announced)
@@ -390,8 +395,14 @@ class Network(Emitter):
             case ("ready", nat_type, (address, port), reflectors):
                 said_by = tuple(Reflector(*each) for each in reflectors)
                 self.info = Info(self.peer_id, address, port, nat_type, said_by)
+                self.online = True
                 self._ready.set()
                 self._hand_out("#ready", self.info)
+            case ("node", peer_id, answers, max_datagram):
+                self._on_node(peer_id, answers, max_datagram)
+            case ("path", peer_id, direct, endpoint):
+                for room in tuple(self.subclusters.values()):
+                    room._reroute(peer_id, direct, endpoint)
             case ("join", peer_id, cluster_id, subcluster_id, nat_type, direct, endpoint):
                 sub = self.subclusters.get(subcluster_id)
                 if sub is not None and cluster_id == self.cluster_id:
@@ -412,6 +423,18 @@ class Network(Emitter):
                     self._streams.receive(frame, datagram)
                 else:
                     await self._unpack(frame, source, asked=False)
+
+    def _on_node(self, peer_id: bytes, answers: bool, max_datagram: int) -> None:
+        self._bootstrap.note(peer_id, answers, max_datagram)
+        self._connectivity.refresh()
+        if self.info is None or self.online == bool(self._bootstrap.answering):
+            return
+        self.online = not self.online
+        if self.online:  # NAT discovery follows, but it needs two nodes
+            self._hand_out("#ready", self.info)
+        else:
+            text = "no bootstrap node answers: check the network; the peer keeps trying"
+            self._hand_out("#offline", UnreachableError(text))
 
     async def _on_answer(self, frame: Frame, source: tuple[str, int]) -> None:
         packet_id = frame["packet_id"]
@@ -495,20 +518,18 @@ def _read_peer_id(text: str | None) -> bytes:
 async def network(**options: Unpack[Options]) -> Network:
     """Starts a peer. Options describes its settings. Wait for ready() or #ready.
 
-    Raises NoPeersError, UnreachableError (no answer at places in `peers`), KeyLengthError,
+    Raises NoPeersError, UnreachableError (no two bootstrap nodes answer), KeyLengthError,
     NetworkError.
     """
-    settings = complete(options)
-    given = settings["peers"] or ()
-    if isinstance(given, str | bytes | Mapping):
-        raise NoPeersError(f"peers: a list of at least two HOST:PORT, not {given!r}")
-    peers = list(given)
-    if not peers:
-        raise NoPeersError("no peers given: name at least two, as `srpnode info --json` does")
-    places = [peer for peer in peers if isinstance(peer, str)]
-    found = await find_peers(places, settings["timeout_s"]) if places else []
-    peers = [*(peer for peer in peers if not isinstance(peer, str)), *found]
-    return Network({**settings, "peers": peers})
+    net = Network(complete(options))
+    try:
+        if not net._bootstrap.entries:
+            raise NoPeersError("no peers given: name at least two, as `srpnode info --json` does")
+        await net._bootstrap.wait(net._options["timeout_s"])
+    except BaseException:
+        await net.close(0)
+        raise
+    return net
 
 
 compat.make_callable(__name__)

@@ -2,20 +2,18 @@
 
 from __future__ import annotations
 
-import ipaddress
 import os
 from collections.abc import Iterable, Mapping
 from typing import Any, Required, TypedDict, cast
 
 from srpnode.peer.crypto import KeyPair
-from srpnode.peer.errors import NoPeersError
 
 
 class Options(TypedDict, total=False):
     """The settings of a peer.
 
     cluster_id          32 bytes: the application; Encryption.create_cluster_id()
-    peers               at least two to start from: "HOST:PORT", or as `srpnode info --json` prints
+    peers               bootstrap nodes: "HOST", "HOST:PORT", or as `srpnode info --json` prints
     signing_keys        sign this peer's events; new ones by default
     peer_id             64 hex digits; a new one by default. Keep both to be the same peer next time
     address, port       to listen on; by default all addresses and a free port
@@ -24,7 +22,9 @@ class Options(TypedDict, total=False):
     max_peers           known peers, in each subcluster: 1024
     publish_per_minute  packets; by default as many as the peers in `peers` accept. 0: no limit
     privileged_ports    whether peers may be on ports below 1024
-    timeout_s           for "HOST:PORT" in `peers` to answer: 5
+    timeout_s           for two bootstrap nodes to resolve and answer: 5
+    metered             True: carry no packets of other applications
+    local_addresses     False: do not offer members our LAN and IPv6 addresses as further paths
     state               a folder that keeps identity, known peers, outbox and delivered event IDs
     """
 
@@ -40,6 +40,8 @@ class Options(TypedDict, total=False):
     publish_per_minute: int | None
     privileged_ports: bool
     timeout_s: float
+    metered: bool
+    local_addresses: bool
     state: str | os.PathLike[str] | None
 
 
@@ -55,6 +57,8 @@ DEFAULTS: dict[str, Any] = {
     "publish_per_minute": None,
     "privileged_ports": False,
     "timeout_s": 5.0,
+    "metered": False,
+    "local_addresses": True,
     "state": None,
 }
 RANGES = {
@@ -79,18 +83,7 @@ def complete(options: Options) -> Options:
             raise ValueError(f"{name}: {least} to {most}, not {value!r}")
     if settings["state"] == "" or not isinstance(settings["state"], str | os.PathLike | None):
         raise ValueError(f"state: the path of a folder, not {settings['state']!r}")
+    for name in ("metered", "local_addresses"):
+        if settings[name] not in (True, False):
+            raise ValueError(f"{name}: True or False, not {settings[name]!r}")
     return cast(Options, settings)
-
-
-def read_peer(peer: Mapping[str, Any]) -> tuple[int, int, bytes]:
-    """Address, port and peerId of an entry of `peers`. Raises NoPeersError."""
-    try:
-        address = int(ipaddress.IPv4Address(peer["address"]))
-        port = int(peer["port"])
-        peer_id = bytes.fromhex(peer["peerId"])
-    except (KeyError, ValueError, TypeError) as error:
-        wanted = "address (IPv4), port and peerId (64 hex digits)"
-        raise NoPeersError(f"peers: each needs {wanted}: {error}") from None
-    if not 0 < port < 65536 or len(peer_id) != 32:
-        raise NoPeersError("peers: ports are 1 to 65535, a peerId has 64 hex digits")
-    return address, port, peer_id

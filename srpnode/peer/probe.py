@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import functools
 import secrets
 import socket
 import time
@@ -9,10 +10,13 @@ from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from typing import Any
 
-from srpnode.core import codec
+from srpnode.core import addresses, codec
+from srpnode.parse import format_endpoint
 from srpnode.peer.errors import UnreachableError
 
 FILL = bytes(32)  # makes the ping longer, because an answer may have only three times its size
+TRAILER_MARK = b"srp1"  # in the packetId of a pong that tells its time (core/traits.pxd)
+ENDPOINT6_BYTES = 18
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,19 +29,20 @@ class Pong:
     nat_type: int | None
     seen_as: str | None  # ADDRESS:PORT
     took_ms: float
+    skew_ms: int | None = None  # how far its clock is ahead of ours; None: it does not tell
 
 
 class Probe(asyncio.DatagramProtocol):
     """A socket that pings one endpoint; see opened()."""
 
     def __init__(self) -> None:
-        self._answer: asyncio.Future[tuple[float, dict[str, Any]]] = asyncio.Future()
+        self._answer: asyncio.Future[tuple[float, bytes]] = asyncio.Future()
         self._ping_id = ""
 
     def connection_made(self, transport: Any) -> None:
         """Called by asyncio."""
         self._transport = transport
-        self.address, self.port = transport.get_extra_info("peername")
+        self.address, self.port = transport.get_extra_info("peername")[:2]
 
     def datagram_received(self, data: bytes, _source: Any) -> None:
         """Called by asyncio."""
@@ -46,48 +51,69 @@ class Probe(asyncio.DatagramProtocol):
                 return
             message = dict(codec.read_message(data))
             if message.get("pingId") == self._ping_id and not self._answer.done():
-                self._answer.set_result((time.perf_counter(), message))
+                self._answer.set_result((time.perf_counter(), data))
 
     def error_received(self, error: Exception) -> None:
         """Called by asyncio: nobody listens there, or there is no way to it."""
         if not self._answer.done():
             self._answer.set_exception(error)
 
-    async def ping(self, timeout_s: float, **keys: Any) -> Pong:
-        """Sends one ping, with further keys in its message. Raises UnreachableError."""
+    async def ping(self, timeout_s: float, size: int = 0, **keys: Any) -> Pong:
+        """Sends one ping, padded to `size` bytes, with further keys. Raises UnreachableError."""
         self._answer, self._ping_id = asyncio.Future(), secrets.token_hex(6)
         message = {"requesterPeerId": secrets.token_hex(32), "pingId": self._ping_id, **keys}
         text = codec.write_message(message)
-        started = time.perf_counter()
-        self._transport.sendto(codec.encode(codec.PING, message=text, usr3=FILL, usr4=FILL))
+        datagram = codec.encode(codec.PING, message=text, usr3=FILL, usr4=FILL)
+        started, sent_s = time.perf_counter(), time.time()
+        self._transport.sendto(datagram.ljust(size, b"\0"))
         try:
-            arrived, pong = await asyncio.wait_for(self._answer, timeout_s)
+            async with asyncio.timeout(timeout_s):
+                arrived, data = await self._answer
         except TimeoutError:
             raise UnreachableError(f"no answer in {timeout_s:g} s") from None
         except OSError as error:
             raise UnreachableError(f"{self.address}:{self.port}: {error.strerror}") from None
-        seen_as = (
-            f"{pong['address']}:{pong['port']}" if "address" in pong and "port" in pong else None
-        )
+        frame = codec.decode(data)
+        pong: dict[str, Any] = dict(codec.read_message(data))
+        clock_ms = read_clock_ms(frame["packet_id"])
+        halfway_ms = round(1000 * (sent_s + (arrived - started) / 2))
         return Pong(
             self.address,
             self.port,
             str(pong["responderPeerId"]),
             pong.get("natType"),
-            seen_as,
+            _seen_as(frame["usr2"], pong),
             round(1000 * (arrived - started), 3),
+            None if clock_ms is None else clock_ms - halfway_ms,
         )
+
+
+def read_clock_ms(packet_id: bytes) -> int | None:
+    """The wall clock of a pong's sender."""
+    has_trailer = len(packet_id) == 32 and packet_id[20:24] == TRAILER_MARK
+    return int.from_bytes(packet_id[26:]) if has_trailer else None
+
+
+def _seen_as(endpoint6: bytes, pong: dict[str, Any]) -> str | None:
+    if len(endpoint6) == ENDPOINT6_BYTES:
+        return format_endpoint(addresses.unpack(endpoint6[:16]), int.from_bytes(endpoint6[16:]))
+    return f"{pong['address']}:{pong['port']}" if "address" in pong and "port" in pong else None
 
 
 @contextlib.asynccontextmanager
 async def opened(host: str, port: int, local: str = "0.0.0.0") -> AsyncIterator[Probe]:
-    """A probe of that endpoint, from an address of ours. Raises UnreachableError."""
+    """A probe of that endpoint, over IPv4 if it has a route. Raises UnreachableError."""
+    connect = functools.partial(
+        asyncio.get_running_loop().create_datagram_endpoint, Probe, remote_addr=(host, port)
+    )
     try:
-        transport, probe = await asyncio.get_running_loop().create_datagram_endpoint(
-            Probe, local_addr=(local, 0), remote_addr=(host, port), family=socket.AF_INET
-        )
+        transport, probe = await connect(local_addr=(local, 0), family=socket.AF_INET)
     except (OSError, UnicodeError) as error:
-        raise UnreachableError(f"{host}: {error}: check the name") from None
+        try:
+            transport, probe = await connect(family=socket.AF_INET6)
+        except (OSError, UnicodeError) as error6:
+            reason = error6 if ":" in host else error
+            raise UnreachableError(f"{host}: {reason}: check the name") from None
     try:
         yield probe
     finally:

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from srpnode import parse
 from srpnode.core import codec
+from srpnode.core.addresses import path_to
 from srpnode.peer.channel import Record
 from srpnode.peer.courier import LINGER_S, Courier
 from srpnode.peer.errors import ClosedError, StalledError, Undelivered, UnreachableError
@@ -46,6 +47,7 @@ class Peer(Emitter):
     address, port       its endpoint, which changes when the network does
     nat_type            31 static, 15 and 7 easy, 5 hard
     direct              whether it is reached without a proxy
+    path                "local", "direct", "ipv6" or "relay"; the event #path reports a change
     reliable            whether direct messages are acknowledged; false for older releases and the
                         Socket runtime, which get best effort
     public_key          its signing key, proved in the handshake. For a best-effort peer: the key
@@ -67,7 +69,7 @@ class Peer(Emitter):
 
     def _move(self, place: Place) -> None:
         self.nat_type, self.direct, self.address, self.port = place
-        self._heard_s = time.monotonic()
+        self.path = path_to(self.address) if self.direct else "relay"
 
     def __repr__(self) -> str:
         how = "" if self.direct else ", by proxy"
@@ -291,10 +293,22 @@ class Subcluster(Emitter):
 
     def _meet(self, peer_id: str, place: Place) -> None:
         """The core has a path to a member or a candidate."""
-        if peer_id in self.peers:
-            self.peers[peer_id]._move(place)
+        self._move(peer_id, place)
         self._courier.roster.reach(bytes.fromhex(peer_id), place)
         self._courier.alarm.ring()
+
+    def _reroute(self, peer_id: bytes, direct: bool, endpoint: tuple[str, int]) -> None:
+        """The core has chosen another path to a peer."""
+        contact = self._courier.roster.find(peer_id)
+        if contact and contact.place:
+            self._meet(peer_id.hex(), Place(contact.place.nat_type, direct, *endpoint))
+
+    def _move(self, peer_id: str, place: Place) -> None:
+        if peer := self.peers.get(peer_id):
+            before = peer.path
+            peer._move(place)
+            if peer.path != before:
+                self._announce("#path", peer)
 
     def _claim(self, peer_id: bytes, claim: Claim) -> None:
         self._courier.roster.claim(peer_id, claim)
@@ -338,12 +352,6 @@ class Subcluster(Emitter):
             self._hand_out(event, peer)
             self._network._hand_out(event, peer)
 
-    def _lose_silent(self, silent_s: float) -> None:
-        """Forgets peers behind proxies after silent_s without an introduction or a message."""
-        for peer in tuple(self.peers.values()):
-            if not peer.direct and time.monotonic() - peer._heard_s > silent_s:
-                self._lose(peer.peer_id)
-
     def _deliver(self, message: Message) -> None:
         """Hands a message to its callbacks and iterators."""
         state = None if message.peer_id else self._network._state
@@ -354,7 +362,6 @@ class Subcluster(Emitter):
         self._hand_out_message(message)
         peer = self.peers.get(message.peer_id)
         if peer is not None:
-            peer._heard_s = time.monotonic()
             if message.signed and peer.public_key is None:
                 peer.public_key = message.public_key
             peer._hand_out_message(message)

@@ -4,7 +4,7 @@ No Python object is made while the mutex is held: the garbage collector could cl
 """
 
 from collections import namedtuple
-from time import monotonic_ns
+from srpnode.net import clock
 
 from cpython.bytes cimport PyBytes_AsString, PyBytes_FromStringAndSize
 from cpython.pycapsule cimport PyCapsule_New
@@ -89,7 +89,7 @@ cdef class Connection:
     def __cinit__(self, Engine engine not None, setup, bytes first=None):
         cdef quic.Setup given
         cdef srp.Frame frame
-        cdef uint64_t now_ns = monotonic_ns()
+        cdef uint64_t now_ns = clock.now_ns()
         self.engine = engine
         self.table = &engine.table
         copy_exactly(&given.route.connection_id, setup.connection_id, sizeof(uint64_t))
@@ -143,7 +143,7 @@ cdef class Connection:
 
     def close(self):
         """Ends the connection within a second."""
-        cdef uint64_t now_ns = monotonic_ns()
+        cdef uint64_t now_ns = clock.now_ns()
         table.lock(self.table)
         quic.close(self.c, now_ns)
         table.unlock_and_wake(self.table, self.c)

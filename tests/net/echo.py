@@ -16,6 +16,7 @@ from typing import Any
 from srpnode.core import codec
 from srpnode.core import node as core
 from srpnode.net import sockets
+from srpnode.net.clock import now_ns
 from srpnode.net.driver import Driver
 from tests import summaries
 
@@ -217,7 +218,7 @@ class Running:
             address=0x7F000001,
             port=port,
             probe_port=self.probe.getsockname()[1],
-            mono_us=time.monotonic_ns() // 1000,
+            mono_us=now_ns() // 1000,
             wall_ms=time.time_ns() // 1_000_000,
             peers=1000,
             **({"unvalidated_per_second": 0} | (node or {})),  # its clients do not prove themselves

@@ -303,19 +303,15 @@ class TestBadInput:
         cluster_id = Encryption.create_cluster_id("x")
         cases: list[tuple[Any, str]] = [
             ([], "name at least two"),
-            ([{"address": "127.0.0.1"}], "peerId"),
-            ([{"address": "host.example", "port": 1, "peerId": "00" * 32}], "IPv4"),
             ([{"address": "127.0.0.1", "port": 70000, "peerId": "00" * 32}], "65535"),
             ([{"address": "127.0.0.1", "port": 7000, "peerId": "00" * 31}], "64 hex"),
             (
-                [{"address": "127.0.0.1", "port": 7000, "peerId": "00" * 32}] * 2,
+                [{"address": "127.0.0.1", "port": 7000, "peerId": digit * 64} for digit in "01"],
                 "two peers with one",
             ),
-            (["127.0.0.1"], "HOST:PORT"),
-            (["127.0.0.1:port"], "HOST:PORT"),
-            ("127.0.0.1:3511", "a list of at least two"),
+            (["127.0.0.1:port"], "port"),
             (None, "name at least two"),
-            ([7], "peerId"),
+            ([7], "srpnode info"),
         ]
         for peers, text in cases:
             with pytest.raises(srpnode.NoPeersError, match=text):
@@ -329,7 +325,7 @@ class TestBadInput:
                 cluster_id=cluster_id, peers=["127.0.0.1:9", "127.0.0.1:10"], timeout_s=0.3
             )
         with pytest.raises(srpnode.UnreachableError, match=r"no-such-host\.invalid"):
-            await network(cluster_id=cluster_id, peers=["no-such-host.invalid:3511"], timeout_s=5)
+            await network(cluster_id=cluster_id, peers=["no-such-host.invalid:3511"], timeout_s=1)
         dead = [{"address": "127.0.0.1", "port": 9, "peerId": Encryption.create_id()}]
         async with await network(cluster_id=cluster_id, peers=dead, address="127.0.0.1") as net:
             with pytest.raises(srpnode.NotReadyError, match="srpnode ping"):

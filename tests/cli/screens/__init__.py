@@ -78,6 +78,7 @@ PEER = {
     "connected": True,
     "indexed": False,
     "distance": 120,
+    "path": "direct",
     "age": 72.5,
     "browser": False,
     "clusters": ["4c0d9fb9a0c73092", "3d7db37d08f9140f"],
@@ -90,7 +91,13 @@ STRANGER: dict[str, Any] = {
     "distance": None,
     "clusters": [],
 }
-BROWSER = {"address": "127.64.3.4", "port": 20344, "browser": True, "natType": 15}
+BROWSER = {
+    "address": "127.64.3.4",
+    "port": 20344,
+    "browser": True,
+    "natType": 15,
+    "path": "gateway",
+}
 FINDINGS = [
     {"check": "configuration", "state": "fine", "text": "valid", "remedy": ""},
     {

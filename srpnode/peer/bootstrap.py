@@ -1,0 +1,143 @@
+"""Keeps the core's bootstrap nodes in step with the names that the application gave.
+
+An entry is looked up and pinged until one of its nodes answers, and again when they fall silent.
+"""
+
+import asyncio
+import contextlib
+import functools
+import math
+import time
+from collections.abc import Callable
+from dataclasses import dataclass, field
+
+from srpnode.peer import find
+from srpnode.peer.core import Core
+from srpnode.peer.errors import NetworkError
+from srpnode.peer.find import Entry
+from srpnode.peer.probe import Pong
+
+NEEDED = 2  # for NAT discovery
+SEARCH_S = 4.0  # of pings after one lookup
+PAUSE_MAX_S = 15.0
+VALIDATION_S = 2.0  # for the core to reach a new endpoint, before another one may replace it
+
+
+@dataclass
+class BootstrapNode:
+    address: str
+    port: int
+    entries: set[Entry] = field(default_factory=set)  # that lead to it
+    found_s: float = -math.inf
+    answers: bool = False
+    max_datagram: int = 0  # 0: unknown
+
+    @property
+    def is_pinned(self) -> bool:
+        return any(entry.pinned for entry in self.entries)
+
+    @property
+    def is_silent(self) -> bool:
+        return not self.answers and time.monotonic() - self.found_s > VALIDATION_S
+
+
+class Bootstrap:
+    """The bootstrap nodes of one peer.
+
+    known    address, port and peer ID of the entries that need no lookup
+    nodes    by peer ID
+    """
+
+    def __init__(self, peers: object) -> None:
+        """Raises NoPeersError."""
+        self.entries = find.read_entries(peers)
+        self.nodes: dict[bytes, BootstrapNode] = {}
+        self.known: list[tuple[str, int, bytes]] = []
+        self._changed = asyncio.Event()
+        self._hurry = asyncio.Event()
+        self._pause_max_s = PAUSE_MAX_S
+        for entry in self.entries:
+            if entry.pinned and find.is_address(entry.hosts[0]):
+                peer_id = bytes.fromhex(entry.pinned)
+                self.known.append((entry.hosts[0], entry.port, peer_id))
+                self.nodes[peer_id] = BootstrapNode(entry.hosts[0], entry.port, {entry})
+
+    @property
+    def answering(self) -> list[BootstrapNode]:
+        return [node for node in self.nodes.values() if node.answers]
+
+    def note(self, peer_id: bytes, answers: bool, max_datagram: int) -> None:
+        """Takes the core's report about a node."""
+        if node := self.nodes.get(peer_id):
+            node.answers, node.max_datagram = answers, max_datagram
+            _pulse(self._changed)
+
+    def hurry(self) -> None:
+        """The network has changed: looks silent entries up at once."""
+        _pulse(self._hurry)
+
+    async def wait(self, timeout_s: float, nodes: int = 0) -> None:
+        """Waits until enough nodes are known. Raises UnreachableError."""
+        nodes = nodes or min(NEEDED, len(self.entries))
+        self._pause_max_s = find.LOOKUP_AGAIN_S
+        try:
+            async with asyncio.timeout(timeout_s):
+                await self._until(lambda: len(self.nodes) >= nodes)
+        except TimeoutError:
+            if silent := [entry for entry in self.entries if not self._nodes_of(entry)]:
+                raise find.unreachable(silent, timeout_s) from None
+            raise find.same_peer(self.entries) from None
+        finally:
+            self._pause_max_s = PAUSE_MAX_S
+
+    async def run(self, core: Core) -> None:
+        await asyncio.gather(*(self._follow(core, entry) for entry in self.entries))
+
+    async def _follow(self, core: Core, entry: Entry) -> None:
+        pause_s = find.IPV6_DELAY_S if self._nodes_of(entry) else 0.0
+        while True:
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(pause_s):
+                    await self._hurry.wait()
+            if self._is_served(entry):
+                await self._until(lambda: not self._is_served(entry))
+                pause_s = 0.0
+            await find.search(entry, SEARCH_S, functools.partial(self._adopt, core, entry))
+            pause_s = min(max(2 * pause_s, find.LOOKUP_AGAIN_S), self._pause_max_s)
+
+    async def _until(self, condition: Callable[[], bool]) -> None:
+        while not condition():
+            await self._changed.wait()
+
+    def _nodes_of(self, entry: Entry) -> list[BootstrapNode]:
+        return [node for node in self.nodes.values() if entry in node.entries]
+
+    def _is_served(self, entry: Entry) -> bool:
+        nodes = self._nodes_of(entry)
+        return len(self.answering) >= NEEDED and any(node.answers for node in nodes)
+
+    def _adopt(self, core: Core, entry: Entry, pong: Pong) -> None:
+        """Gives the core a node that has answered, unless that would displace a pinned one."""
+        peer_id, at = bytes.fromhex(pong.peer_id), (pong.address, pong.port)
+        before = self.nodes.get(peer_id)
+        if before and (not before.is_silent or (before.is_pinned and not entry.pinned)):
+            before.entries.add(entry)
+            return
+        others = {key: node for key, node in self.nodes.items() if key != peer_id}
+        if any(node.is_pinned and (node.address, node.port) == at for node in others.values()):
+            return
+        with contextlib.suppress(NetworkError):  # the table is full: the entry is tried again
+            for key, node in others.items():
+                if (node.address, node.port) == at or (node.entries == {entry} and node.is_silent):
+                    core.remove_bootstrap(node.address, node.port, key)
+                    del self.nodes[key]
+            core.add_bootstrap(*at, peer_id)
+            entries = {entry, *(before.entries if before else ())}
+            self.nodes[peer_id] = BootstrapNode(*at, entries, time.monotonic())
+        _pulse(self._changed)
+
+
+def _pulse(event: asyncio.Event) -> None:
+    """Wakes the tasks that wait now."""
+    event.set()
+    event.clear()

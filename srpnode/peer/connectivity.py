@@ -1,0 +1,104 @@
+"""Tells the core of this machine's addresses, and of each change that affects its paths."""
+
+import asyncio
+import contextlib
+import ipaddress
+import socket
+from typing import NamedTuple
+
+from srpnode.core.addresses import path_to
+from srpnode.net import netlink
+from srpnode.peer.bootstrap import Bootstrap
+from srpnode.peer.core import Core
+from srpnode.peer.errors import NetworkError, PathMtuError
+from srpnode.peer.options import Options
+
+SETTLE_S = 0.05  # one change causes several netlink messages
+ANY = "0.0.0.0"
+
+
+class Uplink(NamedTuple):
+    """The addresses from which we reach bootstrap nodes. Other interfaces do not matter."""
+
+    sources: dict[str, str]  # by address of the node; "" without a route or a carrier
+    subnets: list[tuple[str, int]]  # the private ones, with the length of their prefix
+    address6: str
+
+
+class Connectivity:
+    """Watches the network of one peer."""
+
+    def __init__(self, core: Core, bootstrap: Bootstrap, options: Options) -> None:
+        self._core, self._bootstrap, self._options = core, bootstrap, options
+        self._uplink = Uplink({}, [], "")
+        self._is_stale = asyncio.Event()
+        self._has_new_gateway = False
+
+    def refresh(self) -> None:
+        self._is_stale.set()
+
+    def recover(self) -> None:
+        self._core.reflect()
+        self._bootstrap.hurry()
+
+    def check_size(self, size: int) -> None:
+        """Raises PathMtuError if no path is known to carry a published datagram of this size."""
+        limits = [node.max_datagram for node in self._bootstrap.answering]
+        if limits and all(0 < limit < size for limit in limits):
+            limits += [row["maxDatagram"] or 0 for row in self._core.peers() if not row["indexed"]]
+            if max(limits) < size:
+                raise PathMtuError(
+                    f"this event needs datagrams of {size} bytes, but the network carries only "
+                    f"{max(limits)}: allow IP fragments, raise the MTU, or publish smaller events"
+                )
+
+    async def run(self) -> None:
+        loop = asyncio.get_running_loop()
+        with contextlib.ExitStack() as stack:
+            with contextlib.suppress(OSError):  # without netlink, the core's probes notice changes
+                changes = stack.enter_context(netlink.subscribe())
+                loop.add_reader(changes, self._on_netlink, changes)
+                stack.callback(loop.remove_reader, changes)
+            while True:
+                await self._is_stale.wait()
+                self._is_stale.clear()
+                with contextlib.suppress(NetworkError):
+                    self._update()
+                await asyncio.sleep(SETTLE_S)
+
+    def _on_netlink(self, changes: socket.socket) -> None:
+        self._has_new_gateway |= netlink.read_changes(changes)
+        self.refresh()
+
+    def _update(self) -> None:
+        before, now = self._uplink, self._read_uplink()
+        has_new_gateway, self._has_new_gateway = self._has_new_gateway, False
+        self._uplink = now
+        if self._options["local_addresses"]:
+            self._core.set_interfaces(now.subnets, now.address6)
+        if has_new_gateway or any(
+            source and source != before.sources.get(node, source)
+            for node, source in now.sources.items()
+        ):
+            self.recover()
+
+    def _read_uplink(self) -> Uplink:
+        bound = self._options["address"]
+        sources = {
+            node.address: netlink.source_towards(node.address) if bound == ANY else bound
+            for node in self._bootstrap.nodes.values()
+            if not ipaddress.ip_address(node.address).is_loopback
+        }
+        own = netlink.read_addresses() if sources else ()
+        down = {each.address for each in own if not each.up}
+        # A subnet outlives its default route, as local paths do.
+        used = {*sources.values(), *(address for address, _ in self._uplink.subnets)} - down
+        return Uplink(
+            {node: "" if source in down else source for node, source in sources.items()},
+            [
+                (each.address, each.prefix_length)
+                for each in own
+                if each.address in used and path_to(each.address) == "local"
+            ],
+            netlink.source_towards(netlink.OUTSIDE6) if sources and self._core.has_ipv6 else "",
+        )
