@@ -113,7 +113,7 @@ def _peer(row: Figures) -> tuple[str | Text, ...]:
     return (
         row["identity"],
         endpoints(row),
-        (row["peerId"] or "-")[:16],
+        (row["peerId"] or "-")[:12],
         str(row["natType"] or "-"),
         Text((states or ["unvalidated"])[0], "fine" if row["validated"] else "warning"),
         row.get("path", "-"),  # an older node does not tell

@@ -185,11 +185,15 @@ def test_a_silent_room_of_ten_costs_at_most_50_megabytes_a_day(nat):
 def test_a_packet_of_another_application_arrives_at_most_once(metered, copies):
     internet = Internet()
     alone, busy = internet.peer(metered=metered), internet.peer(cluster=bytes(range(32)))
-    internet.wait(10)
+    internet.wait(5)
+    for _ in range(60):  # a peer's first sync fetches a whole cache, once
+        busy.publish()
+        internet.wait(1)
+    before = alone.count("in_publish")
     for _ in range(20):
         busy.publish()
-        internet.wait(0.5)
-    assert (alone.count("in_publish"), alone.count("out_publish")) == (20 * copies, 0)
+        internet.wait(1)
+    assert (alone.count("in_publish") - before, alone.count("out_publish")) == (20 * copies, 0)
 
 
 def test_a_metered_bystander_costs_at_most_30_megabytes_a_day():
