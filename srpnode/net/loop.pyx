@@ -80,11 +80,7 @@ cdef int check(int result) except -1:
 
 cdef int32_t carry(void *loop, srp.Datagram *items, uint32_t count) noexcept nogil:
     """The Carry of transport.pxd."""
-    cdef int32_t result = 0
-    cdef uint32_t i
-    for i in range(count):
-        result = (<Loop>loop).node.command(commands.STREAM, items[i].data, items[i].len,
-                                           (<Loop>loop).now)
+    cdef int32_t result = (<Loop>loop).node.carry(items, count, (<Loop>loop).now)
     (<Loop>loop).send_output(count)
     return result
 
