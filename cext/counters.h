@@ -7,87 +7,122 @@
 #include "wire.h"
 
 #define SRP_DROP_LIST(X) \
-    X(port_zero)          /* source port 0: no answer could reach it */                            \
-    X(own_source)         /* from one of our own endpoints */                                      \
-    X(probe_socket)       /* an unexpected datagram at the probe socket */                         \
-    X(denied_prefix)      /* the access list refuses the source */                                 \
-    X(denied_cluster)     /* the access list refuses the cluster */                                \
-    X(rate_endpoint)      /* one peer sent too much this minute */                                 \
-    X(rate_unvalidated)   /* above the limit of all unvalidated sources */                         \
-    X(unvalidated)        /* a type that only validated peers may send */                          \
-    X(reply_budget)       /* an answer that would exceed three bytes for each byte received */     \
-    X(self_named)         /* claims our own peerId */                                              \
-    X(name_taken)         /* claims the peerId of another validated endpoint */                    \
-    X(name_unvalidated)   /* claims another peerId, which no pong has confirmed */                 \
-    X(forged)             /* without the cookie that its sender has sent before */                 \
-    X(pong_unasked)       /* answers no ping of ours */                                            \
-    X(peers_full)         /* the table of known peers has no room */                               \
-    X(peers_address)      /* more peers on one address than allowed */                             \
-    X(peers_prefix)       /* more peers in one prefix than allowed */                              \
-    X(parking_replaced)   /* a parked join or ping was replaced by another */                      \
-    X(cluster_id)         /* join without a 32-byte cluster */                                     \
-    X(packet_id)          /* publish without a 32-byte packetId */                                 \
-    X(stale)              /* deadline or age exceeded */                                           \
-    X(duplicate)          /* handled before */                                                     \
-    X(hops)               /* hop limit reached */                                                  \
-    X(claim)              /* a join or introduction without valid type, address or port */         \
-    X(scope)              /* an address or port that we do not send to */                          \
-    X(probe_budget)       /* too many datagrams to addresses that other peers told us */           \
-    X(deferred_full)      /* too many joins wait to be relayed or echoed */                        \
-    X(deferred_peer)      /* too many joins of one peer wait to be relayed or echoed */            \
-    X(rendezvous_unknown) /* asks for a peer that we do not know */                                \
-    X(intro_ignored)      /* an introduction, which only the peers of programs need */             \
-    X(intro_stale)        /* an introduction that is too old or has travelled too far */           \
-    X(intro_known)        /* introduces a peer that we were introduced to a moment ago */          \
-    X(attempts_full)      /* too many connection attempts at once */                               \
-    X(no_destination)     /* stream to a peer that we do not know */                               \
-    X(no_route)           /* answer to a query that we did not relay */                            \
-    X(summary)            /* a sync message without a valid summary */                             \
-    X(sync_work)          /* the budget for computing summaries is used up */                      \
-    X(sync_jobs)          /* too many cache synchronisations at the same time */                   \
-    X(sync_summaries)     /* above the limit of summaries for one peer */                          \
-    X(sync_share)         /* above the limit of stored packets for one peer: sent later */         \
-    X(foreign_share)      /* above the limit of packets of other clusters for one peer */         \
-    X(queue_full)         /* the output queue of this batch is full */                             \
-    X(bandwidth)          /* the outgoing bandwidth limit */                                       \
-    X(address_bandwidth)  /* the outgoing bandwidth limit of one address */                        \
-    X(events_full)        /* the event queue is full, because the driver does not empty it */
+    X(port_zero)          /* the source port is 0 */                                               \
+    X(own_source)         /* the source is one of the node's own endpoints */                      \
+    X(probe_socket)       /* unexpected datagram on the probe port */                              \
+    X(denied_prefix)      /* `[access]`, a block or the quota refuses the source */                \
+    X(denied_cluster)     /* `[access]` or a block refuses the cluster */                          \
+    X(rate_endpoint)      /* the sender exceeded its per-minute rate limit */                      \
+    X(rate_unvalidated)   /* above `unvalidated_per_second` */                                     \
+    X(unvalidated)        /* this packet type requires a validated source address */               \
+    X(reply_budget)       /* the response would exceed three times the request's size */           \
+    X(self_named)         /* the sender claims the node's own peer ID */                           \
+    X(name_taken)         /* the sender claims the peer ID of another validated endpoint */        \
+    X(name_unvalidated)   /* the sender claims a peer ID that no pong has confirmed */             \
+    X(forged)             /* the packet lacks the cookie that its sender used before */            \
+    X(pong_unasked)       /* the pong matches no ping */                                           \
+    X(peers_full)         /* the peer table is full */                                             \
+    X(peers_address)      /* above `peers_per_address` */                                          \
+    X(peers_prefix)       /* above `peers_per_prefix` */                                           \
+    X(parking_replaced)   /* a join or ping awaiting address validation was evicted */             \
+    X(cluster_id)         /* join without a 32-byte cluster ID */                                  \
+    X(packet_id)          /* publish without a 32-byte packet ID */                                \
+    X(stale)              /* the packet is too old, or its deadline has passed */                  \
+    X(duplicate)          /* the packet was already handled; normal when relaying */               \
+    X(hops)               /* the hop limit is reached */                                           \
+    X(claim)              /* join or introduction with an invalid NAT type or endpoint */          \
+    X(scope)              /* the address or port is not a permitted destination */                 \
+    X(probe_budget)       /* above `probes_per_minute` */                                          \
+    X(deferred_full)      /* above `deferred_joins` */                                             \
+    X(deferred_peer)      /* above `deferred_joins_per_peer` */                                    \
+    X(rendezvous_unknown) /* rendezvous request for an unknown peer */                             \
+    X(intro_ignored)      /* introduction sent to a node; only clients use them */                 \
+    X(intro_stale)        /* the introduction is too old or has too many hops */                   \
+    X(intro_known)        /* the same peer was introduced a moment ago */                          \
+    X(attempts_full)      /* too many concurrent connection attempts */                            \
+    X(no_destination)     /* stream packet for an unknown peer */                                  \
+    X(no_route)           /* query response without a return route */                              \
+    X(summary)            /* sync packet with an invalid cache summary */                          \
+    X(sync_work)          /* the CPU budget for cache summaries is exhausted */                    \
+    X(sync_jobs)          /* above `sync_jobs` */                                                  \
+    X(sync_summaries)     /* above `sync_summaries_per_minute` */                                  \
+    X(sync_share)         /* above `sync_per_minute`; the packet stays cached */                   \
+    X(foreign_share)      /* above a peer's limit for packets of other clusters */                 \
+    X(queue_full)         /* the output queue is full */                                           \
+    X(bandwidth)          /* above `bandwidth_out_bytes_per_second` */                             \
+    X(address_bandwidth)  /* above `address_out_bytes_per_second` */                               \
+    X(application_peers)  /* join above an application's `peers` */                                \
+    X(application_bandwidth) /* above an application's `bytes_per_second` */                       \
+    X(events_full)        /* the queue of events for the application or the log is full */
 
 #define SRP_COUNT_LIST(X) \
-    X(in_datagrams) X(in_bytes) X(out_datagrams) X(out_bytes)                                      \
-    X(in_ping) X(in_pong) X(in_intro) X(in_join) X(in_publish) X(in_stream) X(in_sync) X(in_query) \
-    X(out_ping) X(out_pong) X(out_intro) X(out_join)                                               \
-    X(out_publish) X(out_stream) X(out_sync) X(out_query)                                          \
-    X(validations)        /* endpoints that answered a ping */                                     \
+    X(in_datagrams)       /* datagrams passed to the core */                                       \
+    X(in_bytes)           /* UDP payload bytes passed to the core */                               \
+    X(out_datagrams)      /* datagrams queued for sending */                                       \
+    X(out_bytes)          /* UDP payload bytes queued for sending */                               \
+    X(in_ping)            /* ping packets received */                                              \
+    X(in_pong)            /* pong packets received */                                              \
+    X(in_intro)           /* introduction packets received */                                      \
+    X(in_join)            /* join packets received */                                              \
+    X(in_publish)         /* publish packets received */                                           \
+    X(in_stream)          /* stream packets received */                                            \
+    X(in_sync)            /* sync packets received */                                              \
+    X(in_query)           /* query packets received */                                             \
+    X(out_ping)           /* ping packets sent */                                                  \
+    X(out_pong)           /* pong packets sent */                                                  \
+    X(out_intro)          /* introduction packets sent */                                          \
+    X(out_join)           /* join packets sent */                                                  \
+    X(out_publish)        /* publish packets sent */                                               \
+    X(out_stream)         /* stream packets sent */                                                \
+    X(out_sync)           /* sync packets sent */                                                  \
+    X(out_query)          /* query packets sent */                                                 \
+    X(validations)        /* endpoints validated by a challenge */                                 \
     X(connections)        /* peers that became connected */                                        \
-    X(departures)         /* peers that stopped answering */                                       \
-    X(peers_evicted)      /* forgotten, to make room for a new peer */                             \
-    X(names_moved)        /* a peerId moved to another endpoint while its holder was silent */     \
-    X(claims_wrong)       /* joins whose claimed endpoint is not the observed one */               \
-    X(introductions)      /* pairs of peers */                                                     \
-    X(rendezvous)         /* pairs introduced at the request of a third peer */                    \
-    X(introductions_full) /* candidates above introductions_per_minute */                          \
-    X(joins_relayed) X(joins_known) X(joins_echoed)                                                \
-    X(deferred)           /* joins and pings that wait a moment */                                 \
-    X(parked) X(unparked)                                                                          \
-    X(cache_inserted) X(cache_ejected) X(cache_expired)                                            \
-    X(cache_refused)      /* packets for which the cache has no place */                           \
-    X(cluster_table_full) X(member_table_full)                                                     \
-    X(dedup_evicted)      /* ids forgotten early: a duplicate of these may be handled again */     \
-    X(fan_outs_narrowed)  /* sent to three: fan_out_packets_per_second was used up */              \
-    X(crossings)          /* packets sent to peers outside their cluster */                        \
-    X(crossings_refused)  /* packets not sent there: above cross_cluster_per_minute */             \
-    X(queries_answered) X(answers_routed)                                                          \
-    X(syncs_started) X(sync_summaries) X(sync_packets) X(sync_rounds)                              \
-    X(reflections) X(reflections_failed)                                                           \
-    X(attempts) X(attempts_direct) X(attempts_proxied) X(proxies_upgraded) X(ports_opened)         \
-    X(published) X(unpublished) X(delivered)                                                       \
+    X(departures)         /* peers that left or stopped responding */                              \
+    X(peers_evicted)      /* peers evicted from a full peer table */                               \
+    X(names_moved)        /* peer IDs that moved to a new endpoint */                              \
+    X(claims_wrong)       /* joins that claim an endpoint other than their source */               \
+    X(introductions)      /* pairs of peers introduced */                                          \
+    X(rendezvous)         /* pairs introduced through a rendezvous request */                      \
+    X(introductions_full) /* introductions skipped: above `introductions_per_minute` */            \
+    X(joins_relayed)      /* joins relayed to other peers */                                       \
+    X(joins_known)        /* relayed joins whose origin is already connected */                    \
+    X(joins_echoed)       /* joins echoed to announce a further subcluster */                      \
+    X(deferred)           /* joins and pings delayed briefly */                                    \
+    X(parked)             /* packets queued until their source is validated */                     \
+    X(unparked)           /* queued packets released after validation */                           \
+    X(cache_inserted)     /* packets added to the cache, including restored ones */                \
+    X(cache_ejected)      /* packets evicted from the cache before their expiry */                 \
+    X(cache_expired)      /* cached packets that expired */                                        \
+    X(cache_refused)      /* packets not cached: too many have a similar packet ID */              \
+    X(cluster_table_full) /* clusters not recorded because their table is full */                  \
+    X(member_table_full)  /* memberships not recorded because their table is full */               \
+    X(dedup_evicted)      /* IDs evicted early from duplicate detection */                         \
+    X(fan_outs_narrowed)  /* reduced fan-outs: above `fan_out_packets_per_second` */               \
+    X(crossings)          /* packets relayed to peers outside their cluster */                     \
+    X(crossings_refused)  /* packets kept in their cluster by `cross_cluster_per_minute` */        \
+    X(queries_answered)   /* queries served from the cache, including receipts */                  \
+    X(answers_routed)     /* query responses relayed to the requester */                           \
+    X(syncs_started)      /* cache synchronisations started */                                     \
+    X(sync_summaries)     /* cache summaries sent */                                               \
+    X(sync_packets)       /* cached packets sent during synchronisation */                         \
+    X(sync_rounds)        /* rounds in which a client requested missed packets */                  \
+    X(reflections)        /* NAT type discoveries started */                                       \
+    X(reflections_failed) /* NAT type discoveries that failed */                                   \
+    X(attempts)           /* connection attempts started */                                        \
+    X(attempts_direct)    /* connection attempts that found a direct path */                       \
+    X(attempts_proxied)   /* connection attempts that used a relay */                              \
+    X(proxies_upgraded)   /* relayed paths upgraded to direct ones */                              \
+    X(ports_opened)       /* hole-punching datagrams sent to guessed ports */                      \
+    X(published)          /* packets published by this client */                                   \
+    X(unpublished)        /* own packets queued because no peer was reachable */                   \
+    X(delivered)          /* packets passed to the application */                                  \
     X(network_changes)    /* recoveries from a new address, NAT mapping, outage or suspend */      \
     X(paths_failed)       /* direct paths that were replaced by a relay */                         \
     X(paths_narrow)       /* paths whose MTU is too small for a full packet */                     \
     X(relay_probes)       /* end-to-end probes sent through a relay */                             \
     X(route_table_full)   /* routes evicted or refused because the table was full */               \
-    X(admission_cuts)     /* times that an overload halved the limit of unvalidated sources */
+    X(admission_cuts)     /* times that overload halved the limit for unvalidated sources */
 
 enum srp_counter {
     SRP_DROP_FIRST = 0,

@@ -7,7 +7,17 @@ headers are made of: constants, enums, structs and functions, written as clang-f
 import re
 from pathlib import Path
 
-HEADERS = ("endpoint", "datagram", "wire", "message", "digest", "table", "peers", "store")
+HEADERS = (
+    "endpoint",
+    "datagram",
+    "wire",
+    "message",
+    "digest",
+    "table",
+    "peers",
+    "applications",
+    "store",
+)
 FOLDER = Path(__file__).parent
 HEAD = """# Written by setup.py: what cext/ defines, and what the core uses of C's library.
 from libc.errno cimport EAGAIN, EEXIST, EHOSTUNREACH, EINVAL, EMSGSIZE, ENOBUFS, ENOENT, ENOSPC

@@ -151,34 +151,73 @@ static uint32_t farthest_old(const srp_store *s)
     return best;
 }
 
-/* The entry to remove from a full chain before a new one: an id without a packet, or the packet
- * with the highest fingerprint. Later packets with one id do not push out the first ones. */
-static uint32_t chain_victim(const srp_store *s, const uint8_t id[32], uint32_t content)
+/* The application in this slot if it has a reservation, else NULL. */
+static srp_application *reservation(const srp_store *s, unsigned slot)
 {
+    if (slot == SRP_OTHER || s->applications->slot[slot].blocks_max == 0) return NULL;
+    return &s->applications->slot[slot];
+}
+
+static unsigned slot_of(const srp_store *s, const uint8_t *data, uint32_t size)
+{
+    return s->applications ? srp_application_of(s->applications, data, size) : SRP_OTHER;
+}
+
+static uint32_t entries_reserved(const srp_application *a)
+{
+    return entries_for((uint64_t)a->blocks_max * SRP_BLOCK) - 1u;
+}
+
+/* The packet to evict so that more fits into a reservation, or with NULL into the shared cache. */
+static uint32_t make_room(const srp_store *s, const srp_application *a, uint32_t blocks,
+                          uint32_t packets)
+{
+    if (a) {
+        bool fits =
+            a->blocks + blocks <= a->blocks_max && a->packets + packets <= entries_reserved(a);
+        return fits ? SRP_NONE : a->oldest;
+    }
+    if (s->blocks_used + s->unused_blocks + blocks <= s->blocks &&
+        s->held + s->unused_entries + packets <= s->entries)
+        return SRP_NONE;
+    uint32_t far = farthest_old(s);
+    return far != SRP_NONE ? far : s->oldest;
+}
+
+/* The entry to remove from a full chain before a new one: an id without a packet, or the packet
+ * with the highest fingerprint. Later packets with one id do not push out the first ones.
+ * A reserved packet may evict any shared one, but no packet evicts one of another reservation. */
+static uint32_t chain_victim(const srp_store *s, const uint8_t id[32], uint32_t content,
+                             const srp_application *own)
+{
+    const uint32_t first = s->chain[srp_store_chain(s, id)];
     uint32_t length = 0, twins = 0, seen = SRP_NONE, highest = SRP_REFUSED;
-    for (uint32_t e = s->chain[srp_store_chain(s, id)]; e != SRP_NONE;
-         e = s->entry[e].chain_next, length++) {
+    for (uint32_t e = first; e != SRP_NONE; e = s->entry[e].chain_next, length++) {
         twins += memcmp(s->entry[e].id, id, 32) == 0;
-        if (s->entry[e].kind == SRP_SEEN) {
-            seen = e;
-        } else if (s->entry[e].content > content) {
+        if (s->entry[e].kind == SRP_SEEN) seen = e;
+    }
+    if (twins >= SRP_TWINS_MAX) return SRP_REFUSED;
+    if (length < SRP_CHAIN_MAX) return SRP_NONE;
+    if (seen != SRP_NONE) return seen;
+    for (uint32_t e = first; e != SRP_NONE; e = s->entry[e].chain_next) {
+        const srp_application *owner = reservation(s, s->entry[e].slot);
+        if (own && !owner) return e;
+        if (owner == own && s->entry[e].content > content) {
             highest = e;
             content = s->entry[e].content;
         }
     }
-    if (twins >= SRP_TWINS_MAX) return SRP_REFUSED;
-    return length < SRP_CHAIN_MAX ? SRP_NONE : seen != SRP_NONE ? seen : highest;
+    return highest;
 }
 
-uint32_t srp_store_victim(srp_store *s, const uint8_t id[32], uint32_t content, uint32_t size)
+uint32_t srp_store_victim(srp_store *s, const srp_arrival *packet)
 {
-    uint32_t victim = chain_victim(s, id, content);
+    const srp_application *own = reservation(s, slot_of(s, packet->data, packet->size));
+    uint32_t victim = chain_victim(s, packet->id, packet->content, own);
     if (victim == SRP_REFUSED || (victim != SRP_NONE && srp_store_holds(s, victim))) return victim;
     if (victim != SRP_NONE) srp_store_remove(s, victim);
     if (s->count >= s->entries && s->seen_oldest != SRP_NONE) srp_store_remove(s, s->seen_oldest);
-    if (s->blocks - s->blocks_used >= blocks_of(size) && s->count < s->entries) return SRP_NONE;
-    uint32_t far = farthest_old(s);
-    return far != SRP_NONE ? far : s->oldest;
+    return make_room(s, own, blocks_of(packet->size), 1);
 }
 
 /* --- insertion and removal --- */
@@ -213,18 +252,42 @@ static void write_blocks(srp_store *s, uint32_t *link, const uint8_t *data, uint
     *link = SRP_NONE;
 }
 
+/* Charges a packet that was added (+1) or removed (-1) to its application. */
+static void count_usage(srp_store *s, const srp_entry *x, int32_t change)
+{
+    if (!s->applications) return;
+    srp_application *a = &s->applications->slot[x->slot];
+    const uint32_t blocks = (uint32_t)change * blocks_of(x->size);
+    a->packets += (uint32_t)change;
+    a->blocks += blocks;
+    a->bytes += (uint64_t)((int64_t)change * x->size);
+    if (a->blocks_max != 0) {
+        s->unused_blocks -= blocks;
+        s->unused_entries -= (uint32_t)change;
+    }
+}
+
+static void age_link(srp_store *s, uint32_t e, uint32_t *oldest, uint32_t *newest)
+{
+    s->entry[e].older = *newest;
+    s->entry[e].newer = SRP_NONE;
+    *(*newest != SRP_NONE ? &s->entry[*newest].newer : oldest) = e;
+    *newest = e;
+}
+
 /* Appends an entry to the list of packets by age. Packets before the last new_blocks_max blocks
  * become old. */
 static void append_newest(srp_store *s, uint32_t e)
 {
     srp_entry *x = &s->entry[e];
-    x->older = s->newest;
-    x->newer = SRP_NONE;
-    if (s->newest != SRP_NONE)
-        s->entry[s->newest].newer = e;
-    else
-        s->oldest = e;
-    s->newest = e;
+    srp_application *a = reservation(s, x->slot);
+    x->kind = SRP_NEW;
+    count_usage(s, x, 1);
+    if (a) {
+        age_link(s, e, &a->oldest, &a->newest);
+        return;
+    }
+    age_link(s, e, &s->oldest, &s->newest);
     if (s->first_new == SRP_NONE) s->first_new = e;
     s->new_blocks += blocks_of(x->size);
     while (s->new_blocks > s->new_blocks_max) {
@@ -258,7 +321,7 @@ uint32_t srp_store_insert(srp_store *s, const srp_arrival *packet)
     memcpy(x->id, packet->id, 32);
     x->content = packet->content;
     x->size = packet->size;
-    x->kind = SRP_NEW;
+    x->slot = slot_of(s, packet->data, packet->size) % SRP_APPLICATION_SLOTS;
     x->hops = packet->hops > 127u ? 127u : packet->hops & 127u;
     x->carried = 0;
     x->serial = s->serial++;
@@ -279,11 +342,9 @@ uint32_t srp_store_insert(srp_store *s, const srp_arrival *packet)
 }
 
 /* Removes an entry from its list by age. */
-static void age_unlink(srp_store *s, uint32_t e)
+static void age_unlink(srp_store *s, uint32_t e, uint32_t *oldest, uint32_t *newest)
 {
     srp_entry *x = &s->entry[e];
-    uint32_t *oldest = x->kind == SRP_SEEN ? &s->seen_oldest : &s->oldest;
-    uint32_t *newest = x->kind == SRP_SEEN ? &s->seen_newest : &s->newest;
     if (x->older != SRP_NONE)
         s->entry[x->older].newer = x->newer;
     else
@@ -294,16 +355,29 @@ static void age_unlink(srp_store *s, uint32_t e)
         *newest = x->older;
 }
 
-/* Frees everything of a packet except its id. */
-static void free_packet(srp_store *s, uint32_t e)
+/* Undoes append_newest(). */
+static void unlink_packet(srp_store *s, uint32_t e)
 {
     srp_entry *x = &s->entry[e];
+    srp_application *a = reservation(s, x->slot);
+    count_usage(s, x, -1);
+    if (a) {
+        age_unlink(s, e, &a->oldest, &a->newest);
+        return;
+    }
     if (x->kind == SRP_OLD)
         count_old(s, x->id, -1);
     else
         s->new_blocks -= blocks_of(x->size);
     if (s->first_new == e) s->first_new = x->newer;
-    age_unlink(s, e);
+    age_unlink(s, e, &s->oldest, &s->newest);
+}
+
+/* Frees everything of a packet except its id. */
+static void free_packet(srp_store *s, uint32_t e)
+{
+    srp_entry *x = &s->entry[e];
+    unlink_packet(s, e);
     if (x->cluster != SRP_NONE) {
         srp_cluster *c = &s->clusters->cluster[x->cluster];
         if (x->cluster_older != SRP_NONE)
@@ -334,20 +408,14 @@ void srp_store_forget(srp_store *s, uint32_t e)
     srp_entry *x = &s->entry[e];
     free_packet(s, e);
     x->kind = SRP_SEEN;
-    x->older = s->seen_newest;
-    x->newer = SRP_NONE;
-    if (s->seen_newest != SRP_NONE)
-        s->entry[s->seen_newest].newer = e;
-    else
-        s->seen_oldest = e;
-    s->seen_newest = e;
+    age_link(s, e, &s->seen_oldest, &s->seen_newest);
 }
 
 void srp_store_remove(srp_store *s, uint32_t e)
 {
     srp_entry *x = &s->entry[e];
     if (x->kind == SRP_SEEN)
-        age_unlink(s, e);
+        age_unlink(s, e, &s->seen_oldest, &s->seen_newest);
     else
         free_packet(s, e);
     uint32_t *chain = &s->chain[srp_store_chain(s, x->id)];
@@ -379,6 +447,72 @@ uint32_t srp_store_expired(srp_store *s, uint32_t now_s, uint32_t *looks)
     }
     *looks = 0;
     return SRP_NONE;
+}
+
+uint32_t srp_store_walk(const srp_store *s, uint32_t e)
+{
+    unsigned slot =
+        e != SRP_NONE && reservation(s, s->entry[e].slot) ? s->entry[e].slot : SRP_OTHER;
+    e = e == SRP_NONE ? s->oldest : s->entry[e].newer;
+    while (e == SRP_NONE && s->applications && slot < s->applications->count)
+        e = s->applications->slot[++slot].oldest;
+    return e;
+}
+
+/* --- reservations --- */
+
+bool srp_store_can_reserve(const srp_store *s, const srp_applications *t)
+{
+    const uint32_t least = blocks_of(SRP_DATAGRAM_MAX);
+    uint64_t blocks = least;
+    for (uint32_t slot = 1; slot <= t->count; slot++) {
+        if (t->slot[slot].blocks_max != 0 && t->slot[slot].blocks_max < least) return false;
+        blocks += t->slot[slot].blocks_max;
+    }
+    return blocks <= s->blocks;
+}
+
+static void move_packet(srp_store *s, uint32_t e, unsigned slot)
+{
+    unlink_packet(s, e);
+    s->entry[e].slot = slot % SRP_APPLICATION_SLOTS;
+    append_newest(s, e);
+}
+
+void srp_store_unreserve(srp_store *s)
+{
+    if (!s->applications) return;
+    s->new_blocks_max = s->blocks / SRP_NEWEST_PART;
+    for (uint32_t slot = 1; slot <= s->applications->count; slot++)
+        while (s->applications->slot[slot].oldest != SRP_NONE)
+            move_packet(s, s->applications->slot[slot].oldest, SRP_OTHER);
+    for (uint32_t e = 0; e < s->high; e++) s->entry[e].slot = SRP_OTHER;
+    s->applications = NULL;
+    s->unused_blocks = s->unused_entries = 0;
+}
+
+uint32_t srp_store_reserve(srp_store *s, srp_applications *t)
+{
+    const uint32_t held = s->held;
+    s->applications = t;
+    for (uint32_t slot = 0; slot <= t->count; slot++) {
+        srp_application *a = &t->slot[slot];
+        a->packets = slot == SRP_OTHER ? held : 0;
+        a->blocks = slot == SRP_OTHER ? s->blocks_used : 0;
+        a->bytes = slot == SRP_OTHER ? s->bytes : 0;
+        a->oldest = a->newest = SRP_NONE;
+        s->unused_blocks += a->blocks_max;
+        s->unused_entries += entries_reserved(a);
+    }
+    s->new_blocks_max = (s->blocks - s->unused_blocks) / SRP_NEWEST_PART;
+    for (uint32_t i = 0; i < held; i++) { /* one full rotation keeps the order */
+        const srp_entry *x = &s->entry[s->oldest];
+        move_packet(s, s->oldest, slot_of(s, s->block + (size_t)x->block * SRP_BLOCK, x->size));
+    }
+    for (uint32_t slot = 0; slot <= t->count; slot++)
+        for (uint32_t e; (e = make_room(s, reservation(s, slot), 0, 0)) != SRP_NONE;)
+            srp_store_forget(s, e);
+    return held - s->held;
 }
 
 /* --- ranges and summaries --- */

@@ -11,13 +11,17 @@
  * Senders choose the ids, and the ids of fragments cannot be verified. So two packets are the same
  * only if id and content are the same. The first bits of the id choose a short chain of entries. A
  * full chain keeps the packets with the lowest fingerprints. These depend on a secret, so an
- * attacker cannot choose ids that replace certain packets. */
+ * attacker cannot choose ids that replace certain packets.
+ *
+ * An application may reserve part of the cache. Its packets then stay outside the shared order:
+ * they evict only each other, oldest first. */
 #ifndef SRP_STORE_H
 #define SRP_STORE_H
 
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
+#include "applications.h"
 #include "peers.h"
 #include "wire.h"
 
@@ -39,7 +43,8 @@ typedef struct srp_entry {
     uint16_t size;         /* bytes of the datagram; 0: removed */
     unsigned hops : 7;     /* at its arrival, at most 127 */
     unsigned carried : 1;  /* sent to peers outside its cluster */
-    uint8_t kind;          /* 0: free */
+    unsigned kind : 2;     /* 0: free */
+    unsigned slot : 6;     /* of its application */
     uint32_t chain_next;   /* next entry of the chain, in order of id and content; or free list */
     uint32_t older, newer; /* packets by arrival; ids by the time when their packets were removed */
     uint32_t cluster;      /* SRP_NONE: none */
@@ -57,7 +62,9 @@ typedef struct srp_range {
 } srp_range;
 
 typedef struct srp_store {
-    srp_peers *clusters; /* the table of clusters */
+    srp_peers *clusters;                    /* the table of clusters */
+    srp_applications *applications;         /* NULL: there are none */
+    uint32_t unused_blocks, unused_entries; /* reserved, but still free */
     srp_entry *entry;
     uint32_t entries, next_free;
     uint32_t count; /* used entries */
@@ -111,15 +118,15 @@ static inline void srp_store_prefetch(const srp_store *s, const uint8_t id[32])
 {
     __builtin_prefetch(&s->chain[srp_store_chain(s, id)]);
 }
-/* The packet to remove before a new packet of `size` bytes. SRP_NONE: there is room. SRP_REFUSED:
- * the cache must refuse the new packet. */
-uint32_t srp_store_victim(srp_store *s, const uint8_t id[32], uint32_t content, uint32_t size);
 /* A packet to insert. data is the datagram. */
 typedef struct srp_arrival {
     const uint8_t *id, *data;
     uint32_t content, hops, cluster, expires_s;
     uint16_t size;
 } srp_arrival;
+/* The packet to remove before a new one. SRP_NONE: there is room. SRP_REFUSED: the cache must
+ * refuse the new packet. Reads only id, content, data and size. */
+uint32_t srp_store_victim(srp_store *s, const srp_arrival *packet);
 /* Inserts an unknown packet, after srp_store_victim() has returned SRP_NONE. */
 uint32_t srp_store_insert(srp_store *s, const srp_arrival *packet);
 /* Removes a packet with its id. */
@@ -131,6 +138,18 @@ uint32_t srp_store_copy(const srp_store *s, uint32_t entry, uint8_t *out);
 /* Looks for an expired entry among the next *looks entries, and counts *looks down. After the last
  * entry it starts again with the first. Returns SRP_NONE if there is none. */
 uint32_t srp_store_expired(srp_store *s, uint32_t now_s, uint32_t *looks);
+
+/* Visits all packets, those of each cluster in order of arrival. Starts and ends with SRP_NONE. */
+uint32_t srp_store_walk(const srp_store *s, uint32_t entry);
+
+/* Whether every reservation, and the shared rest, has room for the largest packet. */
+bool srp_store_can_reserve(const srp_store *s, const srp_applications *t);
+/* Ends all reservations; their packets move to the shared cache. Required before a table changes.
+ */
+void srp_store_unreserve(srp_store *s);
+/* Assigns all packets to the applications of a table, which must outlive this call. Evicts the
+ * packets that no longer fit, and returns their number. */
+uint32_t srp_store_reserve(srp_store *s, srp_applications *t);
 
 /* A prefix of hex digits of an id. */
 typedef struct srp_prefix {

@@ -57,36 +57,36 @@ extern const srp_udp_calls srp_udp_kernel; /* those of libc */
 /* Counters of a loop, in an array of uint64_t. Only the loop's thread writes them. */
 /* clang-format off */
 #define SRP_UDP_COUNTS(X)                                                                         \
-    X(TURNS, "turns")                         /* of the loop */                                   \
-    X(TICKS, "ticks")                         /* of the core */                                   \
-    X(COMMANDS, "commands")                                                                       \
-    X(BATCHES, "batches")                     /* handed to the core */                            \
-    X(HANDLING_US, "handling_us")             /* from arrival of batches to their last answer */  \
-    X(IDLE_BACKOFFS, "idle_backoffs")         /* sleeps while few datagrams are answered */       \
-    X(POOL_SOCKETS, "pool_sockets")           /* open now */                                      \
-    X(IN_CALLS, "in_calls")                   /* recvmmsg calls that received something */        \
-    X(IN_DATAGRAMS, "in_datagrams")                                                               \
-    X(IN_BYTES, "in_bytes")                   /* of UDP payload */                                \
-    X(IN_GRO_RUNS, "in_gro_runs")             /* messages of several datagrams */                 \
-    X(IN_NO_SOURCE, "in_no_source")           /* dropped: source port 0 or 0.0.0.0 */             \
-    X(IN_ERRORS, "in_errors")                 /* recvmmsg calls that failed */                    \
-    X(IN_IPV6, "in_ipv6")                     /* datagrams received over IPv6 */                  \
-    X(IPV6_ADDRESSES, "ipv6_addresses")       /* own IPv6 addresses learnt from datagrams */      \
-    X(OUT_CALLS, "out_calls")                 /* sendmmsg calls that sent something */            \
-    X(OUT_DATAGRAMS, "out_datagrams")                                                             \
-    X(OUT_BYTES, "out_bytes")                                                                     \
-    X(OUT_GSO_RUNS, "out_gso_runs")           /* messages of several datagrams */                 \
-    X(OUT_GSO_DATAGRAMS, "out_gso_datagrams") /* datagrams in these messages */                   \
-    X(OUT_GSO_REFUSED, "out_gso_refused")     /* GSO runs sent again as single datagrams */       \
-    X(OUT_LATE_ERRORS, "out_late_errors")     /* of an earlier datagram (ICMP): sent again */     \
-    X(DROP_BUFFER_FULL, "out_drop_buffer_full") /* EAGAIN: the socket's send buffer is full */    \
-    X(DROP_FORBIDDEN, "out_drop_forbidden")   /* EPERM, EACCES: a firewall, broadcast */          \
-    X(DROP_UNREACHABLE, "out_drop_unreachable") /* ENETUNREACH, EHOSTUNREACH, … */                \
-    X(DROP_ADDRESS, "out_drop_address")       /* port 0, or our address is gone */                \
-    X(DROP_TOO_BIG, "out_drop_too_big")       /* EMSGSIZE */                                      \
-    X(DROP_NO_MEMORY, "out_drop_no_memory")   /* ENOBUFS, ENOMEM */                               \
-    X(DROP_NO_SOCKET, "out_drop_no_socket")   /* for a socket that is not open */                 \
-    X(DROP_OTHER, "out_drop_other")           /* any other errno */
+    X(TURNS, "turns")                         /* iterations of the I/O loop */                     \
+    X(TICKS, "ticks")                         /* timer runs of the core */                         \
+    X(COMMANDS, "commands")                   /* control commands executed */                      \
+    X(BATCHES, "batches")                     /* batches passed to the core */                     \
+    X(HANDLING_US, "handling_us")             /* microseconds spent handling batches */            \
+    X(IDLE_BACKOFFS, "idle_backoffs")         /* sleeps while few datagrams need a response */     \
+    X(POOL_SOCKETS, "pool_sockets")           /* open sockets for hole punching */                 \
+    X(IN_CALLS, "in_calls")                   /* recvmmsg calls that returned data */              \
+    X(IN_DATAGRAMS, "in_datagrams")           /* datagrams received */                             \
+    X(IN_BYTES, "in_bytes")                   /* UDP payload bytes received */                     \
+    X(IN_GRO_RUNS, "in_gro_runs")             /* coalesced (GRO) messages received */              \
+    X(IN_NO_SOURCE, "in_no_source")           /* datagrams without source address or port */       \
+    X(IN_ERRORS, "in_errors")                 /* recvmmsg calls that failed */                     \
+    X(IN_IPV6, "in_ipv6")                     /* datagrams received over IPv6 */                   \
+    X(IPV6_ADDRESSES, "ipv6_addresses")       /* own IPv6 addresses learnt from datagrams */       \
+    X(OUT_CALLS, "out_calls")                 /* sendmmsg calls that sent data */                  \
+    X(OUT_DATAGRAMS, "out_datagrams")         /* datagrams sent */                                 \
+    X(OUT_BYTES, "out_bytes")                 /* UDP payload bytes sent */                         \
+    X(OUT_GSO_RUNS, "out_gso_runs")           /* segmented (GSO) messages sent */                  \
+    X(OUT_GSO_DATAGRAMS, "out_gso_datagrams") /* datagrams sent in GSO messages */                 \
+    X(OUT_GSO_REFUSED, "out_gso_refused")     /* GSO messages resent as single datagrams */        \
+    X(OUT_LATE_ERRORS, "out_late_errors")     /* sends retried after an earlier ICMP error */      \
+    X(DROP_BUFFER_FULL, "out_drop_buffer_full") /* the send buffer is full (EAGAIN) */             \
+    X(DROP_FORBIDDEN, "out_drop_forbidden")   /* refused by a firewall (EPERM, EACCES) */          \
+    X(DROP_UNREACHABLE, "out_drop_unreachable") /* no route to the destination */                  \
+    X(DROP_ADDRESS, "out_drop_address")       /* port 0, or the local address is gone */           \
+    X(DROP_TOO_BIG, "out_drop_too_big")       /* larger than the path MTU (EMSGSIZE) */            \
+    X(DROP_NO_MEMORY, "out_drop_no_memory")   /* out of kernel memory (ENOBUFS, ENOMEM) */         \
+    X(DROP_NO_SOCKET, "out_drop_no_socket")   /* the sending socket is not open */                 \
+    X(DROP_OTHER, "out_drop_other")           /* any other send error */
 /* clang-format on */
 
 enum srp_udp_count {

@@ -56,10 +56,10 @@ enum srp_field {
 /* Why a datagram is not a packet. SRP_OK = 0. Names for counters: srp_verdict_name(). */
 enum srp_verdict {
     SRP_OK = 0,
-    SRP_BAD_SHORT,   /* ends inside the fixed head or a length prefix */
-    SRP_BAD_MAGIC,   /* does not begin as a packet does */
-    SRP_BAD_TYPE,    /* no known type */
-    SRP_BAD_VERSION, /* another version of the protocol */
+    SRP_BAD_SHORT,   /* truncated in the header or a length prefix */
+    SRP_BAD_MAGIC,   /* wrong magic bytes: not an SRP packet */
+    SRP_BAD_TYPE,    /* unknown packet type */
+    SRP_BAD_VERSION, /* unsupported protocol version */
     SRP_BAD_LENGTH,  /* a field is longer than its maximum or runs past the end */
     SRP_BAD_JSON,    /* the message of a JSON type is not a JSON object */
     SRP_BAD_DEEP,    /* JSON with too many levels */

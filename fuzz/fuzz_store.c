@@ -92,10 +92,11 @@ static void put(world *w, const uint8_t id[32], uint16_t size, uint8_t hops, uin
 {
     uint8_t bytes[SIZE_MAX_BYTES];
     const uint32_t content = hops / 16u;
-    uint32_t cluster = SRP_NONE, victim;
+    srp_arrival packet = {id, bytes, content, hops, SRP_NONE, w->now_s + ttl_s, size};
+    uint32_t victim;
     if (srp_store_same(&w->store, id, content) != SRP_NONE) return;
     for (uint32_t i = 0; i < size; i++) bytes[i] = byte_of(id, i);
-    while ((victim = srp_store_victim(&w->store, id, content, size)) != SRP_NONE) {
+    while ((victim = srp_store_victim(&w->store, &packet)) != SRP_NONE) {
         if (victim == SRP_REFUSED) return;
         check_farthest(w, victim);
         if (hops & 1)
@@ -105,9 +106,9 @@ static void put(world *w, const uint8_t id[32], uint16_t size, uint8_t hops, uin
     }
     if (hops % 3 != 0) {
         const uint8_t text[1] = {hops};
-        cluster = srp_get_cluster(&w->peers, srp_cluster_key(&w->peers, text, 1, NULL, 0), text, 1);
+        packet.cluster =
+            srp_get_cluster(&w->peers, srp_cluster_key(&w->peers, text, 1, NULL, 0), text, 1);
     }
-    const srp_arrival packet = {id, bytes, content, hops, cluster, w->now_s + ttl_s, size};
     const uint32_t e = srp_store_insert(&w->store, &packet);
     CHECK(srp_store_same(&w->store, id, content) == e);
     check_bytes(w, e);

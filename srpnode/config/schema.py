@@ -69,6 +69,26 @@ class Peer:
 
 
 @dataclass(slots=True)
+class Application:
+    """A named cluster, shown separately in status and metrics. Its limits apply to each identity.
+    A cluster ID is visible on the wire; it is not a password.
+    """
+
+    name: str = key("", form="name", required=True, example='"chat"')
+    """Name in status and metrics. Letters, digits, - and _."""
+    cluster: str = key("", derived="the name", example='"srpnode chat"')
+    """The text from which clients derive the cluster ID."""
+    cluster_id: str = key("", derived="SHA-256 of cluster", form="id", example='""')
+    """The cluster ID as 64 hexadecimal digits, instead of cluster."""
+    peers: int = rate(0, 1_000_000)
+    """Peers that may join the cluster."""
+    cache_bytes: int = key(0, low=0, high=64_000_000_000, unit="bytes", zero="the shared cache")
+    """Part of cache.max_bytes reserved for this application, which uses no more than that."""
+    bytes_per_second: int = rate(0, 100_000_000_000, "bytes per second")
+    """Published packets, relayed streams and queries sent for this application."""
+
+
+@dataclass(slots=True)
 class Cache:
     """The store-and-forward cache of each identity. It is kept in memory only."""
 

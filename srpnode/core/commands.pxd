@@ -4,8 +4,10 @@ The driver runs them between two batches.
 """
 from libc.stdint cimport int32_t, uint8_t, uint16_t, uint32_t, uint64_t
 
-from srpnode.core cimport admission, bootstrap, custody, events, ipv6, membership, output, paths
-from srpnode.core cimport presence, publish, query, srp, state, stream, subscriptions, validation
+from srpnode.core cimport admission, applications, bootstrap, cache_records, custody, events, ipv6
+from srpnode.core cimport membership, output, paths, presence, publish, query, srp, state, stream
+from srpnode.core cimport subscriptions, validation
+from srpnode.core.applications cimport Setting, Usage
 from srpnode.core.state cimport Interfaces, Limits, Packet, Rules, State
 
 # Each command has its data, and a result: 0, the named number, or a negative errno.
@@ -29,6 +31,10 @@ cdef enum:
     INTERFACES = 115            # Interfaces
     HAND_OVER = 120             # a publish whose receipt is wanted; it may be repeated
     DEPART = 121                # none: tells the bootstrap nodes that we stop
+    APPLICATIONS = 140          # an applications.Setting for each
+    USAGE = 141                 # an applications.Usage for each slot
+    EXPORT_CACHE = 142          # see cache_records.pxd
+    IMPORT_CACHE = 143
 
 cdef enum:
     PEERS_AT_ONCE = 64
@@ -173,6 +179,14 @@ cdef inline int32_t execute(State *s, uint32_t kind, void *data, uint32_t size) 
         return subscriptions.subscribe(s, <uint8_t *>data, <uint8_t *>data + 32)
     elif kind == LEAVE and size == 64:
         return subscriptions.unsubscribe(s, <uint8_t *>data, <uint8_t *>data + 32)
+    elif kind == APPLICATIONS and size % sizeof(Setting) == 0:
+        return applications.configure(s, <Setting *>data, size // sizeof(Setting))
+    elif kind == USAGE:
+        return applications.read_usage(s, <Usage *>data, size // sizeof(Usage))
+    elif kind == EXPORT_CACHE:
+        return cache_records.export_records(s, <uint8_t *>data, size)
+    elif kind == IMPORT_CACHE:
+        return cache_records.import_records(s, <uint8_t *>data, size)
     elif kind == DEPART:
         presence.send_leave(s, NULL, NULL)
     elif PUBLISH <= kind <= QUERY or kind == HAND_OVER:

@@ -7,9 +7,9 @@ relayed join   it comes from another peer. It goes on to members of its cluster.
 """
 from libc.stdint cimport int64_t, uint16_t, uint32_t, uint64_t
 
-from srpnode.core cimport counters, dedup, introduce, ipv6, membership, output, peers, presence
-from srpnode.core cimport publish, punch, rate, renewal, selection, srp, state, subscriptions, sync
-from srpnode.core cimport traits, validation
+from srpnode.core cimport applications, counters, dedup, introduce, ipv6, membership, output, peers
+from srpnode.core cimport presence, publish, punch, rate, renewal, selection, srp, state
+from srpnode.core cimport subscriptions, sync, traits, validation
 from srpnode.core.state cimport Choice, Deferred, Packet, State, Subscription
 
 cdef enum:
@@ -331,5 +331,5 @@ cdef inline void on_join(State *s, Packet *packet) noexcept nogil:
     if packet.frame.hops > 1:
         presence.note_relayed_claim(s, packet)
         on_relayed_join(s, packet)
-    else:
+    elif applications.admit_member(s, packet):
         on_direct_join(s, packet)

@@ -19,6 +19,10 @@ REMOVE_BOOTSTRAP: int
 INTERFACES: int
 HAND_OVER: int
 DEPART: int
+APPLICATIONS: int
+USAGE: int
+EXPORT_CACHE: int
+IMPORT_CACHE: int
 PEERS_BYTES: int
 GAUGES_BYTES: int
 LIMIT_DEFAULTS: dict[str, int]
@@ -47,6 +51,7 @@ class Node:
         browsers: tuple[int, int] = (0, 0),
         **limits: int | bool,
     ) -> None: ...
+    def run_command(self, kind: int, data: bytearray) -> int: ...
     def counters(self) -> dict[str, int]: ...
 
 def pack_limits(**limits: int | bool) -> bytes: ...

@@ -304,6 +304,13 @@ cdef class Node:
         cdef uint32_t i
         return {counter_name(i): self.state.counter[i] for i in range(1, counters.COUNTERS)}
 
+    def run_command(self, uint32_t kind, bytearray data not None):
+        """Runs a command in place, while no loop drives the node. Raises OSError."""
+        cdef int32_t result = commands.execute(self.state, kind, <char *>data, <uint32_t>len(data))
+        if result < 0:
+            raise OSError(-result, f"the core refused command {kind}")
+        return result
+
     # --- for compiled drivers ---
 
     cdef void receive_batch(self, srp.Datagram *batch, uint32_t count, srp.Now now) noexcept nogil:
@@ -404,6 +411,10 @@ REMOVE_BOOTSTRAP = commands.REMOVE_BOOTSTRAP
 INTERFACES = commands.INTERFACES
 HAND_OVER = commands.HAND_OVER
 DEPART = commands.DEPART
+APPLICATIONS = commands.APPLICATIONS
+USAGE = commands.USAGE
+EXPORT_CACHE = commands.EXPORT_CACHE
+IMPORT_CACHE = commands.IMPORT_CACHE
 PEERS_BYTES = sizeof(commands.PeersQuestion)
 GAUGES_BYTES = sizeof(commands.Gauges)
 

@@ -8,7 +8,7 @@ Payloads are in the slab or in the receive buffers. Several datagrams may share 
 """
 from libc.stdint cimport int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 
-from srpnode.core cimport counters, ipv6, rate, srp, state
+from srpnode.core cimport applications, counters, ipv6, rate, srp, state
 from srpnode.core.state cimport Packet, State
 
 # --- writing ---
@@ -140,6 +140,8 @@ cdef inline bint queue(State *s, srp.Endpoint to, uint8_t *data, uint32_t size) 
     cdef srp.Datagram *d
     if s.out.count == s.out.capacity:
         state.drop(s, counters.DROP_QUEUE_FULL)
+        return False
+    if applications.are_configured(s) and not applications.allow_sending(s, data, size):
         return False
     if not rate.take(s, &s.out.bytes, &s.limits.bandwidth_out_bytes_per_second, size, rate.ALL):
         state.drop(s, counters.DROP_BANDWIDTH)

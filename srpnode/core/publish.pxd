@@ -6,7 +6,8 @@ last time.
 """
 from libc.stdint cimport int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 
-from srpnode.core cimport counters, dedup, events, membership, output, rate, selection, srp, state
+from srpnode.core cimport applications, counters, dedup, events, membership, output, rate
+from srpnode.core cimport selection, srp, state
 from srpnode.core.state cimport Asked, Choice, Cursor, Packet, State, Subscription
 
 cdef enum:
@@ -83,7 +84,8 @@ cdef inline uint32_t find_packet_cluster(State *s, Packet *packet) noexcept nogi
     cdef uint32_t cluster = srp.find_cluster(&s.peers, packet.cluster)
     if packet.cluster == 0:
         return srp.NONE
-    if cluster == srp.NONE and s.peers.cluster_count < s.peers.cluster_capacity // 2:
+    if cluster == srp.NONE and (s.peers.cluster_count < s.peers.cluster_capacity // 2
+                                or applications.is_named(s, packet)):
         cluster = srp.get_cluster(&s.peers, packet.cluster,
                                   packet.data + packet.frame.field[srp.CLUSTER_ID].at, 32)
     s.counter[counters.CLUSTER_TABLE_FULL] += cluster == srp.NONE
@@ -92,8 +94,8 @@ cdef inline uint32_t find_packet_cluster(State *s, Packet *packet) noexcept nogi
 cdef inline uint32_t expiry_s(const State *s, const Packet *packet) noexcept nogil:
     return s.now.s + min(packet.frame.ttl // 1000, s.publish.ttl_s) + 1
 
-cdef inline uint32_t store(State *s, Packet *packet) noexcept nogil:
-    """Puts a packet into the cache, and relays the packets that have to leave.
+cdef inline uint32_t store(State *s, Packet *packet, bint relay_evicted) noexcept nogil:
+    """Puts a packet into the cache, and evicts others to make room.
 
     Returns its entry, or NONE (counted) if there is no place for its packetId.
     """
@@ -101,17 +103,20 @@ cdef inline uint32_t store(State *s, Packet *packet) noexcept nogil:
     cdef uint32_t victim
     arrival.id = packet.data + packet.frame.field[srp.PACKET_ID].at
     arrival.content = <uint32_t>(packet.content >> 32)
+    arrival.data = packet.data
+    arrival.size = <uint16_t>packet.frame.size
     while True:
-        victim = srp.store_victim(&s.cache, arrival.id, arrival.content, packet.frame.size)
+        victim = srp.store_victim(&s.cache, &arrival)
         if victim == srp.REFUSED:
             s.counter[counters.CACHE_REFUSED] += 1
             return srp.NONE
         if victim == srp.NONE:
             break
         s.counter[counters.CACHE_EJECTED] += 1
-        let_go(s, victim)
-    arrival.data = packet.data
-    arrival.size = <uint16_t>packet.frame.size
+        if relay_evicted:
+            let_go(s, victim)
+        else:
+            srp.store_forget(&s.cache, victim)
     arrival.hops = packet.frame.hops
     arrival.cluster = find_packet_cluster(s, packet)
     arrival.expires_s = expiry_s(s, packet)
@@ -225,7 +230,7 @@ cdef inline void on_publish(State *s, Packet *packet) noexcept nogil:
     packet.quiet = count_packet(s, packet.source)
     if handle_copy(s, packet):
         return
-    packet.entry = store(s, packet)
+    packet.entry = store(s, packet, True)
     note_backfill(s, packet)
     if membership.subscription_of(s, packet) != NULL:
         events.tell_packet(s, events.PACKET, packet)
@@ -316,7 +321,7 @@ cdef inline int publish(State *s, Packet *packet) noexcept nogil:
         return -srp.EEXIST
     id = packet.data + packet.frame.field[srp.PACKET_ID].at
     packet.quiet = True
-    packet.entry = store(s, packet)
+    packet.entry = store(s, packet, True)
     sent = relay(s, packet, output.LIVE)
     s.counter[counters.PUBLISHED] += 1
     if sent == 0 and packet.entry != srp.NONE:

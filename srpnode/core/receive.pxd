@@ -10,9 +10,9 @@ Each refusal has a counter of its own (cext/counters.h).
 """
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
-from srpnode.core cimport admission, counters, ipv6, join, membership, paths, ping, presence
-from srpnode.core cimport publish, query, rate, reflection, routes, selection, srp, state, stream
-from srpnode.core cimport sync, validation
+from srpnode.core cimport admission, applications, counters, ipv6, join, membership, paths, ping
+from srpnode.core cimport presence, publish, query, rate, reflection, routes, selection, srp, state
+from srpnode.core cimport stream, sync, validation
 from srpnode.core.state cimport Packet, Parked, Prefetch, State
 
 cdef enum:
@@ -191,6 +191,7 @@ cdef inline void receive(State *s, Packet *packet, const Prefetch *known) noexce
     """Handles one datagram."""
     s.counter[counters.IN_DATAGRAMS] += 1
     s.counter[counters.IN_BYTES] += packet.size
+    applications.count_received(s, packet)
     if is_refused_unread(s, packet):
         return
     if publish.is_repeated(s, packet.data, known.content):

@@ -435,6 +435,7 @@ ctypedef struct State:
     Heartbeat heartbeat
     Rules rules
     uint64_t counter[256]
+    srp.Applications applications
 
 cdef inline bint is_browser(const State *s, uint32_t addr) noexcept nogil:
     """Whether the gateway for browsers on this machine has a session at this address."""

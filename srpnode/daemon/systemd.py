@@ -14,8 +14,13 @@ def _daemon() -> Any:
     return importlib.import_module("systemd.daemon")  # loaded only where it is needed: 2 MB
 
 
+def is_managed() -> bool:
+    """Whether systemd runs this process."""
+    return bool(os.environ.get("NOTIFY_SOCKET"))
+
+
 def _notify(state: str, *descriptors: int) -> None:
-    if os.environ.get("NOTIFY_SOCKET"):
+    if is_managed():
         _daemon().notify(state, **({"fds": list(descriptors)} if descriptors else {}))
 
 
@@ -44,6 +49,11 @@ def stopping() -> None:
     _notify("STOPPING=1")
 
 
+def extend_timeout(seconds: float) -> None:
+    """Asks for at least this much more time to start or to stop."""
+    _notify(f"EXTEND_TIMEOUT_USEC={round(seconds * 1e6)}")
+
+
 def watchdog_s() -> float:
     """The longest time between two calls of alive(), in seconds. 0 without a watchdog."""
     if os.environ.get("WATCHDOG_PID", str(os.getpid())) != str(os.getpid()):
@@ -58,14 +68,24 @@ def _store_name(address: str, port: int) -> str:
     return f"udp-{address}-{port}".replace(":", "_")  # systemd refuses colons
 
 
+def store_named(name: str, descriptor: int) -> None:
+    """Has systemd keep a descriptor for the next process."""
+    _notify(f"FDSTORE=1\nFDNAME={name}", descriptor)
+
+
+def forget_named(name: str) -> None:
+    """Has systemd close a stored descriptor."""
+    _notify(f"FDSTOREREMOVE=1\nFDNAME={name}")
+
+
 def store(sock: socket.socket) -> None:
     """Has systemd keep a bound socket, so that a restart or a crash loses no datagram."""
-    _notify(f"FDSTORE=1\nFDNAME={_store_name(*sock.getsockname()[:2])}", sock.fileno())
+    store_named(_store_name(*sock.getsockname()[:2]), sock.fileno())
 
 
 def forget(address: str, port: int) -> None:
     """Has systemd close the socket that was bound there."""
-    _notify(f"FDSTOREREMOVE=1\nFDNAME={_store_name(address, port)}")
+    forget_named(_store_name(address, port))
 
 
 def stored() -> list[int]:

@@ -11,6 +11,7 @@ import pytest
 from srpnode.core import codec
 from tests import summaries
 from tests.core import inside
+from tests.core.test_applications import crowded, saturated
 from tests.core.world import (
     KEEP_ALIVE,
     NODE_ADDRESS,
@@ -300,6 +301,16 @@ def address_bandwidth() -> World:
     world.node.set_limits(address_out_bytes_per_second=100)
     world.send(HERE, HERE.stream(other.peer_id, b"x" * 100))
     return world
+
+
+@drop
+def application_peers() -> World:
+    return crowded()
+
+
+@drop
+def application_bandwidth() -> World:
+    return saturated()
 
 
 @pytest.mark.parametrize("name", SCENARIOS)

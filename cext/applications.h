@@ -1,0 +1,52 @@
+/* The applications that the operator has named, with their limits and their usage. */
+#ifndef SRP_APPLICATIONS_H
+#define SRP_APPLICATIONS_H
+
+#include <stdint.h>
+#include <string.h>
+#include "table.h"
+#include "wire.h"
+
+/* Slot 0 stands for all traffic that belongs to no named application. */
+enum { SRP_OTHER = 0, SRP_APPLICATION_SLOTS = 64 };
+
+typedef struct srp_application {
+    uint8_t cluster_id[32];
+    uint32_t peers_max; /* 0: unlimited */
+    srp_rate bandwidth;
+    srp_bucket sent;
+    uint64_t in_bytes, out_bytes, dropped;
+
+    /* Maintained by store.c. */
+    uint32_t blocks_max; /* size of its reservation; 0: it uses the shared cache */
+    uint32_t blocks, packets;
+    uint32_t oldest, newest; /* the packets of its reservation, in order of arrival */
+    uint64_t bytes;
+} srp_application;
+
+typedef struct srp_applications {
+    uint32_t count;     /* slots 1 to count are in use */
+    uint8_t index[256]; /* slots, by open addressing. Only the operator adds keys: no secret hash */
+    srp_application slot[SRP_APPLICATION_SLOTS];
+} srp_applications;
+
+/* The index cell that holds this cluster, or the free cell where it belongs. */
+static inline uint8_t srp_application_cell(const srp_applications *t, const uint8_t id[32])
+{
+    uint8_t cell = id[0] ^ id[31];
+    while (t->index[cell] != SRP_OTHER && memcmp(t->slot[t->index[cell]].cluster_id, id, 32) != 0)
+        cell++;
+    return cell;
+}
+
+/* The slot of a datagram, which need not be valid. The cluster ID is its first field. */
+static inline uint8_t srp_application_of(const srp_applications *t, const uint8_t *data,
+                                         uint32_t size)
+{
+    if (size < SRP_FIELDS_OFFSET + 2u + 32u) return SRP_OTHER;
+    const uint8_t *field = data + SRP_FIELDS_OFFSET;
+    if (field[0] != 0 || field[1] != 32) return SRP_OTHER;
+    return t->index[srp_application_cell(t, field + 2)];
+}
+
+#endif

@@ -1,0 +1,65 @@
+"""Exports and imports the cache as records that do not depend on the layout of its tables.
+
+A record is a packet's expiry (seconds of CLOCK_BOOTTIME), its size, both 32 bits in network byte
+order, and the datagram. Changing this requires a new version in daemon/handover.py.
+"""
+from libc.stdint cimport int32_t, uint8_t, uint32_t
+
+from srpnode.core cimport membership, publish, srp
+from srpnode.core.state cimport Packet, State
+
+cdef enum:
+    CURSOR_BYTES = 4
+    HEADER_BYTES = 8
+
+cdef inline int32_t export_records(State *s, uint8_t *data, uint32_t size) noexcept nogil:
+    """Writes the next records, and returns their size: 0 at the end.
+
+    The buffer ends with a cursor, zero at first. The cache must not change between two calls.
+    """
+    cdef uint32_t entry, length, used = 0
+    if size < CURSOR_BYTES + HEADER_BYTES + srp.DATAGRAM_MAX:
+        return -srp.EINVAL
+    size -= CURSOR_BYTES
+    entry = srp.get32(data + size) - 1
+    if entry != srp.NONE and (entry >= s.cache.high or not srp.store_holds(&s.cache, entry)):
+        return -srp.EINVAL
+    while size - used >= HEADER_BYTES + srp.DATAGRAM_MAX:
+        entry = srp.store_walk(&s.cache, entry)
+        if entry == srp.NONE:
+            break
+        length = srp.store_copy(&s.cache, entry, data + used + HEADER_BYTES)
+        srp.put32(data + used, s.cache.entry[entry].expires_s)
+        srp.put32(data + used + 4, length)
+        srp.put32(data + size, entry + 1)
+        used += HEADER_BYTES + length
+    return <int32_t>used
+
+cdef inline bint import_packet(State *s, uint8_t *data, uint32_t size,
+                               uint32_t expires_s) noexcept nogil:
+    """Caches a packet unless it has expired. Returns False if it is not a valid publish."""
+    cdef Packet packet
+    cdef uint32_t entry
+    if not membership.read_kept(s, &packet, NULL, data, size) or packet.frame.type != srp.PUBLISH \
+            or packet.frame.field[srp.PACKET_ID].len != 32:
+        return False
+    packet.content = publish.fingerprint(s, data, packet.frame.size)
+    entry = srp.store_same(&s.cache, data + packet.frame.field[srp.PACKET_ID].at,
+                           <uint32_t>(packet.content >> 32))
+    if entry == srp.NONE and expires_s > s.now.s:
+        entry = publish.store(s, &packet, False)
+        if entry != srp.NONE:
+            s.cache.entry[entry].expires_s = min(expires_s, s.now.s + s.publish.ttl_s + 1)
+    return True
+
+cdef inline int32_t import_records(State *s, uint8_t *data, uint32_t size) noexcept nogil:
+    """Returns the number of packets that the cache now holds, or -EINVAL at an invalid record."""
+    cdef uint32_t length
+    while size >= HEADER_BYTES:
+        length = srp.get32(data + 4)
+        if length > size - HEADER_BYTES \
+                or not import_packet(s, data + HEADER_BYTES, length, srp.get32(data)):
+            break
+        data += HEADER_BYTES + length
+        size -= HEADER_BYTES + length
+    return <int32_t>s.cache.held if size == 0 else -srp.EINVAL

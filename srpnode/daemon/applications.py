@@ -1,0 +1,38 @@
+"""Passes [[application]] to a core, and reads back the usage of each."""
+
+import struct
+from typing import Any
+
+from srpnode.config.applications import OTHER, cluster_id
+from srpnode.config.schema import Application
+
+# Setting and Usage of core/applications.pxd.
+SETTING = struct.Struct("32s3Q")
+USAGE_KEYS = ("peers", "cache_packets", "cache_bytes", "in_bytes", "out_bytes", "dropped")
+USAGE = struct.Struct(f"{len(USAGE_KEYS)}Q")
+
+
+def pack_settings(applications: list[Application]) -> bytes:
+    """Returns the data of an APPLICATIONS command."""
+    return b"".join(
+        SETTING.pack(bytes.fromhex(cluster_id(a)), a.peers, a.cache_bytes, a.bytes_per_second)
+        for a in applications
+    )
+
+
+def usage_bytes(applications: list[Application]) -> int:
+    """Returns the size of the response to a USAGE command."""
+    return USAGE.size * (len(applications) + 1)
+
+
+def unpack_usage(applications: list[Application], data: bytes) -> dict[str, dict[str, Any]]:
+    """Returns usage and limits by name, with "other" last. A limit of 0 means none."""
+    other, *named = USAGE.iter_unpack(data)
+    return {
+        a.name: {
+            **dict(zip(USAGE_KEYS, row, strict=True)),
+            "max_peers": a.peers,
+            "cache_max_bytes": a.cache_bytes,
+        }
+        for a, row in zip([*applications, Application(OTHER)], [*named, other], strict=True)
+    }

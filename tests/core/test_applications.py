@@ -1,0 +1,157 @@
+"""Named applications are accounted for separately, and cannot exceed their limits."""
+
+import random
+import struct
+
+import pytest
+
+from srpnode.config.schema import Application
+from srpnode.core import codec, node
+from srpnode.daemon.applications import pack_settings, unpack_usage, usage_bytes
+from tests.core.world import SUB, Peer, World, named, only
+
+
+class Host(World):
+    def __init__(self, *applications, **settings):
+        super().__init__(**{"replicated_per_minute": 0, "cache_max_bytes": 300_000, **settings})
+        self.configure(*applications)
+        self.publisher = Peer("198.51.100.200", cluster=None)
+        self.published = 0
+
+    def configure(self, *applications):
+        self.node.run_command(node.APPLICATIONS, bytearray(pack_settings(applications)))
+        self.applications = applications
+
+    def usage(self):
+        data = bytearray(usage_bytes(self.applications))
+        self.node.run_command(node.USAGE, data)
+        return unpack_usage(self.applications, data)
+
+    def publish(self, cluster, count, size=1000, prefix=b"", **fields):
+        self.prove(self.publisher)
+        ids = [(prefix + named(str(self.published + i)))[:32] for i in range(count)]
+        self.published += count
+        for packet_id in ids:
+            fields |= {"cluster_id": named(cluster), "packet_id": packet_id}
+            self.send(self.publisher, self.publisher.publish(bytes(size), **fields))
+        return ids
+
+    def held(self, cluster):
+        """The IDs of a cluster's cached packets, oldest first."""
+        data, at, frames = bytearray(2_000_000), 0, []
+        end = self.node.run_command(node.EXPORT_CACHE, data)
+        while at < end:
+            _, size = struct.unpack_from(">II", data, at)
+            at += 8 + size
+            frames.append(codec.decode(bytes(data[at - size : at])))
+        return [frame["packet_id"] for frame in frames if frame["cluster_id"] == named(cluster)]
+
+    def join(self, cluster, number):
+        peer = self.prove(Peer(f"198.51.{number}.1", cluster=named(cluster), subcluster=SUB))
+        self.send(peer, peer.join())
+        return peer
+
+
+CHAT, GAME = Application("chat", cache_bytes=100_000), Application("game", cache_bytes=100_000)
+
+
+@pytest.mark.parametrize("flooder", ["game", "unnamed"])
+@pytest.mark.parametrize(("size", "prefix"), [(1000, b""), (1, b""), (1000, b"same")])
+def test_a_flood_evicts_nothing_from_a_reservation(flooder, size, prefix):
+    host = Host(CHAT, GAME)
+    ids = host.publish("chat", 30, prefix=prefix)
+    host.publish(flooder, 1500, size, prefix)
+    ids += host.publish("chat", 30)
+    assert host.count("cache_ejected") > 0
+    assert host.held("chat") == ids
+
+
+def test_a_full_reservation_evicts_only_its_own_oldest_packets():
+    host = Host(CHAT)
+    others, ids = host.publish("unnamed", 100), host.publish("chat", 300)
+    usage = host.usage()["chat"]
+    assert 85_000 < usage["cache_bytes"] <= 100_000
+    assert host.held("chat") == ids[-usage["cache_packets"] :]
+    assert host.held("unnamed") == others
+
+
+def test_a_new_reservation_protects_packets_that_are_already_cached():
+    host = Host(GAME)
+    game, chat = host.publish("game", 50), host.publish("chat", 50)
+    received = host.usage()["game"]["in_bytes"]
+    host.configure(CHAT, GAME)
+    host.publish("unnamed", 500)
+    assert (host.held("game"), host.held("chat")) == (game, chat)
+    assert host.usage()["game"]["in_bytes"] == received > 50_000
+
+
+def test_reservations_that_do_not_fit_change_nothing():
+    host = Host(CHAT)
+    host.publish("chat", 5)
+    with pytest.raises(OSError, match="Errno 28"):
+        host.configure(Application("game", cache_bytes=300_000))
+    assert host.usage()["chat"]["cache_packets"] == 5
+
+
+def test_accounts_stay_exact_through_reloads_floods_and_expiry():
+    draw, host = random.Random(1), Host()
+    for _ in range(80):
+        names = draw.sample("abc", draw.randrange(4))
+        host.configure(*(Application(n, cache_bytes=draw.choice([0, 2000, 99_000])) for n in names))
+        for name in draw.sample("abcd", 2):
+            size, ttl = draw.choice([1, 300, 1000]), draw.choice([2000, 900_000])
+            host.publish(name, draw.randrange(300), size, ttl=ttl)
+        host.advance(3)
+        usage = host.usage()
+        for name in names:
+            assert usage[name]["cache_packets"] == len(host.held(name))
+            assert usage[name]["cache_bytes"] <= (usage[name]["cache_max_bytes"] or 300_000)
+        for key in ("cache_packets", "cache_bytes") if names else ():
+            assert sum(row[key] for row in usage.values()) == host.node.gauges()[key]
+
+
+def crowded():
+    host = Host(Application("chat", peers=2))
+    host.members = [host.join("chat", number) for number in range(3)]
+    return host
+
+
+def test_a_peer_above_the_limit_is_admitted_when_another_has_gone():
+    host = crowded()
+    first, second, extra = host.members
+    host.send(second, second.join(clock=2))
+    assert not only(extra.received, codec.INTRO)
+    assert (host.usage()["chat"]["peers"], host.usage()["chat"]["dropped"]) == (2, 1)
+    first.alive = False
+    host.advance(200)
+    host.send(extra, extra.join(clock=2))
+    assert only(extra.received, codec.INTRO)
+
+
+def test_the_peer_limit_does_not_affect_other_clusters():
+    host = crowded()
+    for number in range(10, 15):
+        host.join("unnamed", number)
+    assert host.usage()["other"]["peers"] == 5
+
+
+def relay(host, cluster, network):
+    sender, receiver = host.connect_many(2, network=network, cluster=named(cluster))
+    for _ in range(50):
+        host.send(sender, sender.stream(receiver.peer_id, bytes(800)))
+    return sum(len(sent.data) for sent in only(receiver.received, codec.STREAM))
+
+
+def saturated():
+    host = Host(Application("chat", bytes_per_second=10_000))
+    assert 9_000 < relay(host, "chat", "198.51.100") <= 10_000
+    return host
+
+
+def test_the_bandwidth_limit_spares_introductions_and_other_clusters():
+    host = saturated()
+    assert host.usage()["chat"]["out_bytes"] > 9_000
+    assert relay(host, "unnamed", "198.51.101") > 40_000
+    assert only(host.join("chat", 7).received, codec.INTRO)
+    host.pass_time(1)
+    assert relay(host, "chat", "198.51.102") > 9_000
