@@ -93,6 +93,7 @@ def guests(internet: Internet, publish: Publish) -> list[Guest]:
         publish("intruder.html", "One", 1),
         publish("intruder.html", "Two", 1),
         publish("hello.html", "Hello", 2),
+        publish("notebook.html", "Notebook", 1),
     ]
     made = [Guest(internet, "chromium", "alice"), Guest(internet, "firefox", "bob")]
     assert [command.wait(DEADLINE_S) for command in commands] == [0] * len(commands)
@@ -120,6 +121,25 @@ def test_file_drop_runs(guests: list[Guest]) -> None:
     alice.does("choose", selector="input[type=file]", file="a.jpg", size=99_999, inside=True)
     bob.presses("Get", "a.jpg", inside=True)
     bob.sees("Save", inside=True)
+    for guest in guests:
+        guest.goes_back()
+
+
+def test_an_application_gets_state_history_and_flush(guests: list[Guest]) -> None:
+    alice, bob = guests
+    for guest in guests:
+        guest.starts("Notebook")
+    alice.sees("reliable member", inside=True)
+    alice.does("type", selector="input", text="milk", inside=True)
+    alice.sees("confirmed milk", inside=True)
+    bob.sees("signed milk", inside=True)
+    identity = alice.page.request("text", inside=True).split()[0]
+    assert "Applications" not in alice.page.request("text"), "the application has the only header"
+
+    alice.does("reload")
+    alice.presses("Open", "Notebook")
+
+    alice.sees(identity, inside=True)
     for guest in guests:
         guest.goes_back()
 

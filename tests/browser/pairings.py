@@ -1,0 +1,69 @@
+"""One room with a member of each kind, for the tests and the benchmark of delivery."""
+
+import itertools
+import os
+import sys
+from functools import partial
+
+from tests.browser.internet import SUBCLUSTER, settle, wait_direct
+from tests.interop.reference import Client
+from tests.interop.waiting import eventually
+from tests.lab.nat import NatKind
+from tests.node import node, web_dir
+
+BROWSERS = ("chromium", "firefox")
+HOST = "192.168.1.2"
+
+
+class Member(Client):
+    def ask(self, operation, **arguments):
+        return self._request(operation, subcluster=SUBCLUSTER, **arguments)
+
+    def send(self, other, sizes):
+        return self.ask("send", to=other.peer_id, sizes=sizes)
+
+    def flush(self):
+        self._request("flush")
+
+    def received(self, other):
+        return self._request("received", sender=other.peer_id)
+
+    def has_session(self, other):
+        return self.ask("members").get(other.peer_id, {}).get("reliable")
+
+
+def join(internet, program, name, cluster, **options):
+    entries = internet.server.entries
+    return settle(
+        Member(program, f"{name} {cluster}", HOST, entries, cluster=cluster, more=options)
+    )
+
+
+def gather(internet, pages, is_direct):
+    """The members by kind. If not direct, programs are behind symmetric NATs, and pages use their
+    gateway only."""
+    nat = NatKind.PORT_RESTRICTED if is_direct else NatKind.SYMMETRIC
+    script = [node(), str(web_dir() / "tests/driver.js")]
+    commands = {
+        "node": script,
+        "node2": script,
+        "python": [sys.executable, "-m", "tests.peer.driver"],
+    }
+    programs = pages | {name: internet.terminal(each, nat) for name, each in commands.items()}
+    cluster = os.urandom(4).hex()
+    members = {
+        name: join(internet, program, name, cluster, direct=is_direct)
+        for name, program in programs.items()
+    }
+    for member, other in itertools.permutations(members.values(), 2):
+        eventually(partial(member.has_session, other), f"a session from {member} to {other}")
+    if is_direct:
+        wait_direct([members[name] for name in pages])
+        wait_direct([members["node"], members["node2"]])
+    return members
+
+
+def set_links(internet, link):
+    """Makes this the link between any two homes."""
+    for home in internet.homes.values():
+        home.uplink.set(link.half())

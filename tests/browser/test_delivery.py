@@ -1,0 +1,154 @@
+"""Pages, Node.js and Python deliver to each other, directly and relayed, on links with loss."""
+
+import itertools
+import os
+from functools import partial
+
+import pytest
+
+from tests.browser.internet import EVENT, SUBCLUSTER, Internet, is_direct
+from tests.browser.pairings import BROWSERS, gather, join, set_links
+from tests.compat import release
+from tests.interop.reference import reference_command
+from tests.interop.waiting import eventually
+from tests.lab.conftest import laboratory
+from tests.lab.link import OUTAGE, PERFECT, REALISTIC
+from tests.node import node
+
+__all__ = ["laboratory"]
+
+pytestmark = pytest.mark.xdist_group("pairings")  # they share two browsers
+
+
+@pytest.fixture(scope="module")
+def internet(laboratory):
+    with Internet(link=REALISTIC.half()) as made:
+        yield made
+
+
+@pytest.fixture(scope="module")
+def pages(internet):
+    return {browser: internet.page(browser) for browser in BROWSERS}
+
+
+@pytest.fixture(scope="module", params=["direct", "relayed"])
+def members(request, internet, pages):
+    made = gather(internet, pages, request.param == "direct")
+    for one, other in (BROWSERS, ("node", "node2")):
+        assert is_direct(made[one], made[other]) == (request.param == "direct")
+    yield made
+    for member in made.values():
+        member.close()
+        assert member.process.errors() == []
+
+
+@pytest.fixture(autouse=True)
+def realistic_again(internet):
+    yield
+    set_links(internet, REALISTIC)
+
+
+def check_delivery(pairs, sizes):
+    """When flush() returns, each receiver has every message, once and in order."""
+    expected = {(one, other): other.received(one) + one.send(other, sizes) for one, other in pairs}
+    for sender in {one for one, _ in expected}:
+        sender.flush()
+    assert {(one, other): other.received(one) for one, other in expected} == expected
+
+
+@pytest.mark.parametrize("loss", [0.01, 0.05])
+def test_direct_messages_arrive_in_every_pairing(internet, members, loss):
+    set_links(internet, REALISTIC.but(loss=loss))
+    check_delivery(itertools.permutations(members.values(), 2), [0, 50_000, *50 * [100]])
+
+
+def test_a_megabyte_arrives(members):
+    ring = [members[name] for name in ("python", "chromium", "firefox", "node", "python")]
+    check_delivery(itertools.pairwise(ring), [1_000_000])
+
+
+def test_2000_messages_of_a_page_arrive(members):
+    check_delivery([(members["chromium"], members["firefox"])], 2000 * [100])
+
+
+def test_all_members_see_the_same_thread_with_its_authors(members):
+    def has(member, count):
+        return len(member.ask("thread")) == count
+
+    for count, (name, member) in enumerate(members.items(), start=1):
+        member.ask("reply", text=name)
+        for other in members.values():
+            eventually(partial(has, other, count), f"the reply of {name} at {other}")
+
+    thread, *others = [member.ask("thread") for member in members.values()]
+    known = members["node"].ask("members") | members["python"].ask("members")
+    assert others == len(others) * [thread]
+    assert [each["text"] for each in thread] == list(members)
+    assert [each["parent"] for each in thread] == [None] + [each["id"] for each in thread[:-1]]
+    assert [each["author"] for each in thread] == [
+        known[m.peer_id]["key"] for m in members.values()
+    ]
+
+
+def test_closing_after_an_outage_delivers_the_outbox_and_says_goodbye(internet, pages):
+    reader = join(internet, pages["firefox"], "reader", "outage")
+    program = internet.terminal([node(), str(release.ROOT / "web/tests/driver.js")])
+    writer = join(internet, program, "writer", "outage")
+    reader.wait_join(writer)
+    events = [os.urandom(100) for _ in range(10)]
+
+    with [*internet.homes.values()][-1].uplink.changed(OUTAGE):
+        for data in events:
+            writer.emit(SUBCLUSTER, EVENT, data)
+    writer.close()
+
+    for data in events:
+        reader.wait_message(data)
+    reader.wait("leave")
+    reader.close()
+
+
+def test_other_rooms_and_applications_are_not_listed(internet, pages):
+    alice, bob = [join(internet, pages[name], name, "ours") for name in BROWSERS]
+    stranger = join(internet, pages["chromium"], "stranger", "theirs")
+    alice.join("kitchen")
+    bob.join("garden")
+
+    eventually(partial(is_direct, alice, bob), "a channel")
+
+    joins = [(each["subcluster"], each["peerId"]) for each in alice.events("join")]
+    assert joins == [(SUBCLUSTER, bob.peer_id)]
+    assert stranger.met() == set()
+    for each in (alice, bob, stranger):
+        each.close()
+
+
+@pytest.mark.parametrize("kind", ["reference", "released node", "released python"])
+def test_older_peers_are_listed_as_best_effort_and_understood(internet, pages, kind):
+    release.require()
+    commands = {
+        "reference": reference_command(),
+        "released node": [node(), str(release.WEB / "tests/driver.js")],
+        "released python": [*release.PYTHON, str(release.ROOT / "tests/peer/driver.py")],
+    }
+    program = internet.terminal(commands[kind])
+    set_links(internet, PERFECT)  # these peers repair no streams
+    old, page = (
+        join(internet, program, "old", kind),
+        join(internet, pages["chromium"], "page", kind),
+    )
+    old.listen(SUBCLUSTER, "thread")
+
+    for one, other in ((page, old), (old, page)):
+        one.wait_join(other)
+        data = os.urandom(3000)
+        one.stream(SUBCLUSTER, EVENT, data, to=other)
+        other.wait_message(data)
+    for text in ("signed", "with a parent"):
+        page.ask("reply", text=text)
+        old.wait_message(text.encode())
+    page.flush()
+
+    assert page.has_session(old) is False
+    for each in (old, page):
+        each.close()
