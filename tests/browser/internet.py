@@ -19,7 +19,7 @@ from tests.browser.pages import Browser, Page, WebServer
 from tests.interop.reference import Client, Driver, ReferenceProcess
 from tests.interop.sut import executable
 from tests.interop.waiting import DEADLINE_S, eventually
-from tests.lab.link import Link
+from tests.lab.link import REALISTIC, Link
 from tests.lab.namespaces import Namespace
 from tests.lab.nat import NatKind
 from tests.lab.world import INTERNET, INTRODUCERS, Host, Site, World
@@ -27,6 +27,7 @@ from tests.lab.world import INTERNET, INTRODUCERS, Host, Site, World
 CLUSTER = "cluster"
 SUBCLUSTER = "subcluster"
 EVENT = "news"
+HOME_LINK = REALISTIC.half()  # two homes are one realistic link apart
 
 
 class PageEntry(dict[str, Any]):
@@ -106,7 +107,7 @@ class Server:
 class Internet:
     """Homes, each with a browser, a server with a node, and a web server; a context manager."""
 
-    def __init__(self, link: Link | None = None) -> None:
+    def __init__(self, link: Link | None = HOME_LINK) -> None:
         self.link = link  # of each new home
         self.homes: dict[str, Site] = {}
         self.world = World()

@@ -22,7 +22,7 @@ pytestmark = pytest.mark.xdist_group("pairings")  # they share two browsers
 
 @pytest.fixture(scope="module")
 def internet(laboratory):
-    with Internet(link=REALISTIC.half()) as made:
+    with Internet() as made:
         yield made
 
 

@@ -7,7 +7,6 @@ import pytest
 from tests.browser.internet import Internet
 from tests.interop.waiting import eventually
 from tests.lab.conftest import laboratory
-from tests.lab.link import REALISTIC
 
 __all__ = ["laboratory"]
 
@@ -16,7 +15,7 @@ pytestmark = pytest.mark.xdist_group("visits")  # they share two browsers
 
 @pytest.fixture(scope="module")
 def internet(laboratory):
-    with Internet(link=REALISTIC.half()) as made:
+    with Internet() as made:
         yield made
 
 
