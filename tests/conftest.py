@@ -23,6 +23,9 @@ def pytest_configure(config: pytest.Config) -> None:
         "markers", "alone: measures the machine, so no other test runs at the same time"
     )
     config.addinivalue_line("markers", "end_to_end: runs real nodes; `make quick` leaves it out")
+    config.addinivalue_line(
+        "markers", "lossless(reason): tests best-effort traffic, so its link has no random loss"
+    )
     if parallel.is_worker(config):
         parallel.enter_own_network()
 
@@ -82,12 +85,20 @@ def pytest_make_collect_report() -> Generator[None, pytest.CollectReport, pytest
 
 
 @pytest.fixture
-def link() -> Iterator[links.Emulator]:
+def link(request: pytest.FixtureRequest) -> Iterator[links.Emulator]:
     """Sends all UDP on the loopback interface through the realistic link."""
     if not parallel.has_own_network():
         pytest.skip("the realistic link needs root and `pytest -n`")
-    with links.on_loopback() as emulator:
+    is_lossless = request.node.get_closest_marker("lossless")
+    with links.on_loopback(links.LOSSLESS if is_lossless else links.REALISTIC) as emulator:
         yield emulator
+
+
+@pytest.fixture(autouse=True)
+def _default_link(request: pytest.FixtureRequest) -> None:
+    """Tests of real peers use the realistic link. Without root they use plain loopback."""
+    if "shared_net" in request.fixturenames and parallel.has_own_network():
+        request.getfixturevalue("link")
 
 
 @pytest.fixture

@@ -6,6 +6,8 @@ import asyncio
 import os
 from contextlib import AsyncExitStack
 
+import pytest
+
 from srpnode import Encryption
 from tests.browser.conftest import EVENT, SUBCLUSTER, Scripts, member, settled
 from tests.interop.reference import Client
@@ -41,6 +43,7 @@ async def test_two_peers_exchange_events(new_world: NewWorld, scripts: Scripts) 
 
 
 @asynchronous
+@pytest.mark.lossless("the reference peer repairs no loss")
 async def test_exchanges_events_with_a_reference_peer(
     new_world: NewWorld, scripts: Scripts
 ) -> None:

@@ -15,7 +15,10 @@ from tests.gateway.server import Gateway, Outside
 from tests.interop.sut import Settings, SrpNode
 from tests.interop.waiting import DEADLINE_S, eventually
 
-pytestmark = pytest.mark.xdist_group("released")
+pytestmark = [
+    pytest.mark.xdist_group("released"),
+    pytest.mark.lossless("released peers repair no direct messages"),
+]
 
 
 @pytest.fixture(scope="module")

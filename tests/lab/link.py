@@ -54,6 +54,7 @@ class Link:
 
 PERFECT = Link()
 REALISTIC = Link(delay_ms=20, loss=0.01, mbit=20)
+LOSSLESS = REALISTIC.but(loss=0)
 OUTAGE = Link(loss=1)
 
 

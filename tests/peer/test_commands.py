@@ -137,6 +137,7 @@ def test_a_pipe_comes_out_as_it_went_in(via: list[str], tmp_path: Path) -> None:
     assert (tmp_path / "out").read_bytes() == data
 
 
+@pytest.mark.lossless("the reference peer repairs no loss")
 def test_a_reference_peer_hears_it(via: list[str], node: Introducer, shared_net: Net) -> None:
     clients = Clients(shared_net)
     try:

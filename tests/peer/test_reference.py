@@ -20,6 +20,8 @@ SUBCLUSTER = "subcluster"
 EVENT = "news"
 SIZES = (20, 10_000, 200_000)
 
+pytestmark = pytest.mark.lossless("the reference peer repairs no loss")
+
 
 async def ours(world: World, **options: Any) -> tuple[Network, Subcluster]:
     net = await world.peer(**options)
