@@ -21,7 +21,6 @@ class Identity(NamedTuple):
     inside: str  # where the gateway reaches it
     port: int
     probe_port: int
-    peer_id: str
     is_local: bool  # the advertised address belongs to this machine
 
 
@@ -56,11 +55,10 @@ class Nodes:
             data, (_, port) = self._socket.recvfrom(2_048)
             if codec.decode(data)["type"] != codec.PONG or port not in self._listen:
                 return
-            pong = codec.read_message(data)
-            address, peer_id = str(pong["address"]), str(pong["responderPeerId"])
+            address = str(codec.read_message(data)["address"])
             listen = self._listen[port]
             self._told[port] = Identity(
-                address, _inside(listen), port, listen.probe_port, peer_id, _is_local(address)
+                address, _inside(listen), port, listen.probe_port, _is_local(address)
             )
             gateway.set_nodes([self._told[each] for each in self._listen if each in self._told])
 

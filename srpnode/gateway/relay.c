@@ -16,7 +16,7 @@
 
 enum {
     HEAD = 6, /* of a message: address and port */
-    GREETING_MAX = 1800,
+    GREETING_MAX = 1024,
     LABEL_BYTES = 18, /* port, ticket and proof */
     GREETING = '{',
     CHALLENGE = '?',
@@ -113,10 +113,6 @@ static void greet(web_session *session)
     for (uint32_t i = 0; i < relay.node_count; i++)
         size += snprintf(text + size, sizeof text - (size_t)size, "%s[\"%s\",%u]", i ? "," : "",
                          text_of(relay.nodes[i].address), relay.nodes[i].port);
-    size += snprintf(text + size, sizeof text - (size_t)size, "],\"peerIds\":[");
-    for (uint32_t i = 0; i < relay.node_count; i++)
-        size += snprintf(text + size, sizeof text - (size_t)size, "%s\"%.64s\"", i ? "," : "",
-                         relay.nodes[i].peer_id);
     size += snprintf(text + size, sizeof text - (size_t)size, "],\"tcp\":%s}",
                      session->link.path.connection != 0 ? "true" : "false");
     send_to_page(session, (place){0, 0}, text, (uint32_t)size);

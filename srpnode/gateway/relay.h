@@ -15,8 +15,7 @@ typedef struct web_node {
     uint32_t address; /* that others are told */
     uint32_t inside;  /* where the gateway reaches it */
     uint16_t port, probe_port;
-    char peer_id[64]; /* hexadecimal */
-    bool is_local;    /* `address` belongs to this machine */
+    bool is_local; /* `address` belongs to this machine */
 } web_node;
 
 typedef struct web_relay_settings {
