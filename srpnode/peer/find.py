@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from srpnode import parse
-from srpnode.peer import probe
+from srpnode.peer import nat64, probe
 from srpnode.peer.errors import NoPeersError, UnreachableError
 
 FIRST_WAIT_S = 0.25  # for the first answer; twice as long for each further one
@@ -105,7 +105,17 @@ async def search(entry: Entry, seconds: float, on_found: Callable[[probe.Pong], 
         elif pong is not None:
             on_found(pong)
 
-    await asyncio.gather(*map(ask, dict.fromkeys(addresses)))
+    async def ask_through_nat64(address: str) -> None:
+        with contextlib.suppress(OSError):
+            translated = nat64.synthesize(address, await resolve(nat64.DISCOVERY_NAME))
+            await asyncio.gather(*map(ask, translated))
+
+    await asyncio.gather(
+        *(
+            ask_through_nat64(at) if nat64.is_needed(at) else ask(at)
+            for at in dict.fromkeys(addresses)
+        )
+    )
 
 
 async def _ping_until_answered(address: str, port: int, seconds: float) -> probe.Pong | None:
