@@ -37,7 +37,7 @@ async def joined(ticket: Ticket, timeout_s: float, **more: Any) -> AsyncIterator
     """Starts a peer in the ticket's subcluster. Raises OperatorError, NetworkError."""
     clock = Clock(timeout_s)
     cluster_id = derive("cluster", ticket.secret)
-    async with opened(ticket.nodes, clock, cluster_id, **more) as net:
+    async with opened(ticket.nodes, clock, cluster_id, metered=True, **more) as net:
         await net.ready(clock.left_s())
         yield await net.subcluster(derive("room", ticket.secret))
 

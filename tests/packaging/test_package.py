@@ -341,6 +341,13 @@ def test_pip_installs_a_peer_and_a_node_without_compiler(machine: Machine) -> No
     said = machine.run("/root/env/bin/srpnode", "listen", *where, "-n", "1", "news").stdout
     assert json.loads(said.splitlines()[-1])["data"] == "from a wheel"
 
+    send = "srpnode send /bin/bash --via 127.0.0.1 --timeout 30"
+    receive = "/root/env/bin/srpnode receive $(head -n 1) --into /root/in"
+    machine.run("bash", "-ec", f"{send} | {receive}; cmp /bin/bash /root/in/bash")
+    (licence,) = machine.path("/root/env").glob("**/srpnode-*.dist-info/**/copyright")
+    assert "ngtcp2 contributors" in licence.read_text()
+    assert "Static-Built-Using: ngtcp2 (= 1." in machine.run("dpkg", "--status", "srpnode").stdout
+
     machine.run("ip", "address", "add", "192.0.2.9/32", "dev", "lo")
     machine.path("/root/other.toml").write_text(
         'state_dir = "/root/state"\n[control]\nsocket = "/root/socket"\n'

@@ -1,0 +1,53 @@
+"""Commands that keep running while a test watches their output."""
+
+import subprocess
+import sys
+import tempfile
+import time
+from pathlib import Path
+
+SRPNODE = str(Path(sys.executable).with_name("srpnode"))
+DEADLINE_S = 90
+
+
+def wait_for(probe, what):
+    end_s = time.monotonic() + DEADLINE_S
+    while not (value := probe()):
+        assert time.monotonic() < end_s, f"timed out waiting for {what}"
+        time.sleep(0.02)
+    return value
+
+
+def partial_bytes(folder):
+    """What an unfinished `srpnode receive` has stored."""
+    return sum(path.stat().st_size for path in folder.glob(".srpnode-partial*/*"))
+
+
+class Running(subprocess.Popen):
+    """A process that is killed at the end of its block."""
+
+    def __init__(self, *command, **more):
+        self._log = tempfile.NamedTemporaryFile()  # noqa: SIM115
+        pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": self._log}
+        super().__init__([str(word) for word in command], **pipes | more)
+
+    def __exit__(self, *raised):
+        self.kill()
+        print(self.args, self.log)  # pytest shows it if the test fails
+        self._log.close()
+        super().__exit__(*raised)
+
+    @property
+    def log(self):
+        return Path(self._log.name).read_text()
+
+    def line(self):
+        line = self.stdout.readline().decode()
+        assert line, self.log
+        return line.strip()
+
+    def finish(self, data=b""):
+        """Returns the exit status. The rest of standard output is then in `output`."""
+        self.output, _ = self.communicate(data, DEADLINE_S)
+        assert "Traceback" not in self.log
+        return self.returncode

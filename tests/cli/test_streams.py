@@ -1,0 +1,211 @@
+"""The commands send, receive, expose and connect, and the program of the manual, with a node."""
+
+import os
+import re
+import socket
+import sys
+from contextlib import ExitStack
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from srpnode.cli.ticket import Kind, read_ticket
+from tests.cli.running import DEADLINE_S, SRPNODE, Running, partial_bytes, wait_for
+from tests.daemon.node import Node
+
+pytestmark = pytest.mark.xdist_group("stream commands")
+
+
+@pytest.fixture(scope="module")
+def via():
+    node = Node()
+    node.write()
+    node.start()
+    yield ",".join(f"{entry['address']}:{entry['port']}" for entry in node.ask("info"))
+    node.close()
+
+
+@pytest.fixture
+def srpnode(tmp_path):
+    """Starts a command in the test's folder."""
+    with ExitStack() as stack:
+        yield lambda *words, under=(): stack.enter_context(
+            Running(*under, SRPNODE, *words, cwd=tmp_path)
+        )
+
+
+@pytest.fixture
+def service():
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        listener.settimeout(DEADLINE_S)
+        yield listener
+
+
+def free_port():
+    with socket.create_server(("127.0.0.1", 0)) as unused:
+        return unused.getsockname()[1]
+
+
+def read_all(connection):
+    connection.settimeout(DEADLINE_S)
+    with connection.makefile("rb") as file:
+        return file.read()
+
+
+def describe(root):
+    return {
+        path.relative_to(root): (path.is_file() and path.read_bytes(), os.access(path, os.X_OK))
+        for path in root.rglob("*")
+        if not path.is_symlink()
+    }
+
+
+def test_a_folder_arrives_whole_and_overwrites_nothing(srpnode, via, tmp_path):
+    root = tmp_path / "odd \x1b[2J name"
+    (root / "deep/empty").mkdir(parents=True)
+    for name, size in {"nothing": 0, "deep/größe\n": 700_000, "\udcff": 5, "run": 9}.items():
+        (root / name).write_bytes(os.urandom(size))
+    (root / "run").chmod(0o755)
+    (root / "link").symlink_to("run")
+    sender = srpnode("send", root, "--via", via)
+    ticket = sender.line()
+
+    refused = srpnode("receive", ticket)
+    assert refused.finish() == 1
+    assert "already exists" in refused.log
+    receiver = srpnode("receive", ticket, "--into", "in")
+    assert (receiver.finish(), sender.finish()) == (0, 0)
+    assert os.listdir(tmp_path / "in") == [root.name]
+    assert describe(tmp_path / "in" / root.name) == describe(root)
+    assert re.search("skipping .*/link.*already exists", sender.log, re.DOTALL)
+    assert "\x1b" not in sender.log + refused.log + receiver.output.decode()
+
+
+def test_a_transfer_resumes_after_each_end_was_killed(srpnode, via, tmp_path, link):
+    data, target = os.urandom(9_000_000), tmp_path / "in"
+    (tmp_path / "file").write_bytes(data)
+    sender = srpnode("send", "file", "--via", via)
+    ticket = sender.line()
+    first = srpnode("receive", ticket, "--into", target)
+    wait_for(lambda: partial_bytes(target) > 500_000, "a first part")
+    first.kill()
+    first.wait()
+    stored = partial_bytes(target)
+
+    second = srpnode("receive", ticket, "--into", target)
+    wait_for(lambda: partial_bytes(target) > stored, "a second part")
+    sender.kill()
+    assert second.finish() == 1
+    assert "stopped responding" in second.log
+    assert not (target / "file").exists()
+    stored = partial_bytes(target)
+
+    third = srpnode("receive", srpnode("send", "file", "--via", via).line(), "--into", target)
+    assert third.finish() == 0
+    assert f"{stored:,} of them from an earlier attempt" in third.output.decode()
+    assert [path.read_bytes() == data for path in target.iterdir()] == [True]
+
+
+def test_a_disk_that_fills_up_fails_both_ends(srpnode, via, tmp_path):
+    """The file system has no size, so the check before the transfer passes; it lacks inodes."""
+    if os.geteuid() != 0:
+        pytest.skip("mounting needs root")
+    for name in ("in", "folder"):
+        (tmp_path / name).mkdir()
+    for name in "abcd":
+        (tmp_path / "folder" / name).write_bytes(bytes(3_000_000))
+    script = 'mount -t tmpfs -o size=0,nr_inodes=3 none in; "$@"; echo status $?; ls in'
+    sender = srpnode("send", "folder", "--via", via)
+    receiver = srpnode(
+        "receive",
+        sender.line(),
+        "--into",
+        "in",
+        under=["unshare", "--mount", "sh", "-c", script, "sh"],
+    )
+    receiver.finish()
+    assert receiver.output == b"status 1\n"
+    assert "No space left on device" in receiver.log
+    wait_for(lambda: "No space left on device" in sender.log, "the sender's report")
+
+
+def test_a_file_that_has_changed_fails_both_ends(srpnode, via, tmp_path):
+    (tmp_path / "file").write_text("first")
+    sender = srpnode("send", "file", "--via", via)
+    ticket = sender.line()
+    (tmp_path / "file").write_text("second")
+    assert (srpnode("receive", ticket, "--into", "in").finish(), sender.finish()) == (1, 1)
+    assert "file has changed" in sender.log
+    assert not (tmp_path / "in/file").exists()
+
+
+@pytest.mark.parametrize(
+    ("path", "problem"),
+    [("missing", "No such file"), ("/dev/null", "not a regular file"), (".", "no receiver")],
+)
+def test_send_says_why_it_gives_up(srpnode, via, path, problem):
+    sender = srpnode("send", path, "--via", via, "--timeout", "10ms")
+    assert sender.finish() == 1
+    assert problem in sender.log
+
+
+def test_a_wrong_secret_a_wrong_host_and_a_closed_port_are_reported(srpnode, via):
+    ticket = read_ticket(srpnode("expose", free_port(), "--via", via).line(), Kind.CONNECT)
+    wrong = [replace(ticket, **{field: bytes(16)}) for field in ("secret", "fingerprint")]
+    guests = [
+        *(srpnode("connect", each, "--timeout", 4) for each in wrong),
+        srpnode("connect", ticket),
+    ]
+    assert [guest.finish() for guest in guests] == [1, 1, 1]
+    assert all("nobody answered" in guest.log for guest in guests[:2])
+    assert "Connection refused" in guests[2].log
+
+
+def test_standard_input_still_flows_after_the_service_has_half_closed(srpnode, via, service):
+    guest = srpnode("connect", srpnode("expose", service.getsockname()[1], "--via", via).line())
+    with service.accept()[0] as connection:
+        connection.sendall(b"greeting")
+        connection.shutdown(socket.SHUT_WR)
+        assert guest.stdout.read() == b"greeting"
+        assert guest.finish(b"request") == 0
+        assert read_all(connection) == b"request"
+
+
+def test_a_listener_reaches_a_host_that_restarted_with_its_key_file(srpnode, via, service):
+    command = ("expose", service.getsockname()[1], "--via", via, "--key-file", "key")
+    host, local = srpnode(*command), ("127.0.0.1", free_port())
+    ticket = host.line()
+    guest = srpnode("connect", ticket, "--listen", local[1])
+    assert guest.line() == f"listening on 127.0.0.1:{local[1]}"
+    host.kill()
+    with socket.create_connection(local) as client:
+        host = srpnode(*command)
+        assert host.line() == ticket
+        client.sendall(b"request")
+        client.shutdown(socket.SHUT_WR)
+        with service.accept()[0] as connection:
+            connection.sendall(read_all(connection).upper())
+        assert read_all(client) == b"REQUEST"
+    with socket.create_connection(local) as client, service.accept()[0]:
+        guest.terminate()
+        with pytest.raises(ConnectionResetError):
+            read_all(client)
+    host.terminate()
+    assert (guest.finish(), host.finish()) == (130, 130)
+
+
+def test_the_program_of_the_manual_talks_to_itself(via):
+    page = (Path(__file__).parents[2] / "docs/streams.md").read_text()
+    program = re.findall(r"```python\n(.*?)```", page, re.DOTALL)[0]
+    assert '["127.0.0.1:3511", "127.0.0.1:3512"]' in program
+    program = program.replace('["127.0.0.1:3511", "127.0.0.1:3512"]', repr(via.split(",")))
+    command = (sys.executable, "-u", "-c", program)
+    with Running(*command) as one, Running(*command) as other:
+        assert one.line() == other.line() == "b'HELLO'"
+
+
+def test_the_node_does_not_load_quic(node):
+    libraries = Path(f"/proc/{node.process.pid}/maps").read_text()
+    assert "srpnode/net/loop" in libraries
+    assert not re.search("srpnode/quic|gnutls", libraries)

@@ -1,0 +1,115 @@
+"""OpenSSH and file transfers between two homes behind kernel NATs."""
+
+import os
+import re
+import subprocess
+from contextlib import ExitStack
+from types import SimpleNamespace
+
+import pytest
+
+from tests.c_files import ROOT
+from tests.cli.running import SRPNODE, Running, wait_for
+
+from .link import REALISTIC
+from .nat import NatKind
+from .world import INTRODUCERS, World
+
+pytestmark = pytest.mark.usefixtures("laboratory")
+
+OPENSSH = ROOT / "build" / "openssh"
+NODE = INTRODUCERS[0]
+BLOCK_BYTES = 30_000
+# sshd gets its own accounts and /run, in a mount namespace.
+OWN_ACCOUNTS = (
+    'mount --bind passwd /etc/passwd; mount -t tmpfs none /run; mkdir /run/sshd; exec "$@"'
+)
+
+
+@pytest.fixture
+def lab(tmp_path):
+    """Two homes and a node with default limits. `start` runs a command in a namespace."""
+    with World() as world, ExitStack() as stack:
+
+        def start(namespace, *command):
+            return stack.enter_context(Running(*namespace.enter(command), cwd=tmp_path))
+
+        listen = "".join(
+            f'[[listen]]\nname = "{name}"\naddress = "{NODE}"\nport = {port}\nprobe_port = {port + 2}\n'
+            for name, port in (("a", 3511), ("b", 3512))
+        )
+        (tmp_path / "node.toml").write_text(
+            f'state_dir = "{tmp_path}/state"\n[control]\nsocket = "{tmp_path}/socket"\n{listen}'
+        )
+        start(world.introducers, SRPNODE, "run", "-c", "node.toml")
+        sites = [world.site(name, NatKind.PORT_RESTRICTED, link=REALISTIC.half()) for name in "ab"]
+        host, guest = (site.hosts[0].namespace for site in sites)
+        yield SimpleNamespace(world=world, sites=sites, host=host, guest=guest, start=start)
+
+
+def start_sshd(lab, folder):
+    if not OPENSSH.exists():
+        pytest.skip("there is no sshd: make sshd")
+    for name in ("host", "user"):
+        subprocess.run(["ssh-keygen", "-qt", "ed25519", "-N", "", "-f", folder / name], check=True)
+    (folder / "known_hosts").write_text(f"home {(folder / 'host.pub').read_text()}")
+    (folder / "passwd").write_text(
+        f"tester:*:0:0::{folder}:/bin/sh\nsshd:*:99:99::/run/sshd:/bin/false\n"
+    )
+    settings = [
+        f"HostKey {folder}/host",
+        f"AuthorizedKeysFile {folder}/user.pub",
+        "StrictModes no",
+        "ListenAddress 127.0.0.1",
+    ]
+    for helper in OPENSSH.glob("usr/lib/openssh/sshd-*"):  # since OpenSSH 9.8
+        settings.append(f"{helper.name.replace('-', '')}path {helper}")
+    (folder / "sshd_config").write_text("\n".join(settings))
+    command = (OPENSSH / "usr/sbin/sshd", "-Def", folder / "sshd_config")
+    sshd = lab.start(lab.host, "unshare", "--mount", "sh", "-ec", OWN_ACCOUNTS, "sh", *command)
+    wait_for(lambda: "listening" in sshd.log, "sshd")
+
+
+def bytes_at_node(lab):
+    return int(re.findall(r"wan: *(\d+)", lab.world.introducers.run("cat", "/proc/net/dev"))[0])
+
+
+def test_ssh_survives_the_loss_of_the_direct_path(lab, tmp_path):
+    start_sshd(lab, tmp_path)
+    ticket = lab.start(lab.host, SRPNODE, "expose", 22, "--via", NODE).line()
+    options = [
+        f"ProxyCommand={SRPNODE} connect {ticket}",
+        "UserKnownHostsFile=known_hosts",
+        "IdentityFile=user",
+        "IdentityAgent=none",
+        "BatchMode=yes",
+    ]
+    ssh = lab.start(
+        lab.guest, "ssh", "-Fnone", *(f"-o{each}" for each in options), "tester@home", "cat; exit 7"
+    )
+
+    def echo_is_relayed():
+        block, before = os.urandom(BLOCK_BYTES), bytes_at_node(lab)
+        ssh.stdin.write(block)
+        ssh.stdin.flush()
+        assert ssh.stdout.read(BLOCK_BYTES) == block
+        return bytes_at_node(lab) - before > BLOCK_BYTES
+
+    wait_for(lambda: not echo_is_relayed(), "a direct path")
+    lab.world.part(*lab.sites)
+    assert echo_is_relayed()
+    lab.world.mend()
+    wait_for(lambda: not echo_is_relayed(), "the return of the direct path")
+    assert ssh.finish() == 7
+    assert ssh.log == ""
+
+
+def test_send_says_when_a_relay_limits_its_speed(lab, tmp_path):
+    data = os.urandom(8_000_000)
+    (tmp_path / "file").write_bytes(data)
+    lab.world.part(*lab.sites)
+    sender = lab.start(lab.host, SRPNODE, "send", "file", "--via", NODE)
+    receiver = lab.start(lab.guest, SRPNODE, "receive", sender.line(), "--into", "in")
+    assert (receiver.finish(), sender.finish()) == (0, 0)
+    assert (tmp_path / "in/file").read_bytes() == data
+    assert "the transfer is relayed" in sender.log
