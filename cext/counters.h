@@ -94,6 +94,7 @@
     X(cache_inserted)     /* packets added to the cache, including restored ones */                \
     X(cache_ejected)      /* packets evicted from the cache before their expiry */                 \
     X(cache_expired)      /* cached packets that expired */                                        \
+    X(self_tests)         /* datagrams that the watchdog sent to the node itself */                \
     X(cache_refused)      /* packets not cached: too many have a similar packet ID */              \
     X(cluster_table_full) /* clusters not recorded because their table is full */                  \
     X(member_table_full)  /* memberships not recorded because their table is full */               \

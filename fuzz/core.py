@@ -367,6 +367,7 @@ class Sequence:
         typed = sum(changed.get(f"in_{name}", 0) for name in TYPES)
         drops = {name[5:]: count for name, count in changed.items() if name.startswith("drop_")}
         early = sum(count for name, count in drops.items() if name in EARLY)
+        early += changed.get("self_tests", 0)
         if received == 1:
             assert typed + early <= 1, (changed, "counted twice")
             assert typed == 1 or sum(drops.values()) == 1, (

@@ -1,12 +1,11 @@
-# Sets up srpnode on Debian 12 or later:
-#   ansible-playbook --inventory 203.0.113.9, --user root srpnode.yml
-# If the machine has a private address behind a public one, add: --extra-vars advertise=203.0.113.9
+# Sets up federated srpnode servers on Debian 12 or later. List yours in inventory.ini, then run:
+#   ansible-playbook --inventory inventory.ini --user root srpnode.yml
 - name: Node of the Stream Relay Protocol
   hosts: all
   become: true
+  serial: 1
   vars:
     repository: https://srpnode.example/apt
-    advertise: auto
   tasks:
     - name: Trust the repository
       ansible.builtin.get_url:
@@ -20,20 +19,21 @@
         dest: /etc/apt/sources.list.d/srpnode.list
         mode: "0644"
 
-    - name: Make the directory of settings
+    - name: Create the drop-in directory
       ansible.builtin.file:
         path: /etc/srpnode.toml.d
         state: directory
         mode: "0755"
 
-    - name: Set the public address
+    - name: Set the public address and the list of servers
       ansible.builtin.copy:
         content: |
-          [[listen]]
-          advertise = "{{ advertise }}"
+          advertise = "{{ advertise | default('auto') }}"
+          {% for server in groups['all'] %}
 
-          [[listen]]
-          advertise = "{{ advertise }}"
+          [[peer]]
+          address = "{{ server }}"
+          {% endfor %}
         dest: /etc/srpnode.toml.d/address.toml
         mode: "0644"
       notify: Apply the settings

@@ -1,6 +1,8 @@
 """Commands that ask the running node, and the tables that show its answers."""
 
 import argparse
+import contextlib
+import sys
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
@@ -11,9 +13,12 @@ from rich.text import Text
 
 from srpnode.cli.formatting import fields, meter, show, table
 from srpnode.config import load as configuration
+from srpnode.config.schema import Config
 from srpnode.daemon import control
+from srpnode.daemon.health import CRITICAL
 from srpnode.daemon.info import NAT_NAMES, endpoints
 from srpnode.daemon.units import amount, duration
+from srpnode.errors import OperatorError
 
 TYPES = ("ping", "pong", "intro", "join", "publish", "stream", "sync", "query")
 
@@ -48,6 +53,20 @@ def largest(head: str, counters: Counters) -> Table:
 def drops(counters: Counters) -> dict[str, float]:
     """Dropped packets by reason."""
     return {name[5:]: count for name, count in counters.items() if name.startswith("drop_")}
+
+
+def _health(figures: Figures) -> Iterator[RenderableType]:
+    """The active conditions, and the identities of other servers."""
+    for item in figures.get("conditions", ()):  # an older node may still be running
+        style = "bad" if item["severity"] == CRITICAL else "warning"
+        yield Text.assemble((item["severity"], style), f"  {item['text']}; {item['remedy']}")
+    if remotes := figures.get("federation"):
+        rows = [
+            (at["host"], at["address"] and endpoints(at), at["peerId"][:16], at["state"])
+            for at in remotes
+        ]
+        yield ""
+        yield table("server", "address", "peer", "state", rows=rows)
 
 
 def _identity(identity: Figures) -> Iterator[RenderableType]:
@@ -99,7 +118,12 @@ def _gateway(web: Figures) -> Iterator[RenderableType]:
 def status(figures: Figures) -> Group:
     """The text of `srpnode status`."""
     parts = [part for identity in figures["identities"] for part in _identity(identity)]
-    return Group(headline(figures), *parts, *_gateway(figures["web"]) if figures["web"] else ())
+    return Group(
+        headline(figures),
+        *_health(figures),
+        *parts,
+        *_gateway(figures["web"]) if figures["web"] else (),
+    )
 
 
 def peers(rows: list[Figures]) -> Table:
@@ -140,16 +164,29 @@ TEXTS: dict[str, Callable[[Any], RenderableType]] = {
     "peers": peers,
     "reload": reload,
     "block": lambda row: f"{row['what']} is blocked for {duration(row['seconds'])}",
-    "unblock": lambda row: f"{row['what']} is not blocked any more",
+    "unblock": lambda row: f"{row['what']} is no longer blocked",
     "blocks": blocks,
 }
+
+
+def _query(path: str | None, command: str, arguments: dict[str, Any]) -> Any:
+    """A mistake in /etc/srpnode.toml does not hide the service that is still running."""
+    try:
+        config = configuration.load(path).config
+    except OperatorError as error:
+        if path is None:
+            with contextlib.suppress(OperatorError):
+                answer = control.ask(Config(), command, **arguments)
+                print(error, file=sys.stderr)
+                return answer
+        raise
+    return control.ask(config, command, **arguments)
 
 
 def ask(options: argparse.Namespace) -> int:
     """Sends the command to the running node, and shows the answer."""
     given = vars(options)
-    arguments = {name: given[name] for name in ("what", "seconds") if name in given}
-    config = configuration.load(options.config).config
-    answer = control.ask(config, options.command, **arguments)
+    arguments: dict[str, Any] = {name: given[name] for name in ("what", "seconds") if name in given}
+    answer = _query(options.config, options.command, arguments)
     show(options, answer, TEXTS[options.command](answer))
     return 0

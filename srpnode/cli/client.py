@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import asyncio
 import functools
+import json
 import signal
 import time
 from collections.abc import AsyncIterator, Callable, Coroutine
@@ -110,8 +111,9 @@ def describe(message: Message) -> dict[str, Any]:
         event["data"] = message.decode()
     except UnicodeDecodeError:
         return {**event, "dataHex": message.hex()}
-    with suppress(ValueError):
+    with suppress(ValueError, RecursionError):
         value = message.json()
+        json.dumps(value, allow_nan=False)  # NaN and 1e999 have no JSON form: they stay text
         if isinstance(value, dict | list):
             event["data"] = value
     return event

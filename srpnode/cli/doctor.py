@@ -17,9 +17,10 @@ from rich.text import Text
 from srpnode.cli.formatting import show
 from srpnode.config import load as configuration
 from srpnode.config.schema import Config
-from srpnode.daemon import control, interfaces
+from srpnode.daemon import control, health, interfaces, preflight
 from srpnode.daemon.units import amount
 from srpnode.errors import OperatorError
+from srpnode.parse import format_endpoint
 from srpnode.peer import probe
 from srpnode.peer.errors import UnreachableError
 
@@ -79,19 +80,27 @@ def doctor(options: argparse.Namespace) -> int:
 def _examine(path: str | None, via: list[Endpoint]) -> Iterator[Finding]:
     """`via`: peers that test us from outside, by default the configured ones."""
     try:
-        config = configuration.load(path).config
+        loaded = configuration.load(path)
     except OperatorError as error:
         for problem in str(error).split("\n"):
             yield Finding("configuration", BAD, problem, "edit that line")
         return
-    yield Finding("configuration", FINE, "valid")
+    config, problems = loaded.config, preflight.find_problems(loaded)
+    if not problems:
+        yield Finding("configuration", FINE, "valid")
+    yield from (Finding("configuration", BAD, problem) for problem in problems)
+    yield from (Finding("configuration", WARNING, warning) for warning in loaded.warnings)
     yield from _system(config)
     try:
         status = control.ask(config, "status")
         yield Finding("node", FINE, f"runs as process {status['pid']}")
+        for item in status.get("conditions", ()):  # an older node may still be running
+            state = BAD if item["severity"] == health.CRITICAL else WARNING
+            yield Finding(item["name"], state, item["text"], item["remedy"])
         for identity in status["identities"]:
             yield from _counters(identity)
-        others = via or [(peer.address, peer.port) for peer in config.peer]
+        remotes = [at for at in status.get("federation", ()) if at["state"] != "self"]
+        others = via or [(at["address"], at["port"]) for at in remotes if "." in at["address"]]
         yield from asyncio.run(_outside(config, status, others))
     except OperatorError as error:
         yield Finding("node", BAD, str(error), "systemctl start srpnode; journalctl -u srpnode")
@@ -144,7 +153,7 @@ def _counters(identity: dict[str, Any]) -> Iterator[Finding]:
     yield _judge(f"{name}: kernel drops", f"{lost} datagrams", harm, remedy)
     failed = sum(count for key, count in udp.items() if key.startswith("out_drop_"))
     if failed:
-        remedy = "let udp out in the firewall of this machine: nft list ruleset"
+        remedy = "allow outgoing UDP in the firewall of this machine: nft list ruleset"
         yield Finding(
             f"{name}: sending",
             BAD if forbidden else WARNING,
@@ -163,39 +172,46 @@ def _counters(identity: dict[str, Any]) -> Iterator[Finding]:
 
 async def _outside(config: Config, status: dict[str, Any], others: list[Endpoint]) -> list[Finding]:
     """How other peers see and reach the node."""
-    if not others:
-        remedy = "srpnode doctor --via HOST:PORT with any indexed peer, or list some as [[peer]]"
-        return [Finding("reachable", WARNING, "nobody outside can be asked", remedy)]
-    findings = []
+    findings: list[Finding] = []
+    own_ids = {identity["peerId"] for identity in status["identities"]}
     skews_ms: dict[str, int] = {}
+    observer = None
     for identity, listen in zip(status["identities"], config.listen, strict=False):
-        name, views = identity["name"], set()
-        for host, port in others:
-            try:
-                async with probe.opened(host, port, listen.address) as peer:
-                    pong = await peer.ping(PING_TIMEOUT_S)
-                    views.add((pong.seen_as or "").rpartition(":")[0])
-                    if pong.skew_ms is not None:
-                        skews_ms[host] = pong.skew_ms
-            except UnreachableError as error:
-                remedy = "check its address and our firewall"
-                findings.append(Finding(f"{name}: {host}:{port}", WARNING, str(error), remedy))
-        if views:
+        name = identity["name"]
+        results = await asyncio.gather(*(_ping(name, at, listen.address) for at in others))
+        silent = [result for result in results if isinstance(result, Finding)]
+        pongs = [r for r in results if isinstance(r, probe.Pong) and r.peer_id not in own_ids]
+        skews_ms |= {pong.address: pong.skew_ms for pong in pongs if pong.skew_ms is not None}
+        findings += silent
+        if pongs:
+            observer = pongs[0].address, pongs[0].port, listen.address
+            views = {(pong.seen_as or "").rpartition(":")[0] for pong in pongs}
             findings.append(_compare_address(identity, sorted(views)))
             ports = f"{identity['port']} and {identity['probePort']}"
-            remedy = f"let udp {ports} in: `ufw allow srpnode`, {FIREWALLS}"
+            remedy = f"open UDP ports {ports}: `ufw allow srpnode`, {FIREWALLS}"
             count = partial(_unasked_pongs, config, name)
             main = Port(f"{name}: reachable", identity["port"], count, remedy)
-            findings.append(await _knock(main, (*others[0], listen.address)))
-        else:
-            remedy = "let udp out and its answers in: nft list ruleset"
-            findings.append(Finding(f"{name}: reachable", BAD, "no other peer answered", remedy))
-    if status["web"]:
+            findings.append(await _knock(main, observer))
+        elif silent:
+            remedy = "allow outgoing UDP and its responses: nft list ruleset"
+            findings.append(Finding(f"{name}: reachable", BAD, "no other node responded", remedy))
+    if status["web"] and observer:
         number = status["web"]["entry"]["port"]
-        remedy = f"let udp {number} in: `ufw allow srpnode-web`, {FIREWALLS}"
+        remedy = f"open UDP port {number}: `ufw allow srpnode-web`, {FIREWALLS}"
         gateway = Port("browsers: reachable", number, partial(_knocks_at_gateway, config), remedy)
-        findings.append(await _knock(gateway, (*others[0], config.listen[0].address)))
-    return findings + [_compare_clock(*each) for each in skews_ms.items()]
+        findings.append(await _knock(gateway, observer))
+    findings += [_compare_clock(*each) for each in skews_ms.items()]
+    remedy = "name a node on another machine with --via HOST, or add a [[peer]]"
+    return findings or [Finding("reachable", WARNING, "unknown: a node cannot test itself", remedy)]
+
+
+async def _ping(name: str, other: Endpoint, local: str) -> probe.Pong | Finding:
+    try:
+        async with probe.opened(*other, local) as peer:
+            return await peer.ping(PING_TIMEOUT_S)
+    except UnreachableError as error:
+        remedy = "check its address and our firewall"
+        return Finding(f"{name}: {format_endpoint(*other)}", WARNING, str(error), remedy)
 
 
 def _compare_clock(host: str, skew_ms: int) -> Finding:
@@ -209,14 +225,14 @@ def _compare_address(identity: dict[str, Any], views: list[str]) -> Finding:
     check, advertised, seen = f"{identity['name']}: address", identity["address"], views[0]
     if len(views) > 1:
         text = f"peers see different addresses of this machine: {', '.join(views)}"
-        remedy = "several ways out, or a NAT with several addresses: bind [[listen]] address to one"
+        remedy = "there are several uplinks or NAT addresses: set listen.address to one"
         return Finding(check, BAD, text, remedy)
     if seen == advertised:
         return Finding(check, FINE, f"{advertised}, as others see it")
     if interfaces.is_private(seen) and not interfaces.is_private(advertised):
         return Finding(check, FINE, f"{advertised}; the peers asked are inside our own network")
     text = f"advertised as {advertised}, but others see {seen}"
-    remedy = f'set advertise = "{seen}" in its [[listen]], then systemctl reload srpnode'
+    remedy = f'set advertise = "{seen}", then systemctl reload srpnode'
     return Finding(check, BAD, text, remedy)
 
 
@@ -238,8 +254,8 @@ async def _knock(port: Port, way: tuple[str, int, str]) -> Finding:
                 await peer.ping(PING_TIMEOUT_S, isReflection=True, **keys)
             await asyncio.sleep(KNOCK_TIMEOUT_S)
     is_open = port.count_knocks() > before
-    verb = "hears" if is_open else "did not hear"
-    text = f"udp port {port.number} {verb} {way[0]} from a port that it never talked to"
+    verb = "received" if is_open else "did not receive"
+    text = f"UDP port {port.number} {verb} unsolicited datagrams from {way[0]}"
     return (
         Finding(port.check, FINE, text) if is_open else Finding(port.check, BAD, text, port.remedy)
     )

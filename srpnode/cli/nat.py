@@ -9,6 +9,7 @@ from rich.text import Text
 from srpnode.cli.client import Clock, command, opened
 from srpnode.cli.formatting import fields, show, table
 from srpnode.config import load as configuration
+from srpnode.daemon.federation import endpoints_of
 from srpnode.peer.crypto import Encryption
 from srpnode.peer.network import Info
 
@@ -50,7 +51,7 @@ async def nat(options: argparse.Namespace) -> int:
     """Discovers the NAT as every peer does. Raises NetworkError, OperatorError."""
     clock = Clock(options.timeout)
     configured = [] if options.via else configuration.load(None).config.peer
-    via = options.via or [(peer.address, peer.port) for peer in configured]
+    via = options.via or endpoints_of(configured)
     async with opened(via, clock, Encryption.create_cluster_id()) as net:
         result = describe(await net.ready(clock.left_s()))
     show(options, result, text(result))

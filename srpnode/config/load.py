@@ -206,6 +206,9 @@ def take_over(running: Config, new: Config) -> tuple[list[str], list[str]]:
     """
     taken: list[str] = []
     restart: list[str] = []
+    if running.peer != new.peer:
+        running.peer = new.peer
+        taken.append("peer")
     old = {name: table for name, table, _ in _all_keys(running)}
     for name, source, entry in _all_keys(new):
         table = old.pop(name, None)

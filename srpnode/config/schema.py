@@ -56,16 +56,18 @@ class Listen:
 
 @dataclass(slots=True)
 class Peer:
-    """Another node that this node knows from the start."""
+    """Another server to federate with. A node skips itself, so all servers can share one list."""
 
-    address: str = key("", form="ipv4", required=True, restart=True, example='"203.0.113.9"')
-    """Its IPv4 address."""
-    port: int = key(0, low=1, high=65535, required=True, restart=True, example="3511")
-    """Its main UDP port."""
-    peer_id: str = key(
-        "", form="id", required=True, restart=True, example='"' + "0123456789abcdef" * 4 + '"'
+    address: str = key("", form="remote", required=True, example='"203.0.113.9"')
+    """Host name or IP address. A name with several addresses stands for all of them."""
+    port: int = key(
+        0, low=1, high=65535, derived="3511 and 3512, or 3511 with peer_id", example="3511"
     )
-    """Its peerId, 64 hexadecimal digits. `srpnode info` on its machine prints it."""
+    """Main UDP port of one identity."""
+    peer_id: str = key(
+        "", form="short_id", derived="any", example='"' + "0123456789abcdef" * 4 + '"'
+    )
+    """Accept only this peer ID. `srpnode info --toml` on that server prints it."""
 
 
 @dataclass(slots=True)
@@ -184,9 +186,9 @@ class Limits:
 class Access:
     """Access control. An empty allow list allows everything; deny rules take precedence."""
 
-    allow_clusters: list[str] = field(default_factory=list, metadata=about(form="id"))
+    allow_clusters: list[str] = field(default_factory=list, metadata=about(form="short_id"))
     """Serve only these cluster IDs."""
-    deny_clusters: list[str] = field(default_factory=list, metadata=about(form="id"))
+    deny_clusters: list[str] = field(default_factory=list, metadata=about(form="short_id"))
     """Refuse these cluster IDs."""
     allow_prefixes: list[str] = field(default_factory=list, metadata=about(form="prefix"))
     """Serve only these source addresses or prefixes, such as "198.51.100.0/24"."""

@@ -13,6 +13,7 @@ from srpnode.parse import InputError
 
 SOCKET_PATH_MAX = 107  # bytes, sockaddr_un
 METRICS_PORT = 9511
+ID_PATTERN = "[0-9a-f]{64}|[0-9a-f]{16}"  # `top` and `peers` print 16 digits
 KINDS = {
     int: "an integer",
     float: "a number",
@@ -148,6 +149,10 @@ FORMS: dict[str, tuple[Callable[[str], str | None], str]] = {
         "1 to 64 letters, digits, - or _",
     ),
     "id": (parse.hex_id, "64 hexadecimal digits"),
+    "short_id": (
+        lambda text: _matching(ID_PATTERN, text.strip().lower()),
+        "64 hexadecimal digits, or the first 16",
+    ),
     "ipv4": (_own_address, "an IPv4 address or a host name"),
     "advertise": (_advertised, "auto or an IPv4 address or a host name"),
     "address6": (_bound6, "auto, empty or an IPv6 address"),

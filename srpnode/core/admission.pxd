@@ -14,6 +14,7 @@ from srpnode.core cimport counters, ipv6, membership, rate, srp, state
 from srpnode.core.state cimport Packet, Refused, State
 
 cdef enum:
+    SHORT_ID_BYTES = 8
     # Eighths of the budget.
     EVERYBODY = 3
     RETRIES = 4
@@ -43,6 +44,15 @@ cdef inline bint is_prefix_allowed(const State *s, const srp.Endpoint *at) noexc
             return s.rules.allow[i]
     return s.rules.default_allow
 
+cdef inline bint matches_cluster_rule(const State *s, const Packet *packet,
+                                      uint32_t i) noexcept nogil:
+    """A short ID also matches a subcluster, because the list of peers shows both kinds alike."""
+    cdef srp.Span c = packet.frame.field[srp.CLUSTER_ID], u = packet.frame.field[srp.SUBCLUSTER_ID]
+    if not s.rules.cluster_is_short[i]:
+        return srp.is_same_id(s.rules.cluster[i], packet.data + c.at)
+    return srp.memcmp(s.rules.cluster[i], packet.data + c.at, SHORT_ID_BYTES) == 0 \
+        or (u.len == 32 and srp.memcmp(s.rules.cluster[i], packet.data + u.at, SHORT_ID_BYTES) == 0)
+
 cdef inline bint check_cluster(State *s, Packet *packet) noexcept nogil:
     """Sets the cluster hashes of a packet. Returns False (counted) if a rule refuses the cluster.
 
@@ -60,10 +70,9 @@ cdef inline bint check_cluster(State *s, Packet *packet) noexcept nogil:
         return True
     allowed = not s.rules.clusters_allow
     for i in range(s.rules.clusters):
-        if packet.cluster != 0 \
-                and srp.is_same_id(s.rules.cluster[i],
-                                   packet.data + packet.frame.field[srp.CLUSTER_ID].at):
-            allowed = s.rules.clusters_allow
+        if packet.cluster != 0 and matches_cluster_rule(s, packet, i):
+            allowed = s.rules.cluster_allow[i]
+            break
     if not allowed:
         state.drop(s, counters.DROP_DENIED_CLUSTER)
     return allowed

@@ -507,14 +507,17 @@ def pack_interfaces(uint16_t port, subnets, str address6=""):
     return (<char *>&own)[:sizeof(own)]
 
 
-def pack_rules(prefixes=(), bint default_allow=True, clusters=(), bint clusters_allow=False):
+def pack_rules(prefixes=(), bint default_allow=True, clusters=(), bint clusters_allow=False,
+               denied=()):
     """The data of a RULES command.
 
     prefixes: (address, length, allow), the first that fits decides, else default_allow.
-    clusters: ids of 32 bytes, the only ones served (clusters_allow) or those refused."""
+    clusters: ids of 32 or 8 bytes, the only ones served (clusters_allow) or those refused.
+    denied: ids that are refused in either case."""
     cdef Rules rules
     cdef uint32_t i
     srp.memset(&rules, 0, sizeof(Rules))
+    clusters = [*denied, *clusters]
     check_range("rules of a kind", max(len(prefixes), len(clusters)), 0, state.RULES_MAX)
     rules.default_allow = default_allow
     rules.clusters_allow = clusters_allow
@@ -532,8 +535,11 @@ def pack_rules(prefixes=(), bint default_allow=True, clusters=(), bint clusters_
             rules.addr[i] = address_number(address) & rules.mask[i]
         rules.allow[i] = bool(allow)
     for i, cluster in enumerate(clusters):
-        check_range("bytes of a cluster id", len(cluster), 32, 32)
-        srp.memcpy(rules.cluster[i], <const uint8_t *>(<bytes>cluster), 32)
+        rules.cluster_is_short[i] = len(cluster) == admission.SHORT_ID_BYTES
+        if not rules.cluster_is_short[i]:
+            check_range("bytes of a cluster id", len(cluster), 32, 32)
+        rules.cluster_allow[i] = clusters_allow and i >= len(denied)
+        srp.memcpy(rules.cluster[i], <const uint8_t *>(<bytes>cluster), len(cluster))
     return (<char *>&rules)[:sizeof(rules)]
 
 

@@ -18,6 +18,7 @@ from srpnode.core.state cimport Packet, Parked, Prefetch, State
 cdef enum:
     REPLY_FACTOR = 3            # bytes sent back for each byte received (RFC 9000, section 8)
     SILENCE_KEEP_ALIVES = 2
+    SELF_TEST_BYTES = 48        # of the datagram that Driver.serves() sends
 
 # --- refusals before anything is read ---
 
@@ -29,7 +30,10 @@ cdef inline bint is_refused_unread(State *s, const Packet *packet) noexcept nogi
         state.drop(s, counters.DROP_PROBE_SOCKET)
     elif source.port == s.me.port \
             and (srp.is_same_endpoint(source[0], ipv6.own(s)) or source.addr == source.local):
-        state.drop(s, counters.DROP_OWN_SOURCE)
+        if packet.size == SELF_TEST_BYTES:
+            s.counter[counters.SELF_TESTS] += 1
+        else:
+            state.drop(s, counters.DROP_OWN_SOURCE)
     elif not admission.is_prefix_allowed(s, source):
         state.drop(s, counters.DROP_DENIED_PREFIX)
     else:

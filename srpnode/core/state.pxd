@@ -400,6 +400,8 @@ ctypedef struct Rules:
     uint8_t addr6[RULES_MAX][16]
     uint8_t allow[RULES_MAX]
     uint8_t cluster[RULES_MAX][32]
+    uint8_t cluster_is_short[RULES_MAX]
+    uint8_t cluster_allow[RULES_MAX]
 
 ctypedef struct State:
     Identity me

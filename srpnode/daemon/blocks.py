@@ -1,12 +1,15 @@
 """Prefixes and clusters that `srpnode block` refuses for a while, in addition to [access]."""
 
+import dataclasses
 import os
 import re
 import time
+from collections.abc import Collection, Iterable
 from typing import Any
 
 from srpnode import parse
 from srpnode.config.schema import RULES_MAX, Access
+from srpnode.config.values import ID_PATTERN
 from srpnode.daemon.journal import Journal
 from srpnode.daemon.state_files import StateFile
 from srpnode.errors import OperatorError
@@ -65,33 +68,51 @@ class Blocks:
 
     def merged(self, access: Access) -> Access:
         """[access] with the blocks. Raises OperatorError if the core has no room for all rules."""
-        prefixes = [what for what in self._blocks if "/" in what]
-        clusters = {what for what in self._blocks if "/" not in what}
-        allowed = [cluster for cluster in access.allow_clusters if cluster not in clusters]
-        if access.allow_clusters and not allowed:
-            remedy = "block prefixes instead, or stop the node"
-            raise OperatorError(f"every allowed cluster would be blocked; {remedy}")
-        merged = Access(
-            allow_clusters=allowed,
-            deny_clusters=sorted({*access.deny_clusters, *clusters}) if not allowed else [],
-            allow_prefixes=access.allow_prefixes,
-            deny_prefixes=sorted({*access.deny_prefixes, *prefixes}),
-        )
-        prefix_rules = len(merged.allow_prefixes) + len(merged.deny_prefixes)
-        if max(prefix_rules, len(merged.deny_clusters)) > RULES_MAX:
-            raise OperatorError(f"[access] and blocks together are more than {RULES_MAX} rules")
-        return merged
+        return merge(access, self._blocks)
+
+
+def merge(access: Access, blocked: Collection[str]) -> Access:
+    """[access] with blocked prefixes and clusters. Raises OperatorError if they conflict."""
+    prefixes = [what for what in blocked if "/" in what]
+    denied = {*access.deny_clusters, *(what for what in blocked if "/" not in what)}
+    allowed = [name for name in access.allow_clusters if not name.startswith(tuple(denied))]
+    if access.allow_clusters and not allowed:
+        remedy = "block prefixes instead, or stop the node"
+        raise OperatorError(f"every allowed cluster would be blocked; {remedy}")
+    if allowed and all(len(name) == 64 for name in (*allowed, *denied)):
+        denied.clear()  # the allow list already excludes them
+    merged = dataclasses.replace(
+        access,
+        allow_clusters=allowed,
+        deny_clusters=sorted(denied),
+        deny_prefixes=sorted({*access.deny_prefixes, *prefixes}),
+    )
+    prefix_rules = len(merged.allow_prefixes) + len(merged.deny_prefixes)
+    if max(prefix_rules, len(allowed) + len(denied)) > RULES_MAX:
+        raise OperatorError(f"[access] and blocks together are more than {RULES_MAX} rules")
+    return merged
 
 
 def canonical(what: str) -> str:
-    """An IP prefix without host bits, or the 64 hexadecimal digits of a cluster.
-
-    Raises OperatorError.
-    """
-    if re.fullmatch(r"[0-9A-Fa-f]{64}", what):
-        return what.lower()
+    """An IP prefix without host bits, or a cluster ID. Raises OperatorError."""
+    if re.fullmatch(ID_PATTERN, what.strip().lower()):
+        return what.strip().lower()
     try:
-        return parse.prefix(what)
+        return parse.prefix(what if "/" in what else parse.endpoint(what)[0])
     except ValueError:
-        wanted = "an IP address or prefix, or a cluster of 64 hexadecimal digits"
+        wanted = "an IP address or prefix, or an ID of 16 or 64 hexadecimal digits"
         raise OperatorError(f"{what!r}: must be {wanted}") from None
+
+
+def find_target(what: str, peers: Iterable[dict[str, Any]]) -> str:
+    """The prefix or cluster to block: a peer ID stands for its address. Raises OperatorError."""
+    what = canonical(what)
+    addresses = set()
+    for peer in () if "/" in what else peers:
+        if what[:16] in peer["clusters"]:  # wins, because a peer can choose any ID
+            return what
+        if (peer["peerId"] or "").startswith(what):
+            addresses.add(peer["address"])
+    if len(addresses) > 1:
+        raise OperatorError(f"{what}: several peers have this ID; block an address instead")
+    return addresses.pop() if addresses else what

@@ -13,8 +13,10 @@ from srpnode.config import load as configuration
 from srpnode.daemon import gateway, journal
 from srpnode.daemon import systemd as service
 from srpnode.daemon.addresses import Addresses
+from srpnode.daemon.blocks import find_target
 from srpnode.daemon.compat import add_old_status
 from srpnode.daemon.control import Command
+from srpnode.daemon.health import Health
 from srpnode.daemon.identities import Identities
 from srpnode.daemon.journal import Journal
 from srpnode.daemon.policy import Policy
@@ -37,6 +39,9 @@ class Commands:
     _overview: dict[str, Any] = field(default_factory=dict)
     _overview_until_s: float = 0.0
 
+    def __post_init__(self) -> None:
+        self.health = Health(self.log)
+
     def table(self) -> dict[str, Command]:
         """The commands by name."""
         return {
@@ -53,7 +58,7 @@ class Commands:
     def status(self) -> dict[str, Any]:
         """Everything counted so far."""
         volume = self.policy.volume
-        return {
+        status = {
             "version": __version__,
             "pid": os.getpid(),
             "uptime": round(time.monotonic() - self._started_s, 3),
@@ -70,7 +75,9 @@ class Commands:
             },
             "blocks": len(self.policy.blocks.rows()),
             "web": gateway.read_status(self.identities.config.web),
+            "federation": list(self.identities.each_remote()),
         }
+        return {**status, "conditions": self.health.conditions(status, self.identities.config)}
 
     def peers(self, _request: dict[str, Any]) -> list[dict[str, Any]]:
         """All known peers."""
@@ -92,7 +99,8 @@ class Commands:
 
     def block(self, request: dict[str, Any]) -> dict[str, Any]:
         """Refuses a prefix or cluster for a while."""
-        row = self.policy.blocks.add(str(request["what"]), request["seconds"])
+        what = find_target(str(request["what"]), self.identities.each_peer())
+        row = self.policy.blocks.add(what, request["seconds"])
         try:
             self.identities.apply_policy(self.identities.config)
         except OperatorError:
@@ -105,7 +113,7 @@ class Commands:
         """Ends a block before its time."""
         what = self.policy.blocks.remove(str(request["what"]))
         self.identities.apply_policy(self.identities.config)
-        self.log.write(journal.BLOCK, f"{what} is not blocked any more")
+        self.log.write(journal.BLOCK, f"{what} is no longer blocked")
         return {"what": what}
 
     def reload(self, _request: dict[str, Any]) -> dict[str, list[str]]:
@@ -117,11 +125,13 @@ class Commands:
         try:
             applied, restart = self._take_over()
         except OperatorError as error:
+            self.health.reload_failed = True
             problems = "; ".join(str(error).split("\n"))
             self.log.write(journal.REFUSED, f"the old configuration stays: {problems}")
             raise
         finally:
             service.ready(self.identities.summary())
+        self.health.reload_failed, self.health.awaiting_restart = False, restart
         text = f"applied: {', '.join(applied) or 'nothing'}"
         if restart:
             text += f"; needs a restart: {', '.join(restart)}"

@@ -42,7 +42,7 @@ def listen(path: str) -> socket.socket:
             os.umask(before)
         server.listen(64)
     except OSError as error:
-        problem = f"control socket cannot be made ({error.strerror})"
+        problem = f"control socket cannot be created ({error.strerror})"
         raise OperatorError(f"{path}: {problem}; {remedy}") from None
     return server
 
@@ -116,7 +116,7 @@ def _connect(path: str, timeout_s: float) -> socket.socket:
     except (FileNotFoundError, ConnectionRefusedError):
         problem = "no srpnode is running there; start it, or name its configuration with -c"
     except PermissionError:
-        problem = "not permitted; use root or join the group of the socket"
+        problem = "not permitted; use sudo or join the group of the socket"
     except OSError as error:
         problem = str(error.strerror or error)
     client.close()

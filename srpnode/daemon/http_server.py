@@ -1,11 +1,12 @@
-"""HTTP for operators: /metrics for Prometheus, /healthz for a supervisor, / for people."""
+"""HTTP for operators: /metrics for Prometheus, /healthz and /readyz, / for people."""
 
 import os
+import re
 import socket
 from collections.abc import Callable
 
 from srpnode import parse
-from srpnode.daemon import metrics, welcome
+from srpnode.daemon import health, metrics, welcome
 from srpnode.daemon.control import Command
 from srpnode.daemon.stream_server import Handler
 from srpnode.errors import OperatorError
@@ -34,7 +35,8 @@ def handler(commands: dict[str, Command], find_problem: Callable[[], str]) -> Ha
     `find_problem` returns why the node does not serve, "" if it serves.
     """
 
-    def answer(path: str) -> tuple[str, str, str]:
+    def answer(target: str) -> tuple[str, str, str]:
+        path, _, query = target.partition("?")
         if path == "/":
             return "200 OK", HTML, welcome.page(commands["status"]({}), commands["info"]({}))
         if path == "/metrics":
@@ -43,14 +45,20 @@ def handler(commands: dict[str, Command], find_problem: Callable[[], str]) -> Ha
             problem = find_problem()
             state = "503 Service Unavailable" if problem else "200 OK"
             return state, TEXT, f"{problem or 'fine'}\n"
-        return "404 Not Found", TEXT, "there are /, /metrics and /healthz\n"
+        if path == "/readyz":
+            conditions = commands["status"]({})["conditions"]
+            is_strict = "strict" in re.split("[&=]", query)
+            fails = any(is_strict or item["severity"] == health.CRITICAL for item in conditions)
+            lines = ["not ready" if fails else "ready", *map(health.describe, conditions), ""]
+            return "503 Service Unavailable" if fails else "200 OK", TEXT, "\n".join(lines)
+        return "404 Not Found", TEXT, "try /, /metrics, /healthz or /readyz\n"
 
     def handle(received: bytes) -> bytes | None:
         if b"\r\n\r\n" not in received:
             return None
         method, path, *_ = *received.split(b"\r\n", 1)[0].decode("latin-1").split(" "), ""
         is_known = method in ("GET", "HEAD")
-        state, kind, text = answer(path.partition("?")[0] if is_known else "")
+        state, kind, text = answer(path if is_known else "")
         body = text.encode()
         head = (
             f"HTTP/1.1 {state}\r\nContent-Type: {kind}\r\nContent-Length: {len(body)}\r\n"

@@ -7,6 +7,7 @@ from typing import Any
 
 from srpnode.config.schema import Access, Config
 from srpnode.daemon import gateway, journal
+from srpnode.daemon.federation import Endpoint, Federation
 from srpnode.daemon.identity import Identity
 from srpnode.daemon.interfaces import Snapshot
 from srpnode.daemon.journal import Journal
@@ -15,6 +16,7 @@ from srpnode.daemon.worker import Start, Worker
 from srpnode.net.sockets import Inherited
 
 CHECK_TIMEOUT_S = 2.0
+OWN_HOSTNAME = "127.0.1.1"  # Debian's /etc/hosts gives the machine's own name this address
 STOP_S = 0.8  # all loops have ended by then
 
 
@@ -24,6 +26,7 @@ class Identities:
     def __init__(self, config: Config, policy: Policy, log: Journal) -> None:
         self.config = config
         self.workers: list[Worker] = []
+        self._federation: Federation | None = None
         self._policy = policy
         self._log = log
 
@@ -43,9 +46,44 @@ class Identities:
             if refused:
                 text = f"the kernel refuses {', '.join(refused)}: datagrams need more CPU time"
                 self._log.write(journal.KERNEL, f"{worker.listen.name}: {text}")
+        own_ids = {key.peer_id.hex() for key in keys}
+        self._federation = Federation(self.config, own_ids, self._own_endpoints())
+        self._federation.start()
+        self.federate()
+
+    def _own_endpoints(self) -> set[Endpoint]:
+        """Identifies this node even when it cannot reach itself, as behind some NATs."""
+        return {
+            (address, worker.listen.port)
+            for worker in self.workers
+            for address in (worker.advertised, OWN_HOSTNAME)
+        }
+
+    def federate(self) -> None:
+        """Gives all cores the current endpoints and IDs of [[peer]]. Raises OperatorError."""
+        assert self._federation
+        self._federation.update(self.config.peer, self._own_endpoints())
+        remotes = self._federation.remotes
+        for worker in self.workers:
+            worker.set_remotes({at.peer_id: (at.address, at.port) for at in remotes if at.peer_id})
+
+    def each_remote(self) -> Iterator[dict[str, Any]]:
+        """The identities that [[peer]] stands for, each with its state."""
+        assert self._federation
+        for remote in self._federation.remotes:
+            state = remote.state if self._federation.has_surveyed else "connecting"
+            contact = {worker.contact(remote.peer_id) for worker in self.workers}
+            if state in ("found", "silent") and "up" in contact:
+                state = "up"
+            elif state == "found":
+                state = "silent" if "silent" in contact else "connecting"
+            where = {"host": remote.host, "address": remote.address, "port": remote.port}
+            yield {**where, "peerId": remote.reported_id or remote.peer_id, "state": state}
 
     def close(self) -> None:
         """Ends all loops."""
+        if self._federation:
+            self._federation.stop()
         deadline = time.monotonic() + STOP_S
         for worker in self.workers:
             worker.stop(max(deadline - time.monotonic(), 0.05))

@@ -49,6 +49,15 @@ def load_or_make(directory: str, name: str) -> Identity:
     return identity
 
 
+def was_replaced(directory: str, name: str, peer_id: str) -> bool:
+    """Whether the next start would not find the key of this peer ID."""
+    try:
+        with open(os.open(path_of(directory, name), state_dir.READ), "rb") as file:
+            return peer_id.encode() not in (file.read(state_dir.SECRET_MAX) or b"")
+    except OSError:
+        return True
+
+
 def _text(identity: Identity) -> str:
     return f"{VERSION_LINE}seed {identity.seed.hex()}\npeer_id {identity.peer_id.hex()}\n"
 

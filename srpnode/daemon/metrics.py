@@ -7,7 +7,7 @@ import time
 from collections.abc import Iterable, Iterator
 from typing import Any
 
-from srpnode.daemon import compat
+from srpnode.daemon import compat, health
 
 # Beginning of a figure's place in the status, its metric, the label for the rest of the name, help.
 # The first row that fits decides. A row without a metric leaves the figure out, and says why.
@@ -67,10 +67,19 @@ def _lines(status: dict[str, Any]) -> Iterator[str]:
         if name and name in found:
             yield from _metric("srpnode_" + name, text, found[name])
     yield from _handling_times(status["identities"])
+    yield from _conditions({item["name"] for item in status["conditions"]})
     if status["web"]:
         yield from _gateway(status["web"])
     for old in compat.old_metrics(status):
         yield from _metric(*old)
+
+
+def _conditions(active: set[str]) -> Iterator[str]:
+    samples = [
+        (f'{{condition="{name}",severity="{severity}"}}', int(name in active))
+        for name, (severity, _) in health.KINDS.items()
+    ]
+    yield from _metric("srpnode_condition", "1 while a health condition is active.", samples)
 
 
 def _gateway(web: dict[str, Any]) -> Iterator[str]:

@@ -15,11 +15,11 @@ REASONS = 6  # in one summary
 
 # event of the core: kind of log entry, text
 EVENTS: dict[str, tuple[Kind, str]] = {
-    "validated": (journal.PEER, "proved its address"),
+    "validated": (journal.PEER, "validated its address"),
     "connected": (journal.PEER, "connected"),
-    "gone": (journal.PEER, "has not been heard for four keep-alives"),
+    "gone": (journal.PEER, "timed out"),
     "name_moved": (journal.PEER, "moved to a new address"),
-    "name_taken": (journal.CLAIM, "claims the peerId of another peer that answers"),
+    "name_taken": (journal.CLAIM, "claims the peerId of another live peer"),
     "refused": (journal.REFUSAL, "refused"),
 }
 

@@ -4,6 +4,7 @@ It changes nothing and leaves the ports alone, because the running node may hold
 """
 
 import errno
+import json
 import os
 import pwd
 import socket
@@ -13,7 +14,7 @@ from collections.abc import Iterator
 from srpnode import parse
 from srpnode.config.load import Loaded
 from srpnode.config.schema import DEFAULT_FILE, Config
-from srpnode.daemon import identity, state_dir
+from srpnode.daemon import blocks, identity, state_dir
 from srpnode.errors import OperatorError
 
 SERVICE_USER = "srpnode"
@@ -48,8 +49,18 @@ def _unusable_state(config: Config) -> Iterator[str]:
         for listen in config.listen:
             if os.access(identity.path_of(config.state_dir, listen.name), os.R_OK):
                 identity.load_or_make(config.state_dir, listen.name)
+        blocks.merge(config.access, _saved_blocks(config.state_dir))
     except OperatorError as error:
         yield str(error)
+
+
+def _saved_blocks(directory: str) -> list[str]:
+    """Unlike the node, this leaves a damaged file in place."""
+    try:
+        with open(os.path.join(directory, "blocks.json"), "rb") as file:
+            return [*json.load(file)["data"].keys()]
+    except (OSError, ValueError, LookupError, TypeError, AttributeError, RecursionError):
+        return []
 
 
 def _unreadable(files: tuple[str, ...]) -> Iterator[str]:

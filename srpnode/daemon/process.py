@@ -62,7 +62,6 @@ class Daemon:
         self.status = 0
         self._log = log
         self._stopping = ""
-        self._problem = ""  # why a loop does not serve
         self._started_s = time.monotonic()
         self._selector = stack.enter_context(selectors.DefaultSelector())
         signals.register(self._selector, stack, self._on_signal)
@@ -105,7 +104,7 @@ class Daemon:
         yield StreamServer(self._selector, listener, handler, self._report)
         if config.metrics.listen:
             listener = http_server.listen(config.metrics.listen)
-            handler = http_server.handler(commands, lambda: self._problem)
+            handler = http_server.handler(commands, lambda: self._commands.health.stalled)
             yield StreamServer(self._selector, listener, handler, self._report)
 
     def _report(self, text: str) -> None:
@@ -129,14 +128,12 @@ class Daemon:
                 )
                 self._log.write(journal.IDENTITY, text, fields={"peer": entry["peerId"]})
         else:
-            print("For the list of indexed peers of an application:", info.text(entries), sep="\n")
+            print("Bootstrap entries for applications:", info.text(entries), sep="\n")
             sys.stdout.flush()
         for worker in self._identities.workers:
             if worker.ipv6_problem:
                 text = f"{worker.name}: serves IPv4 only: {worker.ipv6_problem}"
                 self._log.write(journal.ADDRESS, text, level=journal.Level.NOTICE)
-        for remark in info.remarks(entries):
-            self._log.write(journal.ADDRESS, remark)
         what = "identity" if len(entries) == 1 else "identities"
         took_s = time.monotonic() - self._started_s
         origin = ", ".join(files) or "embedded defaults"
@@ -163,10 +160,11 @@ class Daemon:
 
     def _supervise(self) -> None:
         """Reports problems, and adapts limits, filter and addresses."""
-        before, self._problem = self._problem, self._watchdog.problem
-        if self._problem != before:
-            level = Level.ERROR if self._problem else Level.NOTICE
-            self._log.write(journal.STUCK, self._problem or "all loops serve again", level=level)
+        problem = self._watchdog.problem
+        if problem != self._commands.health.stalled:
+            self._commands.health.stalled = problem
+            level = Level.ERROR if problem else Level.NOTICE
+            self._log.write(journal.STUCK, problem or "all loops serve again", level=level)
         for worker in self._identities.workers:
             if not worker.loop.alive():
                 reason = worker.loop.failure or "unknown"
@@ -176,6 +174,7 @@ class Daemon:
         self._greet()
         self._identities.adapt_filter()
         try:
+            self._identities.federate()
             self._addresses.follow(self._identities)
             if self._policy.update(self._identities.config, self._identities.traffic()):
                 self._identities.apply_policy(self._identities.config)
@@ -183,6 +182,7 @@ class Daemon:
             self._log.write(journal.STUCK, str(error))
 
     def _tidy(self) -> None:
+        self._commands.health.log_changes(self._commands.status()["conditions"])
         service.status(self._identities.summary())
         for server in self._servers:
             server.sweep()

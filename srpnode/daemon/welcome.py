@@ -1,15 +1,16 @@
 """The start page of the HTTP server: status of the node, and its entries for applications."""
 
+import html
 from pathlib import Path
 from string import Template
 from typing import Any
 
-from srpnode.daemon import info
+from srpnode.daemon import health, info
 from srpnode.daemon.units import amount, duration
 
 
 def page(status: dict[str, Any], entries: list[dict[str, Any]]) -> str:
-    """Fills in welcome.html. No value comes from a peer, and none needs to be escaped."""
+    """Fills in welcome.html."""
     rows = (
         (
             identity["name"],
@@ -20,9 +21,14 @@ def page(status: dict[str, Any], entries: list[dict[str, Any]]) -> str:
         )
         for identity in status["identities"]
     )
+    conditions = "\n".join(
+        f"<li><b>{item['severity']}</b> {html.escape(health.describe(item))}"
+        for item in status["conditions"]
+    )
     return Template(Path(__file__).with_suffix(".html").read_text("utf-8")).substitute(
         version=status["version"],
         uptime=duration(status["uptime"]),
         identities="\n".join("<tr>" + "".join(f"<td>{cell}" for cell in row) for row in rows),
+        conditions=conditions or "<li>No problems.",
         entries=info.text(entries),
     )

@@ -13,7 +13,7 @@ from srpnode.config.keys import entries
 from srpnode.config.schema import Access, Config, Limits
 from srpnode.core import node
 from srpnode.core.node import Node
-from srpnode.daemon import info
+from srpnode.daemon import federation, info
 from srpnode.daemon import systemd as service
 from srpnode.daemon.identity import Identity
 from srpnode.daemon.interfaces import Snapshot, bound_ipv6
@@ -55,7 +55,8 @@ class Worker:
         self._cache_max_bytes = start.config.cache.max_bytes
         self._browsers = ipaddress.IPv4Network(start.config.web.network)
         # Only these peers can see our public address. Other identities of this process cannot.
-        self._reflectors = {peer.peer_id: peer for peer in start.config.peer}
+        self._remotes: dict[str, federation.Endpoint] = {}  # by peer ID
+        self._contact: dict[str, tuple[str, float]] = {}  # by peer ID: state, and as of when
         self._keep_alive_s = start.config.keep_alive
         self._next_question_s = 0.0
         self._views: dict[str, tuple[str, float]] = {}  # peerId: our address, when it was told
@@ -86,9 +87,9 @@ class Worker:
 
     def _make_node(self, start: Start) -> Node:
         config, (limits, access) = start.config, start.policy
-        known = [(_number(peer.address), peer.port, peer.peer_id) for peer in config.peer]
+        known = []
         if self.listen.nat == "static":
-            known += [
+            known = [
                 (_number(start.addresses.advertised(listen)), listen.port, key.peer_id.hex())
                 for listen, key in zip(config.listen, start.keys, strict=True)
                 if key is not self.key
@@ -105,6 +106,7 @@ class Worker:
             wall_ms=time.time_ns() // 1_000_000,
             indexed_peers=[(address, port, bytes.fromhex(name)) for address, port, name in known],
             cache_max_bytes=config.cache.max_bytes,
+            spare_peers=federation.capacity(config),
             cache_ttl=config.cache.ttl,
             rules=_pack_rules(access, self._browsers),
             browsers=(int(self._browsers.network_address), int(self._browsers.netmask)),
@@ -139,6 +141,24 @@ class Worker:
         self._ask(node.LIMITS, node.pack_limits(**_core_limits(limits, restart=False)))
         self._ask(node.RULES, _pack_rules(access, self._browsers))
 
+    def set_remotes(self, wanted: dict[str, federation.Endpoint]) -> None:
+        """Makes these identities of other nodes the core's indexed peers. Raises OperatorError."""
+        for peer_id, at in self._remotes.items() - wanted.items():
+            self._ask(node.REMOVE_BOOTSTRAP, node.pack_bootstrap(*at, bytes.fromhex(peer_id)))
+            del self._remotes[peer_id], self._contact[peer_id]
+            self._views.pop(peer_id, None)
+        for peer_id, at in wanted.items() - self._remotes.items():
+            self._ask(node.ADD_BOOTSTRAP, node.pack_bootstrap(*at, bytes.fromhex(peer_id)))
+            self._remotes[peer_id] = at
+            self._contact[peer_id] = "connecting", time.monotonic()
+            self._next_question_s = 0.0
+
+    def contact(self, peer_id: str) -> str:
+        """Whether a remote identity responds to the core: connecting, up or silent."""
+        state, since_s = self._contact.get(peer_id, ("connecting", time.monotonic()))
+        is_recent = time.monotonic() - since_s < max(4 * self._keep_alive_s, RETRY_S)
+        return state if is_recent else "silent"
+
     def views(self) -> dict[str, str]:
         """Our address as configured peers see it, by peerId."""
         oldest_s = time.monotonic() - 4 * self._keep_alive_s
@@ -162,8 +182,8 @@ class Worker:
             self._only_address = only
         if time.monotonic() >= self._next_question_s:
             self._next_question_s = time.monotonic() + (self._keep_alive_s if seen else RETRY_S)
-            for peer in self._reflectors.values():
-                self.greet(peer.address, peer.port)
+            for endpoint in self._remotes.values():
+                self.greet(*endpoint)
         if address == self.advertised:
             return False
         self._ask(node.ADDRESS, node.pack_address(address))
@@ -184,10 +204,14 @@ class Worker:
             if kind == "ready":
                 self.nat_type = record[0]
                 yield {"event": "nat", "natType": self.nat_type}
+            elif kind == "node":  # for applications; contact() covers nodes of any NAT setting
+                continue
             elif record[0]["event"] != "seen":
                 yield record[0]
-            elif record[0]["peerId"] in self._reflectors and ":" not in record[0]["address"]:
-                self._views[record[0]["peerId"]] = record[0]["address"], time.monotonic()
+            elif record[0]["peerId"] in self._remotes:
+                self._contact[record[0]["peerId"]] = "up", time.monotonic()
+                if ":" not in record[0]["address"]:
+                    self._views[record[0]["peerId"]] = record[0]["address"], time.monotonic()
 
     def greet(self, address: str, port: int) -> None:
         """Has the core ping an endpoint, which validates it. Raises OperatorError."""
@@ -266,10 +290,10 @@ def _core_limits(table: Limits, *, restart: bool = True) -> dict[str, Any]:
 def _pack_rules(access: Access, browsers: ipaddress.IPv4Network) -> bytes:
     """[access] for the core. It allows all browsers, because the gateway checks them."""
     networks = [*prefix_rules(access), *([(browsers, True)] if access.allow_prefixes else [])]
-    clusters = access.allow_clusters or access.deny_clusters
     return node.pack_rules(
         prefixes=[(str(net.network_address), net.prefixlen, allow) for net, allow in networks],
         default_allow=not access.allow_prefixes,
-        clusters=[bytes.fromhex(cluster) for cluster in clusters],
+        clusters=[bytes.fromhex(cluster) for cluster in access.allow_clusters],
+        denied=[bytes.fromhex(cluster) for cluster in access.deny_clusters],
         clusters_allow=bool(access.allow_clusters),
     )

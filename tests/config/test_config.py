@@ -79,9 +79,9 @@ FAULTS = [
     pytest.param("listen = []\n", 1, "listen", "[[listen]]", id="no identity"),
     pytest.param("[[listen]]\n" * 17, 17, "listen", "more than 16", id="too many identities"),
     pytest.param(
-        '[[peer]]\naddress = "192.0.2.1"\nport = 1\n',
+        "[[peer]]\nport = 1\n",
         1,
-        "peer.peer_id",
+        "peer.address",
         "missing",
         id="required key",
     ),

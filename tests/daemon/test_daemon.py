@@ -242,9 +242,9 @@ def test_impossible_addresses_and_paths_are_named(make_node: MakeNode) -> None:
     node.file.write_text(text.replace('address = "127.0.0.1"', 'address = "203.0.113.1"', 1))
     assert "no interface of this machine has the address 203.0.113.1" in refused_start(node)
     node.file.write_text(text.replace(f"{node.directory}/control.sock", "/proc/none/control.sock"))
-    assert "/proc/none/control.sock: control socket cannot be made" in refused_start(node)
+    assert "/proc/none/control.sock: control socket cannot be created" in refused_start(node)
     node.file.write_text(text.replace(f"{node.directory}/state", "/proc/none/state"))
-    assert "/proc/none/state: cannot be made" in refused_start(node)
+    assert "/proc/none/state: cannot be created" in refused_start(node)
 
 
 def test_the_advertised_address_is_told(make_node: MakeNode) -> None:

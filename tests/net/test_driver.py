@@ -119,14 +119,15 @@ def test_a_loop_needs_a_socket() -> None:
 
 
 @pytest.mark.parametrize("address", ["127.0.0.1", "0.0.0.0", "127.3.3.3"])
-def test_a_self_test_is_dropped_as_our_own(address: str) -> None:
+def test_a_self_test_is_counted_and_is_no_drop(address: str) -> None:
     with running(address) as at:
         for i in range(1, 11):
             assert at.loop.serves(30)
             assert at.count("in_datagrams") >= i
         at.finish_turn()
         counters = at.node.counters()
-        assert counters["drop_own_source"] == counters["in_datagrams"]
+        assert counters["self_tests"] == counters["in_datagrams"]
+        assert counters["drop_own_source"] == 0
 
 
 def test_a_watchdog_is_not_misled(inject: ctypes.CDLL) -> None:

@@ -7,15 +7,30 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: srpnode on {{ $labels.instance }} does not answer
+          summary: srpnode on {{ $labels.instance }} is down
           description: "systemctl status srpnode; journalctl -u srpnode"
-      - alert: SrpnodeHearsNothing
-        expr: sum by (instance, identity) (rate(srpnode_packets_received_total[15m])) == 0
+      - alert: SrpnodeNotServing
+        expr: srpnode_condition{severity="critical"} > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: srpnode on {{ $labels.instance }} is not serving clients ({{ $labels.condition }})
+          description: "srpnode status shows the cause and the remedy"
+      - alert: SrpnodeDegraded
+        expr: srpnode_condition{severity="warning"} > 0
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: identity {{ $labels.identity }} on {{ $labels.instance }} has received nothing for 15 minutes
-          description: "a firewall, or the advertised address is wrong: srpnode doctor"
+          summary: srpnode on {{ $labels.instance }} needs attention ({{ $labels.condition }})
+          description: "srpnode status shows the cause and the remedy"
+      # Packet counters would not do: the identities of a node ping each other.
+      - alert: SrpnodeHearsNothing
+        expr: max_over_time(srpnode_connected_peers[15m]) == 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: identity {{ $labels.identity }} on {{ $labels.instance }} has had no client for 15 minutes
+          description: "a firewall may block it, or the advertised address is wrong: srpnode doctor"
       - alert: SrpnodeKernelDrops
         expr: increase(srpnode_kernel_drops_total[10m]) > 0
         labels: {severity: warning}
@@ -28,7 +43,7 @@ groups:
         labels: {severity: info}
         annotations:
           summary: identity {{ $labels.identity }} refuses packets ({{ $labels.reason }})
-          description: "somebody sends too much, or the limits in /etc/srpnode.toml are too tight: srpnode top"
+          description: "a source sends too much, or the limits in /etc/srpnode.toml are too tight: srpnode top"
       - alert: SrpnodeSlow
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(srpnode_handling_seconds_bucket[10m]))) > 0.05
         for: 10m

@@ -1,0 +1,240 @@
+"""Turns [[peer]] into endpoints and peer IDs: resolves names, and pings each address for its ID.
+
+DNS may block, so a thread does this once per keep-alive, and sooner while a node is missing.
+"""
+
+import contextlib
+import ipaddress
+import secrets
+import selectors
+import socket
+import threading
+import time
+from collections.abc import Collection, Iterable, Iterator
+from concurrent.futures import Future, wait
+from dataclasses import dataclass, replace
+from typing import NamedTuple
+
+from srpnode import parse
+from srpnode.config.schema import Config, Listen, Peer
+from srpnode.core import codec
+
+Endpoint = tuple[str, int]
+
+REMOTES_MAX = 128
+DNS_WAIT_S = 2.0  # a slower lookup is collected in a later round
+PING_WAITS_S = (0.25, 0.5, 1.0)
+RETRY_S = 1.0
+
+
+class Remote(NamedTuple):
+    """One identity that a [[peer]] stands for.
+
+    state: found, self, silent, wrong_id, unresolved, or excess if the table is full
+    peer_id: the pinned or last reported ID; "" if the core cannot use this endpoint
+    """
+
+    host: str
+    address: str
+    port: int
+    state: str
+    peer_id: str = ""
+    reported_id: str = ""
+
+
+@dataclass(frozen=True)
+class Plan:
+    """The configured peers, and what tells this node from them."""
+
+    peers: list[Peer]
+    own_ids: Collection[str]
+    own_endpoints: Collection[Endpoint]
+    capacity: int
+
+
+def capacity(config: Config) -> int:
+    """How many remote identities a node that starts with this configuration can hold."""
+    return REMOTES_MAX + len(config.peer)
+
+
+def endpoints_of(peers: Iterable[Peer]) -> list[Endpoint]:
+    """Host and port of each identity, before name resolution."""
+    return [(peer.address, port) for peer in peers for port in _ports(peer)]
+
+
+def _ports(peer: Peer) -> tuple[int, ...]:
+    return (peer.port,) if peer.port else parse.DEFAULT_PORTS
+
+
+def _literal(host: str) -> list[str]:
+    with contextlib.suppress(ValueError):
+        return [str(ipaddress.ip_address(host))]
+    return []
+
+
+class Survey:
+    """The results of DNS lookups and pings so far. They outlive a failure of either."""
+
+    def __init__(self) -> None:
+        self.addresses: dict[str, list[str]] = {}  # by host
+        self.ids: dict[Endpoint, str] = {}
+        self.responding: set[Endpoint] = set()  # in the last round
+
+    def endpoints(self, peer: Peer) -> list[Endpoint]:
+        """The endpoints of one [[peer]]."""
+        addresses = _literal(peer.address) or self.addresses.get(peer.address, [])
+        return [(address, port) for address in addresses for port in _ports(peer)]
+
+    def remotes(self, plan: Plan) -> list[Remote]:
+        """Each endpoint and each peer ID once. Pinned entries win over the others."""
+        result: list[Remote] = []
+        taken: set[object] = set()
+        room = plan.capacity
+        for peer in sorted(plan.peers, key=lambda peer: not peer.peer_id):
+            for remote in self._expand(peer, plan):
+                keys = {(remote.address or remote.host, remote.port), remote.peer_id} - {""}
+                if not keys & taken:
+                    taken |= keys
+                    room -= bool(remote.peer_id)
+                    excess = remote.peer_id and room < 0
+                    result.append(remote._replace(state="excess", peer_id="") if excess else remote)
+        return result
+
+    def _expand(self, peer: Peer, plan: Plan) -> list[Remote]:
+        if peer.peer_id and any(own.startswith(peer.peer_id) for own in plan.own_ids):
+            return [Remote(peer.address, "", peer.port, "self")]
+        endpoints = self.endpoints(peer)
+        # An address family that has never responded is probably not routed from here.
+        families = {":" in at[0] for at in endpoints if at in self.ids} | {
+            ":" in at[0] for at in endpoints if at in plan.own_endpoints
+        }
+        usable = [at for at in endpoints if not families or (":" in at[0]) in families]
+        remotes = [self._classify(peer, at, plan) for at in usable]
+        remotes.sort(key=lambda at: (at.state != "found", at.state != "silent", ":" in at.address))
+        unresolved = Remote(peer.address, "", peer.port, "unresolved")
+        return (remotes[:1] if peer.peer_id else remotes) or [unresolved]
+
+    def _classify(self, peer: Peer, at: Endpoint, plan: Plan) -> Remote:
+        reported = self.ids.get(at, "")
+        pinned = peer.peer_id if len(peer.peer_id) == 64 else ""
+        if reported in plan.own_ids or (not reported and at in plan.own_endpoints):
+            return Remote(peer.address, *at, "wrong_id" if peer.peer_id else "self", "", reported)
+        if reported and not reported.startswith(peer.peer_id):
+            return Remote(peer.address, *at, "wrong_id", pinned, reported)
+        state = "found" if at in self.responding else "silent"
+        return Remote(peer.address, *at, state, pinned or reported, reported)
+
+
+class Federation:
+    """Keeps `remotes` current. Pinned addresses are in it from the start."""
+
+    def __init__(self, config: Config, own_ids: Collection[str], own: Collection[Endpoint]) -> None:
+        self._plan = Plan(config.peer, own_ids, own, capacity(config))
+        self._listen = config.listen[0]
+        self._interval_s = config.keep_alive
+        self._survey = Survey()
+        self._lookups: dict[str, Future[list[str]]] = {}
+        self._changed = threading.Event()
+        self._stopped = False
+        self.remotes = self._survey.remotes(self._plan)
+        self.has_surveyed = False
+
+    def start(self) -> None:
+        """Starts the thread."""
+        threading.Thread(target=self._run, name="federation", daemon=True).start()
+
+    def stop(self) -> None:
+        """Ends the thread after its current round."""
+        self._stopped = True
+        self._changed.set()
+
+    def update(self, peers: list[Peer], own: Collection[Endpoint]) -> None:
+        """Starts a round at once if the configuration or our own endpoints have changed."""
+        plan = replace(self._plan, peers=peers, own_endpoints=own)
+        if plan != self._plan:
+            self._plan = plan
+            self._changed.set()
+
+    def _run(self) -> None:
+        retry_s = RETRY_S
+        while not self._stopped:
+            self._changed.clear()
+            self._refresh(self._plan)
+            is_complete = all(remote.state in ("found", "self") for remote in self.remotes)
+            pause_s = self._interval_s if is_complete else min(retry_s, self._interval_s)
+            retry_s = RETRY_S if self._changed.wait(pause_s) or is_complete else 2 * pause_s
+
+    def _refresh(self, plan: Plan) -> None:
+        survey = self._survey
+        self._resolve({peer.address for peer in plan.peers if not _literal(peer.address)})
+        endpoints = {at for peer in plan.peers for at in survey.endpoints(peer)}
+        reported = _identify(endpoints, self._listen)
+        survey.ids = {at: known for at, known in survey.ids.items() if at in endpoints} | reported
+        survey.responding = set(reported)
+        self.remotes = survey.remotes(plan)
+        self.has_surveyed = True
+
+    def _resolve(self, hosts: set[str]) -> None:
+        lookups = {host: self._lookups.get(host) or _look_up(host) for host in hosts}
+        done = wait(lookups.values(), DNS_WAIT_S).done
+        self._lookups = {host: lookup for host, lookup in lookups.items() if lookup not in done}
+        self._survey.addresses = {
+            host: (lookup in done and lookup.result()) or self._survey.addresses.get(host, [])
+            for host, lookup in lookups.items()
+        }
+
+
+def _look_up(host: str) -> Future[list[str]]:
+    """Resolves a name in a daemon thread; a thread pool would delay the exit of the process."""
+    future: Future[list[str]] = Future()
+
+    def run() -> None:
+        try:
+            rows = socket.getaddrinfo(host, 0, type=socket.SOCK_DGRAM)
+        except (OSError, UnicodeError):
+            rows = []
+        future.set_result(sorted({str(row[4][0]) for row in rows}))
+
+    threading.Thread(target=run, name="dns", daemon=True).start()
+    return future
+
+
+def _identify(endpoints: set[Endpoint], listen: Listen) -> dict[Endpoint, str]:
+    """Pings all endpoints from the node's address. Returns the peer IDs of those that respond."""
+    pending = {secrets.token_hex(6): at for at in endpoints}  # by pingId
+    found = {}
+    with contextlib.ExitStack() as stack:
+        selector = stack.enter_context(selectors.PollSelector())
+        sockets = {}
+        for local in (listen.address, listen.address6 if ":" in listen.address6 else "::"):
+            with contextlib.suppress(OSError):
+                family = socket.AF_INET6 if ":" in local else socket.AF_INET
+                sock = stack.enter_context(socket.socket(family, socket.SOCK_DGRAM))
+                sock.setblocking(False)
+                sock.bind((local, 0))
+                selector.register(sock, selectors.EVENT_READ, sock)
+                sockets[":" in local] = sock
+        for wait_s in PING_WAITS_S:
+            for ping_id, at in pending.items():
+                with contextlib.suppress(OSError, KeyError):
+                    sockets[":" in at[0]].sendto(_ping(ping_id), at)
+            deadline = time.monotonic() + wait_s
+            while pending and (left_s := deadline - time.monotonic()) > 0:
+                for ping_id, peer_id in _pongs(selector, left_s):
+                    if ping_id in pending:
+                        found[pending.pop(ping_id)] = peer_id
+    return found
+
+
+def _ping(ping_id: str) -> bytes:
+    """A probe, which the receiver does not take for a peer. The padding allows a full response."""
+    keys = {"requesterPeerId": secrets.token_hex(32), "pingId": ping_id, "isProbe": True}
+    padding = bytes(32)
+    return codec.encode(codec.PING, message=codec.write_message(keys), usr3=padding, usr4=padding)
+
+
+def _pongs(selector: selectors.BaseSelector, timeout_s: float) -> Iterator[tuple[str, str]]:
+    for key, _ in selector.select(timeout_s):
+        with contextlib.suppress(OSError, KeyError, ValueError, codec.Malformed):
+            message = dict(codec.read_message(key.data.recv(2048)))
+            yield str(message["pingId"]), parse.hex_id(message["responderPeerId"])

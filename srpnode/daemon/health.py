@@ -1,0 +1,137 @@
+"""The conditions under which the node does not give the service it is configured for.
+
+/readyz, `status`, `doctor`, the status page, the journal and the metrics all show this one list.
+"""
+
+import os
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from typing import Any, TypedDict
+
+from srpnode import parse
+from srpnode.config.schema import DEFAULT_WEB_STATUS, Config
+from srpnode.daemon import identity, interfaces, journal
+from srpnode.daemon.journal import Journal, Level
+from srpnode.daemon.units import amount
+
+CRITICAL, WARNING = "critical", "warning"  # critical: clients are not being served
+GATEWAY_ENABLED = "/etc/systemd/system/multi-user.target.wants/srpnode-web.service"
+GATEWAY_START_S = 5.0  # the gateway starts after the node
+QUOTA_REMEDY = "raise limits.volume_bytes_per_month and reload, or wait for the next month"
+
+# name: (severity, remedy)
+KINDS = {
+    "loop_stalled": (CRITICAL, "see journalctl -u srpnode, then restart the service"),
+    "quota_exhausted": (CRITICAL, QUOTA_REMEDY),
+    "gateway_down": (CRITICAL, "see journalctl -u srpnode-web, or disable that service"),
+    "quota_low": (WARNING, QUOTA_REMEDY),
+    "peer_silent": (WARNING, "check its [[peer]] entry, that it runs, and both firewalls"),
+    "peer_wrong_id": (WARNING, "compare peer_id with `srpnode info` on that server"),
+    "too_many_peers": (WARNING, "list fewer servers in [[peer]]"),
+    "private_address": (WARNING, "set advertise to the public address, unless clients are local"),
+    "single_identity": (WARNING, "add a second [[listen]] or a [[peer]]"),
+    "restart_pending": (WARNING, "systemctl try-restart 'srpnode*'"),
+    "reload_failed": (WARNING, "fix what `srpnode check` reports, then reload"),
+}
+
+Status = dict[str, Any]
+Found = Iterator[tuple[str, str]]  # name and text
+
+
+class Condition(TypedDict):
+    """One active condition, as in `srpnode status --json`."""
+
+    name: str
+    severity: str
+    text: str
+    remedy: str
+
+
+@dataclass
+class Health:
+    """What the conditions depend on besides the status and the configuration."""
+
+    log: Journal
+    stalled: str = ""  # why a loop does not serve
+    awaiting_restart: Sequence[str] = ()  # keys, as of the last reload
+    reload_failed: bool = False
+    _logged: frozenset[str] = frozenset()
+
+    def conditions(self, status: Status, config: Config) -> list[Condition]:
+        """The active conditions, critical ones first."""
+        found = [*_quota(status, config), *_peers(status), *_identities(status, config)]
+        if self.stalled:
+            found.append(("loop_stalled", self.stalled))
+        if not status["web"] and _expects_gateway(config, status["uptime"]):
+            found.append(("gateway_down", "the browser gateway is not running"))
+        if self.awaiting_restart:
+            found.append(("restart_pending", f"not in effect: {', '.join(self.awaiting_restart)}"))
+        if self.reload_failed:
+            found.append(("reload_failed", "the last reload was refused; a restart may fail too"))
+        return [
+            Condition(name=name, severity=severity, text=text, remedy=remedy)
+            for name, (severity, remedy) in KINDS.items()
+            for kind, text in found
+            if kind == name
+        ]
+
+    def log_changes(self, conditions: list[Condition]) -> None:
+        """Logs each condition when it appears and when it clears."""
+        for item in conditions:
+            if item["text"] not in self._logged:
+                level = Level.ERROR if item["severity"] == CRITICAL else Level.WARNING
+                fields = {"reason": item["name"]}
+                self.log.write(journal.HEALTH, describe(item), level=level, fields=fields)
+        active = frozenset(item["text"] for item in conditions)
+        for text in sorted(self._logged - active):
+            self.log.write(journal.HEALTH, f"cleared: {text}")
+        self._logged = active
+
+
+def describe(condition: Condition) -> str:
+    """A condition and its remedy on one line."""
+    return "{name}: {text}; {remedy}".format_map(condition)
+
+
+def _expects_gateway(config: Config, uptime_s: float) -> bool:
+    """Whether the gateway's service is enabled, or a gateway has left its status file behind."""
+    is_enabled = config.web.status_file == DEFAULT_WEB_STATUS and os.path.exists(GATEWAY_ENABLED)
+    return (is_enabled and uptime_s > GATEWAY_START_S) or os.path.exists(config.web.status_file)
+
+
+def _quota(status: Status, config: Config) -> Found:
+    used, quota, limits = status["volume"]["used"], status["volume"]["quota"], config.limits
+    subject = f"the monthly quota of {amount(quota, 'B')}"
+    if quota and used >= quota:
+        # With "warn" the node keeps serving.
+        name = "quota_low" if limits.volume_action == "warn" else "quota_exhausted"
+        yield name, f"{subject} is exhausted (volume_action: {limits.volume_action})"
+    elif quota and 100 * used >= limits.volume_warn_percent * quota:
+        yield "quota_low", f"more than {limits.volume_warn_percent} % of {subject} is used"
+
+
+def _peers(status: Status) -> Found:
+    for row in status["federation"]:
+        who = parse.format_endpoint(row["host"], row["port"])
+        who += f" ({row['address']})" if row["address"] != row["host"] else ""
+        match row["state"]:
+            case "unresolved":
+                yield "peer_silent", f"{row['host']} does not resolve"
+            case "silent":
+                yield "peer_silent", f"{who} does not respond"
+            case "wrong_id":
+                yield "peer_wrong_id", f"{who} has the peer ID {row['peerId'] or 'of this node'}"
+            case "excess":
+                yield "too_many_peers", f"{who} is not used, because the table is full"
+
+
+def _identities(status: Status, config: Config) -> Found:
+    identities = status["identities"]
+    for address in sorted({item["address"] for item in identities}):
+        if interfaces.is_private(address):
+            yield "private_address", f"the advertised address {address} is not public"
+    if len(identities) == 1 and not any(row["state"] == "up" for row in status["federation"]):
+        yield "single_identity", "clients need two identities to discover their NAT type"
+    for item in identities:
+        if identity.was_replaced(config.state_dir, item["name"], item["peerId"]):
+            yield "restart_pending", f"{item['name']}.key is no longer the key in use"

@@ -1,0 +1,143 @@
+"""Several servers with one list of peers. Names resolve through a private /etc/hosts."""
+
+import itertools
+import os
+
+import pytest
+
+from srpnode.config import load as configuration
+from srpnode.config.schema import Peer
+from srpnode.daemon import control
+from srpnode.daemon.federation import Plan, Survey
+from tests.interop.waiting import eventually
+
+NUMBERS = itertools.count(1)
+ALL = '[[peer]]\naddress = "nodes.test"'
+A, B, OWN = "a" * 64, "b" * 64, "0" * 64
+
+
+class Servers:
+    """Nodes on the default ports of their own loopback addresses."""
+
+    def __init__(self, make_node, folder):
+        self.nodes = [make_node() for _ in range(3)]
+        for node in self.nodes:
+            node.address = f"127.33.{os.getpid() % 250}.{next(NUMBERS)}"
+        self.hosts = folder / "hosts"
+        (folder / "nsswitch.conf").write_text("hosts: files\n")
+        mounts = "".join(f"mount --bind {folder}/{n} /etc/{n};" for n in ("hosts", "nsswitch.conf"))
+        self._through = ["unshare", "--mount", "sh", "-ec", f'{mounts} exec "$@"', "sh"]
+        self.name(*self.nodes)
+
+    def name(self, *nodes):
+        self.hosts.write_text("".join(f"{node.address} nodes.test\n" for node in nodes))
+
+    def write(self, node, peers):
+        node.file.write_text(
+            f'state_dir = "{node.directory}/state"\ncontrol.socket = "{node.directory}/socket"\n'
+            f'metrics.listen = ""\nkeep_alive = 1\n{peers}\n'
+            + 2
+            * f'[[listen]]\naddress = "{node.address}"\n'
+        )
+
+    def start(self, node, peers=ALL):
+        self.write(node, peers)
+        node.start(through=self._through, environment={"RESOLV_MULTI": "on"})
+
+
+@pytest.fixture
+def servers(make_node, tmp_path):
+    if os.geteuid() != 0:
+        pytest.skip("a private /etc/hosts needs root")
+    return Servers(make_node, tmp_path)
+
+
+def ask(node, command):
+    return control.ask(configuration.load(str(node.file)).config, command)
+
+
+def wait_federated(node, *others):
+    """Waits until the node's cores have validated exactly the identities of the others."""
+    wanted = {entry["peerId"] for each in (node, *others) for entry in ask(each, "info")}
+
+    def is_federated():
+        rows = [row for row in ask(node, "peers") if row["indexed"]]
+        return {row["validated"] and row["peerId"] for row in rows} == wanted
+
+    eventually(is_federated, "federation", nap_s=0.2)
+
+
+def peer_conditions(node):
+    return {c["name"] for c in ask(node, "status")["conditions"] if c["name"].startswith("peer")}
+
+
+def pins(*nodes):
+    block = '[[peer]]\naddress = "{address}"\nport = {port}\npeer_id = "{peerId}"\n'
+    return "".join(block.format_map(entry) for node in nodes for entry in node.ask("info"))
+
+
+def test_peers_follow_dns_and_reloads(servers):
+    one, two, three = servers.nodes
+    servers.name(one, two)
+    for node in servers.nodes:
+        servers.start(node)
+    wait_federated(one, two)
+    servers.name(one, three)
+    wait_federated(one, three)
+    eventually(lambda: not peer_conditions(one), "no conditions")
+
+    servers.name()  # a DNS outage keeps the last addresses
+    servers.write(one, f'peer = ["nodes.test", "{two.address}"]')
+    assert ask(one, "reload") == {"applied": ["peer"], "restart": []}
+    wait_federated(one, two, three)
+    servers.write(one, "")
+    ask(one, "reload")
+    wait_federated(one)
+
+
+def test_a_new_key_is_followed_unless_the_old_one_is_pinned(servers):
+    pinned, unpinned, changing = servers.nodes
+    servers.start(changing)
+    servers.start(unpinned)
+    servers.write(pinned, "")
+    servers.start(pinned, pins(pinned, changing))
+    wait_federated(pinned, changing)
+    wait_federated(unpinned, pinned, changing)
+
+    changing.end()
+    eventually(lambda: peer_conditions(pinned) == {"peer_silent"}, "silence", nap_s=0.2)
+    (changing.directory / "state/a.key").unlink()
+    servers.start(changing)
+    wait_federated(unpinned, pinned, changing)
+    eventually(lambda: peer_conditions(pinned) == {"peer_wrong_id"}, "wrong ID", nap_s=0.2)
+    trusted = {row["peerId"] for row in ask(pinned, "peers") if row["indexed"]}
+    assert ask(changing, "info")[0]["peerId"] not in trusted
+
+
+@pytest.mark.parametrize(
+    ("peers", "ids", "expected"),
+    [
+        pytest.param([Peer("dual", 1)], {"::2": A, "10.0.0.2": A}, [("found", A)], id="dual stack"),
+        pytest.param([Peer("dual", 1)], {"::2": A}, [("found", A)], id="no IPv4 route"),
+        pytest.param([Peer("unknown")], {}, [("unresolved", "")], id="unknown name"),
+        pytest.param([Peer("10.0.0.1", 1)], {}, [("self", "")], id="no hairpinning"),
+        pytest.param([Peer("10.0.0.1", 1, A)], {}, [("wrong_id", "")], id="stale pin of self"),
+        pytest.param([Peer("::2", 1, A[:16])], {"::2": A}, [("found", A)], id="short pin"),
+        pytest.param(
+            [Peer("::3", 1), Peer("::2", 1, A)], {"::3": A}, [("silent", A)], id="pin wins"
+        ),
+        pytest.param(
+            [Peer("::2", 1), Peer("::3", 1)],
+            {"::2": A, "::3": B},
+            [("found", A), ("excess", "")],
+            id="full table",
+        ),
+    ],
+)
+def test_entries_expand_to_distinct_identities(peers, ids, expected):
+    survey = Survey()
+    survey.addresses = {"dual": ["10.0.0.2", "::2"]}
+    survey.ids = {(address, 1): peer_id for address, peer_id in ids.items()}
+    survey.responding = set(survey.ids)
+    remotes = survey.remotes(Plan(peers, {OWN}, {("10.0.0.1", 1)}, capacity=1))
+    assert [(remote.state, remote.peer_id) for remote in remotes] == expected

@@ -1,0 +1,75 @@
+"""Every view of a node's health shows the same conditions."""
+
+import json
+import re
+
+from tests.daemon.command import srpnode
+from tests.interop.waiting import eventually
+
+
+def active(node):
+    return set(re.findall(r"^(\w+): ", node.http("/readyz")[1], re.M)) - {"private_address"}
+
+
+def findings(node, *words):
+    done = srpnode("doctor", "--json", "-c", str(node.file), *words)
+    return {finding["check"]: finding["state"] for finding in json.loads(done.stdout)}
+
+
+def test_an_exhausted_quota_shows_everywhere_but_in_liveness(node):
+    node.write("[limits]", "volume_bytes_per_month = 1", 'volume_action = "refuse"')
+    node.ask("reload")
+    node.wait_for("health: quota_exhausted")
+    assert (node.http("/healthz")[0], node.http("/readyz")[0]) == (200, 503)
+    assert active(node) == {"quota_exhausted"}
+    assert "quota_exhausted" in node.http("/")[1]
+    assert 'condition="quota_exhausted",severity="critical"} 1' in node.http("/metrics")[1]
+    assert "monthly quota" in srpnode("status", "-c", str(node.file)).stdout
+    assert findings(node)["quota_exhausted"] == "bad"
+
+    node.write("[limits]", "volume_bytes_per_month = 1")
+    node.ask("reload")
+    assert (node.http("/readyz")[0], active(node)) == (200, {"quota_low"})
+
+
+def test_a_warning_fails_only_the_strict_check(node):
+    assert (node.http("/readyz")[0], node.http("/readyz?strict")[0]) == (200, 503)
+    node.write(top='advertise = "203.0.113.9"')
+    node.ask("reload")
+    assert node.http("/readyz?strict") == (200, "ready\n")
+
+
+def test_changes_that_are_not_in_effect_are_reported(node):
+    node.write(top="keep_alive = 5")
+    node.ask("reload")
+    assert active(node) == {"restart_pending"}
+    node.write(top="keep_alive = 0")
+    control_file = node.directory / "valid.toml"
+    control_file.write_text(f'control.socket = "{node.directory}/control.sock"')
+    srpnode("reload", "-c", str(control_file))
+    assert active(node) == {"restart_pending", "reload_failed"}
+    node.write()
+    node.ask("reload")
+    assert active(node) == set()
+    (node.directory / "state/a.key").write_bytes((node.directory / "state/b.key").read_bytes())
+    assert active(node) == {"restart_pending"}
+
+
+def test_a_single_identity_and_a_dead_gateway_are_reported(make_node):
+    node = make_node()
+    node.write("[web]", f'status_file = "{node.directory}/web.json"')
+    node.file.write_text(re.sub(r"\[\[listen\]\][^\[]*", "", node.file.read_text(), count=1))
+    node.start()
+    assert active(node) == {"single_identity"}
+    (node.directory / "web.json").write_text('{"time": 0}')
+    eventually(lambda: active(node) == {"single_identity", "gateway_down"}, "gateway_down")
+
+
+def test_doctor_does_not_take_the_node_for_an_outside_observer(node):
+    found = findings(node, "--via", f"127.0.0.1:{node.ports[0]},127.0.0.1:{node.ports[1]}")
+    assert {state for check, state in found.items() if "reachable" in check} == {"warning"}
+
+
+def test_an_idle_node_drops_nothing(node):
+    eventually(lambda: 'srpnode_indexed_peers{identity="b"} 1' in node.http("/metrics")[1], "link")
+    assert re.findall(r"srpnode_packets_dropped_total\S+ [1-9]", node.http("/metrics")[1]) == []
