@@ -69,6 +69,30 @@ def _health(figures: Figures) -> Iterator[RenderableType]:
         yield table("server", "address", "peer", "state", rows=rows)
 
 
+def applications(identities: list[Figures]) -> Iterator[RenderableType]:
+    """Usage by application and identity, if the node has named any."""
+
+    def used(value: int, limit: int, unit: str = "") -> str:
+        return amount(value, unit) + (f" of {amount(limit, unit)}" if limit else "")
+
+    rows = [
+        (
+            name,
+            identity["name"],
+            used(usage["peers"], usage["max_peers"]),
+            used(usage["cache_bytes"], usage["cache_max_bytes"], "B"),
+            amount(usage["in_bytes"], "B"),
+            amount(usage["out_bytes"], "B"),
+            amount(usage["dropped"]),
+        )
+        for identity in identities
+        for name, usage in identity.get("applications", {}).items()
+    ]
+    if rows:
+        yield ""
+        yield table("application", "at", ">peers", ">cache", ">in", ">out", ">dropped", rows=rows)
+
+
 def _identity(identity: Figures) -> Iterator[RenderableType]:
     gauges, udp, counters = identity["gauges"], identity["udp"], identity["counters"]
     nat = NAT_NAMES.get(identity["natType"], "unknown")
@@ -118,6 +142,7 @@ def _gateway(web: Figures) -> Iterator[RenderableType]:
 def status(figures: Figures) -> Group:
     """The text of `srpnode status`."""
     parts = [part for identity in figures["identities"] for part in _identity(identity)]
+    parts += applications(figures["identities"])
     return Group(
         headline(figures),
         *_health(figures),

@@ -84,6 +84,7 @@ def frame(figures: Figures, overview: Figures, history: History) -> Group:
         _charts(history),
         "",
         table("identity", "address", ">peers", ">connected", "cache", rows=identities),
+        *answers.applications(figures["identities"]),
         "",
         Columns(lists, padding=(1, 4)),
     )

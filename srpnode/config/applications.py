@@ -1,8 +1,11 @@
 """Checks [[application]], and derives cluster IDs and access rules from it."""
 
+import dataclasses
 import hashlib
+import re
 
-from srpnode.config.schema import Application
+from srpnode.config.schema import Access, Application, Config
+from srpnode.config.validate import Validator
 
 OTHER = "other"
 APPLICATIONS_MAX = 63  # cext/applications.h
@@ -14,3 +17,55 @@ def cluster_id(application: Application) -> str:
     """Returns the ID in hexadecimal, derived as by Encryption.create_cluster_id()."""
     text = application.cluster or application.name
     return application.cluster_id or hashlib.sha256(text.encode()).hexdigest()
+
+
+def effective_access(config: Config) -> Access:
+    """Returns [access], in which only_applications has become a list of allowed clusters."""
+    if not config.access.only_applications:
+        return config.access
+    return dataclasses.replace(config.access, allow_clusters=[*map(cluster_id, config.application)])
+
+
+def cache_bytes_needed(config: Config) -> int:
+    return sum(application.cache_bytes for application in config.application) + CACHE_BYTES_MIN
+
+
+def check(validator: Validator, config: Config) -> None:
+    """Reports entries that conflict with each other, with [cache] or with [access]."""
+    if len(config.application) > APPLICATIONS_MAX:
+        validator.report(("application", APPLICATIONS_MAX), f"more than {APPLICATIONS_MAX}")
+        return
+    for position, application in enumerate(config.application):
+        if application.name:  # else that has been reported
+            _check_entry(validator, config, position)
+    if (needed := cache_bytes_needed(config)) > config.cache.max_bytes:
+        last = max(i for i, application in enumerate(config.application) if application.cache_bytes)
+        reason = f"the reservations do not fit; raise cache.max_bytes to at least {needed}"
+        validator.report(("application", last, "cache_bytes"), reason)
+    if config.access.only_applications:
+        where = "access", "only_applications"
+        if not config.application:
+            validator.report(where, "no cluster would be served; add an [[application]]")
+        if config.access.allow_clusters:
+            validator.report(where, "replaces allow_clusters; list those as [[application]]")
+
+
+def _check_entry(validator: Validator, config: Config, position: int) -> None:
+    def refuse(is_wrong: object, key: str, reason: str) -> None:
+        if is_wrong:
+            validator.report(("application", position, key), reason)
+
+    entry, earlier = config.application[position], config.application[:position]
+    refuse(entry.name == OTHER, "name", f"{OTHER} stands for all unnamed clusters; choose another")
+    refuse(entry.cluster and entry.cluster_id, "cluster_id", "give either cluster or cluster_id")
+    for key, least in LEAST.items():
+        refuse(0 < getattr(entry, key) < least, key, f"must be 0, or at least {least}")
+    for number, other in enumerate(earlier, 1):
+        is_same = other.name == entry.name or cluster_id(other) == cluster_id(entry)
+        refuse(is_same, "name", f"same name or cluster as [[application]] number {number}")
+    allowed, denied = config.access.allow_clusters, config.access.deny_clusters
+    is_refused = cluster_id(entry) in denied or (allowed and cluster_id(entry) not in allowed)
+    refuse(is_refused, "name", "[access] refuses its cluster; allow it, or remove this entry")
+    if re.fullmatch("[0-9A-Fa-f]{64}", entry.cluster):
+        reason = "looks like an ID, but is hashed as text; use cluster_id for an ID"
+        validator.warn(("application", position, "cluster"), reason)

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from srpnode import parse
-from srpnode.config import compat, schema
+from srpnode.config import applications, compat, schema
 from srpnode.config.document import Document
 from srpnode.config.keys import Entry, entries
 from srpnode.config.schema import Access, Config, Listen, Peer
@@ -53,6 +53,7 @@ def load(path: str | None) -> Loaded:
     _check_listen(validator, config.listen)
     _check_peers(validator, config.peer)
     _check_access(validator, config.access)
+    applications.check(validator, config)
     validator.finish()
     _warn(validator, config)
     return Loaded(config, tuple(document.files), (*warnings, *validator.warnings))
@@ -209,6 +210,9 @@ def take_over(running: Config, new: Config) -> tuple[list[str], list[str]]:
     if running.peer != new.peer:
         running.peer = new.peer
         taken.append("peer")
+    if running.application != new.application:
+        running.application = new.application
+        taken.append("application")
     old = {name: table for name, table, _ in _all_keys(running)}
     for name, source, entry in _all_keys(new):
         table = old.pop(name, None)

@@ -80,7 +80,7 @@ class Application:
     """Name in status and metrics. Letters, digits, - and _."""
     cluster: str = key("", derived="the name", example='"srpnode chat"')
     """The text from which clients derive the cluster ID."""
-    cluster_id: str = key("", derived="SHA-256 of cluster", form="id", example='""')
+    cluster_id: str = key("", derived="SHA-256 of cluster", form="optional_id", example='""')
     """The cluster ID as 64 hexadecimal digits, instead of cluster."""
     peers: int = rate(0, 1_000_000)
     """Peers that may join the cluster."""
@@ -186,6 +186,8 @@ class Limits:
 class Access:
     """Access control. An empty allow list allows everything; deny rules take precedence."""
 
+    only_applications: bool = key(False)
+    """Serve only the clusters listed as [[application]]."""
     allow_clusters: list[str] = field(default_factory=list, metadata=about(form="short_id"))
     """Serve only these cluster IDs."""
     deny_clusters: list[str] = field(default_factory=list, metadata=about(form="short_id"))
@@ -270,6 +272,7 @@ class Config:
     """Interval between keep-alive pings. A peer silent for four intervals is removed."""
     listen: list[Listen] = field(default_factory=list)
     peer: list[Peer] = field(default_factory=list)
+    application: list[Application] = field(default_factory=list)
     cache: Cache = field(default_factory=Cache)
     limits: Limits = field(default_factory=Limits)
     access: Access = field(default_factory=Access)

@@ -153,6 +153,7 @@ FORMS: dict[str, tuple[Callable[[str], str | None], str]] = {
         lambda text: _matching(ID_PATTERN, text.strip().lower()),
         "64 hexadecimal digits, or the first 16",
     ),
+    "optional_id": (lambda text: text and parse.hex_id(text), "64 hexadecimal digits"),
     "ipv4": (_own_address, "an IPv4 address or a host name"),
     "advertise": (_advertised, "auto or an IPv4 address or a host name"),
     "address6": (_bound6, "auto, empty or an IPv6 address"),

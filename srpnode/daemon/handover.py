@@ -60,10 +60,13 @@ def read_cache(core: Node, file: BinaryIO) -> tuple[int, str]:
 class Handover:
     """The caches that the previous process left, and those that this one leaves."""
 
-    def __init__(self, descriptors: Iterable[int], log: Journal) -> None:
+    def __init__(self, log: Journal) -> None:
         self._log = log
         self._inherited: dict[str, int] = {}
         self._restored: set[str] = set()
+
+    def inherit(self, descriptors: Iterable[int]) -> None:
+        """Picks the caches from the descriptors that systemd has passed in."""
         for fd in descriptors:
             with contextlib.suppress(OSError):
                 if found := re.match(r"/memfd:cache-(\S+)", os.readlink(f"/proc/self/fd/{fd}")):

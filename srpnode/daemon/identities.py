@@ -5,14 +5,17 @@ from collections import Counter
 from collections.abc import Iterator
 from typing import Any
 
+from srpnode.config.applications import cache_bytes_needed
 from srpnode.config.schema import Access, Config
 from srpnode.daemon import gateway, journal
 from srpnode.daemon.federation import Endpoint, Federation
+from srpnode.daemon.handover import Handover
 from srpnode.daemon.identity import Identity
 from srpnode.daemon.interfaces import Snapshot
 from srpnode.daemon.journal import Journal
 from srpnode.daemon.policy import Policy
 from srpnode.daemon.worker import Start, Worker
+from srpnode.errors import OperatorError
 from srpnode.net.sockets import Inherited
 
 CHECK_TIMEOUT_S = 2.0
@@ -27,6 +30,7 @@ class Identities:
         self.config = config
         self.workers: list[Worker] = []
         self._federation: Federation | None = None
+        self.handover = Handover(log)
         self._policy = policy
         self._log = log
 
@@ -37,6 +41,7 @@ class Identities:
         start = Start(self.config, keys, addresses, inherited, policy)
         for position in range(len(keys)):
             self.workers.append(Worker(start, position))
+        self.handover.restore({worker.name: worker.node for worker in self.workers})
         self.use_filter()
         for worker in self.workers:
             worker.start()
@@ -81,18 +86,28 @@ class Identities:
             yield {**where, "peerId": remote.reported_id or remote.peer_id, "state": state}
 
     def close(self) -> None:
-        """Ends all loops."""
+        """Ends all loops, and hands their caches to the next process."""
         if self._federation:
             self._federation.stop()
         deadline = time.monotonic() + STOP_S
         for worker in self.workers:
             worker.stop(max(deadline - time.monotonic(), 0.05))
+        for worker in self.workers:
+            if worker.loop.alive():
+                text = f"{worker.name}: the loop did not stop, so its cached packets are lost"
+                self._log.write(journal.STATE, text)
+            else:
+                self.handover.save(worker.name, worker.node)
 
     def apply_policy(self, config: Config) -> None:
         """Gives all cores the present limits and rules. Raises OperatorError."""
+        if cache_bytes_needed(config) > config.cache.max_bytes:
+            problem = "the reservations need the new cache.max_bytes; restart instead of reloading"
+            raise OperatorError(f"application.cache_bytes: {problem}")
         policy = self._policy.effective(config)
         for worker in self.workers:
             worker.apply(policy)
+            worker.set_applications(config.application)
         self._tell_gateway(policy[1])
 
     def _tell_gateway(self, access: Access) -> None:

@@ -39,6 +39,17 @@ RULES = (
     ("gauges.sync_jobs", "sync_jobs", "", "Peers that are being brought up to date."),
     ("gauges.unvalidated_", "unvalidated_per_second", "", "Limit of answers; 0 is none."),
 )
+# Key in an application's usage, its metric, help.
+APPLICATION_RULES = (
+    ("peers", "peers", "Peers that have joined the application's cluster."),
+    ("max_peers", "max_peers", "Peer limit of the application; 0 is unlimited."),
+    ("cache_packets", "cache_packets", "Cached packets of the application."),
+    ("cache_bytes", "cache_bytes", "Size of the application's cached packets."),
+    ("cache_max_bytes", "cache_max_bytes", "Cache reserved for the application; 0 if none."),
+    ("in_bytes", "received_bytes_total", "UDP payload received for the application."),
+    ("out_bytes", "sent_bytes_total", "UDP payload sent for the application."),
+    ("dropped", "dropped_total", "Packets dropped at the application's peer or bandwidth limit."),
+)
 
 Sample = tuple[str, float]  # labels and value
 
@@ -66,6 +77,7 @@ def _lines(status: dict[str, Any]) -> Iterator[str]:
     for _, name, _, text in RULES:
         if name and name in found:
             yield from _metric("srpnode_" + name, text, found[name])
+    yield from _applications(status["identities"])
     yield from _handling_times(status["identities"])
     yield from _conditions({item["name"] for item in status["conditions"]})
     if status["web"]:
@@ -80,6 +92,17 @@ def _conditions(active: set[str]) -> Iterator[str]:
         for name, (severity, _) in health.KINDS.items()
     ]
     yield from _metric("srpnode_condition", "1 while a health condition is active.", samples)
+
+
+def _applications(identities: list[dict[str, Any]]) -> Iterator[str]:
+    for key, name, text in APPLICATION_RULES:
+        samples = [
+            (f'{{identity="{identity["name"]}",application="{application}"}}', usage[key])
+            for identity in identities
+            for application, usage in identity["applications"].items()
+        ]
+        if samples:
+            yield from _metric(f"srpnode_application_{name}", text, samples)
 
 
 def _gateway(web: dict[str, Any]) -> Iterator[str]:

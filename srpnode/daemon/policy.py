@@ -3,6 +3,7 @@
 import copy
 from ipaddress import IPv4Network, IPv6Network, ip_network
 
+from srpnode.config.applications import effective_access
 from srpnode.config.schema import Access, Config, Limits
 from srpnode.daemon.blocks import Blocks
 from srpnode.daemon.journal import Journal
@@ -30,7 +31,7 @@ class Policy:
 
         Raises OperatorError when configuration and blocks together do not fit.
         """
-        limits, access = copy.copy(config.limits), self.blocks.merged(config.access)
+        limits, access = copy.copy(config.limits), self.blocks.merged(effective_access(config))
         if self.volume.exceeded and config.limits.volume_action == "throttle":
             wanted = config.limits.bandwidth_out_bytes_per_second or THROTTLED_BYTES_PER_SECOND
             limits.bandwidth_out_bytes_per_second = min(wanted, THROTTLED_BYTES_PER_SECOND)

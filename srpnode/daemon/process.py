@@ -82,7 +82,9 @@ class Daemon:
         own = {key.peer_id.hex() for key in keys}
         self._known = [KnownPeers(config.state_dir, key.name, own, log) for key in keys]
         stack.callback(self._save_peers)
-        kept = Inherited(service.stored())
+        stored = service.stored()
+        self._identities.handover.inherit(stored)
+        kept = Inherited(stored)
         wanted = {
             (address, port)
             for at in config.listen

@@ -10,11 +10,12 @@ from dataclasses import dataclass
 from typing import Any
 
 from srpnode.config.keys import entries
-from srpnode.config.schema import Access, Config, Limits
+from srpnode.config.schema import Access, Application, Config, Limits
 from srpnode.core import node
 from srpnode.core.node import Node
 from srpnode.daemon import federation, info
 from srpnode.daemon import systemd as service
+from srpnode.daemon.applications import pack_settings, unpack_usage, usage_bytes
 from srpnode.daemon.identity import Identity
 from srpnode.daemon.interfaces import Snapshot, bound_ipv6
 from srpnode.daemon.kernel_filter import Counts, KernelFilter
@@ -25,6 +26,7 @@ from srpnode.net.driver import Driver
 from srpnode.net.sockets import Inherited, open_twins
 
 COMMAND_TIMEOUT_S = 1.0
+CACHE_WALK_S = 10.0
 EVENT_BYTES = 65_536  # of events taken at once
 RETRY_S = 5.0  # between pings to configured peers, until one has told us our address
 NAT_UNKNOWN = 0
@@ -69,6 +71,8 @@ class Worker:
         except MemoryError:
             problem = "not enough memory for its tables; lower [limits] or [cache]"
             raise OperatorError(f"listen {self.name}: {problem}") from None
+        self._applications = start.config.application
+        self.node.run_command(node.APPLICATIONS, bytearray(pack_settings(self._applications)))
         self.filter = KernelFilter(main, probe, *self._twins)
         self.loop = Driver(self.node, main, probe, ipv6=self._twins)
         for sock in (main, probe, *self._twins):
@@ -159,6 +163,12 @@ class Worker:
         is_recent = time.monotonic() - since_s < max(4 * self._keep_alive_s, RETRY_S)
         return state if is_recent else "silent"
 
+    def set_applications(self, applications: list[Application]) -> None:
+        """Applies [[application]]; a change visits every cached packet. Raises OperatorError."""
+        if applications != self._applications:
+            self._ask(node.APPLICATIONS, pack_settings(applications), timeout_s=CACHE_WALK_S)
+            self._applications = applications
+
     def views(self) -> dict[str, str]:
         """Our address as configured peers see it, by peerId."""
         oldest_s = time.monotonic() - 4 * self._keep_alive_s
@@ -248,25 +258,32 @@ class Worker:
     def status(self) -> dict[str, Any]:
         """Everything counted so far. A loop that does not answer still shows its counters."""
         gauges: dict[str, Any] = {}
+        usage = {}
         with contextlib.suppress(OperatorError):
             gauges = node.unpack_gauges(self._ask(node.GAUGES, size=node.GAUGES_BYTES)[1])
             gauges["cache_max_bytes"] = self._cache_max_bytes
+            if self._applications:
+                _, rows = self._ask(node.USAGE, size=usage_bytes(self._applications))
+                usage = unpack_usage(self._applications, rows)
         return {
             **self.entry(),
             "natType": self.nat_type,
             "summary": gauges.pop("summary", ""),
             "counters": self.node.counters(),
             "gauges": gauges,
+            "applications": usage,
             "udp": self.loop.counters(),
             "handling_us": self.loop.handling_times(),
             "features": self.loop.features(),
             "filter": self.filter.state,
         }
 
-    def _ask(self, kind: int, data: bytes = b"", size: int = 0) -> tuple[int, bytes]:
+    def _ask(
+        self, kind: int, data: bytes = b"", size: int = 0, timeout_s: float = COMMAND_TIMEOUT_S
+    ) -> tuple[int, bytes]:
         """The result and answer of a command to the core. Raises OperatorError."""
         try:
-            result, answer = self.loop.command(kind, data, size, COMMAND_TIMEOUT_S)
+            result, answer = self.loop.command(kind, data, size, timeout_s)
         except (TimeoutError, RuntimeError, BlockingIOError) as error:
             raise OperatorError(f"{self.name}: the loop does not answer: {error}") from None
         if result < 0:

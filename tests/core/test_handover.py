@@ -101,7 +101,9 @@ def test_unusable_data_is_discarded_with_one_log_line(name, data, reason, monkey
     monkeypatch.delenv("NOTIFY_SOCKET", raising=False)
     fd, log, host = os.memfd_create(f"cache-{name}"), io.StringIO(), Host()
     os.write(fd, data)
-    Handover([fd], Journal(stream=log)).restore({"a": host.node})
+    handover = Handover(Journal(stream=log))
+    handover.inherit([fd])
+    handover.restore({"a": host.node})
     (line,) = log.getvalue().splitlines()
     assert " warning " in line
     assert reason in line
