@@ -1,15 +1,20 @@
 """Several servers with one list of peers. Names resolve through a private /etc/hosts."""
 
+import asyncio
+import contextlib
 import itertools
 import os
+import signal
 
 import pytest
 
+from srpnode import Encryption, network
 from srpnode.config import load as configuration
 from srpnode.config.schema import Peer
 from srpnode.daemon import control
 from srpnode.daemon.federation import Plan, Survey
-from tests.interop.waiting import eventually
+from tests.compat import release
+from tests.interop.waiting import DEADLINE_S, eventually
 
 NUMBERS = itertools.count(1)
 ALL = '[[peer]]\naddress = "nodes.test"'
@@ -112,6 +117,56 @@ def test_a_new_key_is_followed_unless_the_old_one_is_pinned(servers):
     eventually(lambda: peer_conditions(pinned) == {"peer_wrong_id"}, "wrong ID", nap_s=0.2)
     trusted = {row["peerId"] for row in ask(pinned, "peers") if row["indexed"]}
     assert ask(changing, "info")[0]["peerId"] not in trusted
+
+
+def test_a_rolling_upgrade_and_a_crash_lose_no_flushed_event(servers):
+    """Each publisher uses one server and is gone before it stops, so only servers have events."""
+    release.require()
+    nodes, sent = servers.nodes, set()
+    for node in nodes:
+        servers.write(node, "")
+    entries = {node: pins(node) for node in nodes}
+    for node in nodes:
+        node.command = lambda *words: [*release.SRPNODE, *words]
+        servers.start(node, "".join(entries[other] for other in nodes if other is not node))
+        del node.command
+
+    @contextlib.asynccontextmanager
+    async def room_at(node):
+        options = {"cluster_id": Encryption.create_cluster_id("app"), "peers": ask(node, "info")}
+        async with asyncio.timeout(DEADLINE_S), await network(**options, keep_alive_s=1) as net:
+            yield await net.subcluster(Encryption.create_shared_key("room"))
+
+    async def publish(node):
+        async with room_at(node) as room:
+            for number in range(len(sent), len(sent) + 5):
+                sent.add(str(number))
+                await room.emit("event", str(number))
+            await room.flush()
+
+    async def collect(node):
+        async with room_at(node) as room:
+            events = room.events("event")
+            return {(await anext(events)).decode() for _ in sent}
+
+    def summaries():
+        return {at["summary"] for node in nodes for at in ask(node, "status")["identities"]}
+
+    def wait_synchronised():
+        for node in nodes:
+            wait_federated(node, *nodes)
+        eventually(lambda: len(summaries()) == 1, "equal caches", nap_s=0.2)
+
+    for node in nodes:
+        asyncio.run(publish(node))
+        wait_synchronised()
+        node.end()
+        servers.start(node)
+    wait_synchronised()
+    asyncio.run(publish(nodes[0]))
+    nodes[0].end(signal.SIGKILL)
+    servers.start(nodes[0])
+    assert [asyncio.run(collect(node)) for node in nodes] == [sent] * 3
 
 
 @pytest.mark.parametrize(
