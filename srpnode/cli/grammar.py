@@ -106,11 +106,9 @@ TICKET_HOST = (
 )
 TICKET_GUEST = (
     option("ticket TICKET", "as the other machine printed it, or @FILE to read it from a file"),
-    option(
-        "--timeout SECONDS", "how long to wait for the other machine (default: 30)", seconds, 30
-    ),
+    option("--timeout TIME", "how long to wait for the other machine (default: 30s)", seconds, 30),
 )
-SEND_TIMEOUT = "how long to wait for a receiver (default: no limit, but 600 after a failed attempt)"
+SEND_TIMEOUT = "how long to wait for a receiver (default: no limit, but 10m after a failed attempt)"
 LISTEN = "accept TCP connections on PORT of 127.0.0.1, or on ADDRESS:PORT"
 SCENARIO = f"a TOML file, or one of {', '.join(sorted(SHIPPED))}"
 
@@ -193,7 +191,7 @@ COMMANDS: dict[str, tuple[str, tuple[Option, ...]]] = {
         (
             option("path PATH", "the file or folder", Path),
             *TICKET_HOST,
-            option("--timeout SECONDS", SEND_TIMEOUT, seconds),
+            option("--timeout TIME", SEND_TIMEOUT, seconds),
         ),
     ),
     "receive": (

@@ -51,7 +51,7 @@ class Core:
             self._notify_fd = os.eventfd(0, os.EFD_NONBLOCK | os.EFD_CLOEXEC)
             stack.callback(os.close, self._notify_fd)
             try:
-                main = stack.enter_context(open_udp(options["address"], options["port"]))
+                main = stack.enter_context(open_udp(options["address"], int(options["port"])))
                 probe = stack.enter_context(open_udp(options["address"], 0))
             except OperatorError as error:
                 raise NetworkError(str(error)) from None
@@ -212,18 +212,18 @@ def _make_node(
             nat_type=0,
             port=ports[0],
             probe_port=ports[1],
-            keep_alive=options["keep_alive_s"],
+            keep_alive=float(options["keep_alive_s"]),
             mono_us=now_ns() // 1000,
             wall_ms=time.time_ns() // 1_000_000,
             indexed_peers=known,
-            peers=options["max_peers"],
+            peers=int(options["max_peers"]),
             gate_entries=65536,
             networks=8192,
             parked=64,
             return_routes=4096,
             sync_jobs=64,
             queue_datagrams=8192,
-            cache_max_bytes=options["cache_bytes"],
+            cache_max_bytes=int(options["cache_bytes"]),
             for_program=True,
             event_bytes=EVENT_BYTES,
             subclusters=32,

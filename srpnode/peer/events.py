@@ -13,6 +13,7 @@ from hashlib import sha256
 from typing import TYPE_CHECKING, Any, Self, TypeVar, overload
 from weakref import WeakSet
 
+from srpnode import parse
 from srpnode.peer.errors import ClosedError, SilentError, Undelivered
 
 if TYPE_CHECKING:
@@ -117,8 +118,9 @@ class Emitter:
         self._iterators.setdefault(event, WeakSet()).add(waiting)
         return waiting
 
-    async def once(self, event: str, timeout_s: float | None = 60.0) -> Any:
+    async def once(self, event: str, timeout_s: float | str | None = 60.0) -> Any:
         """The next event of that name. Raises SilentError, ClosedError."""
+        timeout_s = parse.seconds(timeout_s, "timeout_s")
         try:
             async with asyncio.timeout(timeout_s):
                 async for value in self.events(event):

@@ -139,7 +139,7 @@ def unreachable(silent: Iterable[Entry], timeout_s: float) -> UnreachableError:
 
 
 async def find_peers(
-    places: Iterable[str | tuple[str, int]], timeout_s: float = 5.0
+    places: Iterable[str | tuple[str, int]], timeout_s: float | str = 5.0
 ) -> list[dict[str, Any]]:
     """Pings all places. Returns {"address", "port", "peerId"} for each peer that answers.
 
@@ -147,6 +147,7 @@ async def find_peers(
     not HOST[:PORT], and UnreachableError if fewer than two peers answer. One answer is enough for a
     single place. network() needs no such list: given names, it keeps looking them up.
     """
+    timeout_s = parse.seconds(timeout_s, "timeout_s")
     entries = read_entries(places)
     if not entries:
         raise NoPeersError("no peers given: name at least two, HOST:PORT each")

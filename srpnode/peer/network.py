@@ -126,9 +126,9 @@ class Network(Emitter):
         self._bootstrap = Bootstrap(options["peers"])
         nodes = len(self._bootstrap.entries)
         per_minute = options["publish_per_minute"]
-        self._pace = Pace(PUBLISH_PER_MINUTE * nodes if per_minute is None else per_minute)
-        self.keep_alive_s = options["keep_alive_s"]
-        self.max_peers = options["max_peers"]
+        self._pace = Pace(PUBLISH_PER_MINUTE * nodes if per_minute is None else int(per_minute))
+        self.keep_alive_s = float(options["keep_alive_s"])
+        self.max_peers = int(options["max_peers"])
         self.info: Info | None = None
         self.online = False
         self.subclusters: dict[bytes, Subcluster] = {}
@@ -181,8 +181,9 @@ class Network(Emitter):
             self._start()
         return self
 
-    async def ready(self, timeout_s: float | None = 30.0) -> Info:
+    async def ready(self, timeout_s: float | str | None = 30.0) -> Info:
         """Waits until we know our address and NAT type. Raises NotReadyError, ClosedError."""
+        timeout_s = parse.seconds(timeout_s, "timeout_s")
         try:
             async with asyncio.timeout(timeout_s):
                 await self._ready.wait()
@@ -222,11 +223,12 @@ class Network(Emitter):
         """Tests all paths and discovers the NAT type anew, as the peer does after any change."""
         self._connectivity.recover()
 
-    async def fetch(self, packet_id: bytes, timeout_s: float = 5.0) -> Answer:
+    async def fetch(self, packet_id: bytes, timeout_s: float | str = 5.0) -> Answer:
         """Asks the network for one packet (32 bytes), again every second.
 
         Raises UnreachableError if nobody has it.
         """
+        timeout_s = parse.seconds(timeout_s, "timeout_s")
         check_length(packet_id, 32, "packet_id")
         loop = asyncio.get_running_loop()
         started_s = loop.time()
@@ -525,7 +527,7 @@ async def network(**options: Unpack[Options]) -> Network:
     try:
         if not net._bootstrap.entries:
             raise NoPeersError("no peers given: name at least two, as `srpnode info --json` does")
-        await net._bootstrap.wait(net._options["timeout_s"])
+        await net._bootstrap.wait(float(net._options["timeout_s"]))
     except BaseException:
         await net.close(0)
         raise

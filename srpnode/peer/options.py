@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Required, TypedDict, cast
 
+from srpnode import parse
 from srpnode.peer.crypto import KeyPair
 
 
 class Options(TypedDict, total=False):
-    """The settings of a peer.
+    """The settings of a peer. Quantities may have a unit: "30s", "16MB", "10/s".
 
     cluster_id          32 bytes: the application; Encryption.create_cluster_id()
     peers               bootstrap nodes: "HOST", "HOST:PORT", or as `srpnode info --json` prints
@@ -33,13 +34,13 @@ class Options(TypedDict, total=False):
     signing_keys: KeyPair | None
     peer_id: str | None
     address: str
-    port: int
-    keep_alive_s: float
-    cache_bytes: int
-    max_peers: int
-    publish_per_minute: int | None
+    port: int | str
+    keep_alive_s: float | str
+    cache_bytes: int | str
+    max_peers: int | str
+    publish_per_minute: int | str | None
     privileged_ports: bool
-    timeout_s: float
+    timeout_s: float | str
     metered: bool
     local_addresses: bool
     state: str | os.PathLike[str] | None
@@ -61,13 +62,13 @@ DEFAULTS: dict[str, Any] = {
     "local_addresses": True,
     "state": None,
 }
-RANGES = {
-    "port": (0, 65535),
-    "keep_alive_s": (0.05, 3600),
-    "cache_bytes": (16_384, 64_000_000_000),
-    "max_peers": (1, 1_000_000),
-    "publish_per_minute": (0, 1_000_000_000),
-    "timeout_s": (0.001, 86_400),
+RANGES: dict[str, tuple[Callable[[str, str], float], float, float]] = {
+    "port": (parse.count, 0, 65535),
+    "keep_alive_s": (parse.seconds, 0.05, 3600),
+    "cache_bytes": (parse.size, 16_384, 64_000_000_000),
+    "max_peers": (parse.count, 1, 1_000_000),
+    "publish_per_minute": (lambda text, name: parse.rate(text, 60, name), 0, 1_000_000_000),
+    "timeout_s": (parse.seconds, 0.001, 86_400),
 }
 
 
@@ -76,7 +77,9 @@ def complete(options: Options) -> Options:
     settings = {**DEFAULTS, **options}
     if len(settings) != len(DEFAULTS) + 1:
         raise TypeError(f"options: cluster_id and {', '.join(DEFAULTS)}")
-    for name, (least, most) in RANGES.items():
+    for name, (read, least, most) in RANGES.items():
+        if isinstance(settings[name], str):
+            settings[name] = read(settings[name], name)
         value = settings[name]
         is_number = isinstance(value, int | float)
         if value != DEFAULTS[name] and not (is_number and least <= value <= most):

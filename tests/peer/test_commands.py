@@ -234,7 +234,7 @@ class TestBadInput:
         [
             (["publish", "e", "x", *WHERE], 2, "--via"),
             (["publish", "e", "x", "--via", "127.0.0.1:9"], 2, "--cluster"),
-            (["listen", *WHERE, "--via", "127.0.0.1"], 2, "HOST:PORT"),
+            (["listen", *WHERE, "--via", "127.0.0.1:"], 2, "HOST:PORT"),
             (["listen", *WHERE, "--via", "127.0.0.1:9", "--timeout", "0"], 2, "86400"),
             (
                 ["publish", "e", "x", *WHERE, "--via", "127.0.0.1:9", "--timeout", "0.5"],
