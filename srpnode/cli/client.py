@@ -73,7 +73,7 @@ async def opened(
     if not via:
         raise too_few
     peers = [{"address": host, "port": port} for host, port in via]
-    least_s, most_s = RANGES["timeout_s"]
+    _, least_s, most_s = RANGES["timeout_s"]
     more["timeout_s"] = min(max(clock.left_s(), least_s), most_s)
     async with await network(cluster_id=cluster_id, peers=peers, **more) as net:
         try:  # a single name may have several addresses
