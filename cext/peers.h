@@ -64,7 +64,7 @@ typedef struct srp_peer {
     srp_bucket sync_work; /* limits the ids that we hash for it */
     uint32_t cookie;      /* from its last pong */
     uint8_t sync_pauses;  /* offers of our summary since both summaries were equal */
-    uint8_t has_sessions; /* according to its last join (presence.pxd) */
+    uint8_t claim;        /* of its last own join; 0: none yet (presence.pxd) */
     uint8_t leaves;       /* subclusters that it has left: the next join is no duplicate */
     uint8_t retries;      /* repetitions of the unanswered ping */
 

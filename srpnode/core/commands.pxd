@@ -5,8 +5,8 @@ The driver runs them between two batches.
 from libc.stdint cimport int32_t, uint8_t, uint16_t, uint32_t, uint64_t
 
 from srpnode.core cimport admission, applications, bootstrap, cache_records, custody, events, ipv6
-from srpnode.core cimport membership, output, paths, presence, publish, query, srp, state, stream
-from srpnode.core cimport subscriptions, validation
+from srpnode.core cimport lan, membership, output, paths, presence, publish, query, srp, state
+from srpnode.core cimport stream, subscriptions, validation
 from srpnode.core.applications cimport Setting, Usage
 from srpnode.core.state cimport Interfaces, Limits, Packet, Rules, State
 
@@ -31,6 +31,7 @@ cdef enum:
     INTERFACES = 115            # Interfaces
     HAND_OVER = 120             # a publish whose receipt is wanted; it may be repeated
     DEPART = 121                # none: tells the bootstrap nodes that we stop
+    MEET = 122                  # lan.Neighbour
     APPLICATIONS = 140          # an applications.Setting for each
     USAGE = 141                 # an applications.Usage for each slot
     EXPORT_CACHE = 142          # see cache_records.pxd
@@ -187,6 +188,8 @@ cdef inline int32_t execute(State *s, uint32_t kind, void *data, uint32_t size) 
         return cache_records.export_records(s, <uint8_t *>data, size)
     elif kind == IMPORT_CACHE:
         return cache_records.import_records(s, <uint8_t *>data, size)
+    elif kind == MEET and size == sizeof(lan.Neighbour):
+        return lan.meet(s, <lan.Neighbour *>data)
     elif kind == DEPART:
         presence.send_leave(s, NULL, NULL)
     elif PUBLISH <= kind <= QUERY or kind == HAND_OVER:

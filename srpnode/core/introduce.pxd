@@ -170,7 +170,7 @@ cdef inline uint32_t enough_introductions(State *s, const Packet *join) noexcept
         return BY_PEERS
     if members <= most + 1:
         return most
-    if join.sender.has_sessions and members <= 2 * most + 1:
+    if join.sender.claim == presence.SESSIONS and members <= 2 * most + 1:
         return members - 1
     return max(most // 3, <uint32_t>1)
 

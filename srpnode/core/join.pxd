@@ -161,10 +161,11 @@ cdef inline void on_direct_join(State *s, Packet *packet) noexcept nogil:
     cdef Choice met
     cdef srp.Peer *p = packet.sender
     cdef Subscription *own = membership.subscription_of(s, packet)
-    cdef bint is_news = packet.subcluster != 0 \
+    cdef bint is_news = packet.subcluster != 0 and presence.shows_membership(packet) \
         and not membership.is_member(s, p, packet.subcluster)
     cdef bint joined_before = is_news and p.flags & srp.PEER_JOINED
-    membership.add_by_join(s, packet)
+    if presence.shows_membership(packet):
+        membership.add_by_join(s, packet)
     peers.connect_sender(s, packet)
     if is_news:
         sync.send_members_first(s, p, packet.cluster)

@@ -32,16 +32,26 @@ cdef inline void set_claim(output.Writer *w, uint8_t claim) noexcept nogil:
     cdef const char *claims = b"\x00\x01\x02\x03"
     output.set_field(w, srp.USR3, <const uint8_t *>claims + claim, 1)
 
+cdef inline bint is_own_join(const Packet *join) noexcept nogil:
+    """False for a reference peer's response to a rendezvous, which it sends for any subcluster."""
+    return not srp.has(&join.message, srp.RENDEZVOUS_REQUESTER_PEER_ID) \
+        or srp.has(&join.message, srp.RENDEZVOUS_PEER_ID)
+
+cdef inline bint shows_membership(const Packet *join) noexcept nogil:
+    """Such a response counts only from a peer that sends its own joins to other nodes."""
+    return is_own_join(join) or join.sender.claim == UNKNOWN
+
 cdef inline uint8_t claim_of(State *s, const srp.Peer *p, const Packet *join) noexcept nogil:
     """What we know about a peer and the subcluster of a join."""
-    if p != join.sender and not membership.has_joined(s, p, join):
-        return STRANGER
-    return SESSIONS if p.has_sessions else BEST_EFFORT
+    if (p == join.sender and is_own_join(join)) or membership.has_joined(s, p, join):
+        return p.claim
+    return STRANGER
 
 cdef inline void report(State *s, const Packet *packet, uint8_t claim) noexcept nogil:
     cdef const Subscription *own = membership.subscription_of(s, packet)
     cdef events.Record r
-    if own == NULL or not srp.has(&packet.message, srp.REQUESTER_PEER_ID):
+    if own == NULL or not is_own_join(packet) \
+            or not srp.has(&packet.message, srp.REQUESTER_PEER_ID):
         return
     r = events.begin(events.CLAIMED)
     events.add(&r, &claim, 1)
@@ -49,9 +59,10 @@ cdef inline void report(State *s, const Packet *packet, uint8_t claim) noexcept 
     events.put(s, &r, own.subcluster_id, 32)
 
 cdef inline void note_own_claim(State *s, const Packet *join) noexcept nogil:
-    """A peer has sent us its own join."""
-    join.sender.has_sessions = read_claim(join) == SESSIONS
-    report(s, join, claim_of(s, join.sender, join))
+    """A peer has sent us a join directly."""
+    if is_own_join(join):
+        join.sender.claim = SESSIONS if read_claim(join) == SESSIONS else BEST_EFFORT
+        report(s, join, join.sender.claim)
 
 cdef inline void note_relayed_claim(State *s, Packet *packet) noexcept nogil:
     """An introduction or a relayed join describes a peer. Only bootstrap nodes are believed."""

@@ -20,7 +20,8 @@ reference peer.
 """
 from libc.stdint cimport int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 
-from srpnode.core cimport counters, events, ipv6, output, srp, state, subscriptions, validation
+from srpnode.core cimport counters, events, ipv6, output, routes, srp, state, subscriptions
+from srpnode.core cimport validation
 from srpnode.core.state cimport Packet, Reflection, State
 
 cdef enum:
@@ -72,6 +73,7 @@ cdef inline void search_again(State *s) noexcept nogil:
 
 cdef inline bint is_usable(State *s, const srp.Peer *p) noexcept nogil:
     return validation.is_responsive(s, p) and p.flags & srp.PEER_NAMED \
+        and not routes.is_local(s, p) \
         and (p.flags & srp.PEER_INDEXED
              or (srp.nat_lets_address_in(p.nat_type) and not srp.nat_is_hard(p.nat_type)))
 

@@ -92,6 +92,9 @@ cdef inline Route *get(State *s, const uint8_t *peer_id, bint is_trusted) noexce
 cdef inline bint is_candidate(const Route *r, uint32_t kind, srp.Endpoint at) noexcept nogil:
     return r != NULL and srp.is_same_endpoint(r.candidate[kind], at)
 
+cdef inline bint is_local(State *s, const srp.Peer *p) noexcept nogil:
+    return is_candidate(find(s, p.id), state.LOCAL, p.endpoint)
+
 cdef inline bint is_local_candidate(State *s, srp.Endpoint at) noexcept nogil:
     cdef uint32_t i
     for i in range(s.routing.high):

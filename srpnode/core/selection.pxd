@@ -6,7 +6,7 @@ docs/simulation.md has the figures behind these rules.
 """
 from libc.stdint cimport int64_t, uint16_t, uint32_t, uint64_t
 
-from srpnode.core cimport counters, membership, rate, srp, state
+from srpnode.core cimport counters, membership, rate, routes, srp, state
 from srpnode.core.output cimport LIVE, STORED
 from srpnode.core.state cimport Choice, Packet, Run, State
 from srpnode.core.validation cimport is_silent, is_validated
@@ -473,6 +473,10 @@ cdef inline void take_carriers(State *s, Choice *choice, const Choice *exclude,
             kept += 1
     choice.count = kept
 
+cdef inline bint needs_uplink(State *s, const srp.Peer *sender) noexcept nogil:
+    """Whether the sender is on our LAN and reaches no bootstrap node itself."""
+    return sender != NULL and not sender.flags & srp.PEER_SERVED and routes.is_local(s, sender)
+
 cdef inline const Choice *choose_for_publish(State *s, const Packet *packet,
                                              uint32_t share) noexcept nogil:
     """Chooses the receivers of a publish.
@@ -501,7 +505,7 @@ cdef inline const Choice *choose_for_publish(State *s, const Packet *packet,
             and s.peers.live_count > choice.count + exclude.count \
             and (is_own or allow_stored_crossing(s, packet.entry, packet.quiet)):
         take_carriers(s, choice, &exclude, share)
-    if is_own or s.subscriptions.count == 0:
+    if is_own or s.subscriptions.count == 0 or needs_uplink(s, packet.sender):
         take_indexed(s, choice, &exclude)
     if is_own:
         take_indexed(s, choice, &exclude)

@@ -46,6 +46,21 @@ def test_an_introduction_says_whether_the_peer_has_joined():
     assert join(world, joiner) == claims
 
 
+def test_a_reference_peer_does_not_join_a_room_by_answering_a_rendezvous():
+    world = World()
+    reference, joiner, later = members(3)
+    reference.subcluster = named("another room")
+    join(world, reference, claim=None)
+    join(world, joiner)
+    reference.subcluster = SUB
+    response = reference.join(
+        hops=0, clock=cookie(world, reference), rendezvousRequesterPeerId=joiner.peer_id.hex()
+    )
+    sent = world.send(reference, response)
+    assert [item.frame["usr3"] for item in sent if item.to == joiner.endpoint] == [STRANGER]
+    assert join(world, later)[reference.address] == STRANGER
+
+
 def test_each_of_33_members_is_introduced_to_all_earlier_ones():
     world = World()
     assert [len(join(world, peer)) for peer in members(33)] == list(range(33))
