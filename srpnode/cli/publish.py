@@ -36,7 +36,6 @@ async def publish(options: argparse.Namespace) -> int:
         async def send(payload: bytes, size: int) -> None:
             timeout_s = options.timeout
             ids = await sub.emit(options.event, payload, ttl_s=options.ttl, timeout_s=timeout_s)
-            await _flush(net, timeout_s)
             result.setdefault("packetId", ids[0].hex())
             result["events"] += 1
             result["packets"] += len(ids)
@@ -47,6 +46,7 @@ async def publish(options: argparse.Namespace) -> int:
             await send(payload, size)
             async for payload, size in payloads:
                 await send(payload, size)
+            await _flush(net, options.timeout)
         finally:
             shown.cancel()
     packets = f"{result['packets']} packet{'s' if result['packets'] != 1 else ''}"
