@@ -1,11 +1,10 @@
 """Writes the lists of commands, configuration keys and counters for the manual."""
 
 import argparse
-import re
 from collections import Counter
 from collections.abc import Iterator
-from pathlib import Path
 
+import counters
 from configuration import describe, explain, toml_value
 
 from srpnode.cli.grammar import parser
@@ -79,19 +78,4 @@ def table_lines(table: type, prefix: str) -> list[str]:
     return lines
 
 
-def describe_counters() -> str:
-    """What the C headers say about each counter: first the drops, then the rest."""
-    folder = Path(__file__).parents[1] / "cext"
-    drops, _, others = (folder / "counters.h").read_text().partition("#define SRP_COUNT_LIST")
-    verdicts = re.findall(r"SRP_BAD_(\w+), +/\* (.*?) \*/", (folder / "wire.h").read_text())
-    explained = r"X\((\w+)\) +/\* (.*?) \*/"
-    lines = table("dropped for", [*verdicts, *re.findall(explained, drops)])
-    lines += table("counted", re.findall(explained, others))
-    return "\n".join(lines)
-
-
-def table(title: str, rows: list[tuple[str, str]]) -> list[str]:
-    return [f"| {title} | |", "|---|---|", *(f"| `{a.lower()}` | {b} |" for a, b in rows), ""]
-
-
-TEXTS = {"commands": describe_commands, "keys": describe_keys, "counters": describe_counters}
+TEXTS = {"commands": describe_commands, "keys": describe_keys, **counters.TEXTS}

@@ -6,10 +6,12 @@ import re
 
 from srpnode.config.schema import Access, Application, Config
 from srpnode.config.validate import Validator
+from srpnode.errors import OperatorError
 
 OTHER = "other"
 APPLICATIONS_MAX = 63  # cext/applications.h
 CACHE_BYTES_MIN = 64_000  # of a reservation, and of the shared rest
+RELOAD_CACHE_BYTES_MAX = 500_000_000  # reassigning a larger cache could trip the watchdog
 LEAST = {"cache_bytes": CACHE_BYTES_MIN, "bytes_per_second": 2_000}
 
 
@@ -28,6 +30,19 @@ def effective_access(config: Config) -> Access:
 
 def cache_bytes_needed(config: Config) -> int:
     return sum(application.cache_bytes for application in config.application) + CACHE_BYTES_MIN
+
+
+def check_reload(running: Config, new: Config) -> None:
+    """Raises OperatorError if the running cache cannot follow a change of [[application]]."""
+    if cache_bytes_needed(new) > running.cache.max_bytes:
+        problem = "the reservations need the new cache.max_bytes"
+    elif (
+        new.application != running.application and running.cache.max_bytes > RELOAD_CACHE_BYTES_MAX
+    ):
+        problem = "the cache is too large to reassign while serving"
+    else:
+        return
+    raise OperatorError(f"application: {problem}; restart instead of reloading")
 
 
 def check(validator: Validator, config: Config) -> None:
@@ -63,8 +78,9 @@ def _check_entry(validator: Validator, config: Config, position: int) -> None:
     for number, other in enumerate(earlier, 1):
         is_same = other.name == entry.name or cluster_id(other) == cluster_id(entry)
         refuse(is_same, "name", f"same name or cluster as [[application]] number {number}")
-    allowed, denied = config.access.allow_clusters, config.access.deny_clusters
-    is_refused = cluster_id(entry) in denied or (allowed and cluster_id(entry) not in allowed)
+    allowed, denied = tuple(config.access.allow_clusters), tuple(config.access.deny_clusters)
+    is_in = cluster_id(entry).startswith  # a rule may give only the start of an ID
+    is_refused = is_in(denied) or (allowed and not is_in(allowed))
     refuse(is_refused, "name", "[access] refuses its cluster; allow it, or remove this entry")
     if re.fullmatch("[0-9A-Fa-f]{64}", entry.cluster):
         reason = "looks like an ID, but is hashed as text; use cluster_id for an ID"

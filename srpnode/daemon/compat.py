@@ -87,10 +87,10 @@ def old_events(status: dict[str, Any]) -> Iterator[Sample]:
             yield f'{{identity="{identity["name"]}",event="{name}"}}', identity["events"][name]
 
 
-def old_metrics(status: dict[str, Any]) -> Iterator[tuple[str, str, Iterator[Sample]]]:
-    """Yields name, description and samples of each deprecated metric."""
-    for name, (key, label, successor) in OLD_METRICS.items():
-        yield name, f"Deprecated: use {successor}.", _samples(status, key, label)
+def old_metrics(status: dict[str, Any]) -> Iterator[tuple[str, Iterator[Sample]]]:
+    """Yields name and samples of each deprecated metric."""
+    for name, (key, label, _) in OLD_METRICS.items():
+        yield name, _samples(status, key, label)
 
 
 def _samples(status: dict[str, Any], key: str, label: str) -> Iterator[Sample]:

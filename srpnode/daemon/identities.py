@@ -5,7 +5,7 @@ from collections import Counter
 from collections.abc import Iterator
 from typing import Any
 
-from srpnode.config.applications import cache_bytes_needed
+from srpnode.config.applications import check_reload
 from srpnode.config.schema import Access, Config
 from srpnode.daemon import gateway, journal
 from srpnode.daemon.federation import Endpoint, Federation
@@ -15,7 +15,6 @@ from srpnode.daemon.interfaces import Snapshot
 from srpnode.daemon.journal import Journal
 from srpnode.daemon.policy import Policy
 from srpnode.daemon.worker import Start, Worker
-from srpnode.errors import OperatorError
 from srpnode.net.sockets import Inherited
 
 CHECK_TIMEOUT_S = 2.0
@@ -101,9 +100,7 @@ class Identities:
 
     def apply_policy(self, config: Config) -> None:
         """Gives all cores the present limits and rules. Raises OperatorError."""
-        if cache_bytes_needed(config) > config.cache.max_bytes:
-            problem = "the reservations need the new cache.max_bytes; restart instead of reloading"
-            raise OperatorError(f"application.cache_bytes: {problem}")
+        check_reload(self.config, config)
         policy = self._policy.effective(config)
         for worker in self.workers:
             worker.apply(policy)

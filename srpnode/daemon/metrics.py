@@ -12,32 +12,37 @@ from srpnode.daemon import compat, health
 # Beginning of a figure's place in the status, its metric, the label for the rest of the name, help.
 # The first row that fits decides. A row without a metric leaves the figure out, and says why.
 RULES = (
-    ("counters.drop_", "packets_dropped_total", "reason", "Packets dropped."),
+    ("counters.drop_", "packets_dropped_total", "reason", "Packets that the core dropped."),
     ("counters.in_bytes", "", "", "The same as udp.in_bytes."),
     ("counters.in_datagrams", "", "", "The same as udp.in_datagrams."),
     ("counters.out_bytes", "", "", "The same as udp.out_bytes."),
     ("counters.out_datagrams", "", "", "The same as udp.out_datagrams."),
     ("counters.in_", "packets_received_total", "type", "Packets received."),
     ("counters.out_", "packets_sent_total", "type", "Packets sent."),
-    ("counters.", "events_total", "event", "What the core did."),
+    ("counters.", "events_total", "event", "Protocol events in the core."),
     ("udp.handling_us", "", "", "The sum of the histogram."),
     ("udp.in_bytes", "received_bytes_total", "", "UDP payload received."),
     ("udp.out_bytes", "sent_bytes_total", "", "UDP payload sent."),
     ("udp.in_datagrams", "datagrams_received_total", "", "Datagrams received."),
     ("udp.out_datagrams", "datagrams_sent_total", "", "Datagrams sent."),
-    ("udp.in_kernel_drops", "kernel_drops_total", "", "Datagrams lost before they were read."),
+    ("udp.in_kernel_drops", "kernel_drops_total", "", "Datagrams that the kernel dropped."),
     ("udp.out_drop_", "send_errors_total", "reason", "Datagrams that could not be sent."),
-    ("udp.", "loop_events_total", "event", "What the I/O loop did."),
-    ("gauges.peers", "known_peers", "", "Peers that the identity knows."),
-    ("gauges.connected", "connected_peers", "", "Peers that exchange packets with it."),
-    ("gauges.indexed", "indexed_peers", "", "Peers that it knows from the start."),
-    ("gauges.clusters", "clusters", "", "Clusters of the known peers."),
-    ("gauges.memberships", "memberships", "", "Subclusters of the known peers, counted for each."),
+    ("udp.", "loop_events_total", "event", "Events in the I/O loop."),
+    ("gauges.peers", "known_peers", "", "Entries in the peer table."),
+    ("gauges.connected", "connected_peers", "", "Connected peers, without bootstrap nodes."),
+    ("gauges.indexed", "indexed_peers", "", "Bootstrap nodes, including other identities."),
+    ("gauges.clusters", "clusters", "", "Clusters and subclusters with peers or packets."),
+    ("gauges.memberships", "memberships", "", "Cluster and subcluster memberships of all peers."),
     ("gauges.cache_packets", "cache_packets", "", "Packets in the cache."),
-    ("gauges.cache_bytes", "cache_bytes", "", "Size of the cache."),
-    ("gauges.cache_max_bytes", "cache_max_bytes", "", "Largest size of the cache."),
-    ("gauges.sync_jobs", "sync_jobs", "", "Peers that are being brought up to date."),
-    ("gauges.unvalidated_", "unvalidated_per_second", "", "Limit of answers; 0 is none."),
+    ("gauges.cache_bytes", "cache_bytes", "", "Size of the cached packets."),
+    ("gauges.cache_max_bytes", "cache_max_bytes", "", "Capacity of the cache."),
+    ("gauges.sync_jobs", "sync_jobs", "", "Cache synchronisations in progress."),
+    (
+        "gauges.unvalidated_",
+        "unvalidated_per_second",
+        "",
+        "Current response limit for unvalidated sources; 0 is unlimited.",
+    ),
 )
 # Key in an application's usage, its metric, help.
 APPLICATION_RULES = (
@@ -50,6 +55,34 @@ APPLICATION_RULES = (
     ("out_bytes", "sent_bytes_total", "UDP payload sent for the application."),
     ("dropped", "dropped_total", "Packets dropped at the application's peer or bandwidth limit."),
 )
+# Labels and help of every metric. The manual is generated from this table.
+METRICS = {
+    "srpnode_build_info": ("version", "Always 1; the label has the node's version."),
+    "srpnode_condition": ("condition, severity", "1 while a health condition is active."),
+    **{
+        f"srpnode_{name}": (f"identity, {label}" if label else "identity", text)
+        for _, name, label, text in RULES
+        if name
+    },
+    "srpnode_handling_seconds": ("identity, le", "Time from a batch's arrival to its last send."),
+    **{
+        f"srpnode_application_{name}": ("identity, application", text)
+        for _, name, text in APPLICATION_RULES
+    },
+    "srpnode_browsers": ("", "Open gateway sessions."),
+    "srpnode_browser_events_total": ("event", "Events and traffic in the gateway."),
+    "srpnode_browser_dropped_total": ("reason", "Datagrams and connections the gateway dropped."),
+    "process_start_time_seconds": ("", "Start of the process, in Unix time."),
+    "process_cpu_seconds_total": ("", "User and system CPU time."),
+    "process_virtual_memory_bytes": ("", "Virtual memory size."),
+    "process_resident_memory_bytes": ("", "Resident memory size."),
+    "process_open_fds": ("", "Open file descriptors."),
+    "process_max_fds": ("", "Limit of open file descriptors."),
+    **{
+        name: (label, f"Deprecated: use {successor}.")
+        for name, (_, label, successor) in compat.OLD_METRICS.items()
+    },
+}
 
 Sample = tuple[str, float]  # labels and value
 
@@ -61,9 +94,9 @@ def page(status: dict[str, Any]) -> str:
 
 def _lines(status: dict[str, Any]) -> Iterator[str]:
     build = [(f'{{version="{status["version"]}"}}', 1.0)]
-    yield from _metric("srpnode_build_info", "Version of the node.", build)
-    for name, value, text in _process(status["uptime"]):
-        yield from _metric("process_" + name, text, [("", value)])
+    yield from _metric("srpnode_build_info", build)
+    for name, value in _process(status["uptime"]):
+        yield from _metric("process_" + name, [("", value)])
     found: dict[str, list[Sample]] = {}
     for identity in status["identities"]:
         for part in ("counters", "udp", "gauges"):
@@ -74,9 +107,9 @@ def _lines(status: dict[str, Any]) -> Iterator[str]:
                 sample = f'{{identity="{identity["name"]}"{labels}}}', value
                 found.setdefault(metric, []).append(sample)
     found["events_total"] += compat.old_events(status)
-    for _, name, _, text in RULES:
+    for _, name, _, _ in RULES:
         if name and name in found:
-            yield from _metric("srpnode_" + name, text, found[name])
+            yield from _metric("srpnode_" + name, found[name])
     yield from _applications(status["identities"])
     yield from _handling_times(status["identities"])
     yield from _conditions({item["name"] for item in status["conditions"]})
@@ -91,18 +124,18 @@ def _conditions(active: set[str]) -> Iterator[str]:
         (f'{{condition="{name}",severity="{severity}"}}', int(name in active))
         for name, (severity, _) in health.KINDS.items()
     ]
-    yield from _metric("srpnode_condition", "1 while a health condition is active.", samples)
+    yield from _metric("srpnode_condition", samples)
 
 
 def _applications(identities: list[dict[str, Any]]) -> Iterator[str]:
-    for key, name, text in APPLICATION_RULES:
+    for key, name, _ in APPLICATION_RULES:
         samples = [
             (f'{{identity="{identity["name"]}",application="{application}"}}', usage[key])
             for identity in identities
             for application, usage in identity["applications"].items()
         ]
         if samples:
-            yield from _metric(f"srpnode_application_{name}", text, samples)
+            yield from _metric(f"srpnode_application_{name}", samples)
 
 
 def _gateway(web: dict[str, Any]) -> Iterator[str]:
@@ -114,9 +147,9 @@ def _gateway(web: dict[str, Any]) -> Iterator[str]:
             drops.append((f'{{reason="{name[5:]}"}}', value))
         else:
             events.append((f'{{event="{name}"}}', value))
-    yield from _metric("srpnode_browsers", "Connected browsers.", [("", web["sessions"])])
-    yield from _metric("srpnode_browser_events_total", "What the gateway did.", events)
-    yield from _metric("srpnode_browser_dropped_total", "What the gateway dropped.", drops)
+    yield from _metric("srpnode_browsers", [("", web["sessions"])])
+    yield from _metric("srpnode_browser_events_total", events)
+    yield from _metric("srpnode_browser_dropped_total", drops)
 
 
 def classify(place: str) -> tuple[str, str]:
@@ -125,30 +158,30 @@ def classify(place: str) -> tuple[str, str]:
     return metric, f',{label}="{place.removeprefix(start)}"' if label else ""
 
 
-def _metric(name: str, text: str, samples: Iterable[Sample]) -> Iterator[str]:
-    yield f"# HELP {name} {text}"
+def _metric(name: str, samples: Iterable[Sample]) -> Iterator[str]:
+    yield f"# HELP {name} {METRICS[name][1]}"
     yield f"# TYPE {name} {'counter' if name.endswith('_total') else 'gauge'}"
     for labels, value in samples:
         yield f"{name}{labels} {value}"
 
 
-def _process(uptime_s: float) -> Iterator[tuple[str, float, str]]:
+def _process(uptime_s: float) -> Iterator[tuple[str, float]]:
     """The usual metrics of a process. It reads only /proc/self, as the systemd unit demands."""
     with open("/proc/self/statm") as file:
         pages = file.read().split()
     page_bytes = os.sysconf("SC_PAGE_SIZE")
     descriptors = len(os.listdir("/proc/self/fd"))
-    yield "start_time_seconds", round(time.time() - uptime_s, 2), "Start, in Unix time."
-    yield "cpu_seconds_total", time.process_time(), "CPU time, user and system."
-    yield "virtual_memory_bytes", int(pages[0]) * page_bytes, "Address space."
-    yield "resident_memory_bytes", int(pages[1]) * page_bytes, "Memory."
-    yield "open_fds", descriptors, "Open descriptors."
-    yield "max_fds", resource.getrlimit(resource.RLIMIT_NOFILE)[0], "Limit of open descriptors."
+    yield "start_time_seconds", round(time.time() - uptime_s, 2)
+    yield "cpu_seconds_total", time.process_time()
+    yield "virtual_memory_bytes", int(pages[0]) * page_bytes
+    yield "resident_memory_bytes", int(pages[1]) * page_bytes
+    yield "open_fds", descriptors
+    yield "max_fds", resource.getrlimit(resource.RLIMIT_NOFILE)[0]
 
 
 def _handling_times(identities: list[dict[str, Any]]) -> Iterator[str]:
     name = "srpnode_handling_seconds"
-    yield f"# HELP {name} Time from the arrival of a batch of datagrams to the last answer."
+    yield f"# HELP {name} {METRICS[name][1]}"
     yield f"# TYPE {name} histogram"
     for identity in identities:
         label = f'identity="{identity["name"]}"'

@@ -12,6 +12,7 @@ import subprocess
 from collections.abc import Iterator
 
 from srpnode import parse
+from srpnode.config.applications import effective_access
 from srpnode.config.load import Loaded
 from srpnode.config.schema import DEFAULT_FILE, Config
 from srpnode.daemon import blocks, identity, state_dir
@@ -49,7 +50,7 @@ def _unusable_state(config: Config) -> Iterator[str]:
         for listen in config.listen:
             if os.access(identity.path_of(config.state_dir, listen.name), os.R_OK):
                 identity.load_or_make(config.state_dir, listen.name)
-        blocks.merge(config.access, _saved_blocks(config.state_dir))
+        blocks.merge(effective_access(config), _saved_blocks(config.state_dir))
     except OperatorError as error:
         yield str(error)
 

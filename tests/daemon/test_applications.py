@@ -78,3 +78,11 @@ def test_a_mistake_is_refused_with_its_line(tmp_path, reason):
     (tmp_path / "a.toml").write_text(MISTAKES[reason])
     with pytest.raises(OperatorError, match=rf"a\.toml:\d+: .*{reason}"):
         load(str(tmp_path / "a.toml"))
+
+
+def test_a_very_large_cache_is_reassigned_only_by_a_restart(make_node):
+    node, cache = make_node(), '[cache]\nmax_bytes = "600MB"'
+    node.write(cache)
+    node.start()
+    node.write(cache, CHAT)
+    assert "too large" in srpnode("reload", "-c", str(node.file)).stderr

@@ -4,10 +4,10 @@ Needs root, `make machines` and `make deb` (make test does both). Each test find
 one before left it.
 """
 
+import contextlib
 import json
 import os
 import re
-import shlex
 import shutil
 import subprocess
 import sys
@@ -18,8 +18,8 @@ from pathlib import Path
 import pytest
 
 from srpnode.daemon import journal
+from tests.compat import release
 from tests.interop import reference
-from tests.node import node
 from tests.packaging.machine import IMAGES, ROOT, Machine, MachineError
 
 DEADLINE_S = 60.0
@@ -225,34 +225,34 @@ def test_figures_are_served_in_the_sandbox(machine: Machine) -> None:
     assert 'srpnode_handling_seconds_bucket{identity="b",le="+Inf"}' in done.stdout
 
 
-def test_reference_peers_meet_through_it(
-    machine: Machine, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    inside = tmp_path / "node"
-    inside.write_text(f'#!/bin/sh\nexec {shlex.join(machine.network(node()))} "$@"\n')
-    inside.chmod(0o755)
-    monkeypatch.setattr(reference, "node", lambda: str(inside))
+@contextlib.contextmanager
+def reference_peers(machine, count, cluster="cluster"):
+    """Unmodified reference peers in the machine's network, ready."""
     info = json.loads(machine.run("srpnode", "info", "--json").stdout)
-    nodes = [
-        reference.Entry(
-            entry["name"], entry["address"], entry["port"], entry["probePort"], entry["peerId"]
-        )
-        for entry in info
-    ]
-    process = reference.ReferenceProcess()
-    try:
-        one, other = (
-            reference.Client(process, name, f"127.50.0.{number}", nodes)
-            for number, name in ((1, "x"), (2, "y"))
-        )
-        for client in (one, other):
+    keys = ("name", "address", "port", "probePort", "peerId")
+    nodes = [reference.Entry(*(entry[key] for key in keys)) for entry in info]
+    command = machine.network(*reference.reference_command())
+    with contextlib.closing(reference.ReferenceProcess(command)) as process:
+        clients = [
+            reference.Client(process, f"peer-{i}", f"127.50.0.{i + 1}", nodes, cluster=cluster)
+            for i in range(count)
+        ]
+        for client in clients:
             client.ready()
+        yield clients
+        assert process.errors() == []
+
+
+def test_reference_peers_meet_through_it(machine: Machine) -> None:
+    check_introduction(machine)
+
+
+def check_introduction(machine):
+    with reference_peers(machine, 2) as (one, other):
+        for client in (one, other):
             client.join("subcluster")
         one.wait_join(other)
         other.wait_join(one)
-        assert process.errors() == []
-    finally:
-        process.close()
     figures = json.loads(machine.run("srpnode", "status", "--json").stdout)
     assert sum(identity["counters"]["introductions"] for identity in figures["identities"]) >= 1
 
@@ -387,12 +387,35 @@ def test_a_gateway_for_browsers_comes_and_goes_with_its_package(machine: Machine
     wait_active(machine)
 
 
-def test_an_upgrade_keeps_identity_configuration_and_enabledness(
+def cached_packets(machine):
+    status = json.loads(machine.run("srpnode", "status", "--json").stdout)
+    return [identity["gauges"]["cache_packets"] for identity in status["identities"]]
+
+
+def publish_event(machine, text):
+    where = ["--cluster=stored", "--subcluster=room", "--via=127.0.0.1"]
+    machine.run("srpnode", "publish", "news", text, *where)
+
+
+def test_the_cache_survives_a_restart_that_fails_at_first(machine):
+    publish_event(machine, "before the restart")
+    before, good = cached_packets(machine), machine.path(CONF).read_text()
+    machine.path(CONF).write_text("[unclosed")
+    assert machine.run("systemctl", "restart", "srpnode", check=False).returncode != 0
+    machine.path(CONF).write_text(good)
+    machine.run("systemctl", "restart", "srpnode")
+    wait_active(machine)
+    assert sum(cached_packets(machine)) >= sum(before) > 0
+    assert "memfd:cache" not in machine.run("ls", "-l", "/proc/1/fd", check=False).stdout
+
+
+def test_an_upgrade_keeps_identity_configuration_enabledness_and_events(
     machine: Machine, repository: Path, tmp_path: Path
 ) -> None:
     info = machine.run("srpnode", "info", "--json").stdout
     conf = machine.path(CONF).read_text()
     pid = wait_active(machine)
+    publish_event(machine, "before the upgrade")
     machine.run("systemctl", "disable", "srpnode")
     publish(machine, repository, repacked(tmp_path, "Version", NEWER, comment="# new\n"))
     apt(machine, "-o", "DPkg::Options::=--force-confold", "upgrade")
@@ -402,6 +425,9 @@ def test_an_upgrade_keeps_identity_configuration_and_enabledness(
     assert machine.run("srpnode", "info", "--json").stdout == info
     assert machine.path(CONF).read_text() == conf
     machine.run("systemctl", "enable", "srpnode")
+    with reference_peers(machine, 1, cluster="stored") as (late,):
+        late.listen("room", "news")
+        late.wait_message(b"before the upgrade")
 
 
 def test_remove_keeps_state_purge_deletes_it(machine: Machine) -> None:
@@ -416,6 +442,32 @@ def test_remove_keeps_state_purge_deletes_it(machine: Machine) -> None:
     apt(machine, "purge", "srpnode")
     for path in ("/var/lib/srpnode", CONF, "/run/srpnode", "/usr/bin/srpnode"):
         assert machine.run("test", "-e", path, check=False).returncode == 1, path
+
+
+def test_the_previous_release_upgrades_and_keeps_serving(machine, repository):
+    publish(machine, repository, *release.packages())
+    apt(machine, "install", "srpnode", "srpnode-web")
+    conf = machine.path(CONF)
+    edited = re.sub(r"^#max_bytes = .*", "max_bytes = 20_000_000", conf.read_text(), flags=re.M)
+    conf.write_text(edited)
+    machine.run("systemctl", "restart", "srpnode")
+    pid = wait_active(machine)
+    machine.run("srpnode", "block", "127.9.0.0/16")
+    before = json.loads(machine.run("srpnode", "info", "--json").stdout)
+
+    publish(machine, repository, package(), package("srpnode-web"))
+    apt(machine, "-o", "DPkg::Options::=--force-confold", "--with-new-pkgs", "upgrade")
+    wait_active(machine, other_than=pid)
+    assert package().name.split("_")[1] in machine.run("dpkg", "-s", "srpnode").stdout
+    assert conf.read_text() == edited
+    status = json.loads(machine.run("srpnode", "status", "--json").stdout)
+    assert [each["peerId"] for each in status["identities"]] == [each["peerId"] for each in before]
+    assert status["identities"][0]["gauges"]["cache_max_bytes"] == 20_000_000
+    assert status["blocks"] == 1
+    assert gateway(machine)["fingerprint"] == before[0]["web"]["fingerprint"]
+    machine.run("python3", "-c", "import srpnode.web.service")
+    check_introduction(machine)
+    apt(machine, "purge", "srpnode", "srpnode-web")
 
 
 def test_a_package_for_another_architecture_is_refused(machine: Machine, tmp_path: Path) -> None:

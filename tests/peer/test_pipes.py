@@ -12,7 +12,6 @@ import pytest
 
 from srpnode.cli import pipe
 from tests.interop.sut import executable
-from tests.lab.link import PERFECT
 from tests.peer.conftest import DEADLINE_S
 from tests.peer.test_commands import run
 
@@ -30,7 +29,6 @@ def where(node):
 
 @pytest.mark.end_to_end
 def test_a_pipe_larger_than_one_event_arrives_whole(start_node, tmp_path, link):
-    link.set(PERFECT)  # 126 confirmations in a row take over a minute with loss
     limits = ("address_out_bytes_per_second = 0", "sync_per_minute = 0")
     node = start_node(replicated_per_minute=1_000_000, limits=limits)
     where = ["files", "--cluster=large", "--subcluster=room", f"--timeout={DEADLINE_S}"]

@@ -1,0 +1,59 @@
+"""The manual describes every metric and counter that node, gateway and clients report."""
+
+import asyncio
+import re
+from contextlib import closing
+
+from prometheus_client.parser import text_string_to_metric_families
+
+from docs.counters import ROOT, TEXTS
+from srpnode import network
+from srpnode.daemon.metrics import METRICS
+from tests.gateway.server import Gateway
+
+SOURCE = (ROOT / "docs/counters.md").read_text()
+PAGE = re.sub(r"<!-- (.*?) -->", lambda found: TEXTS[found[1]](), SOURCE)
+SECTIONS = dict(part.split("\n", 1) for part in PAGE.split("\n## "))
+
+
+def documented(*sections):
+    return {name for title in sections for name in re.findall(r"`(\w+)`", SECTIONS[title])}
+
+
+async def client_counters(peers):
+    async with await network(cluster_id=b"c" * 32, peers=peers) as net:
+        return net.counters()
+
+
+def test_everything_that_a_running_system_reports_is_documented(make_node):
+    node = make_node()
+    with closing(Gateway(node)) as gateway:
+        gateway.configure(access='[[application]]\nname = "chat"')
+        node.start()
+        gateway.start()
+        status, page = node.ask("status"), node.http("/metrics")[1]
+        client = asyncio.run(client_counters(node.ask("info")))
+    identity, old = status["identities"][0], "Deprecated names"
+    assert set(identity["counters"]) <= documented("Core", old)
+    assert set(identity["udp"]) <= documented("I/O loop", old)
+    assert set(status["web"]["counters"]) <= documented("Gateway")
+    assert set(client) <= documented("Core", "Python client", old)
+    served = set(re.findall(r"^# HELP (\w+) .+\.$", page, re.M))
+    assert served == set(METRICS) <= documented("Prometheus metrics", old)
+    for family in text_string_to_metric_families(page):
+        labels, text = METRICS[family.name + "_total" * (family.type == "counter")]
+        assert text.startswith("Deprecated") or labels == ", ".join(family.samples[0].labels)
+
+
+def test_every_counter_of_srpnode_js_is_documented():
+    source = "".join(path.read_text() for path in ROOT.glob("web/src/**/*.js"))
+    calls = re.findall(r"(?<!parse)\.count\((.*?)\)", source)
+    names = set(re.findall(r"'(\w+)'", " ".join(calls)))
+    assert "drop_forged" in names
+    assert names <= documented("srpnode.js")
+
+
+def test_descriptions_use_the_standard_terms():
+    prose = re.sub(r"`.*?`", "", PAGE)
+    avoided = r"question|way|place|proxy|stranger|crowd|figure|program|indexed|peerId|we|our|us"
+    assert re.findall(rf"\b(?:{avoided})s?\b", prose, re.I) == []
