@@ -12,7 +12,8 @@ from srpnode.config.schema import DEFAULT_FILE, Config, Listen, default_listen
 from srpnode.config.values import number
 
 WIDTH = 100
-ORDER = {"limits": 1, "listen": 2, "web": 3, "control": 4}  # long or rarely changed tables go last
+# Long or rarely changed tables go last.
+ORDER = {"application": 1, "limits": 2, "listen": 3, "web": 4, "control": 5}
 INTRODUCTION = (
     "srpnode configuration; see srpnode.toml(5). Most servers need only advertise, [[peer]], "
     "[cache] and [access], which come first, and perhaps the quota at the top of [limits].",

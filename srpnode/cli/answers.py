@@ -102,7 +102,7 @@ def _identity(identity: Figures) -> Iterator[RenderableType]:
         for way in ("in", "out")
     )
     place = f"\n{identity['name']}  {endpoints(identity)}"
-    yield Text.assemble((place, "bold"), ("" if gauges else "  its loop does not answer", "bad"))
+    yield Text.assemble((place, "bold"), ("" if gauges else "  its I/O loop is stalled", "bad"))
     yield fields(
         {
             "peerId": identity["peerId"],

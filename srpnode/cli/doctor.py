@@ -185,8 +185,9 @@ async def _outside(config: Config, status: dict[str, Any], others: list[Endpoint
         findings += silent
         if pongs:
             observer = pongs[0].address, pongs[0].port, listen.address
-            views = {(pong.seen_as or "").rpartition(":")[0] for pong in pongs}
-            findings.append(_compare_address(identity, sorted(views)))
+            seen = (pong.seen_as for pong in pongs if pong.seen_as and ":" not in pong.address)
+            if views := sorted({endpoint.rpartition(":")[0] for endpoint in seen}):  # NAT is IPv4
+                findings.append(_compare_address(identity, views))
             ports = f"{identity['port']} and {identity['probePort']}"
             remedy = f"open UDP ports {ports}: `ufw allow srpnode`, {FIREWALLS}"
             count = partial(_unasked_pongs, config, name)
@@ -230,7 +231,7 @@ def _compare_address(identity: dict[str, Any], views: list[str]) -> Finding:
     if seen == advertised:
         return Finding(check, FINE, f"{advertised}, as others see it")
     if interfaces.is_private(seen) and not interfaces.is_private(advertised):
-        return Finding(check, FINE, f"{advertised}; the peers asked are inside our own network")
+        return Finding(check, FINE, f"{advertised}; the other nodes are on our own network")
     text = f"advertised as {advertised}, but others see {seen}"
     remedy = f'set advertise = "{seen}", then systemctl reload srpnode'
     return Finding(check, BAD, text, remedy)

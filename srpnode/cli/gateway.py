@@ -33,4 +33,4 @@ def _await(config: Config, process: subprocess.Popen[bytes]) -> None:
         if status and status["pid"] == process.pid:
             return
         time.sleep(0.02)
-    raise OperatorError("the gateway for browsers does not start; its message stands above")
+    raise OperatorError("the browser gateway failed to start; see its error above")

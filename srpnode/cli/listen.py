@@ -72,9 +72,9 @@ async def _next(events: Events, timeout_s: float | None) -> Message:
             message: Message = await anext(events)
             return message
     except TimeoutError:
-        raise OperatorError(f"nothing came within {timeout_s:g} s") from None
+        raise OperatorError(f"no event arrived within {timeout_s:g} s") from None
     except StopAsyncIteration:
-        raise OperatorError("the peer ended") from None
+        raise OperatorError("the peer has closed") from None
 
 
 def line(value: Any) -> None:

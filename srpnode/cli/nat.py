@@ -22,19 +22,19 @@ FIREWALLS = {
 }
 # NAT type: name, what it means
 TYPES = {
-    31: ("static", "everybody can reach us; we can introduce others and be their proxy"),
+    31: ("static", "any peer can reach us; we can introduce peers and relay for them"),
     15: (
         "easy, address-restricted",
-        "peers reach us when we write to their address first: an introduction is enough",
+        "peers reach us when we send to their address first: an introduction is enough",
     ),
     7: (
         "easy, port-restricted",
-        "peers reach us when both sides write first: an introduction is enough; "
-        "with a hard peer it takes a second",
+        "peers reach us when both sides send first: an introduction is enough; "
+        "with a symmetric NAT it takes a second",
     ),
     5: (
         "hard, symmetric",
-        "we have a new port for every peer: easy peers take a second, hard peers need a proxy",
+        "each peer sees another port: connecting takes a second, or a relay if both are symmetric",
     ),
 }
 ONE_ADDRESS = (
@@ -42,7 +42,7 @@ ONE_ADDRESS = (
     "Name a second peer at another address"
 )
 TWO_ADDRESSES = (
-    "the two peers see different addresses of ours: several ways out, or a NAT with several"
+    "the two peers see different addresses of ours: several uplinks, or a NAT address pool"
 )
 
 
@@ -104,5 +104,5 @@ def text(result: dict[str, Any]) -> Group:
         for each in result["saidBy"]
     ]
     warnings = [Text(f"warning: {warning}", "warning") for warning in result["warnings"]]
-    heads = ("said by", "sees us at", "its second socket")
+    heads = ("reported by", "sees us at", "its probe port")
     return Group(fields(about), "", table(*heads, rows=peers), *warnings)

@@ -104,7 +104,7 @@ def text(result: dict[str, Any]) -> Group:
     peers = (
         (
             format_endpoint(peer["address"], peer["port"]),
-            "indexed" if peer["indexed"] else "met",
+            "bootstrap" if peer["indexed"] else "connected",
             str(peer["natType"]),
             "-" if peer["distance"] is None else f"{peer['distance']} ms",
         )
@@ -113,7 +113,7 @@ def text(result: dict[str, Any]) -> Group:
     return Group(
         table("peer", "", "NAT", ">distance", rows=peers),
         "",
-        table("step", ">took", ">hops", "handed over by", "", rows=map(_step, result["steps"])),
+        table("step", ">took", ">hops", "received from", "", rows=map(_step, result["steps"])),
     )
 
 
@@ -122,5 +122,5 @@ def _step(step: dict[str, Any]) -> tuple[str | Text, ...]:
         return step["step"], "", "", "", Text(step["why"], "bad")
     about = f"sent to {step['sentTo']} peers" if "sentTo" in step else ""
     if "direct" in step:
-        about = "direct" if step["direct"] else "by proxy"
+        about = "direct" if step["direct"] else "relayed"
     return step["step"], f"{step['ms']:.1f} ms", str(step["hops"]), step["from"], about

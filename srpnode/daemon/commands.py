@@ -127,7 +127,7 @@ class Commands:
         except OperatorError as error:
             self.health.reload_failed = True
             problems = "; ".join(str(error).split("\n"))
-            self.log.write(journal.REFUSED, f"the old configuration stays: {problems}")
+            self.log.write(journal.REFUSED, f"keeping the previous configuration: {problems}")
             raise
         finally:
             service.ready(self.identities.summary())

@@ -99,9 +99,11 @@ def ask(config: Config, command: str, timeout_s: float = TIMEOUT_S, **arguments:
             client.sendall(json.dumps({"command": command, **arguments}).encode() + b"\n")
             answer = json.loads(answers.readline(ANSWER_MAX))
     except TimeoutError:
-        raise OperatorError(f"{path}: the node did not answer in time") from None
+        raise OperatorError(f"{path}: the node did not respond in time") from None
     except (OSError, ValueError) as error:
-        raise OperatorError(f"{path}: the node gave no answer ({error}); see its journal") from None
+        raise OperatorError(
+            f"{path}: the node sent no response ({error}); see its journal"
+        ) from None
     if not answer["ok"]:
         raise OperatorError(answer["error"])
     return answer["result"]

@@ -40,7 +40,7 @@ def load_or_make(directory: str, name: str) -> Identity:
     data = state_dir.load_or_make(path, lambda: _text(_from_seed(name, os.urandom(32))).encode())
     text = data.decode("ascii", "replace")
     if text.startswith("srpnode identity ") and not text.startswith(VERSION_LINE):
-        raise OperatorError(f"{path}: identity was made by a newer srpnode; upgrade")
+        raise OperatorError(f"{path}: identity was created by a newer srpnode; upgrade")
     seed = re.search(r"^seed ([0-9a-f]{64})$", text, re.MULTILINE)
     identity = _from_seed(name, bytes.fromhex(seed[1])) if seed else None
     if identity is None or _text(identity) != text:  # a damaged seed would be another peer

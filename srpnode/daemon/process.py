@@ -158,7 +158,7 @@ class Daemon:
                     due_s[task] = time.monotonic() + interval_s
                     task()
         service.stopping()
-        self._log.write(journal.STOP, f"stops: {self._stopping}")
+        self._log.write(journal.STOP, f"stopping: {self._stopping}")
 
     def _supervise(self) -> None:
         """Reports problems, and adapts limits, filter and addresses."""
@@ -170,8 +170,8 @@ class Daemon:
         for worker in self._identities.workers:
             if not worker.loop.alive():
                 reason = worker.loop.failure or "unknown"
-                self._report(f"{worker.name}: the loop ended: {reason}")
-                self._stopping, self.status = "a loop ended", 1
+                self._report(f"{worker.name}: the I/O loop failed: {reason}")
+                self._stopping, self.status = "an I/O loop failed", 1
         self._monitor.look(self._identities.workers)
         self._greet()
         self._identities.adapt_filter()
@@ -205,7 +205,7 @@ class Daemon:
         for worker, known in zip(self._identities.workers, self._known, strict=True):
             number = known.read(config.limits.saved_peers, config.keep_alive / 2)
             if number:
-                text = f"{worker.name}: greets {number} peers known from before"
+                text = f"{worker.name}: pinging {number} saved peers"
                 self._log.write(journal.STATE, text, level=Level.INFO)
 
     def _greet(self) -> None:

@@ -61,7 +61,7 @@ class StateFile:
         except OSError as error:
             if not self._failed:
                 reason = f"cannot be written ({error.strerror})"
-                self._warn(f"{reason}; the old one stays; check space and owner")
+                self._warn(f"{reason}; keeping the previous file; check space and owner")
             self._failed, self._written = True, b""
             return
         self._failed, self._written = False, content

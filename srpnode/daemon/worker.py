@@ -129,8 +129,8 @@ class Worker:
         """Sends the loop a datagram. Raises OperatorError if it handles none within the timeout."""
         if not self.loop.serves(timeout_s):
             raise OperatorError(
-                f"{self.name}: port {self.listen.port} heard neither its own datagram nor any other"
-                f" in {timeout_s:g} s; does a firewall drop what the machine sends to itself?"
+                f"{self.name}: port {self.listen.port} received neither its self-test nor any "
+                f"datagram in {timeout_s:g} s; does a firewall drop loopback traffic?"
             )
 
     def check_garbage(self) -> bool:
@@ -188,7 +188,9 @@ class Worker:
             try:
                 self.loop.set_only_address(_number(only or "0.0.0.0"), COMMAND_TIMEOUT_S)
             except (TimeoutError, RuntimeError, OSError) as error:
-                raise OperatorError(f"{self.name}: the loop does not answer: {error}") from None
+                raise OperatorError(
+                    f"{self.name}: the I/O loop does not respond: {error}"
+                ) from None
             self._only_address = only
         if time.monotonic() >= self._next_question_s:
             self._next_question_s = time.monotonic() + (self._keep_alive_s if seen else RETRY_S)
@@ -285,7 +287,7 @@ class Worker:
         try:
             result, answer = self.loop.command(kind, data, size, timeout_s)
         except (TimeoutError, RuntimeError, BlockingIOError) as error:
-            raise OperatorError(f"{self.name}: the loop does not answer: {error}") from None
+            raise OperatorError(f"{self.name}: the I/O loop does not respond: {error}") from None
         if result < 0:
             raise OperatorError(f"{self.name}: command {kind} refused: {os.strerror(-result)}")
         return result, answer

@@ -128,5 +128,5 @@ def test_the_state_of_the_release_opens_whole(make_node):
         assert after[0]["web"]["fingerprint"] == before[0]["web"]["fingerprint"]
         assert [row["what"] for row in node.ask("blocks")] == ["127.9.0.0/16"]
         assert node.ask("status")["volume"]["used"] >= volume["used"] > 0
-        node.wait_for("a: greets 1 peers")
+        node.wait_for("a: pinging 1 saved peers")
         assert not list(node.directory.glob("state/*corrupt*"))

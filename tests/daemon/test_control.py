@@ -94,7 +94,7 @@ def test_commands_are_answered_or_refused_with_a_reason(path: str) -> None:
 
 
 def test_a_fault_in_one_answer_is_told_and_ends_nothing(path: str) -> None:
-    with pytest.raises(OperatorError, match="the node gave no answer"):
+    with pytest.raises(OperatorError, match="the node sent no response"):
         ask(path, "fault")
     assert FAULTS.pop() == "a request failed: KeyError: 'none'"
     assert ask(path, "echo")

@@ -70,6 +70,16 @@ def test_doctor_does_not_take_the_node_for_an_outside_observer(node):
     assert {state for check, state in found.items() if "reachable" in check} == {"warning"}
 
 
+def test_doctor_tests_reachability_over_ipv6(make_node):
+    node, other = make_node(), make_node()
+    for each in (node, other):
+        each.write()
+        text = each.file.read_text()
+        each.file.write_text(text.replace("[[listen]]", '[[listen]]\naddress6 = "::1"'))
+        each.start()
+    assert findings(node, "--via", f"[::1]:{other.ports[0]}")["a: reachable"] == "fine"
+
+
 def test_an_idle_node_drops_nothing(node):
     eventually(lambda: 'srpnode_indexed_peers{identity="b"} 1' in node.http("/metrics")[1], "link")
     assert re.findall(r"srpnode_packets_dropped_total\S+ [1-9]", node.http("/metrics")[1]) == []

@@ -185,7 +185,7 @@ def test_peers_are_greeted_after_a_restart_and_prove_themselves(
     assert [item["port"] for item in kept(state)] == [raw.port]
     before = len(raw.arrivals(datagram.PING))
     node.start()
-    assert "a: greets 1 peers known from before" in node.wait_for("greets")
+    assert "a: pinging 1 saved peers" in node.wait_for("pinging")
     wait(
         lambda: len(raw.arrivals(datagram.PING)) > before, "the node greets"
     )  # we have sent nothing since
@@ -204,7 +204,7 @@ def test_a_kill_loses_little_and_damage_is_survived(make_node: MakeNode, raw: Ra
     )
     node.end(signal.SIGKILL)
     node.start()
-    node.wait_for("greets 1 peers")
+    node.wait_for("pinging 1 saved peers")
     assert node.end() == 0
     whole = (state / "a.peers").read_bytes()
     (state / "a.peers").write_bytes(whole[: len(whole) // 2])

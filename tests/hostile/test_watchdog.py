@@ -142,11 +142,11 @@ def test_a_loop_that_stands_still_starves_it(watched: tuple[Node, Manager]) -> N
     manager.wait(2)
     assert node.process is not None
     with thread_stopped(node.process.pid, "srp-b"):
-        node.wait_for("heard neither its own datagram nor any other")
+        node.wait_for("received neither its self-test nor any datagram")
         before = len(manager.fed)
         state, reason = node.http("/healthz")
         assert state == 503
-        assert reason.startswith(f"b: port {node.ports[1]} heard neither its own datagram")
+        assert reason.startswith(f"b: port {node.ports[1]} received neither its self-test")
         time.sleep(WATCHDOG_S)
         assert len(manager.fed) == before
     manager.wait(2)
@@ -186,4 +186,4 @@ def test_a_flood_does_not_starve_it(watched: tuple[Node, Manager]) -> None:
     udp = [identity["udp"] for identity in node.ask("status")["identities"]]
     came = sum(figures["in_datagrams"] + figures["in_kernel_drops"] for figures in udp)
     assert came > 100_000, "there was no flood"
-    assert not [line for line in node.lines if "heard neither" in line]
+    assert not [line for line in node.lines if "received neither" in line]

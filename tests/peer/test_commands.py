@@ -223,7 +223,7 @@ def test_trace_shows_publish_query_and_stream(via: list[str], node: Introducer) 
     assert told["steps"][-1]["direct"]
     text = run("trace", *WHERE, *via).stdout.decode()
     assert "publish  " in text
-    assert "handed over by" in text
+    assert "received from" in text
 
 
 class TestBadInput:
@@ -277,7 +277,7 @@ class TestBadInput:
     def test_nothing_comes(self, via: list[str]) -> None:
         done = run("listen", "never", *WHERE, *via, "--timeout", "1.5")
         assert done.returncode == 1
-        assert "nothing came within 1.5 s" in done.stderr.decode()
+        assert "no event arrived within 1.5 s" in done.stderr.decode()
 
     def test_who_is_pinged_is_silent(self, shared_net: Net) -> None:
         """The time given is the time waited: without --timeout it would be 2 s for each."""
