@@ -90,6 +90,7 @@ class Host {
       isIpv6: isIpv6(address),
       port: port || this.internet.nextPort++,
       address: () => socket,
+      close: () => socket.removeAllListeners(),
       send: (datagram, port, address) => this.internet.carry(socket, { address, port }, datagram)
     })
     this.sockets.push(socket)
@@ -198,7 +199,7 @@ export class Internet extends World {
     }
     const all = { ...DEFAULTS, ...identity, clusterId: new Uint8Array(32), ...options }
     const clock = new VirtualClock(host)
-    host.net = new Network(all, () => new UdpLink(all, clock, host), undefined, clock)
+    host.net = new Network(all, () => new UdpLink(all, clock, host), host.state, clock)
     for (const name of ['#ready', '#offline', '#join', '#leave']) {
       host.net.on(name, () => host.events.push(name))
     }

@@ -11,6 +11,7 @@ import { join } from 'node:path'
 import { StateError } from './errors.js'
 
 const CHECKSUM_DIGITS = 16
+const LINE_START = /^[\da-f]*( [^\0]*)?$/
 const SLACK_BYTES = 1 << 20 // the journal is compacted at twice its live size plus this
 
 /** @typedef {import('./state.js').Change} Change */
@@ -36,7 +37,9 @@ class Journal {
     this.lock = lock
     this.path = join(folder, 'journal')
     this.file = fs.openSync(this.path, 'a', 0o600)
-    this.size = fs.readFileSync(this.path).lastIndexOf('\n') + 1
+    const bytes = fs.readFileSync(this.path)
+    this.size = bytes.lastIndexOf('\n') + 1
+    if (!LINE_START.test(bytes.toString('utf8', this.size))) this.size = bytes.length // damage
     this.compactedSize = 0
     syncFolder(folder)
   }
@@ -45,7 +48,8 @@ class Journal {
   read() {
     const entries = new Map()
     const lines = fs.readFileSync(this.path).toString('utf8', 0, this.size).split('\n')
-    for (const [i, line] of lines.slice(0, -1).entries()) {
+    for (const [i, line] of lines.entries()) {
+      if (!line) continue
       const json = line.slice(CHECKSUM_DIGITS + 1)
       if (!line.startsWith(checksum(json))) {
         throw new StateError(

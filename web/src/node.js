@@ -1,5 +1,6 @@
 /** srpnode.js in Node.js. */
 
+import { keepAcquaintances } from './acquaintances.js'
 import { openFolder } from './folder.js'
 import { startNetwork } from './network.js'
 import { openUdp } from './udp.js'
@@ -10,4 +11,8 @@ export * from './api.js'
  * Starts a peer over UDP.
  * @param {import('./network.js').Options & {address?: string, port?: number}} options
  */
-export const network = options => startNetwork(options, openUdp, openFolder)
+export async function network(options) {
+  const started = await startNetwork(options, openUdp, openFolder)
+  if (options.state) keepAcquaintances(started)
+  return started
+}

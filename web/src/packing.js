@@ -242,12 +242,16 @@ function placeInOrder(message, { clock, previousId, usr2 }, stamp) {
   }
 }
 
+/** @type {Map<string, Uint8Array>} */
+const nameHashes = new BoundedMap(256)
+
 /** @param {string} event */
 export function hashName(event) {
   if (typeof event !== 'string' || !event || event.startsWith('#')) {
     throw new TypeError("event: a name is wanted, and only the peer's own ones begin with #")
   }
-  return sha256(toBytes(event))
+  if (!nameHashes.has(event)) nameHashes.set(event, sha256(toBytes(event)))
+  return nameHashes.get(event)
 }
 
 /** @param {Value} value */

@@ -2,7 +2,7 @@
  * What a peer keeps across restarts. Keys and values of the storage, format 1:
  *
  *   identity            {format, clusterId, peerId, seed}
- *   peers               endpoints of members (network.js)
+ *   peers               endpoints of nodes and members (acquaintances.js)
  *   outbox/NUMBER       an unconfirmed event of ours (outbox.js)
  *   room/ID/…           logical clock and delivered IDs (ledger.js)
  *

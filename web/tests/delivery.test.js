@@ -1,0 +1,267 @@
+/** Delivery, presence and order, in virtual time with a 40 ms round trip. */
+
+import assert from 'node:assert/strict'
+import { beforeEach, mock, test } from 'node:test'
+import { DeliveryError, OutboxFullError, StalledError, StateError } from '../src/errors.js'
+import { decode } from '../src/packet.js'
+import { isSessionFrame } from '../src/session.js'
+import { Lab, memoryDisk, numbers, peerOf } from './rooms.js'
+
+const DAY_MS = 86_400_000
+const warn = mock.method(console, 'warn', () => {})
+const warnings = () => warn.mock.calls.map(call => call.arguments[0])
+beforeEach(() => warn.mock.resetCalls())
+
+for (const seed of [1, 2, 3]) {
+  test(`each accepted event is delivered once or reported, seed ${seed}`, async () => {
+    const lab = new Lab(seed)
+    const pick = list => list[Math.floor(lab.random() * list.length)]
+    const home = () => ({ disk: memoryDisk(), router: lab.router(seed % 2 === 0) })
+    const hosts = await lab.gather(home(), home(), home())
+    let accepted = []
+    Object.assign(lab, { loss: 0.05, duplication: 0.05, jitterMs: 40 })
+
+    for (const text of numbers(150)) {
+      const from = pick(hosts)
+      const others = hosts.filter(host => host !== from)
+      const [to, value, chance] = [pick(others), text.padEnd(pick([1, 900, 3000])), lab.random()]
+      if (chance < 0.04) {
+        const { disk, failed, heard, router } = from
+        if (chance < 0.02) await lab.wait(from.net.close())
+        else accepted = accepted.filter(each => each.from !== from) // nobody is left to tell
+        from.crash()
+        hosts[hosts.indexOf(from)] = await lab.join({ disk, failed, heard, router })
+      } else if (chance < 0.07) {
+        lab.isolate(from)
+        lab.after(pick([3000, 60_000]), () => lab.mend())
+      } else if (chance < 0.3) {
+        await lab.wait(from.room.emit('news', value))
+        accepted.push(...others.map(to => ({ text, to })))
+      } else if (peerOf(from, to)) {
+        await peerOf(from, to).emit('news', value)
+        accepted.push({ text, from, to })
+      }
+      await lab.pass(pick([0, 10, 1500]))
+    }
+    const lost = () =>
+      accepted.filter(
+        ({ text, from, to }) => !to.heard.includes(text) && !from?.failed.includes(text)
+      )
+    await lab.until(() => !lost().length, 600_000)
+
+    assert.deepEqual(
+      lost().map(({ text, from }) => [text, Boolean(from)]),
+      []
+    )
+    assert.ok(accepted.filter(({ text, from, to }) => from && to.heard.includes(text)).length > 10)
+    for (const { heard } of hosts) assert.equal(new Set(heard).size, heard.length)
+    await lab.expect(() => hosts.every(({ room }) => room.peers.size === 2))
+  })
+}
+
+test('a crash is a leave within 45 s, and fails the next flush', async () => {
+  const lab = new Lab()
+  const [a, b] = await lab.gather({}, {})
+  const peer = peerOf(a, b)
+  b.crash()
+  await peer.emit('news', 'letter')
+  await peer.emit('news', 'cursor', { reliable: false })
+
+  await assert.rejects(lab.wait(peer.flush('1s')), StalledError)
+  const error = await lab.wait(peer.flush(), 44_000).catch(error => error)
+
+  assert.ok(error instanceof DeliveryError)
+  assert.deepEqual(
+    error.undelivered.map(each => each.peerId),
+    [b.net.peerId]
+  )
+  assert.equal(a.events.at(-1), '#leave')
+  await peer.flush()
+  await peer.emit('news', 'too late')
+  assert.deepEqual(a.failed, ['letter', 'too late'])
+})
+
+for (const [how, leave] of [
+  ['close', a => a.net.close()],
+  ['leave', a => a.room.leave()]
+]) {
+  test(`${how}() delivers the last messages and causes a leave within 2 s`, async () => {
+    const lab = new Lab()
+    const [a, b] = await lab.gather({}, {})
+    lab.loss = 0.05
+
+    for (const text of numbers(500)) a.room.stream('news', text)
+    leave(a)
+
+    await lab.expect(() => b.events.at(-1) === '#leave', 2000)
+    assert.deepEqual([b.heard, a.failed, warnings()], [numbers(500), [], []])
+  })
+}
+
+test('a member that leaves and joins at once is listed again', async () => {
+  const lab = new Lab()
+  const [a, b] = await lab.gather({}, {})
+
+  a.room.leave()
+  a.room = await a.net.subcluster({ sharedKey: new Uint8Array(32) })
+  await lab.pass(2000)
+
+  assert.deepEqual(b.events.slice(-3), ['#join', '#leave', '#join'])
+  assert.deepEqual(peerOf(a, b).publicKey, b.net.signingKeys.publicKey)
+})
+
+test('an introduction to a member of another room is no join', async () => {
+  const lab = new Lab()
+  const [a, b] = await lab.gather({}, {})
+
+  const other = await a.net.subcluster({ sharedKey: new Uint8Array(32).fill(1) })
+  await lab.pass(40_000)
+
+  assert.deepEqual([other.peers.size, b.events], [0, ['#ready', '#join']])
+})
+
+test('a stalled member holds up no other, and its queue is bounded', async () => {
+  const lab = new Lab()
+  const [a, b, c] = await lab.gather({}, {}, {})
+  lab.isolate(c)
+  await peerOf(a, c).emit('file', new Uint8Array(8_000_000))
+
+  assert.equal(await a.room.stream('news', 'for all'), 1)
+  await assert.rejects(lab.wait(peerOf(a, c).emit('news', '', { timeoutMs: 500 })), StalledError)
+
+  assert.deepEqual([b.heard, a.failed], [['for all'], ['for all']])
+})
+
+test('throttled timers do not slow a hidden page down', async () => {
+  const lab = new Lab()
+  const [a, b] = await lab.gather({}, {})
+  for (const { clock } of [a.net, b.net]) {
+    clock.after = (ms, callback) => lab.after(Math.max(ms, 1000), callback)
+  }
+
+  a.room.stream('news', 'direct'.padEnd(500_000))
+  a.room.emit('news', 'published'.padEnd(100_000))
+  await lab.wait(a.room.flush(), 900)
+
+  assert.deepEqual(b.heard.sort(), ['direct', 'published'])
+})
+
+test('replayed frames deliver nothing and end no session', async () => {
+  const lab = new Lab()
+  const carry = mock.method(lab, 'carry')
+  const [a, b] = await lab.gather({}, {})
+  await a.room.stream('news', 'once', { reliable: false })
+  await lab.pass(100)
+
+  for (const { arguments: sent } of carry.mock.calls) {
+    if (isSessionFrame(decode(sent[2]))) lab.carry(...sent)
+  }
+  await lab.pass(2000)
+
+  assert.deepEqual([b.heard, b.events], [['once'], ['#ready', '#join']])
+})
+
+test('throttled publishes keep their order and warn once', async () => {
+  const lab = new Lab()
+  const [a, b] = [await lab.join({}, { publishPerMinute: 60 }), await lab.join()]
+  await lab.pass(3000)
+
+  for (const text of numbers(40)) a.room.emit('news', text)
+  await lab.wait(a.room.flush())
+
+  assert.deepEqual(b.heard, numbers(40))
+  assert.match(warnings().join('\n'), /^.*throttled.*room\.stream.*$/)
+})
+
+test('an expired ttl and close() report what no peer has confirmed', async () => {
+  const lab = new Lab()
+  const [a] = await lab.gather({})
+  lab.isolate(a)
+  await a.room.emit('news', 'lasting')
+  await a.room.emit('news', 'brief', { ttlMs: '1s' })
+
+  await lab.wait(a.net.close(), 5500)
+
+  assert.deepEqual(a.failed, ['brief', 'lasting'])
+  assert.match(warnings().join(), /1 unconfirmed/)
+})
+
+test('a full disk or outbox refuses an event and loses no other', async () => {
+  const lab = new Lab()
+  const [a, b] = await lab.gather({ disk: memoryDisk() }, {})
+  lab.isolate(a)
+  await a.room.emit('news', 'accepted')
+
+  a.disk.isFull = true
+  await assert.rejects(a.room.emit('news', 'no space'), StateError)
+  a.disk.isFull = false
+  a.net.outbox.size += 16_383 // sealing that many packets would take seconds
+  await assert.rejects(a.room.emit('news', 'no room'), OutboxFullError)
+  lab.mend()
+  await lab.wait(a.net.flush())
+  await lab.pass(1000)
+
+  assert.deepEqual([b.heard, a.room.history().map(String)], [['accepted'], ['accepted']])
+})
+
+test('an event that waited in the state for a week still has its author', async () => {
+  const lab = new Lab()
+  const before = await lab.join({ disk: memoryDisk(), skewMs: -7 * DAY_MS })
+  await before.room.emit('news', 'old')
+  before.crash()
+
+  const [a, b] = await lab.gather({ disk: before.disk }, {})
+  await lab.expect(() => b.heard.length)
+
+  for (const { room } of [a, b]) {
+    assert.deepEqual(
+      room.history().map(each => each.author),
+      [before.net.signingKeys.publicKey]
+    )
+  }
+})
+
+test('a reply sorts after its parent although its clock is a day behind', async () => {
+  const lab = new Lab()
+  const [a, b] = await lab.gather({}, { skewMs: -DAY_MS })
+  const [packetId] = await a.room.emit('news', 'question')
+
+  await b.room.emit('news', 'answer', { parent: await lab.wait(b.room.once('news')) })
+  await lab.pass(1000)
+
+  for (const { room } of [a, b]) {
+    assert.deepEqual(room.history('news').map(String), ['question', 'answer'])
+    assert.deepEqual(room.history()[1].parent, packetId)
+  }
+  await assert.rejects(a.room.emit('news', '', { parent: 'question' }), TypeError)
+})
+
+test('stored addresses replace DNS', async () => {
+  const lab = new Lab()
+  lab.dns = { 'node.test': [lab.node.address] }
+  const before = await lab.join({ disk: memoryDisk() }, { peers: 'node.test' })
+  await lab.pass(2000)
+  before.crash()
+  lab.dns = {}
+
+  const { net } = await lab.join({ disk: before.disk }, { peers: 'node.test' })
+
+  await lab.expect(() => net.isReady, 10_000)
+})
+
+test('stored members replace a dead node', async () => {
+  const lab = new Lab()
+  const [before, b] = await lab.gather(
+    { disk: memoryDisk() },
+    { router: null, address: lab.allocate() }
+  )
+  await lab.pass(4000)
+  await lab.wait(before.net.close())
+  lab.node.crash()
+
+  const a = await lab.join({ disk: before.disk })
+  await a.room.emit('news', 'without a server')
+  await lab.wait(a.net.flush())
+
+  await lab.expect(() => peerOf(a, b)?.reliable && b.heard.length, 5000)
+})

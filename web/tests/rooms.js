@@ -1,0 +1,86 @@
+/** Rooms in virtual time, whose members record what their application sees. */
+
+import assert from 'node:assert/strict'
+import { Internet } from '../sim/internet.js'
+import { keepAcquaintances } from '../src/acquaintances.js'
+import { openState } from '../src/state.js'
+
+export const peerOf = (host, other) => host.room.peers.get(other.net.peerId)
+export const numbers = count => Array.from({ length: count }, (_, i) => String(i))
+
+/** A storage that outlives its peer. */
+export function memoryDisk() {
+  const entries = new Map()
+  return {
+    isFull: false,
+    read: () => structuredClone(entries),
+    async write(changes) {
+      if (this.isFull) throw new Error('ENOSPC')
+      for (const [key, value] of structuredClone(changes)) {
+        if (value === null) entries.delete(key)
+        else entries.set(key, value)
+      }
+    },
+    close() {}
+  }
+}
+
+export class Lab extends Internet {
+  jitterMs = 0
+  duplication = 0
+
+  constructor(seed = 1) {
+    super(seed)
+    // Keys, IDs and the choice of peers follow the seed too, so that a failure can be repeated.
+    Math.random = () => this.random()
+    crypto.getRandomValues = array => {
+      for (let i = 0; i < array.length; i++)
+        array[i] = this.random() * 256 ** array.BYTES_PER_ELEMENT
+      return array
+    }
+    this.node = this.server()
+  }
+
+  carry(...what) {
+    do this.after(this.jitterMs * this.random(), () => super.carry(...what))
+    while (this.random() < this.duplication)
+  }
+
+  async join({ disk, ...properties } = {}, options = {}) {
+    const state = await openState(disk && 'disk', async () => disk)
+    const identity = await state.identify({ clusterId: new Uint8Array(32) })
+    const all = { peers: this.node.entries, ...identity, ...options }
+    const host = await this.member(all, { disk, state, heard: [], failed: [], ...properties })
+    if (disk) keepAcquaintances(host.net)
+    host.room.on('news', message => host.heard.push(String(message).trim()))
+    host.net.on('#undelivered', ({ value }) =>
+      host.failed.push(Buffer.from(value).toString().trim())
+    )
+    return host
+  }
+
+  /** Members that list each other. */
+  async gather(...homes) {
+    const hosts = []
+    for (const home of homes) hosts.push(await this.join(home))
+    await this.expect(() => hosts.every(({ room }) => room.peers.size === hosts.length - 1))
+    await this.pass(2000)
+    return hosts
+  }
+
+  isolate(host) {
+    this.isDropped = (...ends) => ends.includes(host)
+  }
+
+  async expect(isTrue, limitMs) {
+    assert.notEqual(await this.until(isTrue, limitMs), Infinity, String(isTrue))
+  }
+
+  /** Lets time pass until a promise is settled. */
+  async wait(promise, limitMs) {
+    let isSettled = false
+    promise.catch(() => {}).then(() => (isSettled = true))
+    await this.expect(() => isSettled, limitMs)
+    return promise
+  }
+}

@@ -1,0 +1,101 @@
+/** Sessions and signed events agree with the Python peer, byte for byte. */
+
+import assert from 'node:assert/strict'
+import { readFileSync } from 'node:fs'
+import { test } from 'node:test'
+import sodium from 'libsodium-wrappers'
+import { fromHex, toBytes, toHex, toText } from '../src/bytes.js'
+import { Channel, writeRecord } from '../src/channel.js'
+import { decode, encode } from '../src/packet.js'
+import { Packer, hashName } from '../src/packing.js'
+import { Encryption } from '../src/seal.js'
+import { Cipher, Framer, NO_ECHO, writeRefusal } from '../src/session.js'
+
+const vectors = JSON.parse(
+  readFileSync(new URL('../../tests/vectors/delivery.json', import.meta.url))
+)
+const { session, timeMs } = vectors
+const clock = { now: () => 0, time: () => timeMs, after() {} }
+const roomKeys = await Encryption.createKeyPair(fromHex(vectors.sharedKey))
+const read = hex => decode(fromHex(hex))
+
+function ephemeralOf({ ephemeralSecret }) {
+  const privateKey = fromHex(ephemeralSecret)
+  return { privateKey, publicKey: sodium.crypto_scalarmult_base(privateKey) }
+}
+
+function endOf(own, other) {
+  const keys = sodium.crypto_sign_seed_keypair(fromHex(own.seed))
+  const packer = new Packer(fromHex(vectors.clusterId), roomKeys, keys, clock)
+  const framer = new Framer(packer, own.peerId, other.peerId)
+  const cipher = new Cipher(ephemeralOf(own), ephemeralOf(other).publicKey)
+  const [sent, heard] = [[], []]
+  const channel = new Channel(cipher, clock, {
+    send: frame => sent.push(toHex(framer.encode(frame))),
+    deliver: ({ payload }) => heard.push(toText(payload)),
+    isListening: () => true
+  })
+  return { packer, framer, cipher, channel, sent, heard }
+}
+
+const ends = () => [endOf(vectors.a, vectors.b), endOf(vectors.b, vectors.a)]
+
+test('the handshake', () => {
+  const [a, b] = ends()
+  const write = ({ framer, cipher }, echo, isDone) => {
+    const hello = { capabilities: session.capabilities, ephemeral: cipher.ours, echo, isDone }
+    return toHex(framer.encode(framer.writeHello(hello, fromHex(session.salt))))
+  }
+  const hellos = [
+    write(a, NO_ECHO, false),
+    write(b, a.cipher.ours, false),
+    write(a, b.cipher.ours, true)
+  ]
+
+  assert.deepEqual(hellos, session.hellos)
+  assert.equal(toHex(writeRefusal(read(hellos[0]))), session.refusal)
+  assert.deepEqual(b.framer.readHello(read(hellos[0])).publicKey, a.packer.signingKeys.publicKey)
+  assert.equal(a.framer.readHello(read(hellos[0])), null, 'a reflected HELLO')
+})
+
+test('messages, acknowledgements and the goodbye', () => {
+  const [a, b] = ends()
+  const recordOf = text =>
+    writeRecord({ eventHash: hashName(vectors.event), sentMs: timeMs, payload: toBytes(text) })
+
+  a.channel.sendDatagram(recordOf(session.unreliableText))
+  a.channel.sender.enqueue({ record: recordOf(session.reliableText) })
+  for (const hex of a.sent.toReversed()) b.channel.receive(b.cipher.open(read(hex)))
+  b.channel.sayGoodbye()
+
+  assert.deepEqual(a.sent, [session.datagram, ...session.segments])
+  assert.deepEqual(b.sent.slice(0, 3), [
+    session.ackOfSecondSegment,
+    session.ackOfBoth,
+    session.close
+  ])
+  assert.deepEqual(b.heard, [session.reliableText, session.unreliableText])
+})
+
+for (const { datagrams, ...expected } of vectors.publishes) {
+  test(`a signed event of ${datagrams.length} packets`, () => {
+    const [, { packer }] = ends()
+
+    const message = datagrams.map(hex => packer.unpack(read(hex), false)).at(-1)
+
+    const [author, parent] = [message.author, message.parent].map(id => id && toHex(id))
+    assert.deepEqual({ text: String(message), author, parent, clock: message.clock }, expected)
+  })
+}
+
+test("a short event under another member's key is verified but has no author", () => {
+  const [{ packer: victim }, { packer: forger }] = ends()
+  const [genuine] = victim.pack('vote', 'no', { clock: 1 })
+  const [{ message }] = forger.pack('vote', 'yes', { clock: 1 })
+  const forged = { ...genuine, message }
+  forged.previousId = forger.tag(forged, timeMs)
+
+  const heard = victim.unpack(decode(encode(forged)), false)
+
+  assert.deepEqual([String(heard), heard.verified, heard.author], ['yes', true, null])
+})

@@ -1,0 +1,113 @@
+/** The state folder of a Node.js peer. The peers here have no sockets. */
+
+import assert from 'node:assert/strict'
+import { spawnSync } from 'node:child_process'
+import fs from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { mock, test } from 'node:test'
+import { openFolder } from '../src/folder.js'
+import { startNetwork } from '../src/network.js'
+
+mock.method(console, 'warn', () => {})
+
+async function enter(state, clusterId = new Uint8Array(32)) {
+  const openLink = () => ({ send() {}, close() {} })
+  const net = await startNetwork({ clusterId, peers: '127.0.0.1', state }, openLink, openFolder)
+  return net.subcluster({ sharedKey: new Uint8Array(32) })
+}
+
+function newFolder(t) {
+  const folder = fs.mkdtempSync(join(tmpdir(), 'srpnode-'))
+  t.after(() => fs.rmSync(folder, { recursive: true }))
+  return folder
+}
+
+/** Starts a peer, emits, and returns the events that it has. */
+async function visit(folder, ...texts) {
+  const room = await enter(folder)
+  for (const text of texts) await room.emit('news', text)
+  await room.network.close(0)
+  return room.history().map(String)
+}
+
+/** Runs statements in a process whose files are limited to 32 kB, and then kills it. */
+function runAndKill(folder, statements) {
+  const program = `
+    import { openFolder } from '${import.meta.resolve('../src/folder.js')}'
+    import { startNetwork } from '${import.meta.resolve('../src/network.js')}'
+    const room = await (${enter})(${JSON.stringify(folder)})
+    ${statements}
+    process.kill(process.pid, 'SIGKILL')`
+  const command = ['--fsize=32000', process.execPath, '--input-type=module', '-e', program]
+  const { signal, stderr, stdout } = spawnSync('prlimit', command, { encoding: 'utf8' })
+  assert.equal(signal, 'SIGKILL', stderr)
+  return stdout.trim().split('\n')
+}
+
+test('identity and accepted events survive a full disk and kill -9', async t => {
+  const folder = newFolder(t)
+  const printed = runAndKill(
+    folder,
+    `console.log(room.network.peerId)
+    await room.emit('news', 'before')
+    await room.emit('news', new Uint8Array(50_000)).catch(error => console.log(error.name))
+    await room.emit('news', 'after')`
+  )
+
+  const room = await enter(folder)
+  await room.network.close(0)
+
+  assert.deepEqual(printed, [room.network.peerId, 'StateError'])
+  assert.deepEqual(room.history().map(String), ['before', 'after'])
+  assert.equal(fs.statSync(join(folder, 'journal')).mode & 0o777, 0o600)
+})
+
+test('an interrupted write is discarded', async t => {
+  const folder = newFolder(t)
+  await visit(folder, 'first')
+  fs.appendFileSync(join(folder, 'journal'), '0123 [["outb')
+
+  await visit(folder, 'second')
+
+  assert.deepEqual(await visit(folder), ['first', 'second'])
+})
+
+for (const [kind, damage] of Object.entries({
+  'a changed byte': text => text.replace('news', 'newt'),
+  'a file of zeros': text => '\0'.repeat(text.length)
+})) {
+  test(`${kind} is reported and left alone`, async t => {
+    const path = join(newFolder(t), 'journal')
+    await visit(join(path, '..'), 'first')
+    const damaged = damage(fs.readFileSync(path, 'utf8'))
+    fs.writeFileSync(path, damaged)
+
+    await assert.rejects(visit(join(path, '..')), { name: 'StateError', message: /damaged/ })
+
+    assert.equal(fs.readFileSync(path, 'utf8'), damaged)
+  })
+}
+
+test('a state that is in use, foreign or newer is refused', async t => {
+  const folder = newFolder(t)
+  await visit(folder)
+  await assert.rejects(enter(folder, new Uint8Array(32).fill(1)), /StateError.*another cluster/)
+  const storage = await openFolder(folder)
+  await assert.rejects(enter(folder), /StateError.*in use/)
+  await storage.write([['identity', { format: 2 }]], true)
+  storage.close()
+  await assert.rejects(enter(folder), /StateError.*newer version/)
+})
+
+test('compaction bounds the journal and keeps its entries', async t => {
+  const folder = newFolder(t)
+  await visit(folder, 'kept')
+  const storage = await openFolder(folder)
+
+  for (let i = 0; i < 50; i++) await storage.write([['filler', 'x'.repeat(100_000)]], false)
+  storage.close()
+
+  assert.ok(fs.statSync(join(folder, 'journal')).size < 1_500_000)
+  assert.deepEqual(await visit(folder), ['kept'])
+})
