@@ -32,8 +32,19 @@ const GREETING = 0x7b // "{"
  * @property {string} fingerprint
  * @property {string} [address6]
  * @property {string} label  names our endpoint there when we come back
- * @property {string} [nodeAddress]  from its last greeting
  */
+
+/**
+ * Without IPv4, Chromium cannot register the mDNS name of a host candidate, and never uses its
+ * socket. A server-reflexive candidate makes the socket usable. It must come from another gateway,
+ * because browsers discard the ICE responses of an endpoint that is also their STUN server.
+ * @param {Gateway} gateway
+ * @param {Gateway[]} all
+ */
+function configurationFor({ address6 }, all) {
+  const other = address6 && all.find(each => each.address6 && each.address6 !== address6)
+  return other ? { iceServers: [{ urls: `stun:[${other.address6}]:${other.port}` }] } : {}
+}
 
 /** @implements {Link} */
 export class GatewayLink {
@@ -52,11 +63,14 @@ export class GatewayLink {
   constructor({ peers }, clock) {
     /** @type {Gateway[]} */
     this.gateways = bootstrap(peers)
-      .filter(({ web }) => web)
+      .filter(({ address, web }) => web && isAddress(address))
       .filter(({ address }, i, all) => all.findIndex(other => other.address === address) === i)
       .map(({ address, web }) => ({ address, ...web, label: '' }))
     if (!this.gateways.length) {
-      throw new NoPeersError('peers: no server has a gateway for pages: install srpnode-web there')
+      throw new NoPeersError(
+        'peers: no server has a gateway for pages: install srpnode-web there, and pass the ' +
+          'output of `srpnode info --json` unchanged; a page cannot dial a host name'
+      )
     }
     this.clock = clock
     this.isClosed = false
@@ -126,7 +140,7 @@ export class GatewayLink {
     if (this.race !== race) return
     let connection, error
     try {
-      connection = new RTCPeerConnection()
+      connection = new RTCPeerConnection(configurationFor(gateway, this.gateways))
       race.add(connection)
       error = await this.serve(gateway, connection)
     } catch (cause) {
@@ -193,7 +207,7 @@ export class GatewayLink {
       if (!this.race?.has(connection)) return
       this.connection?.close()
       Object.assign(this, { address, port, natType, connection, channel })
-      Object.assign(gateway, { label, nodeAddress: address })
+      gateway.label = label
       this.endRace()
       this.gateways = [gateway, ...this.gateways.filter(other => other !== gateway)]
       this.greetedMs = this.clock.now()
@@ -202,15 +216,6 @@ export class GatewayLink {
     } else {
       channel.send(/** @type {any} */ (message)) // it asks whether we have moved to another network
     }
-  }
-
-  /**
-   * A page cannot query DNS. The browser resolves a gateway's name, and the greeting has the result.
-   * @param {import('./parse.js').Bootstrap} entry
-   */
-  async resolve({ address }) {
-    if (isAddress(address)) return [address]
-    return this.gateways.flatMap(each => (each.address === address && each.nodeAddress) || [])
   }
 
   /** @param {Endpoint} endpoint */
