@@ -9,6 +9,7 @@ import shutil
 import signal
 import socket
 import subprocess
+import sys
 import tempfile
 import threading
 from collections.abc import Callable
@@ -116,19 +117,24 @@ class WebServer(http.server.ThreadingHTTPServer):
     ) -> None:
         super().__init__((address, PORT), Handler, bind_and_activate=False)
         self.socket.close()
-        self.socket = namespace.socket(socket.AF_INET, socket.SOCK_STREAM)
+        family = socket.AF_INET6 if ":" in address else socket.AF_INET
+        self.socket = namespace.socket(family, socket.SOCK_STREAM)
         self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        self.server_bind()
+        self.socket.bind((address, PORT))  # server_bind() would query the machine's DNS
         self.server_activate()
         self.pages: dict[str, Page] = {}
         self.is_lost = False
         self.entries = entries
-        self.origin = f"http://{address}:{PORT}"
+        self.origin = f"http://[{address}]:{PORT}" if ":" in address else f"http://{address}:{PORT}"
         threading.Thread(target=self.serve_forever, daemon=True).start()
 
     def page(self, name: str) -> Page:
         """A page that a browser is about to load."""
         return self.pages.setdefault(name, Page(name))
+
+    def handle_error(self, *arguments: Any) -> None:
+        if not isinstance(sys.exception(), ConnectionError):  # a closed page ends its poll
+            super().handle_error(*arguments)
 
     def server_close(self) -> None:
         self.shutdown()

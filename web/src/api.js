@@ -16,3 +16,5 @@ export { Peer, Subcluster } from './subcluster.js'
 /** @typedef {import('./subcluster.js').PublishOptions} PublishOptions */
 /** @typedef {import('./subcluster.js').SendOptions} SendOptions */
 /** @typedef {import('./failures.js').Undelivered} Undelivered */
+/** @typedef {import('./route.js').PathKind} PathKind */
+/** @typedef {import('./streams.js').Connection} Connection */

@@ -1,11 +1,12 @@
 /** One connection to another page, from the first signal on. */
 
+import { isIpv6 } from './address.js'
 import { shorten } from './signal.js'
 
 export const OPEN_MS = 5000 // from an answer to an open channel
 const WAIT_MS = 20_000 // from the first signal to an open channel
 const GATHER_MS = 1000 // for our candidates: they travel with the signal
-const SETTLE_MS = 20 // for others, once a server has told our public endpoint
+const SETTLE_MS = 50 // for the other family, once a server has told our public endpoint
 const BUFFERED_MAX = 256 * 1024 // datagrams are dropped, not delayed
 const DISCONNECTED_MS = 8000 // after which a new connection is more promising
 const RELIABLE_ID = 2 // the channel that is opened in band gets 0 or 1
@@ -16,7 +17,7 @@ let publicAddress = '' // of this machine, as a server told it
 
 export class Call {
   opened = () => {}
-  ended = () => {}
+  ended = (_reason = '') => {}
   received = _data => {}
   changed = () => {} // isConnected has another value
 
@@ -97,7 +98,7 @@ export class Call {
    * @param {import('./signal.js').Signal} signal
    */
   addKnownAddress({ candidates }) {
-    const reflexive = candidates.find(([, , , type]) => type === 'srflx')
+    const reflexive = candidates.find(([, address, , type]) => type === 'srflx' && !isIpv6(address))
     if (reflexive) publicAddress = reflexive[1]
     if (reflexive || !publicAddress) return
     for (const [, , port, type] of [...candidates]) {

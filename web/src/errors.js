@@ -45,6 +45,21 @@ export class PathMtuError extends NetworkError {
   name = 'PathMtuError'
 }
 
+/** This peer or the other one cannot be an end of a byte stream. */
+export class StreamsUnsupportedError extends NetworkError {
+  name = 'StreamsUnsupportedError'
+}
+
+/** The peer has no stream server of that name, or is at its limit. */
+export class StreamRefusedError extends NetworkError {
+  name = 'StreamRefusedError'
+}
+
+/** A byte stream ended before all of it was transferred. */
+export class StreamResetError extends NetworkError {
+  name = 'StreamResetError'
+}
+
 /** An application breaks the rules, or its author has not signed it so. */
 export class BundleError extends NetworkError {
   name = 'BundleError'

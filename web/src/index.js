@@ -4,6 +4,7 @@ import { Direct } from './direct.js'
 import { openGateway } from './gateway.js'
 import { openDatabase } from './indexeddb.js'
 import { startNetwork } from './network.js'
+import { Streams } from './streams.js'
 
 export * from './api.js'
 
@@ -14,6 +15,7 @@ export * from './api.js'
 export async function network(options) {
   const started = await startNetwork(options, openGateway, openDatabase)
   if (options.direct ?? true) started.direct = new Direct(started, options.stun ?? [])
+  if (started.direct) started.streams = new Streams(started)
   leaveWithPage(started)
   return started
 }

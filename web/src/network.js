@@ -101,6 +101,8 @@ export class Network extends Emitter {
     this.problem = null
     /** @type {import('./direct.js').Direct | null} */
     this.direct = null // channels from page to page
+    /** @type {import('./streams.js').Streams | null} */
+    this.streams = null
     this.clock = clock
     this.queries = new Bucket((0.6 * options.publishPerMinute) / 60, 0.4 * options.publishPerMinute)
     this.burst = new Bucket(SEND_PER_SECOND, BURST)

@@ -48,7 +48,7 @@ function writeSdp({ ufrag, password, fingerprint, setup, candidates }, more = []
     `a=fingerprint:sha-256 ${fingerprint.match(/../g).join(':').toUpperCase()}`,
     `a=setup:${setup}`,
     'a=sctp-port:5000',
-    'a=max-message-size:16384',
+    'a=max-message-size:262144',
     ...candidates.map(([priority, address, port, type], i) => {
       const origin = type === 'host' ? '' : ' raddr 0.0.0.0 rport 0'
       return `a=candidate:${i + 1} 1 udp ${priority} ${address} ${port} typ ${type}${origin}`

@@ -1,12 +1,14 @@
 /** A subcluster as a program sees it, and the other peers in it. */
 
 import { toHex } from './bytes.js'
+import { StreamsUnsupportedError } from './errors.js'
 import { Emitter, eventIdOf } from './events.js'
 import { Failures } from './failures.js'
 import { History } from './history.js'
 import { milliseconds } from './parse.js'
 
 export const TIMEOUT_MS = 60_000
+const OPEN_MS = 30_000
 
 /** @typedef {import('./packing.js').Value} Value */
 /** @typedef {import('./events.js').Message} Message */
@@ -38,6 +40,14 @@ function readParent({ packetId, clock }) {
   const isId = packetId instanceof Uint8Array && packetId.length === 32
   if (isId && Number.isInteger(clock)) return { packetId, clock }
   throw new TypeError('parent: pass a message from a listener or from history()')
+}
+
+/** @param {Subcluster} room */
+function streamsOf({ network }) {
+  if (network.streams) return network.streams
+  throw new StreamsUnsupportedError(
+    'byte streams need a page with direct channels, outside a host frame: use peer.emit()'
+  )
 }
 
 /**
@@ -95,6 +105,17 @@ export class Peer extends Emitter {
    */
   async emit(event, value, how = {}) {
     await this.subcluster.courier.send(this, event, value, readSendOptions(how))
+  }
+
+  /**
+   * Opens a byte stream to a server of this page. Throws StreamsUnsupportedError,
+   * StreamRefusedError, UnreachableError.
+   * @param {string} name
+   * @param {{timeoutMs?: number | string}} [how]  30 s
+   * @returns {Promise<import('./streams.js').Connection>}
+   */
+  async openConnection(name, { timeoutMs = OPEN_MS } = {}) {
+    return streamsOf(this.subcluster).open(this, name, milliseconds(timeoutMs, 'timeoutMs'))
   }
 
   /**
@@ -171,6 +192,16 @@ export class Subcluster extends Emitter {
     const messages = this.kept.list(event && eventIdOf(event))
     for (const message of messages) message.event ||= event ?? this.names.get(message.eventId) ?? ''
     return messages
+  }
+
+  /**
+   * Calls the handler for each byte stream that a member opens to this name.
+   * @param {string} name
+   * @param {import('./streams.js').Handler} handler
+   * @returns {{close: () => void}}
+   */
+  startServer(name, handler) {
+    return streamsOf(this).serve(this, name, handler)
   }
 
   /** Stops being a member. */

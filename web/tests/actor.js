@@ -160,8 +160,28 @@ export class Actor {
     const { net, subclusters } = this.clients.get(client)
     const peers = [...subclusters.values()]
       .flatMap(({ peers }) => [...peers.values()])
-      .map(({ peerId, place, direct }) => ({ peerId, direct, ...place }))
+      .map(({ peerId, place, direct, path }) => ({ peerId, direct, path, ...place }))
     return { ...net.info, counters: net.counters, peers }
+  }
+
+  /** Sends ten unreliable messages a second, and notes when those of others arrive. */
+  tick({ client, subcluster }) {
+    const state = this.clients.get(client)
+    const room = state.subclusters.get(subcluster)
+    state.arrivals = []
+    room.on('tick', () => state.arrivals.push(Date.now() / 1000))
+    state.net.clock.every(100, () => room.isClosed || room.stream('tick', '', { reliable: false }))
+    return {}
+  }
+
+  arrivals({ client, since }) {
+    return this.clients.get(client).arrivals.filter(time => time > since)
+  }
+
+  /** The address of the server that relays to a peer: for a page, that of its gateway. */
+  relay({ client, to }) {
+    const { core, link } = this.clients.get(client).net
+    return link.channel ? link.address : core.paths.routes.get(to).relay.address
   }
 
   /** Where a page stands on the ring, and to whom it is linked; null: it has met nobody. */

@@ -1,0 +1,49 @@
+"""Byte streams between Chromium and Firefox, behind kernel NATs on a realistic link."""
+
+import re
+from pathlib import Path
+
+from tests.browser.internet import SUBCLUSTER, Internet
+from tests.browser.recovery import ask, move, start
+from tests.lab.conftest import laboratory
+from tests.lab.link import REALISTIC
+
+__all__ = ["laboratory"]
+
+MANUAL = Path(__file__).parents[2] / "docs" / "streams.md"
+
+
+def act(page, action, to=None, **options):
+    peer_id = to and to.peer_id
+    return ask(page, "streaming", subcluster=SUBCLUSTER, action=action, to=peer_id, **options)
+
+
+def test_streams_between_pages_complete_or_fail_with_a_typed_error(laboratory):
+    with Internet(link=REALISTIC.half()) as internet:
+        chromium, firefox, nodejs = (
+            start(internet, kind, internet.home(kind).namespace)
+            for kind in ("chromium", "firefox", "nodejs")
+        )
+        for page, other in ((chromium, firefox), (firefox, chromium)):
+            page.wait_join(other)
+            act(other, "serve")
+            assert act(page, "echo", other, sizes=[0, 1, 200_000]) == [True] * 3
+            assert act(page, "failure", other, name="closed") == "StreamRefusedError"
+            assert act(page, "failure", other, name="throws") == "StreamResetError"
+            act(page, "hold", other)
+
+        chromium.wait_join(nodejs)
+        assert act(chromium, "failure", nodejs, name="echo") == "StreamsUnsupportedError"
+
+        server, client = re.findall(r"```js\n(.*?)```", MANUAL.read_text(), re.DOTALL)
+        act(firefox, "example", source=server)
+        assert act(chromium, "example", firefox, source=client) == ["HELLO"]
+
+        move(internet.homes["chromium"])
+        assert act(chromium, "echoHeld") is True
+        assert act(firefox, "echoHeld") is True
+
+        act(chromium, "hold", firefox)
+        firefox.close()
+        assert act(chromium, "failureOfHeld") == "StreamResetError"
+        assert chromium.process.errors() == firefox.process.errors() == []
