@@ -477,6 +477,25 @@ cdef inline bint needs_uplink(State *s, const srp.Peer *sender) noexcept nogil:
     """Whether the sender is on our LAN and reaches no bootstrap node itself."""
     return sender != NULL and not sender.flags & srp.PEER_SERVED and routes.is_local(s, sender)
 
+cdef inline bint is_on_this_server(const State *s, const srp.Peer *p) noexcept nogil:
+    return p.endpoint.addr == s.me.address or p.endpoint.addr == p.endpoint.local
+
+cdef inline void take_other_server(State *s, Choice *choice, const Choice *exclude) noexcept nogil:
+    """Adds an identity of another server if the last receiver is on this one.
+
+    Otherwise a crash could lose a confirmed packet before the caches are synchronised.
+    """
+    cdef uint32_t i, at, n = s.peers.indexed_count
+    cdef srp.Peer *p
+    if choice.count == 0 or not is_on_this_server(s, choice.peer[choice.count - 1]):
+        return
+    at = state.draw_below(s, n)
+    for i in range(min(n, <uint32_t>LOOK)):
+        p = &s.peers.peer[s.peers.indexed[(at + i) % n]]
+        if not is_on_this_server(s, p) and is_free(s, choice, exclude, p) and not is_silent(s, p):
+            add(choice, p)
+            return
+
 cdef inline const Choice *choose_for_publish(State *s, const Packet *packet,
                                              uint32_t share) noexcept nogil:
     """Chooses the receivers of a publish.
@@ -509,6 +528,8 @@ cdef inline const Choice *choose_for_publish(State *s, const Packet *packet,
         take_indexed(s, choice, &exclude)
     if is_own:
         take_indexed(s, choice, &exclude)
+    elif s.peers.indexed_count > 1 and s.subscriptions.count == 0 and share == LIVE:
+        take_other_server(s, choice, &exclude)
     return choice
 
 cdef inline void choose_for_query(State *s, Choice *choice, const Packet *packet) noexcept nogil:

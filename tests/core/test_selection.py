@@ -8,7 +8,18 @@ import pytest
 
 from srpnode.core import codec
 from tests.core import inside
-from tests.core.world import KEEP_ALIVE, SUB, Endpoint, Peer, World, client, named, number, only
+from tests.core.world import (
+    KEEP_ALIVE,
+    NODE_ADDRESS,
+    SUB,
+    Endpoint,
+    Peer,
+    World,
+    client,
+    named,
+    number,
+    only,
+)
 
 MINUTE = 120
 
@@ -105,6 +116,17 @@ def test_a_packet_also_goes_to_one_indexed_peer() -> None:
         assert set(targets[:3]) <= {peer.endpoint for peer in others}
         reached.add(targets[3])
     assert reached == {peer.endpoint for peer in siblings}
+
+
+def test_every_packet_reaches_another_server():
+    local = Peer(NODE_ADDRESS, 3512, peer_id=named("second identity"))
+    remote = Peer("203.0.113.10", 3511, peer_id=named("other server"))
+    world = World(siblings=(local, remote))
+    world.advance(1)
+    sender = world.connect(Peer("198.51.100.7"))
+    targets = [to for i in range(20) for to in publish(world, sender, b"%d" % i)]
+    assert targets.count(remote.endpoint) == 20
+    assert local.endpoint in targets
 
 
 def test_the_indexed_peer_that_answers_is_preferred() -> None:

@@ -312,6 +312,81 @@ def test_the_watchdog_revives_a_node_that_stands_still(machine: Machine) -> None
     assert Pinging(machine, 0.5).result()["answered"] > 0
 
 
+def test_a_changed_listen_address_needs_only_a_restart(machine):
+    drop_in = machine.path(f"{CONF}.d/address.toml")
+    drop_in.write_text('[[listen]]\naddress = "127.0.0.1"\n' * 2)
+    machine.run("systemctl", "restart", "srpnode")
+    assert "127.0.0.1:3511" in subprocess.check_output(machine.network("ss", "-uln"), text=True)
+    drop_in.unlink()
+    machine.run("systemctl", "restart", "srpnode")
+
+
+def test_an_unreadable_drop_in_folder_fails_check_reload_and_start(machine):
+    machine.path(f"{CONF}.d").chmod(0o750)
+    try:
+        assert "srpnode cannot read it" in machine.run("srpnode", "check", check=False).stderr
+        assert machine.run("systemctl", "reload", "srpnode", check=False).returncode == 1
+        assert "the last reload was refused" in machine.run("srpnode", "status").stdout
+        machine.run("systemctl", "restart", "--no-block", "srpnode")
+        eventually(
+            lambda: (
+                "sleep 4\n" in machine.run("systemctl", "status", "srpnode", check=False).stdout
+            ),
+            "a pause before the next start",
+        )
+    finally:
+        machine.path(f"{CONF}.d").chmod(0o755)
+    wait_active(machine)
+
+
+def test_the_documented_overrides_allow_a_low_port_and_another_state_dir(machine):
+    settings = re.findall(r"`([A-Z]\w+=\w+)`", (ROOT / "docs/server.md").read_text())
+    override = machine.path("/etc/systemd/system/srpnode.service.d/override.conf")
+    override.parent.mkdir(exist_ok=True)
+    override.write_text("\n".join(["[Service]", *settings]).replace("DIRECTORY", "/srv/state"))
+    drop_in = machine.path(f"{CONF}.d/low.toml")
+    drop_in.write_text('state_dir = "/srv/state"\nlisten = [{port = 443}, {}]')
+    machine.run("install", "-d", "-o", "srpnode", "/srv/state")
+    restart = ("sh", "-ec", "systemctl daemon-reload; systemctl restart srpnode")
+    try:
+        machine.run(*restart)
+        machine.run("srpnode", "ping", "-n", "1", "127.0.0.1:443")
+    finally:
+        override.unlink()
+        drop_in.unlink()
+        machine.run(*restart)
+
+
+def test_info_without_privileges_asks_for_sudo(machine):
+    nobody = ("setpriv", "--reuid=65534", "--regid=65534", "--clear-groups")
+    said = machine.run(*nobody, "srpnode", "info", check=False).stderr
+    assert "use sudo" in said
+    assert "move" not in said
+
+
+def test_keys_restored_by_root_are_adopted(machine):
+    info = machine.run("srpnode", "info").stdout
+    machine.run(
+        "sh", "-ec", "cd /var/lib/srpnode; cat a.key >/root/a.key; rm a.key; cp /root/a.key ."
+    )
+    machine.run("systemctl", "restart", "srpnode")
+    assert machine.run("srpnode", "info").stdout == info
+
+
+@pytest.mark.usefixtures("repository")
+def test_the_manual_moves_a_node_to_a_fresh_installation(machine):
+    section = (ROOT / "docs/server.md").read_text().partition("## Move to a new server")[2]
+    archive, restore = re.findall(r"```sh\n(.*?)```", section, re.S)
+    info, conf = machine.run("srpnode", "info").stdout, machine.path(CONF).read_text()
+    machine.run("sh", "-ec", archive)
+    apt(machine, "purge", "srpnode")
+    apt(machine, "install", "srpnode")
+    wait_active(machine)
+    assert machine.run("srpnode", "info").stdout != info
+    assert machine.run("sh", "-ec", restore).stdout == info
+    assert machine.path(CONF).read_text() == conf
+
+
 def test_stop_means_stop(machine: Machine) -> None:
     machine.run("systemctl", "stop", "srpnode")
     deadline = time.monotonic() + DEADLINE_S
@@ -382,7 +457,11 @@ def test_a_gateway_for_browsers_comes_and_goes_with_its_package(machine: Machine
     owner = machine.run("stat", "-c", "%a %U", "/var/lib/srpnode-web/gateway.pem").stdout
     assert owner == "600 srpnode-web\n"
     assert exposure(machine, "srpnode-web") <= 1.3
+    machine.run("systemctl", "stop", "srpnode-web")
+    is_down = "the browser gateway is not running"
+    eventually(lambda: is_down in machine.run("srpnode", "status").stdout, is_down, nap_s=1)
     apt(machine, "purge", "srpnode-web")
+    assert is_down not in machine.run("srpnode", "status").stdout
     assert machine.run("test", "-e", "/var/lib/srpnode-web", check=False).returncode == 1
     wait_active(machine)
 
@@ -496,15 +575,22 @@ def test_cloud_init_sets_up_a_first_server(machine: Machine) -> None:
     for stage in ("init --local", "init", "modules --mode=config", "modules --mode=final"):
         machine.run("cloud-init", *stage.split(), check=False)  # it also wants locales and ssh
     check_first_server(machine)
+    last_command = ("sh", "-c", example.rpartition("  - ")[2])
+    machine.run(*last_command)
+    machine.path(f"{CONF}.d/address.toml").write_text('advertise = "10.0.0.2"')
+    machine.run("systemctl", "reload", "srpnode")
+    assert machine.run(*last_command, check=False).returncode != 0
 
 
 @pytest.mark.parametrize("machine", [one_release("trixie")], indirect=True)
 @pytest.mark.usefixtures("repository")
 def test_ansible_sets_up_a_first_server(machine: Machine) -> None:
-    shutil.copy(ROOT / "examples/ansible/srpnode.yml", machine.path("/root/srpnode.yml"))
+    shutil.copytree(ROOT / "examples/ansible", machine.path("/root"), dirs_exist_ok=True)
     settings = f"repository=http://127.0.0.1:8000 advertise={PUBLIC}"
-    where = ["--inventory=localhost,", "--connection=local", f"--extra-vars={settings}"]
+    where = ["-i", "/root/inventory.ini", "--limit=node1*", "--connection=local", "-e", settings]
     command = ["HOME=/root", "LC_ALL=C.UTF-8", "ansible-playbook", *where, "/root/srpnode.yml"]
     machine.run(*command)
     check_first_server(machine)
+    remotes = json.loads(machine.run("srpnode", "status", "--json").stdout)["federation"]
+    assert [row["host"] for row in remotes] == [f"node{n}.example.org" for n in (1, 2, 3)]
     assert "changed=0" in machine.run(*command).stdout
