@@ -20,6 +20,7 @@ import pytest
 from srpnode.daemon import journal
 from tests.compat import release
 from tests.interop import reference
+from tests.interop.waiting import eventually
 from tests.packaging.machine import IMAGES, ROOT, Machine, MachineError
 
 DEADLINE_S = 60.0
