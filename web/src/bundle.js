@@ -13,6 +13,7 @@ import { BundleError, SilentError } from './errors.js'
 import { Emitter } from './events.js'
 import { BoundedMap } from './limits.js'
 import { TTL_MS } from './packet.js'
+import { milliseconds } from './parse.js'
 import { Encryption, checkLength, sign, verify } from './seal.js'
 
 const SIGNATURE_BYTES = 64 // sign() signs what follows them
@@ -256,10 +257,11 @@ export class Catalog extends Emitter {
   /**
    * Gets the files of an application from whoever has them. Throws SilentError, BundleError.
    * @param {Manifest} manifest
+   * @param {number | string} [timeoutMs]
    * @returns {Promise<Files>}
    */
   async fetch(manifest, timeoutMs = 60_000) {
-    const found = await this.find(manifest, timeoutMs)
+    const found = await this.find(manifest, milliseconds(timeoutMs, 'timeoutMs'))
     const count = new Set(manifest.files.values()).size
     if (found.size < count) {
       const lacking = `${count - found.size} of ${count} files of ${manifest.name}`

@@ -11,6 +11,7 @@ import { Bucket } from './limits.js'
 import { sendLeave } from './membership.js'
 import { Outbox } from './outbox.js'
 import { Packer } from './packing.js'
+import { parseOptions } from './options.js'
 import { bootstrap, milliseconds } from './parse.js'
 import { Encryption, checkLength, sodiumReady } from './seal.js'
 import { HELLO, isSessionFrame, writeRefusal } from './session.js'
@@ -57,10 +58,10 @@ const closing = new Set() // networks that still hold their port and their state
  * @property {boolean} [direct]  whether pages connect without a server: it shows members of our
  *   subclusters our IP address. true by default
  * @property {string[]} [stun]  more servers that tell a page its public endpoint: stun:HOST:PORT
- * @property {number} [keepAliveMs]  30 000
- * @property {number} [cacheBytes]  packets of others that this peer keeps and relays: 16 MB
- * @property {number} [maxPeers]  peers that it knows at once: 256
- * @property {number} [publishPerMinute]  packets; 900, as many as nodes take
+ * @property {number | string} [keepAliveMs]  30 000
+ * @property {number | string} [cacheBytes]  memory for relayed packets: '16MB'
+ * @property {number | string} [maxPeers]  peers that it knows at once: 256
+ * @property {number | string} [publishPerMinute]  packets; 900, as many as nodes take
  */
 
 export const DEFAULTS = {
@@ -79,7 +80,7 @@ export const DEFAULTS = {
  */
 export class Network extends Emitter {
   /**
-   * @param {Options} options
+   * @param {Options & import('./options.js').Quantities} options
    * @param {(options: Options, clock: Clock) => import('./core.js').Link} openLink
    */
   constructor(options, openLink, state = new State(), clock = new Clock()) {
@@ -144,9 +145,11 @@ export class Network extends Emitter {
 
   /**
    * Waits until the network answers. Throws what keeps it away, or NotReadyError.
+   * @param {number | string} [timeoutMs]
    * @returns {Promise<Info>}
    */
   async ready(timeoutMs = 30_000) {
+    timeoutMs = milliseconds(timeoutMs, 'timeoutMs')
     if (!this.isReady) {
       await this.once('#ready', timeoutMs).catch(error => {
         if (error instanceof ClosedError) throw error
@@ -406,11 +409,12 @@ export async function startNetwork(options, openLink, openStorage) {
   await sodiumReady
   checkLength(options.clusterId, 32, 'clusterId')
   checkPeers(options.peers)
+  const parsed = parseOptions(options)
   if (options.state || 'port' in options) await Promise.all(closing)
   const state = await openState(options.state, openStorage)
   try {
-    const identity = await state.identify(options)
-    const network = new Network({ ...DEFAULTS, ...options, ...identity }, openLink, state)
+    const identity = await state.identify(parsed)
+    const network = new Network({ ...DEFAULTS, ...parsed, ...identity }, openLink, state)
     state.forgetExpired(network.clock.time())
     return network
   } catch (error) {
