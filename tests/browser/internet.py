@@ -67,6 +67,7 @@ class Server:
 
     def start(self) -> None:
         """Starts node and gateway; returns when both serve."""
+        (self._directory / "web.json").unlink(missing_ok=True)  # left by a killed gateway
         with (self._directory / "log").open("ab") as log:
             self._processes = [
                 subprocess.Popen(

@@ -1,0 +1,117 @@
+"""The paths of srpnode.js, with kernel NATs, real nodes and real browsers."""
+
+import os
+from contextlib import closing
+
+import pytest
+
+from tests.browser.internet import EVENT, SUBCLUSTER, Internet, PageEntry, Server, exchange
+from tests.browser.pages import WebServer
+from tests.browser.recovery import disrupt_in_turn, start, wait_path
+from tests.lab.conftest import laboratory
+from tests.lab.nat import NatKind
+
+__all__ = ["laboratory"]
+
+SERVER6 = "2001:db8::10"
+
+
+@pytest.fixture
+def internet(laboratory):
+    with Internet() as made:
+        yield made
+
+
+@pytest.fixture
+def dual_stack(internet):
+    internet.server.kill()
+    add_ipv6(internet, internet.server.namespace, SERVER6)
+    internet.server.start()
+    # Firefox uses only the address family over which it has loaded the page.
+    internet.local_webs["ipv6"] = WebServer(internet.server.namespace, SERVER6, list)
+    return internet
+
+
+def add_ipv6(internet, namespace, address):
+    internet.world.attach(namespace, "wan6")
+    namespace.ip(f"addr add {address}/64 dev wan6 nodad", "route add ::/0 dev wan6")
+    return namespace
+
+
+def assert_talking(pair):
+    exchange(pair)
+    for sender, receiver in (pair, pair[::-1]):
+        data = os.urandom(5000)
+        sender.stream(SUBCLUSTER, EVENT, data, to=receiver)
+        receiver.wait_message(data)
+
+
+@pytest.mark.parametrize("kinds", [("nodejs", "nodejs"), ("chromium", "firefox")], ids="-".join)
+def test_members_stay_through_a_block_a_dead_server_and_a_new_network(internet, kinds):
+    pair, _ = disrupt_in_turn(internet, kinds)
+
+    assert [each.events("leave") for each in pair] == [[], []]
+    assert [each.process.errors() for each in pair] == [[], []]
+
+
+def test_neighbours_connect_locally_and_outlive_the_server(internet):
+    """They start from a name that does not resolve, a dead address and a bare live one."""
+    hosts = internet.world.site("home", NatKind.PORT_RESTRICTED, hosts=2).hosts
+    addresses = ("node.invalid", internet.world.allocate(), internet.server.address)
+    entries = [PageEntry(address=address) for address in addresses]
+    pair = [start(internet, "nodejs", host.namespace, entries) for host in hosts]
+    wait_path(pair, "local")
+
+    internet.server.kill()
+
+    assert_talking(pair)
+
+
+@pytest.mark.parametrize(
+    ("kinds", "path"), [(("nodejs", "nodejs"), "ipv6"), (("chromium", "firefox"), "direct")]
+)
+def test_ipv6_connects_peers_behind_symmetric_nats(dual_stack, kinds, path):
+    pair = []
+    for i, kind in enumerate(kinds):
+        host = dual_stack.world.site(f"home{i}", NatKind.SYMMETRIC).hosts[0].namespace
+        add_ipv6(dual_stack, host, f"2001:db8::2{i}")
+        # The hosts share a bridge, but on the internet no mDNS name would resolve.
+        host.nft(
+            "table inet f { chain c { type filter hook input priority 0; udp dport 5353 drop; }; }"
+        )
+        pair.append(start(dual_stack, kind, host, web=dual_stack.local_webs["ipv6"]))
+
+    wait_path(pair, path)
+
+    assert_talking(pair)
+
+
+def test_ipv6_only_peers_reach_an_ipv4_only_peer(dual_stack):
+    """Chromium needs a second gateway as its STUN server."""
+    world, first, web = dual_stack.world, dual_stack.server, dual_stack.local_webs["ipv6"]
+    site = world.site("server", NatKind.NONE)
+    machine = add_ipv6(dual_stack, site.edge, "2001:db8::11")
+    modern = add_ipv6(dual_stack, world.namespaces.add("modern"), "2001:db8::20")
+    with closing(Server(machine, site.address, known=first)) as second:
+        both = first.entries + second.entries
+        old = start(dual_stack, "nodejs", dual_stack.home("old").namespace, both)
+        for kind, entries in (("nodejs", None), ("firefox", None), ("chromium", both)):
+            member = start(dual_stack, kind, modern, entries, web)
+            member.wait_join(old)
+            old.wait_join(member)
+            assert_talking([member, old])
+            member.close()
+
+
+def test_an_entry_may_be_a_name(internet, tmp_path, monkeypatch):
+    hosts = tmp_path / "hosts"
+    hosts.write_text(f"{internet.server.address} node.test\n")
+    home = internet.home("home").namespace
+    script = 'mount --bind "$0" /etc/hosts && exec "$@"'
+    prefix = home.enter(["unshare", "--mount", "sh", "-c", script, str(hosts)])
+    monkeypatch.setattr(home, "enter", lambda command: [*prefix, *command])
+    entries = [PageEntry(entry, address="node.test") for entry in internet.server.entries]
+
+    member = start(internet, "nodejs", home, entries)
+
+    assert member.info()["natType"]
