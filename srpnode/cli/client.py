@@ -70,14 +70,15 @@ async def opened(
     too_few = OperatorError(
         "two different peers are needed: name a second one with --via HOST:PORT"
     )
-    if not via:
+    if not via and not more.get("lan"):
         raise too_few
     peers = [{"address": host, "port": port} for host, port in via]
     _, least_s, most_s = RANGES["timeout_s"]
     more["timeout_s"] = min(max(clock.left_s(), least_s), most_s)
     async with await network(cluster_id=cluster_id, peers=peers, **more) as net:
         try:  # a single name may have several addresses
-            await net._bootstrap.wait(SECOND_ADDRESS_S, nodes=2)
+            if not more.get("lan"):
+                await net._bootstrap.wait(SECOND_ADDRESS_S, nodes=2)
         except NetworkError:
             raise too_few from None
         yield net
@@ -88,8 +89,10 @@ async def member(
     options: argparse.Namespace, clock: Clock, **more: Any
 ) -> AsyncIterator[tuple[Network, Subcluster]]:
     """Starts a peer that joins the cluster and the subcluster of the options."""
+    if not options.via and not options.lan:
+        raise OperatorError("name a bootstrap node with --via HOST, or use --lan")
     cluster_id = Encryption.create_cluster_id(options.cluster)
-    async with opened(options.via, clock, cluster_id, **more) as net:
+    async with opened(options.via, clock, cluster_id, lan=options.lan, **more) as net:
         yield net, await net.subcluster(Encryption.create_shared_key(options.subcluster))
 
 
@@ -101,6 +104,9 @@ def describe(message: Message) -> dict[str, Any]:
         "verified": message.verified,
         "signed": message.signed,
         "publicKey": message.public_key.hex(),
+        "author": message.author.hex() if message.author else None,
+        "clock": message.clock,
+        "parent": message.parent.hex() if message.parent else None,
         "packetId": message.packet_id.hex(),
         "peerId": message.peer_id or None,
         "hops": message.hops,

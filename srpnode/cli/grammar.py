@@ -96,7 +96,8 @@ VIA = "bootstrap node: HOST for both default ports, or HOST:PORT; repeat it or u
 SUBCLUSTER = "subcluster name, also the shared secret: anyone who knows it can read and publish"
 MEMBER = (
     JSON,
-    option("--via HOST", VIA, required=True, **NODES),
+    option("--via HOST", VIA, **NODES),
+    option("--lan", "find members on the local network by mDNS; --via is then optional"),
     option("--cluster NAME", "cluster name, which identifies the application", required=True),
     option("--subcluster NAME", SUBCLUSTER, required=True),
 )

@@ -24,7 +24,7 @@ def add_old_peer_keys(rows: list[dict[str, Any]]) -> list[dict[str, Any]]:
 def read_options(options: Options | None, keywords: Mapping[str, Any]) -> Options:
     """Completes the arguments of Network(), which are a dictionary or keywords."""
     merged = complete(cast(Options, {**(options or {}), **keywords}))
-    if options is None and not merged["peers"]:
+    if options is None and not merged["peers"] and not merged["lan"]:
         raise NoPeersError("no peers given: name at least two, as `srpnode info --json` does")
     return merged
 

@@ -121,6 +121,14 @@ class Core:
     def set_interfaces(self, subnets: Sequence[tuple[str, int]], address6: str) -> None:
         self._command(node.INTERFACES, node.pack_interfaces(self.port, subnets, address6))
 
+    def greet(self, address: str, port: int) -> None:
+        """Pings a peer known from before a restart."""
+        self._ask(node.GREET, node.pack_endpoint(address, port))
+
+    def meet(self, peer: tuple[str, int, bytes], cluster_id: bytes, subcluster_id: bytes) -> None:
+        """Pings a member on our LAN, given by address, port and peer ID."""
+        self._command(node.MEET, node.pack_bootstrap(*peer) + cluster_id + subcluster_id)
+
     def query(self, datagram: bytes) -> None:
         self._command(node.QUERY, datagram)
 

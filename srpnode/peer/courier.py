@@ -77,7 +77,7 @@ class Courier:
             task.cancel()
         self.roster.close()
         self._transmit()
-        while event := self.roster.next_event(self._accepts):
+        while event := self.roster.next_event(lambda *_: False):
             if isinstance(event, Left):
                 self._handle(event)
         self._network._waiters.check()
@@ -134,11 +134,11 @@ class Courier:
         if isinstance(event, Joined):
             room._add(event)
         elif isinstance(event, Left):
+            gone = room.peers.get(peer_id)
+            handles = (gone, *gone._predecessors) if gone else ()
             for record in event.undelivered:
                 failure = Undelivered(record.event, record.payload, peer_id, event.reason)
-                self._network._failures.report(
-                    failure, room.peers.get(peer_id), room, self._network
-                )
+                self._network._failures.report(failure, *handles, room, self._network)
             room._remove(peer_id)
         elif not room._closed:
             peer = room.peers[peer_id]
@@ -149,6 +149,6 @@ class Courier:
             message.verified = message.signed = True
             message.sent_s = event.record.sent_ms / 1000
             message.peer_id = peer_id
-            message.source = peer.address, peer.port
-            message.hops = 1 if peer.direct else 2
+            message.source = event.source.address, event.source.port
+            message.hops = 1 if event.source.direct else 2
             room._deliver(message)

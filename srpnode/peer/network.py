@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, Self, Unpack
 
 from srpnode import parse
 from srpnode.core import codec
-from srpnode.peer import compat
+from srpnode.peer import compat, known
 from srpnode.peer.bootstrap import Bootstrap
 from srpnode.peer.connectivity import Connectivity
 from srpnode.peer.core import Core
@@ -48,6 +48,7 @@ from srpnode.peer.waiting import Waiters
 
 if TYPE_CHECKING:
     from srpnode.core.codec import Frame
+    from srpnode.peer.lan import Lan
 
 TASKS_MAX = 256  # running callbacks of messages; while there are more, events wait
 ABORT_S = 1.0  # to flush when an exception leaves `async with`
@@ -124,7 +125,7 @@ class Network(Emitter):
         private_key = getattr(self._signing_keys, "private_key", b"")
         check_length(private_key, 64, "signing_keys.private_key")
         self._bootstrap = Bootstrap(options["peers"])
-        nodes = len(self._bootstrap.entries)
+        nodes = len(self._bootstrap.entries) or 2  # a LAN may reach a server later
         per_minute = options["publish_per_minute"]
         self._pace = Pace(PUBLISH_PER_MINUTE * nodes if per_minute is None else int(per_minute))
         self.keep_alive_s = float(options["keep_alive_s"])
@@ -147,6 +148,7 @@ class Network(Emitter):
         self._waiters = Waiters()
         self._failures = Failures()
         self._is_closing = False
+        self._lan = _make_lan(self) if options["lan"] else None
         self._state = None if options["state"] is None else State(options["state"])
         self._workers: list[asyncio.Task[None]] = []
         with contextlib.ExitStack() as undo:
@@ -155,6 +157,7 @@ class Network(Emitter):
                 self.peer_id, self._signing_keys = self._state.identity(
                     self.cluster_id, options["peer_id"] and self.peer_id, options["signing_keys"]
                 )
+                known.restore_nodes(self._state, self._bootstrap)
             self.public_key = self._signing_keys.public_key
             self._publisher = Publisher(self, self._pace)
             if compat.has_event_loop():
@@ -163,12 +166,17 @@ class Network(Emitter):
 
     def _start(self) -> None:
         """The part of construction that needs a running event loop."""
+        saved_peers = self._state.get("peers", []) if self._state else []
         self._core = Core(bytes.fromhex(self.peer_id), self._bootstrap.known, self._options)
         self._connectivity = Connectivity(self._core, self._bootstrap, self._options)
         self._workers = [asyncio.create_task(self._receive()), asyncio.create_task(self._repair())]
         self._workers.append(asyncio.create_task(self._publisher.run()))
         self._workers.append(asyncio.create_task(self._bootstrap.run(self._core)))
         self._workers.append(asyncio.create_task(self._connectivity.run()))
+        if self._lan:
+            self._workers.append(asyncio.create_task(self._lan.run()))
+        for address, port in saved_peers:
+            self._core.greet(address, port)
 
     # --- for programs ---
 
@@ -209,6 +217,8 @@ class Network(Emitter):
             self.subclusters[sub.subcluster_id] = sub
             self._publisher.restore_history(sub)
             sub._courier.start()
+            if self._lan:
+                self._lan.alarm.ring()
         return self.subclusters[sub.subcluster_id]
 
     def peers(self) -> list[dict[str, Any]]:
@@ -217,7 +227,8 @@ class Network(Emitter):
 
     def counters(self) -> dict[str, int]:
         """The counters of the core and of byte streams."""
-        return compat.add_old_counters(self._core.counters()) | self._streams.counters
+        lan = {"lan_evicted": self._lan.evicted} if self._lan else {}
+        return compat.add_old_counters(self._core.counters()) | lan | self._streams.counters
 
     def reconnect(self) -> None:
         """Tests all paths and discovers the NAT type anew, as the peer does after any change."""
@@ -295,6 +306,7 @@ class Network(Emitter):
             emitter._end()
         self._ready.set()
         self._waiters.check()
+        self._save_peers()
         if self._state:
             self._state.close()
         try:
@@ -399,6 +411,7 @@ class Network(Emitter):
                 self.info = Info(self.peer_id, address, port, nat_type, said_by)
                 self.online = True
                 self._ready.set()
+                self._save_peers()
                 self._hand_out("#ready", self.info)
             case ("node", peer_id, answers, max_datagram):
                 self._on_node(peer_id, answers, max_datagram)
@@ -426,10 +439,24 @@ class Network(Emitter):
                 else:
                     await self._unpack(frame, source, asked=False)
 
+    def _save_peers(self) -> None:
+        if self._state and self._workers:
+            with contextlib.suppress(NetworkError):
+                known.save(self._state, self._bootstrap, self._core)
+
+    def _on_lan(self, address: str) -> None:
+        """LAN discovery runs, so the peer is usable even if no node has told it its address."""
+        if self.info is None or not self.info.reflectors:
+            self.info = Info(self.peer_id, address, self._core.port, 0)
+            self._ready.set()
+            self._hand_out("#ready", self.info)
+
     def _on_node(self, peer_id: bytes, answers: bool, max_datagram: int) -> None:
         self._bootstrap.note(peer_id, answers, max_datagram)
         self._connectivity.refresh()
-        if self.info is None or self.online == bool(self._bootstrap.answering):
+        if not (self.info and self.info.reflectors) or self.online == bool(
+            self._bootstrap.answering
+        ):
             return
         self.online = not self.online
         if self.online:  # NAT discovery follows, but it needs two nodes
@@ -496,6 +523,16 @@ class Network(Emitter):
             _report(error)
 
 
+def _make_lan(net: Network) -> Lan:
+    try:
+        from srpnode.peer.lan import Lan
+    except ImportError as error:
+        raise NetworkError(
+            "LAN discovery needs zeroconf: `apt install python3-zeroconf` or `pip install zeroconf`"
+        ) from error
+    return Lan(net)
+
+
 async def _cancel(tasks: set[asyncio.Task[Any]]) -> None:
     others = tasks - {asyncio.current_task()}
     for task in others:
@@ -520,14 +557,17 @@ def _read_peer_id(text: str | None) -> bytes:
 async def network(**options: Unpack[Options]) -> Network:
     """Starts a peer. Options describes its settings. Wait for ready() or #ready.
 
+    With `state` or `lan` it returns at once, and looks for bootstrap nodes in the background.
+
     Raises NoPeersError, UnreachableError (no two bootstrap nodes answer), KeyLengthError,
     NetworkError.
     """
     net = Network(complete(options))
     try:
-        if not net._bootstrap.entries:
+        if not net._bootstrap.entries and not net._lan:
             raise NoPeersError("no peers given: name at least two, as `srpnode info --json` does")
-        await net._bootstrap.wait(float(net._options["timeout_s"]))
+        if not net._state and not net._lan:
+            await net._bootstrap.wait(float(net._options["timeout_s"]))
     except BaseException:
         await net.close(0)
         raise

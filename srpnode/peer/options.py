@@ -27,10 +27,11 @@ class Options(TypedDict, total=False):
     metered             True: carry no packets of other applications
     local_addresses     False: do not offer members our LAN and IPv6 addresses as further paths
     state               a folder that keeps identity, known peers, outbox and delivered event IDs
+    lan                 True: also find members by multicast DNS; `peers` is then optional
     """
 
     cluster_id: Required[bytes]
-    peers: Required[Iterable[str | Mapping[str, Any]]]
+    peers: Iterable[str | Mapping[str, Any]]
     signing_keys: KeyPair | None
     peer_id: str | None
     address: str
@@ -41,6 +42,7 @@ class Options(TypedDict, total=False):
     publish_per_minute: int | str | None
     privileged_ports: bool
     timeout_s: float | str
+    lan: bool
     metered: bool
     local_addresses: bool
     state: str | os.PathLike[str] | None
@@ -58,6 +60,7 @@ DEFAULTS: dict[str, Any] = {
     "publish_per_minute": None,
     "privileged_ports": False,
     "timeout_s": 5.0,
+    "lan": False,
     "metered": False,
     "local_addresses": True,
     "state": None,
@@ -86,7 +89,7 @@ def complete(options: Options) -> Options:
             raise ValueError(f"{name}: {least} to {most}, not {value!r}")
     if settings["state"] == "" or not isinstance(settings["state"], str | os.PathLike | None):
         raise ValueError(f"state: the path of a folder, not {settings['state']!r}")
-    for name in ("metered", "local_addresses"):
+    for name in ("lan", "metered", "local_addresses"):
         if settings[name] not in (True, False):
             raise ValueError(f"{name}: True or False, not {settings[name]!r}")
     return cast(Options, settings)

@@ -57,6 +57,7 @@ class Entry:
     subcluster_id: bytes = field(init=False)
     sent: int = 0
     confirmed: int = 0
+    too_large_s: float = math.inf  # since when no path carries its packets
 
     def __post_init__(self) -> None:
         self.ids = [codec.decode(datagram)["packet_id"] for datagram in self.datagrams]

@@ -5,8 +5,9 @@ from __future__ import annotations
 import logging
 import time
 from typing import TYPE_CHECKING
+from weakref import WeakKeyDictionary
 
-from srpnode.peer.errors import OutboxFullError, Undelivered
+from srpnode.peer.errors import NetworkError, OutboxFullError, PathMtuError, Undelivered
 from srpnode.peer.events import Message
 from srpnode.peer.outbox import Entry, Outbox, Pace
 from srpnode.peer.packing import Packer, has_old_tag
@@ -15,6 +16,8 @@ from srpnode.peer.waiting import Alarm
 if TYPE_CHECKING:
     from srpnode.peer.network import Network
     from srpnode.peer.subcluster import Subcluster
+
+TOO_LARGE_S = 15.0  # for the peer to find a path with a larger MTU
 
 log = logging.getLogger("srpnode")
 
@@ -27,6 +30,7 @@ class Publisher:
         self.warns_of_throttling = True
         self._network = network
         self._alarm = Alarm()
+        self._rooms: WeakKeyDictionary[Entry, Subcluster] = WeakKeyDictionary()  # also left ones
         for entry in network._state.outbox() if network._state else ():
             self.outbox.add(entry)
 
@@ -50,6 +54,7 @@ class Publisher:
             network._state.add(entry, message, room._history.clock)
         room._history.add(message, time.time())
         outbox.add(entry)
+        self._rooms[entry] = room
         self._alarm.ring()
         await network._waiters.wait(
             lambda: network._closed or entry.sent == len(entry.ids) or entry not in outbox.entries,
@@ -58,6 +63,7 @@ class Publisher:
 
     def restore_history(self, room: Subcluster) -> None:
         for entry in self.pending(room.subcluster_id):
+            self._rooms[entry] = room
             room._history.add(self._read(entry, room._packer), time.time())
 
     def confirm(self, packet_id: bytes) -> None:
@@ -94,6 +100,16 @@ class Publisher:
     def _send(self, entry: Entry, index: int) -> None:
         if entry not in self.outbox.entries:
             return
+        try:
+            self._network._connectivity.check_size(len(entry.datagrams[index]))
+        except PathMtuError as error:
+            entry.too_large_s = min(entry.too_large_s, time.monotonic())
+            if time.monotonic() - entry.too_large_s > TOO_LARGE_S:
+                self.outbox.remove(entry)
+                self._fail(entry, str(error))
+                return
+        except NetworkError:
+            return  # the core is busy; the outbox repeats the packet
         if index == 0 and has_old_tag(entry.datagrams[0]):
             entry.datagrams[0] = self._packer(entry).renew_tag(entry.datagrams[0])
         self._network._core.hand_over(entry.datagrams[index])
@@ -101,7 +117,7 @@ class Publisher:
     def _fail(self, entry: Entry, reason: str) -> None:
         network = self._network
         value = bytes(self._read(entry, self._packer(entry)))
-        room = network.subclusters.get(entry.subcluster_id)
+        room = self._rooms.get(entry)
         network._failures.report(Undelivered(entry.event, value, "", reason), room, network)
         if network._state:
             network._state.note_done(entry)

@@ -62,6 +62,7 @@ class Contact:
 
     peer_id: bytes
     place: Any = None
+    source: Any = None  # where its last sealed frame came from
     claim: Claim | None = None
     offer: Offer | None = None
     session: Session | None = None
@@ -85,6 +86,8 @@ class Left(NamedTuple):
 class Received(NamedTuple):
     peer_id: bytes
     record: Record
+    source: Any
+    is_reliable: bool = True
 
 
 class Roster:
@@ -95,7 +98,7 @@ class Roster:
     ) -> None:
         self.label = handshake.label
         self.members: dict[bytes, Contact] = {}
-        self.refused = 0  # invalid frames, and peers above a limit
+        self.refused = 0  # invalid frames; peers and unreliable messages without room
         self.due_s = math.inf  # of the next transmit()
         self.is_leaving = False  # each session closes as soon as its messages are acknowledged
         self._handshake = handshake
@@ -142,7 +145,7 @@ class Roster:
             self._close(member, "the subcluster was left before the peer acknowledged it")
 
     def receive(self, frame: Frame, place: Any, now_s: float) -> None:
-        """Handles a session frame. place: stands in until the core reports the sender."""
+        """Handles a session frame. place: where it came from, which may be a relay."""
         peer_id, envelope = frame["usr4"], Envelope(frame["message"], frame["packet_id"])
         kind, contact = envelope.message[:1], self.find(peer_id)
         try:
@@ -150,7 +153,7 @@ class Roster:
                 hello = self._handshake.read(peer_id, envelope)
                 self._on_hello(self._contact(peer_id), hello, place)
             elif kind == SEALED and contact:
-                self._on_sealed(contact, envelope, now_s)
+                self._on_sealed(contact, envelope, place, now_s)
             elif kind == REFUSE and contact:
                 self._on_refusal(contact, envelope.message[1:])
         except (CryptoError, struct.error):
@@ -162,15 +165,22 @@ class Roster:
         self, accepts: Callable[[bytes, bytes], bool]
     ) -> Joined | Left | Received | None:
         """The next event. accepts(peer ID, event ID): the application has room for a message."""
-        if self._events:
-            return self._events.popleft()
+        while self._events:
+            event = self._events.popleft()
+            if (
+                not isinstance(event, Received)
+                or event.is_reliable
+                or accepts(event.peer_id, event.record.event_id)
+            ):
+                return event
+            self.refused += 1
         for peer_id, session in tuple(self._readable.items()):
             event_id = session.receiver.peek()
             if event_id is None:
                 del self._readable[peer_id]
             elif accepts(peer_id, event_id):
                 self._readable.move_to_end(peer_id)
-                return Received(peer_id, session.receiver.read())
+                return Received(peer_id, session.receiver.read(), self.members[peer_id].source)
         return None
 
     def transmit(self, now_s: float) -> list[bytes]:
@@ -227,7 +237,7 @@ class Roster:
         self._readable.pop(contact.peer_id, None)
         self._keep_candidate(contact)
         while session and session.receiver.peek():
-            self._events.append(Received(contact.peer_id, session.receiver.read()))
+            self._events.append(Received(contact.peer_id, session.receiver.read(), contact.source))
         records = session.sender.unacknowledged() if session else []
         self._events.append(Left(contact.peer_id, reason, [r for r in records if r.event]))
 
@@ -305,14 +315,15 @@ class Roster:
 
     # --- sessions ---
 
-    def _on_sealed(self, contact: Contact, envelope: Envelope, now_s: float) -> None:
+    def _on_sealed(self, contact: Contact, envelope: Envelope, source: Any, now_s: float) -> None:
         session = contact.session
         if session is None:
             if len(envelope.message) > CLOSE_BYTES:  # the peer still uses a session that we ended
                 self._offer(contact, NO_ECHO)
             return
         if record := session.receive(envelope, now_s):
-            self._events.append(Received(contact.peer_id, record))
+            self._events.append(Received(contact.peer_id, record, source, is_reliable=False))
+        contact.source = source
         self._readable[contact.peer_id] = session
         if session.is_closed:
             self._remove(contact, "the peer left")

@@ -65,6 +65,7 @@ class Peer(Emitter):
         self.public_key: bytes | None = None
         self.capabilities = 0
         self._session: Session | None = None
+        self._predecessors: set[Peer] = set()  # through which the application still sends
         self._move(place)
 
     def _move(self, place: Place) -> None:
@@ -141,6 +142,8 @@ class Peer(Emitter):
         room._check_open()
         if session and not (reliable and session.sender.queued_bytes >= QUEUE_BYTES):
             session.send(record, reliable)
+            if self._current() is not self:
+                self._current()._predecessors.add(self)
             room._courier.alarm.ring()
             return True
         if reliable:
