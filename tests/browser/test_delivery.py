@@ -6,7 +6,7 @@ from functools import partial
 
 import pytest
 
-from tests.browser.internet import EVENT, SUBCLUSTER, Internet, is_direct
+from tests.browser.internet import EVENT, SUBCLUSTER, Internet, is_direct, wait_direct
 from tests.browser.pairings import BROWSERS, gather, join, set_links
 from tests.compat import release
 from tests.interop.reference import reference_command
@@ -106,6 +106,20 @@ def test_closing_after_an_outage_delivers_the_outbox_and_says_goodbye(internet, 
         reader.wait_message(data)
     reader.wait("leave")
     reader.close()
+
+
+def test_a_message_survives_the_end_of_its_data_channel(internet, pages):
+    alice, bob = [join(internet, pages[name], name, "hang up") for name in BROWSERS]
+    wait_direct([alice, bob])
+
+    sent = alice.send(bob, [400_000])
+    bob.ask("hangUp", to=alice.peer_id)
+    alice.flush()
+
+    assert bob.received(alice) == sent
+    assert alice.events("leave") == []
+    for each in (alice, bob):
+        each.close()
 
 
 def test_other_rooms_and_applications_are_not_listed(internet, pages):

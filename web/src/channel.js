@@ -4,6 +4,9 @@
  * Messages are records in a byte stream, which is cut into numbered segments when they are sent.
  * The receiver acknowledges selectively. Acknowledgements drive the sender, so a hidden page with
  * throttled timers sends at full speed.
+ *
+ * Between two pages a reliable data channel carries the segments, and does its own retransmission
+ * and congestion control. They are still acknowledged, so that none is lost if that channel dies.
  */
 
 import { concat, readUint, toUint } from './bytes.js'
@@ -44,6 +47,7 @@ const CLOSE_COPIES = 3
  * @property {Uint8Array} frame
  * @property {number} number  of its last transmission
  * @property {number} sentMs
+ * @property {object | null} [carrier]  the reliable channel that took it
  * @property {boolean} isRepeated
  * @property {boolean} isReceived  possibly out of order
  */
@@ -51,6 +55,7 @@ const CLOSE_COPIES = 3
 /**
  * @typedef {object} Owner
  * @property {(frame: import('./session.js').Frame, isReliable: boolean) => void} send
+ * @property {() => object | null} carrier  the reliable, ordered channel that send() uses now
  * @property {() => boolean} isListening  otherwise messages stay unacknowledged
  * @property {(content: Content) => void} deliver
  * @property {() => void} progress  segments were acknowledged
@@ -138,6 +143,7 @@ class Sender {
   /** @type {Queued | null} */
   uncut = null // the first message that is not wholly in segments
   cutBytes = 0
+  unsentBytes = 0
   queuedBytes = 0
   nextSegment = 0
   /** @type {Map<number, Segment>} */
@@ -171,6 +177,7 @@ class Sender {
     }
     this.newest = queued
     this.uncut ??= queued
+    this.unsentBytes += message.record.length
     this.queuedBytes += message.record.length
     this.fillWindow()
   }
@@ -182,7 +189,8 @@ class Sender {
   }
 
   fillWindow() {
-    while (this.inFlight.size < this.congestion.window) {
+    const isCarried = () => this.unsentBytes >= SEGMENT_BYTES && this.channel.owner.carrier()
+    while (this.inFlight.size < this.congestion.window || isCarried()) {
       const [lost] = this.lost
       if (lost) this.transmit(lost)
       else if (this.uncut && this.segments.size < RECEIVE_WINDOW) this.transmit(this.cut())
@@ -199,6 +207,7 @@ class Sender {
       const part = record.subarray(this.cutBytes, this.cutBytes + room)
       parts.push(part)
       room -= part.length
+      this.unsentBytes -= part.length
       this.cutBytes += part.length
       if (this.cutBytes < record.length) break
       this.uncut.lastSegment = index
@@ -217,6 +226,7 @@ class Sender {
     if (segment.isRepeated) this.channel.owner.count('segments_retransmitted')
     this.channel.transmit(segment.frame)
     segment.number = this.channel.cipher.sent
+    segment.carrier = this.channel.owner.carrier()
     segment.sentMs = this.clock.now()
     this.lost.delete(segment)
     if (!segment.isReceived) this.inFlight.add(segment)
@@ -247,7 +257,7 @@ class Sender {
     if (sample) congestion.measure(now - sample.sentMs, now)
     const hasProgress = congestion.round.acked > acked || this.segments.size < size
     if (hasProgress) this.restartTimer()
-    this.detectLoss(largest, now)
+    this.detectLoss(largest, sample, now)
     if (largest > this.roundEnd) {
       congestion.endRound(this.uncut !== null)
       this.roundEnd = this.channel.cipher.sent
@@ -259,12 +269,16 @@ class Sender {
 
   /**
    * @param {number} largest
+   * @param {Segment | undefined} arrived  a segment whose last transmission has just arrived
    * @param {number} now
    */
-  detectLoss(largest, now) {
+  detectLoss(largest, arrived, now) {
+    const carrier = this.channel.owner.carrier()
     const overdueMs = now - REORDERING_RTTS * this.congestion.smoothedMs
     for (const segment of this.inFlight) {
-      if (largest - segment.number < (segment.sentMs < overdueMs ? 1 : REORDERING)) continue
+      // Unreliable frames overtake the reliable channel, so only its own segments prove a loss.
+      const newest = carrier && segment.carrier === carrier ? (arrived?.number ?? 0) : largest
+      if (newest - segment.number < (segment.sentMs < overdueMs ? 1 : REORDERING)) continue
       this.inFlight.delete(segment)
       this.lost.add(segment)
       this.congestion.round.lost++

@@ -221,16 +221,24 @@ export class Courier {
   }
 
   /**
+   * The connection to another page, while it is the path in use.
    * @param {Peer} peer
-   * @param {Uint8Array} datagram  a session frame
+   */
+  callTo(peer) {
+    return (peer.direct && this.network.direct?.calls.get(peer.peerId)) || null
+  }
+
+  /**
+   * @param {Peer} peer
+   * @param {import('./session.js').Framer} framer
+   * @param {import('./session.js').Frame} frame
    * @param {boolean} isReliable  it may take the reliable data channel between two pages
    */
-  transmit(peer, datagram, isReliable) {
-    const { core, direct } = this.network
+  transmit(peer, framer, frame, isReliable) {
+    const { core } = this.network
     core.paths.use(peer.peerId)
-    const call = isReliable && direct?.calls.get(peer.peerId)
-    if (call && peer.direct && call.sendReliably(datagram)) return
-    core.relay.stream(peer.peerId, datagram)
+    if (isReliable && this.callTo(peer)?.sendReliably(framer.encodeShort(frame))) return
+    core.relay.stream(peer.peerId, framer.encode(frame))
   }
 
   /**

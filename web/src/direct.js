@@ -13,6 +13,7 @@ import { FIRST_CALLS, Mesh } from './mesh.js'
 import { keyOf } from './peers.js'
 import { Records } from './record.js'
 import { openOwn, sealFor } from './seal.js'
+import { decodeShort } from './session.js'
 import { lengthen } from './signal.js'
 import { fromHex } from './bytes.js'
 
@@ -98,8 +99,11 @@ export class Direct {
     this.calls.set(id, call)
     call.opened = () => this.use(call)
     call.ended = () => this.end(call)
+    const origin = { clusterId: this.network.clusterId, usr4: fromHex(id) }
     call.received = data => {
-      if (typeof data === 'string') this.takeMesh(id, JSON.parse(data))
+      if (typeof data === 'string') return this.takeMesh(id, JSON.parse(data))
+      const frame = decodeShort(new Uint8Array(data))
+      if (frame) this.network.route(/** @type {any} */ ({ ...frame, ...origin }))
       else this.link.receive(call.endpoint, new Uint8Array(data))
     }
     call.changed = () => this.network.core.paths.update(id)

@@ -264,7 +264,8 @@ export class Roster {
     candidate.offer = null
     candidate.hasLeft = false
     candidate.channel = new Channel(cipher, network.clock, {
-      send: (frame, isReliable) => courier.transmit(peer, framer.encode(frame), isReliable),
+      send: (frame, isReliable) => courier.transmit(peer, framer, frame, isReliable),
+      carrier: () => courier.callTo(peer),
       deliver: content => courier.deliverDirect(peer, content),
       isListening: () => !this.room.isClosed,
       progress: () => network.noteProgress(),

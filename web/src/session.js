@@ -16,6 +16,8 @@ const BODY_AT = 10
 const SIGNATURE_AT = 110
 const HELLO_BYTES = 174
 const CIPHERTEXT_AT = 9
+const TAG_BYTES = 16
+const SHORT = 0 // no packet starts with this byte
 const REPLAY_WINDOW = 1024
 
 /** @typedef {import('./packet.js').Packet} Packet */
@@ -57,6 +59,15 @@ export class Framer {
   }
 
   /**
+   * A SEALED frame without the packet header, for a data channel that only these two peers use.
+   * @param {Frame} frame
+   */
+  encodeShort({ message, packetId }) {
+    const prefix = this.packer.subclusterId.subarray(0, ROOM_PREFIX_BYTES)
+    return concat(Uint8Array.of(SHORT), prefix, packetId, message)
+  }
+
+  /**
    * @param {Hello} hello
    * @returns {Frame}
    */
@@ -93,6 +104,19 @@ export class Framer {
     const { clusterId, subclusterId } = this.packer
     return concat(toBytes('srpnode hello'), clusterId, subclusterId, ...route, body)
   }
+}
+
+/**
+ * The reverse of encodeShort().
+ * @param {Uint8Array} bytes
+ * @returns {(Frame & {subclusterId: Uint8Array}) | null} null: it is no short frame
+ */
+export function decodeShort(bytes) {
+  const tagAt = 1 + ROOM_PREFIX_BYTES
+  const message = bytes.subarray(tagAt + TAG_BYTES)
+  if (bytes[0] !== SHORT || message[0] !== SEALED) return null
+  const packetId = bytes.subarray(tagAt, tagAt + TAG_BYTES)
+  return { subclusterId: bytes.subarray(1, tagAt), packetId, message }
 }
 
 /**

@@ -33,6 +33,7 @@ function endOf(own, other) {
   const channel = new Channel(cipher, clock, {
     send: frame => sent.push(toHex(framer.encode(frame))),
     deliver: ({ payload }) => heard.push(toText(payload)),
+    carrier: () => null,
     isListening: () => true
   })
   return { packer, framer, cipher, channel, sent, heard }

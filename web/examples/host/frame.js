@@ -190,8 +190,9 @@ class Session {
   async settle({ id, peerId, timeoutMs }) {
     const { courier } = this.find(id)
     if (peerId) return courier.settle(timeoutMs, this.find(id, peerId))
-    await this.last
-    return courier.settle(timeoutMs)
+    const settled = this.last.then(() => courier.settle(timeoutMs))
+    if (timeoutMs === Infinity) return settled
+    return Promise.race([settled, new Promise(resolve => setTimeout(resolve, timeoutMs, false))])
   }
 
   leave(id) {
