@@ -120,7 +120,8 @@ cdef inline void report(State *s, Watched *node) noexcept nogil:
         s.bootstrap.up += is_up - node.is_up
         node.is_up = is_up
         node.max_datagram = p.max_datagram
-        events.tell_node(s, p, is_up)
+        if s.events.for_program:
+            events.tell_node(s, p, is_up)
 
 cdef inline bint note_pong(State *s, const srp.Peer *p) noexcept nogil:
     """A node has answered. Returns whether we were offline until now."""

@@ -179,7 +179,8 @@ cdef inline void ping_candidate(State *s, Route *r, uint32_t kind) noexcept nogi
     cdef uint32_t allowance
     if to.addr == 0:
         return
-    allowance = output.allow_probes(s, to.addr, 1, r.is_trusted)
+    # The peer chooses its candidates, so they must not use up the budget of introductions.
+    allowance = output.allow_probes(s, to.addr, 1, False)
     if allowance != 0 and validation.write_greeting(s, &w, to, NULL, NULL):
         output.probe(s, to, w.data, w.size, &allowance)
 
@@ -194,6 +195,7 @@ cdef inline int64_t retry_direct(State *s, Route *r) noexcept nogil:
         ping_candidate(s, r, state.LOCAL)
         ping_candidate(s, r, state.IPV6)
         if punch.strategy_to(s, r.candidate[state.PUBLIC], r.nat_type) == punch.DIRECT \
+                and r.is_trusted \
                 and not routes.is_candidate(r, state.LAST, r.candidate[state.PUBLIC]):
             ping_candidate(s, r, state.PUBLIC)
     return r.retried_us + every_us

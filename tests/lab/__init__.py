@@ -15,6 +15,8 @@ introducers   the indexed peers that the clients know
 pairing       two clients behind two NATs with the same introducers, and sessions of both
 attempt       one try: both become ready, meet and talk; what it showed
 recovery      how long two peers need after a change of address
+scene         servers and applications (talker) with default settings, names and clocks
+disruptions   the table of recovery times
 matrix        many tries of many pairs, and their figures
 log           tries in a file, for runs in pieces
 """

@@ -9,7 +9,7 @@ import re
 import sys
 from pathlib import Path
 
-from . import introducers, log, matrix, recovery
+from . import disruptions, introducers, log, matrix, recovery
 from .attempt import Try
 from .clients import KINDS
 from .link import Link
@@ -36,6 +36,14 @@ def _arguments() -> argparse.Namespace:
         metavar="KEEP_ALIVE_S",
         help="instead: how long each pair needs to talk again after the address of its first site "
         "has changed",
+    )
+    parser.add_argument(
+        "--recovery",
+        type=int,
+        nargs="?",
+        const=1,
+        metavar="RUNS",
+        help="instead: only the recovery times, which a run without options prints last",
     )
     parser.add_argument("--tries", type=int, default=18, help="per pair; best a multiple of 6")
     parser.add_argument("--worlds", type=int, default=4, help="how many to run at once")
@@ -150,7 +158,11 @@ def main() -> int:
         return 2
     if arguments.address_change:
         return _address_change(setups, arguments)
-    return _matrix(setups, arguments)
+    if not arguments.recovery:
+        _matrix(setups, arguments)
+    if arguments.recovery or len(sys.argv) == 1:
+        disruptions.print_table(arguments.recovery or 1)
+    return 0
 
 
 def _address_change(setups: list[PairSetup], arguments: argparse.Namespace) -> int:

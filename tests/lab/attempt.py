@@ -10,6 +10,8 @@ from . import trace
 from .capture import Datagram
 from .pairing import INTRODUCERS, SIDES, Pair, PairSetup, Session, Start
 
+PUNCH_S = 2.5
+
 
 @dataclass
 class Try:
@@ -99,6 +101,8 @@ async def attempt(pair: Pair, start: Start) -> Try:
         )
         if all(joins):
             await asyncio.sleep(pair.setup.silence_s)
+        if any(result.by_proxy):  # traffic starts on the relay, while the punch goes on
+            await asyncio.sleep(PUNCH_S - (time.monotonic_ns() - result.zero_ns) / 1e9)
         result.path = (await session.text(b, a), await session.text(a, b))
         datagrams = pair.capture.take()
         introduced_ns = _first_introduction_ns(datagrams, (a.peer_id, b.peer_id))

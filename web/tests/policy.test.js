@@ -4,6 +4,9 @@ import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { test } from 'node:test'
 import { mayContact } from '../src/address.js'
+import { fromHex, toHex } from '../src/bytes.js'
+import { SIZES } from '../src/mtu.js'
+import * as wire from '../src/pathwire.js'
 
 const load = name =>
   JSON.parse(readFileSync(new URL(`../../tests/policy/${name}.json`, import.meta.url), 'utf8'))
@@ -20,3 +23,30 @@ for (const address of ['', '1', '010.0.0.1', '2001::1::1', '2001:db8', '::ffff:1
     assert.equal(mayContact({ address, port: 9000 }, { address: '10.0.0.2', port: 1 }), false)
   })
 }
+
+test('pongs tell traits and time', () => {
+  for (const { traits, timeMs, trailer } of load('paths').trailers) {
+    assert.equal(toHex(wire.writeTrailer(traits, timeMs)).slice(40), trailer)
+    assert.deepEqual(wire.readTrailer(fromHex(trailer.padStart(64, '0'))), { traits, timeMs })
+  }
+})
+
+test('a renewal lists the members that need no introduction', () => {
+  for (const { salt, listed, others, filter } of load('paths').filters) {
+    const found = [...listed, ...others].filter(id => wire.isInFilter(fromHex(filter), id))
+    assert.equal(toHex(wire.writeFilter(listed, salt)), filter)
+    assert.deepEqual(found, listed)
+  }
+})
+
+test('the answer to a relay probe carries the candidates', () => {
+  for (const { candidates, probe, answer } of load('paths').probes) {
+    const { token } = wire.readProbe(fromHex(probe))
+    assert.equal(toHex(wire.writeProbe({ kind: wire.ANSWER, token, candidates })), answer)
+    assert.deepEqual(wire.readProbe(fromHex(answer)).candidates, candidates)
+  }
+})
+
+test('MTU probes have the agreed sizes', () => {
+  assert.deepEqual(SIZES, load('paths').mtuSizes)
+})

@@ -1,0 +1,174 @@
+"""What the path manager believes, and how it treats peers that answer no relay probes."""
+
+import errno
+import ipaddress
+import os
+
+import pytest
+
+from srpnode.core import codec, node
+from tests.core.test_punch import events, ways
+from tests.core.world import KEEP_ALIVE, NODE_ADDRESS, NODE_ID, START_MS, SUB, Peer, World, client, only, with_cookie
+
+NODE = Peer("203.0.113.1", 3511)
+DAY_MS = 86_400_000
+
+
+def relayed(sender, message):
+    names = {"usr1": b"srp/path", "usr3": NODE_ID, "usr4": sender.peer_id}
+    return codec.encode(codec.STREAM, packet_id=os.urandom(32), message=message, **names)
+
+
+def introduced(address=NODE_ADDRESS, own=("192.168.1.2", "2001:db8::2"), by=NODE):
+    """A peer behind a symmetric NAT, a member behind another one, and the token of our probe."""
+    world, member = client(nat_type=5, siblings=(NODE,)), Peer(address, nat_type=5)
+    subnets = [(each, 24) for each in own if ":" not in each]
+    address6 = "".join(each for each in own if ":" in each)
+    world.node.ask(node.INTERFACES, node.pack_interfaces(4000, subnets, address6))
+    world.prove(by)
+    world.send(by, by.intro(member))
+    probe = only(world.advance(0.4), codec.STREAM)[0]
+    return world, member, probe.frame["message"][1:]
+
+
+def answer(token, address, port=4000):
+    endpoint = ipaddress.ip_address(address).packed + port.to_bytes(2)
+    return b"\2" + token + bytes([0, 0, len(endpoint)]) + endpoint
+
+
+def pings_after(world, relay, datagram):
+    sent = world.send(relay, datagram) + world.advance(10)
+    return len([item for item in sent if item.to not in (NODE.endpoint, relay.endpoint)])
+
+
+# --- candidates ---
+
+
+@pytest.mark.parametrize(
+    ("address", "port", "pings"),
+    [
+        ("192.168.1.3", 4000, 3),
+        ("192.168.1.2", 4001, 3),
+        ("2001:db8::3", 4000, 3),
+        ("192.168.1.2", 4000, 0),
+        ("192.168.1.3", 53, 0),
+        ("192.168.1.255", 4000, 0),
+        ("192.168.2.3", 4000, 0),
+        ("198.51.100.3", 4000, 0),
+        ("127.0.0.1", 4000, 0),
+        ("::1", 4000, 0),
+        ("fd00::3", 4000, 0),
+        ("ff02::1", 4000, 0),
+    ],
+)
+def test_only_candidates_in_our_subnet_or_with_public_ipv6_are_pinged(address, port, pings):
+    world, member, token = introduced()
+    assert pings_after(world, NODE, relayed(member, answer(token, address, port))) == pings
+
+
+@pytest.mark.parametrize("flaw", ["token", "truncated", "other public address", "no node"])
+def test_a_local_candidate_needs_our_token_our_public_address_and_a_node(flaw):
+    relay = Peer("192.0.2.9") if flaw == "no node" else NODE
+    address = "198.51.100.9" if flaw == "other public address" else NODE_ADDRESS
+    world, member, token = introduced(address, by=relay)
+    message = answer(bytes(8) if flaw == "token" else token, "192.168.1.3")
+    message = message[:-1] if flaw == "truncated" else message
+    assert pings_after(world, relay, relayed(member, message)) == 0
+
+
+def test_local_addresses_are_not_told_to_other_networks():
+    world, member, _ = introduced("198.51.100.9", own=["192.168.1.2"])
+    (reply,) = world.send(NODE, relayed(member, b"\1" + bytes(8)))
+    assert reply.frame["message"] == b"\2" + bytes(10)
+
+
+def test_forged_probes_do_not_keep_a_crashed_peer_listed():
+    world, member, token = introduced()
+    world.send(NODE, relayed(member, b"\2" + token + bytes(2)))
+    for _ in range(12):
+        world.advance(KEEP_ALIVE / 3)
+        world.send(NODE, relayed(member, b"\1" + bytes(8)))
+    assert events(world, "leave") == [("leave", member.peer_id)]
+
+
+# --- peers that answer no relay probes ---
+
+
+def test_a_relayed_reference_peer_stays_while_it_is_introduced():
+    world, member, _ = introduced()
+    for _ in range(3):
+        world.advance(15 * KEEP_ALIVE)
+        world.send(NODE, NODE.intro(member, wall_ms=world.wall_ms))
+    assert events(world, "leave") == []
+    world.advance(17 * KEEP_ALIVE)
+    assert events(world, "leave") == [("leave", member.peer_id)]
+
+
+def test_a_silent_reference_peer_is_tried_through_a_node_and_then_leaves():
+    world = client(siblings=(NODE,))
+    world.prove(NODE)
+    member = world.connect(Peer("198.51.100.9", subcluster=SUB, alive=False))
+    assert ways(world, member) == {member.endpoint}
+    world.advance(2.5)
+    assert ways(world, member) == {NODE.endpoint}
+    world.advance(42)
+    assert events(world, "leave") == [("leave", member.peer_id)]
+
+
+# --- clocks ---
+
+
+@pytest.mark.parametrize("skew_ms", [-DAY_MS, 0, DAY_MS])
+def test_a_replayed_introduction_expires_on_the_clock_of_its_sender(skew_ms):
+    world = client(siblings=(NODE,))
+    (ping,) = only(world.tick(), codec.PING)
+    trailer = b"srp1" + (START_MS + skew_ms).to_bytes(8)
+    message = codec.decode(NODE.pong(ping))["message"]
+    world.send(NODE, codec.encode(codec.PONG, packet_id=bytes(20) + trailer, message=message))
+    intro = NODE.intro(Peer("198.51.100.9"), wall_ms=START_MS + skew_ms)
+
+    world.send(NODE, intro)
+    world.pass_time(KEEP_ALIVE + 1)
+    world.send(NODE, intro)
+
+    assert (world.count("attempts"), world.drops({})) == (1, {"intro_stale": 1})
+
+
+def test_the_cookie_of_an_older_node_stands_in_for_its_clock():
+    world = client(siblings=(NODE,))
+    (pong,) = only(world.send(NODE, NODE.ping(), follow=True), codec.PONG)
+    world.send(NODE, with_cookie(NODE.intro(Peer("198.51.100.9"), wall_ms=START_MS - DAY_MS), pong))
+    assert world.count("attempts") == 1
+
+
+# --- bootstrap nodes ---
+
+
+def test_bootstrap_nodes_are_added_moved_and_removed_at_run_time():
+    core = World(spare_peers=1).node
+    moved = node.pack_bootstrap("203.0.113.2", 3511, NODE.peer_id)
+    second = node.pack_bootstrap("203.0.113.3", 3511, bytes(32))
+    core.ask(node.ADD_BOOTSTRAP, node.pack_bootstrap(*NODE.endpoint, NODE.peer_id))
+    core.ask(node.ADD_BOOTSTRAP, moved)
+    assert [row["address"] for row in core.peers()] == ["203.0.113.2"]
+    with pytest.raises(OSError, match=str(errno.ENOSPC)):
+        core.ask(node.ADD_BOOTSTRAP, second)
+
+    core.ask(node.REMOVE_BOOTSTRAP, moved)
+    core.ask(node.ADD_BOOTSTRAP, second)
+    assert [row["address"] for row in core.peers()] == ["203.0.113.3"]
+
+
+def test_an_operator_gets_no_events_for_applications():
+    world = World(nat_type=0, siblings=(NODE,))
+    world.prove(NODE)
+    assert events(world, "node") == []
+
+
+def test_a_node_behind_forwarded_ports_discloses_no_private_address():
+    world = World()
+    outside, inside = world.connect(Peer("198.51.100.9")), Peer("192.168.1.3")
+    sent = world.send(inside, inside.join(), local="192.168.1.2", follow=True)
+    told = {item.to: item.message["address"] for item in only(sent, codec.INTRO)}
+    assert told == {inside.endpoint: outside.address, outside.endpoint: NODE_ADDRESS}
+    assert not [item for item in sent if b"192.168" in item.data and item.to == outside.endpoint]

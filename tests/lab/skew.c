@@ -1,0 +1,20 @@
+/* Preloaded into a program, this shifts its wall clock by SKEW_S seconds. */
+#include <stdlib.h>
+#include <sys/syscall.h>
+#include <time.h>
+#include <unistd.h>
+
+static long skew_s;
+
+__attribute__((constructor)) static void read_skew(void)
+{
+    const char *text = getenv("SKEW_S");
+    skew_s = text ? strtol(text, NULL, 10) : 0;
+}
+
+int clock_gettime(clockid_t clock, struct timespec *time)
+{
+    int result = (int)syscall(SYS_clock_gettime, clock, time);
+    if (result == 0 && clock == CLOCK_REALTIME) time->tv_sec += skew_s;
+    return result;
+}

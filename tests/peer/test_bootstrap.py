@@ -1,0 +1,59 @@
+"""Bootstrap entries with names and pinned peer IDs. tests/lab/test_paths.py moves real servers."""
+
+import asyncio
+import socket
+from contextlib import AsyncExitStack
+
+import pytest
+
+from srpnode import UnreachableError, find_peers
+from tests.peer.conftest import DEADLINE_S, asynchronous, eventually
+
+unpinned = "{address}:{port}".format_map
+
+
+@pytest.fixture
+def named(node, monkeypatch):
+    """The node's entries under names that resolve without DNS."""
+    entries = [entry.wire() for entry in node.entries]
+    names = {f"n{i}.test": entry["address"] for i, entry in enumerate(entries)}
+    real = socket.getaddrinfo
+
+    def look_up(host, port, family=0, *_, **__):
+        return real(names.get(host, host), port, family, socket.SOCK_DGRAM, 0, socket.AI_NUMERICHOST)
+
+    monkeypatch.setattr(socket, "getaddrinfo", look_up)
+    return [{**entry, "address": name} for entry, name in zip(entries, names, strict=True)]
+
+
+@asynchronous
+async def test_pinned_names_work_beside_one_that_does_not_resolve(new_world, named):
+    async with AsyncExitStack() as stack:
+        net = await new_world(stack).peer(peers=["gone.test", *named], timeout_s=DEADLINE_S)
+        await net.ready(DEADLINE_S)
+        assert net.online
+    assert len(await find_peers(["gone.test", *named], 3)) == 2
+
+
+@asynchronous
+async def test_a_name_with_another_peer_id_than_the_pinned_one_is_refused(new_world, named):
+    peers = [named[0], {**named[1], "peerId": "0" * 64}]
+    with pytest.raises(UnreachableError, match=f"its peer ID is {named[1]['peerId']}"):
+        await new_world(AsyncExitStack()).peer(peers=peers, timeout_s=3)
+
+
+@asynchronous
+async def test_no_other_entry_replaces_a_pinned_peer_id(new_world, node, named):
+    pinned = {**node.entries[0].wire(), "peerId": "0" * 64}
+    async with AsyncExitStack() as stack:
+        net = await new_world(stack).peer(peers=[pinned, *map(unpinned, named)])
+        await eventually(lambda: any(row["validated"] for row in net.peers()), "a node answers")
+        await asyncio.sleep(1.5)
+        assert {row["peerId"] for row in net.peers()} == {"0" * 64, named[1]["peerId"]}
+
+
+@asynchronous
+async def test_two_names_of_one_node_are_called_the_same_peer(new_world, node, named):
+    peers = [unpinned(named[0]), unpinned(node.entries[0].wire())]
+    with pytest.raises(UnreachableError, match="are the same peer"):
+        await new_world(AsyncExitStack()).peer(peers=peers, timeout_s=3)
