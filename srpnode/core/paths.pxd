@@ -26,8 +26,9 @@ it answers pings, and introductions and streams are the signs of life.
 """
 from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t
 
-from srpnode.core cimport bootstrap, counters, events, ipv6, membership, mtu, output, peers, punch
-from srpnode.core cimport reflection, relay_probe, renewal, routes, srp, state, validation
+from srpnode.core cimport bootstrap, counters, events, ipv6, membership, mtu, output, peers
+from srpnode.core cimport presence, punch, reflection, relay_probe, renewal, routes, srp, state
+from srpnode.core cimport validation
 from srpnode.core.state cimport Names, Packet, Route, State, Subscription
 
 cdef enum:
@@ -345,6 +346,9 @@ cdef inline void on_intro(State *s, Packet *packet) noexcept nogil:
         punch.set_introducer(s, r, packet.sender, ipv6.named_in(s, packet), packet.message.nat_type)
         if punch.strategy_to(s, r.candidate[state.PUBLIC], r.nat_type) == punch.PROXY:
             r.punches = renewal.PUNCHES
+        if packet.sender.flags & srp.PEER_INDEXED \
+                and presence.read_claim(packet) == presence.SESSIONS:
+            r.answers_probes = True  # known even if it crashes before its first answer
         r.has_candidates = False
         start_exploring(s, r, 0 if relay_probe.is_neighbour(s, r) else OPENING_US)
     punch.connect(s, packet)

@@ -8,7 +8,18 @@ import pytest
 
 from srpnode.core import codec, node
 from tests.core.test_punch import events, ways
-from tests.core.world import KEEP_ALIVE, NODE_ADDRESS, NODE_ID, START_MS, SUB, Peer, World, client, only, with_cookie
+from tests.core.world import (
+    KEEP_ALIVE,
+    NODE_ADDRESS,
+    NODE_ID,
+    START_MS,
+    SUB,
+    Peer,
+    World,
+    client,
+    only,
+    with_cookie,
+)
 
 NODE = Peer("203.0.113.1", 3511)
 DAY_MS = 86_400_000

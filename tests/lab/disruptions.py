@@ -37,7 +37,10 @@ async def dead_relay(scene):
     relay = max(before, key=lambda site: _received_datagrams(site) - before[site])
     since = monotonic()
     relay.node.process.kill()
-    yield "The relaying one of two servers dies | messages flow again", await outage_s(talkers, since)
+    yield (
+        "The relaying one of two servers dies | messages flow again",
+        await outage_s(talkers, since),
+    )
 
 
 def _received_datagrams(site):
@@ -95,7 +98,10 @@ async def moved_server(scene):
     server.change_address()
     scene.name(server)
     yield "The only server is gone | `#offline`", await talkers[0].wait("offline") - since
-    yield "The server moves and its name follows | messages flow again", await outage_s(talkers, since)
+    yield (
+        "The server moves and its name follows | messages flow again",
+        await outage_s(talkers, since),
+    )
     await talkers[0].wait("ready", after=since)
 
 

@@ -33,7 +33,9 @@ class Talker:
         return [
             report["at"]
             for report in self.reports
-            if report["event"] == event and value in (None, report["value"]) and report["at"] > after
+            if report["event"] == event
+            and value in (None, report["value"])
+            and report["at"] > after
         ]
 
     async def wait(self, event, value=None, after=0.0, count=1):
@@ -84,7 +86,9 @@ class Scene(contextlib.AsyncExitStack):
                 compile_with(["-shared", "-fPIC", str(Path(__file__).with_name("skew.c"))], library)
             argv = ["env", f"LD_PRELOAD={library}", f"SKEW_S={skew_s}", *argv]
         argv = [*WITH_HOSTS, str(self.hosts), *map(str, argv)]
-        program = await kind.start(host.namespace.name, host.namespace, argv, {"RESOLV_MULTI": "on"})
+        program = await kind.start(
+            host.namespace.name, host.namespace, argv, {"RESOLV_MULTI": "on"}
+        )
         self.push_async_callback(program.stop)
         return program
 

@@ -20,7 +20,9 @@ def named(node, monkeypatch):
     real = socket.getaddrinfo
 
     def look_up(host, port, family=0, *_, **__):
-        return real(names.get(host, host), port, family, socket.SOCK_DGRAM, 0, socket.AI_NUMERICHOST)
+        return real(
+            names.get(host, host), port, family, socket.SOCK_DGRAM, 0, socket.AI_NUMERICHOST
+        )
 
     monkeypatch.setattr(socket, "getaddrinfo", look_up)
     return [{**entry, "address": name} for entry, name in zip(entries, names, strict=True)]
