@@ -117,7 +117,8 @@ def _complete_listen(config: Config) -> None:
                 item.port = next(port for port in EXTRA_PORTS if not {port, port + 2} & taken)
         schema.complete(item, position)
         if item.advertise == "auto":
-            item.advertise = config.advertise
+            host, _, first = config.advertise.partition(":")
+            item.advertise = f"{host}:{int(first) + item.port - listen[0].port}" if first else host
 
 
 def _check_listen(validator: Validator, listen: list[Listen]) -> None:
@@ -133,6 +134,12 @@ def _check_listen(validator: Validator, listen: list[Listen]) -> None:
         if first != position:
             where = ("listen", position, "name")
             validator.report(where, f"also the name of [[listen]] number {first + 1}")
+        if ":" in item.advertise and (
+            not 0 < schema.advertised_port(item) <= 0xFFFF
+            or any(other.advertise == item.advertise for other in listen[:position])
+        ):
+            problem = f"{item.advertise}: give each identity its own port from 1 to 65535"
+            validator.report(("listen", position, "advertise"), problem)
         itself = dataclasses.replace(item, probe_port=0)
         for key, port, own in (("port", item.port, []), ("probe_port", item.probe_port, [itself])):
             for other in listen[:position] + own:

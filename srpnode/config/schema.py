@@ -45,7 +45,7 @@ class Listen:
     probe_port: int = key(0, low=1, high=65535, restart=True, derived="port + 2", example="3513")
     """Second UDP port, used for NAT type discovery."""
     advertise: str = key("auto", form="advertise")
-    """Public address of this identity; auto uses the top-level advertise."""
+    """Public ADDRESS or ADDRESS:PORT of this identity; auto uses the top-level advertise."""
     address6: str = key("auto", form="address6", restart=True)
     """Local IPv6 address to bind; "" disables IPv6. auto: all, if address is 0.0.0.0, else none."""
     advertise6: str = key("auto", form="advertise6")
@@ -265,6 +265,7 @@ class Config:
     advertise: str = key("auto", form="advertise")
     """Public IPv4 address of this server. Set it behind a 1:1 NAT, as on most cloud machines. auto:
     the bound address or that of the default route; if that is private, the one that [[peer]] see.
+    Append :PORT if the first identity is published under another port; the others shift alike.
     """
     state_dir: str = key(DEFAULT_STATE_DIR, form="path", restart=True)
     """Directory of identity keys and saved peers. Packets are never written to disk."""
@@ -285,6 +286,11 @@ class Config:
 def default_listen() -> list[Listen]:
     """The two identities that a configuration without [[listen]] has."""
     return [complete(Listen(), position) for position in range(2)]
+
+
+def advertised_port(listen: Listen) -> int:
+    """The port at which clients reach an identity."""
+    return int(listen.advertise.partition(":")[2] or listen.port)
 
 
 def complete(listen: Listen, position: int) -> Listen:

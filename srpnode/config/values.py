@@ -125,6 +125,12 @@ def _advertised(text: str, family: int = socket.AF_INET) -> str | None:
     return None if address in ("0.0.0.0", "::") else address
 
 
+def _advertised_endpoint(text: str) -> str | None:
+    host, port = parse.endpoint(text)
+    address = _advertised(host)
+    return f"{address}:{port}" if address and port else address
+
+
 def _bound6(text: str) -> str:
     return (_advertised(text, socket.AF_INET6) or "::") if text else ""
 
@@ -155,7 +161,7 @@ FORMS: dict[str, tuple[Callable[[str], str | None], str]] = {
     ),
     "optional_id": (lambda text: text and parse.hex_id(text), "64 hexadecimal digits"),
     "ipv4": (_own_address, "an IPv4 address or a host name"),
-    "advertise": (_advertised, "auto or an IPv4 address or a host name"),
+    "advertise": (_advertised_endpoint, "auto or an IPv4 address or a host name, perhaps with :PORT"),
     "address6": (_bound6, "auto, empty or an IPv6 address"),
     "advertise6": (lambda text: _advertised(text, socket.AF_INET6), "auto or an IPv6 address"),
     "remote": (_remote, "HOST, HOST:PORT or [IPv6]:PORT"),

@@ -58,9 +58,10 @@ class Identities:
     def _own_endpoints(self) -> set[Endpoint]:
         """Identifies this node even when it cannot reach itself, as behind some NATs."""
         return {
-            (address, worker.listen.port)
+            (address, port)
             for worker in self.workers
             for address in (worker.advertised, OWN_HOSTNAME)
+            for port in (worker.listen.port, worker.advertised_port)
         }
 
     def federate(self) -> None:

@@ -4,7 +4,7 @@ import contextlib
 import json
 from typing import Any
 
-from srpnode.config.schema import Config, Listen
+from srpnode.config.schema import advertised_port, Config, Listen
 from srpnode.daemon import control, identity, interfaces, state_dir
 from srpnode.errors import OperatorError
 from srpnode.parse import format_endpoint
@@ -32,7 +32,7 @@ def entry(
         "name": listen.name,
         "address": address,
         **({"address6": address6} if address6 else {}),
-        "port": listen.port,
+        "port": advertised_port(listen),
         "probePort": listen.probe_port,
         "peerId": peer_id.hex(),
         "natType": nat_type,

@@ -5,7 +5,7 @@ import ipaddress
 import socket
 from dataclasses import dataclass
 
-from srpnode.config.schema import Listen
+from srpnode.config.schema import Listen, advertised_port
 from srpnode.net.netlink import OUTSIDE6, Address, read_addresses, source_towards
 
 IPV6_ADDR_PREFERENCES, IPV6_PREFER_SRC_PUBLIC = 72, 2  # a stable address, not a temporary one
@@ -44,10 +44,14 @@ class Snapshot:
         `seen` is our address as other peers see it. It is used if our own address is private, as
         behind a 1:1 NAT.
         """
-        if listen.advertise != "auto":
-            return listen.advertise
+        if (address := listen.advertise.partition(":")[0]) != "auto":
+            return address
         own = self._own(listen)
         return seen if seen and is_private(own) and not is_private(seen) else own
+
+    def for_siblings(self, listen: Listen) -> str:
+        """The address at which the other identities of this process reach `listen.port`."""
+        return self.advertised(listen) if advertised_port(listen) == listen.port else self._own(listen)
 
     def _own(self, listen: Listen) -> str:
         """The bound address, else the source address of the default route, else any that is up."""

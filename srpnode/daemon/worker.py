@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from srpnode.config.keys import entries
-from srpnode.config.schema import Access, Application, Config, Limits
+from srpnode.config.schema import advertised_port, Access, Application, Config, Limits
 from srpnode.core import node
 from srpnode.core.node import Node
 from srpnode.daemon import federation, info
@@ -52,6 +52,7 @@ class Worker:
         self.key = start.keys[position]
         self.name = self.listen.name
         self.advertised = start.addresses.advertised(self.listen)
+        self.advertised_port = advertised_port(self.listen)
         self.nat_type = info.NAT_UNRESTRICTED if self.listen.nat == "static" else NAT_UNKNOWN
         self._only_address = ""
         self._cache_max_bytes = start.config.cache.max_bytes
@@ -94,7 +95,7 @@ class Worker:
         known = []
         if self.listen.nat == "static":
             known = [
-                (_number(start.addresses.advertised(listen)), listen.port, key.peer_id.hex())
+                (_number(start.addresses.for_siblings(listen)), listen.port, key.peer_id.hex())
                 for listen, key in zip(config.listen, start.keys, strict=True)
                 if key is not self.key
             ]
@@ -102,7 +103,7 @@ class Worker:
             peer_id=self.key.peer_id,
             seed=os.urandom(32),
             address=_number(self.advertised),
-            port=self.listen.port,
+            port=self.advertised_port,
             probe_port=self.listen.probe_port,
             nat_type=self.nat_type,
             keep_alive=config.keep_alive,
@@ -196,6 +197,9 @@ class Worker:
             self._next_question_s = time.monotonic() + (self._keep_alive_s if seen else RETRY_S)
             for endpoint in self._remotes.values():
                 self.greet(*endpoint)
+        if (port := advertised_port(self.listen)) != self.advertised_port:
+            self._ask(node.ADDRESS, node.pack_endpoint(address, port))
+            self.advertised_port = port
         if address == self.advertised:
             return False
         self._ask(node.ADDRESS, node.pack_address(address))

@@ -18,6 +18,7 @@ FIRST_WAIT_S = 0.25  # for the first answer; twice as long for each further one
 IPV6_DELAY_S = 0.4  # IPv4 is preferred, even after one lost ping: all peers understand it
 LOOKUP_AGAIN_S = 1.0
 ADDRESSES_MAX = 16  # of one name
+CHECK_NAME = "check the name"
 
 
 @dataclass(eq=False)
@@ -92,9 +93,10 @@ async def search(entry: Entry, seconds: float, on_found: Callable[[probe.Pong], 
     for host in entry.hosts:
         try:
             addresses += await resolve(host)
-            entry.problem = ""
+            if entry.problem.endswith(CHECK_NAME):
+                entry.problem = ""
         except (OSError, UnicodeError) as error:
-            entry.problem = f"{error}: check the name"
+            entry.problem = f"{error}: {CHECK_NAME}"
 
     async def ask(address: str) -> None:
         if ":" in address and any(":" not in other for other in addresses):

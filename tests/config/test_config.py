@@ -73,6 +73,13 @@ FAULTS = [
         id="advertise 0",
     ),
     pytest.param(
+        '[[listen]]\nadvertise = "auto:4511"\n[[listen]]\nadvertise = "auto:4511"\n',
+        4,
+        "listen.advertise",
+        "its own port",
+        id="one advertised port twice",
+    ),
+    pytest.param(
         '[[listen]]\nnat = "statik"\n', 2, "listen.nat", "one of static, auto", id="no such choice"
     ),
     pytest.param("[listen]\nport = 4000\n", 1, "listen", "[[listen]]", id="table for an array"),
