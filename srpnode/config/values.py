@@ -161,7 +161,10 @@ FORMS: dict[str, tuple[Callable[[str], str | None], str]] = {
     ),
     "optional_id": (lambda text: text and parse.hex_id(text), "64 hexadecimal digits"),
     "ipv4": (_own_address, "an IPv4 address or a host name"),
-    "advertise": (_advertised_endpoint, "auto or an IPv4 address or a host name, perhaps with :PORT"),
+    "advertise": (
+        _advertised_endpoint,
+        "auto or an IPv4 address or a host name, perhaps with :PORT",
+    ),
     "address6": (_bound6, "auto, empty or an IPv6 address"),
     "advertise6": (lambda text: _advertised(text, socket.AF_INET6), "auto or an IPv6 address"),
     "remote": (_remote, "HOST, HOST:PORT or [IPv6]:PORT"),

@@ -4,7 +4,7 @@ import contextlib
 import json
 from typing import Any
 
-from srpnode.config.schema import advertised_port, Config, Listen
+from srpnode.config.schema import Config, Listen, advertised_port
 from srpnode.daemon import control, identity, interfaces, state_dir
 from srpnode.errors import OperatorError
 from srpnode.parse import format_endpoint

@@ -51,7 +51,9 @@ class Snapshot:
 
     def for_siblings(self, listen: Listen) -> str:
         """The address at which the other identities of this process reach `listen.port`."""
-        return self.advertised(listen) if advertised_port(listen) == listen.port else self._own(listen)
+        return (
+            self.advertised(listen) if advertised_port(listen) == listen.port else self._own(listen)
+        )
 
     def _own(self, listen: Listen) -> str:
         """The bound address, else the source address of the default route, else any that is up."""

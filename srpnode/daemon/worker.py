@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from srpnode.config.keys import entries
-from srpnode.config.schema import advertised_port, Access, Application, Config, Limits
+from srpnode.config.schema import Access, Application, Config, Limits, advertised_port
 from srpnode.core import node
 from srpnode.core.node import Node
 from srpnode.daemon import federation, info
