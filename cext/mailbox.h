@@ -25,6 +25,7 @@
 #define SRP_COMMAND_ADDRESS                                                                        \
     1 /* to the loop; data: uint32_t, the only address of this machine, 0: there are several */
 #define SRP_COMMAND_TRANSPORT 2 /* to the loop; data: a pointer to a Transport (transport.pxd) */
+#define SRP_COMMAND_TUNNEL 3    /* to the loop; data: Settings (tunnel.pxd) */
 #define SRP_COMMAND_CORE 100    /* this kind and larger ones go to the core */
 
 typedef struct srp_command {

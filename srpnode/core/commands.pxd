@@ -8,6 +8,7 @@ from srpnode.core cimport admission, applications, bootstrap, cache_records, cus
 from srpnode.core cimport lan, membership, output, paths, presence, publish, query, srp, state
 from srpnode.core cimport stream, subscriptions, validation
 from srpnode.core.applications cimport Setting, Usage
+from srpnode.core cimport reflection
 from srpnode.core.state cimport Interfaces, Limits, Packet, Rules, State
 
 # Each command has its data, and a result: 0, the named number, or a negative errno.
@@ -29,6 +30,7 @@ cdef enum:
     ADD_BOOTSTRAP = 113         # BootstrapNode; replaces any peer with its endpoint or ID
     REMOVE_BOOTSTRAP = 114      # BootstrapNode
     INTERFACES = 115            # Interfaces
+    ASSIGN = 119                # Endpoint: ours at a gateway; port 0: back to NAT discovery
     HAND_OVER = 120             # a publish whose receipt is wanted; it may be repeated
     DEPART = 121                # none: tells the bootstrap nodes that we stop
     MEET = 122                  # lan.Neighbour
@@ -170,6 +172,9 @@ cdef inline int32_t execute(State *s, uint32_t kind, void *data, uint32_t size) 
         read_gauges(s, <Gauges *>data)
     elif kind == GREET and size == sizeof(srp.Endpoint):
         return greet(s, (<srp.Endpoint *>data)[0])
+    elif kind == ASSIGN and size == sizeof(srp.Endpoint):
+        reflection.assign(s, (<srp.Endpoint *>data)[0])
+        paths.on_network_change(s)
     elif kind == REFLECT:
         paths.on_network_change(s)
     elif ADD_BOOTSTRAP <= kind <= REMOVE_BOOTSTRAP and size == sizeof(BootstrapNode):

@@ -171,6 +171,15 @@ cdef inline void ask_both(State *s) noexcept nogil:
     ask(s, 0, False)
     ask(s, 1, False)
 
+cdef inline void ask_nodes(State *s) noexcept nogil:
+    cdef srp.Peer *p
+    cdef uint32_t i
+    for i in range(s.bootstrap.count):
+        p = s.bootstrap.node[i].peer
+        if not validation.is_validated(s, p):
+            validation.ask_peer(s, p, True)
+    search_again(s)
+
 cdef inline void search(State *s) noexcept nogil:
     """Starts with two reflectors, or pings configured peers that have not answered yet.
 
@@ -178,7 +187,6 @@ cdef inline void search(State *s) noexcept nogil:
     configured ones answer.
     """
     cdef srp.Peer *p = choose_reflectors(s, s.peers.indexed_count)
-    cdef uint32_t i
     if p == NULL:
         p = choose_reflectors(s, s.peers.indexed_count + s.peers.live_count)
     if p != NULL:
@@ -187,12 +195,8 @@ cdef inline void search(State *s) noexcept nogil:
         p.probed = <uint16_t>max(<uint16_t>(s.now.s + 1), <uint16_t>1)
         enter(s, PROBE, PROBE_US)
         ask(s, 0, True)
-        return
-    for i in range(s.bootstrap.count):
-        p = s.bootstrap.node[i].peer
-        if not validation.is_validated(s, p):
-            validation.ask_peer(s, p, True)
-    search_again(s)
+    else:
+        ask_nodes(s)
 
 # --- the result ---
 
@@ -225,6 +229,22 @@ cdef inline void finish(State *s) noexcept nogil:
     events.tell_ready(s)
     subscriptions.join_again(s)
 
+cdef inline void assign(State *s, srp.Endpoint own) noexcept nogil:
+    """Uses our endpoint at a gateway from the next discovery on. Port 0 undoes that."""
+    s.reflection.is_assigned = own.port != 0
+    s.reflection.seen[0] = s.reflection.seen[1] = own
+
+cdef inline void confirm_assigned(State *s) noexcept nogil:
+    """Finishes once a node answers. A gateway acts as an address-restricted NAT."""
+    cdef srp.Peer *p = choose_first(s, 0, s.peers.indexed_count)
+    if p == NULL:
+        ask_nodes(s)
+        return
+    s.reflection.reflector[0] = s.reflection.reflector[1] = srp.handle_of(&s.peers, p)
+    s.reflection.answers = s.reflection.knocks = FIRST
+    s.reflection.dependent = False
+    finish(s)
+
 cdef inline void wait_for_knocks(State *s) noexcept nogil:
     """Asks again for missing knocks, and finishes the second time."""
     if s.reflection.again or s.reflection.knocks == BOTH:
@@ -247,6 +267,8 @@ cdef inline int64_t work_on_reflection(State *s) noexcept nogil:
         s.reflection.due_us = s.now.us + min(<int64_t>AGAIN_US, s.keep_alive_us)
         if not s.reflection.ready or s.now.us - s.heartbeat.heard_us > s.keep_alive_us * 3 // 2:
             restart(s)
+    elif s.reflection.is_assigned:
+        confirm_assigned(s)
     elif s.reflection.stage == SEARCH:
         search(s)
     elif s.reflection.stage == WAIT:

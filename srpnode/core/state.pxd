@@ -361,6 +361,7 @@ ctypedef struct Backfill:
 ctypedef struct Reflection:
     bint wanted                 # this identity discovers its NAT; False: it is configured
     bint ready
+    bint is_assigned            # a gateway has assigned seen[0], so there is nothing to discover
     uint8_t stage
     uint8_t retries
     uint8_t answers             # bit 0: the first reflector answered, bit 1: the second

@@ -11,8 +11,9 @@ from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t
 from libc.stdlib cimport calloc, free
 from libc.string cimport memcpy
 
+from srpnode.core cimport srp
 from srpnode.core.node cimport Node
-from srpnode.net cimport mailbox, udp
+from srpnode.net cimport mailbox, tunnel, udp
 from srpnode.net.loop cimport HANDLING_TIMES, Loop
 from srpnode.net.transport cimport Transport
 
@@ -193,6 +194,16 @@ cdef class Driver:
         self.engine = engine
         (<Transport *>transport).wake_fd = self.loop.inbox.wake_fd
         self._post(mailbox.TRANSPORT, (<char *>&transport)[: sizeof(transport)], 0, timeout_s)
+
+    def set_tunnel(self, connection, assigned, double timeout_s=1.0):
+        """Sends datagrams through a TCP session with this endpoint, or for None over UDP again."""
+        cdef tunnel.Settings settings
+        address, port = assigned
+        settings.assigned = srp.ipv4_endpoint(int.from_bytes(socket.inet_aton(address)), port)
+        settings.fd = -1 if connection is None else os.dup(connection.fileno())
+        result = self._post(mailbox.TUNNEL, (<char *>&settings)[: sizeof(settings)], 0, timeout_s)
+        if result[0] < 0:
+            raise OSError(-result[0], os.strerror(-result[0]))
 
     def _post(self, kind, bytes data, size, double timeout_s):
         cdef PostedCommand posted = PostedCommand(kind, data, max(size, len(data)))

@@ -2,7 +2,7 @@ from libc.stdint cimport int32_t, int64_t, uint8_t, uint32_t, uint64_t
 
 from srpnode.core.node cimport Node
 from srpnode.core cimport srp
-from srpnode.net cimport mailbox, udp
+from srpnode.net cimport mailbox, tunnel, udp
 from srpnode.net.transport cimport Transport
 
 cdef extern from "<sys/epoll.h>" nogil:
@@ -39,6 +39,7 @@ cdef class Loop:
     cdef bint notified              # since its last command
     cdef Transport *transport       # of byte streams, or NULL
     cdef int64_t transport_due_us
+    cdef tunnel.Tunnel *tcp         # NULL while datagrams use UDP
 
     cdef uint32_t busy_turns        # in which the main socket had datagrams, without a break
     cdef bint ipv6_busy             # its IPv6 twin filled the last batch
@@ -57,6 +58,10 @@ cdef class Loop:
     cdef void serve(self) noexcept nogil
     cdef void serve_sockets(self) noexcept nogil
     cdef void serve_socket(self, uint32_t index) noexcept nogil
+    cdef uint32_t handle_batch(self, uint32_t count) noexcept nogil
+    cdef void serve_tunnel(self) noexcept nogil
+    cdef int32_t set_tunnel(self, tunnel.Settings *settings) noexcept nogil
+    cdef void close_tunnel(self) noexcept nogil
     cdef uint32_t send_output(self, uint32_t received) noexcept nogil
     cdef void serve_commands(self) noexcept nogil
     cdef int32_t execute(self, mailbox.Command *command) noexcept nogil

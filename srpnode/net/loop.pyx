@@ -5,13 +5,13 @@ another; driver.pyx starts it.
 
 Nothing here waits for the send buffer of a socket: a datagram that finds it full is dropped and
 counted. Nothing below `serve` touches a Python object, allocates memory or takes a lock. The
-transport of a peer with byte streams does the last two.
+transport of a peer with byte streams does the last two, and a switch to TCP allocates.
 """
 
 import os
 
 from cpython.pycapsule cimport PyCapsule_GetPointer
-from libc.errno cimport EAGAIN, EINTR, EINVAL
+from libc.errno cimport EAGAIN, EINTR, EINVAL, ENOMEM
 from libc.errno cimport errno as c_errno
 from libc.stdint cimport INT64_MAX, int32_t, int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 from libc.stdlib cimport calloc, free
@@ -21,7 +21,7 @@ from posix.unistd cimport close, usleep, write
 
 from srpnode.core cimport commands, counters, srp
 from srpnode.core.node cimport Node
-from srpnode.net cimport mailbox, udp
+from srpnode.net cimport mailbox, tunnel, udp
 from srpnode.net.transport cimport Transport
 
 cdef extern from "<sys/epoll.h>" nogil:
@@ -44,6 +44,7 @@ cdef extern from "<sys/eventfd.h>" nogil:
 
 cdef enum:
     WAKE = 0xffffffff               # epoll's name for the eventfd of the mailbox
+    TUNNEL = 0xfffffffe             # and for the TCP connection
     LONGEST_SLEEP_US = 60000000
     UNWATCHED_SLEEP_US = 1000       # when the epoll refuses to watch the main socket
     ERROR_PAUSE_US = 1000           # after a failed recvmmsg: the socket stays readable
@@ -152,8 +153,11 @@ cdef class Loop:
             self.serve_commands()
             self.tick_core()
             self.serve_transport()
+            if self.tcp != NULL:
+                tunnel.flush(self.tcp, self.now.mono_us)
             self.serve_application()
             self.check_load()
+        self.close_tunnel()
 
     cdef void serve_sockets(self) noexcept nogil:
         """One batch from the main socket, and one from each other socket that has datagrams."""
@@ -166,6 +170,8 @@ cdef class Loop:
             index = self.events[i].data.u32
             if index == <uint32_t>WAKE:
                 mailbox.reset(&self.inbox)
+            elif index == <uint32_t>TUNNEL:
+                self.serve_tunnel()
             elif index != srp.SOCKET_MAIN:
                 self.serve_socket(index)
 
@@ -186,21 +192,28 @@ cdef class Loop:
             count = udp.take(&self.receiver, self.batch, udp.SENT)
             if count == 0:
                 break
-            self.read_clock()
-            if self.transport != NULL:
-                count = self.transport.receive(self.transport.context, self.batch, count,
-                                               self.now.mono_us)
-            self.node.receive_batch(self.batch, count, self.now)
-            sent += self.send_output(count)
-            self.count_handling_time()
+            sent += self.handle_batch(count)
         if index == srp.SOCKET_MAIN and self.transport == NULL:  # a pause would disturb pacing
             streams = self.node.state.counter[counters.OUT_STREAM] - streams
             self.back_off(<uint32_t>received, sent - <uint32_t>streams)
+
+    cdef uint32_t handle_batch(self, uint32_t count) noexcept nogil:
+        """Hands `batch` to the core. Returns the number of datagrams sent in response."""
+        self.read_clock()
+        if self.transport != NULL:
+            count = self.transport.receive(self.transport.context, self.batch, count,
+                                           self.now.mono_us)
+        self.node.receive_batch(self.batch, count, self.now)
+        count = self.send_output(count)
+        self.count_handling_time()
+        return count
 
     cdef uint32_t send_output(self, uint32_t received) noexcept nogil:
         """Sends the core's output. Returns the number of datagrams."""
         cdef srp.Datagram *items = NULL
         cdef uint32_t count = self.node.output(&items)
+        if self.tcp != NULL:
+            count = tunnel.divert(self.tcp, items, count, &self.count[udp.DROP_BUFFER_FULL])
         if count > received:  # packets went to several peers each
             udp.send_sorted(&self.sender, items, count)
         else:
@@ -231,6 +244,8 @@ cdef class Loop:
             return self.node.command(command.kind, command.data, command.size, self.now)
         if command.kind == mailbox.ADDRESS and command.size >= sizeof(uint32_t):
             return self.set_only_address((<uint32_t *>command.data)[0])
+        if command.kind == mailbox.TUNNEL:
+            return self.set_tunnel(<tunnel.Settings *>command.data)
         if command.kind == mailbox.TRANSPORT:
             self.transport = (<Transport **>command.data)[0]
             return 0
@@ -264,6 +279,41 @@ cdef class Loop:
         if self.notify_fd >= 0 and not self.notified and self.node.has_events():
             self.notified = write(self.notify_fd, &one, sizeof(one)) == sizeof(one)
 
+    # --- TCP fallback ---
+
+    cdef void serve_tunnel(self) noexcept nogil:
+        cdef uint32_t count
+        if not tunnel.receive(self.tcp):
+            self.close_tunnel()
+            return
+        while True:
+            count = tunnel.take(self.tcp, self.batch, udp.SENT)
+            if count == 0:
+                break
+            self.handle_batch(count)
+
+    cdef int32_t set_tunnel(self, tunnel.Settings *settings) noexcept nogil:
+        self.close_tunnel()
+        if settings.fd >= 0:
+            self.tcp = <tunnel.Tunnel *>calloc(1, sizeof(tunnel.Tunnel))
+            if self.tcp == NULL:
+                close(settings.fd)
+                return -ENOMEM
+            self.tcp.fd = settings.fd
+            self.tcp.scope = srp.scope_of(settings.assigned.addr)
+            if self.watch(TUNNEL, settings.fd) < 0:
+                self.close_tunnel()
+                return -ENOMEM
+        return self.node.command(commands.ASSIGN, &settings.assigned, sizeof(srp.Endpoint),
+                                 self.now)
+
+    cdef void close_tunnel(self) noexcept nogil:
+        if self.tcp != NULL:
+            epoll_ctl(self.epoll, EPOLL_CTL_DEL, self.tcp.fd, NULL)  # Python has a duplicate
+            close(self.tcp.fd)
+            free(self.tcp)
+            self.tcp = NULL
+
     # --- waiting ---
 
     cdef int wait(self) noexcept nogil:
@@ -288,6 +338,8 @@ cdef class Loop:
         self.read_clock()
         start_us = self.now.mono_us
         timeout_us = min(timeout_us, self.transport_due_us - start_us)
+        if self.tcp != NULL:
+            timeout_us = min(timeout_us, tunnel.timeout_us(self.tcp))
         ready = self.poll_events(max(0, min(timeout_us, self.next_tick_us() - start_us)))
         self.read_clock()
         self.rested_us += self.now.mono_us - start_us
@@ -424,6 +476,8 @@ cdef class Loop:
     cdef bint has_room(self) noexcept nogil:
         """Whether the main socket and its twin accept more datagrams."""
         cdef int twin = self.sockets[udp.IPV6].fd
+        if self.tcp != NULL and not tunnel.has_room(self.tcp):
+            return False
         return udp.has_room(self.sockets[srp.SOCKET_MAIN].fd) and (twin < 0 or udp.has_room(twin))
 
     cdef int32_t ask_for_own_address(self, uint32_t index) noexcept nogil:

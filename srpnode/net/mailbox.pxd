@@ -6,6 +6,7 @@ cdef extern from "mailbox.h" nogil:
     enum:
         ADDRESS "SRP_COMMAND_ADDRESS"
         TRANSPORT "SRP_COMMAND_TRANSPORT"
+        TUNNEL "SRP_COMMAND_TUNNEL"
         CORE "SRP_COMMAND_CORE"
     ctypedef struct Command "srp_command":
         uint32_t kind
