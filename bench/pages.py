@@ -1,6 +1,7 @@
 """Benchmarks of srpnode.js in real browsers behind NATs. Needs root.
 
 python -m bench.pages messages        small messages from page to page, beside PeerJS
+python -m bench.pages stream          20 MB from page to page, beside PeerJS
 python -m bench.pages yjs [SECONDS]   delay of Yjs updates, beside y-webrtc
 python -m bench.pages megabyte        1 MB by peer.emit between pages, Node.js and Python
 
@@ -29,6 +30,7 @@ PEER_SERVER = ["-e", f"require('peer').PeerServer({{host: '0.0.0.0', port: {PORT
 YJS_SERVER = ["node_modules/y-webrtc/bin/server.js"]
 MESSAGES = 10_000
 MESSAGE_BYTES = 100
+STREAM_BYTES = 20_000_000
 RUNS = 5
 UPDATES_PER_SECOND = 30
 STEP_S = 10
@@ -76,6 +78,19 @@ def messages() -> None:
         print(f"{library:10}{median:7.0f} messages/s ({min(runs):.0f} to {max(runs):.0f})")
 
 
+def stream() -> None:
+    """Both libraries are connected beforehand, and the receiver ends with one buffer."""
+    rates: dict[str, list[float]] = {"srpnode-stream": [], "peerjs": []}
+    with two_pages(None, PEER_SERVER, "connect", list(rates)) as (sender, receiver):
+        for library in RUNS * list(rates):
+            start_ms = sender.request("send", library=library, count=1, size=STREAM_BYTES)
+            end_ms = receiver.request("collect", count=1)
+            rates[library].append(STREAM_BYTES / 1000 / (end_ms - start_ms))
+    for library, runs in rates.items():
+        median = statistics.median(runs)
+        print(f"{library:16}{median:5.1f} MB/s ({min(runs):.1f} to {max(runs):.1f})")
+
+
 def yjs(seconds: str = "120") -> None:
     steps, count = max(1, int(seconds) // STEP_S), STEP_S * UPDATES_PER_SECOND
     libraries = ["srpnode", "y-webrtc"]
@@ -109,7 +124,7 @@ def megabyte() -> None:
                 member.close()
 
 
-BENCHMARKS = {"messages": messages, "yjs": yjs, "megabyte": megabyte}
+BENCHMARKS = {"messages": messages, "stream": stream, "yjs": yjs, "megabyte": megabyte}
 
 if __name__ == "__main__":
     name, *arguments = sys.argv[1:] or [""]

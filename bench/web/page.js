@@ -25,6 +25,22 @@ const connectors = {
     await until(() => peer.direct)
     return bytes => peer.emit('data', bytes)
   },
+  async 'srpnode-stream'({ peers }, receive) {
+    const net = await network({ clusterId: await Encryption.createClusterId('bench'), peers })
+    const room = await net.subcluster({ sharedKey: await Encryption.createSharedKey('bench') })
+    room.startServer('idle', () => {})
+    room.startServer('data', async ({ readable, writable }) => {
+      receive(await new Response(readable).arrayBuffer())
+      await writable.close()
+    })
+    const peer = await room.once('#join')
+    await peer.openConnection('idle')
+    return async bytes => {
+      const writer = (await peer.openConnection('data')).writable.getWriter()
+      await writer.write(bytes)
+      await writer.close()
+    }
+  },
   async peerjs({ peers, port, isFirst }, receive) {
     const server = { host: peers[0].address, port, secure: false, config: iceOf(peers) }
     const peer = new Peer(isFirst ? 'first' : 'second', server)
