@@ -21,7 +21,7 @@ KINDS = ("nodejs", "chromium", "firefox")
 STEADY_TICKS = 20
 
 
-def start(internet, kind, namespace, entries=None, web=None):
+def start(internet, kind, namespace, entries=None, web=None, **options):
     """A member in a namespace. By default a page is driven over loopback, which never fails."""
     name = f"{kind}-{len(internet.programs)}"
     if kind == "nodejs":
@@ -34,7 +34,7 @@ def start(internet, kind, namespace, entries=None, web=None):
         url = f"{web.origin}/tests/page.html?name={name}"
         internet.programs.append(Browser(kind, namespace, url))
         eventually(lambda: driver.events(name, "loaded"), url)
-    return settle(Client(driver, name, "::", entries or internet.server.entries))
+    return settle(Client(driver, name, "::", entries or internet.server.entries, **options))
 
 
 def ask(client, operation, **arguments):

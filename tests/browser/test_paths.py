@@ -1,13 +1,16 @@
 """The paths of srpnode.js, with kernel NATs, real nodes and real browsers."""
 
 import os
+import sys
 from contextlib import closing
 
 import pytest
 
-from tests.browser.internet import EVENT, SUBCLUSTER, Internet, PageEntry, Server, exchange
+from tests.browser.internet import EVENT, SUBCLUSTER, Internet, PageEntry, Server, exchange, settle
 from tests.browser.pages import WebServer
 from tests.browser.recovery import disrupt_in_turn, start, wait_path
+from tests.interop.reference import Client, ReferenceProcess
+from tests.interop.waiting import eventually
 from tests.lab.conftest import laboratory
 from tests.lab.nat import NatKind
 
@@ -54,13 +57,19 @@ def test_members_stay_through_a_block_a_dead_server_and_a_new_network(internet, 
     assert [each.process.errors() for each in pair] == [[], []]
 
 
-def test_neighbours_connect_locally_and_outlive_the_server(internet):
-    """They start from a name that does not resolve, a dead address and a bare live one."""
+def test_a_python_neighbour_is_reached_locally_even_without_the_server(internet):
+    """Node.js starts from a name that does not resolve, a dead address and a live one."""
     hosts = internet.world.site("home", NatKind.PORT_RESTRICTED, hosts=2).hosts
     addresses = ("node.invalid", internet.world.allocate(), internet.server.address)
     entries = [PageEntry(address=address) for address in addresses]
-    pair = [start(internet, "nodejs", host.namespace, entries) for host in hosts]
-    wait_path(pair, "local")
+    python = ReferenceProcess(hosts[1].namespace.enter([sys.executable, "-m", "tests.peer.driver"]))
+    internet.programs.append(python)
+    pair = [
+        start(internet, "nodejs", hosts[0].namespace, entries),
+        settle(Client(python, "python", "0.0.0.0", internet.server.entries)),
+    ]
+    eventually(lambda: [peer["path"] for peer in pair[0].info()["peers"]] == ["local"], "local")
+    pair[1].wait_join(pair[0])
 
     internet.server.kill()
 

@@ -20,6 +20,8 @@ import {
 
 const GOSSIP_MS = [8000, 12_000] // neighbours tell each other of their neighbours
 const GOSSIP_TO = 1
+const CALM_MS = 120_000 // without a change of neighbours …
+const CALM_GOSSIP = 0.1 // … after which only this fraction of the gossip is sent
 const CHANGE_MS = 500 // after a change others often follow: neighbours are told of all together …
 const TELL_MS = 5000 // … and so much later of the next ones
 const FILL_MS = [30_000, 60_000] // between two looks for a link to a distance that lacks one
@@ -382,6 +384,9 @@ export class Mesh {
       if (link.relay === SERVER && !this.host.reaches(link.id)) this.callAgain(link)
     }
     this.trim()
+    const isCalm =
+      this.host.now() - this.toldMs > CALM_MS && !this.neighbours.some(link => link.missed)
+    if (isCalm && this.host.random() > CALM_GOSSIP) return
     const others = [...this.neighbours]
     for (let i = 0; i < GOSSIP_TO && others.length; i++) {
       const [link] = others.splice(Math.floor(this.host.random() * others.length), 1)

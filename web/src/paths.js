@@ -70,7 +70,9 @@ export class Paths {
     const route = this.routes.get(id) ?? this.open(id)
     if (!route) return false
     this.use(id)
-    const hop = this.hopsOf(route).find(each => datagram.length <= this.limitOf(route, each))
+    const fits = (/** @type {Known} */ hop) => datagram.length <= this.limitOf(route, hop)
+    const hop =
+      this.isUp(route.direct) && fits(route.direct) ? route.direct : this.hopsOf(route).find(fits)
     if (hop) this.core.send(hop, datagram)
     else this.core.count('drop_no_path')
     return hop !== undefined

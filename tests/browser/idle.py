@@ -1,0 +1,64 @@
+"""Prints the IP traffic of an idle srpnode.js peer, with default settings, in five minutes.
+
+python -m tests.browser.idle [nodejs|chromium|firefox]
+"""
+
+import json
+import sys
+import time
+
+from tests.browser.internet import EVENT, SUBCLUSTER, Internet, settle
+from tests.browser.recovery import start
+from tests.interop.reference import Client
+from tests.interop.waiting import eventually
+from tests.lab.link import OUTAGE, REALISTIC
+
+SETTLE_S = 140
+MEASURE_S = 120
+DAY_S = 86_400
+ETHERNET_BYTES = 14
+OTHERS = 9
+FOREIGN_BYTES_PER_SECOND = 800
+
+
+def count_bytes(site):
+    [link] = json.loads(site.edge.run("ip", "-json", "-stats", "link", "show", "wan"))
+    return sum(way["bytes"] - ETHERNET_BYTES * way["packets"] for way in link["stats64"].values())
+
+
+def main(kind="nodejs"):
+    with Internet(link=REALISTIC.half()) as quiet, Internet(link=REALISTIC.half()) as busy:
+
+        def add(internet, name, kind=kind, **options):
+            return start(internet, kind, internet.home(name).namespace, **options)
+
+        member, other = add(quiet, "member"), add(quiet, "others")
+        for i in range(1, OTHERS):
+            settle(Client(other.process, f"other{i}", "::", quiet.server.entries))
+        publisher = add(busy, "publisher", "nodejs")
+        add(busy, "alone", cluster="alone")
+        add(busy, "metered", cluster="metered", more={"metered": True})
+        sites = {
+            "a silent room of ten": quiet.homes["member"],
+            "alone, another application publishes": busy.homes["alone"],
+            "the same, metered": busy.homes["metered"],
+        }
+        time.sleep(SETTLE_S)
+        before = {name: count_bytes(site) for name, site in sites.items()}
+        began_s = time.monotonic()
+        for second in range(1, MEASURE_S + 1):
+            publisher.emit(SUBCLUSTER, EVENT, bytes(FOREIGN_BYTES_PER_SECOND))
+            time.sleep(max(0, began_s + second - time.monotonic()))
+        for name, site in sites.items():
+            megabytes = (count_bytes(site) - before[name]) * DAY_S / MEASURE_S / 1e6
+            print(f"{kind:<10}{name:<40}{megabytes:5.0f} MB a day")
+
+        assert (len(member.info()["peers"]), member.events("leave")) == (OTHERS, [])
+        quiet.homes["others"].uplink.set(OUTAGE)
+        began_s = time.monotonic()
+        eventually(lambda: len(member.events("leave")) == OTHERS, "#leave of all others")
+        print(f"{kind:<10}{'the last #leave after a crash':<40}{time.monotonic() - began_s:5.0f} s")
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])
