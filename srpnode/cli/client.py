@@ -89,8 +89,6 @@ async def member(
     options: argparse.Namespace, clock: Clock, **more: Any
 ) -> AsyncIterator[tuple[Network, Subcluster]]:
     """Starts a peer that joins the cluster and the subcluster of the options."""
-    if not options.via and not options.lan:
-        raise OperatorError("name a bootstrap node with --via HOST, or use --lan")
     cluster_id = Encryption.create_cluster_id(options.cluster)
     async with opened(options.via, clock, cluster_id, lan=options.lan, **more) as net:
         yield net, await net.subcluster(Encryption.create_shared_key(options.subcluster))

@@ -29,6 +29,9 @@ def main(arguments: list[str] | None = None) -> int:
         if words[:1] == ["bench"]:
             return bench(words[1:])
         options = add_old_options(parser()).parse_args(words)
+        if "lan" in options and not options.lan and not options.via:
+            print("name a bootstrap node with --via HOST, or use --lan", file=sys.stderr)
+            return 2
         file, function = SHARED.get(options.command, (options.command, options.command))
         status: int = getattr(import_module(f"srpnode.cli.{file}"), function)(options)
         sys.stdout.flush()

@@ -152,7 +152,9 @@ class Limits:
     Three quarters of both limits are reserved for addresses reported by a [[peer]].
     """
     introductions: int = key(16, low=1, high=64)
-    """Peers introduced to the sender of one join."""
+    """Peers introduced to the sender of one join. In a subcluster with up to twice as many other
+    members, a current srpnode client is introduced to all of them.
+    """
     introductions_per_minute: int = rate(600)
     """Introductions of one peer. At most a sixteenth are to peers of other subclusters."""
     unvalidated_per_second: int = rate(40_000)

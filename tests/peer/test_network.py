@@ -270,7 +270,7 @@ async def test_a_cancelled_emit_ends_at_once(new_world: NewWorld) -> None:
         task.cancel()
         with pytest.raises(asyncio.CancelledError):
             await task
-        await sub._network.close()
+        await sub._network.close(0)
 
 
 @asynchronous
