@@ -152,12 +152,14 @@ static bool read_address(const char *p, uint32_t size, uint32_t *address)
     return p == end;
 }
 
+/* size: 8 to 16. Copies of a fixed size need no call. */
 static bool all_hex(const char *text, uint32_t size)
 {
-    char padded[] = "0000000000000000";
+    char both_ends[16];
     uint8_t bytes[8];
-    memcpy(padded, text, size);
-    return srp_read_hex(padded, 16, bytes) == 0;
+    memcpy(both_ends, text, 8);
+    memcpy(both_ends + 8, text + size - 8, 8);
+    return srp_read_hex(both_ends, 16, bytes) == 0;
 }
 
 /* Stores the value of a string. Returns whether it is valid. */
@@ -167,7 +169,8 @@ static bool store_text(const key_spec *spec, const char *text, uint32_t size, vo
     case BYTES: return size == 2u * spec->size && srp_read_hex(text, size, at) == 0;
     case DIGITS:
         if (size < 12 || size > spec->size || !all_hex(text, size)) return false;
-        memcpy(at, text, size);
+        memcpy(at, text, 12);
+        ((char *)at)[size - 1] = text[size - 1];
         ((char *)at)[size] = 0;
         return true;
     case ADDRESS: return size <= 15 && read_address(text, size, at);
@@ -329,14 +332,13 @@ static char *put_text(char *p, const void *text, size_t size)
     return p + size;
 }
 
+/* value: at most 2^53 */
 static char *put_digits(char *p, uint64_t value)
 {
-    enum { MOST = 20 };
-    char digits[2 * MOST] = {0}, *const end = digits + MOST, *first = end;
-    do *--first = (char)('0' + value % 10);
-    while (value /= 10);
-    memcpy(p, first, MOST); /* the fixed size makes it a single move */
-    return p + (end - first);
+    char *end = p + 1;
+    for (uint64_t power = 10; power <= value; power *= 10) end++;
+    for (char *digit = end; digit > p; value /= 10) *--digit = (char)('0' + value % 10);
+    return end;
 }
 
 /* Writes the text between the quotes. */
@@ -346,7 +348,7 @@ static char *put_string(char *p, const srp_message *message, const key_spec *spe
     uint32_t address;
     switch (spec->kind) {
     case BYTES: srp_write_hex((const uint8_t *)at, spec->size, p); return p + 2 * spec->size;
-    case DIGITS: return put_text(p, at, at[12] ? 13 : 12);
+    case DIGITS: return put_text(p, at, 13) - (at[12] == 0);
     case ADDRESS:
         memcpy(&address, at, sizeof address);
         for (int shift = 24; shift >= 0; shift -= 8) {

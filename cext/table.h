@@ -9,8 +9,13 @@
 
 #define SRP_NONE 0xffffffffu
 
-/* Loads a cache line that will be needed soon. */
-static inline void srp_prefetch(const void *at) { __builtin_prefetch(at); }
+/* Loads a cache line that will be needed soon. Without the asm, GCC takes a function that only
+ * prefetches to have no effect, and removes the calls to it. */
+static inline void srp_prefetch(const void *at)
+{
+    __builtin_prefetch(at);
+    __asm__ volatile("");
+}
 
 /* The power of two at or above n, at least 1. */
 static inline uint32_t srp_round_up(uint32_t n)
@@ -146,7 +151,7 @@ static inline void srp_recent_init(srp_recent *t, srp_recent_cell *cells, uint32
 
 static inline void srp_recent_prefetch(const srp_recent *t, uint64_t key)
 {
-    __builtin_prefetch(&t->cells[((uint32_t)key & t->set_mask) * 4u]);
+    srp_prefetch(&t->cells[((uint32_t)key & t->set_mask) * 4u]);
 }
 
 static inline srp_recent_cell *srp_recent_find(srp_recent *t, uint64_t key, int64_t now_ms)
