@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import asyncio
 import contextlib
 import hashlib
 from asyncio import StreamReader, StreamWriter
@@ -31,6 +32,7 @@ from srpnode.terminal import printable
 if TYPE_CHECKING:
     from hashlib import _Hash
 
+CONCLUDE_S = 10.0
 RESUME = "Receive it again to resume"
 
 
@@ -117,6 +119,9 @@ async def _receive_file(
 
 async def _conclude(writer: StreamWriter, message: object) -> None:
     """Tells the sender the outcome, which stands even if the sender is gone."""
-    with contextlib.suppress(ConnectionError):
-        await write_message(writer, message)
-    writer.close()
+    with contextlib.suppress(ConnectionError, TimeoutError):
+        async with asyncio.timeout(CONCLUDE_S):
+            await write_message(writer, message)
+            writer.close()
+            await writer.wait_closed()
+    writer.transport.abort()

@@ -80,7 +80,7 @@ async def _open_loopback(port: int) -> Pair:
 async def _open_tunnel(room: Subcluster, ticket: Ticket, timeout_s: float) -> Pair:
     reader, writer = await dial(room, ticket, timeout_s)
     if (line := await reader.readline()) != b"\n":
-        writer.close()
+        writer.transport.abort()
         raise OperatorError(f"the other machine {line.decode(errors='replace').strip()}")
     return reader, writer
 

@@ -73,7 +73,7 @@ def test_a_folder_arrives_whole_and_overwrites_nothing(srpnode, via, tmp_path):
 
     refused = srpnode("receive", ticket)
     assert refused.finish() == 1
-    assert "already exists" in refused.log
+    assert re.fullmatch(".* already exists: .*\n", refused.log)
     receiver = srpnode("receive", ticket, "--into", "in")
     assert (receiver.finish(), sender.finish()) == (0, 0)
     assert os.listdir(tmp_path / "in") == [root.name]
