@@ -10,6 +10,8 @@
  *   --pktinfo       answer from the local address of the datagram (IP_PKTINFO), as a node that is
  *                   bound to 0.0.0.0 must
  *   --batch N       (64) datagrams for each system call
+ *   --pause-us N    sleep after a small batch while batches are dense, as a node does that relays
+ *                   streams (back_off in srpnode/net/loop.pyx)
  *   --seconds S     (600) ends by itself
  *
  * Loopback only. SIGTERM ends it; it prints its counts as JSON. */
@@ -26,7 +28,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/prctl.h>
 #include <sys/socket.h>
+#include <time.h>
 #include <unistd.h>
 
 #include "options.h"
@@ -36,10 +40,12 @@
 #define DATAGRAM_CAP 2048u
 #define RUN_BYTES 65536u
 #define CONTROL_CAP 64
+#define TIMER_SLACK_NS 10000 /* as in a node */
 
 typedef struct bare {
     int fd;
-    unsigned batch, copies, out_bytes, spread, next;
+    unsigned batch, copies, out_bytes, spread, next, pause_us;
+    int64_t last_batch_us;
     bool pktinfo;
     struct sockaddr_in to;
     uint64_t received, sent, calls_in, calls_out, errors;
@@ -67,6 +73,21 @@ static void send_all(bare *b, struct mmsghdr *messages, unsigned count)
             done++;
         }
     }
+}
+
+static int64_t now_us(void)
+{
+    struct timespec t;
+    clock_gettime(CLOCK_MONOTONIC, &t);
+    return t.tv_sec * 1000000ll + t.tv_nsec / 1000;
+}
+
+static void pause_after(bare *b, unsigned received)
+{
+    if (b->pause_us == 0) return;
+    bool is_dense = now_us() - b->last_batch_us < 2 * b->pause_us;
+    if (is_dense && received < b->batch / 2) usleep(b->pause_us);
+    b->last_batch_us = now_us();
 }
 
 static void echo_or_fan(bare *b, bool fan)
@@ -114,6 +135,7 @@ static void echo_or_fan(bare *b, bool fan)
             }
         }
         send_all(b, out, count);
+        pause_after(b, (unsigned)n);
     }
 }
 
@@ -174,7 +196,7 @@ int main(int argc, char **argv)
     if (argc < 2)
         fail("usage: bare echo|fan|gso --listen ADDR:PORT [--to ADDR:PORT --spread N --copies K] "
              "[--batch N] "
-             "[--out-bytes N] [--pktinfo] [--seconds N]");
+             "[--out-bytes N] [--pktinfo] [--pause-us N] [--seconds N]");
     const char *mode = argv[1];
     for (int i = 2; i < argc; i++) {
         const char *name = argv[i];
@@ -195,6 +217,8 @@ int main(int argc, char **argv)
             b.batch = (unsigned)option_number(name, value, 1, BATCH_MAX);
         else if (!strcmp(name, "--out-bytes"))
             b.out_bytes = (unsigned)option_number(name, value, 0, DATAGRAM_CAP);
+        else if (!strcmp(name, "--pause-us"))
+            b.pause_us = (unsigned)option_number(name, value, 0, 100000);
         else if (!strcmp(name, "--seconds"))
             seconds = (unsigned)option_number(name, value, 1, 86400);
         else
@@ -217,6 +241,7 @@ int main(int argc, char **argv)
     sigaction(SIGTERM, &action, NULL);
     sigaction(SIGINT, &action, NULL);
     sigaction(SIGALRM, &action, NULL);
+    prctl(PR_SET_TIMERSLACK, TIMER_SLACK_NS);
     alarm(seconds);
     if (echo || fan)
         echo_or_fan(&b, fan);

@@ -95,6 +95,8 @@ class Contest:
         return Server(contestant.spec, FIRST_PORT, self.server_core)
 
     def load(self, server: Server, contestant: Contestant, options: Sequence[str]) -> Sample:
+        if contestant.prepare:
+            contestant.prepare(server.ports[0])
         return run_load(
             self.paths["load"],
             self.load_core,

@@ -18,6 +18,7 @@ enum { PING = 1, PONG, INTRO, JOIN, PUBLISH, STREAM, SYNC, QUERY, TYPES };
 #define SUBCLUSTER_AT 59 /* of a frame whose ids before it are full, like those below */
 #define PREVIOUS_AT 93
 #define PACKET_ID_AT 127
+#define USR3_AT 263
 #define USR4_AT 297
 
 typedef struct bytes {

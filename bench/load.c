@@ -28,6 +28,8 @@
  *   --seconds S         measured time; --warm-seconds S: what runs before it
  *   --count N           send exactly N datagrams instead, without a warm-up, and await the answers
  *   --gso-run N         datagrams in a GSO run (stream)
+ *   --pairs             each endpoint streams to the next one, not to the last
+ *   --channel N         streams travel singly in ChannelData of this TURN channel (bench/turn.py)
  *   --server-pid PID    read the CPU time of this process where the measured time begins and ends
  *
  * p99_us is the median of the 99th percentiles of slices of 20 ms, whole_p99_us that of all.
@@ -317,6 +319,10 @@ static void parse(load *l, int argc, char **argv)
             l->mixed = true;
             continue;
         }
+        if (!strcmp(name, "--pairs")) {
+            l->pairs = true;
+            continue;
+        }
         const char *value = option_value(argc, argv, &i);
         if (!strcmp(name, "--to"))
             parse_targets(l, argv[i]);
@@ -336,6 +342,8 @@ static void parse(load *l, int argc, char **argv)
             l->window = (unsigned)option_number(name, value, 1, 100000);
         else if (!strcmp(name, "--gso-run"))
             l->gso_run = (unsigned)option_number(name, value, 1, GSO_RUN_MAX);
+        else if (!strcmp(name, "--channel"))
+            l->channel = (unsigned)option_number(name, value, 0x4000, 0x4fff);
         else if (!strcmp(name, "--nap-us"))
             l->nap_us = (unsigned)option_number(name, value, 0, 100000);
         else if (!strcmp(name, "--rate"))
@@ -356,7 +364,7 @@ static void parse(load *l, int argc, char **argv)
     if (!l->target_count || !(l->seconds > 0 && l->seconds <= 600) ||
         !(l->warm_seconds >= 0 && l->warm_seconds <= 600))
         fail("--to and sensible times are needed");
-    if (l->workload != W_STREAM) l->gso_run = 1;
+    if (l->workload != W_STREAM || l->channel) l->gso_run = 1;
     if (l->count) l->warm_seconds = 0;
     if (l->endpoint_count % l->sockets) fail("--endpoints must be a multiple of --sockets");
     l->addresses = l->endpoint_count / l->sockets;

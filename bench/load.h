@@ -71,7 +71,8 @@ typedef struct snapshot { /* taken where the measured time begins and ends */
 
 typedef struct load {
     enum workload workload;
-    bool srp, known, flood, mixed;
+    bool srp, known, flood, mixed, pairs;
+    unsigned channel;
     unsigned sockets, addresses, cluster_size, clusters, window, gso_run, nap_us;
     double seconds, warm_seconds, rate;
     uint64_t count, fill;

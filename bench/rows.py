@@ -2,14 +2,17 @@
 
 from collections.abc import Callable
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 
-from bench import servers
+from bench import servers, turn
 from bench.measure import LOAD_PORT, endpoint_base
 from bench.servers import Spec
 
 ENDPOINTS = 1000
 GSO_RUN = 32
+NODE_PAUSE = ("--pause-us", "100")  # BACKOFF_US of srpnode/net/loop.pyx
+TURN_PAIRS = 100
 ROOM_BYTES = 1_000_000_000  # more than four seconds of publishing fill
 FILL_16_MB = 16_000  # full packets: more than 16 MB hold
 FILL_1_GB = 900_000
@@ -34,6 +37,7 @@ class Contestant:
     follow: Callable[[int, int], Spec] | None = (
         None  # the spec once srpnode's fan-out and bytes per answer are known
     )
+    prepare: Callable[[int], None] | None = None  # gets the port of the server before each load
 
     def load_options(self) -> list[str]:
         pace = ["--flood"] if self.flood else ["--window", str(self.window)]
@@ -120,7 +124,7 @@ def _publish_full(program: Path) -> list[Contestant]:
 def _stream(program: Path) -> list[Contestant]:
     last = f"{endpoint_base(ENDPOINTS - 1)}:{LOAD_PORT}"
     runs = ("--gso-run", str(GSO_RUN))
-    single = servers.bare(program, "fan", "--to", last, label="bare-single")
+    single = servers.bare(program, "fan", "--to", last, *NODE_PAUSE, label="bare-single")
     return [
         Contestant("bare", servers.bare(program, "gso", "--to", last), "stream", options=runs),
         Contestant("bare-single", single, "stream", options=runs),
@@ -177,6 +181,19 @@ def _stun(_program: Path) -> list[Contestant]:
     return [Contestant("coturn", coturn, "stun", flood=True), node] if coturn else []
 
 
+def _turn(pairs: int, _program: Path) -> list[Contestant]:
+    coturn = servers.coturn(relays=True)
+    if coturn is None:
+        return []
+    options = ("--pairs", "--gso-run", "1")
+    node = Contestant(
+        "srpnode", servers.node(), "stream", window=256, endpoints=pairs + 1, options=options
+    )
+    channel = (*options, "--channel", str(turn.CHANNEL))
+    prepare = partial(turn.bind_channels, pairs)
+    return [replace(node, label="coturn", spec=coturn, options=channel, prepare=prepare), node]
+
+
 def _peers(program: Path) -> list[Contestant]:
     found = []
     for peers in (1, 1_000, 100_000, 1_000_000):
@@ -222,7 +239,7 @@ ROWS = (
         "ping → pong, reference-shaped pings",
         _ping,
         (
-            Bar("srpnode", "bare", "per cpu", at_least=0.95),
+            Bar("srpnode", "bare", "per cpu", at_least=0.97),
             Bar("srpnode", "reference", "speed", at_least=200),
             Bar("srpnode", "bare", "p99", at_most=3),
         ),
@@ -248,7 +265,7 @@ ROWS = (
         "publish-sizes",
         "the same, datagrams of 200 to 1400 bytes",
         _publish_like("--mixed"),
-        (Bar("srpnode", "bare", "per cpu", at_least=1.0),),
+        (Bar("srpnode", "bare", "per cpu", at_least=1.1),),
     ),
     Row(
         "publish-full",
@@ -276,6 +293,19 @@ ROWS = (
         "stream forward, datagrams one by one",
         _stream_single,
         (Bar("srpnode", "bare-single", "per cpu", at_least=1.1),),
+        note="both pause for 0.1 ms after a small batch",
+    ),
+    Row(
+        "turn",
+        "relaying beside coturn's TURN relay, single datagrams of one pair",
+        partial(_turn, 1),
+        (Bar("srpnode", "coturn", "per cpu", at_least=2.0),),
+    ),
+    Row(
+        "turn-pairs",
+        f"the same, {TURN_PAIRS} pairs taking turns",
+        partial(_turn, TURN_PAIRS),
+        (Bar("srpnode", "coturn", "per cpu", at_least=2.0),),
     ),
     Row(
         "join",

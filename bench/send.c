@@ -158,6 +158,15 @@ static size_t stun_template(uint8_t *out)
     return 20 + 264;
 }
 
+/* The header of ChannelData (RFC 8656, section 12.4), if streams go to a TURN server. */
+static size_t write_channel_header(const load *l, uint8_t *out)
+{
+    const uint16_t header[] = {htons((uint16_t)l->channel), htons(DATAGRAM_MAX)};
+    if (l->channel == 0) return 0;
+    memcpy(out, header, sizeof header);
+    return sizeof header;
+}
+
 void build_templates(load *l)
 {
     if (!l->out.data) l->out.data = calloc(BATCH, SLOT_BYTES);
@@ -173,6 +182,7 @@ void build_templates(load *l)
             len = write_packet(l, PUBLISH, l->first_number + slot, len, data);
             break;
         case W_STREAM:
+            len = write_channel_header(l, data);
             for (unsigned i = 0; i < l->gso_run; i++)
                 len += write_packet(l, STREAM, l->first_number + slot, DATAGRAM_MAX, data + len);
             break;
@@ -230,11 +240,13 @@ static unsigned patch(load *l, unsigned slot, unsigned index, uint64_t number)
         }
         break;
     case W_STREAM:
+        data += write_channel_header(l, data);
         for (unsigned i = 0; i < l->gso_run; i++, data += DATAGRAM_MAX) {
             uint64_t each = number + i;
             memcpy(data + PREVIOUS_AT, &each, sizeof each);
             memcpy(data + PACKET_ID_AT, &each, sizeof each);
             id_of(index, 0, data + USR4_AT); /* source */
+            if (l->pairs) id_of(index + 1, 0, data + USR3_AT);
         }
         return l->gso_run;
     case W_JOIN: l->out.pieces[slot].iov_len = write_join(l, index, number, data); break;

@@ -126,10 +126,7 @@ class Server:
         return self.process.pid
 
     def cpu_s(self) -> float:
-        """CPU time spent so far by all its threads, in seconds, to the nanosecond
-        (clock_getcpuclockid's formula).
-        """
-        return time.clock_gettime(~self.pid << 3 | 2)
+        return cpu_s_of(self.pid)
 
     def check(self) -> None:
         """Raises RuntimeError with its last words when it is no longer running."""
@@ -158,6 +155,11 @@ class Server:
                 self.process.wait()
         self.log = self._read_log()
         shutil.rmtree(self.directory, ignore_errors=True)
+
+
+def cpu_s_of(pid: int) -> float:
+    """CPU time of all threads of a process, to the nanosecond (clock_getcpuclockid's formula)."""
+    return time.clock_gettime(~pid << 3 | 2)
 
 
 def bound(port: int) -> bool:
@@ -295,8 +297,8 @@ def install_reference() -> None:
             raise RuntimeError(str(error)) from error
 
 
-def coturn() -> Spec | None:
-    """coturn answering STUN bindings, one relay thread; None when it is not installed."""
+def coturn(*, relays: bool = False) -> Spec | None:
+    """coturn as a STUN or TURN server, one relay thread; None when it is not installed."""
     program = shutil.which("turnserver")
     if program is None:
         return None
@@ -304,7 +306,7 @@ def coturn() -> Spec | None:
     def command(directory: Path, ports: Sequence[int]) -> list[str]:
         options = [
             "-n",
-            "--stun-only",
+            *(["--allow-loopback-peers", f"--relay-ip={ADDRESS}"] if relays else ["--stun-only"]),
             "--no-tls",
             "--no-dtls",
             "--no-tcp",

@@ -22,6 +22,7 @@ from tests.bench.sending import COUNT, ENDPOINTS, send
             6,
         ),  # each insertion ejects one that leaves for 3 peers, too
         ("stream", ["--gso-run", "20"], 1),
+        ("stream", ["--gso-run", "1", "--pairs"], 1),
         ("join", [], INTRODUCTIONS),
         ("duplicate", [], 0),
         ("garbage", [], 0),

@@ -1,0 +1,213 @@
+"""Byte streams beside hyperswarm: python -m bench.transfers [CASE...]. Needs root.
+
+Both programs move the same bytes from memory to memory, encrypted, in turns, on the same link. Time
+counts from the request on an open connection to the last byte; CPU time is that of both ends. All
+programs run in network namespaces without a way out, with bootstrap nodes of their own.
+"""
+
+import argparse
+import contextlib
+import os
+import re
+import select
+import socket
+import statistics
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from pathlib import Path
+
+from bench import servers
+from tests import node
+from tests.lab.link import Link
+from tests.lab.namespaces import Namespace
+from tests.lab.nat import NatKind
+from tests.lab.world import INTRODUCERS, Host, World
+
+HERE = Path(__file__).parent
+HOST = INTRODUCERS[0]
+MB = 1_000_000
+TIMEOUT_S = 600
+SETTLE_S = 0.5  # for start-up work and hole punching to finish
+TCP_HEAD_START_S = 2.0
+LOSSY = Link(delay_ms=20, loss=0.01, mbit=100, queue_ms=40)
+SHORT_QUEUE = Link(delay_ms=20, mbit=20, queue_ms=10)
+FIGURES = ("MB/s", "CPU ms/MB", "peak MB, sender", "peak MB, receiver", "TCP's share, %")
+
+
+@dataclass(frozen=True)
+class Case:
+    title: str
+    size: int
+    programs: tuple[str, ...] = ("hyperswarm", "srpnode")
+    link: Link | None = None  # None: the loopback interface
+    has_tcp: bool = False
+
+
+CASES = {
+    "clean": Case("100 MB, loopback", 100 * MB),
+    "lossy": Case(
+        "100 MB, 100 Mbit/s, 40 ms, 1 % loss",
+        100 * MB,
+        ("hyperswarm", "srpnode", "srpnode-relayed"),
+        LOSSY,
+    ),
+    "fairness": Case(
+        "20 MB beside TCP CUBIC, 20 Mbit/s, 40 ms, 10 ms queue",
+        20 * MB,
+        link=SHORT_QUEUE,
+        has_tcp=True,
+    ),
+    "memory": Case("10 GB, loopback", 10_000 * MB, ("srpnode",)),
+}
+
+
+class Program(subprocess.Popen[bytes]):
+    """A process in a namespace, which is killed at the end of its block."""
+
+    def __init__(self, namespace: Namespace, *command: str) -> None:
+        super().__init__(namespace.enter(command), 0, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+
+    def __exit__(self, *_: object) -> None:
+        self.kill()
+        self.communicate()
+
+    def expect(self, word: str) -> None:
+        has_output = select.select([self.stdout], [], [], TIMEOUT_S)[0]
+        line = self.stdout.readline().decode().strip() if has_output else ""
+        if line != word:
+            raise RuntimeError(f"{self.args} printed {line!r} instead of {word!r}")
+
+    def cpu_s(self) -> float:
+        return servers.cpu_s_of(self.pid)
+
+    def peak_mb(self) -> float:
+        status = Path(f"/proc/{self.pid}/status").read_text()
+        return int(re.findall(r"VmHWM:\s*(\d+)", status)[0]) * 1024 / MB
+
+
+def command_of(program: str) -> list[str]:
+    if program == "hyperswarm":
+        return [node.node(), str(node.installed(HERE / "hyperswarm") / "peer.js")]
+    return [sys.executable, str(HERE / "stream_peer.py")]
+
+
+@contextlib.contextmanager
+def bootstrap(program: str, namespace: Namespace) -> Iterator[None]:
+    """Runs the bootstrap nodes of a program. srpnode's have no rate limits."""
+    if program == "hyperswarm":
+        with Program(namespace, *command_of(program), "bootstrap", HOST) as nodes:
+            nodes.expect("ready")
+            yield
+        return
+    with tempfile.TemporaryDirectory() as folder:
+        config = Path(folder, "srpnode.toml")
+        text = servers.config(Path(folder), (3511, 3512), HOST, None, None)
+        config.write_text(text.replace(servers.ADDRESS, HOST) + '[log]\nlevel = "error"\n')
+        with Program(namespace, *servers.srpnode_command(), "run", "-c", str(config)):
+            yield
+
+
+@contextlib.contextmanager
+def tcp_flow(source: Host, sink: Host) -> Iterator[Callable[[], int]]:
+    """Runs a bulk transfer with CUBIC. Yields a function that returns the bytes received so far."""
+    received = 0
+
+    def drain(connection: socket.socket) -> None:
+        nonlocal received
+        with connection:
+            while (data := connection.recv(MB)) and not stopped.is_set():
+                received += len(data)
+
+    def fill() -> None:
+        with client, contextlib.suppress(ConnectionError):
+            while True:
+                client.sendall(bytes(MB))
+
+    stopped = threading.Event()
+    with sink.namespace.call(socket.create_server, (sink.address, 0)) as listener:
+        client = source.namespace.socket(socket.AF_INET, socket.SOCK_STREAM)
+        client.setsockopt(socket.IPPROTO_TCP, socket.TCP_CONGESTION, b"cubic")
+        client.connect(listener.getsockname())
+        threading.Thread(target=drain, args=[listener.accept()[0]], daemon=True).start()
+    threading.Thread(target=fill, daemon=True).start()
+    try:
+        time.sleep(TCP_HEAD_START_S)
+        yield lambda: received
+    finally:
+        stopped.set()
+
+
+def measure(case: Case, program: str) -> tuple[float, ...]:
+    """One transfer in a new network. Returns FIGURES."""
+    with World() as world, bootstrap(program, world.introducers), contextlib.ExitStack() as stack:
+        hosts = [Host(world.introducers, HOST)] * 2
+        if case.link:
+            sites = world.site("a", NatKind.NONE, link=case.link), world.site("b", NatKind.NONE)
+            hosts = [site.hosts[0] for site in sites]
+            if program.endswith("relayed"):
+                world.part(*sites)
+        ends: list[Program] = []
+        arguments = (HOST, str(case.size), os.urandom(32).hex())
+        for host, role in zip(hosts, ("sender", "receiver"), strict=True):
+            ends.append(
+                stack.enter_context(Program(host.namespace, *command_of(program), role, *arguments))
+            )
+            ends[-1].expect("ready")
+        time.sleep(SETTLE_S)
+        count_tcp = stack.enter_context(tcp_flow(*hosts)) if case.has_tcp else lambda: 0
+
+        def read_meters() -> tuple[float, ...]:
+            return time.monotonic(), sum(end.cpu_s() for end in ends), count_tcp()
+
+        before = read_meters()
+        ends[1].stdin.write(b"\n")
+        ends[1].expect("done")
+        seconds, cpu_s, tcp = (now - then for now, then in zip(read_meters(), before, strict=True))
+        size_mb, share = case.size / MB, 100 * tcp / (tcp + case.size)
+        return size_mb / seconds, 1000 * cpu_s / size_mb, *(end.peak_mb() for end in ends), share
+
+
+def summarize(values: list[float]) -> str:
+    spread = f" ({min(values):.3g} to {max(values):.3g})" if len(values) > 1 else ""
+    return f"{statistics.median(values):.3g}{spread}" if any(values) else ""
+
+
+def print_row(*cells: str) -> None:
+    print(f"| {' | '.join(cells)} |", flush=True)
+
+
+def report(case: Case, programs: list[str], repetitions: int) -> None:
+    """Prints medians and ranges. Ratios are taken within a repetition."""
+    runs = [{each: measure(case, each) for each in programs} for _ in range(repetitions)]
+    for program in programs:
+        figures = [[run[program][i] for run in runs] for i in range(len(FIGURES))]
+        compared = runs if program != "hyperswarm" and "hyperswarm" in programs else []
+        ratios = [[run[program][i] / run["hyperswarm"][i] for run in compared] for i in (0, 1)]
+        print_row(case.title, program, *map(summarize, figures + ratios))
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("cases", nargs="*", metavar="CASE", help=", ".join(CASES))
+    parser.add_argument("--program", nargs="+", choices=CASES["lossy"].programs)
+    parser.add_argument("--repetitions", type=int, default=3, metavar="N")
+    options = parser.parse_args()
+    if not set(options.cases) <= set(CASES) or options.repetitions < 1:
+        parser.error(f"the cases are {', '.join(CASES)}, with at least one repetition")
+    if os.geteuid() != 0:
+        sys.exit("the transfer benchmark creates network namespaces: run it as root")
+    head = ("case", "program", *FIGURES, "speed / hyperswarm", "CPU / hyperswarm")
+    print_row(*head)
+    print_row(*["---"] * len(head))
+    for case in (CASES[name] for name in options.cases or CASES):
+        programs = [each for each in case.programs if each in (options.program or case.programs)]
+        report(case, programs, options.repetitions)
+
+
+if __name__ == "__main__":
+    main()
