@@ -6,6 +6,7 @@ An entry is looked up and pinged until one of its nodes answers, and again when 
 import asyncio
 import contextlib
 import functools
+import itertools
 import math
 import time
 from collections.abc import Callable
@@ -82,7 +83,7 @@ class Bootstrap:
         self._pause_max_s = find.LOOKUP_AGAIN_S
         try:
             async with asyncio.timeout(timeout_s):
-                await self._until(lambda: len(self.nodes) >= nodes)
+                await self.until(lambda: len(self.nodes) >= nodes)
         except TimeoutError:
             if silent := [entry for entry in self.entries if not self._nodes_of(entry)]:
                 raise find.unreachable(silent, timeout_s) from None
@@ -96,16 +97,20 @@ class Bootstrap:
     async def _follow(self, core: Core, entry: Entry) -> None:
         pause_s = find.IPV6_DELAY_S if self._nodes_of(entry) else 0.0
         while True:
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(pause_s):
-                    await self._hurry.wait()
+            await self.pause(pause_s)
             if self._is_served(entry):
-                await self._until(lambda: not self._is_served(entry))
+                await self.until(lambda: not self._is_served(entry))
                 pause_s = 0.0
             await find.search(entry, SEARCH_S, functools.partial(self._adopt, core, entry))
             pause_s = min(max(2 * pause_s, find.LOOKUP_AGAIN_S), self._pause_max_s)
 
-    async def _until(self, condition: Callable[[], bool]) -> None:
+    async def pause(self, seconds: float) -> None:
+        """Sleeps, but not beyond the next change of network."""
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(seconds):
+                await self._hurry.wait()
+
+    async def until(self, condition: Callable[[], bool]) -> None:
         while not condition():
             await self._changed.wait()
 
@@ -115,6 +120,16 @@ class Bootstrap:
     def _is_served(self, entry: Entry) -> bool:
         nodes = self._nodes_of(entry)
         return len(self.answering) >= NEEDED and any(node.answers for node in nodes)
+
+    def adopt_server(self, core: Core, host: str, pongs: list[Pong]) -> None:
+        """Uses the nodes behind the gateway of a host, at the endpoints that the gateway serves."""
+        for pong, entry in itertools.product(pongs, self.entries):
+            is_named = entry.port == pong.port and {host, pong.address} & set(entry.hosts)
+            if entry.pinned == pong.peer_id or (is_named and not entry.pinned):
+                node = self.nodes.get(bytes.fromhex(pong.peer_id))
+                if node and (node.address, node.port) != (pong.address, pong.port):
+                    node.answers, node.found_s = False, -math.inf
+                self._adopt(core, entry, pong)
 
     def _adopt(self, core: Core, entry: Entry, pong: Pong) -> None:
         """Gives the core a node that has answered, unless that would displace a pinned one."""

@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import errno
 import os
+import socket
 import time
 from collections.abc import Callable, Sequence
 from typing import Any
@@ -90,6 +91,12 @@ class Core:
         self._resources.callback(after_stop)
         with contextlib.suppress(TimeoutError):  # the loop still executes the command
             self._loop.attach(engine, COMMAND_TIMEOUT_S)
+
+    def use_tunnel(self, connection: socket.socket | None, assigned: tuple[str, int]) -> None:
+        """Switches to a TCP session, or back to UDP. Raises OSError."""
+        assert self._loop is not None
+        with contextlib.suppress(TimeoutError):  # the loop still executes the command
+            self._loop.set_tunnel(connection, assigned, COMMAND_TIMEOUT_S)
 
     def counters(self) -> dict[str, int]:
         return self._node.counters()

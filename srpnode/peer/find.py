@@ -6,7 +6,7 @@ import contextlib
 import ipaddress
 import socket
 import threading
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
@@ -17,6 +17,7 @@ from srpnode.peer.errors import NoPeersError, UnreachableError
 FIRST_WAIT_S = 0.25  # for the first answer; twice as long for each further one
 IPV6_DELAY_S = 0.4  # IPv4 is preferred, even after one lost ping: all peers understand it
 LOOKUP_AGAIN_S = 1.0
+TCP_PORTS = (3515, 443)  # where a server with default ports may have its gateway
 ADDRESSES_MAX = 16  # of one name
 CHECK_NAME = "check the name"
 
@@ -28,6 +29,7 @@ class Entry:
     hosts: tuple[str, ...]
     port: int
     pinned: str | None
+    tcp_ports: tuple[int, ...] = ()  # of its gateway
     problem: str = ""  # why the last search failed, if more is known than silence
 
     def __str__(self) -> str:
@@ -54,9 +56,17 @@ def read_entries(peers: object) -> list[Entry]:
             tuple(str(each[key]) for key in ("address", "address6") if each.get(key)),
             each["port"],
             each.get("peerId"),
+            _tcp_ports(each),
         )
         for each in given
     ]
+
+
+def _tcp_ports(entry: Mapping[str, Any]) -> tuple[int, ...]:
+    match entry.get("web"):
+        case {"tcpPort": int(port)}:
+            return (port,) if 0 < port < 65536 else ()
+    return TCP_PORTS if entry["port"] in parse.DEFAULT_PORTS else ()
 
 
 def is_address(host: str) -> bool:
@@ -85,6 +95,24 @@ async def resolve(host: str) -> list[str]:
 
     threading.Thread(target=look_up, name="srp-dns", daemon=True).start()
     return [row[4][0] for row in await asyncio.wrap_future(result)][:ADDRESSES_MAX]
+
+
+async def routable(host: str) -> list[str]:
+    """The addresses of a host, translated for NAT64 where needed. Raises OSError, UnicodeError."""
+    found = await resolve(host)
+    if any(":" in address for address in found) or not any(map(nat64.is_needed, found)):
+        return found
+    discovered = await resolve(nat64.DISCOVERY_NAME)
+    return [form for address in found for form in nat64.synthesize(address, discovered)]
+
+
+async def addresses_of(entry: Entry) -> list[str]:
+    """The addresses of those hosts of an entry that resolve, IPv4 first."""
+    addresses: list[str] = []
+    for host in entry.hosts:
+        with contextlib.suppress(OSError, UnicodeError):
+            addresses += await routable(host)
+    return sorted(dict.fromkeys(addresses), key=lambda address: ":" in address)
 
 
 async def search(entry: Entry, seconds: float, on_found: Callable[[probe.Pong], None]) -> None:

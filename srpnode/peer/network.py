@@ -36,6 +36,7 @@ from srpnode.peer.errors import (
 )
 from srpnode.peer.events import Callback, Emitter, Message
 from srpnode.peer.failures import Failures
+from srpnode.peer.fallback import Fallback
 from srpnode.peer.handshake import LABEL_BYTES, refuse
 from srpnode.peer.options import Options, complete
 from srpnode.peer.outbox import Entry, Pace
@@ -126,6 +127,7 @@ class Network(Emitter):
         check_length(private_key, 64, "signing_keys.private_key")
         self._bootstrap = Bootstrap(options["peers"])
         nodes = len(self._bootstrap.entries) or 2  # a LAN may reach a server later
+        self._fallback = Fallback(self._bootstrap, options, self._on_transport)
         per_minute = options["publish_per_minute"]
         self._pace = Pace(PUBLISH_PER_MINUTE * nodes if per_minute is None else int(per_minute))
         self.keep_alive_s = float(options["keep_alive_s"])
@@ -173,6 +175,7 @@ class Network(Emitter):
         self._workers.append(asyncio.create_task(self._publisher.run()))
         self._workers.append(asyncio.create_task(self._bootstrap.run(self._core)))
         self._workers.append(asyncio.create_task(self._connectivity.run()))
+        self._workers.append(asyncio.create_task(self._fallback.run(self._core)))
         if self._lan:
             self._workers.append(asyncio.create_task(self._lan.run()))
         for address, port in saved_peers:
@@ -220,6 +223,11 @@ class Network(Emitter):
             if self._lan:
                 self._lan.alarm.ring()
         return self.subclusters[sub.subcluster_id]
+
+    @property
+    def transport(self) -> str:
+        """Either "udp", or "tcp" while the peer uses the TCP fallback of a gateway."""
+        return self._fallback.transport
 
     def peers(self) -> list[dict[str, Any]]:
         """The peers that we know, as `srpnode peers --json` shows them."""
@@ -450,6 +458,11 @@ class Network(Emitter):
             self.info = Info(self.peer_id, address, self._core.port, 0)
             self._ready.set()
             self._hand_out("#ready", self.info)
+
+    def _on_transport(self) -> None:
+        for room in tuple(self.subclusters.values()):
+            for peer in tuple(room.peers.values()):
+                room._move(peer.peer_id, peer._place)
 
     def _on_node(self, peer_id: bytes, answers: bool, max_datagram: int) -> None:
         self._bootstrap.note(peer_id, answers, max_datagram)

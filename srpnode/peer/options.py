@@ -26,6 +26,7 @@ class Options(TypedDict, total=False):
     timeout_s           for two bootstrap nodes to resolve and answer: 5
     metered             True: carry no packets of other applications
     local_addresses     False: do not offer members our LAN and IPv6 addresses as further paths
+    tcp_fallback        False: never use a gateway over TCP, even if UDP is blocked
     state               a folder that keeps identity, known peers, outbox and delivered event IDs
     lan                 True: also find members by multicast DNS; `peers` is then optional
     """
@@ -45,6 +46,7 @@ class Options(TypedDict, total=False):
     lan: bool
     metered: bool
     local_addresses: bool
+    tcp_fallback: bool
     state: str | os.PathLike[str] | None
 
 
@@ -63,6 +65,7 @@ DEFAULTS: dict[str, Any] = {
     "lan": False,
     "metered": False,
     "local_addresses": True,
+    "tcp_fallback": True,
     "state": None,
 }
 RANGES: dict[str, tuple[Callable[[str, str], float], float, float]] = {
@@ -89,7 +92,7 @@ def complete(options: Options) -> Options:
             raise ValueError(f"{name}: {least} to {most}, not {value!r}")
     if settings["state"] == "" or not isinstance(settings["state"], str | os.PathLike | None):
         raise ValueError(f"state: the path of a folder, not {settings['state']!r}")
-    for name in ("lan", "metered", "local_addresses"):
+    for name in ("lan", "metered", "tcp_fallback", "local_addresses"):
         if settings[name] not in (True, False):
             raise ValueError(f"{name}: True or False, not {settings[name]!r}")
     return cast(Options, settings)

@@ -17,6 +17,8 @@ from srpnode.peer.errors import UnreachableError
 FILL = bytes(32)  # makes the ping longer, because an answer may have only three times its size
 TRAILER_MARK = b"srp1"  # in the packetId of a pong that tells its time (core/traits.pxd)
 ENDPOINT6_BYTES = 18
+# A ping of one of these sizes gets a pong of the same size (core/mtu.pxd).
+SIZES = (1421, 1392, 1372, 1352, 1332, 1312, 1292, 1272, 1252, 1232, 1000, 548)
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,12 +34,50 @@ class Pong:
     skew_ms: int | None = None  # how far its clock is ahead of ours; None: it does not tell
 
 
+class Ping:
+    """A ping that is about to be sent, padded to `size` bytes, with further keys."""
+
+    def __init__(self, address: str, port: int, size: int = 0, **keys: Any) -> None:
+        self.address, self.port = address, port
+        self._id = secrets.token_hex(6) + (f"{SIZES.index(size):x}" if size in SIZES else "")
+        message = {"requesterPeerId": secrets.token_hex(32), "pingId": self._id, **keys}
+        text = codec.write_message(message)
+        self.datagram = codec.encode(codec.PING, message=text, usr3=FILL, usr4=FILL).ljust(
+            size, b"\0"
+        )
+        self._started_s = time.perf_counter()
+
+    def match(self, datagram: bytes) -> Pong | None:
+        """The answer, if this datagram that has just arrived is one."""
+        took_s = time.perf_counter() - self._started_s
+        try:
+            frame = codec.decode(datagram)
+            if frame["type"] != codec.PONG:  # the peer pings us too
+                return None
+            pong: dict[str, Any] = dict(codec.read_message(datagram))
+        except codec.Malformed:
+            return None
+        if pong.get("pingId") != self._id:
+            return None
+        clock_ms = read_clock_ms(frame["packet_id"])
+        halfway_ms = round(1000 * (time.time() - took_s / 2))
+        return Pong(
+            self.address,
+            self.port,
+            str(pong["responderPeerId"]),
+            pong.get("natType"),
+            _seen_as(frame["usr2"], pong),
+            round(1000 * took_s, 3),
+            None if clock_ms is None else clock_ms - halfway_ms,
+        )
+
+
 class Probe(asyncio.DatagramProtocol):
     """A socket that pings one endpoint; see opened()."""
 
     def __init__(self) -> None:
-        self._answer: asyncio.Future[tuple[float, bytes]] = asyncio.Future()
-        self._ping_id = ""
+        self._answer: asyncio.Future[Pong] = asyncio.Future()
+        self._ping: Ping | None = None
 
     def connection_made(self, transport: Any) -> None:
         """Called by asyncio."""
@@ -46,12 +86,8 @@ class Probe(asyncio.DatagramProtocol):
 
     def datagram_received(self, data: bytes, _source: Any) -> None:
         """Called by asyncio."""
-        with contextlib.suppress(codec.Malformed):
-            if codec.decode(data)["type"] != codec.PONG:  # the peer pings us too
-                return
-            message = dict(codec.read_message(data))
-            if message.get("pingId") == self._ping_id and not self._answer.done():
-                self._answer.set_result((time.perf_counter(), data))
+        if self._ping and not self._answer.done() and (pong := self._ping.match(data)):
+            self._answer.set_result(pong)
 
     def error_received(self, error: Exception) -> None:
         """Called by asyncio: nobody listens there, or there is no way to it."""
@@ -60,32 +96,23 @@ class Probe(asyncio.DatagramProtocol):
 
     async def ping(self, timeout_s: float, size: int = 0, **keys: Any) -> Pong:
         """Sends one ping, padded to `size` bytes, with further keys. Raises UnreachableError."""
-        self._answer, self._ping_id = asyncio.Future(), secrets.token_hex(6)
-        message = {"requesterPeerId": secrets.token_hex(32), "pingId": self._ping_id, **keys}
-        text = codec.write_message(message)
-        datagram = codec.encode(codec.PING, message=text, usr3=FILL, usr4=FILL)
-        started, sent_s = time.perf_counter(), time.time()
-        self._transport.sendto(datagram.ljust(size, b"\0"))
+        self._answer, self._ping = asyncio.Future(), Ping(self.address, self.port, size, **keys)
+        self._transport.sendto(self._ping.datagram)
         try:
             async with asyncio.timeout(timeout_s):
-                arrived, data = await self._answer
+                return await self._answer
         except TimeoutError:
             raise UnreachableError(f"no answer in {timeout_s:g} s") from None
         except OSError as error:
             raise UnreachableError(f"{self.address}:{self.port}: {error.strerror}") from None
-        frame = codec.decode(data)
-        pong: dict[str, Any] = dict(codec.read_message(data))
-        clock_ms = read_clock_ms(frame["packet_id"])
-        halfway_ms = round(1000 * (sent_s + (arrived - started) / 2))
-        return Pong(
-            self.address,
-            self.port,
-            str(pong["responderPeerId"]),
-            pong.get("natType"),
-            _seen_as(frame["usr2"], pong),
-            round(1000 * (arrived - started), 3),
-            None if clock_ms is None else clock_ms - halfway_ms,
-        )
+
+    async def carries(self, size: int, timeout_s: float, tries: int = 1) -> bool:
+        """Whether a ping of this size is answered."""
+        for _ in range(tries):
+            with contextlib.suppress(UnreachableError):
+                await self.ping(timeout_s, size)
+                return True
+        return False
 
 
 def read_clock_ms(packet_id: bytes) -> int | None:

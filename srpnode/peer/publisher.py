@@ -48,7 +48,8 @@ class Publisher:
                 "the network and emit this event again. Earlier events are kept"
             )
         room._check_open()
-        network._connectivity.check_size(max(map(len, entry.datagrams)))
+        if not network._fallback.is_available:  # otherwise the outbox waits for TCP
+            network._connectivity.check_size(max(map(len, entry.datagrams)))
         message = self._read(entry, room._packer)
         if network._state:
             network._state.add(entry, message, room._history.clock)

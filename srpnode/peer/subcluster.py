@@ -69,7 +69,9 @@ class Peer(Emitter):
         self._move(place)
 
     def _move(self, place: Place) -> None:
-        self.nat_type, self.direct, self.address, self.port = place
+        self.nat_type, self.direct, self.address, self.port = self._place = place
+        if path_to(self.address) == "direct" and self._subcluster._network.transport == "tcp":
+            self.direct = False  # the gateway relays
         self.path = path_to(self.address) if self.direct else "relay"
 
     def __repr__(self) -> str:

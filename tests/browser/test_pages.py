@@ -152,6 +152,7 @@ def test_an_old_entry_is_explained(internet: Internet) -> None:
 
 
 def test_blocked_udp_is_explained(internet: Internet) -> None:
+    internet.server.set_web("tcp = false")
     internet.world.lose(999)
     peer = internet.peer("chromium")
     wait_offline(peer, "UnreachableError")

@@ -41,6 +41,12 @@ class Host:
         net.on("#ready", lambda _: say(event="ready", client=client))
         return {"port": 0, "probePort": 0}
 
+    async def info(self, client: str) -> dict[str, Any]:
+        net = self.peers[client]
+        peers = [peer for room in net.subclusters.values() for peer in room.peers.values()]
+        paths = [{"peerId": peer.peer_id, "path": peer.path} for peer in peers]
+        return {"transport": net.transport, "peers": paths}
+
     async def join(self, client: str, subcluster: str) -> dict[str, str]:
         joined = await self.peers[client].subcluster(Encryption.create_shared_key(subcluster))
         self.subclusters[client, subcluster] = joined

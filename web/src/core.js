@@ -44,6 +44,11 @@ const REPLY_FACTOR = 3 // bytes sent back for each byte received (RFC 9000, sect
  * @property {(entry: import('./parse.js').Bootstrap) => Promise<string[]>} [resolve]  its addresses
  * @property {(nodes: Endpoint[]) => Promise<boolean>} [discover]  finds our endpoint and NAT type
  * @property {() => void} [stalled]  called about once a second while no node answers
+ * @property {(isServed: boolean, answering: Endpoint[]) => void} [review]  called each second;
+ *   isServed: a node answers, and its path has no known size limit
+ * @property {'udp' | 'tcp'} [transport]
+ * @property {boolean} [hasFallback]  TCP is in use or still worth waiting for
+ * @property {(name: string) => void} [count]  set by the core
  * @property {() => Endpoint[]} [candidates]  our local and IPv6 endpoints
  * @property {(address: string) => boolean} [isOnLink]  whether an address is in our own subnet
  */
@@ -108,6 +113,7 @@ export class Core {
     this.sync = new Sync(this)
     this.link.receive = (from, datagram) => this.receive(from, datagram)
     this.link.opened = () => this.nodes.onOpened()
+    this.link.count = name => this.count(name)
     this.link.changed = () => this.nodes.recover()
   }
 

@@ -10,7 +10,7 @@ import { FingerprintError, FullError, NoPeersError, UnreachableError } from './e
 import { isAddress } from './message.js'
 import { bootstrap } from './parse.js'
 import { keyOf } from './peers.js'
-import { answerOf } from './signal.js'
+import { answerOf, tcpCandidatesOf } from './signal.js'
 
 const DIAL_MS = 10_000
 const STAGGER_MS = 200 // between the dials of two gateways
@@ -18,6 +18,10 @@ const SILENT_MS = 500 // of a connection whose nodes do not answer, before it is
 const TRIAL_MS = 3000 // for the nodes of a new connection to answer
 const RETRY_MS = 1000
 const RETRY_MAX_MS = 4000 // pages are back within 10 s of their server
+const UDP_HEAD_START_MS = 600
+const UDP_RETRY_MS = 5000 // between attempts to leave TCP
+const UDP_RETRY_MAX_MS = 30_000
+const UDP_CHECK_MS = 2000 // for ICE to connect in such an attempt
 const BUFFERED_MAX = 256 * 1024 // datagrams are dropped, not delayed
 const HEAD_BYTES = 6 // address and port in front of each datagram
 const GREETING = 0x7b // "{"
@@ -29,6 +33,7 @@ const GREETING = 0x7b // "{"
  * @typedef {object} Gateway
  * @property {string} address
  * @property {number} port
+ * @property {number} [tcpPort]  0: none
  * @property {string} fingerprint
  * @property {string} [address6]
  * @property {string} label  names our endpoint there when we come back
@@ -51,6 +56,8 @@ export class GatewayLink {
   address = ''
   port = 0
   natType = 0
+  /** @type {'udp' | 'tcp'} */
+  transport = 'udp'
   receive = (_from, _datagram) => {}
   opened = () => {}
   changed = () => {}
@@ -60,12 +67,17 @@ export class GatewayLink {
    * @param {import('./network.js').Options} options
    * @param {import('./clock.js').Clock} clock
    */
-  constructor({ peers }, clock) {
+  constructor({ peers, tcpFallback = true }, clock) {
     /** @type {Gateway[]} */
     this.gateways = bootstrap(peers)
       .filter(({ address, web }) => web && isAddress(address))
       .filter(({ address }, i, all) => all.findIndex(other => other.address === address) === i)
-      .map(({ address, web }) => ({ address, ...web, label: '' }))
+      .map(({ address, web }) => ({
+        address,
+        ...web,
+        ...(!tcpFallback && { tcpPort: 0 }),
+        label: ''
+      }))
     if (!this.gateways.length) {
       throw new NoPeersError(
         'peers: no server has a gateway for pages: install srpnode-web there, and pass the ' +
@@ -82,6 +94,7 @@ export class GatewayLink {
     this.connection = null // of the channel
     /** @type {Set<RTCPeerConnection> | null} */
     this.race = null // dials in progress: the first one that is greeted wins
+    this.isLeavingTcp = false // the race is one dial over UDP, while TCP works
     this.greetedMs = -Infinity
     this.heardMs = -Infinity
     this.listening = new AbortController()
@@ -93,7 +106,7 @@ export class GatewayLink {
     const { signal } = this.listening
     const { connection } = /** @type {any} */ (globalThis.navigator ?? {})
     const onChange = () => {
-      if (this.race) this.startRace()
+      if (this.race && !this.isLeavingTcp) this.startRace()
       this.changed()
     }
     let type = connection?.type
@@ -130,6 +143,21 @@ export class GatewayLink {
   endRace() {
     for (const connection of this.race ?? []) if (connection !== this.connection) connection.close()
     this.race = null
+    this.isLeavingTcp = false
+  }
+
+  /**
+   * Dials over UDP now and then while a TCP connection is in use, because ICE gives up on UDP.
+   * @param {RTCPeerConnection} connection
+   */
+  retryUdp(connection, waitMs = UDP_RETRY_MS) {
+    this.clock.after(waitMs, () => {
+      if (connection !== this.connection) return
+      this.retryUdp(connection, Math.min(2 * waitMs, UDP_RETRY_MAX_MS))
+      if (this.race) return
+      this.startRace(this.gateways.slice(0, 1))
+      this.isLeavingTcp = true
+    })
   }
 
   /**
@@ -151,6 +179,9 @@ export class GatewayLink {
     if (connection === this.connection && !this.isClosed) {
       this.connection = this.channel = null
       if (!this.race || this.heardMs < this.greetedMs) this.startRace()
+    } else if (this.race === race && this.isLeavingTcp) {
+      if (this.connection) this.endRace()
+      else this.startRace()
     } else if (this.race === race) {
       this.failed(error)
       this.clock.after(waitMs * (0.5 + Math.random()), () =>
@@ -180,10 +211,16 @@ export class GatewayLink {
       connection.oniceconnectionstatechange = () => {
         wasConnected ||= connection.iceConnectionState === 'connected'
       }
+      if (this.isLeavingTcp) this.clock.after(UDP_CHECK_MS, () => wasConnected || resolve(null))
       this.clock.after(DIAL_MS, () => this.channel === channel || resolve(null))
     })
     await connection.setLocalDescription()
     await connection.setRemoteDescription(answerOf(gateway))
+    const fallback = this.isLeavingTcp ? [] : tcpCandidatesOf(gateway)
+    this.clock.after(UDP_HEAD_START_MS, () => {
+      if (wasConnected || connection.signalingState === 'closed') return
+      for (const each of fallback) connection.addIceCandidate(each).catch(() => {}) // no ICE-TCP
+    })
     await ended
     return explain(gateway, wasConnected, connection.sctp?.transport.state === 'failed')
   }
@@ -200,16 +237,18 @@ export class GatewayLink {
     const datagram = message.subarray(HEAD_BYTES)
     if (from.port) {
       this.heardMs = this.clock.now()
-      if (channel === this.channel) this.endRace()
+      if (channel === this.channel && !this.isLeavingTcp) this.endRace()
       this.receive(from, datagram)
     } else if (datagram[0] === GREETING) {
-      const { address, port, natType, label, time } = JSON.parse(toText(datagram))
+      const { address, port, natType, label, time, tcp } = JSON.parse(toText(datagram))
       if (!this.race?.has(connection)) return
       this.connection?.close()
       Object.assign(this, { address, port, natType, connection, channel })
       gateway.label = label
       this.endRace()
       this.gateways = [gateway, ...this.gateways.filter(other => other !== gateway)]
+      this.transport = tcp ? 'tcp' : 'udp'
+      if (tcp) this.retryUdp(connection)
       this.greetedMs = this.clock.now()
       this.clock.offsetMs = time - Date.now()
       this.opened()
@@ -273,7 +312,7 @@ const explainException = cause =>
  */
 function explain({ address, port }, wasConnected, isRefused) {
   const place = `${address}:${port}`
-  if (isRefused) {
+  if (isRefused && wasConnected) {
     return new FingerprintError(
       `${place} has another certificate than its entry says: copy the ` +
         'entry that `srpnode info --json` prints there now'
@@ -283,7 +322,7 @@ function explain({ address, port }, wasConnected, isRefused) {
     return new FullError(`${place} has no place for another browser of this network: try it later`)
   }
   return new UnreachableError(
-    `no answer from ${place}: this network may block UDP, try another ` +
+    `no answer from ${place}: this network may block its UDP and TCP ports, try another ` +
       'one; if nobody can connect, run `srpnode doctor` on the server'
   )
 }

@@ -74,6 +74,7 @@ export class Mtu {
   checkNodes() {
     const nodes = this.core.nodes.answering
     for (const node of nodes) this.measure(node)
+    if (this.core.link.hasFallback) return Infinity // the outbox waits for TCP
     return nodes.length ? Math.max(...nodes.map(node => this.limitOf(node))) : Infinity
   }
 

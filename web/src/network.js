@@ -40,7 +40,7 @@ const closing = new Set() // networks that still hold their port and their state
  * @property {number} [port]
  * @property {string} [peerId]  pins the node's identity
  * @property {string} [address6]
- * @property {{port: number, fingerprint: string, address6?: string}} [web]  its gateway for pages
+ * @property {{port: number, fingerprint: string, tcpPort?: number, address6?: string}} [web]
  */
 
 /**
@@ -48,6 +48,7 @@ const closing = new Set() // networks that still hold their port and their state
  * @property {Uint8Array} clusterId  32 bytes: the application; Encryption.createClusterId()
  * @property {(Entry | string)[] | Entry | string} peers  bootstrap nodes, as `srpnode info --json`
  *   prints them; in Node.js also HOST or HOST:PORT
+ * @property {boolean} [tcpFallback]  use a gateway over TCP while UDP is blocked. true by default
  * @property {boolean} [metered]  carry no packets of other applications
  * @property {boolean} [localAddresses]  Node.js: whether peers behind our router learn our private
  *   address, to connect directly. true by default
@@ -191,6 +192,11 @@ export class Network extends Emitter {
     this.rooms.add(subcluster)
     this.core.subscribe(keys.publicKey)
     return subcluster
+  }
+
+  /** 'tcp' while the peer uses the TCP fallback of a gateway. */
+  get transport() {
+    return this.link.transport ?? 'udp'
   }
 
   /** Everything that the core counts. */

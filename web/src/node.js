@@ -1,9 +1,9 @@
 /** srpnode.js in Node.js. */
 
 import { keepAcquaintances } from './acquaintances.js'
+import { openWithFallback } from './fallback.js'
 import { openFolder } from './folder.js'
 import { startNetwork } from './network.js'
-import { openUdp } from './udp.js'
 
 export * from './api.js'
 
@@ -12,7 +12,7 @@ export * from './api.js'
  * @param {import('./network.js').Options & {address?: string, port?: number}} options
  */
 export async function network(options) {
-  const started = await startNetwork(options, openUdp, openFolder)
+  const started = await startNetwork(options, openWithFallback, openFolder)
   if (options.state) keepAcquaintances(started)
   return started
 }

@@ -13,6 +13,7 @@ import { keyOf } from './peers.js'
 const TICK_MS = 1000
 const ASLEEP_MS = 5000 // a tick that is this late means that the machine was suspended
 const STALLED_TIMEOUTS = 2
+const FALLBACK_TIMEOUTS = 4
 const OFFLINE_TIMEOUTS = 8
 // A node moves our peer ID to a new endpoint once the old one has been silent for 600 ms.
 const GREETINGS_MS = [0, 350, 700, 1050, 1400, 1750]
@@ -50,12 +51,19 @@ export class Nodes {
   }
 
   tick() {
-    const { clock, link } = this.core
+    const { clock, link, mtu } = this.core
     // The monotonic clock stops during suspend on some systems; the wall clock does not.
     const wasAsleep = clock.time() - this.tickedMs > ASLEEP_MS
     this.tickedMs = clock.time()
     if (wasAsleep) this.recover()
     this.bootstrap.retry()
+    const alive = this.all.filter(
+      node => node.timeouts < FALLBACK_TIMEOUTS && this.core.isValidated(node)
+    )
+    link.review?.(
+      alive.some(node => mtu.limitOf(node) === Infinity),
+      alive
+    )
     if (link.discover && !this.wasReady && !this.answering.length) this.reportOffline()
   }
 

@@ -4,6 +4,9 @@ import { randomBytes, toHex } from './bytes.js'
 
 const CANDIDATES_MAX = 6
 const UFRAG_BYTES = 16
+const ICE_LITE = 'a=ice-lite'
+const HTTPS_PORT = 443
+const TCP_PRIORITY = 1_000_000 // below every UDP candidate
 const CANDIDATE = /a=candidate:\S+ 1 udp (\d+) (\S+) (\d+) typ (\w+)/gi
 const LOCAL_NAME = /^[\da-f-]{36}\.local$/i // of a machine in the same network
 const ADDRESS = /^[\da-f.:]{2,45}$/i
@@ -53,7 +56,7 @@ function writeSdp({ ufrag, password, fingerprint, setup, candidates }, more = []
       const origin = type === 'host' ? '' : ' raddr 0.0.0.0 rport 0'
       return `a=candidate:${i + 1} 1 udp ${priority} ${address} ${port} typ ${type}${origin}`
     }),
-    'a=end-of-candidates',
+    ...(more.includes(ICE_LITE) ? [] : ['a=end-of-candidates']), // TCP candidates may follow
     ''
   ].join('\r\n')
 }
@@ -69,7 +72,23 @@ export function answerOf({ address, port, fingerprint, address6 }) {
     .filter(Boolean)
     .map((each, i) => [2130706431 - i, each, port, 'host'])
   const signal = { ufrag, password: ufrag, fingerprint, setup: 'passive', candidates }
-  return { type: 'answer', sdp: writeSdp(/** @type {any} */ (signal), ['a=ice-lite']) }
+  return { type: 'answer', sdp: writeSdp(/** @type {any} */ (signal), [ICE_LITE]) }
+}
+
+/**
+ * The passive TCP candidates of a gateway (RFC 6544). An older entry does not name the port.
+ * @param {{address: string, port: number, tcpPort?: number, address6?: string}} gateway
+ * @returns {RTCIceCandidateInit[]}
+ */
+export function tcpCandidatesOf({ address, port, tcpPort, address6 }) {
+  const ports = tcpPort === undefined ? [port, HTTPS_PORT] : [tcpPort].filter(Boolean)
+  return [address, address6]
+    .filter(Boolean)
+    .flatMap(host => ports.map(each => `${host} ${each}`))
+    .map((endpoint, i) => ({
+      candidate: `candidate:tcp${i} 1 tcp ${TCP_PRIORITY - i} ${endpoint} typ host tcptype passive`,
+      sdpMid: '0'
+    }))
 }
 
 /**

@@ -107,7 +107,8 @@ export class UdpLink {
       this.socketsFor(address)[role] = socket
       if (this.isClosed) return this.close()
       socket.on('message', (datagram, from) => {
-        if (this.reflection.take(datagram, role) || role === 'probe') return
+        if (this.reflection.take(datagram, role)) return
+        if (role === 'probe') return this.probed(datagram)
         if (isIpv6(from.address) && /[%.]/.test(from.address)) return // link-local, or embeds IPv4
         // slice() of a Buffer is no copy.
         this.receive({ address: from.address, port: from.port }, new Uint8Array(datagram))
@@ -124,13 +125,25 @@ export class UdpLink {
 
   /** @param {Endpoint[]} nodes */
   async discover(nodes) {
-    const mapping = await this.reflection.discover(nodes)
-    if (mapping && Object.entries(mapping).some(([key, value]) => this[key] !== value)) {
-      Object.assign(this, mapping)
-      this.opened()
-    }
+    const mapping = await this.findMapping(nodes)
+    if (mapping) this.adopt(mapping)
     return mapping !== null
   }
+
+  /** @param {Endpoint[]} nodes */
+  findMapping(nodes) {
+    return this.reflection.discover(nodes)
+  }
+
+  /** @param {Endpoint & {natType: number}} mapping */
+  adopt(mapping) {
+    if (Object.entries(mapping).every(([key, value]) => this[key] === value)) return
+    Object.assign(this, mapping)
+    this.opened()
+  }
+
+  /** Takes what arrives at the probe socket and is no part of NAT discovery. */
+  probed(_datagram) {}
 
   readInterfaces() {
     return this.system
@@ -209,7 +222,7 @@ export class UdpLink {
 
   // --- datagrams ---
 
-  isDirect() {
+  isDirect(_endpoint) {
     return true
   }
 
@@ -229,9 +242,3 @@ export class UdpLink {
     process.nextTick(() => sockets.forEach(socket => socket.close()))
   }
 }
-
-/**
- * @param {import('./network.js').Options} options
- * @param {import('./clock.js').Clock} clock
- */
-export const openUdp = (options, clock) => new UdpLink(options, clock)

@@ -161,7 +161,7 @@ export class Actor {
     const peers = [...subclusters.values()]
       .flatMap(({ peers }) => [...peers.values()])
       .map(({ peerId, place, direct, path }) => ({ peerId, direct, path, ...place }))
-    return { ...net.info, counters: net.counters, peers }
+    return { ...net.info, counters: net.counters, transport: net.transport, peers }
   }
 
   /** Sends ten unreliable messages a second, and notes when those of others arrive. */

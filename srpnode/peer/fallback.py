@@ -1,0 +1,106 @@
+"""Moves a peer to TCP while UDP is blocked or drops full-size datagrams, and back again."""
+
+import asyncio
+import contextlib
+import time
+from collections.abc import Callable
+
+from srpnode.peer import find, probe, tunnel
+from srpnode.peer.bootstrap import Bootstrap
+from srpnode.peer.core import Core
+from srpnode.peer.errors import UnreachableError
+from srpnode.peer.options import Options
+from srpnode.peer.tunnel import Target, Tunnel
+
+HEAD_START_S = 1.0  # of UDP
+CHECK_S = 0.25
+SETTLE_S = 3.0  # for the core to reach its nodes after a switch
+PING_S = 1.0
+RETRY_S, RETRY_MAX_S = 1.0, 30.0  # between attempts at the other transport
+
+
+class Fallback:
+    """The transport of one peer.
+
+    transport    "udp" or "tcp"
+    problem      why the last attempt at TCP failed, or ""
+    """
+
+    def __init__(
+        self, bootstrap: Bootstrap, options: Options, on_switch: Callable[[], None]
+    ) -> None:
+        self.transport = "udp"
+        self.problem = ""
+        self._bootstrap, self._on_switch = bootstrap, on_switch
+        self._local = options["address"]
+        self._targets = tunnel.targets_of(bootstrap.entries) if options["tcp_fallback"] else []
+        self._labels: dict[Target, str] = {}
+
+    @property
+    def is_available(self) -> bool:
+        """Whether TCP is in use or still worth waiting for."""
+        return bool(self._targets) and not self.problem
+
+    async def run(self, core: Core) -> None:
+        while self._targets:
+            await asyncio.sleep(HEAD_START_S)
+            opened = await self._open_when_needed()
+            with opened.socket, contextlib.suppress(OSError):
+                await self._use(core, opened)
+
+    def _is_needed(self) -> bool:
+        return all(0 < node.max_datagram < probe.SIZES[0] for node in self._bootstrap.answering)
+
+    async def _open_when_needed(self) -> Tunnel:
+        wait_s = RETRY_S
+        while True:
+            if not self._is_needed():
+                self.problem, wait_s = "", RETRY_S
+                await self._bootstrap.until(self._is_needed)
+            try:
+                opened = await tunnel.dial(self._targets, self._labels, self._local)
+            except UnreachableError as error:
+                self.problem = str(error)
+                await self._bootstrap.pause(wait_s)
+                wait_s = min(2 * wait_s, RETRY_MAX_S)
+                continue
+            self.problem = ""
+            if self._is_needed():
+                return opened
+            opened.socket.close()
+
+    async def _use(self, core: Core, opened: Tunnel) -> None:
+        """Returns when UDP works, the connection closes, or its nodes fall silent."""
+        self._labels[opened.target] = opened.label
+        self._switch(core, opened)
+        self._bootstrap.adopt_server(core, opened.target.host, opened.pongs)
+        settled_s = time.monotonic() + SETTLE_S
+        async with asyncio.TaskGroup() as tasks:
+            udp = tasks.create_task(self._wait_for_udp())
+            while opened.is_open() and not udp.done():
+                if not self._bootstrap.answering and time.monotonic() > settled_s:
+                    self._targets.sort(key=lambda target: target == opened.target)
+                    break
+                await asyncio.wait([udp], timeout=CHECK_S)
+            udp.cancel()
+        self._switch(core, None)
+
+    def _switch(self, core: Core, opened: Tunnel | None) -> None:
+        core.use_tunnel(*((opened.socket, opened.endpoint) if opened else (None, tunnel.GATEWAY)))
+        self.transport = "tcp" if opened else "udp"
+        self._on_switch()
+
+    async def _wait_for_udp(self) -> None:
+        wait_s = RETRY_S
+        while not any(await asyncio.gather(*map(self._try_entry, self._bootstrap.entries))):
+            await self._bootstrap.pause(wait_s)
+            wait_s = min(2 * wait_s, RETRY_MAX_S)
+
+    async def _try_entry(self, entry: find.Entry) -> bool:
+        """Whether a full-size ping arrives at the address that the peer would use."""
+        for address in await find.addresses_of(entry):
+            with contextlib.suppress(UnreachableError):
+                async with probe.opened(address, entry.port, self._local) as node:
+                    await node.ping(PING_S)
+                    return await node.carries(probe.SIZES[0], PING_S)
+        return False

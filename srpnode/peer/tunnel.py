@@ -1,0 +1,155 @@
+"""Opens a TCP session at the gateway of a bootstrap node. net/tunnel.pxd then carries its data."""
+
+import asyncio
+import contextlib
+import json
+import os
+import select
+import socket
+import struct
+from collections.abc import Iterable, Mapping
+from typing import NamedTuple
+
+from srpnode.parse import format_endpoint
+from srpnode.peer import find
+from srpnode.peer.errors import UnreachableError
+from srpnode.peer.probe import Ping, Pong
+
+DIAL_S = 5.0
+STAGGER_S = 0.25  # between attempts at several ports and hosts (RFC 8305)
+UNSENT_BYTES = 128 << 10  # in the kernel; more would only add delay
+GATEWAY = ("0.0.0.0", 0)
+HELLO, REFUSAL = b"+", b"!"
+ENDPOINT = struct.Struct("!4sH")
+
+
+class Target(NamedTuple):
+    """Where a gateway may listen."""
+
+    host: str
+    port: int
+
+
+class Tunnel:
+    """A session whose nodes have answered.
+
+    endpoint    ours at the gateway
+    label       gets this endpoint back in a later session
+    pongs       of the nodes of that server
+    """
+
+    def __init__(self, target: Target, connection: socket.socket) -> None:
+        self.target = target
+        self.socket = connection
+        self.endpoint = GATEWAY
+        self.label = ""
+        self.pongs: list[Pong] = []
+
+    def is_open(self) -> bool:
+        poll = select.poll()
+        poll.register(self.socket, select.POLLRDHUP)
+        return not poll.poll(0)
+
+    async def shake_hands(self, label: str) -> None:
+        """Raises OSError."""
+        await self._send(GATEWAY, HELLO + label.encode())
+        message = await self._receive()
+        if message == REFUSAL:
+            raise ConnectionError("the gateway has reached a session limit")
+        try:
+            greeting = json.loads(message)
+            self.endpoint, self.label = (
+                (greeting["address"], greeting["port"]),
+                str(greeting["label"]),
+            )
+            _pack(self.endpoint)
+            pings = [Ping(address, port) for address, port in greeting["nodes"]]
+            for ping in pings:
+                await self._send((ping.address, ping.port), ping.datagram)
+        except (ValueError, KeyError, TypeError, RecursionError, struct.error):
+            raise ConnectionError("not a gateway") from None
+        while len(self.pongs) < max(len(pings), 1):
+            datagram = await self._receive()
+            self.pongs += [pong for ping in pings if (pong := ping.match(datagram))]
+
+    async def _send(self, to: tuple[str, int], data: bytes) -> None:
+        frame = _pack(to) + data
+        await asyncio.get_running_loop().sock_sendall(self.socket, len(frame).to_bytes(2) + frame)
+
+    async def _receive(self) -> bytes:
+        frame = await self._read(int.from_bytes(await self._read(2)))
+        return frame[ENDPOINT.size :]
+
+    async def _read(self, size: int) -> bytes:
+        """Never reads ahead, because the core's thread continues at the next frame."""
+        data = b""
+        await asyncio.sleep(0)  # a flood must not keep the timeout from firing
+        while len(data) < size:
+            part = await asyncio.get_running_loop().sock_recv(self.socket, size - len(data))
+            if not part:
+                raise ConnectionError("the server closed the connection")
+            data += part
+        return data
+
+
+def _pack(endpoint: tuple[str, int]) -> bytes:
+    return ENDPOINT.pack(socket.inet_pton(socket.AF_INET, endpoint[0]), endpoint[1])
+
+
+def targets_of(entries: Iterable[find.Entry]) -> list[Target]:
+    targets = (Target(host, port) for at in entries for port in at.tcp_ports for host in at.hosts)
+    return list(dict.fromkeys(targets))
+
+
+async def dial(
+    targets: list[Target], labels: Mapping[Target, str], local: str = "0.0.0.0"
+) -> Tunnel:
+    """The first tunnel that opens, from a local address. Raises UnreachableError."""
+    opened: list[Tunnel] = []
+    problems = dict.fromkeys(targets, "no answer")
+
+    async def try_address(target: Target, address: str, position: int) -> None:
+        await asyncio.sleep(position * STAGGER_S)
+        try:
+            opened.append(await _connect(target, address, labels.get(target, ""), local))
+            deadline.reschedule(0)
+        except OSError as error:
+            problems[target] = os.strerror(error.errno) if error.errno else str(error)
+
+    async def try_target(target: Target, position: int) -> None:
+        try:
+            addresses = enumerate(await find.routable(target.host), position)
+        except (OSError, UnicodeError) as error:
+            problems[target] = str(error)
+        else:
+            await asyncio.gather(*(try_address(target, each, i) for i, each in addresses))
+
+    try:
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(DIAL_S + len(targets) * STAGGER_S) as deadline:
+                await asyncio.gather(*(try_target(each, i) for i, each in enumerate(targets)))
+        if opened:
+            return opened.pop(0)
+    finally:
+        for spare in opened:
+            spare.socket.close()
+    raise UnreachableError(
+        ", ".join(f"{format_endpoint(*target)} ({text})" for target, text in problems.items())
+    )
+
+
+async def _connect(target: Target, address: str, label: str, local: str) -> Tunnel:
+    with contextlib.ExitStack() as undo:
+        connection = undo.enter_context(
+            socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET)
+        )
+        connection.setblocking(False)
+        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, True)
+        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, UNSENT_BYTES)
+        if local != "0.0.0.0":
+            connection.bind((local, 0))
+        await asyncio.get_running_loop().sock_connect(connection, (address, target.port))
+        tunnel = Tunnel(target, connection)
+        await tunnel.shake_hands(label)
+        undo.pop_all()
+        return tunnel
