@@ -211,7 +211,7 @@ COMMANDS: dict[str, tuple[str, tuple[Option, ...]]] = {
         (*TICKET_GUEST, option("--listen PORT", LISTEN, listener)),
     ),
     "nat": (
-        "discover the NAT type of this machine",
+        "report on this network: UDP, TCP, IPv6, NAT type, MTU, clock skew and latency",
         (
             JSON,
             option("--via HOST", VIA, **NODES),

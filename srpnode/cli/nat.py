@@ -1,17 +1,22 @@
-"""The command `srpnode nat`: our NAT type, what it means, and which peers found it out."""
+"""The command `srpnode nat`: a report on this network, with its NAT type."""
 
 import argparse
+import asyncio
 from typing import Any
 
 from rich.console import Group
 from rich.text import Text
 
+from srpnode.cli import netcheck
 from srpnode.cli.client import Clock, command, opened
 from srpnode.cli.formatting import fields, show, table
 from srpnode.config import load as configuration
 from srpnode.daemon.federation import endpoints_of
+from srpnode.parse import format_endpoint
 from srpnode.peer.crypto import Encryption
+from srpnode.peer.errors import NetworkError
 from srpnode.peer.network import Info
+from srpnode.peer.probe import SIZES
 
 # A NAT type has two bits for the mapping, then three for the firewall.
 MAPPINGS = {3: "the same for all peers", 1: "another for each peer"}
@@ -44,18 +49,48 @@ ONE_ADDRESS = (
 TWO_ADDRESSES = (
     "the two peers see different addresses of ours: several uplinks, or a NAT address pool"
 )
+# JSON key: label, and the text if it fails or could not be tested
+CHECKS = {
+    "udp": ("UDP", "blocked: peers use the TCP fallback", "not tested"),
+    "tcp": ("TCP", "no gateway answers", "not tested: the nodes have no default ports"),
+    "ipv4": ("IPv4", "no answer", "not tested: no route, or no node has such an address"),
+    "ipv6": ("IPv6", "no answer", "not tested: no node has such an address"),
+}
+UNKNOWN_NAT = dict.fromkeys(("natType", "name", "mapping", "firewall", "means", "address", "port"))
 
 
 @command
 async def nat(options: argparse.Namespace) -> int:
-    """Discovers the NAT as every peer does. Raises NetworkError, OperatorError."""
+    """Prints the report; status 1 without a NAT type. Raises NetworkError, OperatorError."""
     clock = Clock(options.timeout)
     configured = [] if options.via else configuration.load(None).config.peer
     via = options.via or endpoints_of(configured)
-    async with opened(via, clock, Encryption.create_cluster_id()) as net:
-        result = describe(await net.ready(clock.left_s()))
+    discovery = asyncio.create_task(_discover(via, clock))
+    try:
+        result = await netcheck.measure(via, clock.left_s())
+        if result["tcp"] and not result["udp"]:
+            result |= _unknown("NAT discovery needs UDP")
+        else:
+            try:
+                result |= await discovery
+            except NetworkError as error:
+                if not result["udp"]:
+                    raise
+                result |= _unknown(str(error))
+    finally:
+        discovery.cancel()
+        await asyncio.gather(discovery, return_exceptions=True)
     show(options, result, text(result))
-    return 0
+    return 0 if result["natType"] else 1
+
+
+async def _discover(via: list[tuple[str, int]], clock: Clock) -> dict[str, Any]:
+    async with opened(via, clock, Encryption.create_cluster_id(), tcp_fallback=False) as net:
+        return describe(await net.ready(clock.left_s()))
+
+
+def _unknown(reason: str) -> dict[str, Any]:
+    return {**UNKNOWN_NAT, "saidBy": [], "warnings": [f"the NAT type is unknown: {reason}"]}
 
 
 def describe(info: Info) -> dict[str, Any]:
@@ -76,8 +111,8 @@ def describe(info: Info) -> dict[str, Any]:
         "port": info.port,
         "saidBy": [
             {
-                "peer": f"{reflector.peer[0]}:{reflector.peer[1]}",
-                "sees": f"{reflector.seen[0]}:{reflector.seen[1]}",
+                "peer": format_endpoint(*reflector.peer),
+                "sees": format_endpoint(*reflector.seen),
                 "knocked": reflector.knocked,
             }
             for reflector in info.reflectors
@@ -87,22 +122,48 @@ def describe(info: Info) -> dict[str, Any]:
 
 
 def text(result: dict[str, Any]) -> Group:
-    """The NAT for people."""
+    """The report for people."""
     about = {
-        "type": f"{result['natType']}, {result['name']}",
-        "mapping": result["mapping"],
-        "firewall": result["firewall"],
-        "address": f"{result['address']}:{result['port']}",
-        "means": result["means"],
+        label: {True: "works", False: failed, None: untested}[result[key]]
+        for key, (label, failed, untested) in CHECKS.items()
     }
-    peers = [
+    if result["natType"]:
+        about |= {
+            "NAT": f"{result['natType']}, {result['name']}",
+            "mapping": result["mapping"],
+            "firewall": result["firewall"],
+            "means": result["means"],
+            "address": format_endpoint(result["address"], result["port"]),
+        }
+    about |= {"MTU": _mtu(result), "clock": _clock(result["clockSkewMs"])}
+    seen = {each["peer"]: each["sees"] for each in result["saidBy"]}
+    nodes = [
         (
-            each["peer"],
-            each["sees"],
-            Text("reached us", "fine") if each["knocked"] else "did not reach us",
+            Text(row["node"]),
+            row["transport"].upper(),
+            Text(row["problem"], "warning") if row["problem"] else f"{row['latencyMs']:.1f} ms",
+            Text(seen.get(row["node"], "")),
         )
-        for each in result["saidBy"]
+        for row in result["nodes"]
     ]
     warnings = [Text(f"warning: {warning}", "warning") for warning in result["warnings"]]
-    heads = ("reported by", "sees us at", "its probe port")
-    return Group(fields(about), "", table(*heads, rows=peers), *warnings)
+    return Group(
+        fields(about), "", table("node", "over", "latency", "sees us at", rows=nodes), *warnings
+    )
+
+
+def _mtu(result: dict[str, Any]) -> str:
+    size = result["maxDatagram"]
+    if size is None:
+        return "unknown"
+    if size == SIZES[0]:
+        return "full-size datagrams arrive"
+    family = next(row["family"] for row in result["nodes"] if row["maxDatagram"] == size)
+    effect = "peers use TCP" if result["tcp"] else "large events fail"
+    return f"about {size + netcheck.HEADER_BYTES[family]}, and IP fragments are dropped: {effect}"
+
+
+def _clock(skew_ms: int | None) -> str:
+    if skew_ms is None:
+        return "unknown: the nodes do not report their time"
+    return f"{abs(skew_ms) / 1000:.3f} s {'behind' if skew_ms < 0 else 'ahead of'} the nodes"

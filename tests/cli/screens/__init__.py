@@ -107,7 +107,20 @@ FINDINGS = [
         "remedy": "let udp 3511 and 3513 in: `ufw allow srpnode`, the provider's firewall",
     },
 ]
+PATH = {"transport": "udp", "family": "ipv4", "maxDatagram": 1252, "problem": None}
 NAT = {
+    "udp": True,
+    "tcp": True,
+    "ipv4": True,
+    "ipv6": False,
+    "maxDatagram": 1252,
+    "clockSkewMs": -1520,
+    "nodes": [
+        PATH | {"node": "203.0.113.9:3511", "latencyMs": 21.3},
+        PATH | {"node": "203.0.113.10:3512", "latencyMs": 20.9},
+        PATH | {"node": "[2001:db8::9]:3511", "problem": "no route"},
+        PATH | {"node": "203.0.113.9:443", "transport": "tcp", "latencyMs": 22.0},
+    ],
     "natType": 7,
     "name": "easy, port-restricted",
     "mapping": "the same for all peers",

@@ -1,0 +1,104 @@
+"""Measures the paths to bootstrap nodes for `srpnode nat`: UDP, TCP, MTU, latency and clock."""
+
+import asyncio
+import contextlib
+import statistics
+from typing import Any
+
+from srpnode.parse import format_endpoint
+from srpnode.peer import find, probe, tunnel
+from srpnode.peer.errors import UnreachableError
+from srpnode.peer.probe import Pong
+
+TRIES = 3
+PING_S = 1.0
+HEADER_BYTES = {"ipv4": 28, "ipv6": 48}  # of IP and UDP
+
+Row = dict[str, Any]
+
+
+async def measure(via: list[tuple[str, int]], timeout_s: float) -> dict[str, Any]:
+    """The results as JSON. None stands for something that could not be tested."""
+    entries = find.read_entries(via)
+    rows: list[Row] = []
+    tests = [_test_entry(entry, rows) for entry in entries]
+    targets = tunnel.targets_of(entries)
+    for host in dict.fromkeys(target.host for target in targets):
+        tests.append(_test_tcp([each for each in targets if each.host == host], rows))
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(timeout_s):
+            await asyncio.gather(*tests)
+    rows.sort(key=lambda row: (row["transport"] == "tcp", row["family"] or "", row["node"]))
+    skews = [row["clockSkewMs"] for row in rows if row["clockSkewMs"] is not None]
+    return {
+        **{name: _works(rows, "transport", name) for name in ("udp", "tcp")},
+        **{name: _works(rows, "family", name) for name in HEADER_BYTES},
+        "maxDatagram": min(
+            (row["maxDatagram"] for row in rows if row["maxDatagram"]), default=None
+        ),
+        "clockSkewMs": statistics.median_low(skews) if skews else None,
+        "nodes": rows,
+    }
+
+
+def _works(rows: list[Row], key: str, value: str) -> bool | None:
+    return max((row["latencyMs"] is not None for row in rows if row[key] == value), default=None)
+
+
+def _add_row(rows: list[Row], node: str, transport: str) -> Row:
+    unknown = dict.fromkeys(("family", "latencyMs", "maxDatagram", "clockSkewMs"))
+    rows.append({"node": node, "transport": transport, **unknown, "problem": "no answer"})
+    return rows[-1]
+
+
+def _family(address: str) -> str:
+    return "ipv6" if ":" in address else "ipv4"
+
+
+def _note(row: Row, pong: Pong) -> None:
+    """Keeps the fastest answer, whose clock reading is also the most exact."""
+    if row["latencyMs"] is None or pong.took_ms < row["latencyMs"]:
+        row.update(latencyMs=pong.took_ms, clockSkewMs=pong.skew_ms and -pong.skew_ms, problem=None)
+
+
+async def _test_entry(entry: find.Entry, rows: list[Row]) -> None:
+    addresses = await find.addresses_of(entry)
+    if not addresses:
+        _add_row(rows, str(entry), "udp")["problem"] = "no usable address"
+    await asyncio.gather(*(_test_udp(address, entry.port, rows) for address in addresses))
+
+
+async def _test_udp(address: str, port: int, rows: list[Row]) -> None:
+    row = _add_row(rows, format_endpoint(address, port), "udp")
+    row["family"] = _family(address)
+
+    async def try_size(size: int) -> int:
+        async with probe.opened(address, port) as node:
+            return size if await node.carries(size, PING_S, TRIES) else 0
+
+    try:
+        async with probe.opened(address, port) as node:
+            for _ in range(TRIES):
+                with contextlib.suppress(UnreachableError):
+                    _note(row, await node.ping(PING_S))
+            if row["problem"]:
+                return
+            if await node.carries(probe.SIZES[0], PING_S):
+                row["maxDatagram"] = probe.SIZES[0]
+            else:
+                row["maxDatagram"] = max(await asyncio.gather(*map(try_size, probe.SIZES))) or None
+    except UnreachableError:
+        row["problem"] = "no route"
+
+
+async def _test_tcp(targets: list[tunnel.Target], rows: list[Row]) -> None:
+    row = _add_row(rows, targets[0].host, "tcp")
+    try:
+        opened = await tunnel.dial(targets, {})
+    except UnreachableError as error:
+        row["problem"] = str(error)
+        return
+    with opened.socket:
+        address, port = opened.socket.getpeername()[:2]
+    row.update(node=format_endpoint(address, port), family=_family(address))
+    _note(row, opened.pongs[0])
