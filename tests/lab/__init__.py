@@ -7,6 +7,8 @@ namespaces    network namespaces, the links between them, and their certain end
 nat           the kinds of NAT, as nftables rules
 link          links with delay, loss and a rate limit
 world         an internet with introducers and sites behind NATs
+networks      sites with blocked UDP, a small MTU, IPv6 or NAT64
+reachability  one room with a member in every kind of network
 capture       every datagram that a host sends or gets, with its time
 trace         what those datagrams say
 programs      programs inside a namespace that speak lines of JSON

@@ -9,7 +9,7 @@ import re
 import sys
 from pathlib import Path
 
-from . import disruptions, introducers, log, matrix, recovery
+from . import disruptions, introducers, log, matrix, reachability, recovery
 from .attempt import Try
 from .clients import KINDS
 from .link import Link
@@ -44,6 +44,12 @@ def _arguments() -> argparse.Namespace:
         const=1,
         metavar="RUNS",
         help="instead: only the recovery times, which a run without options prints last",
+    )
+    parser.add_argument(
+        "--networks",
+        metavar="PROGRAM,PROGRAM",
+        choices=["python,python", "python,nodejs", "nodejs,python", "nodejs,nodejs"],
+        help="instead: blocked UDP, small MTU, IPv6 and NAT64, for python or nodejs",
     )
     parser.add_argument("--tries", type=int, default=18, help="per pair; best a multiple of 6")
     parser.add_argument("--worlds", type=int, default=4, help="how many to run at once")
@@ -156,6 +162,10 @@ def main() -> int:
     if reason is not None:
         print(f"no laboratory here: {reason}", file=sys.stderr)
         return 2
+    if arguments.networks or len(sys.argv) == 1:
+        reachability.print_table((arguments.networks or "python,nodejs").split(","))
+    if arguments.networks:
+        return 0
     if arguments.address_change:
         return _address_change(setups, arguments)
     if not arguments.recovery:

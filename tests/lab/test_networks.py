@@ -1,0 +1,91 @@
+"""Clients connect from networks that block UDP, have a small MTU, or lack IPv4."""
+
+import json
+import subprocess
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from ..browser.internet import EVENT, SUBCLUSTER
+from ..interop.sut import executable
+from ..interop.waiting import eventually
+from .link import LOSSLESS
+from .nat import NatKind
+from .networks import SERVER6, NetworkKind, allow_udp, block_udp
+from .reachability import AnyNetwork, Listed, await_transport, path, talk
+
+pytestmark = pytest.mark.usefixtures("laboratory")
+
+
+def test_every_kind_of_network_reaches_every_other_and_a_reference_peer():
+    with AnyNetwork(LOSSLESS.half()) as internet:  # the reference peer repairs no loss
+        python = {kind: internet.join("python", kind) for kind in NetworkKind}
+        nodejs = {kind: internet.join("nodejs", kind) for kind in NetworkKind}
+        reference = internet.join("reference", NatKind.PORT_RESTRICTED)
+        talk([*python.values(), *nodejs.values(), reference])
+        dual = python[NetworkKind.DUAL_STACK], nodejs[NetworkKind.DUAL_STACK]
+        eventually(lambda: path(*dual) == "ipv6", "an IPv6 path between two symmetric NATs")
+        for clients in (python, nodejs):
+            over_tcp = {kind for kind, each in clients.items() if each.info()["transport"] == "tcp"}
+            assert over_tcp == {NetworkKind.UDP_BLOCKED, NetworkKind.SMALL_MTU}
+            assert path(clients[NetworkKind.UDP_BLOCKED], reference) == "relay"
+
+
+def test_clients_fall_back_to_port_443_and_return_to_udp():
+    with AnyNetwork() as internet:
+        internet.server.set_web("tcp_port = 443")
+        names = [Listed(entry["address"], entry["port"]) for entry in internet.server.entries]
+        programs = {"chromium": None, "firefox": None, "python": names, "nodejs": names}
+        clients = [
+            internet.join(each, NetworkKind.UDP_BLOCKED, programs[each]) for each in programs
+        ]
+        print({client: round(seconds, 1) for client, seconds in internet.ready_s.items()})
+        assert {client.info()["transport"] for client in clients} == {"tcp"}
+        talk(clients)
+        for change, transport in ((allow_udp, "udp"), (block_udp, "tcp")):
+            for client in clients:
+                change(internet.sites[client])
+            talk(clients)
+            for client in clients:
+                await_transport(client, transport)
+            talk(clients)
+        assert not [client for client in clients if client.events("leave")]
+
+
+def test_tunnels_carry_a_large_message_across_a_restart_of_the_server():
+    data = bytes(1_000_000)
+    with AnyNetwork() as internet:
+        one, other = (internet.join(each, NetworkKind.UDP_BLOCKED) for each in ("python", "nodejs"))
+        talk([one, other])
+        internet.server.kill()
+        one.stream(SUBCLUSTER, EVENT, data, to=other)
+        other.stream(SUBCLUSTER, EVENT, data, to=one)
+        internet.server.start()
+        one.wait_message(data)
+        other.wait_message(data)
+
+
+def test_the_network_report_tells_the_kinds_apart():
+    keys = ("udp", "tcp", "ipv4", "ipv6", "natType", "maxDatagram")
+    expected = {
+        NetworkKind.UDP_BLOCKED: (False, True, True, False, None, None),
+        NetworkKind.SMALL_MTU: (True, True, True, False, 7, 1252),
+        NetworkKind.IPV6_ONLY: (True, True, None, True, 7, 1421),
+        NetworkKind.DUAL_STACK: (True, True, True, True, 5, 1421),
+    }
+    with AnyNetwork(LOSSLESS) as internet, ThreadPoolExecutor() as threads:
+        command = [executable(), "nat", "--json", "--timeout=60"]
+        command += [f"--via={internet.server.address}", f"--via=[{SERVER6}]"]
+
+        def report(site):
+            argv = site.hosts[0].namespace.enter(command)
+            done = subprocess.run(argv, stdout=subprocess.PIPE, check=False)
+            return json.loads(done.stdout) | {"status": done.returncode}
+
+        sites = [internet.networks.site(kind, kind, LOSSLESS) for kind in expected]
+        reports = dict(zip(expected, threads.map(report, sites), strict=True))
+    assert {kind: tuple(each[key] for key in keys) for kind, each in reports.items()} == expected
+    assert [each["status"] for each in reports.values()] == [1, 0, 0, 0]
+    rows = reports[NetworkKind.DUAL_STACK]["nodes"]
+    assert len(rows) == 6
+    assert all(row["latencyMs"] >= max(40, abs(row["clockSkewMs"])) for row in rows)
