@@ -20,6 +20,8 @@ if TYPE_CHECKING:
 
 BATCH = 128  # messages delivered before other tasks get a turn
 RETRY_S = 0.02  # while the application has no room for messages
+BURST = 16  # emits in quick succession, after which further ones share datagrams
+BURST_GAP_S = 0.005
 LINGER_S = 30.0
 BACKLOG_MAX = 8192
 BACKLOG_BYTES = 16_000_000
@@ -41,6 +43,8 @@ class Courier:
         self._backlog: deque[Message] = deque()  # received outside sessions
         self._backlog_bytes = 0
         self._is_blocked = False
+        self._burst = 0
+        self._emitted_s = 0.0
         self.tasks: list[asyncio.Task[None]] = []
 
     def start(self) -> None:
@@ -58,6 +62,14 @@ class Courier:
         self._backlog_bytes += len(message)
         self.alarm.ring()
         await self._network._waiters.wait(self._has_room, None)
+
+    async def give_turn(self) -> None:
+        """Sends what was just emitted. Within a long burst it does so only now and then."""
+        is_burst = time.monotonic() - self._emitted_s < BURST_GAP_S
+        self._burst = self._burst + 1 if is_burst else 0
+        if self._burst < BURST or self._burst % BURST == 0:
+            await asyncio.sleep(0)
+        self._emitted_s = time.monotonic()
 
     def wind_down(self) -> None:
         """Closes each session as soon as its messages are acknowledged."""

@@ -102,7 +102,7 @@ class Peer(Emitter):
         if reliable:
             await self._subcluster._wait_for_any([self], QUEUE_BYTES, timeout_s)
         self._queue(record, reliable)
-        await asyncio.sleep(0)
+        await self._subcluster._courier.give_turn()
 
     async def flush(self, timeout_s: float | str | None = EMIT_TIMEOUT_S) -> None:
         """Waits until this peer has acknowledged all reliable messages emitted so far.
@@ -249,7 +249,7 @@ class Subcluster(Emitter):
             with contextlib.suppress(UnreachableError):
                 await peer._send_best_effort(record, timeout_s)
                 reached += 1
-        await asyncio.sleep(0)
+        await self._courier.give_turn()
         return reached
 
     async def flush(self, timeout_s: float | str | None = EMIT_TIMEOUT_S) -> None:
