@@ -248,9 +248,14 @@ memcheck: build test-tools
 lab: build test-tools
 	python -m tests.lab $(ARGS)
 
-# coturn and valgrind take part where they are installed.
+# coturn and valgrind take part where they are installed. With ARGS, only the node is measured.
 bench: build test-tools
 	python bench/run.py $(ARGS)
+ifeq ($(ARGS),)
+	python -m bench.transfers
+	python -m bench.pages stream
+	python -m bench.pages yjs
+endif
 
 # The pictures of the manual, from real runs. ARGS=--measure repeats the long measurements, too.
 pictures: build test-tools
