@@ -51,6 +51,7 @@ class Congestion:
         self._rtt_s = INITIAL_RTT_S
         self._variation_s = INITIAL_RTT_S / 2
         self._least_rtt_s = math.inf
+        self._round_rtt_s = math.inf  # the least of this round: jitter does not raise it
         self._threshold: float = WINDOW_MAX
         self._arrived = self._lost = 0
 
@@ -58,10 +59,16 @@ class Congestion:
     def timeout_s(self) -> float:
         return self._rtt_s + 4 * self._variation_s + JITTER_S
 
+    @property
+    def late_s(self) -> float:
+        """An overtaken segment that is younger than this may only be reordered."""
+        return self._rtt_s + 3 * self._variation_s
+
     def measure(self, rtt_s: float) -> None:
         if self._least_rtt_s == math.inf:
             self._rtt_s, self._variation_s = rtt_s, rtt_s / 2
         self._least_rtt_s = min(self._least_rtt_s, rtt_s)
+        self._round_rtt_s = min(self._round_rtt_s, rtt_s)
         self._variation_s += (abs(self._rtt_s - rtt_s) - self._variation_s) / 4
         self._rtt_s += (rtt_s - self._rtt_s) / 8
 
@@ -69,9 +76,10 @@ class Congestion:
         self._arrived += arrived
         self._lost += lost
         total = self._arrived + self._lost
-        if total < self.window:
+        if total < max(self.window, WINDOW_INITIAL):  # fewer say little about the loss rate
             return
-        is_queueing = self._rtt_s > 1.25 * self._least_rtt_s + JITTER_S
+        is_queueing = self._round_rtt_s > 1.25 * self._least_rtt_s + JITTER_S
+        self._round_rtt_s = math.inf
         if self._lost > (0 if is_queueing else HEAVY_LOSS * total):
             self.window = self._threshold = max(WINDOW_MIN, DECREASE * self.window)
         elif has_backlog:
@@ -152,13 +160,15 @@ class Sender:
 
         self._heard_s = now_s
         overdue_s = now_s - self._congestion.timeout_s
+        late_s = now_s - self._congestion.late_s
         arrived = lost = 0
         for segment, (number, sent_s) in tuple(self._in_flight.items()):
+            deadline_s = late_s if number + REORDERING <= largest else overdue_s
             if has_arrived(segment):
                 arrived += 1
                 if number == largest:
                     self._congestion.measure(now_s - sent_s)
-            elif number + REORDERING <= largest or (number < largest and sent_s < overdue_s):
+            elif number < largest and sent_s < deadline_s:
                 lost += 1
                 self._lost.add(segment)
             else:

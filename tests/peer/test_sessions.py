@@ -113,9 +113,9 @@ def test_each_accepted_publish_reaches_a_node_across_losses_and_restarts(seed, t
     state.close()
 
 
-@pytest.mark.parametrize("loss", [0.01, 0.05])
-def test_a_megabyte_crosses_a_lossy_link_in_five_virtual_seconds(loss):
-    net, a, b = pair(loss=loss)
+@pytest.mark.parametrize(("loss", "jitter_s"), [(0.01, 0), (0.1, 0), (0.01, 0.03)])
+def test_a_megabyte_crosses_a_lossy_link_in_five_virtual_seconds(loss, jitter_s):
+    net, a, b = pair(loss=loss, jitter_s=jitter_s)
     a.send(b, bytes(1_000_000))
     net.run(5)
     assert b.received == [bytes(1_000_000)]
