@@ -50,7 +50,8 @@ async def splice(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> 
 
     Raises OSError.
     """
-    if task := asyncio.current_task():  # ssh ends its ProxyCommand with SIGHUP
+    task = asyncio.current_task()
+    if task and signal.getsignal(signal.SIGHUP) != signal.SIG_IGN:  # how ssh ends a ProxyCommand
         asyncio.get_running_loop().add_signal_handler(signal.SIGHUP, task.cancel)
     upload = asyncio.create_task(_upload(writer))
     try:

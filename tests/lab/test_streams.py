@@ -10,7 +10,9 @@ import pytest
 
 from tests.c_files import ROOT
 from tests.cli.running import SRPNODE, Running, wait_for
+from tests.peer.conftest import asynchronous
 
+from .introducers import ReferenceIntroducers
 from .link import REALISTIC
 from .nat import NatKind
 from .world import INTRODUCERS, World
@@ -113,3 +115,29 @@ def test_send_says_when_a_relay_limits_its_speed(lab, tmp_path):
     assert (receiver.finish(), sender.finish()) == (0, 0)
     assert (tmp_path / "in/file").read_bytes() == data
     assert "the transfer is relayed" in sender.log
+
+
+def start_small_transfer(lab, folder, node):
+    (folder / "file").write_bytes(os.urandom(200_000))
+    sender = lab.start(lab.host, SRPNODE, "send", "file", "--via", node)
+    return lab.start(lab.guest, SRPNODE, "receive", sender.line(), "--into", "in")
+
+
+@asynchronous
+async def test_an_unmodified_reference_peer_relays_a_transfer(lab, tmp_path, reference_peers):
+    lab.world.part(*lab.sites)
+    relays = ReferenceIntroducers(lab.world, [INTRODUCERS[1]] * 2)
+    await relays.fresh()
+    try:
+        assert start_small_transfer(lab, tmp_path, INTRODUCERS[1]).finish() == 0
+    finally:
+        await relays.stop()
+    assert (tmp_path / "in/file").read_bytes() == (tmp_path / "file").read_bytes()
+
+
+def test_a_path_that_drops_large_datagrams_is_named(lab, tmp_path):
+    chain = "chain in {\ntype filter hook prerouting priority 0\nip length > 1280 drop\n}"
+    lab.guest.nft(f"table ip narrow {{\n{chain}\n}}\n")
+    receiver = start_small_transfer(lab, tmp_path, NODE)
+    assert receiver.finish() == 1
+    assert "MTU" in receiver.log
