@@ -22,8 +22,6 @@ const HEADER_BYTES = 44 // of a record: length, hash of the event name, time
 const SEGMENT_BYTES = 930 // the datagram fits one SCTP packet of a data channel
 const DATAGRAM_BYTES = 1014
 const RECEIVE_WINDOW = 512 // segments
-const REORDERING = 3 // frames
-const REORDERING_RTTS = 1.25
 const ACK_EVERY = 4 // full segments
 const ACK_DELAY_MS = 5
 const TIMEOUT_MAX_MS = 2000
@@ -274,11 +272,11 @@ class Sender {
    */
   detectLoss(largest, arrived, now) {
     const carrier = this.channel.owner.carrier()
-    const overdueMs = now - REORDERING_RTTS * this.congestion.smoothedMs
+    const overdueMs = now - this.congestion.overdueMs
     for (const segment of this.inFlight) {
       // Unreliable frames overtake the reliable channel, so only its own segments prove a loss.
       const newest = carrier && segment.carrier === carrier ? (arrived?.number ?? 0) : largest
-      if (newest - segment.number < (segment.sentMs < overdueMs ? 1 : REORDERING)) continue
+      if (segment.number >= newest || segment.sentMs > overdueMs) continue
       this.inFlight.delete(segment)
       this.lost.add(segment)
       this.congestion.round.lost++

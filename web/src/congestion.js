@@ -23,6 +23,11 @@ export class Congestion {
   base = { rttMs: Infinity, expiresMs: 0 }
   round = { acked: 0, lost: 0, rttMs: Infinity }
 
+  /** The age at which an overtaken segment counts as lost rather than reordered. */
+  get overdueMs() {
+    return this.smoothedMs + 3 * this.variationMs || 0
+  }
+
   get timeoutMs() {
     return this.smoothedMs + 4 * this.variationMs + ACK_DELAY_MS || INITIAL_TIMEOUT_MS
   }

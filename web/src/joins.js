@@ -12,7 +12,7 @@ import { describe, describedIn, isInFilter, writeFilter } from './pathwire.js'
 const TICK_MS = 1000
 const SECOND_JOIN_MS = 1024 // some meetings with reference peers need it
 const FULL_JOINS = 2 // later joins name the members that need no introduction
-const ENOUGH_MEMBERS = 24 // who knows so many …
+const ENOUGH_MEMBERS = 32 // who knows so many …
 const FEW_JOINS = 8 // … joins so much more seldom
 const INDEXED = 4 // well-known peers that a join goes to
 const INTRODUCED = 2 // members that a joiner is told of

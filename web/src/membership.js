@@ -25,6 +25,8 @@ export function reportClaim(core, packet) {
   const id = json.requesterPeerId
   const isOwnJoin = type === JOIN && hops <= 1 && sender?.id === id
   if (!isOwnJoin && !sender?.isIndexed) return
+  // Reference peers respond to a rendezvous for any room.
+  if (json.rendezvousRequesterPeerId && !json.rendezvousPeerId) return
   if (!core.contacts.checkCookie(packet) && sender.sendsCookie) return
   const claim = usr3.length === 1 && usr3[0] <= HAS_SESSIONS ? usr3[0] : UNKNOWN
   core.program.claimed?.(

@@ -212,7 +212,9 @@ export class Roster {
     } else if (kind === HELLO) {
       const { clock, core, peerId } = this.network
       if (candidate?.hellos.wait(clock.now())) return core.count('drop_hello')
-      const hello = new Framer(this.room.packer, peerId, id).readHello(packet)
+      const hello = (candidate?.framer ?? new Framer(this.room.packer, peerId, id)).readHello(
+        packet
+      )
       const sender = hello && this.follow(id, packet)
       if (!sender?.hellos.take(clock.now())) return core.count('drop_hello')
       this.claims.set(id, HAS_SESSIONS)

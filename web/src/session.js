@@ -48,6 +48,9 @@ export class Framer {
     this.packer = packer
     this.outbound = [fromHex(peerId), fromHex(ownId)]
     this.inbound = this.outbound.toReversed()
+    // Retransmissions repeat body and signature, which are costly to make and to check.
+    this.written = { body: new Uint8Array(), signature: new Uint8Array() }
+    this.verified = new Uint8Array()
   }
 
   /** @param {Frame} frame */
@@ -74,8 +77,12 @@ export class Framer {
   writeHello({ capabilities, ephemeral, echo, isDone }, salt = randomBytes(SALT_BYTES)) {
     const { sealer, signingKeys } = this.packer
     const body = concat(toUint(capabilities, 4), signingKeys.publicKey, ephemeral, echo)
-    const signed = this.signedPart(this.outbound, body)
-    const signature = sodium.crypto_sign_detached(signed, signingKeys.privateKey)
+    if (!isEqual(body, this.written.body)) {
+      const signed = this.signedPart(this.outbound, body)
+      const signature = sodium.crypto_sign_detached(signed, signingKeys.privateKey)
+      Object.assign(this.written, { body, signature })
+    }
+    const { signature } = this.written
     const message = concat(Uint8Array.of(HELLO, ...salt, Number(isDone)), body, signature)
     return { message, packetId: sealer.authenticate(toBytes('hello'), ...this.outbound, message) }
   }
@@ -91,7 +98,10 @@ export class Framer {
     const [publicKey, ephemeral, echo] = [4, 36, 68].map(at => body.slice(at, at + 32))
     const signature = message.subarray(SIGNATURE_AT, HELLO_BYTES)
     const signed = this.signedPart(this.inbound, body)
-    if (!sodium.crypto_sign_verify_detached(signature, signed, publicKey)) return null
+    const proof = message.slice(BODY_AT, HELLO_BYTES)
+    const isKnown = isEqual(proof, this.verified)
+    if (!isKnown && !sodium.crypto_sign_verify_detached(signature, signed, publicKey)) return null
+    this.verified = proof
     const isDone = message[DONE_AT] !== 0
     return { capabilities: readUint(body, 0, 4), publicKey, ephemeral, echo, isDone }
   }

@@ -73,7 +73,8 @@ export class State {
     if (value === null) this.entries.delete(key)
     else this.entries.set(key, value)
     this.unsaved.set(key, value)
-    if (!this.isScheduled) queueMicrotask(() => this.saveNotes())
+    // Listeners run in the next microtask, and must see an event before it is stored as delivered.
+    if (!this.isScheduled) queueMicrotask(() => queueMicrotask(() => this.saveNotes()))
     this.isScheduled = true
   }
 

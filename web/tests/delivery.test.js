@@ -265,3 +265,19 @@ test('stored members replace a dead node', async () => {
 
   await lab.expect(() => peerOf(a, b)?.reliable && b.heard.length, 5000)
 })
+
+test('a crash inside a listener repeats that event and no earlier one', async () => {
+  const lab = new Lab()
+  const [a, before] = await lab.gather({}, { disk: memoryDisk() })
+  const disk = memoryDisk()
+  await a.room.emit('news', 'handled')
+  await lab.pass(1000)
+  before.room.on('news', () => disk.write([...before.disk.read()]) && before.crash())
+  await a.room.emit('news', 'interrupted')
+  await lab.pass(1000)
+
+  const b = await lab.join({ disk })
+
+  await lab.expect(() => b.room.history().length === 2)
+  assert.deepEqual(b.heard, ['interrupted'])
+})
