@@ -7,6 +7,7 @@ from functools import partial
 import pytest
 
 from tests.browser.internet import EVENT, SUBCLUSTER, Internet, is_direct, wait_direct
+from tests.browser.pages import Handler
 from tests.browser.pairings import BROWSERS, gather, join, set_links
 from tests.compat import release
 from tests.interop.reference import reference_command
@@ -137,7 +138,12 @@ def test_other_rooms_and_applications_are_not_listed(internet, pages):
         each.close()
 
 
-@pytest.mark.parametrize("kind", ["reference", "released node", "released python"])
+class ReleaseHandler(Handler):
+    def translate_path(self, path):
+        return super().translate_path(path).replace(f"{self.directory}/released", str(release.WEB))
+
+
+@pytest.mark.parametrize("kind", ["reference", "released page", "released node", "released python"])
 def test_older_peers_are_listed_as_best_effort_and_understood(internet, pages, kind):
     release.require()
     commands = {
@@ -145,16 +151,23 @@ def test_older_peers_are_listed_as_best_effort_and_understood(internet, pages, k
         "released node": [node(), str(release.WEB / "tests/driver.js")],
         "released python": [*release.PYTHON, str(release.ROOT / "tests/peer/driver.py")],
     }
-    program = internet.terminal(commands[kind])
+    if kind in commands:
+        program = internet.terminal(commands[kind])
+    else:
+        internet.web.RequestHandlerClass = ReleaseHandler
+        program = internet.page("chromium", "/released/tests/page.html")
     set_links(internet, PERFECT)  # these peers repair no streams
     old, page = (
         join(internet, program, "old", kind),
         join(internet, pages["chromium"], "page", kind),
     )
     old.listen(SUBCLUSTER, "thread")
+    if kind == "released page":
+        wait_direct([old, page])
 
     for one, other in ((page, old), (old, page)):
         one.wait_join(other)
+        other.wait_join(one)  # a reference peer drops streams until then
         data = os.urandom(3000)
         one.stream(SUBCLUSTER, EVENT, data, to=other)
         other.wait_message(data)

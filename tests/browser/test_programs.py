@@ -1,0 +1,84 @@
+"""Node.js programs with a real node: those of the manual, and a full room."""
+
+import json
+import re
+import signal
+import subprocess
+
+import pytest
+
+from tests.browser.conftest import SUBCLUSTER
+from tests.interop.waiting import DEADLINE_S, eventually
+from tests.node import WEB, web_dir
+from tests.node import node as nodejs
+
+DOCS = WEB.parent / "docs"
+
+
+@pytest.fixture
+def start(node, tmp_path):
+    """Starts the program on a page of the manual, in a project that has the packages."""
+    modules = tmp_path / "node_modules"
+    modules.mkdir()
+    (modules / "srpnode").symlink_to(web_dir())
+    (modules / "yjs").symlink_to(WEB / "node_modules/yjs")
+    peers = json.dumps([entry.wire() for entry in node.entries])
+    processes = []
+
+    def run(page, word):
+        (source,) = re.findall(r"```js\n(.*?)```", (DOCS / page).read_text(), re.DOTALL)
+        (tmp_path / f"{word}.mjs").write_text(source)
+        with (tmp_path / word).open("w") as output:
+            command = [nodejs(), f"{word}.mjs", peers, word]
+            processes.append(subprocess.Popen(command, cwd=tmp_path, stdout=output))
+        return processes[-1], (tmp_path / word).read_text
+
+    yield run
+    for process in processes:
+        process.kill()
+        process.wait()
+
+
+def test_the_note_of_the_manual_arrives(start, node, scripts):
+    process, _ = start("browser.md", "milk")
+    assert process.wait(DEADLINE_S) == 0
+
+    reader = scripts(node, cluster="hello")
+    reader.listen("lobby", "said")
+
+    reader.wait_message(b"milk")
+    reader.close()
+
+
+def test_the_list_of_the_manual_outlasts_its_authors(start):
+    authors = [start("yjs.md", item) for item in ("apples", "bread")]
+    eventually(lambda: all("apples, bread" in printed() for _, printed in authors), "both items")
+    for process, _ in authors:
+        process.send_signal(signal.SIGINT)
+        assert process.wait(DEADLINE_S) == 0
+
+    _, printed = start("yjs.md", "cheese")
+
+    eventually(lambda: "apples, bread, cheese" in printed(), "the retained items")
+
+
+def test_the_reference_names_every_export():
+    program = "console.log(...Object.keys(await import('srpnode')))"
+    command = [nodejs(), "--input-type=module", "-e", program]
+    names = subprocess.check_output(command, cwd=web_dir(), text=True).split()
+    text = (DOCS / "javascript-api.md").read_text() + (DOCS / "browser.md").read_text()
+    assert [name for name in names if name not in text] == []
+
+
+def test_in_a_room_of_30_everyone_lists_everyone(node, scripts):
+    """They share one process, so they arrive in turn."""
+    members = []
+    for _ in range(30):
+        members.append(scripts(node, cluster="thirty"))
+        members[-1].join(SUBCLUSTER)
+        eventually(lambda: len(members[-1].met()) == len(members) - 1, f"member {len(members)}")
+
+    eventually(lambda: all(len(each.info()["peers"]) == 29 for each in members), "full lists")
+
+    for member in members:
+        member.close()
