@@ -255,6 +255,8 @@ ifeq ($(ARGS),)
 	python -m bench.transfers
 	python -m bench.pages stream
 	python -m bench.pages yjs
+	python -m bench.pages messages
+	python -m bench.pages megabyte
 endif
 
 # The pictures of the manual, from real runs. ARGS=--measure repeats the long measurements, too.
