@@ -80,9 +80,12 @@ def test_old_and_new_peers_exchange_events(kinds, through, request):
         member.close()
 
 
-def test_an_old_and_a_new_node_federate(kinds, old_node, net):
-    settings = Settings(peers=tuple(old_node.entries))
-    with closing(SrpNode((net.host(), net.host()), net.pinger, settings)) as new_node:
+def test_an_old_and_a_new_node_federate(kinds, net):
+    with ExitStack() as stack:
+        old_node = stack.enter_context(closing(ReleasedNode(net, 2)))
+        settings = Settings(peers=tuple(old_node.entries))
+        new_node = SrpNode((net.host(), net.host()), net.pinger, settings)
+        stack.callback(new_node.close)
         old_node.set_peers(new_node.entries)
         members = [kinds["old python"](new_node), kinds["new python"](old_node)]
         for member in members:
