@@ -127,7 +127,8 @@ def _gateway(web: Figures) -> Iterator[RenderableType]:
         f"{way} {amount(counters[name])} datagrams, {amount(counters[name + '_bytes'], 'B')}"
         for way, name in (("in", "from_pages"), ("out", "to_pages"))
     )
-    yield Text.assemble((f"\nbrowsers  UDP port {web['entry']['port']}", "bold"))
+    tcp = f", TCP port {port}" if (port := web["entry"].get("tcpPort")) else ""
+    yield Text.assemble((f"\nbrowsers  UDP port {web['entry']['port']}{tcp}", "bold"))
     yield fields(
         {
             "connected": str(web["sessions"]),

@@ -15,6 +15,7 @@ from srpnode.peer.tunnel import Target, Tunnel
 HEAD_START_S = 1.0  # of UDP
 CHECK_S = 0.25
 SETTLE_S = 3.0  # for the core to reach its nodes after a switch
+GRACE_S = 0.05
 PING_S = 1.0
 RETRY_S, RETRY_MAX_S = 1.0, 30.0  # between attempts at the other transport
 
@@ -46,7 +47,8 @@ class Fallback:
             await asyncio.sleep(HEAD_START_S)
             opened = await self._open_when_needed()
             with opened.socket, contextlib.suppress(OSError):
-                await self._use(core, opened)
+                if not await self._has_udp_returned(opened) and self._is_needed():
+                    await self._use(core, opened)
 
     def _is_needed(self) -> bool:
         return all(0 < node.max_datagram < probe.SIZES[0] for node in self._bootstrap.answering)
@@ -65,9 +67,15 @@ class Fallback:
                 wait_s = min(2 * wait_s, RETRY_MAX_S)
                 continue
             self.problem = ""
-            if self._is_needed():
-                return opened
-            opened.socket.close()
+            return opened
+
+    async def _has_udp_returned(self, opened: Tunnel) -> bool:
+        """After an outage, a TCP attempt may get through before the core's next ping."""
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(GRACE_S + 2 * opened.pongs[0].took_ms / 1000):
+                await self._wait_for_udp()
+                return True
+        return False
 
     async def _use(self, core: Core, opened: Tunnel) -> None:
         """Returns when UDP works, the connection closes, or its nodes fall silent."""

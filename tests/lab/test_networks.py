@@ -1,6 +1,7 @@
 """Clients connect from networks that block UDP, have a small MTU, or lack IPv4."""
 
 import json
+import os
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
@@ -89,3 +90,22 @@ def test_the_network_report_tells_the_kinds_apart():
     rows = reports[NetworkKind.DUAL_STACK]["nodes"]
     assert len(rows) == 6
     assert all(row["latencyMs"] >= max(40, abs(row["clockSkewMs"])) for row in rows)
+
+
+def test_a_byte_stream_runs_through_a_tunnel(tmp_path):
+    data = os.urandom(1_000_000)
+    (tmp_path / "file").write_bytes(data)
+    (tmp_path / "into").mkdir()
+    with AnyNetwork() as internet:
+        here, there = (
+            internet.networks.site(kind, kind, internet.link).hosts[0].namespace
+            for kind in (NetworkKind.UDP_BLOCKED, NatKind.SYMMETRIC)
+        )
+        send = [executable(), "send", "file", f"--via={internet.server.address}"]
+        with subprocess.Popen(here.enter(send), cwd=tmp_path, stdout=subprocess.PIPE) as sender:
+            try:
+                receive = [executable(), "receive", sender.stdout.readline().strip()]
+                subprocess.run(there.enter(receive), cwd=tmp_path / "into", check=True)
+            finally:
+                sender.kill()
+    assert (tmp_path / "into" / "file").read_bytes() == data

@@ -167,7 +167,7 @@ def test_nat_shows_type_and_reflectors(via: list[str], node: Introducer) -> None
     text = run("nat", *via).stdout.decode()
     for part in (
         "31, static",
-        "everybody can reach us",
+        "any peer can reach us",
         *(entry.endpoint for entry in node.entries),
     ):
         assert part in text

@@ -12,6 +12,7 @@ import { UdpLink } from './udp.js'
 const TCP_PORTS = [3515, 443] // where a server with default ports may have its gateway
 const DIAL_MS = 5000
 const STAGGER_MS = 250 // between attempts at several ports and hosts (RFC 8305)
+const GRACE_MS = 50 // for UDP, once a tunnel works
 const SILENT_MS = 5000 // of the nodes behind a tunnel, before it is given up
 const RETRY_MS = 1000 // between attempts at the other transport
 const RETRY_MAX_MS = 30_000
@@ -131,10 +132,14 @@ export class FallbackLink extends UdpLink {
     const tunnel = new Tunnel(target, address, this.localAddress)
     const probe = new Probe()
     dials.add(tunnel)
-    tunnel.greeted = () => tunnel.nodes.forEach(node => tunnel.send(node, probe.datagram))
+    tunnel.greeted = () => {
+      this.tryUdp() // after an outage, TCP may get through before the core's next ping
+      for (const node of tunnel.nodes) tunnel.send(node, probe.datagram)
+    }
+    const win = () => this.dials === dials && tunnel.socket.writable && this.switchTo(tunnel)
     tunnel.receive = (from, datagram) => {
       if (tunnel === this.tunnel) this.receive(from, datagram)
-      else if (probe.isAnsweredBy(datagram)) this.switchTo(tunnel)
+      else if (probe.isAnsweredBy(datagram)) this.clock.after(GRACE_MS, win)
     }
     this.clock.after(DIAL_MS, () => tunnel === this.tunnel || tunnel.close())
     await new Promise(resolve => (tunnel.closed = () => resolve(null)))
@@ -155,7 +160,9 @@ export class FallbackLink extends UdpLink {
 
   /** @param {Uint8Array} datagram */
   probed(datagram) {
-    if (this.tunnel && this.probe.isAnsweredBy(datagram)) this.switchTo(null)
+    if (!this.probe.isAnsweredBy(datagram)) return
+    if (this.tunnel) this.switchTo(null)
+    else this.reset()
   }
 
   /** @param {Tunnel | null} tunnel */
