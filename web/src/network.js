@@ -50,8 +50,8 @@ const closing = new Set() // networks that still hold their port and their state
  *   prints them; in Node.js also HOST or HOST:PORT
  * @property {boolean} [tcpFallback]  use a gateway over TCP while UDP is blocked. true by default
  * @property {boolean} [metered]  carry no packets of other applications
- * @property {boolean} [localAddresses]  Node.js: whether peers behind our router learn our private
- *   address, to connect directly. true by default
+ * @property {boolean} [localAddresses]  Node.js: whether members learn our LAN and IPv6
+ *   addresses, to connect directly. true by default
  * @property {import('./seal.js').KeyPair} [signingKeys]  sign this peer's events
  * @property {string} [peerId]  64 hex digits; a new one by default
  * @property {string} [state]  keeps identity, outbox and delivered IDs across restarts: a folder in
@@ -163,6 +163,11 @@ export class Network extends Emitter {
       })
     }
     return this.info
+  }
+
+  /** Whether a bootstrap node answers. #offline and #ready report changes. */
+  get online() {
+    return this.isReady && !this.problem
   }
 
   /** What the network sees of us. */

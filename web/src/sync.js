@@ -11,6 +11,8 @@ import { decodeSummary, encodeSummary, summarize } from './summary.js'
 
 const OFFER_MS = 6000 // between two offers to a peer …
 const OFFER_MAX_MS = 384_000 // … ever longer, up to that
+const TURN_MS = 1000 // between offers to two non-members: both would send the same packets
+const WAITING_TURNS = 4
 const STEP_MS = 10
 const STEP_PACKETS = 4 // reference peers handle 700 a second
 const JOBS_MAX = 64
@@ -33,6 +35,7 @@ export class Sync {
     /** @type {Known | undefined} */
     this.giver = undefined
     this.giverUntilMs = 0
+    this.nextTurnMs = 0
     this.given = new Bucket(GIVEN_PER_MINUTE / 60, GIVEN_PER_MINUTE / 2)
   }
 
@@ -60,10 +63,24 @@ export class Sync {
   offer(peer, hash) {
     const now = this.core.clock.now()
     if (hash === this.core.cache.summarize('', now).hash) peer.syncPauseMs = 0
-    else if (now >= peer.nextSyncMs && this.sendSummary(peer, '')) {
+    else if (now >= peer.nextSyncMs && this.offerInTurn(peer)) {
       peer.syncPauseMs = Math.min(Math.max(2 * peer.syncPauseMs, OFFER_MS), OFFER_MAX_MS)
       peer.nextSyncMs = now + peer.syncPauseMs
     }
+  }
+
+  /**
+   * @param {Known} peer
+   * @returns {boolean} false: the offer is left to a later heartbeat
+   */
+  offerInTurn(peer) {
+    const { clock } = this.core
+    if (peer.subclusters.size) return this.sendSummary(peer, '')
+    const waitMs = Math.max(0, this.nextTurnMs - clock.now())
+    if (waitMs > WAITING_TURNS * TURN_MS && !peer.isIndexed) return false
+    this.nextTurnMs = clock.now() + waitMs + TURN_MS
+    clock.after(waitMs, () => this.sendSummary(peer, ''))
+    return true
   }
 
   /**

@@ -161,14 +161,14 @@ export class UdpLink {
 
   /** Our private IPv4 endpoints and one public IPv6 endpoint. */
   candidates() {
-    if (scopeOf(this.address) === 'loopback') return []
+    if (!this.offersLocal || scopeOf(this.address) === 'loopback') return []
     const isBound = address => this.bound.some(each => each === address || ANY.includes(each))
     const own = this.interfaces.filter(
       ({ address }) => isBound(address) && this.socketsFor(address).main
     )
     const local = own.filter(({ address, scope }) => !isIpv6(address) && scope === 'private')
     const ipv6 = own.filter(({ address, scope }) => isIpv6(address) && scope === 'public')
-    return [...local.slice(0, this.offersLocal ? LOCAL_MAX : 0), ...ipv6.slice(0, 1)].map(
+    return [...local.slice(0, LOCAL_MAX), ...ipv6.slice(0, 1)].map(
       ({ address }) => ({ address, port: this.socketsFor(address).main.address().port })
     )
   }

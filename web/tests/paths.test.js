@@ -150,6 +150,7 @@ for (const [path, home] of Object.entries(NATS)) {
     const { internet, a, b } = await meet(home)
     internet.isDropped = (...ends) => ends.includes(a)
     await internet.pass(100_000)
+    assert.deepEqual([a.net.online, b.net.online], [false, true])
     internet.mend()
     within(await internet.until(() => arePaths(a, b, path)), 3000)
     assert.deepEqual(a.events, ['#ready', '#join', '#offline', '#leave', '#ready', '#join'])
