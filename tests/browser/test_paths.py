@@ -12,7 +12,7 @@ from tests.browser.recovery import disrupt_in_turn, start, wait_path
 from tests.interop.reference import Client, ReferenceProcess
 from tests.interop.waiting import eventually
 from tests.lab.conftest import laboratory
-from tests.lab.nat import NatKind
+from tests.lab.nat import NatKind, NatOptions, rules
 
 __all__ = ["laboratory"]
 
@@ -124,3 +124,31 @@ def test_an_entry_may_be_a_name(internet, tmp_path, monkeypatch):
     member = start(internet, "nodejs", home, entries)
 
     assert member.info()["natType"]
+
+
+def test_peers_inside_and_outside_meet_at_a_node_behind_forwarded_ports(internet):
+    home = internet.world.site("home", NatKind.PORT_RESTRICTED, hosts=2)
+    machine, laptop = home.hosts
+    forward = f'add rule ip nat pre iifname "wan" udp dport 3511-3512 dnat to {machine.address}\n'
+    home.edge.nft(rules(home.kind, home.address, NatOptions()) + forward)
+    with closing(Server(machine.namespace, home.address)) as server:
+        inside = start(internet, "nodejs", laptop.namespace, [PageEntry(address=machine.address)])
+        outside = start(internet, "nodejs", internet.home("friend").namespace, server.entries)
+        inside.wait_join(outside)
+        outside.wait_join(inside)
+
+        assert_talking([inside, outside])
+
+
+def test_an_event_above_the_mtu_is_refused_where_there_is_no_tcp(internet):
+    host = internet.home("home").namespace
+    host.ip("link set lan mtu 1280")
+    internet.homes["home"].edge.run(
+        "nft",
+        "table ip mtu { chain c { type filter hook prerouting priority -450; "
+        "ip frag-off & 0x3fff != 0 drop; }; }",
+    )
+    member = start(internet, "nodejs", host, more={"tcpFallback": False})
+
+    with pytest.raises(Exception, match=r"PathMtuError.* above 1252"):
+        eventually(lambda: not member.emit(SUBCLUSTER, EVENT, bytes(800)), "a refusal")

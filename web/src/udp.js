@@ -168,9 +168,10 @@ export class UdpLink {
     )
     const local = own.filter(({ address, scope }) => !isIpv6(address) && scope === 'private')
     const ipv6 = own.filter(({ address, scope }) => isIpv6(address) && scope === 'public')
-    return [...local.slice(0, LOCAL_MAX), ...ipv6.slice(0, 1)].map(
-      ({ address }) => ({ address, port: this.socketsFor(address).main.address().port })
-    )
+    return [...local.slice(0, LOCAL_MAX), ...ipv6.slice(0, 1)].map(({ address }) => ({
+      address,
+      port: this.socketsFor(address).main.address().port
+    }))
   }
 
   /**
