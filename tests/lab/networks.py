@@ -54,6 +54,8 @@ class Networks(contextlib.ExitStack):
         super().__init__()
         self._world = world
         self._folder = Path(self.enter_context(tempfile.TemporaryDirectory()))
+        # A bridge otherwise adopts the address of a new port, and neighbour caches go stale.
+        world.internet.ip("link set internet address 02:00:00:00:00:01")
         world.internet.sysctl({"ipv6/conf/all/forwarding": 1})
         world.internet.ip(f"addr add {INTERNET6}1/64 dev internet nodad")
         world.introducers.ip(
