@@ -182,6 +182,7 @@ export class Core {
     const sender = this.peers.at(from)
     packet.source = from
     packet.sender = sender && this.isValidated(sender) ? sender : undefined
+    packet.sender ??= this.paths.findSponsor(packet)
     packet.size = datagram.length // with padding
     packet.replyBytes = REPLY_FACTOR * datagram.length
     const isDirectJoin = packet.type === JOIN && packet.hops <= 1

@@ -147,6 +147,18 @@ export class Paths {
     return true
   }
 
+  /**
+   * The introducer that vouches for a session frame from an unvalidated port. A peer that takes its
+   * symmetric NAT for an easy one sends from a port that may not have its peer ID, and our pongs
+   * make that path look fine. Sessions authenticate each frame, and responses take the route.
+   * @param {Received} packet
+   */
+  findSponsor(packet) {
+    if (!isSessionFrame(packet) || toHex(packet.usr3) !== this.core.id) return undefined
+    const route = this.routes.get(toHex(packet.usr4))
+    return route?.introducedAt?.address === packet.source.address ? route.introducer : undefined
+  }
+
   // --- routes ---
 
   /**

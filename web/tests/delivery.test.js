@@ -281,3 +281,17 @@ test('a crash inside a listener repeats that event and no earlier one', async ()
   await lab.expect(() => b.room.history().length === 2)
   assert.deepEqual(b.heard, ['interrupted'])
 })
+
+test('a member that takes its symmetric NAT for an easy one is listed and heard', async () => {
+  const lab = new Lab()
+  const a = await lab.join({ router: null, address: lab.allocate() })
+  const b = await lab.join({ router: lab.router(true) }, { peers: lab.node.entries[0] })
+  await lab.pass(5000)
+
+  for (const { room } of [a, b]) await room.stream('news', 'hello')
+  await lab.pass(100_000)
+
+  for (const { heard, events } of [a, b]) {
+    assert.deepEqual([heard, events], [['hello'], ['#ready', '#join']])
+  }
+})
