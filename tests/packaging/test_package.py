@@ -447,6 +447,28 @@ def gateway(machine: Machine) -> dict[str, object]:
     return told
 
 
+def check_port_443_and_blocks(machine):
+    script = """import socket
+with socket.create_connection(("127.0.0.1", 443), 30, ("127.9.0.1", 0)) as tunnel:
+    tunnel.sendall(bytes([0, 7]) + bytes(6) + b"+")
+    print(tunnel.recv(2000))"""
+
+    def is_greeted():
+        return "label" in machine.run("python3", "-c", script, check=False).stdout
+
+    drop_in = f"{CONF}.d/443.toml"
+    machine.run("sh", "-c", f"printf '[web]\\ntcp_port = 443\\n' > {drop_in}")
+    for _ in range(2):  # the first run must release the port
+        machine.run("systemctl", "restart", "srpnode-web")
+        assert gateway(machine)["tcpPort"] == 443
+        eventually(is_greeted, "a tunnel at port 443")
+    machine.run("srpnode", "block", "127.9.0.0/16")
+    eventually(lambda: not is_greeted(), "that the block reaches the gateway")
+    machine.run("srpnode", "unblock", "127.9.0.0/16")
+    eventually(is_greeted, "that the block ends at the gateway")
+    machine.run("rm", drop_in)
+
+
 @pytest.mark.usefixtures("repository")
 def test_a_gateway_for_browsers_comes_and_goes_with_its_package(machine: Machine) -> None:
     assert "apt install srpnode-web" in machine.run("srpnode", "web", check=False).stderr
@@ -461,6 +483,7 @@ def test_a_gateway_for_browsers_comes_and_goes_with_its_package(machine: Machine
     machine.run("systemctl", "stop", "srpnode-web")
     is_down = "the browser gateway is not running"
     eventually(lambda: is_down in machine.run("srpnode", "status").stdout, is_down, nap_s=1)
+    check_port_443_and_blocks(machine)
     apt(machine, "purge", "srpnode-web")
     assert is_down not in machine.run("srpnode", "status").stdout
     assert machine.run("test", "-e", "/var/lib/srpnode-web", check=False).returncode == 1
