@@ -164,7 +164,8 @@ def test_apt_installs_a_healthy_node(machine: Machine, repository: Path) -> None
     assert told == {entry["peerId"] for entry in info}
     assert [(entry["port"], entry["probePort"]) for entry in info] == [(3511, 3513), (3512, 3514)]
     assert "peers" in show(machine, "StatusText")
-    assert int(show(machine, "FDStore") or show(machine, "NFileDescriptorStore")) == 4
+    # Two identities, each with two ports over IPv4 and IPv6.
+    assert int(show(machine, "FDStore") or show(machine, "NFileDescriptorStore")) == 8
 
 
 def test_the_autopkgtest_passes(machine: Machine) -> None:
