@@ -196,11 +196,13 @@ bool web_dtls_start(const char *pem, uint32_t size, uint8_t fingerprint[32], uin
 
 static X509 *make_certificate(EVP_PKEY *key)
 {
+    uint64_t serial; /* Firefox refuses two certificates with one issuer and serial number */
+    if (RAND_bytes((unsigned char *)&serial, sizeof serial) != 1) return NULL;
     X509 *certificate = X509_new();
     if (certificate == NULL) return NULL;
     X509_NAME *name = X509_get_subject_name(certificate);
     X509_set_version(certificate, X509_VERSION_3);
-    ASN1_INTEGER_set(X509_get_serialNumber(certificate), 1);
+    ASN1_INTEGER_set_uint64(X509_get_serialNumber(certificate), serial | 1);
     X509_gmtime_adj(X509_getm_notBefore(certificate), -86400);
     X509_time_adj_ex(X509_getm_notAfter(certificate), CERTIFICATE_DAYS, 0, NULL);
     X509_NAME_add_entry_by_txt(name, "CN", MBSTRING_ASC, (const unsigned char *)"srpnode", -1, -1,

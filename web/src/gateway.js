@@ -182,6 +182,12 @@ export class GatewayLink {
     } else if (this.race === race && this.isLeavingTcp) {
       if (this.connection) this.endRace()
       else this.startRace()
+    } else if (this.race === race && this.connection && error instanceof FingerprintError) {
+      // Certificates of earlier releases share one issuer and serial number, and Firefox refuses
+      // the second while a connection holds the first.
+      this.connection.close()
+      this.connection = this.channel = null
+      this.startRace()
     } else if (this.race === race) {
       this.failed(error)
       this.clock.after(waitMs * (0.5 + Math.random()), () =>

@@ -18,3 +18,38 @@ test('a page reports an exception of the browser and dials again', async t => {
   assert.equal(net.direct.open('2'.repeat(64), { address: '127.0.0.1', port: 9000 }), null)
   assert.equal(net.counters.dial_failed, 1)
 })
+
+test('a page changes between gateways whose certificates exclude each other', async t => {
+  let accepted // as in Firefox, only one connection at a time passes the certificate check
+  let alive = '127.0.0.1'
+  globalThis.RTCPeerConnection = class {
+    channel = {}
+    createDataChannel = () => this.channel
+    setLocalDescription() {}
+    setRemoteDescription({ sdp }) {
+      if (!sdp.includes(alive)) return
+      this.iceConnectionState = 'connected'
+      this.oniceconnectionstatechange()
+      if (accepted) {
+        this.sctp = { transport: { state: 'failed' } }
+        return this.channel.onclose()
+      }
+      accepted = this
+      const greeting = { address: alive, port: 20_000, natType: 15, time: Date.now() }
+      this.channel.onmessage({ data: Buffer.from('\0'.repeat(6) + JSON.stringify(greeting)) })
+    }
+    close() {
+      if (accepted === this) accepted = undefined
+    }
+  }
+  const both = [...peers, { ...peers[0], address: '127.0.0.2', peerId: '2'.repeat(64) }]
+  const net = await network({ clusterId: await Encryption.createClusterId(), peers: both })
+  t.after(() => net.close())
+
+  for (alive of ['127.0.0.1', '127.0.0.2']) {
+    while (net.info.address !== alive && !net.problem)
+      await new Promise(done => setTimeout(done, 50))
+  }
+
+  assert.deepEqual([net.info.address, net.problem], ['127.0.0.2', null])
+})
