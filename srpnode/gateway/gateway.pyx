@@ -44,6 +44,7 @@ cdef extern from "relay.h" nogil:
         uint32_t inside
         uint16_t port
         uint16_t probe_port
+        uint16_t advertised_port
         bint is_local
     void web_relay_set_nodes(const web_node *nodes, uint32_t count)
 
@@ -112,6 +113,7 @@ def set_nodes(nodes):
         known[count].inside = int.from_bytes(socket.inet_aton(node.inside), "big")
         known[count].port = node.port
         known[count].probe_port = node.probe_port
+        known[count].advertised_port = node.advertised_port
         known[count].is_local = node.is_local
         count += 1
     web_relay_set_nodes(known, count)

@@ -7,7 +7,7 @@ import selectors
 import socket
 from typing import NamedTuple
 
-from srpnode.config.schema import Config, Listen
+from srpnode.config.schema import Config, Listen, advertised_port
 from srpnode.core import codec
 from srpnode.gateway import gateway
 
@@ -21,6 +21,7 @@ class Identity(NamedTuple):
     inside: str  # where the gateway reaches it
     port: int
     probe_port: int
+    advertised_port: int
     is_local: bool  # the advertised address belongs to this machine
 
 
@@ -58,7 +59,12 @@ class Nodes:
             address = str(codec.read_message(data)["address"])
             listen = self._listen[port]
             self._told[port] = Identity(
-                address, _inside(listen), port, listen.probe_port, _is_local(address)
+                address,
+                _inside(listen),
+                port,
+                listen.probe_port,
+                advertised_port(listen),
+                _is_local(address),
             )
             gateway.set_nodes([self._told[each] for each in self._listen if each in self._told])
 

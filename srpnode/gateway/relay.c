@@ -112,7 +112,7 @@ static void greet(web_session *session)
                         label, now.tv_sec * 1000ll + now.tv_nsec / 1000000);
     for (uint32_t i = 0; i < relay.node_count; i++)
         size += snprintf(text + size, sizeof text - (size_t)size, "%s[\"%s\",%u]", i ? "," : "",
-                         text_of(relay.nodes[i].address), relay.nodes[i].port);
+                         text_of(relay.nodes[i].address), relay.nodes[i].advertised_port);
     size += snprintf(text + size, sizeof text - (size_t)size, "],\"tcp\":%s}",
                      session->link.path.connection != 0 ? "true" : "false");
     send_to_page(session, (place){0, 0}, text, (uint32_t)size);
@@ -407,7 +407,8 @@ void web_relay_from_port(uint16_t port)
                 from.port == node->port)
                 session->endpoint.cookies[node - relay.nodes] = srp_get32(data + SRP_CLOCK_OFFSET);
             learn_contact(session, data, (uint32_t)size);
-            send_to_page(session, (place){node->address, from.port}, data, (uint32_t)size);
+            const uint16_t shown = from.port == node->port ? node->advertised_port : from.port;
+            send_to_page(session, (place){node->address, shown}, data, (uint32_t)size);
         }
     }
 }
@@ -415,7 +416,8 @@ void web_relay_from_port(uint16_t port)
 static const web_node *find_node(place at)
 {
     for (const web_node *n = relay.nodes; n < relay.nodes + relay.node_count; n++)
-        if (at.address == n->address && (at.port == n->port || at.port == n->probe_port)) return n;
+        if (at.address == n->address && (at.port == n->advertised_port || at.port == n->probe_port))
+            return n;
     return NULL;
 }
 
@@ -464,7 +466,8 @@ void web_relay_from_page(web_session *session, const uint8_t *message, uint32_t 
     }
     const web_node *node = find_node(to);
     if (node != NULL) {
-        send_from(session, session->endpoint.inside, (place){node->inside, to.port}, data, size);
+        const uint16_t bound = to.port == node->advertised_port ? node->port : to.port;
+        send_from(session, session->endpoint.inside, (place){node->inside, bound}, data, size);
         return;
     }
     if (!allow_send(session, to) || !web_session_allow_bytes(session, size)) return;

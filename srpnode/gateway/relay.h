@@ -15,7 +15,8 @@ typedef struct web_node {
     uint32_t address; /* that others are told */
     uint32_t inside;  /* where the gateway reaches it */
     uint16_t port, probe_port;
-    bool is_local; /* `address` belongs to this machine */
+    uint16_t advertised_port; /* clients use it in place of `port` */
+    bool is_local;            /* `address` belongs to this machine */
 } web_node;
 
 typedef struct web_relay_settings {

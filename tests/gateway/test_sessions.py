@@ -2,6 +2,7 @@
 
 import pytest
 
+from tests.core.world import Peer
 from tests.daemon.command import srpnode
 from tests.gateway.browser import GATEWAY, SACK
 from tests.gateway.server import Outside, Page
@@ -73,3 +74,16 @@ def test_the_node_forgets_a_peer_when_its_session_ends(gateway):
         page.dtls.shutdown()
         page.flush()
     eventually(lambda: not sessions(), "that the node forgets the page", 20)
+
+
+def test_clients_reach_a_node_at_its_advertised_port(gateway):
+    gateway.end()
+    gateway.node.end()
+    gateway.file.write_text(gateway.file.read_text().replace('"auto"', '"127.0.0.77:4511"', 1))
+    gateway.node.start()
+    gateway.start()
+    node = ("127.0.0.77", 4511)
+    with Page(gateway.at) as page:
+        assert tuple(page.dial()["nodes"][0]) == node
+        page.send(node, Peer("0.0.0.0").ping(isReflection=True))
+        assert page.receive()[0] == node
