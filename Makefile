@@ -245,8 +245,9 @@ memcheck: build test-tools
 	python -m tests.hostile.memcheck
 
 # Peers behind real NATs of the kernel, all pairs of kinds: docs/nat-lab.md.
-lab: build test-tools
+lab: build test-tools web
 	python -m tests.lab $(ARGS)
+	$(if $(ARGS),,python -m tests.browser.recovery)
 
 # coturn and valgrind take part where they are installed. With ARGS, only the node is measured.
 bench: build test-tools

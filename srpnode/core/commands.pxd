@@ -5,8 +5,8 @@ The driver runs them between two batches.
 from libc.stdint cimport int32_t, uint8_t, uint16_t, uint32_t, uint64_t
 
 from srpnode.core cimport admission, applications, bootstrap, cache_records, custody, events, ipv6
-from srpnode.core cimport lan, membership, output, paths, presence, publish, query, srp, state
-from srpnode.core cimport stream, subscriptions, validation
+from srpnode.core cimport lan, membership, output, paths, presence, publish, query, reflection, srp
+from srpnode.core cimport state, stream, subscriptions, validation
 from srpnode.core.applications cimport Setting, Usage
 from srpnode.core cimport reflection
 from srpnode.core.state cimport Interfaces, Limits, Packet, Rules, State
@@ -15,7 +15,7 @@ from srpnode.core.state cimport Interfaces, Limits, Packet, Rules, State
 cdef enum:
     PEERS = 100                 # PeersQuestion: reads a part of the peer table; 1: more follows
     LIMITS = 101                # Limits
-    ADDRESS = 102               # uint32_t: the advertised address
+    ADDRESS = 102               # uint32_t: the advertised address; or Endpoint, with the port
     RULES = 103                 # Rules
     EVENTS = 104                # room for events; number of bytes written
     GAUGES = 105                # Gauges
@@ -164,6 +164,9 @@ cdef inline int32_t execute(State *s, uint32_t kind, void *data, uint32_t size) 
         s.limits = (<Limits *>data)[0]
     elif kind == ADDRESS and size == sizeof(uint32_t):
         s.me.address = (<uint32_t *>data)[0]
+    elif kind == ADDRESS and size == sizeof(srp.Endpoint):
+        s.me.address = (<srp.Endpoint *>data).addr
+        s.me.port = (<srp.Endpoint *>data).port
     elif kind == RULES and size == sizeof(Rules):
         s.rules = (<Rules *>data)[0]
     elif kind == EVENTS:
