@@ -17,6 +17,7 @@ from srpnode.peer.packing import MESSAGE_BYTES_MAX
 
 RECORD = struct.Struct(">I32sQ")  # payload size, event ID, time in ms
 SEGMENT_BYTES = 930  # the datagram then fits one SCTP packet of a data channel
+SEGMENT_MIN_BYTES = 352  # the datagram then fits an MTU of 576
 SPAN = 512  # segments that a receiver buffers
 WINDOW_MIN, WINDOW_INITIAL, WINDOW_MAX = 4, 32, 256  # segments in flight
 REORDERING = 3  # packets that may overtake a segment before it counts as lost
@@ -26,6 +27,7 @@ INITIAL_RTT_S = 0.1
 JITTER_S = 0.025
 PROBE_MAX_S = 2.0
 SILENCE_S = 45.0
+TOO_LARGE_S = 10.0  # for the core to find a path with a larger MTU
 
 
 class Record(NamedTuple):
@@ -94,6 +96,8 @@ class Sender:
     def __init__(self) -> None:
         self.written = 0  # bytes of the stream
         self.acknowledged = 0
+        self.segment_bytes = SEGMENT_BYTES
+        self._too_large_s = math.inf  # the first refused frame since the last progress
         self._records: deque[tuple[int, Record]] = deque()  # each with the offset of its end
         self._unsent = bytearray()
         self._segments: dict[int, bytes] = {}
@@ -118,6 +122,13 @@ class Sender:
 
     def has_timed_out(self, now_s: float) -> bool:
         return bool(self._segments) and now_s - self._heard_s > SILENCE_S
+
+    def note_too_large(self, now_s: float) -> bool:
+        """No path carries a frame. Returns whether the stream is stuck: segments are cut once."""
+        self.segment_bytes = SEGMENT_MIN_BYTES
+        if len(self._segments.get(self._oldest, b"")) > SEGMENT_MIN_BYTES:
+            self._too_large_s = min(self._too_large_s, now_s)
+        return now_s - self._too_large_s > TOO_LARGE_S
 
     def unacknowledged(self) -> list[Record]:
         return [record for _, record in self._records]
@@ -148,8 +159,8 @@ class Sender:
         if not self._segments:
             self._heard_s = now_s
         segment = self._oldest + len(self._segments)
-        self._segments[segment] = bytes(self._unsent[:SEGMENT_BYTES])
-        del self._unsent[:SEGMENT_BYTES]
+        self._segments[segment] = bytes(self._unsent[: self.segment_bytes])
+        del self._unsent[: self.segment_bytes]
         return segment
 
     def acknowledge(self, largest: int, first: int, bitmap: int, now_s: float) -> None:
@@ -179,6 +190,7 @@ class Sender:
         while self._segments and self._oldest < first:
             self.acknowledged += len(self._segments.pop(self._oldest))
             self._oldest += 1
+            self._too_large_s = math.inf
             self._probes = 0
         while self._records and self._records[0][0] <= self.acknowledged:
             self._records.popleft()

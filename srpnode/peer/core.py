@@ -139,10 +139,12 @@ class Core:
     def query(self, datagram: bytes) -> None:
         self._command(node.QUERY, datagram)
 
-    def offer(self, datagram: bytes) -> None:
-        """Sends a session frame if the core can. The session repeats what does not arrive."""
-        with contextlib.suppress(NetworkError):
-            self._ask(node.STREAM, datagram)
+    def offer(self, datagram: bytes) -> int:
+        """Sends a session frame, or returns -errno. The session repeats what does not arrive."""
+        try:
+            return self._ask(node.STREAM, datagram)[0]
+        except NetworkError:
+            return -errno.EAGAIN
 
     def hand_over(self, datagram: bytes) -> None:
         """Publishes a packet and asks for a receipt. The outbox repeats it until one comes."""

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+import errno
 import math
 import os
 import time
 from collections import deque
 from typing import TYPE_CHECKING
 
+from srpnode.core import codec
 from srpnode.peer.errors import Undelivered
 from srpnode.peer.events import Message
 from srpnode.peer.handshake import Handshake, Identity
@@ -109,7 +111,8 @@ class Courier:
 
     def _transmit(self) -> None:
         for datagram in self.roster.transmit(time.monotonic()):
-            self._network._core.offer(datagram)
+            if self._network._core.offer(datagram) == -errno.EMSGSIZE:
+                self.roster.note_too_large(codec.decode(datagram)["usr3"], time.monotonic())
 
     def _deliver(self) -> bool:
         """Returns whether there may be more."""

@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from srpnode.peer.network import Network
 
 EVENTS_MAX = 1024  # waiting events of one iterator
+RESERVE = 16_384  # more of them, rather than dropping a message that was acknowledged
 ABANDONED_S = 10.0  # a full iterator that is not read for so long stops slowing senders down
 
 Callback = Callable[[Any], Awaitable[Any] | object]
@@ -110,8 +111,8 @@ class Emitter:
     def events(self, event: str) -> Events:
         """Iterates over the events of that name, from this call on, until the peer is closed.
 
-        At most 1024 events wait. Then senders of reliable messages are slowed down; any other event
-        replaces the oldest one, which is counted in Network.dropped.
+        When 1024 events wait, senders of reliable messages are slowed down. Other events are then
+        dropped, oldest first, and counted in Network.dropped.
         """
         self._listen_to(event)
         waiting = Events(self._closed)
@@ -204,7 +205,9 @@ class Events:
         """Adds a value. Returns how many were dropped for it."""
         if not self._values:
             self._active_s = time.monotonic()
-        full = len(self._values) >= EVENTS_MAX
+        oldest = self._values[0] if self._is_behind() else None
+        is_acknowledged = isinstance(oldest, Message) and oldest.peer_id and oldest.author
+        full = len(self._values) >= EVENTS_MAX + (RESERVE if is_acknowledged else 0)
         if full:
             self._values.popleft()
         self._values.append(value)

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import logging
 from collections import deque
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import replace
 
 from srpnode.peer.errors import DeliveryError, Undelivered
@@ -23,6 +25,7 @@ class Failures:
         self._kept: deque[tuple[Undelivered, list[Emitter]]] = deque()
         self._bytes = 0
         self._has_warned = False
+        self._flushes: dict[object, tuple[Emitter, list[Undelivered]]] = {}
 
     def report(self, failure: Undelivered, *concerned: Emitter | None) -> None:
         emitters = [each for each in concerned if each]
@@ -41,9 +44,26 @@ class Failures:
             self._has_warned = True
             log.warning("%s. Handle #undelivered or call flush() to see all failures", failure)
 
+    @contextmanager
+    def flushing(self, emitter: Emitter) -> Iterator[None]:
+        """Ends with raise_for(). It also raises failures that a concurrent flush took meanwhile."""
+        key = object()
+        self._flushes[key] = emitter, []
+        try:
+            yield
+        finally:
+            _, taken = self._flushes.pop(key)
+        self.raise_for(emitter)
+        if taken:
+            raise DeliveryError(taken)
+
     def raise_for(self, emitter: Emitter) -> None:
         """Raises DeliveryError with the failures of a peer, room or network, and forgets them."""
-        found = [failure for failure, emitters in self._kept if emitter in emitters]
+        kept = [each for each in self._kept if emitter in each[1]]
+        found = [failure for failure, _ in kept]
+        for other, taken in self._flushes.values() if kept else ():
+            if not taken:
+                taken.extend(failure for failure, emitters in kept if other in emitters)
         self._kept = deque(each for each in self._kept if emitter not in each[1])
         self._bytes -= sum(len(failure.value) for failure in found)
         if emitter._evicted_failure:

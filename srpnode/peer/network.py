@@ -172,6 +172,7 @@ class Network(Emitter):
         self._core = Core(bytes.fromhex(self.peer_id), self._bootstrap.known, self._options)
         self._connectivity = Connectivity(self._core, self._bootstrap, self._options)
         self._workers = [asyncio.create_task(self._receive()), asyncio.create_task(self._repair())]
+        self._workers[0].add_done_callback(self._warn_if_abandoned)
         self._workers.append(asyncio.create_task(self._publisher.run()))
         self._workers.append(asyncio.create_task(self._bootstrap.run(self._core)))
         self._workers.append(asyncio.create_task(self._connectivity.run()))
@@ -304,6 +305,12 @@ class Network(Emitter):
         direct = sum(courier.queued_bytes() for courier in self._couriers.values())
         return direct + self._publisher.outbox.packets
 
+    def _warn_if_abandoned(self, _: object) -> None:
+        if not self._is_closing and self._unconfirmed():
+            logging.getLogger("srpnode").warning(
+                "the event loop ended with unconfirmed events: await close() or use `async with`"
+            )
+
     async def _stop(self) -> None:
         running = {*self._tasks, *self._workers}
         for courier in tuple(self._couriers.values()):
@@ -351,8 +358,8 @@ class Network(Emitter):
                 for peer, mark in marks.items()
             )
 
-        await self._waiters.wait(lambda: self._closed or is_settled(), timeout_s)
-        self._failures.raise_for(scope)
+        with self._failures.flushing(scope):
+            await self._waiters.wait(lambda: self._closed or is_settled(), timeout_s)
         if self._state and (failure := self._state.failure):
             self._state.failure = None
             raise failure

@@ -24,7 +24,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from nacl import bindings
 from nacl.exceptions import CryptoError
 
-from srpnode.peer.channel import Record
+from srpnode.peer.channel import SEGMENT_BYTES, Record
 from srpnode.peer.handshake import NO_ECHO, SALT_BYTES, Handshake, Hello
 from srpnode.peer.session import CLOSE_BYTES, HELLO, REFUSE, SEALED, Envelope, Session
 
@@ -66,6 +66,7 @@ class Contact:
     claim: Claim | None = None
     offer: Offer | None = None
     session: Session | None = None
+    segment_bytes: int = SEGMENT_BYTES  # for its next session
 
 
 class Joined(NamedTuple):
@@ -137,6 +138,15 @@ class Roster:
             contact.place = None
             self._withdraw(contact)
             self._remove(contact, "the peer became unreachable")
+
+    def note_too_large(self, peer_id: bytes, now_s: float) -> None:
+        """No path carries a frame. A stuck session is replaced by one with short segments."""
+        member = self.members.get(peer_id)
+        if member and member.session and member.session.sender.note_too_large(now_s):
+            member.segment_bytes = member.session.sender.segment_bytes
+            self._close(member, "the path's MTU was too small: send it again after the next #join")
+            self._approach(member)
+            self.due_s = now_s
 
     def close(self) -> None:
         """Ends all sessions now."""
@@ -291,6 +301,7 @@ class Roster:
         contact.claim = Claim.SESSIONS
         if contact.offer and hello.echo == contact.offer.key:
             session = Session(contact.offer.secret, hello.ephemeral)
+            session.sender.segment_bytes = contact.segment_bytes
             self._withdraw(contact)
             if contact.session:
                 self._remove(contact, "the peer restarted or reconnected")

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import math
 import time
 from functools import partial
@@ -150,9 +149,12 @@ class Peer(Emitter):
             return True
         if reliable:
             reason = "the peer is too slow and its queue is full" if session else "the peer left"
-            failure = Undelivered(record.event, record.payload, self.peer_id, reason)
-            self._network._failures.report(failure, self, room, self._network)
+            self._report(record, reason)
         return False
+
+    def _report(self, record: Record, reason: str) -> None:
+        failure = Undelivered(record.event, record.payload, self.peer_id, reason)
+        self._network._failures.report(failure, self, self._subcluster, self._network)
 
     async def _send_best_effort(self, record: Record, timeout_s: float | None) -> None:
         route = (bytes.fromhex(self.peer_id), bytes.fromhex(self._network.peer_id))
@@ -246,9 +248,12 @@ class Subcluster(Emitter):
             await self._wait_for_any(with_session, BACKLOG_BYTES, timeout_s)
         reached = sum(peer._queue(record, reliable) for peer in with_session)
         for peer in best_effort:
-            with contextlib.suppress(UnreachableError):
+            try:
                 await peer._send_best_effort(record, timeout_s)
                 reached += 1
+            except UnreachableError as error:
+                if reliable:
+                    peer._report(record, str(error))
         await self._courier.give_turn()
         return reached
 

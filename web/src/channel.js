@@ -20,6 +20,8 @@ const CLOSE = 4
 
 const HEADER_BYTES = 44 // of a record: length, hash of the event name, time
 const SEGMENT_BYTES = 930 // the datagram fits one SCTP packet of a data channel
+export const FRAME_OVERHEAD_BYTES = 196 // of a segment in a datagram
+const SEGMENT_MIN_BYTES = 352 // the datagram fits an MTU of 576
 const DATAGRAM_BYTES = 1014
 const RECEIVE_WINDOW = 512 // segments
 const ACK_EVERY = 4 // full segments
@@ -36,6 +38,7 @@ const CLOSE_COPIES = 3
  * @property {Uint8Array} record
  * @property {number} ticket  orders it among all messages of the network, for flush()
  * @property {boolean} isReliable  a failure is reported
+ * @property {import('./subcluster.js').Peer} [handle]  on which emit() was called
  */
 
 /** @typedef {{message: Outgoing, lastSegment: number, next: Queued | null}} Queued */
@@ -54,6 +57,7 @@ const CLOSE_COPIES = 3
  * @typedef {object} Owner
  * @property {(frame: import('./session.js').Frame, isReliable: boolean) => void} send
  * @property {() => object | null} carrier  the reliable, ordered channel that send() uses now
+ * @property {() => number} [maxDatagram]  of the path in use
  * @property {() => boolean} isListening  otherwise messages stay unacknowledged
  * @property {(content: Content) => void} deliver
  * @property {() => void} progress  segments were acknowledged
@@ -200,7 +204,9 @@ class Sender {
   cut() {
     const index = this.nextSegment++
     const parts = []
-    for (let room = SEGMENT_BYTES; room && this.uncut;) {
+    const fitting = (this.channel.owner.maxDatagram?.() ?? Infinity) - FRAME_OVERHEAD_BYTES
+    const size = Math.max(SEGMENT_MIN_BYTES, Math.min(SEGMENT_BYTES, fitting))
+    for (let room = size; room && this.uncut;) {
       const { record } = this.uncut.message
       const part = record.subarray(this.cutBytes, this.cutBytes + room)
       parts.push(part)

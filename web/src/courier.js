@@ -1,7 +1,7 @@
 /** Carries the events of one room between the application and sessions, outbox and core. */
 
-import { randomBytes, toHex, toUint } from './bytes.js'
-import { readRecord, writeRecord } from './channel.js'
+import { isEqual, randomBytes, toHex, toUint } from './bytes.js'
+import { FRAME_OVERHEAD_BYTES, readRecord, writeRecord } from './channel.js'
 import { ClosedError, StalledError } from './errors.js'
 import { Message } from './events.js'
 import { report } from './failures.js'
@@ -13,7 +13,6 @@ import { Roster } from './roster.js'
 
 const QUEUE_BYTES_MAX = 8_000_000 // for one peer
 const FRAME_BYTES_MAX = 1202 // a session frame as a datagram
-const FRAME_OVERHEAD_BYTES = 196
 const BUSY_BYTES = 1_000_000
 
 /** @typedef {import('./subcluster.js').Peer} Peer */
@@ -53,7 +52,7 @@ export class Courier {
     const clock = this.ledger.tick(parent?.clock)
     const packets = room.packer.pack(event, value, { ttlMs, clock, parent: parent?.packetId })
     checkFit(network.core.mtu.checkNodes(), () => largestOf(packets))
-    await network.outbox.add({ event, packer: room.packer, packets, ttlMs }, stored =>
+    await network.outbox.add({ event, room, packets, ttlMs }, stored =>
       this.keepOwn(room.packer.openOwn(stored))
     )
     return packets.map(({ packetId }) => packetId)
@@ -94,6 +93,7 @@ export class Courier {
    */
   async send(peer, event, value, { reliable, timeoutMs }) {
     const message = this.prepare(event, value, reliable)
+    message.handle = peer
     this.checkMtu(peer, message)
     const hasRoom = () => !reliable || this.queuedBytes(peer) < QUEUE_BYTES_MAX
     if ((await this.accept(message, peer, hasRoom, timeoutMs)) !== null) return
@@ -183,7 +183,7 @@ export class Courier {
   dispatch(peer, message) {
     const { isReliable, record } = message
     const channel = this.channelOf(peer)
-    if (!this.room.peers.has(peer.peerId)) return this.fail(peer, message, 'the peer left')
+    if (!this.isPresent(peer)) return this.fail(peer, message, 'the peer left')
     if (!channel) return this.sendBestEffort(peer, message)
     if (!isReliable && channel.sendDatagram(record)) return true
     if (channel.sender.queuedBytes >= (isReliable ? QUEUE_BYTES_MAX : BUSY_BYTES)) {
@@ -208,6 +208,16 @@ export class Courier {
       }
     }
     return true
+  }
+
+  /**
+   * Whether a peer is listed, or has come back with the key that it proved before.
+   * @param {Peer} peer
+   */
+  isPresent(peer) {
+    const current = this.room.peers.get(peer.peerId)
+    if (!current || current === peer || !peer.reliable) return Boolean(current)
+    return current.reliable && isEqual(current.publicKey, peer.publicKey)
   }
 
   /** @param {Peer} peer */
@@ -262,10 +272,10 @@ export class Courier {
    * @param {Outgoing} message
    * @param {string} reason
    */
-  fail(peer, { event, record, isReliable }, reason) {
+  fail(peer, { event, record, isReliable, handle }, reason) {
     const undelivered = { event, value: readRecord(record).payload, peerId: peer.peerId, reason }
     this.network.core.count(isReliable ? 'undelivered' : 'drop_unreliable')
-    if (isReliable) report(undelivered, peer, this.room, this.network)
+    if (isReliable) report(undelivered, peer, handle, this.room, this.network)
     return false
   }
 

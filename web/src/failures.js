@@ -22,7 +22,7 @@ let hasWarned = false
  * @param {(import('./events.js').Emitter<any> & {failures: Failures} | undefined)[]} scopes
  */
 export function report(undelivered, ...scopes) {
-  for (const scope of scopes) {
+  for (const scope of new Set(scopes)) {
     scope?.failures.add(undelivered)
     scope?.handOut('#undelivered', undelivered)
   }
@@ -39,6 +39,8 @@ export class Failures {
   listed = []
   count = 0
   bytes = 0
+  /** @type {Set<{error?: DeliveryError}>} */
+  flushes = new Set() // that are waiting
 
   /** @param {Undelivered} undelivered */
   add(undelivered) {
@@ -48,17 +50,27 @@ export class Failures {
   }
 
   /**
-   * Ends a flush(). Throws DeliveryError or StalledError.
-   * @param {boolean} isSettled  no event is still in transit
+   * Runs a flush(). Throws StalledError, or DeliveryError, which concurrent flushes throw too.
+   * @param {Promise<boolean>} settling  true once no event is in transit
    */
-  check(isSettled) {
+  async check(settling) {
+    const flush = { error: undefined }
+    this.flushes.add(flush)
+    let isSettled
+    try {
+      isSettled = await settling
+    } finally {
+      this.flushes.delete(flush)
+    }
     const { count, listed } = this
-    Object.assign(this, new Failures())
+    Object.assign(this, { listed: [], count: 0, bytes: 0 })
     if (count) {
       const [{ event, reason }] = listed
       const text = `${count} event(s) not confirmed, first '${event}': ${reason}`
-      throw new DeliveryError(`${text}; error.undelivered lists them`, listed)
+      flush.error = new DeliveryError(`${text}; error.undelivered lists them`, listed)
+      for (const other of this.flushes) other.error ??= flush.error
     }
+    if (flush.error) throw flush.error
     if (!isSettled) {
       throw new StalledError('events are still unconfirmed: check the connection, then flush again')
     }

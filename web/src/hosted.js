@@ -106,7 +106,7 @@ class HostedNetwork extends Emitter {
 
   /** @param {number | string} [timeoutMs] */
   async flush(timeoutMs = TIMEOUT_MS) {
-    this.failures.check(await this.settle(timeoutMs))
+    await this.failures.check(this.settle(timeoutMs))
   }
 
   /** @param {number | string} [timeoutMs] */

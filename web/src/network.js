@@ -214,7 +214,7 @@ export class Network extends Emitter {
    * @param {number | string} [timeoutMs]
    */
   async flush(timeoutMs = TIMEOUT_MS) {
-    this.failures.check(await this.settle(milliseconds(timeoutMs, 'timeoutMs')))
+    await this.failures.check(this.settle(milliseconds(timeoutMs, 'timeoutMs')))
   }
 
   /**

@@ -7,6 +7,14 @@ import { startNetwork } from './network.js'
 
 export * from './api.js'
 
+/** @type {Set<import('./network.js').Network>} */
+const running = new Set()
+
+process.on('exit', () => {
+  if (![...running].some(each => each.isPending(Infinity))) return
+  console.warn('srpnode: the process exits with unconfirmed events: await close() first')
+})
+
 /**
  * Starts a peer over UDP.
  * @param {import('./network.js').Options & {address?: string, port?: number}} options
@@ -14,5 +22,7 @@ export * from './api.js'
 export async function network(options) {
   const started = await startNetwork(options, openWithFallback, openFolder)
   if (options.state) keepAcquaintances(started)
+  running.add(started)
+  started.on('#closed', () => running.delete(started))
   return started
 }

@@ -24,11 +24,13 @@ const SUSTAINED_PART = 0.6 // of a minute's packets; the rest is the burst
 const PREFIX = 'outbox/'
 
 /** @typedef {import('./packet.js').Packet} Packet */
+/** @typedef {import('./subcluster.js').Subcluster} Subcluster */
 
 /**
  * @typedef {object} Entry
  * @property {number} ticket
  * @property {string} event
+ * @property {Subcluster} [room]  where it was emitted, unless that was before a restart
  * @property {Packer} packer
  * @property {Packet[]} packets
  * @property {number | null} expiresMs  since 1970
@@ -87,11 +89,11 @@ export class Outbox {
 
   /**
    * Stores an event, and waits until its packets have had their turn.
-   * @param {{event: string, packer: Packer, packets: Partial<Packet>[], ttlMs?: number}} event
+   * @param {{event: string, room: Subcluster, packets: Partial<Packet>[], ttlMs?: number}} event
    * @param {(packets: Packet[]) => void} accepted  called once it is stored
    */
-  async add({ event, packer, packets: parts, ttlMs }, accepted) {
-    const { network } = this
+  async add({ event, room, packets: parts, ttlMs }, accepted) {
+    const { network, packer } = room
     if (this.entries.size >= EVENTS_MAX || this.size + parts.length > PACKETS_MAX) {
       network.core.count('outbox_full')
       throw new OutboxFullError(
@@ -100,7 +102,14 @@ export class Outbox {
     }
     const packets = parts.map(part => decode(encode(part)))
     const expiresMs = ttlMs ? network.clock.time() + ttlMs : null
-    const entry = this.reserve({ ticket: ++network.ticket, event, packer, packets, expiresMs })
+    const entry = this.reserve({
+      ticket: ++network.ticket,
+      event,
+      room,
+      packer,
+      packets,
+      expiresMs
+    })
     if (network.state.storage) await this.store(entry)
     if (this.isClosed || !this.entries.has(entry)) return
     await new Promise(resolve => {
@@ -250,7 +259,12 @@ export class Outbox {
     const { event, packer, packets } = entry
     const room = network.subclusters.get(packer.roomId)
     network.core.count('undelivered')
-    report({ event, value: packer.payloadOf(packets), peerId: '', reason }, room, network)
+    report(
+      { event, value: packer.payloadOf(packets), peerId: '', reason },
+      entry.room,
+      room,
+      network
+    )
     this.remove(entry)
   }
 

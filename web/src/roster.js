@@ -268,6 +268,7 @@ export class Roster {
     candidate.channel = new Channel(cipher, network.clock, {
       send: (frame, isReliable) => courier.transmit(peer, framer, frame, isReliable),
       carrier: () => courier.callTo(peer),
+      maxDatagram: () => network.core.paths.maxDatagram(id),
       deliver: content => courier.deliverDirect(peer, content),
       isListening: () => !this.room.isClosed,
       progress: () => network.noteProgress(),

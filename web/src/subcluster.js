@@ -124,7 +124,7 @@ export class Peer extends Emitter {
    */
   async flush(timeoutMs = TIMEOUT_MS) {
     const { courier } = this.subcluster
-    this.failures.check(await courier.settle(milliseconds(timeoutMs, 'timeoutMs'), this))
+    await this.failures.check(courier.settle(milliseconds(timeoutMs, 'timeoutMs'), this))
   }
 }
 
@@ -181,7 +181,7 @@ export class Subcluster extends Emitter {
    * @param {number | string} [timeoutMs]
    */
   async flush(timeoutMs = TIMEOUT_MS) {
-    this.failures.check(await this.courier.settle(milliseconds(timeoutMs, 'timeoutMs')))
+    await this.failures.check(this.courier.settle(milliseconds(timeoutMs, 'timeoutMs')))
   }
 
   /**

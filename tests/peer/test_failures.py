@@ -1,0 +1,89 @@
+"""Each caller that depends on an event learns of its failure."""
+
+import asyncio
+import errno
+from contextlib import AsyncExitStack
+from unittest.mock import AsyncMock
+
+import pytest
+
+from srpnode import DeliveryError, PathMtuError
+from srpnode.peer import channel, events
+from srpnode.peer.subcluster import Peer, Place
+from tests.peer.conftest import asynchronous, eventually
+from tests.peer.test_delivery import collect, pair
+from tests.peer.test_network import KEY, member
+from tests.peer.test_state import offline
+
+
+@asynchronous
+async def test_concurrent_flushes_all_fail(tmp_path):
+    async with await offline(tmp_path) as net:
+        room = await net.subcluster(KEY)
+        flushes = [each.flush() for each in (net, room, room)]
+        emit = room.emit("news", b"brief", ttl_s=0.1)
+        _, *results = await asyncio.gather(emit, *flushes, return_exceptions=True)
+        assert [type(result) for result in results] == [DeliveryError] * 3
+        await room.flush()
+
+
+def test_a_program_that_ends_without_close_is_warned(tmp_path, caplog):
+    async def main():
+        net = await offline(tmp_path)
+        await (await net.subcluster(KEY)).emit("news", b"last")
+        return net
+
+    with asyncio.Runner() as runner:
+        net = runner.run(main())
+        for task in asyncio.all_tasks(runner.get_loop()):  # as asyncio.run() does at its end
+            task.cancel()
+        runner.run(asyncio.wait(net._workers))
+        runner.run(net.close(0))
+    assert "ended with unconfirmed events" in caplog.text
+
+
+@asynchronous
+async def test_a_stream_that_cannot_leave_for_a_best_effort_member_is_reported(new_world):
+    async with AsyncExitStack() as stack:
+        net, room = await member(new_world(stack))
+        net._core.send = AsyncMock(side_effect=PathMtuError("raise the MTU"))
+        peer = Peer(room, "7" * 64, Place(0, False, "127.0.0.1", 9))
+        room.peers[peer.peer_id] = peer
+        assert await room.stream("news", b"cursor", reliable=False) == 0
+        assert await room.stream("news", b"letter") == 0
+        with pytest.raises(DeliveryError) as raised:
+            await peer.flush()
+        assert [each.value for each in raised.value.undelivered] == [b"letter"]
+
+
+@asynchronous
+async def test_a_full_iterator_keeps_acknowledged_messages(new_world, monkeypatch):
+    monkeypatch.setattr(events, "EVENTS_MAX", 3)
+    monkeypatch.setattr(events, "ABANDONED_S", 600)
+    async with AsyncExitStack() as stack:
+        room, other, peer = await pair(new_world(stack))
+        unread, sent = other.events("data"), [b"1", b"2", b"3"]
+        for value in sent:
+            await peer.emit("data", value)
+        await peer.flush()
+        await peer.emit("data", b"buffered")
+        await room._network.close(0.3)
+        await eventually(lambda: not other.peers, "#leave")
+        assert [await anext(unread) for _ in sent] == sent
+
+
+@asynchronous
+async def test_a_small_mtu_is_named_and_the_next_session_fits_it(new_world, monkeypatch):
+    monkeypatch.setattr(channel, "TOO_LARGE_S", 0.1)
+    async with AsyncExitStack() as stack:
+        room, other, peer = await pair(new_world(stack))
+        received, core = collect(other, "data"), room._network._core
+        offer = core.offer
+        core.offer = lambda datagram: offer(datagram) if len(datagram) <= 548 else -errno.EMSGSIZE
+        await peer.emit("data", bytes(5000))
+        with pytest.raises(DeliveryError, match="MTU"):
+            await peer.flush()
+        await eventually(lambda: room.peers, "#join")
+        await peer.emit("data", bytes(5000))
+        await peer.flush()
+        assert received == [bytes(5000)]
