@@ -92,6 +92,8 @@ export class Network extends Emitter {
     this.clusterId = options.clusterId
     this.peerId = options.peerId
     this.signingKeys = options.signingKeys
+    /** Our signing key, which others see as Message.author and Peer.publicKey. */
+    this.publicKey = options.signingKeys?.publicKey
     /** @type {Map<string, Subcluster>} */
     this.subclusters = new Map()
     /** @type {Set<Subcluster>} */

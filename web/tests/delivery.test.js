@@ -108,6 +108,7 @@ test('a member that leaves and joins at once is listed again', async () => {
 
   assert.deepEqual(b.events.slice(-3), ['#join', '#leave', '#join'])
   assert.deepEqual(peerOf(a, b).publicKey, b.net.signingKeys.publicKey)
+  assert.deepEqual(peerOf(a, b).publicKey, b.net.publicKey)
 })
 
 test('an introduction to a member of another room is no join', async () => {
