@@ -25,7 +25,10 @@ HOSTS = {Kind.RECEIVE: "srpnode send", Kind.CONNECT: "srpnode expose"}
 
 def say(text: str) -> None:
     """Prints a remark to standard error. Standard output is for the ticket or the data."""
-    print(printable(text), file=sys.stderr, flush=True)
+    try:
+        print(printable(text), file=sys.stderr, flush=True)
+    except BrokenPipeError:  # main() would end the command with status 0
+        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stderr.fileno())
 
 
 def explain(error: OSError) -> str:
@@ -60,6 +63,7 @@ async def find_host(room: Subcluster, ticket: Ticket, other_than: Peer | None = 
         hosts = [
             peer
             for peer in room.peers.values()
+            if peer.reliable  # only a session proves the key
             if peer.public_key and fingerprint_of(peer.public_key) == ticket.fingerprint
         ]
         if hosts and hosts[-1] is not other_than:

@@ -11,6 +11,7 @@ import errno
 import fcntl
 import os
 import shutil
+import stat
 from hashlib import sha256
 from pathlib import Path
 from typing import Self
@@ -20,6 +21,7 @@ from srpnode.daemon.units import amount
 from srpnode.errors import OperatorError
 
 PREFIX = ".srpnode-partial-v1-"
+TREE = "tree"
 READ_BITS, READ_TO_EXECUTE = 0o444, 2  # shifting a mode's read bits gives its execute bits
 
 
@@ -44,6 +46,7 @@ class Staging:
             except BlockingIOError:
                 text = f"another `srpnode receive` is writing {self.final}: wait for it or stop it"
                 raise OperatorError(text) from None
+            self._recover_parts()
         except BaseException:
             os.close(self._lock)
             raise
@@ -74,8 +77,7 @@ class Staging:
 
     def commit(self) -> None:
         """Builds the tree from the verified parts, and moves it into place in one step."""
-        tree = self._folder / "tree"
-        shutil.rmtree(tree, ignore_errors=True)
+        tree = self._folder / TREE
         tree.mkdir()
         for entry in self.files:
             _sync(self.part_of(entry))
@@ -95,6 +97,18 @@ class Staging:
         _move(tree / self.final.name, self.final)
         _sync(self.final.parent)
         shutil.rmtree(self._folder)
+
+    def _recover_parts(self) -> None:
+        """Takes back the parts that an unfinished commit() has moved into its tree."""
+        tree = self._folder / TREE
+        for entry in self.files if tree.exists() else ():
+            with contextlib.suppress(OSError):
+                status = (tree / entry.path).lstat()
+                has_stale_mode = status.st_mode & stat.S_IXUSR and not entry.is_executable
+                # A file with a second link may have reached the user already.
+                if stat.S_ISREG(status.st_mode) and status.st_nlink == 1 and not has_stale_mode:
+                    (tree / entry.path).rename(self.part_of(entry))
+        shutil.rmtree(tree, ignore_errors=True)
 
 
 def _hash_path(entry: Entry) -> str:

@@ -31,7 +31,7 @@ from srpnode.peer.streams import Pair
 from srpnode.peer.subcluster import Subcluster
 
 CHUNK_BYTES = 1 << 18
-RESET_ON_CLOSE = struct.pack("ii", 1, 0)  # SO_LINGER
+RESET_ON_CLOSE, FLUSH_ON_CLOSE = struct.pack("ii", 1, 0), struct.pack("ii", 0, 0)  # SO_LINGER
 
 
 @command
@@ -107,10 +107,12 @@ async def _listen(room: Subcluster, ticket: Ticket, options: argparse.Namespace)
 
 async def _splice(remote: Pair, local: Pair) -> None:
     """Copies both ways. Each side sees the other's half-close as EOF and its failure as a reset."""
+    _set_linger(local[1], RESET_ON_CLOSE)  # or the kernel signals EOF if this process is killed
     try:
         async with asyncio.TaskGroup() as group:
-            group.create_task(_copy(remote[0], local[1]))
-            group.create_task(_copy(local[0], remote[1]))
+            group.create_task(_copy(remote[0], local))
+            group.create_task(_copy(local[0], remote))
+        _set_linger(local[1], FLUSH_ON_CLOSE)
         remote[1].close()
         local[1].close()
     except* OSError as errors:
@@ -121,20 +123,27 @@ async def _splice(remote: Pair, local: Pair) -> None:
                 _reset(writer)
 
 
-async def _copy(reader: StreamReader, writer: StreamWriter) -> None:
+async def _copy(reader: StreamReader, target: Pair) -> None:
     """Raises only if reading fails: a side that stops reading may still have a response to give."""
+    response, writer = target
     while data := await reader.read(CHUNK_BYTES):
         try:
             writer.write(data)
             await writer.drain()
         except OSError:
+            if response.exception():  # the other direction cannot notice while it waits to write
+                raise
             return
     with contextlib.suppress(OSError):
         writer.write_eof()
 
 
-def _reset(writer: StreamWriter) -> None:
+def _set_linger(writer: StreamWriter, linger: bytes) -> None:
     if tcp := writer.get_extra_info("socket"):
         with contextlib.suppress(OSError):
-            tcp.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, RESET_ON_CLOSE)
+            tcp.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, linger)
+
+
+def _reset(writer: StreamWriter) -> None:
+    _set_linger(writer, RESET_ON_CLOSE)
     writer.transport.abort()

@@ -56,6 +56,10 @@ class Server:
         try:
             if inspect.isawaitable(result := self._handler(reader, writer)):
                 await result
+        except asyncio.CancelledError:
+            if not writer.is_closing():
+                writer.transport.abort()
+            raise
         except Exception as error:
             writer.transport.abort()
             context = {"message": f"the handler of stream {self.name!r} failed", "exception": error}

@@ -101,3 +101,25 @@ def test_neither_a_second_receiver_nor_a_late_file_is_overwritten(tmp_path):
         with pytest.raises(OperatorError, match="already exists"):
             first.commit()
     assert (tmp_path / "file").read_bytes() == b"mine"
+
+
+def test_a_download_that_failed_in_its_last_step_is_resumed(tmp_path):
+    entries = [ROOT, Entry("root/file", 4)]
+    with Staging(tmp_path, entries) as first:
+        first.part_of(entries[1]).write_bytes(b"data")
+        (tmp_path / "root").mkdir()
+        with pytest.raises(OperatorError, match="already exists"):
+            first.commit()
+    (tmp_path / "root").rmdir()
+    receive(tmp_path, entries, *contents(b"data", offset=4))
+    assert (tmp_path / "root/file").read_bytes() == b"data"
+
+
+def test_a_file_that_was_delivered_just_before_a_crash_is_not_written_again(tmp_path):
+    (tmp_path / "renamed").write_bytes(b"mine")
+    with Staging(tmp_path, [FILE]) as first:
+        tree = first.part_of(FILE).with_name("tree")
+        tree.mkdir()
+        (tree / "file").hardlink_to(tmp_path / "renamed")
+    receive(tmp_path, [FILE], *contents(b"data"))
+    assert (tmp_path / "renamed").read_bytes() == b"mine"
