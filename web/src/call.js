@@ -8,7 +8,6 @@ const WAIT_MS = 20_000 // from the first signal to an open channel
 const GATHER_MS = 1000 // for our candidates: they travel with the signal
 const SETTLE_MS = 50 // for the other family, once a server has told our public endpoint
 const BUFFERED_MAX = 256 * 1024 // datagrams are dropped, not delayed
-const DISCONNECTED_MS = 8000 // after which a new connection is more promising
 const RELIABLE_ID = 2 // the channel that is opened in band gets 0 or 1
 const RELIABLE_BUFFERED_MAX = 4_000_000 // session windows keep it far below
 const REFLEXIVE_PRIORITY = 1694498815 // of a candidate that a server told us, as RFC 8445 has it
@@ -37,6 +36,7 @@ export class Call {
     this.reliable.onmessage = ({ data }) => this.received(data)
     /** @type {import('./signal.js').Signal | null} */
     this.signal = null // our offer or answer
+    this.relayedMs = 0 // how long traffic has avoided the open channel
     this.offered = '' // ufrag of the other side's offer
     this.settle = _isOpen => {}
     /** @type {Promise<boolean>} */
@@ -133,12 +133,8 @@ export class Call {
   }
 
   watch() {
-    const { connectionState } = this.connection
-    clearTimeout(this.disconnected)
     this.changed()
-    if (connectionState === 'failed') this.ended()
-    if (connectionState !== 'disconnected') return
-    this.disconnected = setTimeout(() => this.ended(), DISCONNECTED_MS)
+    if (this.connection.connectionState === 'failed') this.ended()
   }
 
   /**

@@ -25,6 +25,7 @@ const OFFERS = 4
 const CALLS_MAX = 48
 const CALLS_PER_MINUTE = 60
 const REDIAL_MS = 3000 // between two dials of blocked pages
+const UNUSABLE_MS = 12_000 // after which a new connection is more promising
 const REDIAL_MAX_MS = 300_000
 const RENEW_MS = 600_000
 
@@ -54,7 +55,10 @@ export class Direct {
     this.meshes = new Map() // by subcluster
     /** @type {Map<string, {sinceMs: number, dueMs: number, wasOpen: boolean}>} */
     this.blocked = new BoundedMap(CALLS_MAX) // pages to dial again, by peerId
-    network.clock.every(REDIAL_MS, () => this.redial())
+    network.clock.every(REDIAL_MS, () => {
+      this.review()
+      this.redial()
+    })
     network.clock.every(RENEW_MS, () => this.renewRecords())
     network.on('#ready', () => {
       this.renewRecords()
@@ -126,10 +130,11 @@ export class Direct {
   /** @param {Call | undefined} call */
   end(call) {
     if (!call || this.calls.get(call.id) !== call) return
+    const isSilent = call.channel && this.network.core.peers.byId.get(call.id)?.timeouts > 1
     this.calls.delete(call.id)
     for (const [key, route] of this.link.routes) if (route === call) this.link.routes.delete(key)
     for (const { mesh } of this.meshes.values()) mesh.remove(call.id)
-    if (call.isBlocked) this.noteBlocked(call)
+    if (call.isBlocked || call.relayedMs || isSilent) this.noteBlocked(call)
     call.changed()
     call.close()
   }
@@ -140,7 +145,8 @@ export class Direct {
    */
   follow(id) {
     const call = this.calls.get(id)
-    const peer = this.network.core.peers.byId.get(id)
+    const route = this.network.core.paths.routes.get(id)
+    const peer = route?.direct ?? (route?.introducer?.isIndexed && route.introducedAt)
     if (!call?.channel || !peer || keyOf(peer) === keyOf(call.endpoint)) return
     this.link.routes.delete(keyOf(call.endpoint))
     call.endpoint = endpointOf(peer)
@@ -157,6 +163,16 @@ export class Direct {
     const { sinceMs = now, wasOpen = channel !== null } = this.blocked.get(id) ?? {}
     const dueMs = now + Math.min((now - sinceMs) / 10, REDIAL_MAX_MS)
     this.blocked.set(id, { sinceMs, dueMs, wasOpen })
+  }
+
+  /** Ends the channels that fail their path probes, whatever ICE says about them. */
+  review() {
+    for (const call of [...this.calls.values()].filter(({ channel }) => channel)) {
+      const isRelayed = this.network.core.paths.routes.get(call.id)?.kind === 'relay'
+      this.follow(call.id)
+      call.relayedMs = isRelayed ? call.relayedMs + REDIAL_MS : 0
+      if (call.relayedMs >= UNUSABLE_MS) this.end(call)
+    }
   }
 
   /** Dials one blocked page. A channel that worked and is needed now has no backoff. */

@@ -37,6 +37,7 @@ export class Nodes {
     this.changes = 0
     this.needsDiscovery = true
     this.isDiscovering = false
+    this.hadOneReflector = false // which cannot reveal a symmetric NAT
     this.tickedMs = core.clock.time()
     core.clock.every(TICK_MS, () => this.tick())
   }
@@ -118,6 +119,7 @@ export class Nodes {
       contacts.greet(node)
       joins.joinAt(node)
     }
+    this.needsDiscovery ||= this.hadOneReflector && this.answering.length > 1
     if (this.needsDiscovery && link.discover) {
       clock.after(this.answering.length > 1 ? 0 : SECOND_NODE_MS, () => this.discover())
     }
@@ -136,6 +138,7 @@ export class Nodes {
     if (!this.needsDiscovery || this.isDiscovering || !nodes.length) return
     this.needsDiscovery = false
     this.isDiscovering = true
+    this.hadOneReflector = nodes.length === 1
     if (!(await link.discover(nodes))) this.needsDiscovery = true
     this.isDiscovering = false
     // The next pong starts another discovery.

@@ -213,6 +213,16 @@ test('a single node is enough', async () => {
   within((await startWith(() => 'good.test:3511')).readyMs, 2000)
 })
 
+test('a symmetric NAT is recognized once a second node answers', async () => {
+  const internet = new Internet(1)
+  const servers = [internet.server(), internet.server()]
+  servers[1].sleep(5000)
+  const peers = servers.map(server => server.entries[0])
+  const a = await internet.member({ peers }, symmetric(internet))
+  within(await internet.until(() => a.net.isReady), 2000)
+  within(await internet.until(() => a.net.info.natType === 5), 20_000)
+})
+
 test('a name that resolves late is explained, then used', async () => {
   const { internet, server, a } = await startWith(() => 'late.test')
   assert.match(a.net.problem.message, /cannot resolve late.test/)
