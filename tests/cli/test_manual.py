@@ -92,3 +92,17 @@ def test_the_programs_of_the_manual_hear_each_other(node: Node) -> None:
         with running([sys.executable], "docs/python.md", NODES, places) as other:
             assert "hello from JavaScript\n" in other
             assert "hello from Python\n" in one
+
+
+def test_the_readme_client_and_the_quick_start_share_a_room(node):
+    via = ",".join(f"{entry['address']}:{entry['port']}" for entry in node.ask("info"))
+    listen, publish = (
+        [sys.executable, "-m", *shlex.split(line.replace("127.0.0.1", via))]
+        for line in find_commands(DOCUMENTS["docs/first-peer.md"])
+    )
+    subprocess.run(publish, check=True, timeout=60)
+
+    late = subprocess.check_output([*listen, "-n", "1"], text=True, timeout=60)
+    assert '"data": "hello"' in late
+    with running([sys.executable], "README.md", '"127.0.0.1"', via) as client:
+        assert client.readline() == "hello\n"
