@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import time
+from collections import deque
 from typing import TYPE_CHECKING
 from weakref import WeakKeyDictionary
 
@@ -30,6 +31,7 @@ class Publisher:
         self.warns_of_throttling = True
         self._network = network
         self._alarm = Alarm()
+        self._blocked: deque[Entry] = deque()  # not accepted yet
         self._rooms: WeakKeyDictionary[Entry, Subcluster] = WeakKeyDictionary()  # also left ones
         for entry in network._state.outbox() if network._state else ():
             self.outbox.add(entry)
@@ -40,9 +42,7 @@ class Publisher:
     async def publish(self, room: Subcluster, entry: Entry, timeout_s: float | None) -> None:
         """Accepts an event, then waits for its turn. An exception means that it is not accepted."""
         network, outbox = self._network, self.outbox
-        if not await network._waiters.wait(
-            lambda: room._closed or not outbox.is_full, timeout_s, lambda: outbox.confirmations
-        ):
+        if not await self._wait_for_space(room, entry, timeout_s):
             raise OutboxFullError(
                 f"the outbox is full, and no peer confirmed a packet for {timeout_s:g} s: check "
                 "the network and emit this event again. Earlier events are kept"
@@ -97,6 +97,21 @@ class Publisher:
                 self._fail(entry, "the peer was closed before another peer confirmed it")
         elif count := len(self.outbox.entries):
             log.warning("%d unconfirmed event(s) will be sent after the next start", count)
+
+    async def _wait_for_space(
+        self, room: Subcluster, entry: Entry, timeout_s: float | None
+    ) -> bool:
+        """First in, first out. Returns False after a whole timeout without a confirmation."""
+        self._blocked.append(entry)
+        try:
+            return await self._network._waiters.wait(
+                lambda: room._closed or (self._blocked[0] is entry and not self.outbox.is_full),
+                timeout_s,
+                lambda: self.outbox.confirmations,
+            )
+        finally:
+            self._blocked.remove(entry)
+            self._alarm.ring()
 
     def _send(self, entry: Entry, index: int) -> None:
         if entry not in self.outbox.entries:

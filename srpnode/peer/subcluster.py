@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import math
 import time
+from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -239,13 +240,15 @@ class Subcluster(Emitter):
     ) -> int:
         """Like Peer.emit() for each peer in `peers`. Returns the number that it is queued for.
 
-        It waits for the fastest member only. A member that is 8 MB behind causes #undelivered.
+        It waits for the fastest member only, and stops waiting after timeout_s without progress.
+        A member that is 8 MB behind causes #undelivered.
         """
         record, timeout_s = _record(event, value), parse.seconds(timeout_s, "timeout_s")
         with_session = [peer for peer in self.peers.values() if peer.reliable]
         best_effort = [peer for peer in self.peers.values() if not peer.reliable]
         if reliable and with_session and not best_effort:
-            await self._wait_for_any(with_session, BACKLOG_BYTES, timeout_s)
+            with suppress(StalledError):  # _queue() reports the members that have no room
+                await self._wait_for_any(with_session, BACKLOG_BYTES, timeout_s)
         reached = sum(peer._queue(record, reliable) for peer in with_session)
         for peer in best_effort:
             try:

@@ -8,7 +8,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from srpnode import DeliveryError, PathMtuError
-from srpnode.peer import channel, events
+from srpnode.peer import channel, events, outbox, subcluster
 from srpnode.peer.subcluster import Peer, Place
 from tests.peer.conftest import asynchronous, eventually
 from tests.peer.test_delivery import collect, pair
@@ -87,3 +87,38 @@ async def test_a_small_mtu_is_named_and_the_next_session_fits_it(new_world, monk
         await peer.emit("data", bytes(5000))
         await peer.flush()
         assert received == [bytes(5000)]
+
+
+@asynchronous
+async def test_a_stream_to_a_stuck_member_is_reported_and_does_not_raise(new_world, monkeypatch):
+    monkeypatch.setattr(events, "EVENTS_MAX", 1)
+    monkeypatch.setattr(events, "ABANDONED_S", 600)
+    monkeypatch.setattr(subcluster, "QUEUE_BYTES", 5000)
+    monkeypatch.setattr(subcluster, "BACKLOG_BYTES", 2000)
+    async with AsyncExitStack() as stack:
+        room, stuck, _ = await pair(new_world(stack))
+        unread, failures = stuck.events("data"), collect(room, "#undelivered")
+        sent = [bytes([number]) * 1000 for number in range(10)]
+        queued = sum([await room.stream("data", value, timeout_s=0.05) for value in sent])
+        read = [await anext(unread) for _ in range(queued)]
+        with pytest.raises(DeliveryError, match="too slow"):
+            await room.flush()
+        assert sorted(read + [each.value for each in failures]) == sent
+
+
+@asynchronous
+async def test_a_new_emit_does_not_overtake_one_that_waits_for_space(tmp_path, monkeypatch):
+    monkeypatch.setattr(outbox, "EVENTS_MAX", 1)
+    async with AsyncExitStack() as stack:
+        net = await offline(tmp_path)
+        stack.push_async_callback(net.close, 0)
+        room, accepted = await net.subcluster(KEY), []
+
+        async def emit(*values):
+            for value in values:
+                (packet_id,) = await room.emit("news", value)
+                accepted.append(value)
+                net._publisher.confirm(packet_id)
+
+        await asyncio.gather(emit(1, 4), emit(2), emit(3))
+        assert accepted == [1, 2, 3, 4]

@@ -80,7 +80,7 @@ export class ClosedError extends NetworkError {
   name = 'ClosedError'
 }
 
-/** The outbox is full, so the event was not accepted. */
+/** The outbox is full and makes no progress, so the event was not accepted. */
 export class OutboxFullError extends StalledError {
   name = 'OutboxFullError'
 }

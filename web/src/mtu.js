@@ -78,6 +78,16 @@ export class Mtu {
     return nodes.length ? Math.max(...nodes.map(node => this.limitOf(node))) : Infinity
   }
 
+  /** Packets go unconfirmed, so checkNodes() must also measure paths that carried every size. */
+  expireNodes() {
+    for (const node of this.core.nodes.answering) {
+      const last = this.searches.get(node)
+      if (last?.answered === SIZES[0] && this.core.clock.now() - last.startedMs >= STALE_MS) {
+        this.searches.delete(node)
+      }
+    }
+  }
+
   /**
    * Measures a path unless it carries every size or was measured recently.
    * @param {Known} peer

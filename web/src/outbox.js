@@ -7,9 +7,10 @@
 
 import sodium from 'libsodium-wrappers'
 import { toHex } from './bytes.js'
-import { OutboxFullError } from './errors.js'
+import { ClosedError, OutboxFullError } from './errors.js'
 import { report } from './failures.js'
 import { Bucket } from './limits.js'
+import { checkFit, largestOf } from './mtu.js'
 import { decode, encode } from './packet.js'
 import { Packer } from './packing.js'
 
@@ -19,6 +20,8 @@ const IN_FLIGHT_MAX = 32
 const RETRY_MS = 500
 const RETRY_MAX_MS = 2000
 const RETRY_PART = 0.9 // of the rate limit: retransmissions cannot starve new packets
+const SUSPECT_TRIES = 4 // without a receipt, after which the MTU is measured again
+const STALLED_MS = 60_000
 const TICK_MS = 100
 const SUSTAINED_PART = 0.6 // of a minute's packets; the rest is the burst
 const PREFIX = 'outbox/'
@@ -34,13 +37,28 @@ const PREFIX = 'outbox/'
  * @property {Packer} packer
  * @property {Packet[]} packets
  * @property {number | null} expiresMs  since 1970
+ * @property {number} [largest]  datagram size in bytes
  * @property {number} unconfirmed  packets
  * @property {() => void} release  lets emit() return
  */
 
 /** @typedef {{entry: Entry, packet: Packet, tries: number, sentMs: number}} Slot */
 
+/** @typedef {{event: string, room: Subcluster, packets: Partial<Packet>[], ttlMs?: number}} Publish */
+
+/**
+ * An emit() that waits for space. Its event is not accepted yet.
+ * @typedef {object} Blocked
+ * @property {number} ticket
+ * @property {Publish} publish
+ * @property {number} sinceMs
+ * @property {() => void} resume
+ * @property {(error: Error) => void} reject
+ */
+
 export class Outbox {
+  /** @type {Set<Blocked>} */
+  blocked = new Set()
   /** @type {Set<Entry>} */
   entries = new Set()
   /** @type {Set<Slot>} */
@@ -50,6 +68,7 @@ export class Outbox {
   /** @type {Set<Slot>} */
   inFlight = new Set()
   size = 0 // packets
+  confirmedMs = -Infinity
   isTimerSet = false
   hasWarned = false
   isClosed = false
@@ -88,28 +107,53 @@ export class Outbox {
   }
 
   /**
-   * Stores an event, and waits until its packets have had their turn.
-   * @param {{event: string, room: Subcluster, packets: Partial<Packet>[], ttlMs?: number}} event
+   * Waits for space, stores an event, and waits until its packets have had their turn.
+   * @param {Publish} publish
    * @param {(packets: Packet[]) => void} accepted  called once it is stored
+   * @returns {Promise<void>}
    */
-  async add({ event, room, packets: parts, ttlMs }, accepted) {
-    const { network, packer } = room
-    if (this.entries.size >= EVENTS_MAX || this.size + parts.length > PACKETS_MAX) {
-      network.core.count('outbox_full')
-      throw new OutboxFullError(
-        `${this.size} packets are unconfirmed: await flush(), then emit again`
-      )
+  add(publish, accepted) {
+    const { network } = this
+    const ticket = ++network.ticket
+    if (!this.blocked.size && this.hasSpace(publish)) return this.accept(ticket, publish, accepted)
+    network.core.count('outbox_full')
+    return new Promise((resolve, reject) => {
+      const resume = () => resolve(this.accept(ticket, publish, accepted))
+      this.blocked.add({ ticket, publish, sinceMs: network.clock.now(), resume, reject })
+      this.setTimer()
+    })
+  }
+
+  /** @param {Publish} publish */
+  hasSpace({ packets }) {
+    return this.entries.size < EVENTS_MAX && this.size + packets.length <= PACKETS_MAX
+  }
+
+  /** Resumes blocked callers in order, and rejects those that have seen no progress. */
+  unblock() {
+    const { clock, waiters } = this.network
+    for (const caller of this.blocked) {
+      if (this.hasSpace(caller.publish)) caller.resume()
+      else if (clock.now() - Math.max(caller.sinceMs, this.confirmedMs) < STALLED_MS) return
+      else {
+        const problem = `the outbox is full, and nothing was confirmed for ${STALLED_MS} ms`
+        caller.reject(new OutboxFullError(`${problem}: check the connection, then emit again`))
+        waiters.notifySoon()
+      }
+      this.blocked.delete(caller)
     }
+  }
+
+  /**
+   * @param {number} ticket
+   * @param {Publish} publish
+   * @param {(packets: Packet[]) => void} accepted
+   */
+  async accept(ticket, { event, room, packets: parts, ttlMs }, accepted) {
+    const { network, packer } = room
     const packets = parts.map(part => decode(encode(part)))
     const expiresMs = ttlMs ? network.clock.time() + ttlMs : null
-    const entry = this.reserve({
-      ticket: ++network.ticket,
-      event,
-      room,
-      packer,
-      packets,
-      expiresMs
-    })
+    const entry = this.reserve({ ticket, event, room, packer, packets, expiresMs })
     if (network.state.storage) await this.store(entry)
     if (this.isClosed || !this.entries.has(entry)) return
     await new Promise(resolve => {
@@ -205,6 +249,7 @@ export class Outbox {
     if (packet.index <= 0) entry.packer.renewTag(packet)
     if (entry.expiresMs) packet.ttl = Math.max(1, Math.ceil(entry.expiresMs - clock.time()))
     if (tries) core.count('publishes_retransmitted')
+    if (tries >= SUSPECT_TRIES) core.mtu.expireNodes()
     core.relay.publish(encode(packet), tries > 0)
     slot.tries++
     slot.sentMs = now
@@ -222,12 +267,13 @@ export class Outbox {
     this.unconfirmed.delete(packetId)
     this.inFlight.delete(slot)
     if (--slot.entry.unconfirmed === 0) this.remove(slot.entry)
+    this.confirmedMs = this.network.clock.now()
     this.network.noteProgress()
     this.work()
   }
 
   setTimer() {
-    if (this.isTimerSet || !this.entries.size) return
+    if (this.isTimerSet || !(this.entries.size || this.blocked.size)) return
     const { clock } = this.network
     this.isTimerSet = true
     clock.after(TICK_MS, () => {
@@ -236,8 +282,23 @@ export class Outbox {
       for (const entry of this.entries) {
         if (entry.expiresMs && entry.expiresMs < timeMs) this.fail(entry, 'its ttl ran out')
       }
+      this.failOversized()
+      this.unblock()
       this.work()
     })
+  }
+
+  /** Gives up the events that emit() would refuse now, because they hold up later ones. */
+  failOversized() {
+    if (this.isClosed) return
+    const limit = this.network.core.mtu.checkNodes()
+    for (const entry of this.entries) {
+      try {
+        checkFit(limit, () => (entry.largest ??= largestOf(entry.packets)))
+      } catch (error) {
+        this.fail(entry, error.message, { error })
+      }
+    }
   }
 
   warnOfThrottling() {
@@ -253,14 +314,15 @@ export class Outbox {
   /**
    * @param {Entry} entry
    * @param {string} reason
+   * @param {{error?: Error}} [details]
    */
-  fail(entry, reason) {
+  fail(entry, reason, details) {
     const { network } = this
     const { event, packer, packets } = entry
     const room = network.subclusters.get(packer.roomId)
     network.core.count('undelivered')
     report(
-      { event, value: packer.payloadOf(packets), peerId: '', reason },
+      { event, value: packer.payloadOf(packets), peerId: '', reason, ...details },
       entry.room,
       room,
       network
@@ -279,6 +341,9 @@ export class Outbox {
     for (const entry of this.entries) {
       if (entry.ticket <= ticket && (!roomId || entry.packer.roomId === roomId)) return true
     }
+    for (const caller of this.blocked) {
+      if (caller.ticket <= ticket && (!roomId || caller.publish.room.id === roomId)) return true
+    }
     return false
   }
 
@@ -291,6 +356,10 @@ export class Outbox {
   /** Events that the state does not keep for the next start are reported. */
   close() {
     this.isClosed = true
+    for (const { reject } of this.blocked) {
+      reject(new ClosedError('this peer was closed while its outbox was full: await flush() first'))
+    }
+    this.blocked.clear()
     for (const entry of this.entries) {
       if (this.network.state.storage) entry.release()
       else this.fail(entry, 'the network was closed')

@@ -102,7 +102,7 @@ export class State {
   }
 
   /**
-   * The stored identity, or a new one. The application's own choice takes precedence.
+   * The stored identity, or a new one. A given identity is stored, or must match.
    * @param {import('./network.js').Options} options
    */
   async identify({ clusterId, peerId, signingKeys }) {
@@ -110,9 +110,14 @@ export class State {
     if (this.entries.size) this.check(stored, toHex(clusterId))
     peerId ??= stored?.peerId ?? (await Encryption.createId())
     signingKeys ??= await Encryption.createKeyPair(stored && fromHex(stored.seed))
+    const seed = toHex(signingKeys.privateKey.subarray(0, SEED_BYTES))
     if (!stored) {
-      const seed = toHex(signingKeys.privateKey.subarray(0, SEED_BYTES))
       await this.commit('identity', { format: FORMAT, clusterId: toHex(clusterId), peerId, seed })
+    } else if (peerId !== stored.peerId || seed !== stored.seed) {
+      const option = peerId === stored.peerId ? 'signingKeys' : 'peerId'
+      throw new StateError(
+        `${option}: differs from the state '${this.name}'; omit the option, or use a new state`
+      )
     }
     return { peerId, signingKeys }
   }

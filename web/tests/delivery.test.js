@@ -197,13 +197,58 @@ test('a full disk or outbox refuses an event and loses no other', async () => {
   await assert.rejects(a.room.emit('news', 'no space'), StateError)
   a.disk.isFull = false
   a.net.outbox.size += 16_383 // sealing that many packets would take seconds
-  await assert.rejects(a.room.emit('news', 'no room'), OutboxFullError)
+  const refused = lab.wait(a.room.emit('news', 'no room'), 61_000)
+  for (const type of [OutboxFullError, StalledError]) await assert.rejects(refused, type)
   lab.mend()
   await lab.wait(a.net.flush())
   await lab.pass(1000)
 
   assert.deepEqual([b.heard, a.room.history().map(String)], [['accepted'], ['accepted']])
 })
+
+test('emit() waits in order while a full outbox drains, and flush() waits for it', async () => {
+  const lab = new Lab()
+  const [a, b] = [await lab.join({}, { publishPerMinute: 60 }), await lab.join()]
+  await lab.pass(3000)
+  a.net.outbox.size += 16_380
+
+  const emits = numbers(70).map(text => a.room.emit('news', text.padEnd(text === '3' ? 1500 : 0)))
+  await lab.wait(a.room.flush('2m'), 120_000)
+
+  assert.deepEqual(b.heard, numbers(70))
+  await Promise.all(emits)
+})
+
+test('close() rejects an emit() that still waits for space', async () => {
+  const lab = new Lab()
+  const [a] = await lab.gather({})
+  a.net.outbox.size += 16_384
+  const refused = assert.rejects(a.room.emit('news', 'late'), { name: 'ClosedError' })
+
+  await lab.wait(Promise.all([a.net.close(), refused]), 5500)
+})
+
+for (const [when, ageMs] of Object.entries({ 'is not measured yet': 0, shrinks: 40_000 })) {
+  test(`an oversized publish is reported and later ones pass if the MTU ${when}`, async () => {
+    const lab = new Lab()
+    const [b, a] = [await lab.join(), await lab.join()]
+    if (ageMs) await lab.pass(ageMs)
+    a.maxDatagram = 1252
+
+    a.room.emit('news', new Uint8Array(50_000))
+    a.room.emit('news', 'small')
+    const { undelivered } = await lab.wait(
+      a.room.flush().catch(error => error),
+      15_000
+    )
+
+    assert.deepEqual(
+      undelivered.map(({ error }) => error.name),
+      ['PathMtuError']
+    )
+    await lab.expect(() => b.heard.includes('small'))
+  })
+}
 
 test('an event that waited in the state for a week still has its author', async () => {
   const lab = new Lab()

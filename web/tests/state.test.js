@@ -8,12 +8,14 @@ import { join } from 'node:path'
 import { mock, test } from 'node:test'
 import { openFolder } from '../src/folder.js'
 import { startNetwork } from '../src/network.js'
+import { Encryption } from '../src/seal.js'
 
 mock.method(console, 'warn', () => {})
 
-async function enter(state, clusterId = new Uint8Array(32)) {
+async function enter(state, clusterId = new Uint8Array(32), identity = {}) {
   const openLink = () => ({ send() {}, close() {} })
-  const net = await startNetwork({ clusterId, peers: '127.0.0.1', state }, openLink, openFolder)
+  const options = { clusterId, peers: '127.0.0.1', state, ...identity }
+  const net = await startNetwork(options, openLink, openFolder)
   return net.subcluster({ sharedKey: new Uint8Array(32) })
 }
 
@@ -110,4 +112,19 @@ test('compaction bounds the journal and keeps its entries', async t => {
 
   assert.ok(fs.statSync(join(folder, 'journal')).size < 1_500_000)
   assert.deepEqual(await visit(folder), ['kept'])
+})
+
+test('an identity option must match the state', async t => {
+  const folder = newFolder(t)
+  const { network } = await enter(folder)
+  await network.close(0)
+  const others = { peerId: '7'.repeat(64), signingKeys: await Encryption.createKeyPair() }
+
+  for (const [option, value] of Object.entries(others)) {
+    const refusal = { name: 'StateError', message: new RegExp(`^${option}: differs`) }
+    await assert.rejects(enter(folder, undefined, { [option]: value }), refusal)
+    const room = await enter(folder, undefined, { [option]: network[option] })
+    await room.network.close(0)
+    assert.deepEqual(room.network.publicKey, network.publicKey)
+  }
 })
