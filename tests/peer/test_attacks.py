@@ -182,6 +182,8 @@ async def test_introductions_do_not_exceed_max_peers(new_world: NewWorld, raw: N
                 json=intro,
             )
             enemy.send(packet, victim)
-        await eventually(lambda: net.counters()["attempts_proxied"] >= 20, "many are met by proxy")
+            if (sent := number + 1) in (8, 16, 24):  # more at once evict routes before they are met
+                await eventually(lambda n=sent: net.counters()["attempts_proxied"] >= n, "proxied")
+        await eventually(lambda: net.counters()["route_table_full"] >= 60 - 8, "8 routes at most")
         await asyncio.sleep(0.1)
         assert len(sub.peers) <= 8
