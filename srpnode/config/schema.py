@@ -224,8 +224,8 @@ class Web:
     """UDP port of the gateway."""
     tcp: bool = key(True, restart=True)
     """Accept TCP connections from clients whose network blocks UDP."""
-    tcp_port: int = key(0, low=0, high=65535, restart=True)
-    """TCP port of the gateway. 0 uses the number of `port`. Most firewalls allow 443."""
+    tcp_port: int = key(0, low=0, high=65535, zero="the same as port", restart=True)
+    """TCP port of the gateway. Most firewalls allow 443."""
     sessions: int = size(4_096, 1, 16_384)
     """Concurrent browser sessions."""
     sessions_per_address: int = rate(64, restart=True)
