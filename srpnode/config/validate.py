@@ -104,6 +104,7 @@ class Validator:
 
     def _explain_unknown(self, where: Where) -> str:
         misplaced = [name for name in self._headers if name.rpartition(".")[2] == where[-1]]
+        misplaced.sort(key=lambda name: self._headers[name].startswith("[["))  # tables first
         nearest = misplaced or difflib.get_close_matches(dotted(where).lower(), self._headers, 1, 0)
         text = f"unknown key; the nearest known one is {nearest[0]}"
         if not misplaced:
