@@ -45,7 +45,7 @@ async def test_a_slow_clock_is_reported_and_does_not_fail_a_publish(scene):
 
     (clock,) = [finding for finding in json.loads(output) if finding["check"] == "clock"]
     assert clock["state"] == "warning"
-    assert "s behind node.test" in clock["text"]
+    assert "s behind 198.51.100.20" in clock["text"]
     assert status == 0
 
 

@@ -373,7 +373,8 @@ class TestBadInput:
             "address": "127.0.0.1",
             name: value,
         }
-        with pytest.raises(ValueError, match=rf"{name}: \S+ to \S+, not "):
+        expected = "must be an integer" if value == "any" else r"\S+ to \S+"
+        with pytest.raises(ValueError, match=f"{name}: {expected}, not "):
             asyncio.run(network(**options))
 
     @asynchronous
