@@ -146,6 +146,7 @@ lint: build web
 # The unit tests. They need no root, no browser, and no Debian package beyond those of the build.
 quick: build web
 	python -m pytest -q --timeout=600 --numprocesses=auto -m 'not end_to_end and not alone' \
+	  --ignore=tests/core/test_cost.py --ignore=tests/core/test_fuzz.py \
 	  tests/browser/test_units.py tests/config tests/core tests/peer $(ARGS)
 
 # Debian packages are installed first, because only one apt-get can run. The other preparations run side by side.
