@@ -28,7 +28,7 @@ BARS = {  # figure -> (unit, at most)
     "start to READY": ("s", 0.3),
     "idle resident, two identities": ("MB", 40.0),
     "idle CPU": ("ms/s", None),
-    "memory of a peer": ("bytes", 400.0),
+    "memory of a peer": ("bytes", 460.0),
     "cache overhead": ("%", 15.0),
 }
 

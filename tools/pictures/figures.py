@@ -15,7 +15,8 @@ from tools.pictures import FOLDER
 
 COMMANDS = {
     "nat": "-m tests.lab --clients srpnode,srpnode --tries 4 --worlds 2",
-    "speed": "bench/run.py --workload ping publish-room stream join stun",
+    "speed": "bench/run.py --workload ping publish-room stream join stun"
+    " --repetitions 3 --seconds 0.4",
 }
 PROGRAMS = {"bare": "#7d8590", "srpnode": COLOURS[0], "coturn": COLOURS[3], "reference": COLOURS[1]}
 TRYING_MS = 150  # peers that need longer have tried many ports
@@ -97,9 +98,9 @@ def draw_meetings() -> None:
 
 def draw_speeds() -> None:
     """How fast each program is, for each workload."""
-    figures, origin = load("speed")
+    figures, _ = load("speed")
     with drawing(FOLDER / "speed.svg", inches=(8, 4)) as (axes,):
-        axes.set(title=f"datagrams a second on one core ({origin})", xscale="log")
+        axes.set(title="datagrams a second on one core", xscale="log")
         row, names = 0, []
         for workload, speeds in figures.items():
             names.append((row + (len(speeds) - 1) / 2, WORKLOADS[workload]))
