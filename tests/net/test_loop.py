@@ -10,6 +10,7 @@ import errno
 import json
 import os
 import resource
+import select
 import socket
 import struct
 import subprocess
@@ -111,6 +112,8 @@ def test_two_loops_do_not_disturb_each_other() -> None:
     with running() as one, running() as two, Client(one.to) as first, Client(two.to) as second:
         with flood(one.to):
             second.ask(range(1000))
+        # The flood may have filled the receive buffer, where the kernel would drop the next pings.
+        until(lambda: not select.select([one.main], [], [], 0)[0], "the end of the flood")
         second.send(range(1000, 1064))
         first.send(range(1000, 1064))
         first.listen()
