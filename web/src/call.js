@@ -33,9 +33,10 @@ export class Call {
     this.channel = null // once it is open
     this.reliable = this.connection.createDataChannel('', { negotiated: true, id: RELIABLE_ID })
     this.reliable.binaryType = 'arraybuffer'
-    this.reliable.onmessage = ({ data }) => this.received(data)
+    this.reliable.onmessage = ({ data }) => this.receive(data)
     /** @type {import('./signal.js').Signal | null} */
     this.signal = null // our offer or answer
+    this.isProven = true // false: in doubt until the next message arrives
     this.relayedMs = 0 // how long traffic has avoided the open channel
     this.offered = '' // ufrag of the other side's offer
     this.settle = _isOpen => {}
@@ -116,14 +117,23 @@ export class Call {
       this.opened()
     }
     channel.binaryType = 'arraybuffer'
-    channel.onmessage = ({ data }) => this.received(data)
+    channel.onmessage = ({ data }) => this.receive(data)
     channel.onclose = () => this.ended()
     if (channel.readyState === 'open') use()
     else channel.onopen = use
   }
 
+  /** @param {string | ArrayBuffer} data */
+  receive(data) {
+    if (!this.isProven) {
+      this.isProven = true
+      this.changed()
+    }
+    this.received(data)
+  }
+
   get isConnected() {
-    return this.connection.connectionState === 'connected'
+    return this.isProven && this.connection.connectionState === 'connected'
   }
 
   /** Whether the other side is a page, but the network keeps us apart. */
@@ -157,7 +167,7 @@ export class Call {
   sendReliably(datagram) {
     const { bufferedAmount, readyState } = this.reliable
     if (readyState !== 'open' || bufferedAmount > RELIABLE_BUFFERED_MAX) return false
-    if (this.connection.connectionState !== 'connected') return false
+    if (!this.isConnected) return false
     this.reliable.send(/** @type {any} */ (datagram))
     return true
   }

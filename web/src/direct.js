@@ -9,6 +9,7 @@
 import { isIpv6 } from './address.js'
 import { Call, OPEN_MS } from './call.js'
 import { BoundedMap, Bucket } from './limits.js'
+import { LINKS_MAX } from './links.js'
 import { FIRST_CALLS, Mesh } from './mesh.js'
 import { keyOf } from './peers.js'
 import { Records } from './record.js'
@@ -72,8 +73,14 @@ export class Direct {
   meet(peer) {
     this.joinMesh(peer.subcluster)
     const failed = () => this.network.core.count('dial_failed')
-    peer.on(SIGNAL, message => message.verified && this.take(peer, message.json()).catch(failed))
-    peer.on(MESH, message => message.verified && this.takeMesh(peer.peerId, message.json()))
+    const listen = (event, take) =>
+      peer.on(event, message => {
+        if (!message.verified) return
+        take(message.json())
+        this.notePage(peer.peerId)
+      })
+    listen(SIGNAL, signal => this.take(peer, signal).catch(failed))
+    listen(MESH, message => this.takeMesh(peer.peerId, message))
     this.meshes.get(peer.subcluster.id).mesh.meet(peer.peerId)
   }
 
@@ -134,7 +141,9 @@ export class Direct {
     this.calls.delete(call.id)
     for (const [key, route] of this.link.routes) if (route === call) this.link.routes.delete(key)
     for (const { mesh } of this.meshes.values()) mesh.remove(call.id)
-    if (call.isBlocked || call.relayedMs || isSilent) this.noteBlocked(call)
+    // The other page may give up a channel that looks fine from here.
+    const isWanted = call.channel ? this.isSmall : this.blocked.has(call.id)
+    if (call.isBlocked || call.relayedMs || isSilent || isWanted) this.noteBlocked(call)
     call.changed()
     call.close()
   }
@@ -150,12 +159,27 @@ export class Direct {
     if (!call?.channel || !peer || keyOf(peer) === keyOf(call.endpoint)) return
     this.link.routes.delete(keyOf(call.endpoint))
     call.endpoint = endpointOf(peer)
+    call.isProven = false // a pong through the new gateway says nothing about the channel
     this.link.routes.set(keyOf(peer), call)
+  }
+
+  /** Whether there are so few members that no mesh closes a channel for lack of capacity. */
+  get isSmall() {
+    return this.network.core.paths.routes.size <= LINKS_MAX
+  }
+
+  /**
+   * Plans a dial to a member that turns out to be a page, although its answer was lost or late.
+   * @param {string} id
+   */
+  notePage(id) {
+    if (this.calls.has(id) || this.blocked.has(id) || !this.isSmall) return
+    this.noteBlocked({ id, channel: null })
   }
 
   /**
    * Plans the next dial after a tenth of the outage so far. The lower peer ID dials.
-   * @param {Call} call
+   * @param {Pick<Call, 'id' | 'channel'>} call
    */
   noteBlocked({ id, channel }) {
     if (id < this.network.peerId) return
