@@ -223,6 +223,16 @@ export class Mesh {
     return this.directCount < DIRECT_MIN
   }
 
+  get isCalm() {
+    return this.host.now() - this.toldMs > CALM_MS && !this.neighbours.some(link => link.missed)
+  }
+
+  /** Whether we have a link to every page of a stable mesh, so that no lookup can find another. */
+  get isComplete() {
+    const isLinked = id => id === this.record.id || this.links.has(id)
+    return this.isCalm && [...this.links.values()].every(({ near }) => [...near].every(isLinked))
+  }
+
   /** @param {PeerRecord} record */
   isNear(record) {
     return neighbours(this.record.position, [...this.neighbours, record]).includes(record)
@@ -384,9 +394,7 @@ export class Mesh {
       if (link.relay === SERVER && !this.host.reaches(link.id)) this.callAgain(link)
     }
     this.trim()
-    const isCalm =
-      this.host.now() - this.toldMs > CALM_MS && !this.neighbours.some(link => link.missed)
-    if (isCalm && this.host.random() > CALM_GOSSIP) return
+    if (this.isCalm && this.host.random() > CALM_GOSSIP) return
     const others = [...this.neighbours]
     for (let i = 0; i < GOSSIP_TO && others.length; i++) {
       const [link] = others.splice(Math.floor(this.host.random() * others.length), 1)
@@ -453,7 +461,7 @@ export class Mesh {
     const empty = bucketsToFill(position, this.links.values()).filter(
       bucket => !(this.emptyUntilMs[bucket] > nowMs)
     )
-    if (!empty.length) return
+    if (!empty.length || this.isComplete) return
     const bucket = empty[Math.floor(this.host.random() * empty.length)]
     this.ask({ position: positionIn(position, bucket, this.host.random), tries: 1 }, reply => {
       if (!reply || !this.host.accepts(reply.record)) return
@@ -465,6 +473,7 @@ export class Mesh {
 
   /** Asks a stranger or somebody far away who is nearest to us: that merges rings that were apart. */
   heal() {
+    if (this.isComplete && (!this.stranger || this.links.has(this.stranger))) return FEW_MS
     const { position } = this.record
     const near = new Set(this.neighbours)
     const links = [...this.links.values()]

@@ -60,3 +60,18 @@ test('a page keeps few links, however many others come ever nearer and cling to 
   world.run(1000 * PAGES + 20_000)
   assert.ok(victim.mesh.links.size <= LINKS_MAX, `${victim.mesh.links.size} links`)
 })
+
+test('a small, stable mesh stops its lookups, and still takes in a newcomer', t => {
+  const world = new World(1)
+  const pages = Array.from({ length: 5 }, () => world.open())
+  world.run(300_000)
+  const asks = pages.map(({ mesh }) => t.mock.method(mesh, 'ask').mock)
+
+  world.run(900_000)
+  const counts = asks.map(mock => mock.callCount())
+  const newcomer = world.open()
+  world.run(960_000)
+
+  assert.deepEqual(counts, [0, 0, 0, 0, 0])
+  assert.equal(newcomer.mesh.links.size, pages.length)
+})
