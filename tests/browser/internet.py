@@ -93,6 +93,18 @@ class Server:
         self._config.write_text(f"{self._config.read_text()}{line}\n")
         self.start()
 
+    def move(self, address: str) -> None:
+        """Restarts with the same identities at a new address of the interface `wan`."""
+        self.kill()
+        self.namespace.ip(
+            f"addr del {self.address}/24 dev wan",
+            f"addr add {address}/24 dev wan",
+            "route replace default dev wan",
+        )
+        self._config.write_text(self._config.read_text().replace(self.address, address))
+        self.address = address
+        self.start()
+
     def kill(self) -> None:
         """Ends both at once, without a farewell."""
         for process in self._processes:

@@ -8,10 +8,11 @@ import pytest
 
 from tests.browser.internet import EVENT, SUBCLUSTER, Internet, PageEntry, Server, exchange, settle
 from tests.browser.pages import WebServer
-from tests.browser.recovery import disrupt_in_turn, start, wait_path
+from tests.browser.recovery import KINDS, ask, disrupt_in_turn, start, wait_path
 from tests.interop.reference import Client, ReferenceProcess
 from tests.interop.waiting import eventually
 from tests.lab.conftest import laboratory
+from tests.lab.names import NameServer
 from tests.lab.nat import NatKind, NatOptions, rules
 
 __all__ = ["laboratory"]
@@ -112,18 +113,39 @@ def test_ipv6_only_peers_reach_an_ipv4_only_peer(dual_stack):
             member.close()
 
 
-def test_an_entry_may_be_a_name(internet, tmp_path, monkeypatch):
-    hosts = tmp_path / "hosts"
-    hosts.write_text(f"{internet.server.address} node.test\n")
+@pytest.mark.parametrize("kind", KINDS)
+def test_a_peer_follows_the_name_of_its_server(internet, kind, tmp_path):
+    """Another name never resolves. Firefox dials no names, so its page asks a web server."""
     home = internet.home("home").namespace
-    script = 'mount --bind "$0" /etc/hosts && exec "$@"'
-    prefix = home.enter(["unshare", "--mount", "sh", "-c", script, str(hosts)])
-    monkeypatch.setattr(home, "enter", lambda command: [*prefix, *command])
-    entries = [PageEntry(entry, address="node.test") for entry in internet.server.entries]
+    site = internet.world.site("server", NatKind.NONE)
+    web = internet.local_webs["home"] = WebServer(home, "127.0.0.1", lambda: server.entries)
+    more = {"keepAliveMs": 3000, "lookupUrl": kind == "firefox" and "/examples/peers.json"}
+    with closing(Server(site.edge, site.address)) as server, NameServer(home, tmp_path) as names:
+        names.addresses["node.test"] = server.address
+        entries = [PageEntry(entry, address="node.invalid") for entry in internet.server.entries]
+        entries += [PageEntry(entry, address="node.test") for entry in server.entries]
+        member = start(internet, kind, names, entries, web, more=more)
 
-    member = start(internet, "nodejs", home, entries)
+        server.move(internet.world.allocate())
+        names.addresses["node.test"] = server.address
 
-    assert member.info()["natType"]
+        friend = start(internet, "nodejs", internet.home("friend").namespace, server.entries)
+        member.wait_join(friend)
+        friend.wait_join(member)
+        assert_talking([member, friend])
+
+
+@pytest.mark.parametrize("choose", [min, max], ids=["dialler", "answerer"])
+def test_a_channel_that_only_one_page_gives_up_is_replaced(internet, choose):
+    pair = [internet.member("chromium") for _ in range(2)]
+    wait_path(pair, "direct")
+    quitter = choose(pair, key=lambda each: each.peer_id)
+    [other] = (each for each in pair if each is not quitter)
+
+    ask(quitter, "hangUp", to=other.peer_id)
+
+    wait_path(pair, "direct")
+    assert_talking(pair)
 
 
 def test_peers_inside_and_outside_meet_at_a_node_behind_forwarded_ports(internet):

@@ -31,12 +31,13 @@ const GREETING = 0x7b // "{"
 
 /**
  * @typedef {object} Gateway
- * @property {string} address
+ * @property {string} address  IPv4, or a host name
  * @property {number} port
  * @property {number} [tcpPort]  0: none
  * @property {string} fingerprint
  * @property {string} [address6]
  * @property {string} label  names our endpoint there when we come back
+ * @property {[address: string, port: number][]} [nodes]  from its last greeting
  */
 
 /**
@@ -67,10 +68,10 @@ export class GatewayLink {
    * @param {import('./network.js').Options} options
    * @param {import('./clock.js').Clock} clock
    */
-  constructor({ peers, tcpFallback = true }, clock) {
+  constructor({ peers, lookup, tcpFallback = true }, clock) {
     /** @type {Gateway[]} */
     this.gateways = bootstrap(peers)
-      .filter(({ address, web }) => web && isAddress(address))
+      .filter(({ address, web }) => web && !isIpv6(address))
       .filter(({ address }, i, all) => all.findIndex(other => other.address === address) === i)
       .map(({ address, web }) => ({
         address,
@@ -81,10 +82,11 @@ export class GatewayLink {
     if (!this.gateways.length) {
       throw new NoPeersError(
         'peers: no server has a gateway for pages: install srpnode-web there, and pass the ' +
-          'output of `srpnode info --json` unchanged; a page cannot dial a host name'
+          'output of `srpnode info --json`; a host name alone lacks the fingerprint of the gateway'
       )
     }
     this.clock = clock
+    this.lookup = lookup
     this.isClosed = false
     /** @type {RTCDataChannel | null} */
     this.channel = null
@@ -172,7 +174,7 @@ export class GatewayLink {
       race.add(connection)
       error = await this.serve(gateway, connection)
     } catch (cause) {
-      error = explainException(cause)
+      error = cause instanceof UnreachableError ? cause : explainException(cause)
     }
     connection?.close()
     race.delete(connection)
@@ -202,6 +204,7 @@ export class GatewayLink {
    * @param {RTCPeerConnection} connection
    */
   async serve(gateway, connection) {
+    const target = { ...gateway, address: await this.locate(gateway.address) }
     const channel = connection.createDataChannel(gateway.label, {
       ordered: false,
       maxRetransmits: 0
@@ -221,14 +224,42 @@ export class GatewayLink {
       this.clock.after(DIAL_MS, () => this.channel === channel || resolve(null))
     })
     await connection.setLocalDescription()
-    await connection.setRemoteDescription(answerOf(gateway))
-    const fallback = this.isLeavingTcp ? [] : tcpCandidatesOf(gateway)
+    await connection.setRemoteDescription(answerOf(target))
+    const fallback = this.isLeavingTcp ? [] : tcpCandidatesOf(target)
     this.clock.after(UDP_HEAD_START_MS, () => {
       if (wasConnected || connection.signalingState === 'closed') return
       for (const each of fallback) connection.addIceCandidate(each).catch(() => {}) // no ICE-TCP
     })
     await ended
-    return explain(gateway, wasConnected, connection.sctp?.transport.state === 'failed')
+    return explain(target, wasConnected, connection.sctp?.transport.state === 'failed')
+  }
+
+  /**
+   * The host for one dial. Without the option `lookup`, the browser has to resolve a name.
+   * @param {string} host
+   */
+  async locate(host) {
+    const { clock, lookup } = this
+    if (!lookup || isAddress(host)) return host
+    try {
+      const timeout = new Promise(resolve => clock.after(DIAL_MS, () => resolve([])))
+      const addresses = [await Promise.race([lookup(host), timeout])].flat().filter(isAddress)
+      if (!addresses.length) throw new Error('no IPv4 address in time')
+      return addresses[Math.floor(Math.random() * addresses.length)]
+    } catch (cause) {
+      const remedy = 'check `peers` and `lookup`'
+      throw new UnreachableError(`cannot resolve ${host} (${cause}): ${remedy}`, { cause })
+    }
+  }
+
+  /**
+   * The addresses of an entry's node. Browsers hide what a name resolves to, but its gateway tells.
+   * @param {import('./parse.js').Bootstrap} entry
+   */
+  async resolve({ address, port }) {
+    if (isAddress(address)) return [address]
+    const nodes = this.gateways.find(gateway => gateway.address === address)?.nodes ?? []
+    return nodes.filter(node => node[1] === port).map(node => node[0])
   }
 
   /**
@@ -246,11 +277,11 @@ export class GatewayLink {
       if (channel === this.channel && !this.isLeavingTcp) this.endRace()
       this.receive(from, datagram)
     } else if (datagram[0] === GREETING) {
-      const { address, port, natType, label, time, tcp } = JSON.parse(toText(datagram))
+      const { address, port, natType, label, nodes, time, tcp } = JSON.parse(toText(datagram))
       if (!this.race?.has(connection)) return
       this.connection?.close()
       Object.assign(this, { address, port, natType, connection, channel })
-      gateway.label = label
+      Object.assign(gateway, { label, nodes })
       this.endRace()
       this.gateways = [gateway, ...this.gateways.filter(other => other !== gateway)]
       this.transport = tcp ? 'tcp' : 'udp'
@@ -325,7 +356,13 @@ function explain({ address, port }, wasConnected, isRefused) {
     )
   }
   if (wasConnected) {
-    return new FullError(`${place} has no place for another browser of this network: try it later`)
+    return new FullError(`${place} has reached a session limit: try again later`)
+  }
+  if (!isAddress(address)) {
+    return new UnreachableError(
+      `no answer from ${place}: check the name and the network. Firefox cannot dial a name: ` +
+        'pass the option `lookup`, or add an entry with the IP address'
+    )
   }
   return new UnreachableError(
     `no answer from ${place}: this network may block its UDP and TCP ports, try another ` +

@@ -48,6 +48,8 @@ const closing = new Set() // networks that still hold their port and their state
  * @property {Uint8Array} clusterId  32 bytes: the application; Encryption.createClusterId()
  * @property {(Entry | string)[] | Entry | string} peers  bootstrap nodes, as `srpnode info --json`
  *   prints them; in Node.js also HOST or HOST:PORT
+ * @property {(name: string) => Promise<string[]>} [lookup]  pages: the IPv4 addresses of a host
+ *   name in `peers`, for browsers that dial no names
  * @property {boolean} [tcpFallback]  use a gateway over TCP while UDP is blocked. true by default
  * @property {boolean} [metered]  carry no packets of other applications
  * @property {boolean} [localAddresses]  Node.js: whether members learn our LAN and IPv6

@@ -58,6 +58,7 @@ export class Nodes {
     this.tickedMs = clock.time()
     if (wasAsleep) this.recover()
     this.bootstrap.retry()
+    if (!this.all.length) link.stalled?.() // entries with names have no node that could time out
     const alive = this.all.filter(
       node => node.timeouts < FALLBACK_TIMEOUTS && this.core.isValidated(node)
     )

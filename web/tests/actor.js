@@ -10,6 +10,8 @@ const fromBase64 = text => Uint8Array.from(atob(text), digit => digit.charCodeAt
 const digest = data => ({ size: data.length, sha256: toHex(sha256(data)) })
 const shortDigest = data => digest(data).sha256.slice(0, 8)
 
+const fetchAddresses = async url => (await (await fetch(url)).json()).map(({ address }) => address)
+
 function randomPayload(size) {
   const bytes = new Uint8Array(size)
   for (let at = 0; at < size; at += 65_536) bytes.set(randomBytes(Math.min(65_536, size - at)), at)
@@ -38,13 +40,14 @@ export class Actor {
     }
   }
 
-  async create({ client, cluster, nodes, peerId, keepAlive, ...options }) {
+  async create({ client, cluster, nodes, peerId, keepAlive, lookupUrl, ...options }) {
     const net = await this.network({
       clusterId: await this.Encryption.createClusterId(cluster),
       peers: nodes,
       peerId,
       publishPerMinute: 1e6,
       ...(keepAlive && { keepAliveMs: keepAlive }),
+      ...(lookupUrl && { lookup: () => fetchAddresses(lookupUrl) }),
       ...options
     })
     this.clients.set(client, { net, subclusters: new Map(), series: [] })
@@ -209,6 +212,7 @@ export class Actor {
     const { mesh } = net.direct.meshes.get(subclusters.get(subcluster).id)
     const [victim, friend] = [to, as].map(id => mesh.links.get(id).record)
     mesh.close()
+    net.direct.call = net.direct.take = async () => {}
     net.direct.end(net.direct.calls.get(to))
     mesh.host.offer(victim, offer => {
       const how = { number: 'lie', position: victim.position, hops: 1 }

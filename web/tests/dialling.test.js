@@ -53,3 +53,21 @@ test('a page changes between gateways whose certificates exclude each other', as
 
   assert.deepEqual([net.info.address, net.problem], ['127.0.0.2', null])
 })
+
+for (const [outcome, lookup] of Object.entries({
+  fails: () => Promise.reject(new Error('offline')),
+  'gives no address': async () => ['a=injected', null]
+})) {
+  test(`a page reports a lookup that ${outcome}, and repeats it`, async t => {
+    globalThis.RTCPeerConnection = class {
+      close() {}
+    }
+    const options = { peers: { ...peers[0], address: 'node.test' }, lookup: t.mock.fn(lookup) }
+    const net = await network({ clusterId: await Encryption.createClusterId(), ...options })
+    t.after(() => net.close())
+
+    while (options.lookup.mock.callCount() < 2) await new Promise(done => setTimeout(done, 50))
+
+    await assert.rejects(net.ready(1), { name: 'UnreachableError', message: /resolve node.test/ })
+  })
+}
