@@ -165,13 +165,10 @@ $(STAMPS)/sdist: requirements/release.txt $(PACKAGE_SOURCES) $(STAMPS)/docs-tool
 	packaging/build-sdist python
 	@touch $@
 
-# NEWS names the next release, which the changelog of an earlier build does not have.
-BEFORE_RELEASE := debian-news-entry-has-unknown-version
-
 # For the other architecture: make deb ARCH=arm64
 $(STAMPS)/deb-%: $(STAMPS)/sdist $(STAMPS)/ngtcp2-source | $(STAMPS)/deb-packages
 	packaging/build-deb $* $(VENV)/lib/python3*/site-packages
-	lintian --pedantic --fail-on error,warning --allow-root --suppress-tags $(BEFORE_RELEASE) dist/srpnode_*_$*.deb dist/srpnode-web_*_$*.deb
+	lintian --pedantic --fail-on error,warning --allow-root dist/srpnode_*_$*.deb dist/srpnode-web_*_$*.deb
 	@touch $@
 
 # The previous release, from git history, for the tests of interoperation and upgrade.
