@@ -60,8 +60,8 @@ class Cell:
         return [t for t in self.tries if t.openers]
 
     def found_at_first(self) -> int:
-        """In how many of those the one attempt succeeded: 1024 ports at most, and nobody was told of a proxy before."""
-        return sum(t.openers <= OPENERS and t.by_proxy == (False, False) for t in self.opened())
+        """In how many of those the one attempt succeeded: 1024 ports at most, and direct texts."""
+        return sum(t.openers <= OPENERS and set(t.path) == {"direct"} for t in self.opened())
 
     def times(self) -> Spread | None:
         """Milliseconds from both ready to #join on both sides, over the tries that met."""
