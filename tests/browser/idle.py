@@ -1,6 +1,6 @@
-"""Prints the IP traffic of an idle srpnode.js peer, with default settings, in five minutes.
+"""Prints the IP traffic of an idle srpnode.js peer, with default settings, in seven minutes.
 
-python -m tests.browser.idle [nodejs|chromium|firefox]
+python -m tests.browser.idle [nodejs|chromium|firefox] [direct|relay]
 """
 
 import json
@@ -11,10 +11,10 @@ from tests.browser.internet import EVENT, SUBCLUSTER, Internet, settle
 from tests.browser.recovery import start
 from tests.interop.reference import Client
 from tests.interop.waiting import eventually
-from tests.lab.link import OUTAGE, REALISTIC
+from tests.lab.link import OUTAGE
 
 SETTLE_S = 140
-MEASURE_S = 120
+MEASURE_S = 240
 DAY_S = 86_400
 ETHERNET_BYTES = 14
 OTHERS = 9
@@ -26,15 +26,16 @@ def count_bytes(site):
     return sum(way["bytes"] - ETHERNET_BYTES * way["packets"] for way in link["stats64"].values())
 
 
-def main(kind="nodejs"):
-    with Internet(link=REALISTIC.half()) as quiet, Internet(link=REALISTIC.half()) as busy:
+def main(kind="nodejs", path="direct"):
+    more = {"direct": path == "direct"}
+    with Internet() as quiet, Internet() as busy:
 
         def add(internet, name, kind=kind, **options):
             return start(internet, kind, internet.home(name).namespace, **options)
 
-        member, other = add(quiet, "member"), add(quiet, "others")
+        member, other = add(quiet, "member", more=more), add(quiet, "others", more=more)
         for i in range(1, OTHERS):
-            settle(Client(other.process, f"other{i}", "::", quiet.server.entries))
+            settle(Client(other.process, f"other{i}", "::", quiet.server.entries, more=more))
         publisher = add(busy, "publisher", "nodejs")
         add(busy, "alone", cluster="alone")
         add(busy, "metered", cluster="metered", more={"metered": True})

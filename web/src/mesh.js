@@ -395,7 +395,9 @@ export class Mesh {
     }
     this.trim()
     if (this.isCalm && this.host.random() > CALM_GOSSIP) return
-    const others = [...this.neighbours]
+    // The ring is not calm until a neighbour that missed a query has responded.
+    const doubted = this.neighbours.filter(link => link.missed)
+    const others = doubted.length ? doubted : [...this.neighbours]
     for (let i = 0; i < GOSSIP_TO && others.length; i++) {
       const [link] = others.splice(Math.floor(this.host.random() * others.length), 1)
       const askedMs = this.host.now()
