@@ -6,6 +6,7 @@ import argparse
 import asyncio
 import functools
 import json
+import logging
 import signal
 import time
 from collections.abc import AsyncIterator, Callable, Coroutine
@@ -92,6 +93,11 @@ async def member(
     cluster_id = Encryption.create_cluster_id(options.cluster)
     async with opened(options.via, clock, cluster_id, lan=options.lan, **more) as net:
         yield net, await net.subcluster(Encryption.create_shared_key(options.subcluster))
+
+
+def hide_warnings() -> None:
+    """Hides the library's advice to programmers, once a command has a failure to report itself."""
+    logging.getLogger("srpnode").setLevel(logging.ERROR)
 
 
 def describe(message: Message) -> dict[str, Any]:

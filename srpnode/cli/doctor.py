@@ -94,6 +94,8 @@ def _examine(path: str | None, via: list[Endpoint]) -> Iterator[Finding]:
     try:
         status = control.ask(config, "status")
         yield Finding("node", FINE, f"runs as process {status['pid']}")
+        if status.get("blocks"):
+            yield Finding("blocks", FINE, f"{status['blocks']} active: see `srpnode blocks`")
         for item in status.get("conditions", ()):  # an older node may still be running
             state = BAD if item["severity"] == health.CRITICAL else WARNING
             yield Finding(item["name"], state, item["text"], item["remedy"])
@@ -114,7 +116,7 @@ def _judge(check: str, text: str, harm: str, remedy: str, state: str = WARNING) 
 def _system(config: Config) -> Iterator[Finding]:
     for name, wanted, is_enough, harm in SYSCTLS:
         value = _read_sysctl(name)
-        remedy = f"sysctl -w {name}={wanted} (lasting: a file in /etc/sysctl.d), then restart"
+        remedy = f"sysctl -w {name}={wanted}, then restart; the package also sets it at boot"
         is_fine = value is None or is_enough(value, wanted)
         text = f"{name} is {value or 'not visible here'}"
         yield _judge("kernel settings", text, "" if is_fine else harm, remedy)

@@ -143,7 +143,7 @@ COMMANDS: dict[str, tuple[str, tuple[Option, ...]]] = {
         "temporarily block an address, a prefix or a cluster",
         (
             *NODE,
-            option("what WHAT", "an IP address, a prefix or a cluster ID"),
+            option("what WHAT", "an IP address, a prefix, a cluster ID or a peer ID"),
             option("--for TIME", "duration (default: 1h)", BLOCK_TIME, 3600, dest="seconds"),
         ),
     ),

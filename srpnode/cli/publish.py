@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator
 from typing import Any
 
 from srpnode.cli import pipe
-from srpnode.cli.client import Clock, command, member
+from srpnode.cli.client import Clock, command, hide_warnings, member
 from srpnode.cli.formatting import progress, show
 from srpnode.daemon.units import amount
 from srpnode.errors import OperatorError
@@ -64,7 +64,11 @@ async def _flush(net: Network, timeout_s: float) -> None:
             return await net.flush(timeout_s)
         except StalledError:
             if outbox.confirmations == before:
-                raise
+                hide_warnings()
+                raise OperatorError(
+                    f"no peer confirmed all events within {timeout_s:g} s: check the network, "
+                    "and the drops that `srpnode status` shows on the server"
+                ) from None
 
 
 async def _read(argument: str | None) -> AsyncIterator[bytes]:

@@ -15,7 +15,7 @@ from typing import Any
 from rich.console import Group
 from rich.text import Text
 
-from srpnode.cli.client import Clock, command, member
+from srpnode.cli.client import Clock, command, hide_warnings, member
 from srpnode.cli.formatting import show, table
 from srpnode.parse import format_endpoint
 from srpnode.peer.errors import UnreachableError
@@ -40,7 +40,11 @@ async def trace(options: argparse.Namespace) -> int:
         events = far_sub.events(name)
         steps = [await _publish(near, near_sub, name, events, timeout_s)]
         packet_id = bytes.fromhex(steps[0]["packetId"])
-        steps += [await _query(near, packet_id, timeout_s) for _ in range(QUERIES)]
+        queries = QUERIES
+        if not steps[0]["ok"]:
+            hide_warnings()
+            queries = 1  # it shows whether a node has the packet at all
+        steps += [await _query(near, packet_id, timeout_s) for _ in range(queries)]
         steps += [await _stream(near_sub, far.peer_id, name, events, timeout_s)]
         keys = ("peerId", "address", "port", "natType", "indexed", "distance")
         peers = [{key: peer[key] for key in keys} for peer in near.peers() if peer["validated"]]

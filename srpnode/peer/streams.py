@@ -85,6 +85,8 @@ class Streams:
                 from srpnode.quic.connection import Endpoint
             except ImportError as error:
                 text = f"this installation has no byte streams: {REMEDY}"
+                if "libgnutls" in str(error):
+                    text = "byte streams need GnuTLS: apt install libgnutls30"
                 raise StreamsUnsupportedError(text) from error
             self._endpoint = Endpoint(bytes.fromhex(self._network.peer_id))
             self._network._core.attach(self._endpoint.engine, self._endpoint.close)

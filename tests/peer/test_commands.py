@@ -10,7 +10,7 @@ import socket
 import subprocess
 import tarfile
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -183,6 +183,19 @@ def test_nat_warns_when_both_peers_have_one_address(shared_net: Net) -> None:
         assert "warning: both peers have one address" in run("nat", *via).stdout.decode()
     finally:
         node.close()
+
+
+def test_a_refused_publish_is_explained_in_one_line(shared_net):
+    address = shared_net.host()
+    settings = Settings(limits=("[access]", f'allow_clusters = ["{64 * "1"}"]'))
+    with closing(sut.start((address, address), shared_net.pinger, settings)) as node:
+        via = [word for entry in node.entries for word in ("--via", entry.endpoint)]
+
+        done = run("publish", "news", "hello", *WHERE, *via)
+
+    [line] = done.stderr.decode().splitlines()
+    assert done.returncode == 1
+    assert "`srpnode status`" in line
 
 
 def test_progress_is_shown_on_a_terminal(via: list[str]) -> None:
