@@ -1,4 +1,4 @@
-"""Charts of long measurements. Their figures are kept beside the pictures, with their commit."""
+"""Charts of long measurements. Their results are kept beside the pictures."""
 
 import itertools
 import json
@@ -32,10 +32,8 @@ def measure(name: str) -> None:
 
 def keep(name: str, measured: Any) -> None:
     """Writes the figures of a picture."""
-    words = ["git", "rev-parse", "--short", "HEAD"]
-    commit = subprocess.run(words, capture_output=True, text=True, check=True).stdout.strip()
     read = {"nat": read_meetings, "speed": read_speeds}[name]
-    told = {"commit": commit, "command": f"python {COMMANDS[name]}", "figures": read(measured)}
+    told = {"command": f"python {COMMANDS[name]}", "figures": read(measured)}
     (FOLDER / f"{name}.json").write_text(json.dumps(told, indent=1) + "\n")
 
 
@@ -63,23 +61,22 @@ def read_speeds(measured: Any) -> dict[str, Any]:
     return speeds
 
 
-def load(name: str) -> tuple[dict[str, Any], str]:
-    """The figures of a picture, and where they come from."""
-    told = json.loads((FOLDER / f"{name}.json").read_text())
-    return told["figures"], f"commit {told['commit']}"
+def load(name: str) -> Any:
+    """The results that a picture shows."""
+    return json.loads((FOLDER / f"{name}.json").read_text())["figures"]
 
 
 def draw_meetings() -> None:
     """The matrix of NATs: how two peers are connected, and how fast."""
-    figures, origin = load("nat")
+    figures = load("nat")
     kinds = list(NatKind)
     ways = {
-        "directly": COLOURS[2],
-        "directly, by trying ports": COLOURS[3],
-        "by proxy": COLOURS[4],
+        "direct": COLOURS[2],
+        "direct, by port guessing": COLOURS[3],
+        "relayed": COLOURS[4],
     }
     with drawing(FOLDER / "nat.svg", inches=(8, 3.8)) as (axes,):
-        axes.set(title=f"milliseconds until two peers are connected ({origin})")
+        axes.set(title="milliseconds until two peers are connected")
         axes.set_xticks(range(len(kinds)), [kind.replace("-", "\n") for kind in kinds])
         axes.set_yticks(range(len(kinds)), kinds)
         axes.tick_params(length=0)
@@ -87,9 +84,9 @@ def draw_meetings() -> None:
         axes.invert_yaxis()
         for row, column in itertools.combinations_with_replacement(range(len(kinds)), 2):
             found = figures[f"{kinds[row]} {kinds[column]}"]
-            way = "by proxy" if found["path"] == "proxy" else "directly"
-            if way == "directly" and found["ms"] > TRYING_MS:
-                way = "directly, by trying ports"
+            way = "relayed" if found["path"] == "proxy" else "direct"
+            if way == "direct" and found["ms"] > TRYING_MS:
+                way = "direct, by port guessing"
             axes.bar(row, 0.92, 0.96, column - 0.46, color=ways[way], alpha=0.45)
             axes.text(row, column, str(found["ms"]), ha="center", va="center")
         for way, colour in ways.items():
@@ -98,7 +95,7 @@ def draw_meetings() -> None:
 
 def draw_speeds() -> None:
     """How fast each program is, for each workload."""
-    figures, _ = load("speed")
+    figures = load("speed")
     with drawing(FOLDER / "speed.svg", inches=(8, 4)) as (axes,):
         axes.set(title="datagrams a second on one core", xscale="log")
         row, names = 0, []

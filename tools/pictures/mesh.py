@@ -18,7 +18,7 @@ from srpnode.sim.chart import drawing
 from tests.node import node, web_dir
 from tools.pictures import FOLDER
 
-SEEDS = 5
+SEEDS = 3
 PAGES = 1000
 FILE = FOLDER / "mesh.json"
 DRAWN = ("half killed", "partition", "no nodes", "fast churn", "malicious")
@@ -43,9 +43,7 @@ def keep(lines: list[str]) -> None:
     runs = [json.loads(line) for line in lines]
     figures = {name: summarize([run for run in runs if run["scenario"] == name]) for name in DRAWN}
     figures["churn"] = summarize([run for run in runs if run["scenario"] == "churn"])
-    words = ["git", "rev-parse", "--short", "HEAD"]
-    commit = subprocess.run(words, capture_output=True, text=True, check=True).stdout.strip()
-    FILE.write_text(json.dumps({"commit": commit, "figures": figures}, indent=1) + "\n")
+    FILE.write_text(json.dumps({"figures": figures}, indent=1) + "\n")
 
 
 def summarize(runs: list[Run]) -> dict[str, Any]:
@@ -71,7 +69,7 @@ def draw() -> None:
     """How much of the ring is right, over time."""
     told = json.loads(FILE.read_text())
     with drawing(FOLDER / "mesh.svg") as (axes,):
-        axes.set(title=f"pages that know the next one on the ring, % (commit {told['commit']})")
+        axes.set(title="pages linked to their successor, %")
         axes.set(xlabel="seconds", ylim=(50, 101))
         for name in DRAWN:
             ring = told["figures"][name]["ring"]
