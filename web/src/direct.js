@@ -27,6 +27,7 @@ const CALLS_MAX = 48
 const CALLS_PER_MINUTE = 60
 const REDIAL_MS = 3000 // between two dials of blocked pages
 const UNUSABLE_MS = 12_000 // after which a new connection is more promising
+const UNANSWERED_MS = 12_000 // the least pause after an ignored offer, in which the mesh can dial
 const REDIAL_MAX_MS = 300_000
 const RENEW_MS = 600_000
 
@@ -54,7 +55,7 @@ export class Direct {
     this.calls = new Map() // by peerId
     /** @type {Map<string, {mesh: Mesh, records: Records}>} */
     this.meshes = new Map() // by subcluster
-    /** @type {Map<string, {sinceMs: number, dueMs: number, wasOpen: boolean}>} */
+    /** @type {Map<string, {sinceMs: number, dueMs: number, earliestMs: number, wasOpen: boolean}>} */
     this.blocked = new BoundedMap(CALLS_MAX) // pages to dial again, by peerId
     network.clock.every(REDIAL_MS, () => {
       this.review()
@@ -140,7 +141,7 @@ export class Direct {
     const isSilent = call.channel && this.network.core.peers.byId.get(call.id)?.timeouts > 1
     this.calls.delete(call.id)
     for (const [key, route] of this.link.routes) if (route === call) this.link.routes.delete(key)
-    for (const { mesh } of this.meshes.values()) mesh.remove(call.id)
+    if (call.channel) for (const { mesh } of this.meshes.values()) mesh.remove(call.id)
     // The other page may give up a channel that looks fine from here.
     const isWanted = call.channel ? this.isSmall : this.blocked.has(call.id)
     if (call.isBlocked || call.relayedMs || isSilent || isWanted) this.noteBlocked(call)
@@ -174,19 +175,20 @@ export class Direct {
    */
   notePage(id) {
     if (this.calls.has(id) || this.blocked.has(id) || !this.isSmall) return
-    this.noteBlocked({ id, channel: null })
+    this.noteBlocked({ id, channel: null, isWaiting: false })
   }
 
   /**
    * Plans the next dial after a tenth of the outage so far. The lower peer ID dials.
-   * @param {Pick<Call, 'id' | 'channel'>} call
+   * @param {Pick<Call, 'id' | 'channel' | 'isWaiting'>} call
    */
-  noteBlocked({ id, channel }) {
+  noteBlocked({ id, channel, isWaiting }) {
     if (id < this.network.peerId) return
     const now = this.network.clock.now()
     const { sinceMs = now, wasOpen = channel !== null } = this.blocked.get(id) ?? {}
     const dueMs = now + Math.min((now - sinceMs) / 10, REDIAL_MAX_MS)
-    this.blocked.set(id, { sinceMs, dueMs, wasOpen })
+    const earliestMs = isWaiting ? now + UNANSWERED_MS : now
+    this.blocked.set(id, { sinceMs, dueMs, earliestMs, wasOpen })
   }
 
   /** Ends the channels that fail their path probes, whatever ICE says about them. */
@@ -201,11 +203,12 @@ export class Direct {
 
   /** Dials one blocked page. A channel that worked and is needed now has no backoff. */
   redial() {
-    const { clock, core, subclusters } = this.network
+    const { clock, core, online, subclusters } = this.network
+    if (!online) return // only the mesh can carry an offer now
     for (const [id, page] of this.blocked) {
       const peer = [...subclusters.values()].map(({ peers }) => peers.get(id)).find(Boolean)
       const route = core.paths.routes.get(id)
-      if (!peer || !route || this.calls.has(id)) continue
+      if (!peer || !route || this.calls.has(id) || clock.now() < page.earliestMs) continue
       if (clock.now() < page.dueMs && !(page.wasOpen && core.paths.isInUse(route))) continue
       this.blocked.delete(id)
       this.blocked.set(id, page) // the others go first next time
