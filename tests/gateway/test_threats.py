@@ -176,7 +176,7 @@ def test_a_browser_cannot_choose_a_curve_that_is_expensive_for_the_gateway(
 ) -> None:
     with Browser(gateway.at) as browser:  # prefers P-521
         browser.dial()
-        assert browser.dtls.get_group_name() == "secp256r1"
+        assert browser.dtls.get_group_name() in ("secp256r1", "x25519")
 
 
 def test_messages_that_are_no_datagram_are_dropped(gateway: Gateway) -> None:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import ctypes
 import json
+import threading
 
 from tests.net.echo import Client, running
 
@@ -16,6 +17,9 @@ def main() -> None:
     so_far = ctypes.CDLL(None).count_malloc_so_far
     so_far.restype = ctypes.c_ulong
     before = so_far()
+    control = threading.Thread(target=bytearray, args=(100_000,))  # shows that the counting works
+    control.start()
+    control.join()
     with running("0.0.0.0") as at, Client(at.to) as client:
         client.ask(range(100))
         started = so_far()

@@ -49,8 +49,8 @@ def test_buffers_without_privilege_are_as_large_as_allowed() -> None:
         pytest.skip("needs root, to give it up")
     program = """
 import os, socket
-os.setgid(65534); os.setuid(65534)
 from srpnode.net.sockets import open_udp
+os.setgid(65534); os.setuid(65534)
 s = open_udp("127.0.0.1", 0)
 print(s.getsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF))
 """
@@ -62,8 +62,6 @@ print(s.getsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF))
         capture_output=True,
         text=True,
     )
-    if "PermissionError" in done.stderr or "ModuleNotFoundError" in done.stderr:
-        pytest.skip("this directory is not readable for others")
     allowed = int(Path("/proc/sys/net/core/rmem_max").read_text(encoding="ascii"))
     assert int(done.stdout) == 2 * min(allowed, sockets.RECEIVE_BYTES), done.stderr
 
