@@ -19,7 +19,6 @@ COMMANDS = {
     " --repetitions 3 --seconds 0.4",
 }
 PROGRAMS = {"bare": "#7d8590", "srpnode": COLOURS[0], "coturn": COLOURS[3], "reference": COLOURS[1]}
-TRYING_MS = 150  # peers that need longer have tried many ports
 WORKLOADS = {"ping": "ping", "publish-room": "publish", "stream": "stream", "join": "join"}
 
 
@@ -43,6 +42,7 @@ def read_meetings(measured: Any) -> dict[str, Any]:
         " ".join(pair["setup"]["kinds"]): {
             "ms": round(pair["joinMs"]["median"]),
             "path": max(pair["paths"], key=pair["paths"].get),
+            "guessed": pair["opened"] > 0,
         }
         for pair in measured["pairs"]
     }
@@ -85,7 +85,7 @@ def draw_meetings() -> None:
         for row, column in itertools.combinations_with_replacement(range(len(kinds)), 2):
             found = figures[f"{kinds[row]} {kinds[column]}"]
             way = "relayed" if found["path"] == "proxy" else "direct"
-            if way == "direct" and found["ms"] > TRYING_MS:
+            if way == "direct" and found["guessed"]:
                 way = "direct, by port guessing"
             axes.bar(row, 0.92, 0.96, column - 0.46, color=ways[way], alpha=0.45)
             axes.text(row, column, str(found["ms"]), ha="center", va="center")
