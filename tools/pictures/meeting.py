@@ -22,7 +22,7 @@ TEXTS = {
     "ping": ("ping: opens the NAT of {sender}", COLOURS[2]),
     "pong": ("pong", COLOURS[2]),
     "met": ("{sender} is connected", COLOURS[4]),
-    "stream": ("stream: the first text", COLOURS[4]),
+    "stream": ("stream: the handshake", COLOURS[4]),
 }
 
 Step = tuple[float, str, str, str]  # milliseconds, sender, receiver or ? when a NAT stops it, type
