@@ -4,11 +4,13 @@ import { readFileSync, readdirSync } from 'node:fs'
 
 // JavaScript does not mark the members that are meant for applications, so they are listed here.
 const PUBLIC = {
-  Network: 'on off once ready info subcluster subclusters counters close peerId clusterId isReady',
-  Subcluster: 'on off once emit stream leave peers id',
-  Peer: 'on off once emit direct peerId place',
-  Message: 'json event eventId packetId publicKey verified signed sentMs keptMs peerId hops',
-  Catalog: 'on off once publish fetch known'
+  Network: `on off once ready info subcluster subclusters counters close peerId clusterId isReady
+    flush signingKeys publicKey online`,
+  Subcluster: 'on off once emit stream leave peers id flush history startServer',
+  Peer: 'on off once emit direct peerId place flush openConnection publicKey reliable path',
+  Message: `json event eventId packetId publicKey verified signed sentMs keptMs peerId hops
+    author parent clock`,
+  Catalog: 'on off once publish fetch known keepPublished'
 }
 const REST_PARAMETERS = 8
 
@@ -70,7 +72,7 @@ const objects = {
   Catalog: await openCatalog(net)
 }
 for (const [name, object] of Object.entries(objects)) {
-  describe(name, object, PUBLIC[name].split(' '))
+  describe(name, object, PUBLIC[name].split(/\s+/))
 }
 describe('Network.info', net.info)
 describe('Peer.place', peer.place, ['address', 'port', 'natType', 'isProxied'])

@@ -47,7 +47,7 @@ CONSTRUCTED = ("Answer", "Info", "KeyPair", "Reflector")  # programs get the oth
 PEER_MODULES = ("crypto", "errors", "events", "find", "subcluster")
 MODULES = (
     *PEER_MODULES,
-    *(f"peer.{name}" for name in (*PEER_MODULES, "network", "options")),
+    *(f"peer.{name}" for name in (*PEER_MODULES, "network", "options", "server")),
     *("peer", "web.gateway", "web.nodes", "web.service"),
 )
 
@@ -185,7 +185,7 @@ def commands():
 
 def http():
     pages, client = {}, urllib.request.build_opener(urllib.request.ProxyHandler({}))
-    for route in ("/", "/healthz", "/metrics"):
+    for route in ("/", "/healthz", "/readyz", "/metrics"):
         with contextlib.suppress(urllib.error.HTTPError):
             pages[route] = client.open(f"http://127.0.0.1:9511{route}", timeout=TIMEOUT_S).read()
             yield f"route {route}"
