@@ -40,4 +40,4 @@ repos:
         files: \.m?js$
         require_serial: true
         # These files are older than the rules and do not follow them.
-        exclude: ^(web/src/(call|gateway|relay|udp)\.js|tests/(lab/reference_client|reference/shims/dgram|vectors/make)\.mjs)$
+        exclude: ^(web/src/(browser/call|browser/gateway|core/relay|nodejs/udp)\.js|tests/(lab/reference_client|reference/shims/dgram|vectors/make)\.mjs)$

@@ -4,17 +4,17 @@
  */
 
 import { EventEmitter } from 'node:events'
-import { isIpv6, scopeOf } from '../src/address.js'
-import { randomBytes, toHex } from '../src/bytes.js'
-import { Clock } from '../src/clock.js'
-import { Core } from '../src/core.js'
-import { HAS_SESSIONS, NOT_MEMBER } from '../src/membership.js'
+import { isIpv6, scopeOf } from '../src/wire/address.js'
+import { randomBytes, toHex } from '../src/base/bytes.js'
+import { Clock } from '../src/base/clock.js'
+import { Core } from '../src/core/core.js'
+import { HAS_SESSIONS, NOT_MEMBER } from '../src/core/membership.js'
 import { DEFAULTS, Network } from '../src/network.js'
-import { INTRO } from '../src/packet.js'
-import { describe, isInFilter } from '../src/pathwire.js'
-import { keyOf } from '../src/peers.js'
-import { Encryption } from '../src/seal.js'
-import { UdpLink } from '../src/udp.js'
+import { INTRO } from '../src/wire/packet.js'
+import { describe, isInFilter } from '../src/wire/pathwire.js'
+import { keyOf } from '../src/core/peers.js'
+import { Encryption } from '../src/wire/seal.js'
+import { UdpLink } from '../src/nodejs/udp.js'
 import { World } from './world.js'
 
 const START_MS = 1_700_000_000_000

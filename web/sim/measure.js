@@ -1,6 +1,6 @@
 /** What a simulation measures: whether pages hang together, are in order and find each other. */
 
-import { Mesh } from '../src/mesh.js'
+import { Mesh } from '../src/browser/mesh.js'
 
 const OLD_MS = 15_000 // pages that are younger do not count
 

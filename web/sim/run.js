@@ -3,7 +3,7 @@
  * JSON for each run.
  */
 
-import { Mesh } from '../src/mesh.js'
+import { Mesh } from '../src/browser/mesh.js'
 import { connected, linksPerPage, lookUp, order } from './measure.js'
 import { World } from './world.js'
 

@@ -3,7 +3,7 @@
  * are simulated. A seed repeats a run exactly.
  */
 
-import { Mesh } from '../src/mesh.js'
+import { Mesh } from '../src/browser/mesh.js'
 
 const HARD = 0.25 // of all pages are behind NATs that give each destination another port
 const ADDRESS = 0.25 // let everybody in from an address that they know

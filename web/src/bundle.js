@@ -8,13 +8,13 @@
 
 import { blake2b } from '@noble/hashes/blake2.js'
 import { sha256 } from '@noble/hashes/sha2.js'
-import { concat, fromHex, toBytes, toHex, toText } from './bytes.js'
-import { BundleError, SilentError } from './errors.js'
-import { Emitter } from './events.js'
-import { BoundedMap } from './limits.js'
-import { TTL_MS } from './packet.js'
-import { milliseconds } from './parse.js'
-import { Encryption, checkLength, sign, verify } from './seal.js'
+import { concat, fromHex, toBytes, toHex, toText } from './base/bytes.js'
+import { BundleError, SilentError } from './base/errors.js'
+import { Emitter } from './base/events.js'
+import { BoundedMap } from './base/limits.js'
+import { TTL_MS } from './wire/packet.js'
+import { milliseconds } from './base/parse.js'
+import { Encryption, checkLength, sign, verify } from './wire/seal.js'
 
 const SIGNATURE_BYTES = 64 // sign() signs what follows them
 const MANIFEST_BYTES_MAX = 20_000
@@ -47,7 +47,7 @@ const HEX = /^[0-9a-f]{64}$/
 /**
  * Signs an application.
  * @param {{name: string, version: number, files: Files}} application
- * @param {import('./seal.js').KeyPair} keys  the author's. Sign nothing else with them
+ * @param {import('./wire/seal.js').KeyPair} keys  the author's. Sign nothing else with them
  */
 export function signManifest({ name, version, files }, keys) {
   const hashes = Object.fromEntries([...files].map(([path, bytes]) => [path, toHex(sha256(bytes))]))
@@ -161,7 +161,7 @@ export class Catalog extends Emitter {
     list.on('application', message => this.hear(message))
   }
 
-  /** @param {import('./events.js').Message} message */
+  /** @param {import('./base/events.js').Message} message */
   hear(message) {
     const manifest = readIfValid(message)
     if (!manifest) return
@@ -176,7 +176,7 @@ export class Catalog extends Emitter {
 
   /**
    * Whether an event stays in the cluster for some hours.
-   * @param {import('./events.js').Message} message
+   * @param {import('./base/events.js').Message} message
    */
   isFresh({ sentMs, keptMs }) {
     const ageMs = this.network.clock.time() - sentMs
@@ -276,7 +276,7 @@ export class Catalog extends Emitter {
    * The files that come in time, by hash.
    * @param {Manifest} manifest
    * @param {number} timeoutMs
-   * @param {(message: import('./events.js').Message) => boolean} [counts]
+   * @param {(message: import('./base/events.js').Message) => boolean} [counts]
    */
   async find(manifest, timeoutMs, counts = () => true) {
     const subcluster = await this.joinFiles(manifest)
@@ -298,7 +298,7 @@ export class Catalog extends Emitter {
  * @param {import('./subcluster.js').Subcluster} subcluster
  * @param {Set<string>} wanted
  * @param {number} timeoutMs
- * @param {(message: import('./events.js').Message) => boolean} counts
+ * @param {(message: import('./base/events.js').Message) => boolean} counts
  * @returns {Promise<Map<string, Uint8Array>>}  by hash
  */
 function collect(subcluster, wanted, timeoutMs, counts) {

@@ -3,15 +3,15 @@
  * examples/host/frame.js answers the requests that this file sends.
  */
 
-import { toHex } from './bytes.js'
-import * as errors from './errors.js'
-import { Emitter, Message } from './events.js'
-import { Failures, report } from './failures.js'
-import { milliseconds } from './parse.js'
+import { toHex } from './base/bytes.js'
+import * as errors from './base/errors.js'
+import { Emitter, Message } from './base/events.js'
+import { Failures, report } from './delivery/failures.js'
+import { milliseconds } from './base/parse.js'
 import { Peer, Subcluster, TIMEOUT_MS } from './subcluster.js'
 
-export * from './errors.js'
-export { compareMessages } from './history.js'
+export * from './base/errors.js'
+export { compareMessages } from './delivery/history.js'
 export { HostedNetwork as Network, Message, Peer, Subcluster }
 
 const CLOSE_MS = 5000
@@ -54,7 +54,7 @@ export const Encryption = {
 /**
  * Stands in for the Courier of a subcluster, which lives in the host page.
  * @param {Subcluster} room
- * @returns {Pick<import('./courier.js').Courier, 'publish' | 'send' | 'broadcast' | 'settle'>}
+ * @returns {Pick<import('./delivery/courier.js').Courier, 'publish' | 'send' | 'broadcast' | 'settle'>}
  */
 const remoteCourier = ({ id, peers }) => ({
   publish: (event, value, how) => request('emit', { id, event, value, ...how }),

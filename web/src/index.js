@@ -1,10 +1,10 @@
 /** srpnode.js in a web page. */
 
-import { Direct } from './direct.js'
-import { openGateway } from './gateway.js'
-import { openDatabase } from './indexeddb.js'
+import { Direct } from './browser/direct.js'
+import { openGateway } from './browser/gateway.js'
+import { openDatabase } from './browser/indexeddb.js'
 import { startNetwork } from './network.js'
-import { Streams } from './streams.js'
+import { Streams } from './browser/streams.js'
 
 export * from './api.js'
 

@@ -1,23 +1,23 @@
 /** A peer for programs: the draft's API. */
 
-import { isEqual, toHex } from './bytes.js'
-import { Clock } from './clock.js'
-import { Core } from './core.js'
-import { Courier } from './courier.js'
-import { ClosedError, NoPeersError, NotReadyError } from './errors.js'
-import { Emitter } from './events.js'
-import { Failures } from './failures.js'
-import { Bucket } from './limits.js'
-import { sendLeave } from './membership.js'
-import { Outbox } from './outbox.js'
-import { Packer } from './packing.js'
+import { isEqual, toHex } from './base/bytes.js'
+import { Clock } from './base/clock.js'
+import { Core } from './core/core.js'
+import { Courier } from './delivery/courier.js'
+import { ClosedError, NoPeersError, NotReadyError } from './base/errors.js'
+import { Emitter } from './base/events.js'
+import { Failures } from './delivery/failures.js'
+import { Bucket } from './base/limits.js'
+import { sendLeave } from './core/membership.js'
+import { Outbox } from './delivery/outbox.js'
+import { Packer } from './wire/packing.js'
 import { parseOptions } from './options.js'
-import { bootstrap, milliseconds } from './parse.js'
-import { Encryption, checkLength, sodiumReady } from './seal.js'
-import { HELLO, isSessionFrame, writeRefusal } from './session.js'
-import { State, openState } from './state.js'
+import { bootstrap, milliseconds } from './base/parse.js'
+import { Encryption, checkLength, sodiumReady } from './wire/seal.js'
+import { HELLO, isSessionFrame, writeRefusal } from './wire/session.js'
+import { State, openState } from './delivery/state.js'
 import { Subcluster, TIMEOUT_MS } from './subcluster.js'
-import { Waiters } from './waiters.js'
+import { Waiters } from './base/waiters.js'
 
 const REPAIR_MS = 1000 // between two looks for missing packets
 const QUESTIONS = 64 // at each look, for messages with the head of a member …
@@ -54,7 +54,7 @@ const closing = new Set() // networks that still hold their port and their state
  * @property {boolean} [metered]  carry no packets of other applications
  * @property {boolean} [localAddresses]  Node.js: whether members learn our LAN and IPv6
  *   addresses, to connect directly. true by default
- * @property {import('./seal.js').KeyPair} [signingKeys]  sign this peer's events
+ * @property {import('./wire/seal.js').KeyPair} [signingKeys]  sign this peer's events
  * @property {string} [peerId]  64 hex digits; a new one by default
  * @property {string} [state]  keeps identity, outbox and delivered IDs across restarts: a folder in
  *   Node.js, the name of an IndexedDB database in a page
@@ -84,7 +84,7 @@ export const DEFAULTS = {
 export class Network extends Emitter {
   /**
    * @param {Options & import('./options.js').Quantities} options
-   * @param {(options: Options, clock: Clock) => import('./core.js').Link} openLink
+   * @param {(options: Options, clock: Clock) => import('./core/core.js').Link} openLink
    */
   constructor(options, openLink, state = new State(), clock = new Clock()) {
     super()
@@ -105,9 +105,9 @@ export class Network extends Emitter {
     this.isReady = false
     /** @type {Error | null} */
     this.problem = null
-    /** @type {import('./direct.js').Direct | null} */
+    /** @type {import('./browser/direct.js').Direct | null} */
     this.direct = null // channels from page to page
-    /** @type {import('./streams.js').Streams | null} */
+    /** @type {import('./browser/streams.js').Streams | null} */
     this.streams = null
     this.clock = clock
     this.queries = new Bucket((0.6 * options.publishPerMinute) / 60, 0.4 * options.publishPerMinute)
@@ -184,7 +184,7 @@ export class Network extends Emitter {
    * Joins the subcluster of a key.
    * @param {object} options
    * @param {Uint8Array} options.sharedKey  32 bytes
-   * @param {import('./seal.js').KeyPair} [options.signingKeys]  those of the network by default
+   * @param {import('./wire/seal.js').KeyPair} [options.signingKeys]  those of the network by default
    * @param {boolean} [options.replay]  also deliver the events that `state` lists as delivered
    */
   async subcluster({ sharedKey, signingKeys = this.signingKeys, replay = false }) {
@@ -326,7 +326,7 @@ export class Network extends Emitter {
 
   /**
    * Paces best-effort streams. A hidden page has slow timers, so only its send buffer paces it.
-   * @param {import('./core.js').Endpoint} to
+   * @param {import('./core/core.js').Endpoint} to
    */
   async takeTurn(to) {
     const { burst, clock, link, waiters } = this
@@ -350,8 +350,8 @@ export class Network extends Emitter {
 
   /**
    * @param {string} peerId
-   * @param {import('./route.js').PathKind} kind
-   * @param {import('./route.js').PathKind} before
+   * @param {import('./core/route.js').PathKind} kind
+   * @param {import('./core/route.js').PathKind} before
    */
   changePath(peerId, kind, before) {
     this.direct?.follow(peerId)
@@ -368,7 +368,7 @@ export class Network extends Emitter {
     this.handOut('#ready', this.info)
   }
 
-  /** @param {import('./core.js').Received} packet  a session frame */
+  /** @param {import('./core/core.js').Received} packet  a session frame */
   route(packet) {
     const { clusterId, message, sender, subclusterId, usr4 } = packet
     if (usr4.length !== 32) return this.core.count('drop_malformed')
@@ -382,7 +382,7 @@ export class Network extends Emitter {
   }
 
   /**
-   * @param {import('./core.js').Received} packet
+   * @param {import('./core/core.js').Received} packet
    * @param {boolean} isAsked
    */
   unpack(packet, isAsked) {
@@ -417,8 +417,8 @@ function checkPeers(peers) {
 /**
  * Starts a peer. It is ready when its ready() or #ready says so.
  * @param {Options} options
- * @param {(options: Options, clock: Clock) => import('./core.js').Link} openLink
- * @param {(name: string) => Promise<import('./state.js').Storage>} [openStorage]
+ * @param {(options: Options, clock: Clock) => import('./core/core.js').Link} openLink
+ * @param {(name: string) => Promise<import('./delivery/state.js').Storage>} [openStorage]
  */
 export async function startNetwork(options, openLink, openStorage) {
   await sodiumReady

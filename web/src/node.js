@@ -1,8 +1,8 @@
 /** srpnode.js in Node.js. */
 
-import { keepAcquaintances } from './acquaintances.js'
-import { openWithFallback } from './fallback.js'
-import { openFolder } from './folder.js'
+import { keepAcquaintances } from './nodejs/acquaintances.js'
+import { openWithFallback } from './nodejs/fallback.js'
+import { openFolder } from './nodejs/folder.js'
 import { startNetwork } from './network.js'
 
 export * from './api.js'

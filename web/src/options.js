@@ -1,6 +1,6 @@
 /** Converts the options of network() that may have a unit or another spelling. */
 
-import { count, hexId, milliseconds, perMinute, size } from './parse.js'
+import { count, hexId, milliseconds, perMinute, size } from './base/parse.js'
 
 /**
  * @typedef {Record<'keepAliveMs' | 'cacheBytes' | 'maxPeers' | 'publishPerMinute', number>}

@@ -1,19 +1,19 @@
 /** A subcluster as a program sees it, and the other peers in it. */
 
-import { toHex } from './bytes.js'
-import { StreamsUnsupportedError } from './errors.js'
-import { Emitter, eventIdOf } from './events.js'
-import { Failures } from './failures.js'
-import { History } from './history.js'
-import { milliseconds } from './parse.js'
+import { toHex } from './base/bytes.js'
+import { StreamsUnsupportedError } from './base/errors.js'
+import { Emitter, eventIdOf } from './base/events.js'
+import { Failures } from './delivery/failures.js'
+import { History } from './delivery/history.js'
+import { milliseconds } from './base/parse.js'
 
 export const TIMEOUT_MS = 60_000
 const OPEN_MS = 30_000
 
-/** @typedef {import('./packing.js').Value} Value */
-/** @typedef {import('./events.js').Message} Message */
-/** @typedef {import('./failures.js').Undelivered} Undelivered */
-/** @typedef {import('./route.js').PathKind} PathKind */
+/** @typedef {import('./wire/packing.js').Value} Value */
+/** @typedef {import('./base/events.js').Message} Message */
+/** @typedef {import('./delivery/failures.js').Undelivered} Undelivered */
+/** @typedef {import('./core/route.js').PathKind} PathKind */
 /** @typedef {{packetId: Uint8Array, clock: number}} Parent  usually a Message */
 /** @typedef {{'#join': Peer, '#leave': Peer, '#undelivered': Undelivered}} MemberEvents */
 
@@ -112,7 +112,7 @@ export class Peer extends Emitter {
    * StreamRefusedError, UnreachableError.
    * @param {string} name
    * @param {{timeoutMs?: number | string}} [how]  30 s
-   * @returns {Promise<import('./streams.js').Connection>}
+   * @returns {Promise<import('./browser/streams.js').Connection>}
    */
   async openConnection(name, { timeoutMs = OPEN_MS } = {}) {
     return streamsOf(this.subcluster).open(this, name, milliseconds(timeoutMs, 'timeoutMs'))
@@ -135,7 +135,7 @@ export class Peer extends Emitter {
 export class Subcluster extends Emitter {
   /**
    * @param {import('./network.js').Network} network
-   * @param {import('./packing.js').Packer} packer
+   * @param {import('./wire/packing.js').Packer} packer
    */
   constructor(network, packer) {
     super()
@@ -146,7 +146,7 @@ export class Subcluster extends Emitter {
     this.peers = new Map() // by peerId
     this.failures = new Failures()
     this.kept = new History()
-    /** @type {import('./courier.js').Courier} */
+    /** @type {import('./delivery/courier.js').Courier} */
     this.courier = null // set by the network
   }
 
@@ -197,7 +197,7 @@ export class Subcluster extends Emitter {
   /**
    * Calls the handler for each byte stream that a member opens to this name.
    * @param {string} name
-   * @param {import('./streams.js').Handler} handler
+   * @param {import('./browser/streams.js').Handler} handler
    * @returns {{close: () => void}}
    */
   startServer(name, handler) {
@@ -248,7 +248,7 @@ export class Subcluster extends Emitter {
 
   /**
    * Hands a message to all who listen.
-   * @param {import('./events.js').Message} message
+   * @param {import('./base/events.js').Message} message
    */
   deliver(message) {
     const peer = this.peers.get(message.peerId)

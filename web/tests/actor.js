@@ -4,7 +4,7 @@
  */
 
 import { sha256 } from '@noble/hashes/sha2.js'
-import { randomBytes, toHex } from '../src/bytes.js'
+import { randomBytes, toHex } from '../src/base/bytes.js'
 
 const fromBase64 = text => Uint8Array.from(atob(text), digit => digit.charCodeAt(0))
 const digest = data => ({ size: data.length, sha256: toHex(sha256(data)) })

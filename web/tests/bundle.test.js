@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { toBytes, toHex } from '../src/bytes.js'
+import { toBytes, toHex } from '../src/base/bytes.js'
 import { checkFiles, checkUpdate, readManifest, scopeKey, signManifest } from '../src/bundle.js'
-import { BundleError } from '../src/errors.js'
-import { Encryption } from '../src/seal.js'
+import { BundleError } from '../src/base/errors.js'
+import { Encryption } from '../src/wire/seal.js'
 
 const author = await Encryption.createKeyPair('author')
 const stranger = await Encryption.createKeyPair('stranger')

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { Internet } from '../sim/internet.js'
-import { ByteStream, WINDOW_BYTES } from '../src/bytestream.js'
+import { ByteStream, WINDOW_BYTES } from '../src/browser/bytestream.js'
 
 const RESET = { name: 'StreamResetError' }
 const settle = () => new Promise(resolve => setImmediate(() => setImmediate(resolve)))

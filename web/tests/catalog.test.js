@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict'
 import { mock, test } from 'node:test'
 import { blake2b } from '@noble/hashes/blake2.js'
-import { toBytes } from '../src/bytes.js'
+import { toBytes } from '../src/base/bytes.js'
 import { openCatalog, signManifest } from '../src/bundle.js'
 import { startNetwork } from '../src/network.js'
-import { encode } from '../src/packet.js'
-import { Packer } from '../src/packing.js'
-import { Encryption } from '../src/seal.js'
+import { encode } from '../src/wire/packet.js'
+import { Packer } from '../src/wire/packing.js'
+import { Encryption } from '../src/wire/seal.js'
 
 const MINUTE_MS = 60_000
 const NODE = { address: '203.0.113.1', port: 3511, peerId: '1'.repeat(64) }

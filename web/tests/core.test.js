@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict'
 import { after, test } from 'node:test'
-import { randomBytes, toHex } from '../src/bytes.js'
-import { Clock } from '../src/clock.js'
-import { Core } from '../src/core.js'
-import { INTRO, PING, PONG, PUBLISH, SYNC, decode, encode } from '../src/packet.js'
-import { decodeSummary, encodeSummary, summarize } from '../src/summary.js'
+import { randomBytes, toHex } from '../src/base/bytes.js'
+import { Clock } from '../src/base/clock.js'
+import { Core } from '../src/core/core.js'
+import { INTRO, PING, PONG, PUBLISH, SYNC, decode, encode } from '../src/wire/packet.js'
+import { decodeSummary, encodeSummary, summarize } from '../src/wire/summary.js'
 
 const NODE = { address: '192.0.2.1', port: 3511, peerId: 'a'.repeat(64) }
 const ATTACKER = { address: '203.0.113.66', port: 9000 }

@@ -2,9 +2,9 @@
 
 import assert from 'node:assert/strict'
 import { beforeEach, mock, test } from 'node:test'
-import { DeliveryError, OutboxFullError, StalledError, StateError } from '../src/errors.js'
-import { decode } from '../src/packet.js'
-import { isSessionFrame } from '../src/session.js'
+import { DeliveryError, OutboxFullError, StalledError, StateError } from '../src/base/errors.js'
+import { decode } from '../src/wire/packet.js'
+import { isSessionFrame } from '../src/wire/session.js'
 import { Lab, memoryDisk, numbers, peerOf } from './rooms.js'
 
 const DAY_MS = 86_400_000

@@ -2,8 +2,8 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { simulate } from '../sim/run.js'
 import { World } from '../sim/world.js'
-import { LINKS_MAX } from '../src/links.js'
-import { Mesh } from '../src/mesh.js'
+import { LINKS_MAX } from '../src/browser/links.js'
+import { Mesh } from '../src/browser/mesh.js'
 
 const PAGES = 60
 const FLOOD = 1000

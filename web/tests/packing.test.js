@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { randomBytes, toHex } from '../src/bytes.js'
-import { Clock } from '../src/clock.js'
-import { decode, encode } from '../src/packet.js'
-import { Packer } from '../src/packing.js'
-import { Encryption, sign } from '../src/seal.js'
+import { randomBytes, toHex } from '../src/base/bytes.js'
+import { Clock } from '../src/base/clock.js'
+import { decode, encode } from '../src/wire/packet.js'
+import { Packer } from '../src/wire/packing.js'
+import { Encryption, sign } from '../src/wire/seal.js'
 
 const keys = await Encryption.createKeyPair('room')
 const clock = new Clock()

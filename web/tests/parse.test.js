@@ -4,7 +4,7 @@ import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
 import { test } from 'node:test'
 import { network } from '../src/node.js'
-import * as parse from '../src/parse.js'
+import * as parse from '../src/base/parse.js'
 
 const VECTORS = new URL('../../tests/config/inputs.json', import.meta.url)
 

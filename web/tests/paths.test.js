@@ -3,8 +3,8 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { Internet } from '../sim/internet.js'
-import { randomBytes, toBytes, toHex } from '../src/bytes.js'
-import { INTRO, STREAM, decode } from '../src/packet.js'
+import { randomBytes, toBytes, toHex } from '../src/base/bytes.js'
+import { INTRO, STREAM, decode } from '../src/wire/packet.js'
 
 const DAY_MS = 86_400_000
 const peerOf = (host, other) => host.room.peers.get(other.net.peerId)

@@ -3,10 +3,10 @@
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { test } from 'node:test'
-import { mayContact } from '../src/address.js'
-import { fromHex, toHex } from '../src/bytes.js'
-import { SIZES } from '../src/mtu.js'
-import * as wire from '../src/pathwire.js'
+import { mayContact } from '../src/wire/address.js'
+import { fromHex, toHex } from '../src/base/bytes.js'
+import { SIZES } from '../src/core/mtu.js'
+import * as wire from '../src/wire/pathwire.js'
 
 const load = name =>
   JSON.parse(readFileSync(new URL(`../../tests/policy/${name}.json`, import.meta.url), 'utf8'))

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { after, test } from 'node:test'
 import { Encryption, network } from '../src/node.js'
-import { Records } from '../src/record.js'
+import { Records } from '../src/browser/record.js'
 
 const HOURS_MS = 3_600_000
 const clusterId = await Encryption.createClusterId('records')

@@ -2,8 +2,8 @@
 
 import assert from 'node:assert/strict'
 import { Internet } from '../sim/internet.js'
-import { keepAcquaintances } from '../src/acquaintances.js'
-import { openState } from '../src/state.js'
+import { keepAcquaintances } from '../src/nodejs/acquaintances.js'
+import { openState } from '../src/delivery/state.js'
 
 export const peerOf = (host, other) => host.room.peers.get(other.net.peerId)
 export const numbers = count => Array.from({ length: count }, (_, i) => String(i))

@@ -4,12 +4,12 @@ import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { test } from 'node:test'
 import sodium from 'libsodium-wrappers'
-import { fromHex, toBytes, toHex, toText } from '../src/bytes.js'
-import { Channel, writeRecord } from '../src/channel.js'
-import { decode, encode } from '../src/packet.js'
-import { Packer, hashName } from '../src/packing.js'
-import { Encryption } from '../src/seal.js'
-import { Cipher, Framer, NO_ECHO, writeRefusal } from '../src/session.js'
+import { fromHex, toBytes, toHex, toText } from '../src/base/bytes.js'
+import { Channel, writeRecord } from '../src/delivery/channel.js'
+import { decode, encode } from '../src/wire/packet.js'
+import { Packer, hashName } from '../src/wire/packing.js'
+import { Encryption } from '../src/wire/seal.js'
+import { Cipher, Framer, NO_ECHO, writeRefusal } from '../src/wire/session.js'
 
 const vectors = JSON.parse(
   readFileSync(new URL('../../tests/vectors/delivery.json', import.meta.url))

@@ -6,9 +6,9 @@ import fs from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { mock, test } from 'node:test'
-import { openFolder } from '../src/folder.js'
+import { openFolder } from '../src/nodejs/folder.js'
 import { startNetwork } from '../src/network.js'
-import { Encryption } from '../src/seal.js'
+import { Encryption } from '../src/wire/seal.js'
 
 mock.method(console, 'warn', () => {})
 
@@ -36,7 +36,7 @@ async function visit(folder, ...texts) {
 /** Runs statements in a process whose files are limited to 32 kB, and then kills it. */
 function runAndKill(folder, statements) {
   const program = `
-    import { openFolder } from '${import.meta.resolve('../src/folder.js')}'
+    import { openFolder } from '${import.meta.resolve('../src/nodejs/folder.js')}'
     import { startNetwork } from '${import.meta.resolve('../src/network.js')}'
     const room = await (${enter})(${JSON.stringify(folder)})
     ${statements}

@@ -3,10 +3,10 @@
  * browsers.
  */
 
-import { fromHex, toBytes, toHex } from '../src/bytes.js'
-import { decode, encode, split } from '../src/packet.js'
-import { Encryption, Sealer, verify } from '../src/seal.js'
-import { decodeSummary, encodeSummary, summarize } from '../src/summary.js'
+import { fromHex, toBytes, toHex } from '../src/base/bytes.js'
+import { decode, encode, split } from '../src/wire/packet.js'
+import { Encryption, Sealer, verify } from '../src/wire/seal.js'
+import { decodeSummary, encodeSummary, summarize } from '../src/wire/summary.js'
 
 /** Our names of the fields, and theirs in the vectors. */
 const FIELDS = {

@@ -1,0 +1,110 @@
+/** What programs catch. Each text says what happened, then what to do. */
+
+/** The network or the caller must change something. */
+export class NetworkError extends Error {
+  name = 'NetworkError'
+}
+
+/** A key or an id has the wrong length. */
+export class KeyLengthError extends NetworkError {
+  name = 'KeyLengthError'
+}
+
+/** No peers are given, or an entry describes none. */
+export class NoPeersError extends NetworkError {
+  name = 'NoPeersError'
+}
+
+/** The given peers did not answer in time. */
+export class NotReadyError extends NetworkError {
+  name = 'NotReadyError'
+}
+
+/** No way to a peer is known, or it does not answer. */
+export class UnreachableError extends NetworkError {
+  name = 'UnreachableError'
+}
+
+/** A server has another certificate than its entry says. */
+export class FingerprintError extends NetworkError {
+  name = 'FingerprintError'
+}
+
+/** A server has no place for another browser. */
+export class FullError extends NetworkError {
+  name = 'FullError'
+}
+
+/** The message is larger than peers keep. */
+export class TooLargeError extends NetworkError {
+  name = 'TooLargeError'
+}
+
+/** Every path drops datagrams of the size that a message needs. */
+export class PathMtuError extends NetworkError {
+  name = 'PathMtuError'
+}
+
+/** This peer or the other one cannot be an end of a byte stream. */
+export class StreamsUnsupportedError extends NetworkError {
+  name = 'StreamsUnsupportedError'
+}
+
+/** The peer has no stream server of that name, or is at its limit. */
+export class StreamRefusedError extends NetworkError {
+  name = 'StreamRefusedError'
+}
+
+/** A byte stream ended before all of it was transferred. */
+export class StreamResetError extends NetworkError {
+  name = 'StreamResetError'
+}
+
+/** An application breaks the rules, or its author has not signed it so. */
+export class BundleError extends NetworkError {
+  name = 'BundleError'
+}
+
+/** No event of this name came in time. */
+export class SilentError extends NetworkError {
+  name = 'SilentError'
+}
+
+/** An event could not leave in time. */
+export class StalledError extends NetworkError {
+  name = 'StalledError'
+}
+
+/** The peer is closed, or the subcluster is left. */
+export class ClosedError extends NetworkError {
+  name = 'ClosedError'
+}
+
+/** The outbox is full and makes no progress, so the event was not accepted. */
+export class OutboxFullError extends StalledError {
+  name = 'OutboxFullError'
+}
+
+/** The stored state is damaged, too new or in use, or the disk is full. */
+export class StateError extends NetworkError {
+  name = 'StateError'
+}
+
+/** The environment forbids something that srpnode.js needs. */
+export class PlatformError extends NetworkError {
+  name = 'PlatformError'
+}
+
+/** Events were accepted, but no receiver confirmed them. */
+export class DeliveryError extends NetworkError {
+  name = 'DeliveryError'
+
+  /**
+   * @param {string} message
+   * @param {import('../delivery/failures.js').Undelivered[]} undelivered
+   */
+  constructor(message, undelivered = []) {
+    super(message)
+    this.undelivered = undelivered
+  }
+}

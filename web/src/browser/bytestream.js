@@ -1,0 +1,145 @@
+/**
+ * One byte stream on its own reliable, ordered data channel, as a pair of WHATWG streams.
+ *
+ * Binary messages are data. Data channels have neither flow control nor half-close, so text adds
+ * both: a number allows that many more bytes, END follows the last byte, RECEIVED confirms END, and
+ * STOP says that nobody reads any more. A channel that closes early is a reset.
+ */
+
+import { StreamResetError } from '../base/errors.js'
+
+export const WINDOW_BYTES = 2 << 20
+export const CHUNK_BYTES = 65_536
+const END = 'end'
+const RECEIVED = 'received'
+const STOP = 'stop'
+
+export class ByteStream {
+  sendCredit = WINDOW_BYTES
+  receiveCredit = WINDOW_BYTES
+  isReading = true
+  isWriting = true
+  /** @type {Error | null} */
+  writeError = null
+  wakeWriter = () => {}
+
+  /** @param {RTCDataChannel} channel  open */
+  constructor(channel) {
+    this.channel = channel
+    /** @type {ReadableStreamDefaultController<Uint8Array>} */
+    this.reader = null
+    /** @type {WritableStreamDefaultController} */
+    this.writer = null
+    /** @type {ReadableStream<Uint8Array>} */
+    this.readable = new ReadableStream(
+      {
+        start: controller => void (this.reader = controller),
+        pull: () => this.grantCredit(),
+        cancel: () => {
+          if (this.isReading) this.send(STOP)
+          this.isReading = false
+        }
+      },
+      { highWaterMark: WINDOW_BYTES, size: chunk => chunk.length }
+    )
+    /** @type {WritableStream<ArrayBufferView | ArrayBuffer>} */
+    this.writable = new WritableStream({
+      start: controller => void (this.writer = controller),
+      write: chunk => this.write(chunk),
+      close: () => {
+        this.send(END)
+        return this.waitFor(() => !this.isWriting)
+      }
+    })
+    // Unlike the sink's abort(), the signal does not wait for a blocked write.
+    this.writer.signal.onabort = () => queueMicrotask(() => this.reset('it was aborted'))
+    channel.binaryType = 'arraybuffer'
+    channel.onmessage = ({ data }) =>
+      typeof data === 'string' ? this.onText(data) : this.onData(data)
+    channel.onclose = () => this.reset('the peer aborted it')
+  }
+
+  /** @param {any} data */
+  send(data) {
+    try {
+      this.channel.send(data)
+    } catch {
+      this.reset('its channel is closed')
+    }
+  }
+
+  /** @param {() => boolean} isReady */
+  async waitFor(isReady) {
+    while (!this.writeError && !isReady()) {
+      await new Promise(resolve => (this.wakeWriter = () => resolve(null)))
+    }
+    if (this.writeError) throw this.writeError
+  }
+
+  /** @param {ArrayBufferView | ArrayBuffer} chunk */
+  async write(chunk) {
+    const view = chunk instanceof ArrayBuffer ? new Uint8Array(chunk) : chunk
+    if (!ArrayBuffer.isView(view)) {
+      this.stopWriting(new TypeError('a stream takes bytes: pipe text through a TextEncoderStream'))
+      this.reset('a chunk was not bytes')
+      throw this.writeError
+    }
+    for (let at = 0; at < view.byteLength;) {
+      await this.waitFor(() => this.sendCredit > 0)
+      const size = Math.min(view.byteLength - at, CHUNK_BYTES, this.sendCredit)
+      this.send(new Uint8Array(view.buffer, view.byteOffset + at, size))
+      this.sendCredit -= size
+      at += size
+    }
+  }
+
+  grantCredit() {
+    const credit = this.reader.desiredSize - this.receiveCredit
+    if (credit < WINDOW_BYTES / 4) return
+    this.receiveCredit += credit
+    this.send(String(credit))
+  }
+
+  /** @param {ArrayBuffer} data */
+  onData(data) {
+    this.receiveCredit -= data.byteLength
+    if (this.receiveCredit < 0) this.reset('the peer exceeded the window')
+    else if (this.isReading && data.byteLength) this.reader.enqueue(new Uint8Array(data))
+  }
+
+  /** @param {string} text */
+  onText(text) {
+    if (text === END && this.isReading) {
+      this.isReading = false
+      this.reader.close()
+      this.send(RECEIVED)
+    } else if (text === RECEIVED || text === STOP) {
+      this.stopWriting(text === STOP ? new StreamResetError('the peer has stopped reading') : null)
+      if (!this.isReading) this.channel.close()
+    } else if (Number.isSafeInteger(Number(text))) {
+      this.sendCredit += Number(text)
+      this.wakeWriter()
+    }
+  }
+
+  /** @param {Error | null} error */
+  stopWriting(error) {
+    if (!this.isWriting) return
+    this.isWriting = false
+    this.writeError = error
+    if (error) this.writer.error(error)
+    this.wakeWriter()
+  }
+
+  /**
+   * Fails the directions that are not complete, so that a truncated stream never looks finished.
+   * @param {string} reason
+   */
+  reset(reason) {
+    const error = new StreamResetError(`the stream ended early because ${reason}: open a new one`)
+    if (this.isReading) this.reader.error(error)
+    this.isReading = false
+    this.stopWriting(error)
+    this.channel.close()
+  }
+}

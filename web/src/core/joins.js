@@ -1,0 +1,200 @@
+/**
+ * Meets the members of subclusters. A join tells introducers that we want to; they tell us and the
+ * others about each other, and both sides ping.
+ */
+
+import { isIpv6, scopeOf } from '../wire/address.js'
+import { randomBytes, toBytes } from '../base/bytes.js'
+import { HAS_SESSIONS, NOT_MEMBER } from './membership.js'
+import { HOPS_MAX, INTRO, JOIN } from '../wire/packet.js'
+import { describe, describedIn, isInFilter, writeFilter } from '../wire/pathwire.js'
+
+const TICK_MS = 1000
+const SECOND_JOIN_MS = 1024 // some meetings with reference peers need it
+const FULL_JOINS = 2 // later joins name the members that need no introduction
+const ENOUGH_MEMBERS = 32 // who knows so many …
+const FEW_JOINS = 8 // … joins so much more seldom
+const INDEXED = 4 // well-known peers that a join goes to
+const INTRODUCED = 2 // members that a joiner is told of
+
+/** @typedef {import('./core.js').Received} Received */
+/** @typedef {import('./core.js').Endpoint} Endpoint */
+/** @typedef {import('./peers.js').Known} Known */
+
+export class Joins {
+  /** @param {import('./core.js').Core} core */
+  constructor(core) {
+    this.core = core
+    /** @type {Map<string, {sent: number, dueMs: number}>} */
+    this.due = new Map() // by subcluster
+    core.clock.every(TICK_MS, () => this.sendDue())
+  }
+
+  // --- introductions ---
+
+  /**
+   * A validated peer tells of another: tries to reach it.
+   * @param {Received} packet
+   */
+  onIntro(packet) {
+    const { core } = this
+    const { requesterPeerId: id, natType } = packet.json
+    const endpoint = describedIn(packet)
+    if (!core.contacts.requireCookie(packet) || !id || !endpoint || !natType) return
+    if (id === core.id || !core.subclusters.size || packet.hops >= HOPS_MAX) return
+    const subcluster = packet.usr3[0] === NOT_MEMBER ? '' : core.ownSubcluster(packet)
+    core.paths.onIntro(id, { ...endpoint, natType }, packet.sender, subcluster)
+  }
+
+  // --- joins ---
+
+  /** Looks for the members of all our subclusters, now and again in a moment. */
+  joinAll() {
+    this.due.clear()
+    if (!this.core.link.natType) return
+    for (const subcluster of this.core.subclusters.keys()) {
+      this.due.set(subcluster, { sent: 0, dueMs: 0 })
+    }
+    this.sendDue()
+  }
+
+  /**
+   * Joins at a node that is new or may have forgotten us.
+   * @param {Known} node
+   */
+  joinAt(node) {
+    if (!this.nodes.includes(node)) return
+    for (const subcluster of this.due.keys()) this.core.send(node, this.write(subcluster))
+  }
+
+  /** The nodes that get our joins. */
+  get nodes() {
+    const { all, answering } = this.core.nodes
+    return (answering.length ? answering : all).slice(0, INDEXED)
+  }
+
+  sendDue() {
+    const { clock, keepAliveMs } = this.core
+    for (const [subcluster, join] of this.due) {
+      if (join.dueMs > clock.now()) continue
+      const members = this.membersOf(subcluster)
+      this.send(subcluster, members, join.sent >= FULL_JOINS)
+      const pause = members.length < ENOUGH_MEMBERS ? keepAliveMs : FEW_JOINS * keepAliveMs
+      join.sent++
+      join.dueMs = clock.now() + (join.sent === 1 ? SECOND_JOIN_MS : pause)
+    }
+  }
+
+  /** @param {string} subcluster */
+  membersOf(subcluster) {
+    return [...this.core.peers].filter(peer => peer.subclusters.has(subcluster) && !peer.missed)
+  }
+
+  /**
+   * @param {string} subcluster
+   * @param {object} [more]  keys of the message
+   */
+  write(subcluster, more) {
+    const { id, clusterId, link, subclusters } = this.core
+    return {
+      type: JOIN,
+      hops: 1,
+      clusterId,
+      subclusterId: subclusters.get(subcluster),
+      packetId: randomBytes(32),
+      usr3: Uint8Array.of(HAS_SESSIONS),
+      ...describe(link, { requesterPeerId: id, natType: link.natType, ...more })
+    }
+  }
+
+  /**
+   * @param {string} subcluster
+   * @param {Known[]} members
+   * @param {boolean} isRenewal
+   */
+  send(subcluster, members, isRenewal) {
+    const { paths } = this.core
+    const settled = [...paths.routes.keys()].filter(id => paths.isSettled(id, subcluster))
+    const join = { ...this.write(subcluster), ...(isRenewal && { sig: writeFilter(settled) }) }
+    for (const peer of [...this.nodes, ...members.slice(-INTRODUCED)]) this.core.send(peer, join)
+  }
+
+  /** @param {Received} packet */
+  onJoin(packet) {
+    const { core } = this
+    const { json, sender, source } = packet
+    const subcluster = core.ownSubcluster(packet)
+    if (!json.requesterPeerId || json.requesterPeerId === core.id || !json.natType) return
+    if (sender && !core.contacts.requireCookie(packet)) return
+    if (packet.hops > 1) {
+      if (subcluster) this.answerRendezvous(packet, subcluster)
+    } else if (!sender) {
+      core.contacts.park(packet)
+      core.reply(packet, core.contacts.question(source))
+    } else if (sender.id === json.requesterPeerId && subcluster) {
+      core.contacts.connect(sender, json.natType)
+      this.introduce(packet, subcluster)
+      core.contacts.meet(sender, subcluster)
+    }
+  }
+
+  /**
+   * A member of our subcluster joined at another peer, which stamped its join: asks that peer to
+   * introduce us.
+   * @param {Received} packet
+   * @param {string} subcluster
+   */
+  answerRendezvous({ json, sender, source }, subcluster) {
+    const { core } = this
+    const to = { address: json.rendezvousAddress, port: json.rendezvousPort }
+    if (!to.address || !to.port || json.rendezvousRequesterPeerId) return
+    if (core.paths.isSettled(json.requesterPeerId, subcluster)) return
+    if (!core.contacts.requireFresh(sender, json.rendezvousDeadline)) return
+    if (!core.punch.allowEndpoint(to, to.address === source.address)) return
+    core.send(
+      core.peers.at(to) ?? to,
+      this.write(subcluster, {
+        rendezvousType: json.natType,
+        rendezvousPeerId: json.rendezvousPeerId,
+        rendezvousRequesterPeerId: json.requesterPeerId
+      })
+    )
+  }
+
+  /**
+   * Tells a joiner and a few members about each other, at the endpoints that we validated.
+   * @param {Received} packet
+   * @param {string} subcluster
+   */
+  introduce({ sender, clusterId, subclusterId, hops, sig }, subcluster) {
+    const { core } = this
+    const usr1 = toBytes(String(Math.round(core.clock.time())))
+    const tell = (to, { id, natType, address, port }) =>
+      core.send(to, {
+        type: INTRO,
+        hops: hops + 1,
+        clusterId,
+        subclusterId,
+        usr1,
+        packetId: randomBytes(32),
+        json: {
+          requesterPeerId: id,
+          responderPeerId: core.id,
+          isRendezvous: false,
+          natType,
+          address,
+          port
+        }
+      })
+    // Only nodes introduce across scopes and address families.
+    const fits = ({ address }) => !isIpv6(address) && scopeOf(address) === scopeOf(sender.address)
+    const members = this.membersOf(subcluster).filter(
+      peer =>
+        peer !== sender && peer.natType && !isInFilter(sig, peer.id) && fits(peer) && fits(sender)
+    )
+    for (const member of members.slice(-INTRODUCED)) {
+      tell(member, sender)
+      tell(sender, member)
+    }
+  }
+}

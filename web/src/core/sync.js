@@ -1,0 +1,173 @@
+/**
+ * Brings caches up to date. Peers compare summaries level by level: where one has nothing, the
+ * other sends its packets; where hashes differ, it sends its summary one level down.
+ */
+
+import { toBytes, toHex } from '../base/bytes.js'
+import { BoundedMap, Bucket } from '../base/limits.js'
+import { SYNC, TTL_MS, decode, withTtl } from '../wire/packet.js'
+import { METERED } from '../wire/pathwire.js'
+import { decodeSummary, encodeSummary, summarize } from '../wire/summary.js'
+
+const OFFER_MS = 6000 // between two offers to a peer …
+const OFFER_MAX_MS = 384_000 // … ever longer, up to that
+const TURN_MS = 1000 // between offers to two non-members: both would send the same packets
+const WAITING_TURNS = 4
+const STEP_MS = 10
+const STEP_PACKETS = 4 // reference peers handle 700 a second
+const JOBS_MAX = 64
+const JOB_MAX = 64 // packets below one prefix: the peer asks again for more
+const SAME_MS = 1000 // the same summary of the same peer is compared again after that time
+const GIVEN_PER_MINUTE = 2048 // packets of the cache that all peers together get
+const GIVE_MS = 1000 // in which the first node sends us all its packets
+const DIGITS = '0123456789abcdef'
+
+/** @typedef {import('./peers.js').Known} Known */
+
+export class Sync {
+  /** @param {import('./core.js').Core} core */
+  constructor(core) {
+    this.core = core
+    /** @type {Map<string, number>} */
+    this.compared = new BoundedMap(1024)
+    /** @type {Map<Known, Set<string>>} */
+    this.jobs = new Map() // packetIds that a peer lacks
+    /** @type {Known | undefined} */
+    this.giver = undefined
+    this.giverUntilMs = 0
+    this.nextTurnMs = 0
+    this.given = new Bucket(GIVEN_PER_MINUTE / 60, GIVEN_PER_MINUTE / 2)
+  }
+
+  /**
+   * Our summary for a peer. The first node is told that we have nothing, and sends all its packets:
+   * anybody can send a newcomer invented packets with the packetIds of all that it lacks.
+   * @param {Known} peer
+   * @param {string} prefix
+   */
+  summarizeFor(peer, prefix) {
+    const now = this.core.clock.now()
+    if (peer.isIndexed && !this.giver) {
+      this.giver = peer
+      this.giverUntilMs = now + GIVE_MS
+    }
+    if (peer === this.giver && now < this.giverUntilMs) return summarize([], prefix)
+    return this.core.cache.summarize(prefix, now)
+  }
+
+  /**
+   * Sends our summary to a peer that has another one, now and then.
+   * @param {Known} peer
+   * @param {string} hash  of the peer's summary
+   */
+  offer(peer, hash) {
+    const now = this.core.clock.now()
+    if (hash === this.core.cache.summarize('', now).hash) peer.syncPauseMs = 0
+    else if (now >= peer.nextSyncMs && this.offerInTurn(peer)) {
+      peer.syncPauseMs = Math.min(Math.max(2 * peer.syncPauseMs, OFFER_MS), OFFER_MAX_MS)
+      peer.nextSyncMs = now + peer.syncPauseMs
+    }
+  }
+
+  /**
+   * @param {Known} peer
+   * @returns {boolean} false: the offer is left to a later heartbeat
+   */
+  offerInTurn(peer) {
+    const { clock } = this.core
+    if (peer.subclusters.size) return this.sendSummary(peer, '')
+    const waitMs = Math.max(0, this.nextTurnMs - clock.now())
+    if (waitMs > WAITING_TURNS * TURN_MS && !peer.isIndexed) return false
+    this.nextTurnMs = clock.now() + waitMs + TURN_MS
+    clock.after(waitMs, () => this.sendSummary(peer, ''))
+    return true
+  }
+
+  /**
+   * Sends our summary below a prefix. A peer answers with what we lack there.
+   * @param {Known} peer
+   * @param {string} prefix
+   */
+  sendSummary(peer, prefix) {
+    const { clock } = this.core
+    if (!peer.summaries.take(clock.now())) return false
+    this.core.send(peer, {
+      type: SYNC,
+      usr4: toBytes(String(Math.round(clock.time() - TTL_MS))),
+      message: encodeSummary(this.summarizeFor(peer, prefix))
+    })
+    return true
+  }
+
+  /** @param {import('./core.js').Received} packet */
+  onSummary(packet) {
+    const { message, packetId, sender } = packet
+    const { cache, clock, contacts } = this.core
+    const key = `${sender.id} ${toHex(packetId)}`
+    const theirs = decodeSummary(message)
+    if (
+      !contacts.requireCookie(packet) ||
+      !theirs ||
+      clock.now() - this.compared.get(key) < SAME_MS
+    )
+      return
+    this.compared.set(key, clock.now())
+    const ours = this.summarizeFor(sender, theirs.prefix)
+    if (ours.hash === theirs.hash) return
+    for (const [i, digit] of [...DIGITS].entries()) {
+      const prefix = theirs.prefix + digit
+      if (theirs.buckets[i] === null) this.sendLater(sender, cache.idsBelow(prefix, JOB_MAX))
+      else if (theirs.buckets[i] !== ours.buckets[i]) this.sendSummary(sender, prefix)
+    }
+  }
+
+  /**
+   * @param {Known} peer
+   * @param {string[]} packetIds
+   */
+  sendLater(peer, packetIds) {
+    if (!packetIds.length) return
+    const job = this.jobs.get(peer)
+    if (job) return packetIds.forEach(id => job.add(id))
+    if (this.jobs.size >= JOBS_MAX) return
+    this.jobs.set(peer, new Set(packetIds))
+    if (this.jobs.size === 1) this.work()
+  }
+
+  /** Sends each peer a few of the packets that it lacks. */
+  work() {
+    for (const [peer, packetIds] of this.jobs) {
+      for (const id of [...packetIds].slice(0, STEP_PACKETS)) {
+        packetIds.delete(id)
+        if (!this.sendPackets(peer, id)) packetIds.clear()
+      }
+      if (!packetIds.size) this.jobs.delete(peer)
+    }
+    if (this.jobs.size) this.core.clock.after(STEP_MS, () => this.work())
+  }
+
+  /**
+   * Whether a peer gets another packet of the cache.
+   * @param {Known} peer
+   */
+  allowPacket(peer) {
+    const now = this.core.clock.now()
+    return peer.sent.take(now) && this.given.take(now)
+  }
+
+  /**
+   * @param {Known} peer
+   * @param {string} id
+   * @returns {boolean} false: the peer has got its share for now
+   */
+  sendPackets(peer, id) {
+    const now = this.core.clock.now()
+    return (this.core.cache.byId.get(id) ?? []).every(({ datagram, expiresMs }) => {
+      const isMetered = peer.traits & METERED
+      if (isMetered && !peer.subclusters.has(this.core.ownSubcluster(decode(datagram)))) return true
+      if (!this.allowPacket(peer)) return false
+      this.core.send(peer, withTtl(datagram, expiresMs - now))
+      return true
+    })
+  }
+}

@@ -1,0 +1,396 @@
+/**
+ * Reliable, ordered messages over the frames of a session.
+ *
+ * Messages are records in a byte stream, which is cut into numbered segments when they are sent.
+ * The receiver acknowledges selectively. Acknowledgements drive the sender, so a hidden page with
+ * throttled timers sends at full speed.
+ *
+ * Between two pages a reliable data channel carries the segments, and does its own retransmission
+ * and congestion control. They are still acknowledged, so that none is lost if that channel dies.
+ */
+
+import { concat, readUint, toUint } from '../base/bytes.js'
+import { Congestion } from './congestion.js'
+import { MESSAGE_BYTES_MAX } from '../wire/packing.js'
+
+const DATA = 1
+const ACK = 2
+const DATAGRAM = 3
+const CLOSE = 4
+
+const HEADER_BYTES = 44 // of a record: length, hash of the event name, time
+const SEGMENT_BYTES = 930 // the datagram fits one SCTP packet of a data channel
+export const FRAME_OVERHEAD_BYTES = 196 // of a segment in a datagram
+const SEGMENT_MIN_BYTES = 352 // the datagram fits an MTU of 576
+const DATAGRAM_BYTES = 1014
+const RECEIVE_WINDOW = 512 // segments
+const ACK_EVERY = 4 // full segments
+const ACK_DELAY_MS = 5
+const TIMEOUT_MAX_MS = 2000
+const GIVE_UP_MS = 45_000
+const CLOSE_COPIES = 3
+
+/** @typedef {{eventHash: Uint8Array, sentMs: number, payload: Uint8Array}} Content */
+
+/**
+ * @typedef {object} Outgoing
+ * @property {string} event
+ * @property {Uint8Array} record
+ * @property {number} ticket  orders it among all messages of the network, for flush()
+ * @property {boolean} isReliable  a failure is reported
+ * @property {import('../subcluster.js').Peer} [handle]  on which emit() was called
+ */
+
+/** @typedef {{message: Outgoing, lastSegment: number, next: Queued | null}} Queued */
+
+/**
+ * @typedef {object} Segment
+ * @property {Uint8Array} frame
+ * @property {number} number  of its last transmission
+ * @property {number} sentMs
+ * @property {object | null} [carrier]  the reliable channel that took it
+ * @property {boolean} isRepeated
+ * @property {boolean} isReceived  possibly out of order
+ */
+
+/**
+ * @typedef {object} Owner
+ * @property {(frame: import('../wire/session.js').Frame, isReliable: boolean) => void} send
+ * @property {() => object | null} carrier  the reliable, ordered channel that send() uses now
+ * @property {() => number} [maxDatagram]  of the path in use
+ * @property {() => boolean} isListening  otherwise messages stay unacknowledged
+ * @property {(content: Content) => void} deliver
+ * @property {() => void} progress  segments were acknowledged
+ * @property {(reason: string, isGoodbye: boolean) => void} end
+ * @property {(counter: string) => void} count
+ */
+
+/** @param {Content} content */
+export const writeRecord = ({ eventHash, sentMs, payload }) =>
+  concat(toUint(payload.length, 4), eventHash, toUint(Math.round(sentMs), 8), payload)
+
+/**
+ * @param {Uint8Array} record
+ * @returns {Content}
+ */
+export const readRecord = record => ({
+  eventHash: record.subarray(4, 36),
+  sentMs: readUint(record, 36, 8),
+  payload: record.subarray(HEADER_BYTES)
+})
+
+export class Channel {
+  /**
+   * @param {import('../wire/session.js').Cipher} cipher
+   * @param {import('../base/clock.js').Clock} clock
+   * @param {Owner} owner
+   */
+  constructor(cipher, clock, owner) {
+    this.cipher = cipher
+    this.clock = clock
+    this.owner = owner
+    this.isOpen = true
+    this.sender = new Sender(this)
+    this.receiver = new Receiver(this)
+  }
+
+  /** @param {Uint8Array} plain */
+  transmit(plain) {
+    this.owner.send(this.cipher.seal(plain), plain[0] === DATA || plain[0] === ACK)
+  }
+
+  /**
+   * Sends a record once, without acknowledgement. Returns false if it does not fit a frame.
+   * @param {Uint8Array} record
+   */
+  sendDatagram(record) {
+    if (record.length > DATAGRAM_BYTES) return false
+    this.transmit(concat(Uint8Array.of(DATAGRAM), record))
+    return true
+  }
+
+  /** @param {Uint8Array} plain  a decrypted frame */
+  receive(plain) {
+    const [type] = plain
+    if ((type === DATA || type === DATAGRAM) && !this.owner.isListening()) return
+    if (type === DATA && plain.length > 9) {
+      this.receiver.onData(readUint(plain, 1, 8), plain.subarray(9))
+    } else if (type === ACK && plain.length >= 17) {
+      this.sender.onAck(readUint(plain, 1, 8), readUint(plain, 9, 8), plain.subarray(17))
+    } else if (type === DATAGRAM && plain.length === 1 + HEADER_BYTES + readUint(plain, 1, 4)) {
+      this.owner.deliver(readRecord(plain.subarray(1)))
+    } else if (type === CLOSE) {
+      this.sender.confirm(readUint(plain, 1, 8))
+      this.owner.end('the peer left', true)
+    }
+  }
+
+  sayGoodbye() {
+    const plain = concat(Uint8Array.of(CLOSE), toUint(this.receiver.next, 8))
+    for (let i = 0; i < CLOSE_COPIES; i++) this.transmit(plain)
+  }
+
+  /** Stops, and returns the reliable messages that were not acknowledged. */
+  close() {
+    this.isOpen = false
+    return [...this.sender.unconfirmed()]
+  }
+}
+
+class Sender {
+  /** @type {Queued | null} */
+  oldest = null
+  /** @type {Queued | null} */
+  newest = null
+  /** @type {Queued | null} */
+  uncut = null // the first message that is not wholly in segments
+  cutBytes = 0
+  unsentBytes = 0
+  queuedBytes = 0
+  nextSegment = 0
+  /** @type {Map<number, Segment>} */
+  segments = new Map() // not yet handed to the application
+  /** @type {Set<Segment>} */
+  inFlight = new Set()
+  /** @type {Set<Segment>} */
+  lost = new Set()
+  congestion = new Congestion()
+  roundEnd = 0 // a frame number
+  heardMs = 0
+  timeouts = 0
+  dueMs = 0
+  timerMs = Infinity
+
+  /** @param {Channel} channel */
+  constructor(channel) {
+    this.channel = channel
+    this.clock = channel.clock
+  }
+
+  /** @param {Outgoing} message */
+  enqueue(message) {
+    const queued = { message, lastSegment: Infinity, next: null }
+    if (this.oldest) {
+      this.newest.next = queued
+    } else {
+      this.oldest = queued
+      this.heardMs = this.clock.now()
+      this.restartTimer()
+    }
+    this.newest = queued
+    this.uncut ??= queued
+    this.unsentBytes += message.record.length
+    this.queuedBytes += message.record.length
+    this.fillWindow()
+  }
+
+  *unconfirmed() {
+    for (let each = this.oldest; each; each = each.next) {
+      if (each.message.isReliable) yield each.message
+    }
+  }
+
+  fillWindow() {
+    const isCarried = () => this.unsentBytes >= SEGMENT_BYTES && this.channel.owner.carrier()
+    while (this.inFlight.size < this.congestion.window || isCarried()) {
+      const [lost] = this.lost
+      if (lost) this.transmit(lost)
+      else if (this.uncut && this.segments.size < RECEIVE_WINDOW) this.transmit(this.cut())
+      else return
+    }
+  }
+
+  /** @returns {Segment} */
+  cut() {
+    const index = this.nextSegment++
+    const parts = []
+    const fitting = (this.channel.owner.maxDatagram?.() ?? Infinity) - FRAME_OVERHEAD_BYTES
+    const size = Math.max(SEGMENT_MIN_BYTES, Math.min(SEGMENT_BYTES, fitting))
+    for (let room = size; room && this.uncut;) {
+      const { record } = this.uncut.message
+      const part = record.subarray(this.cutBytes, this.cutBytes + room)
+      parts.push(part)
+      room -= part.length
+      this.unsentBytes -= part.length
+      this.cutBytes += part.length
+      if (this.cutBytes < record.length) break
+      this.uncut.lastSegment = index
+      this.uncut = this.uncut.next
+      this.cutBytes = 0
+    }
+    const frame = concat(Uint8Array.of(DATA), toUint(index, 8), ...parts)
+    const segment = { frame, number: 0, sentMs: 0, isRepeated: false, isReceived: false }
+    this.segments.set(index, segment)
+    return segment
+  }
+
+  /** @param {Segment} segment */
+  transmit(segment) {
+    segment.isRepeated = segment.number > 0
+    if (segment.isRepeated) this.channel.owner.count('segments_retransmitted')
+    this.channel.transmit(segment.frame)
+    segment.number = this.channel.cipher.sent
+    segment.carrier = this.channel.owner.carrier()
+    segment.sentMs = this.clock.now()
+    this.lost.delete(segment)
+    if (!segment.isReceived) this.inFlight.add(segment)
+  }
+
+  /**
+   * @param {number} largest  frame number that has arrived
+   * @param {number} next  the application has all segments below it
+   * @param {Uint8Array} bitmap  of the buffered segments from `next` on
+   */
+  onAck(largest, next, bitmap) {
+    const { congestion } = this
+    const now = (this.heardMs = this.clock.now())
+    const { acked } = congestion.round
+    const { size } = this.segments
+    let sample
+    for (const [index, segment] of this.segments) {
+      const bit = index - next
+      if (bit >= 8 * bitmap.length) break
+      if (bit < 0) this.segments.delete(index)
+      if (segment.isReceived || (bit >= 0 && !(bitmap[bit >> 3] & (1 << (bit & 7))))) continue
+      segment.isReceived = true
+      this.inFlight.delete(segment)
+      this.lost.delete(segment)
+      congestion.round.acked++
+      if (segment.number === largest || (!segment.isRepeated && !this.timeouts)) sample = segment
+    }
+    if (sample) congestion.measure(now - sample.sentMs, now)
+    const hasProgress = congestion.round.acked > acked || this.segments.size < size
+    if (hasProgress) this.restartTimer()
+    this.detectLoss(largest, sample, now)
+    if (largest > this.roundEnd) {
+      congestion.endRound(this.uncut !== null)
+      this.roundEnd = this.channel.cipher.sent
+    }
+    this.confirm(next)
+    this.fillWindow()
+    if (hasProgress) this.channel.owner.progress()
+  }
+
+  /**
+   * @param {number} largest
+   * @param {Segment | undefined} arrived  a segment whose last transmission has just arrived
+   * @param {number} now
+   */
+  detectLoss(largest, arrived, now) {
+    const carrier = this.channel.owner.carrier()
+    const overdueMs = now - this.congestion.overdueMs
+    for (const segment of this.inFlight) {
+      // Unreliable frames overtake the reliable channel, so only its own segments prove a loss.
+      const newest = carrier && segment.carrier === carrier ? (arrived?.number ?? 0) : largest
+      if (segment.number >= newest || segment.sentMs > overdueMs) continue
+      this.inFlight.delete(segment)
+      this.lost.add(segment)
+      this.congestion.round.lost++
+    }
+  }
+
+  /** @param {number} next */
+  confirm(next) {
+    while (this.oldest?.lastSegment < next) {
+      this.queuedBytes -= this.oldest.message.record.length
+      this.oldest = this.oldest.next
+    }
+    if (!this.oldest) this.newest = null
+  }
+
+  /** @param {number} timeouts  in a row */
+  restartTimer(timeouts = 0) {
+    const waitMs = Math.min(this.congestion.timeoutMs * 2 ** timeouts, TIMEOUT_MAX_MS)
+    this.timeouts = timeouts
+    this.dueMs = this.clock.now() + waitMs
+    this.armTimer()
+  }
+
+  armTimer() {
+    if (this.timerMs <= this.dueMs) return
+    const timerMs = (this.timerMs = this.dueMs)
+    const waitMs = Math.max(1, Math.ceil(timerMs - this.clock.now()))
+    this.clock.after(waitMs, () => this.timerMs === timerMs && this.onTimer())
+  }
+
+  onTimer() {
+    const now = this.clock.now()
+    const [oldest] = this.segments.values()
+    this.timerMs = Infinity
+    if (!oldest || !this.channel.isOpen) return
+    if (now < this.dueMs) return this.armTimer()
+    if (now - this.heardMs > GIVE_UP_MS) {
+      return this.channel.owner.end('the peer stopped responding', false)
+    }
+    this.transmit(oldest)
+    this.restartTimer(this.timeouts + 1)
+  }
+}
+
+class Receiver {
+  next = 0
+  /** @type {Map<number, Uint8Array>} */
+  buffered = new Map()
+  unacknowledged = 0
+  isTimerSet = false
+  header = new Uint8Array(HEADER_BYTES)
+  record = this.header // being filled
+  filledBytes = 0
+
+  /** @param {Channel} channel */
+  constructor(channel) {
+    this.channel = channel
+  }
+
+  /**
+   * @param {number} index
+   * @param {Uint8Array} bytes
+   */
+  onData(index, bytes) {
+    const isRoutine = index === this.next && !this.buffered.size && bytes.length >= SEGMENT_BYTES
+    if (index >= this.next && index < this.next + RECEIVE_WINDOW) this.buffered.set(index, bytes)
+    while (this.buffered.has(this.next) && this.channel.isOpen) {
+      this.consume(this.buffered.get(this.next))
+      this.buffered.delete(this.next++)
+    }
+    if (++this.unacknowledged >= ACK_EVERY || !isRoutine) return this.acknowledge()
+    if (this.isTimerSet) return
+    this.isTimerSet = true
+    this.channel.clock.after(ACK_DELAY_MS, () => {
+      this.isTimerSet = false
+      this.acknowledge()
+    })
+  }
+
+  /** @param {Uint8Array} bytes  the next part of the record stream */
+  consume(bytes) {
+    const { owner } = this.channel
+    while (bytes.length) {
+      const part = bytes.subarray(0, this.record.length - this.filledBytes)
+      bytes = bytes.subarray(part.length)
+      this.record.set(part, this.filledBytes)
+      this.filledBytes += part.length
+      if (this.record === this.header && this.filledBytes === HEADER_BYTES) {
+        const size = readUint(this.header, 0, 4)
+        if (size > MESSAGE_BYTES_MAX) return owner.end('the peer sent an oversized message', true)
+        this.record = new Uint8Array(HEADER_BYTES + size)
+        this.record.set(this.header)
+      }
+      if (this.filledBytes < this.record.length) continue
+      owner.deliver(readRecord(this.record))
+      this.record = this.header
+      this.filledBytes = 0
+    }
+  }
+
+  acknowledge() {
+    const { channel, next } = this
+    if (!this.unacknowledged || !channel.isOpen) return
+    this.unacknowledged = 0
+    const bits = [...this.buffered.keys()].map(index => index - next)
+    const bitmap = new Uint8Array((Math.max(-1, ...bits) >> 3) + 1)
+    for (const bit of bits) bitmap[bit >> 3] |= 1 << (bit & 7)
+    const largest = toUint(channel.cipher.largest, 8)
+    channel.transmit(concat(Uint8Array.of(ACK), largest, toUint(next, 8), bitmap))
+  }
+}

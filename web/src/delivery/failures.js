@@ -1,0 +1,79 @@
+/** Undelivered events, collected for the next flush() of a peer, a room or the network. */
+
+import { DeliveryError, StalledError } from '../base/errors.js'
+
+const LISTED_MAX = 4096
+const LISTED_BYTES_MAX = 16_000_000
+
+/**
+ * An event that no receiver has confirmed. It may still have arrived.
+ * @typedef {object} Undelivered
+ * @property {string} event
+ * @property {Uint8Array} value  the payload
+ * @property {string} peerId  '' for a published event
+ * @property {string} reason
+ * @property {Error} [error]  a PathMtuError, for a publish that no path carries
+ */
+
+let hasWarned = false
+
+/**
+ * Fires #undelivered, and fails the next flush(), of each scope. Warns once if nobody listens.
+ * @param {Undelivered} undelivered
+ * @param {(import('../base/events.js').Emitter<any> & {failures: Failures} | undefined)[]} scopes
+ */
+export function report(undelivered, ...scopes) {
+  for (const scope of new Set(scopes)) {
+    scope?.failures.add(undelivered)
+    scope?.handOut('#undelivered', undelivered)
+  }
+  if (hasWarned || scopes.some(scope => scope?.callbacks.get('#undelivered')?.size)) return
+  hasWarned = true
+  console.warn(
+    `srpnode: '${undelivered.event}' was not confirmed: ${undelivered.reason}. ` +
+      "Listen for '#undelivered' or await flush() to handle this."
+  )
+}
+
+export class Failures {
+  /** @type {Undelivered[]} */
+  listed = []
+  count = 0
+  bytes = 0
+  /** @type {Set<{error?: DeliveryError}>} */
+  flushes = new Set() // that are waiting
+
+  /** @param {Undelivered} undelivered */
+  add(undelivered) {
+    this.count++
+    this.bytes += undelivered.value.length
+    if (this.count <= LISTED_MAX && this.bytes <= LISTED_BYTES_MAX) this.listed.push(undelivered)
+  }
+
+  /**
+   * Runs a flush(). Throws StalledError, or DeliveryError, which concurrent flushes throw too.
+   * @param {Promise<boolean>} settling  true once no event is in transit
+   */
+  async check(settling) {
+    const flush = { error: undefined }
+    this.flushes.add(flush)
+    let isSettled
+    try {
+      isSettled = await settling
+    } finally {
+      this.flushes.delete(flush)
+    }
+    const { count, listed } = this
+    Object.assign(this, { listed: [], count: 0, bytes: 0 })
+    if (count) {
+      const [{ event, reason }] = listed
+      const text = `${count} event(s) not confirmed, first '${event}': ${reason}`
+      flush.error = new DeliveryError(`${text}; error.undelivered lists them`, listed)
+      for (const other of this.flushes) other.error ??= flush.error
+    }
+    if (flush.error) throw flush.error
+    if (!isSettled) {
+      throw new StalledError('events are still unconfirmed: check the connection, then flush again')
+    }
+  }
+}

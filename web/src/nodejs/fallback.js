@@ -1,0 +1,226 @@
+/** Moves a Node.js peer to TCP while UDP is blocked or drops full-size datagrams, and back again. */
+
+import { isIpv6, scopeOf } from '../wire/address.js'
+import { randomBytes, toHex } from '../base/bytes.js'
+import { PING_ID_DIGITS, SIZES, pad } from '../core/mtu.js'
+import { PING, PONG, decode, encode } from '../wire/packet.js'
+import { DEFAULT_PORTS, bootstrap } from '../base/parse.js'
+import { keyOf } from '../core/peers.js'
+import { Tunnel } from './tunnel.js'
+import { UdpLink } from './udp.js'
+
+const TCP_PORTS = [3515, 443] // where a server with default ports may have its gateway
+const DIAL_MS = 5000
+const STAGGER_MS = 250 // between attempts at several ports and hosts (RFC 8305)
+const GRACE_MS = 50 // for UDP, once a tunnel works
+const SILENT_MS = 5000 // of the nodes behind a tunnel, before it is given up
+const RETRY_MS = 1000 // between attempts at the other transport
+const RETRY_MAX_MS = 30_000
+
+/** @typedef {import('../core/core.js').Endpoint} Endpoint */
+/** @typedef {import('./tunnel.js').Target} Target */
+
+/**
+ * @param {import('../base/parse.js').Bootstrap[]} entries
+ * @returns {Target[]}
+ */
+function targetsOf(entries) {
+  const targets = new Map()
+  for (const entry of entries) {
+    const guessed = DEFAULT_PORTS.includes(entry.port) ? TCP_PORTS : []
+    const { tcpPort } = /** @type {any} */ (entry.web ?? {})
+    for (const port of tcpPort === undefined ? guessed : [tcpPort]) {
+      if (!Number.isInteger(port) || port < 1 || port > 65535) continue
+      targets.set(keyOf({ address: entry.address, port }), { entry, port, label: '' })
+    }
+  }
+  return [...targets.values()]
+}
+
+/** A full-size ping that binds no peer ID to its path. */
+class Probe {
+  pingId = `${toHex(randomBytes(PING_ID_DIGITS / 2))}0`
+  datagram = pad(
+    encode({ type: PING, json: { requesterPeerId: toHex(randomBytes(32)), pingId: this.pingId } }),
+    SIZES[0]
+  )
+
+  /** @param {Uint8Array} datagram */
+  isAnsweredBy(datagram) {
+    const packet = decode(datagram)
+    return packet?.type === PONG && packet.json.pingId === this.pingId
+  }
+}
+
+export class FallbackLink extends UdpLink {
+  /** @type {Tunnel | null} */
+  tunnel = null
+  /** @type {Set<Tunnel> | null} */
+  dials = null // in progress: the first one whose node answers wins
+  probe = new Probe()
+  count = _name => {}
+  hasFailed = false
+  waitMs = RETRY_MS
+  dueMs = 0
+  servedMs = 0
+  /** @type {Endpoint[]} */
+  narrow = [] // nodes that answered only small datagrams
+
+  /**
+   * @param {ConstructorParameters<typeof UdpLink>[0]} options
+   * @param {import('../base/clock.js').Clock} clock
+   */
+  constructor(options, clock) {
+    super(options, clock)
+    this.clock = clock
+    this.entries = bootstrap(options.peers)
+    this.targets = options.tcpFallback === false ? [] : targetsOf(this.entries)
+    this.localAddress = options.address === '::' ? undefined : options.address
+  }
+
+  get transport() {
+    return this.tunnel ? 'tcp' : 'udp'
+  }
+
+  get hasFallback() {
+    return this.targets.length > 0 && !this.hasFailed
+  }
+
+  /**
+   * @param {boolean} isServed
+   * @param {Endpoint[]} answering
+   */
+  review(isServed, answering) {
+    const now = this.clock.now()
+    if (isServed) this.servedMs = now
+    if (!this.tunnel) this.narrow = answering
+    if (isServed && !this.tunnel) return this.reset()
+    if (this.tunnel && now - this.servedMs > SILENT_MS) return this.switchTo(null)
+    if (this.dials || now < this.dueMs) return
+    this.dueMs = now + this.waitMs
+    this.waitMs = Math.min(2 * this.waitMs, RETRY_MAX_MS)
+    if (this.tunnel) this.tryUdp()
+    else if (this.ipv4.main || this.ipv6.main) this.tryTcp()
+  }
+
+  reset() {
+    for (const dial of this.dials ?? []) if (dial !== this.tunnel) dial.close()
+    Object.assign(this, { dials: null, hasFailed: false, waitMs: RETRY_MS, dueMs: 0 })
+  }
+
+  async tryTcp() {
+    const dials = (this.dials = new Set())
+    await Promise.all(
+      this.targets.map(async (target, position) => {
+        const addresses = await super.resolve(target.entry).catch(() => [])
+        await Promise.all(addresses.map((each, i) => this.dial(target, each, position + i, dials)))
+      })
+    )
+    if (this.dials === dials) Object.assign(this, { dials: null, hasFailed: true })
+  }
+
+  /**
+   * Returns when the connection has closed.
+   * @param {Target} target
+   * @param {string} address
+   * @param {number} position
+   * @param {Set<Tunnel>} dials
+   */
+  async dial(target, address, position, dials) {
+    await new Promise(resolve => this.clock.after(position * STAGGER_MS, () => resolve(null)))
+    if (this.dials !== dials) return
+    const tunnel = new Tunnel(target, address, this.localAddress)
+    const probe = new Probe()
+    dials.add(tunnel)
+    tunnel.greeted = () => {
+      this.tryUdp() // after an outage, TCP may get through before the core's next ping
+      for (const node of tunnel.nodes) tunnel.send(node, probe.datagram)
+    }
+    const win = () => this.dials === dials && tunnel.socket.writable && this.switchTo(tunnel)
+    tunnel.receive = (from, datagram) => {
+      if (tunnel === this.tunnel) this.receive(from, datagram)
+      else if (probe.isAnsweredBy(datagram)) this.clock.after(GRACE_MS, win)
+    }
+    this.clock.after(DIAL_MS, () => tunnel === this.tunnel || tunnel.close())
+    await new Promise(resolve => (tunnel.closed = () => resolve(null)))
+    if (tunnel === this.tunnel && !this.isClosed) this.switchTo(null)
+  }
+
+  tryUdp() {
+    // IPv4 is preferred whenever it answers, so a wide IPv6 path is no reason to return to it.
+    const needsIpv4 = this.narrow.some(({ address }) => !isIpv6(address))
+    this.probe = new Probe()
+    this.entries.forEach(async entry => {
+      for (const address of await super.resolve(entry).catch(() => [])) {
+        if (needsIpv4 && isIpv6(address)) continue
+        super.send({ address, port: entry.port }, this.probe.datagram, 'probe')
+      }
+    })
+  }
+
+  /** @param {Uint8Array} datagram */
+  probed(datagram) {
+    if (!this.probe.isAnsweredBy(datagram)) return
+    if (this.tunnel) this.switchTo(null)
+    else this.reset()
+  }
+
+  /** @param {Tunnel | null} tunnel */
+  switchTo(tunnel) {
+    this.tunnel?.close()
+    this.tunnel = tunnel
+    this.reset()
+    this.servedMs = this.clock.now()
+    this.dueMs = this.servedMs + RETRY_MS
+    if (tunnel) this.adopt(tunnel.mapping)
+    this.changed()
+  }
+
+  /** @param {Endpoint[]} nodes */
+  async findMapping(nodes) {
+    const found = this.tunnel ? null : await super.findMapping(nodes)
+    return this.tunnel?.mapping ?? found
+  }
+
+  /** @param {import('../base/parse.js').Bootstrap} entry */
+  async resolve(entry) {
+    const isBehindTunnel = this.tunnel?.target.entry.address === entry.address
+    const node = isBehindTunnel && this.tunnel.nodes.find(({ port }) => port === entry.port)
+    return node ? [node.address] : super.resolve(entry)
+  }
+
+  /**
+   * IPv6 and our LAN stay on UDP, because the gateway cannot reach them.
+   * @param {Endpoint} endpoint
+   */
+  isDirect({ address }) {
+    if (!this.tunnel || isIpv6(address)) return true
+    return !['public', scopeOf(this.tunnel.mapping.address)].includes(scopeOf(address))
+  }
+
+  /**
+   * @param {Endpoint} to
+   * @param {Uint8Array} datagram
+   * @param {import('./reflection.js').Role} [role]
+   */
+  send(to, datagram, role) {
+    if (this.isDirect(to)) super.send(to, datagram, role)
+    else if (!this.tunnel.send(to, datagram)) this.count('drop_tcp_queue')
+  }
+
+  async drained() {
+    await this.tunnel?.drained()
+  }
+
+  close() {
+    super.close()
+    this.reset()
+    this.tunnel?.close()
+  }
+}
+
+/**
+ * @param {import('../network.js').Options} options
+ * @param {import('../base/clock.js').Clock} clock
+ */
+export const openWithFallback = (options, clock) => new FallbackLink(options, clock)

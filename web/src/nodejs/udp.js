@@ -1,0 +1,245 @@
+/** Datagrams over UDP sockets of both address families: srpnode.js in Node.js. */
+
+import { createSocket } from 'node:dgram'
+import { lookup } from 'node:dns/promises'
+import { once } from 'node:events'
+import { networkInterfaces } from 'node:os'
+import { formatAddress, hasPrefix, isIpv6, parseAddress, scopeOf } from '../wire/address.js'
+import { concat } from '../base/bytes.js'
+import { Reflection } from './reflection.js'
+
+const RECEIVE_BYTES = 1 << 20
+const WATCH_MS = 500 // Node.js has no event for changes of interfaces
+const ANY = ['0.0.0.0', '::']
+const LOCAL_MAX = 4 // local addresses that we offer
+const NAT64_PREFIX_BYTES = 12
+
+/** @typedef {import('../core/core.js').Endpoint} Endpoint */
+/** @typedef {import('../core/core.js').Link} Link */
+/** @typedef {import('./reflection.js').Role} Role */
+/** @typedef {import('node:dgram').Socket} Socket */
+
+/** What the link needs of the operating system. A simulation has its own. */
+const SYSTEM = {
+  /**
+   * @param {string} address
+   * @param {number} port
+   */
+  async bind(address, port) {
+    const socket = createSocket({
+      type: isIpv6(address) ? 'udp6' : 'udp4',
+      ipv6Only: isIpv6(address),
+      recvBufferSize: RECEIVE_BYTES
+    })
+    try {
+      await once(socket.bind(port, address), 'listening')
+    } catch (error) {
+      socket.close()
+      throw error
+    }
+    return socket
+  },
+
+  /** @param {string} name */
+  lookup: async name => (await lookup(name, { all: true })).map(({ address }) => address),
+
+  /** @returns {string[]} the addresses of all interfaces, in CIDR notation */
+  interfaces() {
+    try {
+      return Object.values(networkInterfaces()).flatMap(all =>
+        all.flatMap(({ cidr }) => cidr ?? [])
+      )
+    } catch {
+      return [] // a sandbox may forbid netlink
+    }
+  }
+}
+
+/** @implements {Link} */
+export class UdpLink {
+  address = ''
+  port = 0
+  natType = 0 // 0: not known yet
+  receive = (_from, _datagram) => {}
+  opened = () => {}
+  changed = () => {}
+  failed = _error => {}
+
+  /**
+   * @param {import('../network.js').Options & {address?: string, port?: number}} options
+   * @param {import('../base/clock.js').Clock} clock
+   */
+  constructor({ peerId, address = '::', port = 0, localAddresses = true }, clock, system = SYSTEM) {
+    this.system = system
+    this.bound = address === '::' ? ANY : [address || ANY[0]]
+    this.offersLocal = localAddresses
+    this.isClosed = false
+    /** @type {Partial<Record<Role, Socket>>} */
+    this.ipv4 = {}
+    /** @type {Partial<Record<Role, Socket>>} */
+    this.ipv6 = {}
+    /** @type {Map<string, Promise<string[]>>} */
+    this.lookups = new Map() // in progress, by name
+    this.interfaces = this.readInterfaces()
+    this.reflection = new Reflection(peerId, clock, (...what) => this.send(...what))
+    clock.every(WATCH_MS, () => this.watchInterfaces())
+    this.open(port).catch(error => {
+      this.failed(error)
+      this.failed = () => {} // the silence of the nodes would hide the cause
+    })
+  }
+
+  /** @param {number} port */
+  async open(port) {
+    const [required, optional] = this.bound
+    await this.openFamily(required, port)
+    if (optional) await this.openFamily(optional, port).catch(() => {}) // IPv6 may be off
+    if (!this.isClosed) this.changed()
+  }
+
+  /**
+   * @param {string} address
+   * @param {number} port
+   */
+  async openFamily(address, port) {
+    for (const role of /** @type {Role[]} */ (['main', 'probe'])) {
+      const socket = await this.system.bind(address, role === 'main' ? port : 0)
+      this.socketsFor(address)[role] = socket
+      if (this.isClosed) return this.close()
+      socket.on('message', (datagram, from) => {
+        if (this.reflection.take(datagram, role)) return
+        if (role === 'probe') return this.probed(datagram)
+        if (isIpv6(from.address) && /[%.]/.test(from.address)) return // link-local, or embeds IPv4
+        // slice() of a Buffer is no copy.
+        this.receive({ address: from.address, port: from.port }, new Uint8Array(datagram))
+      })
+    }
+  }
+
+  /** @param {string} address */
+  socketsFor(address) {
+    return isIpv6(address) ? this.ipv6 : this.ipv4
+  }
+
+  // --- our addresses ---
+
+  /** @param {Endpoint[]} nodes */
+  async discover(nodes) {
+    const mapping = await this.findMapping(nodes)
+    if (mapping) this.adopt(mapping)
+    return mapping !== null
+  }
+
+  /** @param {Endpoint[]} nodes */
+  findMapping(nodes) {
+    return this.reflection.discover(nodes)
+  }
+
+  /** @param {Endpoint & {natType: number}} mapping */
+  adopt(mapping) {
+    if (Object.entries(mapping).every(([key, value]) => this[key] === value)) return
+    Object.assign(this, mapping)
+    this.opened()
+  }
+
+  /** Takes what arrives at the probe socket and is no part of NAT discovery. */
+  probed(_datagram) {}
+
+  readInterfaces() {
+    return this.system
+      .interfaces()
+      .map(cidr => cidr.split('/'))
+      .map(([address, bits]) => ({ address, bits: Number(bits), scope: scopeOf(address) }))
+      .filter(({ scope }) => scope === 'private' || scope === 'public')
+  }
+
+  watchInterfaces() {
+    const before = this.interfaces
+    this.interfaces = this.readInterfaces()
+    if (JSON.stringify(before) !== JSON.stringify(this.interfaces)) this.changed()
+  }
+
+  /** Our private IPv4 endpoints and one public IPv6 endpoint. */
+  candidates() {
+    if (!this.offersLocal || scopeOf(this.address) === 'loopback') return []
+    const isBound = address => this.bound.some(each => each === address || ANY.includes(each))
+    const own = this.interfaces.filter(
+      ({ address }) => isBound(address) && this.socketsFor(address).main
+    )
+    const local = own.filter(({ address, scope }) => !isIpv6(address) && scope === 'private')
+    const ipv6 = own.filter(({ address, scope }) => isIpv6(address) && scope === 'public')
+    return [...local.slice(0, LOCAL_MAX), ...ipv6.slice(0, 1)].map(({ address }) => ({
+      address,
+      port: this.socketsFor(address).main.address().port
+    }))
+  }
+
+  /**
+   * Whether an address is a private IPv4 address in the subnet of one of our interfaces.
+   * @param {string} address
+   */
+  isOnLink(address) {
+    if (isIpv6(address) || scopeOf(address) !== 'private') return false
+    const bytes = parseAddress(address)
+    return this.interfaces.some(own => hasPrefix(bytes, parseAddress(own.address), own.bits))
+  }
+
+  // --- names ---
+
+  /** @param {import('../base/parse.js').Bootstrap} entry */
+  async resolve({ address, address6 }) {
+    const found = parseAddress(address) ? [address] : await this.lookup(address)
+    const all = [...found, address6].map(each => parseAddress(String(each))).filter(Boolean)
+    const addresses = all.map(formatAddress)
+    return addresses.some(isIpv6) ? addresses : [...addresses, ...(await this.translate(addresses))]
+  }
+
+  /**
+   * Entries of one name share a lookup, because Node.js runs only two lookups at a time.
+   * @param {string} name
+   */
+  lookup(name) {
+    if (!this.lookups.has(name)) {
+      this.lookups.set(
+        name,
+        this.system.lookup(name).finally(() => this.lookups.delete(name))
+      )
+    }
+    return this.lookups.get(name)
+  }
+
+  /**
+   * The NAT64 form of public IPv4 addresses, if this machine has only IPv6 (RFC 7050).
+   * @param {string[]} addresses
+   */
+  async translate(addresses) {
+    const wanted = addresses.filter(address => scopeOf(address) === 'public')
+    const isIpv6Only = this.interfaces.every(({ address }) => isIpv6(address))
+    if (!wanted.length || !this.interfaces.length || !isIpv6Only) return []
+    const synthetic = (await this.lookup('ipv4only.arpa').catch(() => [])).find(isIpv6)
+    const prefix = synthetic && parseAddress(synthetic)?.subarray(0, NAT64_PREFIX_BYTES)
+    return prefix ? wanted.map(address => formatAddress(concat(prefix, parseAddress(address)))) : []
+  }
+
+  // --- datagrams ---
+
+  isDirect(_endpoint) {
+    return true
+  }
+
+  /**
+   * @param {Endpoint} to
+   * @param {Uint8Array} datagram
+   * @param {Role} [role]
+   */
+  send({ address, port }, datagram, role = 'main') {
+    this.socketsFor(address)[role]?.send(datagram, port, address)
+  }
+
+  close() {
+    const sockets = [...Object.values(this.ipv4), ...Object.values(this.ipv6)]
+    Object.assign(this, { isClosed: true, ipv4: {}, ipv6: {} })
+    // send() passes its datagram to the kernel in the next tick.
+    process.nextTick(() => sockets.forEach(socket => socket.close()))
+  }
+}

@@ -1,0 +1,267 @@
+/**
+ * Turns events into packets and packets into events.
+ *
+ * An event is signed, sealed and split as every peer of the protocol does it. That protects its
+ * payload, but a relay can change its name, sender and time. So its first packet carries a tag in
+ * previousId, which reference peers ignore: 8 bytes of time (ms since 1970), and 24 bytes that only
+ * members of the subcluster can make of the time and the other fields.
+ */
+
+import { sha256 } from '@noble/hashes/sha2.js'
+import { concat, readUint, toBytes, toHex, toText } from '../base/bytes.js'
+import { TooLargeError } from '../base/errors.js'
+import { Message } from '../base/events.js'
+import { BoundedMap, Bucket } from '../base/limits.js'
+import { PUBLISH, QUERY, STREAM, TTL_MS, split } from './packet.js'
+import { Composer } from './reassembly.js'
+import { Sealer, sign, verify } from './seal.js'
+import { TAG_AGE_MAX_MS, clockAt, findStamp, signStamp, stampFields, verifyStamp } from './stamp.js'
+
+export const MESSAGE_BYTES_MAX = 8_000_000 // half of a default cache: larger ones push themselves out
+const HEARD_MAX = 32_768 // hashes of events, to recognize duplicates: two for each
+const FAILURES_PER_SECOND = 100 // unopened messages; after them a message needs a tag
+const TAG_BYTES = 32
+const TIME_BYTES = 8
+const RENEW_TAG_MS = 3_600_000
+
+/** @typedef {import('./packet.js').Packet} Packet */
+/** @typedef {string | number | boolean | Uint8Array | object | null} Value  bytes, a text, or what JSON can hold */
+
+/** Packs and unpacks the events of one subcluster. */
+export class Packer {
+  /**
+   * @param {Uint8Array} clusterId
+   * @param {import('./seal.js').KeyPair} keys  of the subcluster
+   * @param {import('./seal.js').KeyPair} signingKeys
+   * @param {import('../base/clock.js').Clock} clock
+   */
+  constructor(clusterId, keys, signingKeys, clock) {
+    this.clusterId = clusterId
+    this.subclusterId = keys.publicKey
+    this.roomId = toHex(keys.publicKey)
+    this.signingKeys = signingKeys
+    this.clock = clock
+    this.sealer = new Sealer(keys)
+    this.failures = new Bucket(FAILURES_PER_SECOND, FAILURES_PER_SECOND)
+    // The hash of each event, alone and with that of its fields. Another member may send a copy as its
+    // own: that is another event.
+    /** @type {Map<string, true>} */
+    this.heard = new BoundedMap(HEARD_MAX)
+    this.composer = new Composer(
+      (head, sealed, ttl) => this.open(head, sealed, ttl),
+      head => this.promise(head)
+    )
+  }
+
+  /**
+   * The packets of an event.
+   * @param {string} event
+   * @param {Value} value
+   * @param {object} [how]
+   * @param {Uint8Array[]} [how.route]  peerIds of receiver and sender, if the event is streamed
+   * @param {number} [how.ttlMs]
+   * @param {number} [how.clock]  logical; with it, the whole event is signed
+   * @param {Uint8Array} [how.parent]  a packetId
+   * @returns {Partial<Packet>[]}
+   */
+  pack(event, value, { route = [], ttlMs = TTL_MS, clock, parent } = {}) {
+    const usr1 = hashName(event)
+    if (!(ttlMs > 0 && ttlMs <= TTL_MS)) {
+      throw new RangeError(`ttlMs: more than 0, at most ${TTL_MS} milliseconds`)
+    }
+    const plain = toPayload(value)
+    const sealed = this.sealer.seal(plain)
+    const [usr3, usr4] = route
+    const common = {
+      type: usr3 ? STREAM : PUBLISH,
+      clusterId: this.clusterId,
+      subclusterId: this.subclusterId,
+      clock,
+      usr1,
+      usr2: this.signingKeys.publicKey,
+      sig: sign(plain, this.signingKeys.privateKey),
+      ttl: ttlMs,
+      ...(usr3 && { usr3, usr4, hops: 1 })
+    }
+    const time = Math.round(this.clock.time())
+    const digest = sha256(sealed)
+    const { privateKey } = this.signingKeys
+    const stamp = clock && signStamp({ clock, sentMs: time, parent }, common, digest, privateKey)
+    const author = stamp && toHex(stamp)
+    const meta = { sha256: toHex(digest), fields: hashFields(common), author }
+    const packets = split(sealed, time, meta, Boolean(parent)).map(part => ({ ...common, ...part }))
+    if (stamp && packets.length === 1) Object.assign(packets[0], stampFields(stamp))
+    packets[0].previousId = this.tag(packets[0], time)
+    return packets
+  }
+
+  /**
+   * Keeps an event verifiable that has waited in the outbox for long.
+   * @param {Packet} first
+   */
+  renewTag(first) {
+    const time = Math.round(this.clock.time())
+    if (Math.abs(time - readUint(first.previousId, 0, TIME_BYTES)) < RENEW_TAG_MS) return
+    first.previousId = this.tag(first, time)
+  }
+
+  /**
+   * An event of ours, as other members will see it.
+   * @param {Packet[]} packets
+   */
+  openOwn(packets) {
+    this.renewTag(packets[0])
+    return this.open(packets[0], sealedOf(packets))
+  }
+
+  /** @param {Packet[]} packets  all of one event, in order */
+  payloadOf(packets) {
+    return this.sealer.open(sealedOf(packets))
+  }
+
+  /**
+   * The event that a packet completes, unless it was heard before.
+   * @param {Packet} packet
+   * @param {boolean} isAsked  it answers a question of ours
+   * @returns {Message | null}
+   */
+  unpack(packet, isAsked) {
+    // A response to a query has lost the author's signature of an unfragmented event.
+    if (packet.type === QUERY && packet.index === -1) return null
+    const now = this.clock.now()
+    const promise = packet.index === 0 && this.promise(packet)
+    if (promise && this.heard.has(promise + identify(packet))) return null
+    if (packet.index !== -1) return this.composer.add(packet, now, isAsked)
+    return this.open(packet, packet.message) ?? null
+  }
+
+  /**
+   * The event that begins with this packet. null: it was heard before; undefined: the key does not
+   * open it.
+   * @param {Packet} first
+   * @param {Uint8Array} sealed
+   * @param {number} [ttl]  the lowest one of its packets
+   */
+  open(first, sealed, ttl = first.ttl) {
+    const digest = sha256(sealed)
+    const key = toHex(digest)
+    const stamp = findStamp(first)
+    const sentMs = stamp ? this.readTag(first) : 0
+    const fields = sentMs ? identify(first) : ''
+    if (this.heard.has(key + fields)) return null
+    // To open a message takes 50 times as long as to read a tag.
+    if (!sentMs && this.failures.wait(this.clock.now()) > 0) return undefined
+    const plain = this.sealer.open(sealed)
+    if (!plain) {
+      this.failures.take(this.clock.now())
+      return undefined
+    }
+    const message = new Message(plain)
+    message.eventId = toHex(first.usr1)
+    message.packetId = sentMs && first.index === -1 ? digest : first.packetId
+    message.publicKey = first.usr2
+    message.peerId = first.type === STREAM ? toHex(first.usr4) : ''
+    message.signed = verify(plain, first.sig, first.usr2)
+    message.verified = message.signed && sentMs > 0
+    message.sentMs = sentMs
+    message.keptMs = first.type === STREAM ? 0 : ttl
+    message.hops = first.hops
+    if (first.type !== STREAM)
+      placeInOrder(message, first, sentMs && verifyStamp(stamp, first, digest))
+    this.heard.set(key, true).set(key + fields, true)
+    return message
+  }
+
+  /**
+   * The hash of the sealed event, if the sender of the event has made this head; else "".
+   *
+   * Another member can put its own name and key into a copy of the head, with a valid tag. The hash
+   * of the fields reveals that: to change it would change the packetId.
+   * @param {Packet} head
+   */
+  promise(head) {
+    const text = toText(head.message)
+    const [, hash] = text.match(/"sha256":"(\w{64})"/) ?? []
+    return hash && text.includes(hashFields(head)) && this.readTag(head) ? hash : ''
+  }
+
+  /**
+   * When a member emitted the event (ms). 0 if the tag is wrong, missing or too old.
+   * @param {Packet} first
+   */
+  readTag(first) {
+    const tag = first.previousId
+    if (tag.length !== TAG_BYTES) return 0
+    const sentMs = Number(new DataView(tag.buffer, tag.byteOffset).getBigUint64(0))
+    if (Math.abs(this.clock.time() - sentMs) > TAG_AGE_MAX_MS) return 0
+    return toHex(this.tag(first, sentMs)) === toHex(tag) ? sentMs : 0
+  }
+
+  /**
+   * @param {Partial<Packet>} first
+   * @param {number} sentMs
+   */
+  tag(first, sentMs) {
+    const sent = new Uint8Array(TIME_BYTES)
+    new DataView(sent.buffer).setBigUint64(0, BigInt(sentMs))
+    const { clusterId, nextId = Uint8Array.of(0), usr1, usr2, sig, message } = first
+    const route = first.type === STREAM ? [first.usr3, first.usr4] : []
+    const fields = [sent, clusterId, nextId, usr1, usr2, sig, message, ...route]
+    return concat(sent, this.sealer.authenticate(...fields))
+  }
+}
+
+/**
+ * A hash of what the sender says of an event: its name, its key and its signature.
+ * @param {Partial<Packet>} first
+ */
+const hashFields = ({ usr1, usr2, sig }) =>
+  toHex(sha256(concat(sha256(usr1), sha256(usr2), sha256(sig))))
+
+/** @param {Packet} first  with a valid tag */
+const identify = first => hashFields(first) + toHex(sha256(findStamp(first)).subarray(0, 8))
+
+/** @param {Packet[]} packets */
+const sealedOf = packets =>
+  concat(...packets.filter(({ index }) => index !== 0).map(({ message }) => message))
+
+/**
+ * Sets clock, parent and author from the best source that the sender offers.
+ * @param {Message} message
+ * @param {Packet} first
+ * @param {import('./stamp.js').Stamp | null} stamp
+ */
+function placeInOrder(message, { clock, previousId, usr2 }, stamp) {
+  if (stamp) {
+    Object.assign(message, stamp, { author: usr2 })
+  } else if (message.sentMs) {
+    message.clock = clockAt(message.sentMs)
+  } else {
+    const isParent = previousId.length === 32 && readUint(previousId, 0, 2) !== 0 // else a tag
+    Object.assign(message, { clock, parent: isParent ? previousId : null })
+  }
+}
+
+/** @type {Map<string, Uint8Array>} */
+const nameHashes = new BoundedMap(256)
+
+/** @param {string} event */
+export function hashName(event) {
+  if (typeof event !== 'string' || !event || event.startsWith('#')) {
+    throw new TypeError("event: a name is wanted, and only the peer's own ones begin with #")
+  }
+  if (!nameHashes.has(event)) nameHashes.set(event, sha256(toBytes(event)))
+  return nameHashes.get(event)
+}
+
+/** @param {Value} value */
+export function toPayload(value) {
+  const plain =
+    value instanceof Uint8Array
+      ? value
+      : toBytes(typeof value === 'string' ? value : JSON.stringify(value))
+  if (plain.length > MESSAGE_BYTES_MAX) {
+    throw new TooLargeError(`an event has at most ${MESSAGE_BYTES_MAX} bytes: send more in parts`)
+  }
+  return plain
+}

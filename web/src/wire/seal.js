@@ -1,0 +1,169 @@
+/**
+ * Keys, ids, seals and signatures. A message is sealed twice to the subcluster's public key, with a
+ * signature of its private key in between. So only those who have the shared key read and write.
+ */
+
+import { blake2b } from '@noble/hashes/blake2.js'
+import { sha256 } from '@noble/hashes/sha2.js'
+import sodium from 'libsodium-wrappers'
+import { concat, fromHex, randomBytes, toBytes, toHex, toText } from '../base/bytes.js'
+import { KeyLengthError, PlatformError } from '../base/errors.js'
+
+const SIGNATURE_BYTES = 64
+const PERSON = concat(toBytes('srpnode event'), new Uint8Array(3))
+
+/** @typedef {{publicKey: Uint8Array, privateKey: Uint8Array}} KeyPair  an Ed25519 key pair */
+/** @typedef {string | Uint8Array} Seed */
+
+export const sodiumReady = sodium.ready.catch(cause => {
+  throw new PlatformError(
+    "srpnode.js cannot compile WebAssembly: add 'wasm-unsafe-eval' to script-src in the page's " +
+      'Content-Security-Policy',
+    { cause }
+  )
+})
+sodiumReady.catch(() => {}) // the first call that needs it throws
+
+/** @param {Seed} [seed] */
+const seedBytes = (seed = randomBytes(32)) => (typeof seed === 'string' ? toBytes(seed) : seed)
+
+/**
+ * @param {unknown} value
+ * @param {number} size
+ * @param {string} name
+ */
+export function checkLength(value, size, name) {
+  if (!(value instanceof Uint8Array) || value.length !== size) {
+    throw new KeyLengthError(`${name}: ${size} bytes wanted; make one with Encryption`)
+  }
+  return value
+}
+
+/** Makes ids and keys: always the same from one seed, random without a seed. */
+export class Encryption {
+  /**
+   * A peerId: 64 hex digits, SHA-256 of the seed.
+   * @param {Seed} [seed]
+   */
+  static async createId(seed) {
+    return toHex(sha256(seedBytes(seed)))
+  }
+
+  /**
+   * A clusterId: 32 bytes, SHA-256 of the seed.
+   * @param {Seed} [seed]
+   */
+  static async createClusterId(seed) {
+    return sha256(seedBytes(seed))
+  }
+
+  /**
+   * The key of a subcluster: 32 bytes, BLAKE2b of the seed. It lets a peer read and write.
+   * @param {Seed} [seed]
+   */
+  static async createSharedKey(seed) {
+    return seed === undefined ? randomBytes(32) : blake2b(seedBytes(seed), { dkLen: 32 })
+  }
+
+  /**
+   * An Ed25519 key pair from 32 bytes, or from the BLAKE2b of a text.
+   * @param {Seed} [seed]
+   * @returns {Promise<KeyPair>}
+   */
+  static async createKeyPair(seed) {
+    await sodiumReady
+    const bytes = seed instanceof Uint8Array ? seed : await Encryption.createSharedKey(seed)
+    const { publicKey, privateKey } = sodium.crypto_sign_seed_keypair(
+      checkLength(bytes, 32, 'seed')
+    )
+    return { publicKey, privateKey }
+  }
+}
+
+/**
+ * Signs an event. Like the reference peer, it signs the message from byte 64 on only.
+ * @param {Uint8Array} message
+ * @param {Uint8Array} privateKey
+ */
+export const sign = (message, privateKey) =>
+  sodium.crypto_sign_detached(message.subarray(SIGNATURE_BYTES), privateKey)
+
+/**
+ * Whether sign() made this signature.
+ * @param {Uint8Array} message
+ * @param {Uint8Array} signature
+ * @param {Uint8Array} publicKey
+ */
+export const verify = (message, signature, publicKey) =>
+  signature.length === SIGNATURE_BYTES &&
+  publicKey.length === 32 &&
+  sodium.crypto_sign_verify_detached(signature, message.subarray(SIGNATURE_BYTES), publicKey)
+
+/**
+ * Seals a text for one person.
+ * @param {string} text
+ * @param {Uint8Array} publicKey  Ed25519
+ */
+export const sealFor = (text, publicKey) =>
+  toHex(sodium.crypto_box_seal(text, sodium.crypto_sign_ed25519_pk_to_curve25519(publicKey)))
+
+/**
+ * The reverse. Throws if it is not for us.
+ * @param {string} sealed
+ * @param {KeyPair} keys
+ */
+export const openOwn = (sealed, { publicKey, privateKey }) =>
+  toText(
+    sodium.crypto_box_seal_open(
+      fromHex(sealed),
+      sodium.crypto_sign_ed25519_pk_to_curve25519(publicKey),
+      sodium.crypto_sign_ed25519_sk_to_curve25519(privateKey)
+    )
+  )
+
+/** Seals, opens and authenticates for the members of one subcluster. */
+export class Sealer {
+  /** @param {KeyPair} keys */
+  constructor(keys) {
+    this.keys = keys
+    this.publicKey = sodium.crypto_sign_ed25519_pk_to_curve25519(keys.publicKey)
+    this.privateKey = sodium.crypto_sign_ed25519_sk_to_curve25519(keys.privateKey)
+  }
+
+  /** @param {Uint8Array} message */
+  seal(message) {
+    const inner = sodium.crypto_box_seal(message, this.publicKey)
+    const signature = sodium.crypto_sign_detached(inner, this.keys.privateKey)
+    return sodium.crypto_box_seal(concat(signature, inner), this.publicKey)
+  }
+
+  /**
+   * The reverse of seal().
+   * @param {Uint8Array} sealed
+   * @returns {Uint8Array | null} null: no member has sealed it, or somebody has changed it
+   */
+  open(sealed) {
+    try {
+      const outer = sodium.crypto_box_seal_open(sealed, this.publicKey, this.privateKey)
+      const signature = outer.subarray(0, SIGNATURE_BYTES)
+      const inner = outer.subarray(SIGNATURE_BYTES)
+      return sodium.crypto_sign_verify_detached(signature, inner, this.keys.publicKey)
+        ? sodium.crypto_box_seal_open(inner, this.publicKey, this.privateKey)
+        : null
+    } catch {
+      return null
+    }
+  }
+
+  /**
+   * 24 bytes that only a member can make of these fields.
+   * @param {Uint8Array[]} fields
+   */
+  authenticate(...fields) {
+    const code = blake2b.create({ dkLen: 24, key: this.keys.privateKey, personalization: PERSON })
+    for (const field of fields) {
+      code.update(Uint8Array.of(field.length >> 8, field.length & 255)).update(field)
+    }
+    return code.digest()
+  }
+}
