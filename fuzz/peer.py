@@ -21,7 +21,7 @@ import atheris
 with atheris.instrument_imports(include=["srpnode.peer"]):
     from srpnode.core import codec
     from srpnode.peer.crypto import Encryption
-    from srpnode.peer.packing import Packer
+    from srpnode.peer.wire.packing import Packer
 
 KEYS = Encryption.create_key_pair("signing")
 SHARED_KEY = Encryption.create_shared_key("subcluster")

@@ -23,7 +23,7 @@ _PARTS = {
         *("StreamRefusedError", "StreamsUnsupportedError"),
     ),
     "events": ("Message",),
-    "find": ("find_peers",),
+    "transport.find": ("find_peers",),
     "network": ("Info", "Network", "network"),
     "server": ("Server",),
     "subcluster": ("Peer", "Subcluster"),

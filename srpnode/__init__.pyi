@@ -17,12 +17,12 @@ from srpnode.peer.errors import TooLargeError as TooLargeError
 from srpnode.peer.errors import Undelivered as Undelivered
 from srpnode.peer.errors import UnreachableError as UnreachableError
 from srpnode.peer.events import Message as Message
-from srpnode.peer.find import find_peers as find_peers
 from srpnode.peer.network import Info as Info
 from srpnode.peer.network import Network as Network
 from srpnode.peer.network import network as network
 from srpnode.peer.server import Server as Server
 from srpnode.peer.subcluster import Peer as Peer
 from srpnode.peer.subcluster import Subcluster as Subcluster
+from srpnode.peer.transport.find import find_peers as find_peers
 
 __version__: str

@@ -7,10 +7,22 @@ from importlib.machinery import ModuleSpec
 from types import ModuleType
 from typing import Any
 
+# The modules that 0.2.0 had directly in srpnode.peer, by their package.
+_REGROUPED = {
+    "wire": "packing authorship reassembly history",
+    "transport": "core bootstrap find probe nat64 connectivity fallback tunnel lan",
+    "delivery": "handshake session channel roster courier outbox publisher failures state known",
+}
 MOVED_MODULES = {
+    **{
+        f"srpnode.peer.{name}": f"srpnode.peer.{package}.{name}"
+        for package, names in _REGROUPED.items()
+        for name in names.split()
+    },
+    "srpnode.cli.netcheck": "srpnode.peer.transport.netcheck",
     "srpnode.crypto": "srpnode.peer.crypto",
     "srpnode.events": "srpnode.peer.events",
-    "srpnode.find": "srpnode.peer.find",
+    "srpnode.find": "srpnode.peer.transport.find",
     "srpnode.subcluster": "srpnode.peer.subcluster",
     "srpnode.web": "srpnode.gateway",
     "srpnode.web.gateway": "srpnode.gateway.gateway",

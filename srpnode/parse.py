@@ -1,8 +1,8 @@
 """Parses quantities, IDs and endpoints for configuration keys, flags and API options.
 
 Every parser raises InputError, prefixed with the `name` of the option if there is one. Quantity
-parsers return numbers unchanged; the caller checks the range. web/src/base/parse.js is the JavaScript
-counterpart, and tests/config/inputs.json keeps the two in step.
+parsers return numbers unchanged; the caller checks the range. web/src/base/parse.js is the
+JavaScript counterpart, and tests/config/inputs.json keeps the two in step.
 """
 
 import contextlib

@@ -54,7 +54,7 @@ def test_a_planted_circle_is_found(tmp_path: Path) -> None:
 
 def test_type_checkers_know_what_programs_can_import() -> None:
     stub = (PACKAGE / "__init__.pyi").read_text()
-    known = re.findall(r"^from (srpnode\.peer\.\w+) import (\w+) as \2$", stub, re.MULTILINE)
+    known = re.findall(r"^from (srpnode\.peer\.[\w.]+) import (\w+) as \2$", stub, re.MULTILINE)
     package = import_module("srpnode")
     assert sorted(name for _, name in known) == sorted(set(package.__all__) - {"__version__"})
     for module, name in known:

@@ -21,8 +21,8 @@ from srpnode.daemon import control, health, interfaces, preflight
 from srpnode.daemon.units import amount
 from srpnode.errors import OperatorError
 from srpnode.parse import format_endpoint
-from srpnode.peer import probe
 from srpnode.peer.errors import UnreachableError
+from srpnode.peer.transport import probe
 
 FINE, WARNING, BAD = "fine", "warning", "bad"
 KNOCKS = 3  # unasked datagrams that another peer sends to test a port

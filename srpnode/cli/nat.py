@@ -7,7 +7,6 @@ from typing import Any
 from rich.console import Group
 from rich.text import Text
 
-from srpnode.cli import netcheck
 from srpnode.cli.client import Clock, command, opened
 from srpnode.cli.formatting import fields, show, table
 from srpnode.config import load as configuration
@@ -16,7 +15,8 @@ from srpnode.parse import format_endpoint
 from srpnode.peer.crypto import Encryption
 from srpnode.peer.errors import NetworkError
 from srpnode.peer.network import Info
-from srpnode.peer.probe import SIZES
+from srpnode.peer.transport import netcheck
+from srpnode.peer.transport.probe import SIZES
 
 # A NAT type has two bits for the mapping, then three for the firewall.
 MAPPINGS = {3: "the same for all peers", 1: "another for each peer"}

@@ -7,8 +7,8 @@ from typing import Any
 from srpnode.cli.client import command
 from srpnode.cli.formatting import show
 from srpnode.parse import format_endpoint
-from srpnode.peer import probe
 from srpnode.peer.errors import UnreachableError
+from srpnode.peer.transport import probe
 
 INTERVAL_S = 0.25
 

@@ -10,7 +10,7 @@ from collections.abc import AsyncIterable, AsyncIterator, Callable
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from srpnode.peer.packing import MESSAGE_BYTES_MAX
+from srpnode.peer.wire.packing import MESSAGE_BYTES_MAX
 
 MARKER = b"\x00srp-train/1\x00\x00\x00"
 HEADER = struct.Struct(f">{len(MARKER)}s8sI?")

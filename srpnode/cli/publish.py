@@ -16,7 +16,7 @@ from srpnode.daemon.units import amount
 from srpnode.errors import OperatorError
 from srpnode.peer.errors import StalledError
 from srpnode.peer.network import Network
-from srpnode.peer.packing import PACKET_BYTES
+from srpnode.peer.wire.packing import PACKET_BYTES
 
 PROGRESS_S = 0.2
 STDIN = 0

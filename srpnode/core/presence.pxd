@@ -14,7 +14,7 @@ cdef enum:
     UNKNOWN = 0
     STRANGER = 1                # has not joined this subcluster
     BEST_EFFORT = 2             # has joined, and cannot prove that it has the key
-    SESSIONS = 3                # has joined, and proves it in a handshake (peer/roster.py)
+    SESSIONS = 3                # has joined, and proves it in a handshake (peer/delivery/roster.py)
 
 cdef enum:
     LEAVE_BYTES = 5

@@ -20,12 +20,16 @@ from typing import TYPE_CHECKING, Any, NamedTuple, Self, Unpack
 
 from srpnode import parse
 from srpnode.core import codec
-from srpnode.peer import compat, known
-from srpnode.peer.bootstrap import Bootstrap
-from srpnode.peer.connectivity import Connectivity
-from srpnode.peer.core import Core
-from srpnode.peer.courier import LINGER_S, Courier
+from srpnode.peer import compat
 from srpnode.peer.crypto import Encryption, check_length
+from srpnode.peer.delivery import known
+from srpnode.peer.delivery.courier import LINGER_S, Courier
+from srpnode.peer.delivery.failures import Failures
+from srpnode.peer.delivery.handshake import LABEL_BYTES, refuse
+from srpnode.peer.delivery.outbox import Entry, Pace
+from srpnode.peer.delivery.publisher import Publisher
+from srpnode.peer.delivery.roster import Claim
+from srpnode.peer.delivery.state import State
 from srpnode.peer.errors import (
     ClosedError,
     NetworkError,
@@ -35,21 +39,18 @@ from srpnode.peer.errors import (
     UnreachableError,
 )
 from srpnode.peer.events import Callback, Emitter, Message
-from srpnode.peer.failures import Failures
-from srpnode.peer.fallback import Fallback
-from srpnode.peer.handshake import LABEL_BYTES, refuse
 from srpnode.peer.options import Options, complete
-from srpnode.peer.outbox import Entry, Pace
-from srpnode.peer.publisher import Publisher
-from srpnode.peer.roster import Claim
-from srpnode.peer.state import State
 from srpnode.peer.streams import Streams, is_carrier, own_capabilities
 from srpnode.peer.subcluster import EMIT_TIMEOUT_S, Peer, Place, Subcluster
+from srpnode.peer.transport.bootstrap import Bootstrap
+from srpnode.peer.transport.connectivity import Connectivity
+from srpnode.peer.transport.core import Core
+from srpnode.peer.transport.fallback import Fallback
 from srpnode.peer.waiting import Waiters
 
 if TYPE_CHECKING:
     from srpnode.core.codec import Frame
-    from srpnode.peer.lan import Lan
+    from srpnode.peer.transport.lan import Lan
 
 TASKS_MAX = 256  # running callbacks of messages; while there are more, events wait
 ABORT_S = 1.0  # to flush when an exception leaves `async with`
@@ -545,7 +546,7 @@ class Network(Emitter):
 
 def _make_lan(net: Network) -> Lan:
     try:
-        from srpnode.peer.lan import Lan
+        from srpnode.peer.transport.lan import Lan
     except ImportError as error:
         raise NetworkError(
             "LAN discovery needs zeroconf: `apt install python3-zeroconf` or `pip install zeroconf`"

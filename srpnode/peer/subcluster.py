@@ -12,17 +12,17 @@ from typing import TYPE_CHECKING, NamedTuple
 from srpnode import parse
 from srpnode.core import codec
 from srpnode.core.addresses import path_to
-from srpnode.peer.channel import Record
-from srpnode.peer.courier import LINGER_S, Courier
+from srpnode.peer.delivery.channel import Record
+from srpnode.peer.delivery.courier import LINGER_S, Courier
+from srpnode.peer.delivery.outbox import Entry
+from srpnode.peer.delivery.roster import Claim, Joined
+from srpnode.peer.delivery.session import BACKLOG_BYTES, Session
 from srpnode.peer.errors import ClosedError, StalledError, Undelivered, UnreachableError
 from srpnode.peer.events import Emitter, Message
-from srpnode.peer.history import History
-from srpnode.peer.outbox import Entry
-from srpnode.peer.packing import Packer, Value, hash_name, to_bytes
-from srpnode.peer.roster import Claim, Joined
 from srpnode.peer.server import Handler, Server
-from srpnode.peer.session import BACKLOG_BYTES, Session
 from srpnode.peer.streams import OPEN_TIMEOUT_S
+from srpnode.peer.wire.history import History
+from srpnode.peer.wire.packing import Packer, Value, hash_name, to_bytes
 
 if TYPE_CHECKING:
     from srpnode.peer.network import Network

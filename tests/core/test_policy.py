@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from srpnode.core import codec
-from srpnode.peer.probe import read_clock_ms
+from srpnode.peer.transport.probe import read_clock_ms
 from tests.core.test_paths import NODE, introduced, relayed
 from tests.core.world import Peer, World, client, number, only
 

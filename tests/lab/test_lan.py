@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from srpnode import Encryption, NetworkError, network
-from srpnode.peer.lan import read_endpoints
+from srpnode.peer.transport.lan import read_endpoints
 from tests.peer.conftest import asynchronous, eventually
 
 from .introducers import PORTS, introducers
@@ -138,6 +138,6 @@ def test_only_hosts_of_our_subnet_are_read_from_an_announcement(text):
 
 def test_without_zeroconf_the_error_says_what_to_install(monkeypatch):
     monkeypatch.setitem(sys.modules, "zeroconf", None)
-    monkeypatch.delitem(sys.modules, "srpnode.peer.lan")
+    monkeypatch.delitem(sys.modules, "srpnode.peer.transport.lan")
     with pytest.raises(NetworkError, match="python3-zeroconf"):
         asyncio.run(network(cluster_id=bytes(32), lan=True))

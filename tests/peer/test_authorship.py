@@ -8,9 +8,9 @@ import pytest
 
 from srpnode import Encryption
 from srpnode.core import codec
-from srpnode.peer import history
-from srpnode.peer.history import History
-from srpnode.peer.packing import Packer
+from srpnode.peer.wire import history
+from srpnode.peer.wire.history import History
+from srpnode.peer.wire.packing import Packer
 from tests.peer import vectors
 from tests.peer.test_packing import PEER, frame, packer
 

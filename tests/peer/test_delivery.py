@@ -8,7 +8,8 @@ from contextlib import AsyncExitStack, closing
 import pytest
 
 from srpnode import DeliveryError, Encryption, PathMtuError, StalledError
-from srpnode.peer import events, publisher, subcluster
+from srpnode.peer import events, subcluster
+from srpnode.peer.delivery import publisher
 from srpnode.peer.network import TASKS_MAX
 from tests.compat.release import ReleasedNode
 from tests.interop.sut import ReferenceIntroducers, Settings

@@ -8,7 +8,8 @@ from unittest.mock import AsyncMock
 import pytest
 
 from srpnode import DeliveryError, PathMtuError
-from srpnode.peer import channel, events, outbox, subcluster
+from srpnode.peer import events, subcluster
+from srpnode.peer.delivery import channel, outbox
 from srpnode.peer.subcluster import Peer, Place
 from tests.peer.conftest import asynchronous, eventually
 from tests.peer.test_delivery import collect, pair

@@ -2,7 +2,7 @@
 
 import pytest
 
-from srpnode.peer import nat64
+from srpnode.peer.transport import nat64
 
 
 @pytest.mark.parametrize(

@@ -13,7 +13,7 @@ import pytest
 from srpnode import Encryption
 from srpnode.core import codec
 from srpnode.peer.crypto import sign
-from srpnode.peer.packing import FAILURES_PER_SECOND, Packer
+from srpnode.peer.wire.packing import FAILURES_PER_SECOND, Packer
 
 if TYPE_CHECKING:
     from srpnode.core.codec import Frame

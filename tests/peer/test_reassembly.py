@@ -12,7 +12,7 @@ import pytest
 
 from srpnode.core import codec
 from srpnode.peer.crypto import SealError
-from srpnode.peer.reassembly import LIFETIME_S, PACKETS_MAX, RIVALS_MAX, Composer
+from srpnode.peer.wire.reassembly import LIFETIME_S, PACKETS_MAX, RIVALS_MAX, Composer
 from tests.cext.vectors import load
 
 if TYPE_CHECKING:

@@ -8,10 +8,10 @@ from random import Random
 import pytest
 
 from srpnode.core import codec
-from srpnode.peer.handshake import refuse
-from srpnode.peer.outbox import Entry, Outbox, Pace
-from srpnode.peer.roster import Claim
-from srpnode.peer.state import State
+from srpnode.peer.delivery.handshake import refuse
+from srpnode.peer.delivery.outbox import Entry, Outbox, Pace
+from srpnode.peer.delivery.roster import Claim
+from srpnode.peer.delivery.state import State
 from tests.peer.test_packing import packer
 from tests.peer.virtual import VirtualNetwork
 

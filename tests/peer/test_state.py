@@ -13,7 +13,8 @@ from pathlib import Path
 import pytest
 
 from srpnode import Encryption, OutboxFullError, StateError, network
-from srpnode.peer import find, outbox
+from srpnode.peer.delivery import outbox
+from srpnode.peer.transport import find
 from tests.peer.conftest import DEADLINE_S, aside, asynchronous, eventually
 from tests.peer.test_delivery import collect
 from tests.peer.test_network import KEY, member

@@ -6,7 +6,7 @@ import json
 import pytest
 
 from srpnode import UnreachableError
-from srpnode.peer import find, tunnel
+from srpnode.peer.transport import find, tunnel
 from tests.peer.conftest import asynchronous
 
 

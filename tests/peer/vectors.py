@@ -9,10 +9,10 @@ from nacl.bindings import crypto_scalarmult_base
 
 from srpnode import Encryption
 from srpnode.core import codec
-from srpnode.peer.channel import Record
-from srpnode.peer.handshake import NO_ECHO, Handshake, Identity, refuse
-from srpnode.peer.packing import Packer
-from srpnode.peer.session import Session
+from srpnode.peer.delivery.channel import Record
+from srpnode.peer.delivery.handshake import NO_ECHO, Handshake, Identity, refuse
+from srpnode.peer.delivery.session import Session
+from srpnode.peer.wire.packing import Packer
 
 PATH = Path(__file__).parents[1] / "vectors/delivery.json"
 CLUSTER_ID, SHARED_KEY, PARENT = (codec.sha256(name) for name in (b"cluster", b"key", b"parent"))

@@ -7,9 +7,9 @@ from random import Random
 
 from srpnode import Encryption
 from srpnode.core import codec
-from srpnode.peer.channel import Record
-from srpnode.peer.handshake import Handshake, Identity
-from srpnode.peer.roster import Claim, Left, Received, Roster
+from srpnode.peer.delivery.channel import Record
+from srpnode.peer.delivery.handshake import Handshake, Identity
+from srpnode.peer.delivery.roster import Claim, Left, Received, Roster
 
 
 class Member:

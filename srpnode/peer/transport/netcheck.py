@@ -6,9 +6,9 @@ import statistics
 from typing import Any
 
 from srpnode.parse import format_endpoint
-from srpnode.peer import find, probe, tunnel
 from srpnode.peer.errors import UnreachableError
-from srpnode.peer.probe import Pong
+from srpnode.peer.transport import find, probe, tunnel
+from srpnode.peer.transport.probe import Pong
 
 TRIES = 3
 PING_S = 1.0

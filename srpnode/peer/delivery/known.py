@@ -1,9 +1,9 @@
 """Saves known peers in the state folder, so that a restart depends less on DNS and on nodes."""
 
-from srpnode.peer.bootstrap import Bootstrap, BootstrapNode
-from srpnode.peer.core import Core
-from srpnode.peer.find import Entry
-from srpnode.peer.state import State
+from srpnode.peer.delivery.state import State
+from srpnode.peer.transport.bootstrap import Bootstrap, BootstrapNode
+from srpnode.peer.transport.core import Core
+from srpnode.peer.transport.find import Entry
 
 PEERS_MAX = 32
 UNRESTRICTED = 31  # only peers of this NAT type can be reached without an introduction

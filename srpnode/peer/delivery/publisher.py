@@ -8,11 +8,11 @@ from collections import deque
 from typing import TYPE_CHECKING
 from weakref import WeakKeyDictionary
 
+from srpnode.peer.delivery.outbox import Entry, Outbox, Pace
 from srpnode.peer.errors import NetworkError, OutboxFullError, PathMtuError, Undelivered
 from srpnode.peer.events import Message
-from srpnode.peer.outbox import Entry, Outbox, Pace
-from srpnode.peer.packing import Packer, has_old_tag
 from srpnode.peer.waiting import Alarm
+from srpnode.peer.wire.packing import Packer, has_old_tag
 
 if TYPE_CHECKING:
     from srpnode.peer.network import Network

@@ -18,12 +18,12 @@ from hmac import compare_digest
 from typing import TYPE_CHECKING, Any
 
 from srpnode.core import codec
-from srpnode.peer.authorship import Proof, read_proof, tagged_part, was_altered
 from srpnode.peer.crypto import Encryption, KeyPair, Sealer, SealError, check_length, sign, verify
 from srpnode.peer.errors import TooLargeError
 from srpnode.peer.events import Message
-from srpnode.peer.history import Seen, clock_at
-from srpnode.peer.reassembly import Composer
+from srpnode.peer.wire.authorship import Proof, read_proof, tagged_part, was_altered
+from srpnode.peer.wire.history import Seen, clock_at
+from srpnode.peer.wire.reassembly import Composer
 
 if TYPE_CHECKING:
     from srpnode.core.codec import Frame

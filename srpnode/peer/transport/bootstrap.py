@@ -12,11 +12,11 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from srpnode.peer import find
-from srpnode.peer.core import Core
 from srpnode.peer.errors import NetworkError
-from srpnode.peer.find import Entry
-from srpnode.peer.probe import Pong
+from srpnode.peer.transport import find
+from srpnode.peer.transport.core import Core
+from srpnode.peer.transport.find import Entry
+from srpnode.peer.transport.probe import Pong
 
 NEEDED = 2  # for NAT discovery
 SEARCH_S = 4.0  # of pings after one lookup

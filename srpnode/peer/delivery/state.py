@@ -15,9 +15,9 @@ from pathlib import Path
 from typing import Any
 
 from srpnode.peer.crypto import Encryption, KeyPair
+from srpnode.peer.delivery.outbox import Entry
 from srpnode.peer.errors import StateError
 from srpnode.peer.events import Message
-from srpnode.peer.outbox import Entry
 
 FILE_NAME = "state.sqlite"
 VERSION = 1

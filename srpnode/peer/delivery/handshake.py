@@ -10,7 +10,7 @@ from nacl.exceptions import CryptoError
 
 from srpnode.core import codec
 from srpnode.peer.crypto import Encryption, KeyPair, Sealer, sign_whole, verify_whole
-from srpnode.peer.session import HELLO, REFUSE, Envelope
+from srpnode.peer.delivery.session import HELLO, REFUSE, Envelope
 
 if TYPE_CHECKING:
     from srpnode.core.codec import Frame

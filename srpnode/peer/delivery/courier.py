@@ -11,10 +11,10 @@ from collections import deque
 from typing import TYPE_CHECKING
 
 from srpnode.core import codec
+from srpnode.peer.delivery.handshake import Handshake, Identity
+from srpnode.peer.delivery.roster import Joined, Left, Received, Roster
 from srpnode.peer.errors import Undelivered
 from srpnode.peer.events import Message
-from srpnode.peer.handshake import Handshake, Identity
-from srpnode.peer.roster import Joined, Left, Received, Roster
 from srpnode.peer.waiting import Alarm
 
 if TYPE_CHECKING:

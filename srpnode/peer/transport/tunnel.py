@@ -11,9 +11,9 @@ from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
 from srpnode.parse import format_endpoint
-from srpnode.peer import find
 from srpnode.peer.errors import UnreachableError
-from srpnode.peer.probe import Ping, Pong
+from srpnode.peer.transport import find
+from srpnode.peer.transport.probe import Ping, Pong
 
 DIAL_S = 5.0
 STAGGER_S = 0.25  # between attempts at several ports and hosts (RFC 8305)

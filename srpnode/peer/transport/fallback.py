@@ -5,12 +5,12 @@ import contextlib
 import time
 from collections.abc import Callable
 
-from srpnode.peer import find, probe, tunnel
-from srpnode.peer.bootstrap import Bootstrap
-from srpnode.peer.core import Core
 from srpnode.peer.errors import UnreachableError
 from srpnode.peer.options import Options
-from srpnode.peer.tunnel import Target, Tunnel
+from srpnode.peer.transport import find, probe, tunnel
+from srpnode.peer.transport.bootstrap import Bootstrap
+from srpnode.peer.transport.core import Core
+from srpnode.peer.transport.tunnel import Target, Tunnel
 
 HEAD_START_S = 1.0  # of UDP
 CHECK_S = 0.25

@@ -24,9 +24,9 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from nacl import bindings
 from nacl.exceptions import CryptoError
 
-from srpnode.peer.channel import SEGMENT_BYTES, Record
-from srpnode.peer.handshake import NO_ECHO, SALT_BYTES, Handshake, Hello
-from srpnode.peer.session import CLOSE_BYTES, HELLO, REFUSE, SEALED, Envelope, Session
+from srpnode.peer.delivery.channel import SEGMENT_BYTES, Record
+from srpnode.peer.delivery.handshake import NO_ECHO, SALT_BYTES, Handshake, Hello
+from srpnode.peer.delivery.session import CLOSE_BYTES, HELLO, REFUSE, SEALED, Envelope, Session
 
 if TYPE_CHECKING:
     from srpnode.core.codec import Frame

@@ -8,10 +8,10 @@ from typing import NamedTuple
 
 from srpnode.core.addresses import path_to
 from srpnode.net import netlink
-from srpnode.peer.bootstrap import Bootstrap
-from srpnode.peer.core import Core
 from srpnode.peer.errors import NetworkError, PathMtuError
 from srpnode.peer.options import Options
+from srpnode.peer.transport.bootstrap import Bootstrap
+from srpnode.peer.transport.core import Core
 
 SETTLE_S = 0.05  # one change causes several netlink messages
 ANY = "0.0.0.0"

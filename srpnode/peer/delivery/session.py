@@ -11,7 +11,7 @@ from typing import NamedTuple
 from nacl import bindings
 from nacl.exceptions import CryptoError
 
-from srpnode.peer.channel import RECORD, SEGMENT_BYTES, Receiver, Record, Sender
+from srpnode.peer.delivery.channel import RECORD, SEGMENT_BYTES, Receiver, Record, Sender
 
 HELLO, REFUSE, SEALED = b"\1", b"\2", b"\3"  # the first byte of a frame
 DATA, ACK, DATAGRAM, CLOSE = range(1, 5)  # the first byte inside SEALED

@@ -13,7 +13,7 @@ import struct
 from collections import deque
 from typing import NamedTuple
 
-from srpnode.peer.packing import MESSAGE_BYTES_MAX
+from srpnode.peer.wire.packing import MESSAGE_BYTES_MAX
 
 RECORD = struct.Struct(">I32sQ")  # payload size, event ID, time in ms
 SEGMENT_BYTES = 930  # the datagram then fits one SCTP packet of a data channel

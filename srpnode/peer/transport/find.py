@@ -11,8 +11,8 @@ from dataclasses import dataclass
 from typing import Any
 
 from srpnode import parse
-from srpnode.peer import nat64, probe
 from srpnode.peer.errors import NoPeersError, UnreachableError
+from srpnode.peer.transport import nat64, probe
 
 FIRST_WAIT_S = 0.25  # for the first answer; twice as long for each further one
 IPV6_DELAY_S = 0.4  # IPv4 is preferred, even after one lost ping: all peers understand it

@@ -1,0 +1,1 @@
+"""Takes each event from emit() to a confirmation or a report."""

@@ -1,0 +1,1 @@
+"""Reaches the network: the running core, bootstrap nodes, fallbacks and the LAN."""

@@ -1,0 +1,1 @@
+"""Events as packets: signed, sealed and fragmented."""
