@@ -13,7 +13,10 @@ from pathlib import Path
 PACKAGE = Path(__file__).parents[1] / "srpnode"
 SUFFIXES = {".py", ".pyi", ".pyx", ".pxd"}  # one module may have several
 BELOW = {
-    "cli": {"gateway", "daemon", "peer", "config", "sim"},
+    "cli": {"service", "history", "transfer", "gateway", "daemon", "peer", "config", "sim"},
+    "service": {"history", "gateway", "daemon", "config", "net", "core"},
+    "history": {"config", "core"},
+    "transfer": {"peer"},
     "gateway": {"daemon", "config", "core"},
     "daemon": {"config", "net", "core"},
     "peer": {"quic", "net", "core"},
@@ -30,6 +33,27 @@ FOR_ALL = {
     "srpnode.errors",
     "srpnode.__version__",
 }
+WEB = PACKAGE.parent / "web/src"
+# Inside the clients: the folders that each folder may import. Other top-level files may import all.
+CLIENT_BELOW = {
+    "python": {
+        "base": set(),
+        "wire": {"base"},
+        "transport": {"base", "wire"},
+        "delivery": {"base", "wire", "transport"},
+    },
+    "javascript": {
+        "base": set(),
+        "wire": {"base"},
+        "core": {"base", "wire"},
+        "delivery": {"base", "wire", "core"},
+        "nodejs": {"base", "wire", "core"},
+        "browser": {"base", "wire", "core"},
+    },
+}
+PYTHON_BASE = {"errors", "crypto", "options", "events", "waiting", "compat"}
+JAVASCRIPT_COMMENT = re.compile(r"/\*\*.*?\*/", re.DOTALL)
+JAVASCRIPT_IMPORT = re.compile(r"\b(?:from |import[ (])'(\.[^']+)'")
 CYTHON_IMPORT = re.compile(r"^\s*from\s+(srpnode[\w.]*)\s+c?import\s+(\([^)]*\)|.*)", re.MULTILINE)
 
 Graph = dict[str, set[str]]
@@ -83,6 +107,43 @@ def find_upward(graph: Graph) -> list[str]:
         for target in targets - FOR_ALL
         if "." in module.removeprefix("srpnode.")
         and target.split(".")[1] not in {module.split(".")[1], *BELOW[module.split(".")[1]]}
+    )
+
+
+def read_python_client(package: Path) -> Graph:
+    """The imports within srpnode/peer, with names such as wire/packing."""
+
+    def rename(modules):
+        paths = (module.partition("srpnode.peer.")[2].replace(".", "/") for module in modules)
+        return {f"base/{path}" if path in PYTHON_BASE else path for path in paths if path}
+
+    graph = read_graph(package)
+    return {name: rename(graph[module]) for module in graph for name in rename([module])}
+
+
+def read_javascript_client(folder: Path) -> Graph:
+    """The imports within srpnode.js, without those of type annotations."""
+
+    def name(path):
+        return str(path.resolve().relative_to(folder.resolve()).with_suffix(""))
+
+    return {
+        name(path): {
+            name(path.parent / target)
+            for target in JAVASCRIPT_IMPORT.findall(JAVASCRIPT_COMMENT.sub("", path.read_text()))
+        }
+        for path in folder.rglob("*.js")
+    }
+
+
+def find_upward_in_client(graph: Graph, language: str) -> list[str]:
+    """Imports that the layers of a client forbid."""
+    return sorted(
+        f"{module} imports {target}"
+        for module, targets in graph.items()
+        for target in targets
+        if (folder := module.rpartition("/")[0])
+        and target.rpartition("/")[0] not in {folder, *CLIENT_BELOW[language][folder]}
     )
 
 

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from tests import layers
 from tests.layers import PACKAGE, find_circle, find_upward, read_arrows, read_graph
 
 
@@ -15,6 +16,33 @@ def test_folders_import_downwards_only() -> None:
 
 def test_no_two_files_import_each_other() -> None:
     assert find_circle(read_graph(PACKAGE)) == []
+
+
+def test_the_python_client_imports_downwards_only():
+    graph = layers.read_python_client(PACKAGE)
+    assert "base/crypto" in graph["wire/packing"]
+    assert layers.find_upward_in_client(graph, "python") == []
+
+
+def test_the_javascript_client_imports_downwards_only():
+    graph = layers.read_javascript_client(layers.WEB)
+    assert layers.find_upward_in_client(graph, "javascript") == []
+    assert find_circle(graph) == []
+
+
+@pytest.mark.parametrize(
+    ("text", "target"),
+    [
+        ("import {\n  a\n} from '../browser/mesh.js'", "browser/mesh"),
+        ("export { a } from '../network.js'", "network"),
+        ("await import('../nodejs/udp.js')", "nodejs/udp"),
+    ],
+)
+def test_a_planted_upward_import_in_javascript_is_found(tmp_path, text, target):
+    (tmp_path / "delivery").mkdir()
+    (tmp_path / "delivery/planted.js").write_text(text)
+    found = layers.find_upward_in_client(layers.read_javascript_client(tmp_path), "javascript")
+    assert found == [f"delivery/planted imports {target}"]
 
 
 def test_the_picture_shows_the_imports() -> None:
