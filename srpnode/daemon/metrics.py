@@ -9,6 +9,7 @@ from typing import Any
 
 from srpnode.daemon import compat, health
 
+STARTED_S = round(time.time(), 2)  # constant, because restart alerts count its changes
 # Beginning of a figure's place in the status, its metric, the label for the rest of the name, help.
 # The first row that fits decides. A row without a metric leaves the figure out, and says why.
 RULES = (
@@ -95,7 +96,7 @@ def page(status: dict[str, Any]) -> str:
 def _lines(status: dict[str, Any]) -> Iterator[str]:
     build = [(f'{{version="{status["version"]}"}}', 1.0)]
     yield from _metric("srpnode_build_info", build)
-    for name, value in _process(status["uptime"]):
+    for name, value in _process():
         yield from _metric("process_" + name, [("", value)])
     found: dict[str, list[Sample]] = {}
     for identity in status["identities"]:
@@ -165,13 +166,13 @@ def _metric(name: str, samples: Iterable[Sample]) -> Iterator[str]:
         yield f"{name}{labels} {value}"
 
 
-def _process(uptime_s: float) -> Iterator[tuple[str, float]]:
+def _process() -> Iterator[tuple[str, float]]:
     """The usual metrics of a process. It reads only /proc/self, as the systemd unit demands."""
     with open("/proc/self/statm") as file:
         pages = file.read().split()
     page_bytes = os.sysconf("SC_PAGE_SIZE")
     descriptors = len(os.listdir("/proc/self/fd"))
-    yield "start_time_seconds", round(time.time() - uptime_s, 2)
+    yield "start_time_seconds", STARTED_S
     yield "cpu_seconds_total", time.process_time()
     yield "virtual_memory_bytes", int(pages[0]) * page_bytes
     yield "resident_memory_bytes", int(pages[1]) * page_bytes

@@ -88,3 +88,8 @@ def test_a_taken_port_is_named() -> None:
         number = sock.getsockname()[1]
         with pytest.raises(OperatorError, match=rf"metrics.listen: TCP port {number} of 127.0.0.1"):
             http_server.listen(f"127.0.0.1:{number}")
+
+
+def test_the_start_time_is_the_same_in_each_scrape(node):
+    pages = "".join(node.http("/metrics")[1] for _ in range(20))
+    assert len(set(re.findall(r"^process_start_time_seconds .*", pages, re.M))) == 1
