@@ -1,0 +1,154 @@
+"""A private node on loopback for the tests of an application. It needs no root.
+
+async with private_node() as node:
+    alice, bob = await node.network(), await node.network()
+"""
+
+import asyncio
+import contextlib
+import os
+import signal
+import socket
+import sys
+import tempfile
+import threading
+from collections.abc import AsyncIterator
+from pathlib import Path
+from typing import Any
+
+from srpnode import parse
+from srpnode.config import write
+from srpnode.peer.crypto import Encryption
+from srpnode.peer.errors import NetworkError
+from srpnode.peer.network import Network, network
+
+LOOPBACK = "127.0.0.1"
+CLUSTER = "test"
+POLL_S = 0.02
+CLOSE_S = 1.0  # for a client to flush at the end of a test
+
+
+class PrivateNode:
+    """A node in a process of its own. Made by private_node().
+
+    peers        the value for the `peers` option of a client
+    config_file  for commands such as `srpnode status -c FILE`
+    """
+
+    def __init__(self, folder: Path, config: str, timeout_s: float) -> None:
+        self.config_file = folder / "srpnode.toml"
+        self._log_file = folder / "log"
+        self._timeout_s = timeout_s
+        self._process: asyncio.subprocess.Process | None = None
+        self._clients: list[Network] = []
+        settings = _make_settings(folder)
+        self.peers = [f"{LOOPBACK}:{listen['port']}" for listen in settings["listen"]]
+        self.config_file.write_text(write.text(settings), "utf-8")
+        (folder / "srpnode.toml.d").mkdir()
+        (folder / "srpnode.toml.d/config.toml").write_text(config, "utf-8")
+
+    @property
+    def log(self) -> str:
+        """What the node has logged since its last start."""
+        return self._log_file.read_text(errors="replace")
+
+    async def network(self, **options: Any) -> Network:
+        """Returns a ready client, which is closed with the node.
+
+        It takes the options of srpnode.network(). The default cluster is that of the text "test".
+        """
+        defaults: dict[str, Any] = {
+            "cluster_id": Encryption.create_cluster_id(CLUSTER),
+            "peers": self.peers,
+            "address": LOOPBACK,
+            "timeout_s": self._timeout_s,
+        }
+        options = defaults | options
+        client = await network(**options)
+        self._clients.append(client)
+        await client.ready(self._timeout_s)
+        return client
+
+    async def start(self) -> None:
+        """Starts a stopped node with the same keys and ports. Raises NetworkError."""
+        if self._process:
+            return
+        command = [sys.executable, "-m", __name__, "run", "-c", str(self.config_file)]
+        # Under systemd, these would send the node's log and notifications to the test's service.
+        environment = os.environ | {"JOURNAL_STREAM": "", "NOTIFY_SOCKET": ""}
+        with self._log_file.open("wb") as log:
+            self._process = await asyncio.create_subprocess_exec(
+                *command, stdin=asyncio.subprocess.PIPE, stdout=log, stderr=log, env=environment
+            )
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(self._timeout_s):
+                while self._process.returncode is None:
+                    if " ready: " in self.log:
+                        return
+                    await asyncio.sleep(POLL_S)
+        await self.stop()
+        reason = self.log.strip() or "raise timeout_s"
+        raise NetworkError(f"the private node did not start: {reason}")
+
+    async def stop(self) -> None:
+        """Stops the node, to test an outage. Its cache is lost; the clients keep running."""
+        process, self._process = self._process, None
+        if process and process.stdin:
+            process.stdin.close()
+            await process.wait()
+
+    async def aclose(self) -> None:
+        """Closes the clients, then stops the node.
+
+        :meta private:
+        """
+        try:
+            await asyncio.gather(*(client.close(CLOSE_S) for client in self._clients))
+        finally:
+            await self.stop()
+
+
+@contextlib.asynccontextmanager
+async def private_node(
+    config: str = "", *, timeout_s: float | str = 30.0
+) -> AsyncIterator[PrivateNode]:
+    """Runs a node on free loopback ports, and removes its files afterwards.
+
+    `config` is TOML as in srpnode.toml. Raises NetworkError with the node's own message.
+    """
+    with tempfile.TemporaryDirectory(prefix="srpnode-") as folder:
+        node = PrivateNode(Path(folder), config, parse.seconds(timeout_s, "timeout_s"))
+        async with contextlib.aclosing(node):
+            await node.start()
+            yield node
+
+
+def _make_settings(folder: Path) -> dict[str, Any]:
+    with contextlib.ExitStack() as reserved:
+
+        def find_port() -> int:
+            probe = reserved.enter_context(socket.socket(type=socket.SOCK_DGRAM))
+            probe.bind((LOOPBACK, 0))
+            return int(probe.getsockname()[1])
+
+        return {
+            "state_dir": str(folder / "state"),
+            "listen": [
+                {"address": LOOPBACK, "port": find_port(), "probe_port": find_port()} for _ in "ab"
+            ],
+            "metrics": {"listen": ""},
+            "control": {"socket": str(folder / "control.sock")},
+        }
+
+
+def _end_with_input() -> None:
+    """The kernel closes the pipe even if the test is killed, so no node is left behind."""
+    os.read(sys.stdin.fileno(), 1)
+    os.kill(os.getpid(), signal.SIGTERM)
+
+
+if __name__ == "__main__":
+    from srpnode.cli.main import main
+
+    threading.Thread(target=_end_with_input, daemon=True).start()
+    sys.exit(main())

@@ -1,0 +1,64 @@
+"""Applications test themselves with srpnode.testing."""
+
+import asyncio
+import os
+import re
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from srpnode import NetworkError
+from srpnode.testing import private_node
+from tests.interop import waiting
+from tests.peer.conftest import asynchronous
+
+pytestmark = pytest.mark.end_to_end
+
+GUIDE = Path(__file__).parents[2] / "docs/testing.md"
+KEY = b"k" * 32
+KILLED = """
+import asyncio, os
+from srpnode.testing import private_node
+
+async def main():
+    async with private_node():
+        os.kill(os.getpid(), 9)
+
+asyncio.run(main())
+"""
+
+
+def test_the_example_of_the_manual_passes():
+    names = {}
+    exec(re.search(r"```python\n(.*?)```", GUIDE.read_text(), re.S)[1], names)
+    names["test_bob_receives_the_news"]()
+
+
+@asynchronous
+async def test_an_event_from_an_outage_arrives_and_no_file_is_left():
+    async with private_node() as node:
+        writer = await (await node.network(keep_alive_s=1)).subcluster(KEY)
+        await node.stop()
+        await writer.emit("news", "late")
+        await node.start()
+        reader = await (await node.network()).subcluster(KEY)
+        assert await anext(reader.events("news")) == b"late"
+    assert not node.config_file.parent.exists()
+
+
+@asynchronous
+async def test_a_wrong_configuration_is_named():
+    with pytest.raises(NetworkError, match=r"config\.toml:2: cache\.tll"):
+        async with private_node("[cache]\ntll = 5"):
+            await asyncio.sleep(0)
+
+
+def test_the_node_ends_when_its_test_is_killed(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("k")  # the path of a control socket is limited
+    done = subprocess.run([sys.executable, "-c", KILLED], env=os.environ | {"TMPDIR": str(folder)})
+    assert done.returncode == -signal.SIGKILL
+    (log,) = folder.glob("*/log")
+    waiting.eventually(lambda: "SIGTERM" in log.read_text(), "the end of the node")
