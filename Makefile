@@ -251,6 +251,7 @@ lab: build test-tools web
 bench: build test-tools
 	python bench/run.py $(ARGS)
 ifeq ($(ARGS),)
+	python -m bench.rooms
 	python -m bench.transfers
 	python -m bench.pages stream
 	python -m bench.pages yjs

@@ -21,6 +21,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final, Protocol
 
+from tests import used
 from tests.interop.experiment import REFERENCE
 from tests.interop.raw import RawPeer
 from tests.interop.reference import Entry, ReferenceProcess, sha256_hex
@@ -39,6 +40,7 @@ class Settings:
     replicated_per_minute: int | None = None  # also of introducers
     peers: tuple[Entry, ...] = ()
     limits: tuple[str, ...] = ()  # lines of [limits]
+    cached: Iterable[bytes] = ()  # packets that each start restores
 
 
 class Introducer(Protocol):
@@ -109,6 +111,10 @@ class SrpNode:
         self._ports = [(free_port(address), free_port(address)) for address in addresses]
         self._process: subprocess.Popen[bytes] | None = None
         self.entries: list[Entry] = []
+        # Should the test run be killed, the node goes with it.
+        self._launcher = ["setpriv", "--pdeathsig", "TERM"]
+        if settings.cached:
+            self._launcher += used.restoring(self._directory / "cache", settings.cached)
         try:
             self._start()
         except BaseException:
@@ -178,8 +184,7 @@ class SrpNode:
         self._write_config()
         with self._log.open("ab") as log:
             process = self._process = subprocess.Popen(
-                # Should the test run be killed, the node goes with it.
-                ["setpriv", "--pdeathsig", "TERM", *self.command(), "run", "-c", str(self._config)],
+                [*self._launcher, *self.command(), "run", "-c", str(self._config)],
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
