@@ -8,7 +8,8 @@ from __future__ import annotations
 
 import hashlib
 import os
-from dataclasses import dataclass
+import re
+from dataclasses import dataclass, field
 
 from nacl import bindings
 from nacl.exceptions import CryptoError
@@ -16,6 +17,10 @@ from nacl.exceptions import CryptoError
 from srpnode.peer.errors import KeyLengthError
 
 SIGNATURE_BYTES = 64
+# How the other statements of a signing key begin: ours, TLS's CertificateVerify, a mesh record.
+# A new kind of statement must begin with "srpnode\0".
+STATEMENT = re.compile(rb"srpnode(\0| hello| author)| {64}TLS 1\.3, |([0-9a-f]{64} ){3}")
+ESCAPE = b"srpnode\0payload"
 
 
 class SealError(ValueError):
@@ -27,7 +32,7 @@ class KeyPair:
     """An Ed25519 key pair: public_key has 32 bytes, private_key 64 (seed and public key)."""
 
     public_key: bytes
-    private_key: bytes
+    private_key: bytes = field(repr=False)
 
 
 def check_length(value: bytes, size: int, name: str) -> bytes:
@@ -77,13 +82,20 @@ def _to_bytes(seed: str | bytes | None) -> bytes:
 
 
 def sign(message: bytes, private_key: bytes) -> bytes:
-    """Signs an event. Like the reference peer, it leaves out the first 64 bytes of the message."""
-    return sign_whole(message[SIGNATURE_BYTES:], private_key)
+    """Signs an event. Like the reference peer, it leaves out the first 64 bytes of the message.
+
+    Somebody else may have chosen the payload, so one that reads as a statement is escaped.
+    """
+    part = message[SIGNATURE_BYTES:]
+    return sign_whole(ESCAPE + part if STATEMENT.match(part) else part, private_key)
 
 
 def verify(message: bytes, signature: bytes, public_key: bytes) -> bool:
-    """Whether sign() made this signature."""
-    return verify_whole(message[SIGNATURE_BYTES:], signature, public_key)
+    """Whether sign() made this signature, or a peer that escapes nothing."""
+    part = message[SIGNATURE_BYTES:]
+    if STATEMENT.match(part) and verify_whole(ESCAPE + part, signature, public_key):
+        return True
+    return verify_whole(part, signature, public_key)
 
 
 def sign_whole(message: bytes, private_key: bytes) -> bytes:
@@ -130,6 +142,6 @@ class Sealer:
     def authenticate(self, *fields: bytes) -> bytes:
         """A code of 24 bytes for these fields. Only members of the subcluster can compute it."""
         code = hashlib.blake2b(digest_size=24, key=self._keys.private_key, person=b"srpnode event")
-        for field in fields:
-            code.update(len(field).to_bytes(2, "big") + field)
+        for each in fields:
+            code.update(len(each).to_bytes(2, "big") + each)
         return code.digest()

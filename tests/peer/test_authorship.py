@@ -8,7 +8,9 @@ import pytest
 
 from srpnode import Encryption
 from srpnode.core import codec
+from srpnode.peer.crypto import sign_whole, verify, verify_whole
 from srpnode.peer.wire import history
+from srpnode.peer.wire.authorship import STAMP, Proof
 from srpnode.peer.wire.history import History
 from srpnode.peer.wire.packing import Packer
 from tests.peer import vectors
@@ -56,6 +58,31 @@ def test_another_member_cannot_keep_the_author_on_a_changed_event(field):
     assert forged.verified
     assert forged.author is None
     assert read([packet]).author == packet["usr2"]
+
+
+def test_publishing_chosen_bytes_signs_no_proof_of_authorship():
+    (target,) = packer().pack("pay", b"1000")
+    digest = codec.sha256(target["message"])
+    fields = (target["cluster_id"], target["subcluster_id"], target["usr1"], digest)
+    chosen = b"".join((bytes(64), b"srpnode author", *fields, STAMP.pack(1, 2)))
+    (bridged,) = packer().pack("file", chosen)
+    assert not Proof(1, 2, b"", bridged["sig"]).holds({**target, "usr2": bridged["usr2"]}, digest)
+    assert (read([bridged]), read([bridged]).author) == (chosen, bridged["usr2"])
+
+
+@pytest.mark.parametrize("vector", VECTORS["signatures"])
+def test_only_payloads_that_read_as_statements_are_escaped(vector):
+    keys = Encryption.create_key_pair(vectors.A["seed"])
+    text, sig = vector["text"].encode(), bytes.fromhex(vector["sig"])
+    assert vector in vectors.signature_vectors()
+    assert verify_whole(text, sig, keys.public_key) != vector["isEscaped"]
+    assert verify(bytes(64) + text, sig, keys.public_key)
+    assert verify(bytes(64) + text, sign_whole(text, keys.private_key), keys.public_key)
+
+
+def test_printing_a_key_pair_leaves_out_its_private_key():
+    keys = Encryption.create_key_pair()
+    assert repr(keys) == f"KeyPair(public_key={keys.public_key!r})"
 
 
 def test_a_relay_cannot_strip_the_author_or_move_an_event():

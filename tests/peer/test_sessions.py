@@ -7,10 +7,12 @@ from random import Random
 
 import pytest
 
+from srpnode import Encryption
 from srpnode.core import codec
-from srpnode.peer.delivery.handshake import refuse
+from srpnode.peer.delivery.handshake import BINDS, BODY, FRAME, Handshake, Identity, refuse
 from srpnode.peer.delivery.outbox import Entry, Outbox, Pace
 from srpnode.peer.delivery.roster import Claim
+from srpnode.peer.delivery.session import HELLO
 from srpnode.peer.delivery.state import State
 from tests.peer.test_packing import packer
 from tests.peer.virtual import VirtualNetwork
@@ -164,6 +166,32 @@ def test_replayed_frames_neither_deliver_nor_reset_a_session():
     net.run(100)
     assert b.received == [b"cursor"]
     assert a.changes + b.changes == changes
+
+
+def sign_anew(datagram, senders, flip):
+    """A HELLO of these senders under a third member's key. flip: bits of the keys' last byte."""
+    frame = codec.decode(datagram)
+    if not frame["message"].startswith(HELLO) or frame["usr4"] not in senders:
+        return datagram
+    _, salt, is_done, body, _ = FRAME.unpack(frame["message"])
+    keys = [key[:-1] + bytes([key[-1] ^ flip * any(key)]) for key in BODY.unpack(body)[2:]]
+    third = Handshake(
+        Identity(bytes(32), frame["usr4"], Encryption.create_key_pair("c")), bytes(32)
+    )
+    return third.address(frame["usr3"], third.write(frame["usr3"], keys, is_done, salt))
+
+
+@pytest.mark.parametrize(
+    ("count", "flip"), [(1, 0), (2, 0), (2, BINDS)], ids=["one", "both", "downgraded"]
+)
+def test_a_member_that_signs_the_hellos_of_others_authors_none_of_their_messages(count, flip):
+    net = VirtualNetwork()
+    a, b, carry = net.start("a"), net.start("b"), net.carry
+    net.carry = lambda datagram: carry(sign_anew(datagram, (a.id, b.id)[:count], flip))
+    net.run(5)
+    a.send(b, b"my invention")
+    net.run(60)
+    assert (b.received, a.reported) == ([], [b"my invention"])
 
 
 def test_an_unreliable_message_is_neither_repeated_nor_reported():

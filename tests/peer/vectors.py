@@ -5,12 +5,11 @@ import time
 from pathlib import Path
 from unittest.mock import patch
 
-from nacl.bindings import crypto_scalarmult_base
-
 from srpnode import Encryption
 from srpnode.core import codec
+from srpnode.peer.crypto import ESCAPE, sign
 from srpnode.peer.delivery.channel import Record
-from srpnode.peer.delivery.handshake import NO_ECHO, Handshake, Identity, refuse
+from srpnode.peer.delivery.handshake import NO_ECHO, Handshake, Identity, ephemeral_key, refuse
 from srpnode.peer.delivery.session import Session
 from srpnode.peer.wire.packing import Packer
 
@@ -32,14 +31,17 @@ def session_vectors():
         )
         for end in (A, B)
     )
-    key_a, key_b = (crypto_scalarmult_base(end["ephemeralSecret"]) for end in (A, B))
+    key_a, key_b = (ephemeral_key(end["ephemeralSecret"]) for end in (A, B))
     to_a, to_b, salt = A["peerId"], B["peerId"], bytes(range(8))
     hellos = [
         a.address(to_b, a.write(to_b, (key_a, NO_ECHO), False, salt)),
         b.address(to_a, b.write(to_a, (key_b, key_a), False, salt)),
         a.address(to_b, a.write(to_b, (key_a, key_b), True, salt)),
     ]
-    sender, receiver = Session(A["ephemeralSecret"], key_b), Session(B["ephemeralSecret"], key_a)
+    from_a = b.read(to_a, a.write(to_b, (key_a, key_b), True, salt))
+    from_b = a.read(to_b, b.write(to_a, (key_b, key_a), False, salt))
+    sender = Session(a.derive_keys(A["ephemeralSecret"], to_b, from_b))
+    receiver = Session(b.derive_keys(B["ephemeralSecret"], to_a, from_a))
     sender.send(Record(codec.sha256(b"news"), TIME_MS, b"cursor"), reliable=False)
     sender.send(Record(codec.sha256(b"news"), TIME_MS, b"x" * 1000), reliable=True)
     datagram, first, second = sender.transmit(0)
@@ -61,6 +63,26 @@ def session_vectors():
         "ackOfBoth": b.address(to_a, complete).hex(),
         "close": b.address(to_a, receiver.close()[0]).hex(),
     }
+
+
+def signature_vectors():
+    """A's `sig` for payloads that have these texts from byte 64 on."""
+    statements = [
+        b"srpnode hello",
+        b"srpnode author",
+        ESCAPE + b"srpnode author",
+        b" " * 64 + b"TLS 1.3, client CertificateVerify",
+        (b"0f" * 32 + b" ") * 3 + b"192.0.2.1 3511 0",
+    ]
+    key = Encryption.create_key_pair(A["seed"]).private_key
+    return [
+        {
+            "text": text.decode(),
+            "isEscaped": text in statements,
+            "sig": sign(bytes(64) + text, key).hex(),
+        }
+        for text in (*statements, b"srpnode is a relay", b"\nsrpnode hello", b" " * 99, b"")
+    ]
 
 
 def publish_vector(text, parent=b""):
@@ -86,6 +108,7 @@ if __name__ == "__main__":
         "a": A,
         "b": B,
         "session": session_vectors(),
+        "signatures": signature_vectors(),
         "publishes": [
             publish_vector("hi"),
             publish_vector("re", PARENT),

@@ -3,13 +3,14 @@
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { test } from 'node:test'
+import { inspect } from 'node:util'
 import sodium from 'libsodium-wrappers'
-import { fromHex, toBytes, toHex, toText } from '../src/base/bytes.js'
+import { concat, fromHex, toBytes, toHex, toText } from '../src/base/bytes.js'
 import { Channel, writeRecord } from '../src/delivery/channel.js'
 import { decode, encode } from '../src/wire/packet.js'
 import { Packer, hashName } from '../src/wire/packing.js'
-import { Encryption } from '../src/wire/seal.js'
-import { Cipher, Framer, NO_ECHO, writeRefusal } from '../src/wire/session.js'
+import { Encryption, sign, verify } from '../src/wire/seal.js'
+import { Framer, NO_ECHO, createEphemeral, writeRefusal } from '../src/wire/session.js'
 
 const vectors = JSON.parse(
   readFileSync(new URL('../../tests/vectors/delivery.json', import.meta.url))
@@ -19,16 +20,15 @@ const clock = { now: () => 0, time: () => timeMs, after() {} }
 const roomKeys = await Encryption.createKeyPair(fromHex(vectors.sharedKey))
 const read = hex => decode(fromHex(hex))
 
-function ephemeralOf({ ephemeralSecret }) {
-  const privateKey = fromHex(ephemeralSecret)
-  return { privateKey, publicKey: sodium.crypto_scalarmult_base(privateKey) }
-}
+const ephemeralOf = end => createEphemeral(fromHex(end.ephemeralSecret))
+const keysOf = end => sodium.crypto_sign_seed_keypair(fromHex(end.seed))
 
 function endOf(own, other) {
-  const keys = sodium.crypto_sign_seed_keypair(fromHex(own.seed))
-  const packer = new Packer(fromHex(vectors.clusterId), roomKeys, keys, clock)
+  const packer = new Packer(fromHex(vectors.clusterId), roomKeys, keysOf(own), clock)
   const framer = new Framer(packer, own.peerId, other.peerId)
-  const cipher = new Cipher(ephemeralOf(own), ephemeralOf(other).publicKey)
+  const hello = { ephemeral: ephemeralOf(other).publicKey, publicKey: keysOf(other).publicKey }
+  if (other.isDowngraded) hello.ephemeral[31] &= 0x7f
+  const cipher = framer.deriveCipher(ephemeralOf(own), hello)
   const [sent, heard] = [[], []]
   const channel = new Channel(cipher, clock, {
     send: frame => sent.push(toHex(framer.encode(frame))),
@@ -76,6 +76,36 @@ test('messages, acknowledgements and the goodbye', () => {
     session.close
   ])
   assert.deepEqual(b.heard, [session.reliableText, session.unreliableText])
+})
+
+for (const [name, ofA, ofB] of [
+  ['another signing key', { seed: vectors.sharedKey }, {}],
+  ['another peer ID', { peerId: vectors.sharedKey }, {}],
+  ['the form of 0.2.0 in one direction', { isDowngraded: true }, {}],
+  ['the form of 0.2.0 in both directions', { isDowngraded: true }, { isDowngraded: true }]
+]) {
+  test(`no frame opens after a HELLO was given ${name}`, () => {
+    const a = endOf(vectors.a, { ...vectors.b, ...ofB })
+    const b = endOf(vectors.b, { ...vectors.a, ...ofA })
+
+    assert.equal(b.cipher.open(a.cipher.seal(toBytes('hello'))), null)
+  })
+}
+
+for (const { text, sig } of vectors.signatures) {
+  test(`the signature of a payload that ends in ${JSON.stringify(text.slice(-30))}`, () => {
+    const { publicKey, privateKey } = keysOf(vectors.a)
+    const payload = concat(new Uint8Array(64), toBytes(text))
+
+    assert.equal(toHex(sign(payload, privateKey)), sig)
+    assert.ok(verify(payload, fromHex(sig), publicKey))
+    assert.ok(verify(payload, sodium.crypto_sign_detached(text, privateKey), publicKey))
+  })
+}
+
+test('logging a key pair leaves out its private key', () => {
+  assert.doesNotMatch(inspect({ signingKeys: roomKeys }), /privateKey/)
+  assert.deepEqual({ ...roomKeys }.privateKey, roomKeys.privateKey)
 })
 
 for (const { datagrams, ...expected } of vectors.publishes) {

@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import struct
+from hashlib import blake2b
 from hmac import compare_digest
 from typing import TYPE_CHECKING, NamedTuple
 
+from nacl import bindings
 from nacl.exceptions import CryptoError
 
 from srpnode.core import codec
 from srpnode.peer.crypto import Encryption, KeyPair, Sealer, sign_whole, verify_whole
-from srpnode.peer.delivery.session import HELLO, REFUSE, Envelope
+from srpnode.peer.delivery.session import HELLO, REFUSE, Envelope, Keys
 
 if TYPE_CHECKING:
     from srpnode.core.codec import Frame
@@ -18,6 +20,9 @@ if TYPE_CHECKING:
 LABEL_BYTES = 16  # of the subcluster ID: peers without sessions ignore such packets
 SALT_BYTES = 8
 NO_ECHO = bytes(32)
+# In the last byte of an ephemeral key: its owner binds session keys to identities. X25519 ignores
+# this bit but every release hashes it, so clearing it in transit gives the two ends different keys.
+BINDS = 0x80
 BODY = struct.Struct(">I32s32s32s")
 FRAME = struct.Struct(f">c{SALT_BYTES}s?{BODY.size}s64s")
 
@@ -71,6 +76,20 @@ class Handshake:
             raise CryptoError("not from the owner of the signing key")
         return hello
 
+    def derive_keys(self, secret: bytes, peer_id: bytes, hello: Hello) -> Keys:
+        """The keys of the session with the sender of a HELLO. Raises CryptoError."""
+        ours, theirs = ephemeral_key(secret), hello.ephemeral
+        shared = bindings.crypto_scalarmult(secret, theirs)
+        cluster_id, own_id, signing_keys, _ = self._identity
+        us, them = own_id + signing_keys.public_key, peer_id + hello.public_key
+
+        def derive(context: bytes, *ends: bytes) -> bytes:
+            if theirs[-1] & BINDS:
+                context += self._sealer.authenticate(b"session", cluster_id, *ends)
+            return blake2b(b"srpnode session" + context, digest_size=32, key=shared).digest()
+
+        return Keys(ours, theirs, derive(ours + theirs, us, them), derive(theirs + ours, them, us))
+
     def address(self, to: bytes, envelope: Envelope) -> bytes:
         """The datagram that carries a frame to a peer."""
         return codec.encode(
@@ -83,6 +102,12 @@ class Handshake:
             usr4=self._identity.peer_id,
             message=envelope.message,
         )
+
+
+def ephemeral_key(secret: bytes) -> bytes:
+    """The public key that our HELLO offers."""
+    key: bytes = bindings.crypto_scalarmult_base(secret)
+    return key[:-1] + bytes([key[-1] | BINDS])
 
 
 def refuse(frame: Frame) -> bytes | None:

@@ -21,11 +21,10 @@ from dataclasses import dataclass, field
 from enum import IntEnum
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from nacl import bindings
 from nacl.exceptions import CryptoError
 
 from srpnode.peer.delivery.channel import SEGMENT_BYTES, Record
-from srpnode.peer.delivery.handshake import NO_ECHO, SALT_BYTES, Handshake, Hello
+from srpnode.peer.delivery.handshake import NO_ECHO, SALT_BYTES, Handshake, Hello, ephemeral_key
 from srpnode.peer.delivery.session import CLOSE_BYTES, HELLO, REFUSE, SEALED, Envelope, Session
 
 if TYPE_CHECKING:
@@ -49,7 +48,7 @@ class Claim(IntEnum):
 class Offer:
     """Our half of a handshake."""
 
-    secret: bytes
+    secret: bytes = field(repr=False)
     key: bytes
     echo: bytes
     due_s: float = -math.inf
@@ -265,7 +264,7 @@ class Roster:
     def _offer(self, contact: Contact, echo: bytes) -> Offer:
         if contact.offer is None:
             secret = self._random(32)
-            contact.offer = Offer(secret, bindings.crypto_scalarmult_base(secret), echo)
+            contact.offer = Offer(secret, ephemeral_key(secret), echo)
             self._offering[contact.peer_id] = contact
         elif echo == NO_ECHO:
             contact.offer.echo = NO_ECHO
@@ -300,7 +299,8 @@ class Roster:
     def _on_hello(self, contact: Contact, hello: Hello, place: Any) -> None:
         contact.claim = Claim.SESSIONS
         if contact.offer and hello.echo == contact.offer.key:
-            session = Session(contact.offer.secret, hello.ephemeral)
+            keys = self._handshake.derive_keys(contact.offer.secret, contact.peer_id, hello)
+            session = Session(keys)
             session.sender.segment_bytes = contact.segment_bytes
             self._withdraw(contact)
             if contact.session:

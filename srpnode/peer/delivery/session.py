@@ -1,11 +1,10 @@
-"""The frames of a session between two members, and their encryption. docs/protocol.md has both."""
+"""The frames of a session between two members, and their encryption. See delivery-protocol.md."""
 
 from __future__ import annotations
 
 import struct
 from collections import deque
 from collections.abc import Iterator
-from hashlib import blake2b
 from typing import NamedTuple
 
 from nacl import bindings
@@ -31,19 +30,23 @@ class Envelope(NamedTuple):
     packet_id: bytes
 
 
+class Keys(NamedTuple):
+    """The outcome of a handshake: both ephemeral keys, and a secret key for each direction."""
+
+    ours: bytes
+    theirs: bytes
+    sending: bytes
+    receiving: bytes
+
+
 class Session:
     """Encrypted messages to and from one peer."""
 
-    def __init__(self, secret: bytes, theirs: bytes) -> None:
-        """Takes our ephemeral secret and the peer's ephemeral key. Raises CryptoError."""
-        self.ours: bytes = bindings.crypto_scalarmult_base(secret)
-        self.theirs = theirs
+    def __init__(self, keys: Keys) -> None:
+        self.ours, self.theirs, self._sending_key, self._receiving_key = keys
         self.sender = Sender()
         self.receiver = Receiver()
         self.is_closed = False  # by the peer
-        shared = bindings.crypto_scalarmult(secret, theirs)
-        self._sending_key = _derive_key(shared, self.ours + theirs)
-        self._receiving_key = _derive_key(shared, theirs + self.ours)
         self._datagrams: deque[bytes] = deque(maxlen=BACKLOG_BYTES // SEGMENT_BYTES)
         self._number = 0
         self._largest = 0
@@ -113,7 +116,3 @@ class Session:
             self._largest = number
         self._seen |= 1 << max(age, 0)
         return plain
-
-
-def _derive_key(shared: bytes, direction: bytes) -> bytes:
-    return blake2b(b"srpnode session" + direction, digest_size=32, key=shared).digest()

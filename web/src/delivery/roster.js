@@ -13,7 +13,7 @@ import { isEqual, toHex } from '../base/bytes.js'
 import { Channel } from './channel.js'
 import { BoundedMap, Bucket } from '../base/limits.js'
 import { BEST_EFFORT, HAS_SESSIONS, NOT_MEMBER, UNKNOWN } from '../core/membership.js'
-import { Cipher, Framer, HELLO, NO_ECHO, REFUSE, SEALED, createEphemeral } from '../wire/session.js'
+import { Framer, HELLO, NO_ECHO, REFUSE, SEALED, createEphemeral } from '../wire/session.js'
 
 const RETRY_MS = [250, 250, 250, 250, 500, 1000, 2000, 4000, 8000]
 const PATIENCE = 5 // unanswered HELLOs, after which a candidate is taken for an older peer
@@ -252,12 +252,13 @@ export class Roster {
    * @param {Candidate} candidate
    * @param {Hello} hello
    */
-  startSession(candidate, { ephemeral, publicKey, capabilities }) {
+  startSession(candidate, hello) {
+    const { publicKey, capabilities } = hello
     const { courier, network } = this
     const { id, framer, offer, place } = candidate
     let cipher
     try {
-      cipher = new Cipher(offer.keys, ephemeral)
+      cipher = framer.deriveCipher(offer.keys, hello)
     } catch {
       return network.core.count('drop_hello')
     }

@@ -10,6 +10,12 @@ import { concat, fromHex, randomBytes, toBytes, toHex, toText } from '../base/by
 import { KeyLengthError, PlatformError } from '../base/errors.js'
 
 const SIGNATURE_BYTES = 64
+// How the other statements of a signing key begin: ours, TLS's CertificateVerify, a mesh record.
+// A new kind of statement must begin with "srpnode\0".
+const STATEMENT = /^(srpnode(\0| hello| author)| {64}TLS 1\.3, |([\da-f]{64} ){3})/
+const STATEMENT_PREFIX_BYTES = 195
+const ESCAPE = toBytes('srpnode\0payload')
+const INSPECT = Symbol.for('nodejs.util.inspect.custom')
 const PERSON = concat(toBytes('srpnode event'), new Uint8Array(3))
 
 /** @typedef {{publicKey: Uint8Array, privateKey: Uint8Array}} KeyPair  an Ed25519 key pair */
@@ -76,28 +82,39 @@ export class Encryption {
     const { publicKey, privateKey } = sodium.crypto_sign_seed_keypair(
       checkLength(bytes, 32, 'seed')
     )
-    return { publicKey, privateKey }
+    // Node.js then logs the pair without its secret. Copies and JSON still have both keys.
+    const value = () => ({ publicKey })
+    return Object.defineProperty({ publicKey, privateKey }, INSPECT, { value })
   }
 }
 
+/** @param {Uint8Array} part */
+const isStatement = part =>
+  STATEMENT.test(String.fromCharCode(...part.subarray(0, STATEMENT_PREFIX_BYTES)))
+
 /**
  * Signs an event. Like the reference peer, it signs the message from byte 64 on only.
+ * Somebody else may have chosen the payload, so one that reads as a statement is escaped.
  * @param {Uint8Array} message
  * @param {Uint8Array} privateKey
  */
-export const sign = (message, privateKey) =>
-  sodium.crypto_sign_detached(message.subarray(SIGNATURE_BYTES), privateKey)
+export function sign(message, privateKey) {
+  const part = message.subarray(SIGNATURE_BYTES)
+  return sodium.crypto_sign_detached(isStatement(part) ? concat(ESCAPE, part) : part, privateKey)
+}
 
 /**
- * Whether sign() made this signature.
+ * Whether sign() made this signature, or a peer that escapes nothing.
  * @param {Uint8Array} message
  * @param {Uint8Array} signature
  * @param {Uint8Array} publicKey
  */
-export const verify = (message, signature, publicKey) =>
-  signature.length === SIGNATURE_BYTES &&
-  publicKey.length === 32 &&
-  sodium.crypto_sign_verify_detached(signature, message.subarray(SIGNATURE_BYTES), publicKey)
+export function verify(message, signature, publicKey) {
+  if (signature.length !== SIGNATURE_BYTES || publicKey.length !== 32) return false
+  const part = message.subarray(SIGNATURE_BYTES)
+  const forms = isStatement(part) ? [concat(ESCAPE, part), part] : [part]
+  return forms.some(form => sodium.crypto_sign_verify_detached(signature, form, publicKey))
+}
 
 /**
  * Seals a text for one person.

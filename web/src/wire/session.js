@@ -1,4 +1,4 @@
-/** Frames and keys of a session between two members of a room: docs/protocol.md. */
+/** Frames and keys of a session between two members of a room: docs/delivery-protocol.md. */
 
 import sodium from 'libsodium-wrappers'
 import { concat, fromHex, isEqual, randomBytes, readUint, toBytes, toUint } from '../base/bytes.js'
@@ -19,6 +19,9 @@ const CIPHERTEXT_AT = 9
 const TAG_BYTES = 16
 const SHORT = 0 // no packet starts with this byte
 const REPLAY_WINDOW = 1024
+// In the last byte of an ephemeral key: its owner binds session keys to identities. X25519 ignores
+// this bit but every release hashes it, so clearing it in transit gives the two ends different keys.
+const BINDS = 0x80
 
 /** @typedef {import('./packet.js').Packet} Packet */
 /** @typedef {import('./seal.js').KeyPair} KeyPair */
@@ -107,6 +110,27 @@ export class Framer {
   }
 
   /**
+   * The cipher of the session with the sender of a HELLO. Throws if its key has low order.
+   * @param {KeyPair} ephemeral  ours
+   * @param {Hello} hello
+   */
+  deriveCipher({ publicKey: ours, privateKey }, { ephemeral: theirs, publicKey }) {
+    const { clusterId, sealer, signingKeys } = this.packer
+    const secret = sodium.crypto_scalarmult(privateKey, theirs)
+    const [peerId, ownId] = this.outbound
+    const [us, them] = [concat(ownId, signingKeys.publicKey), concat(peerId, publicKey)]
+    /** @type {(context: Uint8Array[], ...ends: Uint8Array[]) => Uint8Array} */
+    const derive = (context, ...ends) => {
+      if (theirs.at(-1) & BINDS) {
+        context.push(sealer.authenticate(toBytes('session'), clusterId, ...ends))
+      }
+      return sodium.crypto_generichash(32, concat(toBytes('srpnode session'), ...context), secret)
+    }
+    const sendingKey = derive([ours, theirs], us, them)
+    return new Cipher(ours, theirs, sendingKey, derive([theirs, ours], them, us))
+  }
+
+  /**
    * @param {Uint8Array[]} route
    * @param {Uint8Array} body
    */
@@ -139,24 +163,25 @@ export function writeRefusal({ clusterId, subclusterId, packetId, usr3, usr4 }) 
 }
 
 /** @returns {KeyPair} */
-export const createEphemeral = () => sodium.crypto_box_keypair()
+export function createEphemeral(privateKey = sodium.randombytes_buf(32)) {
+  const publicKey = sodium.crypto_scalarmult_base(privateKey)
+  publicKey[publicKey.length - 1] |= BINDS
+  return { publicKey, privateKey }
+}
 
 /** Encrypts in both directions and rejects replays. */
 export class Cipher {
   /**
-   * Throws if their key has low order.
-   * @param {KeyPair} ours
+   * @param {Uint8Array} ours  ephemeral public key
    * @param {Uint8Array} theirs
+   * @param {Uint8Array} sendingKey
+   * @param {Uint8Array} receivingKey
    */
-  constructor(ours, theirs) {
-    const secret = sodium.crypto_scalarmult(ours.privateKey, theirs)
-    /** @param {Uint8Array[]} keys */
-    const derive = (...keys) =>
-      sodium.crypto_generichash(32, concat(toBytes('srpnode session'), ...keys), secret)
-    this.ours = ours.publicKey
+  constructor(ours, theirs, sendingKey, receivingKey) {
+    this.ours = ours
     this.theirs = theirs
-    this.sendingKey = derive(this.ours, theirs)
-    this.receivingKey = derive(theirs, this.ours)
+    this.sendingKey = sendingKey
+    this.receivingKey = receivingKey
     this.sent = 0 // the number of our last frame
     this.largest = 0 // of the numbers received
     this.seen = new Float64Array(REPLAY_WINDOW)
