@@ -5,7 +5,8 @@ import tomllib
 from pathlib import Path
 
 WHOLE = tomllib.loads((Path(__file__).parents[1] / "pyproject.toml").read_text())
-NODE = WHOLE["project"]["dependencies"] + WHOLE["project"]["optional-dependencies"]["systemd"]
+EXTRAS = WHOLE["project"]["optional-dependencies"]
+NODE = WHOLE["project"]["dependencies"] + EXTRAS["systemd"] + EXTRAS["http"]
 PACKAGES = {
     "build": WHOLE["build-system"]["requires"],
     "oldest": [each.replace(">=", "==") for each in NODE],

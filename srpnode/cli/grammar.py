@@ -117,9 +117,10 @@ SCENARIO = f"a TOML file, or one of {', '.join(sorted(SHIPPED))}"
 COMMANDS: dict[str, tuple[str, tuple[Option, ...]]] = {
     "run": (
         "run the node in the foreground",
-        (CONFIG, option("--web", "also run the browser gateway")),
+        (CONFIG, option("--web", "also run the browser gateway and the HTTP service")),
     ),
     "web": ("run the browser gateway in the foreground", (CONFIG,)),
+    "http": ("run the HTTP service in the foreground", (CONFIG,)),
     "check": (
         "validate the configuration",
         (*NODE, option("--print", "print the effective configuration")),

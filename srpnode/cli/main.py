@@ -13,7 +13,7 @@ from srpnode.errors import OperatorError
 # Commands that share a file or a function. All others have a file and a function of their name.
 SHARED = {
     **{name: ("tunnel", name) for name in ("expose", "connect")},
-    **{name: ("processes", name) for name in ("run", "web", "check", "info")},
+    **{name: ("processes", name) for name in ("run", "web", "http", "check", "info")},
     **dict.fromkeys(
         ("status", "peers", "reload", "block", "unblock", "blocks"), ("answers", "ask")
     ),

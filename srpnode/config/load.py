@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from srpnode import parse
-from srpnode.config import applications, compat, schema
+from srpnode.config import applications, compat, locations, schema
 from srpnode.config.document import Document
 from srpnode.config.keys import Entry, entries
 from srpnode.config.schema import Access, Config, Listen, Peer
@@ -56,6 +56,7 @@ def load(path: str | None) -> Loaded:
     applications.check(validator, config)
     validator.finish()
     _warn(validator, config)
+    locations.follow_state_dir(config, path)
     return Loaded(config, tuple(document.files), (*warnings, *validator.warnings))
 
 
@@ -66,6 +67,8 @@ def embedded() -> Config:
     config.control.socket = str(home / "control.sock")
     config.web.state_dir = str(home / "web")
     config.web.status_file = str(home / "web.json")
+    config.http.state_dir = str(home / "http")
+    config.http.status_file = str(home / "http.json")
     return config
 
 

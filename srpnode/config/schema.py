@@ -14,6 +14,8 @@ DEFAULT_STATE_DIR = "/var/lib/srpnode"
 DEFAULT_SOCKET = "/run/srpnode/control.sock"
 DEFAULT_WEB_STATE_DIR = "/var/lib/srpnode-web"
 DEFAULT_WEB_STATUS = "/run/srpnode-web/status.json"
+DEFAULT_HTTP_STATE_DIR = "/var/lib/srpnode-http"
+DEFAULT_HTTP_STATUS = "/run/srpnode-http/status.json"
 LISTEN_MAX = 16  # identities of one process: each is a thread
 RULES_MAX = 256  # prefixes or clusters, in the core
 
@@ -251,6 +253,32 @@ class Web:
 
 
 @dataclass(slots=True)
+class Http:
+    """The HTTP service, srpnode-http: bootstrap entries, WebSockets, srpnode.js and its pages."""
+
+    listen: str = key("127.0.0.1:3516", form="http_endpoint", restart=True)
+    """TCP address and port; "" disables the service. A reverse proxy adds TLS."""
+    trusted_proxies: list[str] = field(
+        default_factory=lambda: ["127.0.0.1/32", "::1/128"], metadata=about(form="prefix")
+    )
+    """Addresses or prefixes of the reverse proxies whose X-Forwarded-For is believed."""
+    pages: bool = key(True)
+    """Serve the start page and the examples. srpnode.js is always served."""
+    servers: int = key(2, low=1, high=8)
+    """Servers that each client is told about: this one, and others from [[peer]]."""
+    connections: int = size(16_384, 1, 200_000)
+    """Concurrent connections, WebSockets included."""
+    connections_per_address: int = rate(512)
+    """Connections per IPv4 address or IPv6 /64; four times as many per /24 or /48."""
+    state_dir: str = key(DEFAULT_HTTP_STATE_DIR, form="path", restart=True)
+    """Directory of stored history. With -c FILE and another top-level state_dir, this directory
+    and status_file are inside that one by default.
+    """
+    status_file: str = key(DEFAULT_HTTP_STATUS, form="path", restart=True)
+    """File through which the service reports its counters to the node."""
+
+
+@dataclass(slots=True)
 class Log:
     """Logging to the journal, or to standard error outside systemd."""
 
@@ -282,6 +310,7 @@ class Config:
     metrics: Metrics = field(default_factory=Metrics)
     control: Control = field(default_factory=Control)
     web: Web = field(default_factory=Web)
+    http: Http = field(default_factory=Http)
     log: Log = field(default_factory=Log)
 
 

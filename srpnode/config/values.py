@@ -12,6 +12,7 @@ from srpnode.config.keys import Entry, Key
 from srpnode.parse import InputError
 
 SOCKET_PATH_MAX = 107  # bytes, sockaddr_un
+HTTP_PORT = 3516
 METRICS_PORT = 9511
 ID_PATTERN = "[0-9a-f]{64}|[0-9a-f]{16}"  # `top` and `peers` print 16 digits
 KINDS = {
@@ -135,11 +136,11 @@ def _bound6(text: str) -> str:
     return (_advertised(text, socket.AF_INET6) or "::") if text else ""
 
 
-def _listener(text: str) -> str:
+def _listener(text: str, usual_port: int = METRICS_PORT) -> str:
     if not text:
         return ""
     host, port = parse.endpoint(re.sub(r"^\*?(?=:\d+$)", "0.0.0.0", text))
-    return parse.format_endpoint(host if ":" in host else _own_address(host), port or METRICS_PORT)
+    return parse.format_endpoint(host if ":" in host else _own_address(host), port or usual_port)
 
 
 def _remote(text: str) -> str:
@@ -177,6 +178,7 @@ FORMS: dict[str, tuple[Callable[[str], str | None], str]] = {
         "a /10 prefix in 127.0.0.0/8, such as 127.64.0.0/10",
     ),
     "endpoint": (_listener, "ADDRESS:PORT or empty"),
+    "http_endpoint": (lambda text: _listener(text, HTTP_PORT), "ADDRESS:PORT or empty"),
     "socket": (
         lambda text: text if 0 < len(text.encode()) <= SOCKET_PATH_MAX else None,
         f"a path of 1 to {SOCKET_PATH_MAX} bytes",
