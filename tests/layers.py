@@ -51,7 +51,10 @@ CLIENT_BELOW = {
         "browser": {"base", "wire", "core"},
     },
 }
-PYTHON_BASE = {"errors", "crypto", "options", "events", "waiting", "compat"}
+PYTHON_BASE = {
+    *("errors", "crypto", "options", "compat"),
+    *("message", "listeners", "events", "waiting", "tasks"),
+}
 JAVASCRIPT_COMMENT = re.compile(r"/\*\*.*?\*/", re.DOTALL)
 JAVASCRIPT_IMPORT = re.compile(r"\b(?:from |import[ (])'(\.[^']+)'")
 CYTHON_IMPORT = re.compile(r"^\s*from\s+(srpnode[\w.]*)\s+c?import\s+(\([^)]*\)|.*)", re.MULTILINE)
