@@ -1,10 +1,27 @@
 """srpnode.js alone, in Node.js: format, types and tests."""
 
-from tests.node import npm_run, web_dir
+import subprocess
+
+import pytest
+
+from tests.node import WEB, node, npm_run, web_dir
+
+TIMEOUT_S = 300
 
 
-def test_units() -> None:
-    npm_run(web_dir(), "test")
+@pytest.mark.parametrize("name", sorted(path.name for path in WEB.glob("tests/*.test.js")))
+def test_units(name):
+    command = [node(), "--test-reporter=spec", f"tests/{name}"]
+
+    assert subprocess.run(command, cwd=web_dir(), timeout=TIMEOUT_S, check=False).returncode == 0
+
+
+def test_the_source_is_formatted():
+    npm_run(web_dir(), "exec", "--offline", "--", "prettier", "--check", ".")
+
+
+def test_the_source_passes_the_type_check():
+    npm_run(web_dir(), "exec", "--offline", "--", "tsc", "--noEmit")
 
 
 def test_a_strict_typescript_program_compiles_against_the_package() -> None:
