@@ -21,7 +21,7 @@ const START_MS = 1_700_000_000_000
 const HEADER_BYTES = 28
 const MAPPING_MS = 30_000
 
-class VirtualClock extends Clock {
+export class VirtualClock extends Clock {
   constructor(host) {
     super()
     this.host = host
@@ -72,7 +72,7 @@ class Router {
 }
 
 /** A machine, and the `system` of its UdpLink. */
-class Host {
+export class Host {
   sockets = []
   bytes = 0 // sent and received
   skewMs = 0

@@ -252,8 +252,8 @@ export class Page {
       if (isOpen) {
         this.channels.add(record.id)
         other.channels.add(this.record.id)
-        this.mesh.tell(record.id, false)
-        other.mesh.tell(this.record.id, false)
+        this.mesh.onOpened(record.id)
+        other.mesh.onOpened(this.record.id)
       }
       use(isOpen)
     })

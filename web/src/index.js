@@ -1,10 +1,9 @@
 /** srpnode.js in a web page. */
 
-import { Direct } from './browser/direct.js'
+import { attachChannels } from './browser/attach.js'
 import { openGateway } from './browser/gateway.js'
 import { openDatabase } from './browser/indexeddb.js'
 import { startNetwork } from './network.js'
-import { Streams } from './browser/streams.js'
 
 export * from './api.js'
 
@@ -14,8 +13,7 @@ export * from './api.js'
  */
 export async function network(options) {
   const started = await startNetwork(options, openGateway, openDatabase)
-  if (options.direct ?? true) started.direct = new Direct(started, options.stun ?? [])
-  if (started.direct) started.streams = new Streams(started)
+  if (options.direct ?? true) attachChannels(started, options.stun ?? [])
   leaveWithPage(started)
   return started
 }

@@ -15,15 +15,15 @@ async function member(room = 'room') {
   peers.push(peer)
   Object.assign(peer.link, { address: '198.51.100.7', port: 4000 })
   const sharedKey = await Encryption.createSharedKey(room)
-  return new Records(await peer.subcluster({ sharedKey }))
+  return new Records(peer.core, peer.signingKeys, await peer.subcluster({ sharedKey }))
 }
 
 const [reader, writer] = [await member(), await member()]
 
 function assertRefused(record) {
-  const before = reader.network.counters.drop_record ?? 0
+  const before = reader.core.counters.drop_record ?? 0
   assert.equal(reader.accepts(record), false)
-  assert.equal(reader.network.counters.drop_record, before + 1)
+  assert.equal(reader.core.counters.drop_record, before + 1)
 }
 
 test('the record of a member is accepted', () => {
@@ -35,17 +35,17 @@ test('the record of another subcluster is refused', async () => {
 })
 
 test('an old record is refused', () => {
-  writer.network.clock.offsetMs = -2 * HOURS_MS
+  writer.core.clock.offsetMs = -2 * HOURS_MS
   assertRefused(writer.own())
 })
 
 test('a record from the future is refused', () => {
-  writer.network.clock.offsetMs = 2 * HOURS_MS
+  writer.core.clock.offsetMs = 2 * HOURS_MS
   assertRefused(writer.own())
 })
 
 test('a changed copy of an accepted record is refused', () => {
-  writer.network.clock.offsetMs = 0
+  writer.core.clock.offsetMs = 0
   const record = writer.own()
   assert.equal(reader.accepts(record), true)
   assertRefused({ ...record, key: reader.own().key })

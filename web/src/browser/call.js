@@ -24,8 +24,10 @@ export class Call {
    * @param {string} id  peerId
    * @param {import('../core/core.js').Endpoint} endpoint
    * @param {RTCConfiguration} configuration
+   * @param {import('../base/clock.js').Clock} clock
    */
-  constructor(id, { address, port }, configuration) {
+  constructor(id, { address, port }, configuration, clock) {
+    this.clock = clock
     this.id = id
     this.endpoint = { address, port }
     this.connection = new RTCPeerConnection(configuration)
@@ -38,6 +40,7 @@ export class Call {
     this.signal = null // our offer or answer
     this.isProven = true // false: in doubt until the next message arrives
     this.relayedMs = 0 // how long traffic has avoided the open channel
+    this.dialledMs = -Infinity // when we began our offer
     this.offered = '' // ufrag of the other side's offer
     this.settle = _isOpen => {}
     /** @type {Promise<boolean>} */
@@ -45,7 +48,7 @@ export class Call {
       this.settle = resolve
     }) // whether the channel has opened
     this.connection.onconnectionstatechange = () => this.watch()
-    setTimeout(() => this.channel || this.ended(), WAIT_MS)
+    clock.after(WAIT_MS, () => this.channel || this.ended())
   }
 
   // --- signals ---
@@ -55,6 +58,7 @@ export class Call {
   }
 
   async offer() {
+    this.dialledMs = this.clock.now()
     const how = { ordered: false, maxRetransmits: 0 }
     this.listen(this.connection.createDataChannel('srp', how))
     return this.describe()
@@ -78,13 +82,13 @@ export class Call {
 
   /** Our description with the candidates that are found in time. */
   async describe() {
-    const { connection } = this
+    const { clock, connection } = this
     const gathered = new Promise(resolve => {
       connection.onicecandidate = ({ candidate }) => {
         if (!candidate) resolve(null)
-        else if (candidate.type === 'srflx') setTimeout(resolve, SETTLE_MS)
+        else if (candidate.type === 'srflx') clock.after(SETTLE_MS, () => resolve(null))
       }
-      setTimeout(resolve, GATHER_MS)
+      clock.after(GATHER_MS, () => resolve(null))
     })
     await connection.setLocalDescription()
     await gathered

@@ -15,17 +15,18 @@ const IDLE_MS = 30_000
 export class Conduit extends Call {
   /** @type {Map<RTCDataChannel, (reason: string) => void>} */
   streams = new Map() // how to fail each one
-  connectedMs = performance.now()
-  usedMs = performance.now()
+  connectedMs = this.clock.now()
+  usedMs = this.clock.now()
   restartedMs = -Infinity
 
   /**
    * @param {import('../subcluster.js').Peer} peer
    * @param {string} id  chosen by the page that dials
    * @param {RTCConfiguration} configuration
+   * @param {import('../base/clock.js').Clock} clock
    */
-  constructor(peer, id, configuration) {
-    super(id, peer.place, configuration)
+  constructor(peer, id, configuration, clock) {
+    super(id, peer.place, configuration, clock)
     this.peer = peer
     this.isOutbound = false
   }
@@ -49,7 +50,7 @@ export class Conduit extends Call {
       channel.addEventListener('close', () => this.streams.delete(channel))
     }
     this.streams.set(channel, fail)
-    this.usedMs = performance.now()
+    this.usedMs = this.clock.now()
   }
 
   /** An open connection outlives a failure of ICE: maintain() restarts it. */
@@ -59,7 +60,7 @@ export class Conduit extends Call {
 
   /** Finds a new path after a network change, and ends a connection that is idle or lost. */
   async maintain() {
-    const now = performance.now()
+    const now = this.clock.now()
     if (this.isConnected) this.connectedMs = now
     if (this.streams.size || !this.isOutbound) this.usedMs = now
     if (now - this.connectedMs > OUTAGE_MS || now - this.usedMs > IDLE_MS) return this.ended()

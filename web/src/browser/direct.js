@@ -2,15 +2,14 @@
  * Channels from page to page, without a server. What is sent to the other's endpoint takes the
  * channel, and while a channel is in doubt also the gateway.
  *
- * The first pages that we meet exchange offer and answer in streams. The mesh decides whom we call
- * further on: its messages travel along the channels, so it needs no server.
+ * The mesh of each room decides whom to dial and when. This file carries out its dials, with offer
+ * and answer through a server or through the mesh, and reports how each connection ends.
  */
 
 import { isIpv6 } from '../wire/address.js'
 import { Call, OPEN_MS } from './call.js'
-import { BoundedMap, Bucket } from '../base/limits.js'
-import { LINKS_MAX } from './links.js'
-import { FIRST_CALLS, Mesh } from './mesh.js'
+import { Bucket } from '../base/limits.js'
+import { ANSWER_MS, FIRST_CALLS, Mesh } from './mesh.js'
 import { keyOf } from '../core/peers.js'
 import { Records } from './record.js'
 import { openOwn, sealFor } from '../wire/seal.js'
@@ -25,10 +24,8 @@ const REPEAT_MS = 700
 const OFFERS = 4
 const CALLS_MAX = 48
 const CALLS_PER_MINUTE = 60
-const REDIAL_MS = 3000 // between two dials of blocked pages
+const REVIEW_MS = 3000
 const UNUSABLE_MS = 12_000 // after which a new connection is more promising
-const UNANSWERED_MS = 12_000 // the least pause after an ignored offer, in which the mesh can dial
-const REDIAL_MAX_MS = 300_000
 const RENEW_MS = 600_000
 
 /** @typedef {import('../subcluster.js').Peer} Peer */
@@ -37,12 +34,20 @@ const RENEW_MS = 600_000
 /** Makes and keeps the direct channels of a page. */
 export class Direct {
   /**
-   * @param {import('../network.js').Network} network
-   * @param {string[]} stun  servers that tell us our public endpoint, besides the gateways
+   * @param {import('../core/core.js').Core} core
+   * @param {object} page
+   * @param {Uint8Array} page.clusterId
+   * @param {import('../wire/seal.js').KeyPair} page.signingKeys
+   * @param {string[]} page.stun
+   * @param {() => boolean} page.isOnline
+   * @param {() => boolean} page.isClosing
+   * @param {(frame: import('../core/core.js').Received) => void} page.onFrame  of a session
    */
-  constructor(network, stun) {
-    this.network = network
-    this.link = /** @type {import('./gateway.js').GatewayLink} */ (network.link)
+  constructor(core, { stun, ...page }) {
+    this.core = core
+    this.clock = core.clock
+    this.page = page
+    this.link = /** @type {import('./gateway.js').GatewayLink} */ (core.link)
     const gateways = this.link.gateways.flatMap(({ address, address6, port }) =>
       [address, address6]
         .filter(Boolean)
@@ -53,36 +58,32 @@ export class Direct {
     this.answers = new Bucket(CALLS_PER_MINUTE / 60, CALLS_PER_MINUTE)
     /** @type {Map<string, Call>} */
     this.calls = new Map() // by peerId
-    /** @type {Map<string, {mesh: Mesh, records: Records}>} */
+    /** @type {Map<string, {mesh: Mesh, records: Records, subcluster: Peer['subcluster']}>} */
     this.meshes = new Map() // by subcluster
-    /** @type {Map<string, {sinceMs: number, dueMs: number, earliestMs: number, wasOpen: boolean}>} */
-    this.blocked = new BoundedMap(CALLS_MAX) // pages to dial again, by peerId
-    network.clock.every(REDIAL_MS, () => {
-      this.review()
-      this.redial()
-    })
-    network.clock.every(RENEW_MS, () => this.renewRecords())
-    network.on('#ready', () => {
-      this.renewRecords()
-      for (const page of this.blocked.values()) page.dueMs = 0
-    })
-    network.on('#join', peer => this.meet(peer))
-    network.on('#leave', peer => this.end(this.calls.get(peer.peerId)))
+    this.clock.every(REVIEW_MS, () => this.review())
+    this.clock.every(RENEW_MS, () => this.renewRecords())
+  }
+
+  /** A server responds again, and our endpoint may be a new one. */
+  resume() {
+    this.renewRecords()
+    for (const { mesh } of this.meshes.values()) mesh.onOnline()
   }
 
   /** @param {Peer} peer */
   meet(peer) {
     this.joinMesh(peer.subcluster)
-    const failed = () => this.network.core.count('dial_failed')
+    const { mesh } = this.meshes.get(peer.subcluster.id)
+    const failed = () => this.core.count('dial_failed')
     const listen = (event, take) =>
       peer.on(event, message => {
         if (!message.verified) return
         take(message.json())
-        this.notePage(peer.peerId)
+        mesh.notePage(peer.peerId)
       })
     listen(SIGNAL, signal => this.take(peer, signal).catch(failed))
     listen(MESH, message => this.takeMesh(peer.peerId, message))
-    this.meshes.get(peer.subcluster.id).mesh.meet(peer.peerId)
+    mesh.meet(peer.peerId)
   }
 
   // --- channels ---
@@ -94,57 +95,64 @@ export class Direct {
    * @returns {Call | null} null: there are too many, or the endpoint is that of another peer
    */
   open(id, endpoint, isAnswer = false) {
-    const holder = this.network.core.peers.at(endpoint)
-    if (this.network.isClosed || (holder && holder.id !== id)) return null
+    const holder = this.core.peers.at(endpoint)
+    if (this.page.isClosing() || (holder && holder.id !== id)) return null
     const most = isAnswer ? CALLS_MAX - FIRST_CALLS : CALLS_MAX
     if (this.calls.size >= most && !this.calls.has(id)) return null
-    if (!(isAnswer ? this.answers : this.allowance).take(performance.now())) return null
-    this.end(this.calls.get(id))
+    if (!(isAnswer ? this.answers : this.allowance).take(this.clock.now())) return null
+    this.hangUp(id)
     let call
     try {
-      call = new Call(id, endpoint, this.configuration)
+      call = new Call(id, endpoint, this.configuration, this.clock)
     } catch {
       // Browsers limit the number of connections. The mesh dials again later.
-      this.network.core.count('dial_failed')
+      this.core.count('dial_failed')
       return null
     }
     this.calls.set(id, call)
     call.opened = () => this.use(call)
     call.ended = () => this.end(call)
-    const origin = { clusterId: this.network.clusterId, usr4: fromHex(id) }
+    const origin = { clusterId: this.page.clusterId, usr4: fromHex(id) }
     call.received = data => {
       if (typeof data === 'string') return this.takeMesh(id, JSON.parse(data))
       const frame = decodeShort(new Uint8Array(data))
-      if (frame) this.network.route(/** @type {any} */ ({ ...frame, ...origin }))
+      if (frame) this.page.onFrame(/** @type {any} */ ({ ...frame, ...origin }))
       else this.link.receive(call.endpoint, new Uint8Array(data))
     }
-    call.changed = () => this.network.core.paths.update(id)
+    call.changed = () => this.core.paths.update(id)
     return call
   }
 
   /** @param {Call} call */
   use(call) {
     this.link.routes.set(keyOf(call.endpoint), call)
-    this.blocked.delete(call.id)
     this.follow(call.id)
     call.changed()
     // The other side counts on the channel when it hears from us there.
-    for (const id of this.network.subclusters.keys()) {
-      this.network.core.contacts.greet(call.endpoint, id)
-      this.meshes.get(id)?.mesh.tell(call.id, false)
+    for (const [id, { mesh, subcluster }] of this.meshes) {
+      if (subcluster.isClosed) continue
+      this.core.contacts.greet(call.endpoint, id)
+      mesh.onOpened(call.id)
     }
+  }
+
+  /** @param {string} id */
+  hangUp(id) {
+    this.end(this.calls.get(id))
   }
 
   /** @param {Call | undefined} call */
   end(call) {
     if (!call || this.calls.get(call.id) !== call) return
-    const isSilent = call.channel && this.network.core.peers.byId.get(call.id)?.timeouts > 1
+    const isSilent = call.channel && this.core.peers.byId.get(call.id)?.timeouts > 1
     this.calls.delete(call.id)
     for (const [key, route] of this.link.routes) if (route === call) this.link.routes.delete(key)
-    if (call.channel) for (const { mesh } of this.meshes.values()) mesh.remove(call.id)
-    // The other page may give up a channel that looks fine from here.
-    const isWanted = call.channel ? this.isSmall : this.blocked.has(call.id)
-    if (call.isBlocked || call.relayedMs || isSilent || isWanted) this.noteBlocked(call)
+    const outcome = {
+      wasOpen: call.channel !== null,
+      isBlocked: call.isBlocked || call.relayedMs > 0 || isSilent,
+      isUnanswered: call.isWaiting
+    }
+    for (const { mesh } of this.meshes.values()) mesh.onEnded(call.id, outcome)
     call.changed()
     call.close()
   }
@@ -155,7 +163,7 @@ export class Direct {
    */
   follow(id) {
     const call = this.calls.get(id)
-    const route = this.network.core.paths.routes.get(id)
+    const route = this.core.paths.routes.get(id)
     const peer = route?.direct ?? (route?.introducer?.isIndexed && route.introducedAt)
     if (!call?.channel || !peer || keyOf(peer) === keyOf(call.endpoint)) return
     this.link.routes.delete(keyOf(call.endpoint))
@@ -164,56 +172,13 @@ export class Direct {
     this.link.routes.set(keyOf(peer), call)
   }
 
-  /** Whether there are so few members that no mesh closes a channel for lack of capacity. */
-  get isSmall() {
-    return this.network.core.paths.routes.size <= LINKS_MAX
-  }
-
-  /**
-   * Plans a dial to a member that turns out to be a page, although its answer was lost or late.
-   * @param {string} id
-   */
-  notePage(id) {
-    if (this.calls.has(id) || this.blocked.has(id) || !this.isSmall) return
-    this.noteBlocked({ id, channel: null, isWaiting: false })
-  }
-
-  /**
-   * Plans the next dial after a tenth of the outage so far. The lower peer ID dials.
-   * @param {Pick<Call, 'id' | 'channel' | 'isWaiting'>} call
-   */
-  noteBlocked({ id, channel, isWaiting }) {
-    if (id < this.network.peerId) return
-    const now = this.network.clock.now()
-    const { sinceMs = now, wasOpen = channel !== null } = this.blocked.get(id) ?? {}
-    const dueMs = now + Math.min((now - sinceMs) / 10, REDIAL_MAX_MS)
-    const earliestMs = isWaiting ? now + UNANSWERED_MS : now
-    this.blocked.set(id, { sinceMs, dueMs, earliestMs, wasOpen })
-  }
-
   /** Ends the channels that fail their path probes, whatever ICE says about them. */
   review() {
     for (const call of [...this.calls.values()].filter(({ channel }) => channel)) {
-      const isRelayed = this.network.core.paths.routes.get(call.id)?.kind === 'relay'
+      const isRelayed = this.core.paths.routes.get(call.id)?.kind === 'relay'
       this.follow(call.id)
-      call.relayedMs = isRelayed ? call.relayedMs + REDIAL_MS : 0
+      call.relayedMs = isRelayed ? call.relayedMs + REVIEW_MS : 0
       if (call.relayedMs >= UNUSABLE_MS) this.end(call)
-    }
-  }
-
-  /** Dials one blocked page. A channel that worked and is needed now has no backoff. */
-  redial() {
-    const { clock, core, online, subclusters } = this.network
-    if (!online) return // only the mesh can carry an offer now
-    for (const [id, page] of this.blocked) {
-      const peer = [...subclusters.values()].map(({ peers }) => peers.get(id)).find(Boolean)
-      const route = core.paths.routes.get(id)
-      if (!peer || !route || this.calls.has(id) || clock.now() < page.earliestMs) continue
-      if (clock.now() < page.dueMs && !(page.wasOpen && core.paths.isInUse(route))) continue
-      this.blocked.delete(id)
-      this.blocked.set(id, page) // the others go first next time
-      this.call(peer).catch(() => core.count('dial_failed'))
-      return
     }
   }
 
@@ -231,7 +196,7 @@ export class Direct {
     const signal = await call.offer()
     for (let i = 0; i < OFFERS && call.isWaiting; i++) {
       await peer.emit(SIGNAL, signal, UNRELIABLE).catch(() => {})
-      await new Promise(resolve => setTimeout(resolve, REPEAT_MS))
+      await new Promise(resolve => this.clock.after(REPEAT_MS, () => resolve(null)))
     }
     if (call.isWaiting) this.end(call) // it is no page
   }
@@ -250,7 +215,7 @@ export class Direct {
     const description = this.read(signal)
     if (description?.type === 'answer') {
       await known?.accept(description)
-    } else if (description && !known?.isConnected && peer.peerId < this.network.peerId) {
+    } else if (description && !known?.isConnected && peer.peerId < this.core.id) {
       const call = this.open(peer.peerId, peer.place, true)
       if (call) await peer.emit(SIGNAL, await call.answer(description, signal.ufrag), UNRELIABLE)
     }
@@ -258,17 +223,19 @@ export class Direct {
 
   /** @param {any} signal */
   read(signal) {
-    return lengthen(signal, endpoint => this.network.core.punch.allowEndpoint(endpoint, true))
+    return lengthen(signal, endpoint => this.core.punch.allowEndpoint(endpoint, true))
   }
 
   // --- the mesh ---
 
   /** @param {import('../subcluster.js').Subcluster} subcluster */
   joinMesh(subcluster) {
-    if (this.meshes.has(subcluster.id)) return
-    const records = new Records(subcluster)
+    const known = this.meshes.get(subcluster.id)
+    if (known?.subcluster === subcluster) return
+    known?.mesh.close() // the room was left and joined again
+    const records = new Records(this.core, this.page.signingKeys, subcluster)
     const mesh = new Mesh(records.own(), this.host(subcluster, records))
-    this.meshes.set(subcluster.id, { mesh, records })
+    this.meshes.set(subcluster.id, { mesh, records, subcluster })
   }
 
   renewRecords() {
@@ -281,17 +248,18 @@ export class Direct {
    * @returns {import('./mesh.js').Host}
    */
   host(subcluster, records) {
-    const { clock, core, signingKeys } = this.network
-    const sealed = (record, signal) => sealFor(JSON.stringify(signal), fromHex(record.key))
-    const opened = text => this.read(JSON.parse(openOwn(text, signingKeys)))
-    const attempt = work => work().catch(() => core.count('drop_signal')) // others may lie
+    const { clock, core } = this
     return {
       now: () => clock.now(),
       random: Math.random,
       after: (ms, work) => clock.after(ms, work),
       accepts: record => records.accepts(record),
       dial: id => this.call(subcluster.peers.get(id)).catch(() => core.count('dial_failed')),
+      mayDial: id => this.page.isOnline() && subcluster.peers.has(id),
       connections: () => this.calls.size,
+      hasConnection: id => this.calls.has(id),
+      members: () => core.paths.routes.size,
+      isInUse: id => core.paths.routes.has(id) && core.paths.isInUse(core.paths.routes.get(id)),
       reaches: id => {
         const route = subcluster.peers.has(id) && core.paths.routes.get(id)
         if (!route || !this.link.channel) return false
@@ -305,17 +273,42 @@ export class Direct {
           ?.emit(MESH, text, UNRELIABLE)
           .catch(() => {})
       },
-      offer: (record, use) => {
+      ...this.signalling(subcluster.id),
+      close: id => {
+        const isUsed = [...this.meshes.values()].some(({ mesh }) => mesh.links.has(id))
+        if (!isUsed) this.hangUp(id)
+      }
+    }
+  }
+
+  /**
+   * Offer and answer for a mesh. They are sealed, because other pages carry them.
+   * @param {string} subclusterId
+   * @returns {Pick<import('./mesh.js').Host, 'offer' | 'answer' | 'open'>}
+   */
+  signalling(subclusterId) {
+    const { clock, core } = this
+    const sealed = (record, signal) => sealFor(JSON.stringify(signal), fromHex(record.key))
+    const opened = text => this.read(JSON.parse(openOwn(text, this.page.signingKeys)))
+    const attempt = work => work().catch(() => core.count('drop_signal')) // others may lie
+    return {
+      offer: async (record, use) => {
         const known = this.calls.get(record.id)
         // There is a channel, but its first message came before the other side had a mesh.
-        if (known?.channel) this.meshes.get(subcluster.id).mesh.tell(record.id, true)
+        if (known?.channel) this.meshes.get(subclusterId).mesh.tell(record.id, true)
         const call = known ? null : this.open(record.id, endpointOf(record))
         if (!call) return use(null)
-        attempt(async () => sealed(record, await call.offer())).then(use)
+        const offer = attempt(async () => sealed(record, await call.offer()))
+        // Browsers never settle the pending operations of a connection that closes.
+        use(await Promise.race([offer, call.settled]))
+        clock.after(ANSWER_MS, () => call.isWaiting && this.end(call))
       },
       answer: (record, offer, use) => {
+        const known = this.calls.get(record.id)
         // Any member can make an offer in its name: that ends no channel.
-        if (this.calls.get(record.id)?.channel) return
+        if (known?.channel) return
+        // When two offers cross, both pages keep that of the lower peer ID.
+        if (core.id < record.id && clock.now() - known?.dialledMs < ANSWER_MS) return
         const call = this.open(record.id, endpointOf(record), true)
         if (call) attempt(async () => sealed(record, await call.answer(opened(offer)))).then(use)
       },
@@ -327,10 +320,6 @@ export class Direct {
           if (!call.channel) this.end(call)
         })
         call.settled.then(use)
-      },
-      close: id => {
-        const isUsed = [...this.meshes.values()].some(({ mesh }) => mesh.links.has(id))
-        if (!isUsed) this.end(this.calls.get(id))
       }
     }
   }

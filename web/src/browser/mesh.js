@@ -3,6 +3,9 @@
  * ring and to others ever further away (links.js). Requests travel along links, each time nearer to
  * their target; answers take the same way back.
  *
+ * Only the mesh decides when to dial: meet() dials the first members, call() the pages that the
+ * ring needs, and redial() those whose channel has failed.
+ *
  * The host has the time, the randomness and the channels: direct.js in a page, sim/world.js in a
  * simulation.
  */
@@ -17,6 +20,7 @@ import {
   positionIn,
   surplus
 } from './links.js'
+import { Redials } from './redials.js'
 
 const GOSSIP_MS = [8000, 12_000] // neighbours tell each other of their neighbours
 const GOSSIP_TO = 1
@@ -35,7 +39,7 @@ const ALONE_MS = 2000 // a newcomer waits that long for its first channel
 const SETTLED_MS = 6000 // a newcomer carries requests of others from then on
 const NEAR_MS = 1500 // for an answer of a neighbour
 const BACK_MS = 3500 // for an answer, before the request takes another way …
-const ANSWER_MS = 5000 // … and before it is given up or repeated
+export const ANSWER_MS = 5000 // … and before it is given up or repeated
 const TRIES = [1, 3, 5] // ways that a request takes at once
 const RELAY_COST = 8 // a relayed link must be so much nearer to the target: it takes two messages
 const DETOUR = 8 // repeated requests go to one of so many links that are nearer to the target
@@ -46,6 +50,7 @@ const RELAYED_MS = 180_000 // two pages that meet through us talk at least so of
 const AGAIN_MS = 1000 // the other side may know a way
 const FAILED_MS = 4000 // before we call somebody again …
 const REFUSED_MS = 60_000 // … who had no place
+const REDIAL_MS = 3000 // between two redials
 const CALLS_MAX = 16 // at once
 const ROUTES_MAX = 1024
 const ASKS_PER_SECOND = 1 // of each link: a request makes many others send
@@ -99,6 +104,10 @@ const SERVER = '*'
  * @property {(id: string) => void} close
  * @property {(id: string) => void} dial  opens a channel with offer and answer sent through a server
  * @property {() => number} connections  channels that are open or being opened
+ * @property {(id: string) => boolean} mayDial  whether we are online, and the peer is a member
+ * @property {(id: string) => boolean} hasConnection  open or being opened
+ * @property {(id: string) => boolean} isInUse  whether the path to a peer carries traffic
+ * @property {() => number} members  of all our rooms
  */
 
 export class Mesh {
@@ -117,6 +126,7 @@ export class Mesh {
     this.isSettled = false // it carries requests of others
     this.isClosed = false
     this.calls = new Set() // peerIds
+    this.redials = new Redials()
     /** @type {Map<string, number>} */
     this.restUntilMs = new BoundedMap(256) // peers that we do not call before
     /** @type {Map<string, string>} */
@@ -135,6 +145,7 @@ export class Mesh {
     this.repeat(GOSSIP_MS, () => this.gossip())
     this.repeat(FILL_MS, () => this.fill())
     this.repeat(FEW_MS, () => this.heal())
+    this.repeat([REDIAL_MS, REDIAL_MS], () => this.redial())
     host.after(SETTLED_MS, () => this.settle())
   }
 
@@ -316,9 +327,20 @@ export class Mesh {
    * @param {() => void} [use]  when the channel is open
    */
   call(record, via, use) {
-    const { host } = this
     const { id } = record
     if (this.isClosed || id === this.record.id || this.links.has(id) || this.rests(id)) return
+    this.offer(record, via, use)
+  }
+
+  /**
+   * Dials with offer and answer sent through the mesh.
+   * @param {PeerRecord} record
+   * @param {string} [via]
+   * @param {() => void} [use]
+   */
+  offer(record, via, use) {
+    const { host } = this
+    const { id } = record
     if (this.calls.has(id) || this.calls.size >= CALLS_MAX || !host.accepts(record)) return
     this.calls.add(id)
     const end = (isOpen, restMs = FAILED_MS) => {
@@ -332,7 +354,7 @@ export class Mesh {
         host.open(record, reply.answer, isOpen => {
           end(isOpen)
           if (isOpen) use?.()
-          else this.meetThrough(record, reply)
+          else if (!this.links.has(id)) this.meetThrough(record, reply)
         })
       })
     })
@@ -375,6 +397,69 @@ export class Mesh {
     this.host.after(ALONE_MS, () => {
       if (!this.isClosed && !this.links.size) this.tell(id, true)
     })
+  }
+
+  // --- redials: the lower peer ID dials until a channel opens, even if a relayed link exists ---
+
+  /** Whether there are so few members that no page closes a channel for lack of capacity. */
+  get isSmall() {
+    return this.host.members() <= LINKS_MAX
+  }
+
+  /** @param {string} id  a channel to this page has opened */
+  onOpened(id) {
+    const link = this.links.get(id)
+    if (link) link.relay = ''
+    this.redials.cancel(id)
+    this.tell(id, false)
+  }
+
+  /**
+   * A channel or a dial has ended.
+   * @param {string} id
+   * @param {import('./redials.js').Outcome} outcome
+   */
+  onEnded(id, outcome) {
+    // The other page may give up a channel that looks fine from here.
+    const isWanted = outcome.wasOpen ? this.isSmall : this.redials.has(id)
+    if (isWanted || outcome.isBlocked) this.planRedial(id, outcome)
+    if (outcome.wasOpen) this.remove(id)
+  }
+
+  onOnline() {
+    this.redials.makeAllDue()
+  }
+
+  /** @param {string} id  a member that turns out to be a page, although its answer was lost */
+  notePage(id) {
+    if (this.isSmall && !this.host.hasConnection(id) && !this.redials.has(id)) {
+      this.planRedial(id, {})
+    }
+  }
+
+  /**
+   * @param {string} id
+   * @param {import('./redials.js').Outcome} outcome
+   */
+  planRedial(id, outcome) {
+    if (id < this.record.id) return
+    this.redials.plan(id, this.host.now(), outcome, this.links.get(id)?.record)
+  }
+
+  /** Dials one page. Server and mesh take turns while offers get no answer. */
+  redial() {
+    const { host } = this
+    for (const { id, record, unanswered } of this.redials.takeDue(host.now(), host.isInUse)) {
+      if (host.hasConnection(id)) continue
+      const isServed = host.mayDial(id)
+      const isKnown = isServed || [...this.links.values()].some(({ near }) => near.has(id))
+      const target = this.links.get(id)?.record ?? (isKnown && record)
+      const prefersMesh = !isServed || unanswered % 2 === 1
+      if (prefersMesh && target && host.accepts(target)) this.offer(target)
+      else if (isServed) host.dial(id)
+      else continue
+      return
+    }
   }
 
   // --- neighbours tell each other of their neighbours ---

@@ -21,9 +21,14 @@ const SIZE_MAX = 600 // as JSON: others pass it on
 
 /** Makes and checks the records of one subcluster. */
 export class Records {
-  /** @param {import('../subcluster.js').Subcluster} subcluster */
-  constructor({ network, packer, peers = new Map() }) {
-    this.network = network
+  /**
+   * @param {import('../core/core.js').Core} core
+   * @param {import('../wire/seal.js').KeyPair} signingKeys
+   * @param {Pick<import('../subcluster.js').Subcluster, 'packer' | 'peers'>} room
+   */
+  constructor(core, signingKeys, { packer, peers = new Map() }) {
+    this.core = core
+    this.signingKeys = signingKeys
     this.packer = packer
     this.members = peers
     /** @type {Map<string, true>} */
@@ -37,10 +42,11 @@ export class Records {
 
   /** @returns {SignedRecord} */
   own() {
-    const { clock, link, peerId, signingKeys } = this.network
+    const { signingKeys } = this
+    const { clock, id, link } = this.core
     const { address, port } = link
     const key = toHex(signingKeys.publicKey)
-    const record = { id: peerId, key, address, port, time: Math.round(clock.time()) }
+    const record = { id, key, address, port, time: Math.round(clock.time()) }
     const text = this.text(record)
     return {
       ...record,
@@ -61,7 +67,7 @@ export class Records {
       this.isFresh(record) &&
       (this.accepted.has(text) || this.isSigned(record))
     if (isRight) this.accepted.set(text, true)
-    else this.network.core.count('drop_record')
+    else this.core.count('drop_record')
     return isRight
   }
 
@@ -70,9 +76,9 @@ export class Records {
    * @param {any} record
    */
   isFresh(record) {
-    const { clock, core } = this.network
+    const { clock, peers } = this.core
     const isFreshAt = timeMs => Math.abs(timeMs - record?.time) < AGE_MAX_MS
-    const timeOf = id => clock.now() + core.peers.byId.get(id)?.clockOffsetMs
+    const timeOf = id => clock.now() + peers.byId.get(id)?.clockOffsetMs
     return isFreshAt(clock.time()) || [...this.members.keys()].map(timeOf).some(isFreshAt)
   }
 

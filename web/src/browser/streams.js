@@ -14,7 +14,7 @@ import {
   UnreachableError
 } from '../base/errors.js'
 
-const PAGE_STREAMS = 2 // the capability
+export const PAGE_STREAMS = 2 // the capability
 const PROTOCOL = 'srp-stream/1'
 const ACCEPT = 'accept'
 const REFUSE = 'refuse'
@@ -46,17 +46,22 @@ export class Streams {
   /** @type {Map<Peer, Conduit>} */
   inbound = new Map()
 
-  /** @param {import('../network.js').Network} network */
-  constructor(network) {
-    this.network = network
-    network.capabilities |= PAGE_STREAMS
-    network.on('#join', peer =>
-      peer.on(STREAM_SIGNAL, message =>
-        this.onSignal(peer, message).catch(() => network.core.count('drop_signal'))
-      )
+  /**
+   * @param {Pick<import('../core/core.js').Core, 'clock' | 'count'>} core
+   * @param {Pick<import('./direct.js').Direct, 'answers' | 'configuration' | 'read'>} direct
+   */
+  constructor(core, direct) {
+    this.core = core
+    this.clock = core.clock
+    this.direct = direct
+    this.clock.every(TICK_MS, () => this.maintain())
+  }
+
+  /** @param {Peer} peer */
+  meet(peer) {
+    peer.on(STREAM_SIGNAL, message =>
+      this.onSignal(peer, message).catch(() => this.core.count('drop_signal'))
     )
-    network.on('#closed', () => this.maintain())
-    network.clock.every(TICK_MS, () => this.maintain())
   }
 
   // --- connections ---
@@ -69,7 +74,7 @@ export class Streams {
   add(table, peer, id) {
     table.get(peer)?.ended()
     if (table.size >= CONDUITS_MAX) throw new RangeError('too many pages are connected')
-    const conduit = new Conduit(peer, id, this.network.direct.configuration)
+    const conduit = new Conduit(peer, id, this.direct.configuration, this.clock)
     table.set(peer, conduit)
     conduit.ended = (/** @type {string} */ reason = undefined) => {
       if (table.get(peer) === conduit) table.delete(peer)
@@ -92,7 +97,7 @@ export class Streams {
   async onSignal(peer, message) {
     if (!message.author || toHex(message.author) !== toHex(peer.publicKey)) return
     const signal = message.json()
-    const description = this.network.direct.read(signal)
+    const description = this.direct.read(signal)
     if (description?.type === 'offer') return this.onOffer(peer, signal.id, description)
     const conduit = this.outbound.get(peer)
     if (conduit?.id !== signal.id) return
@@ -106,7 +111,7 @@ export class Streams {
    * @param {RTCSessionDescriptionInit} offer  the first one, or an ICE restart
    */
   async onOffer(peer, id, offer) {
-    const { clock, core, direct } = this.network
+    const { clock, core, direct } = this
     const isNew = this.inbound.get(peer)?.id !== id
     if (isNew && (this.inbound.size >= CONDUITS_MAX || !direct.answers.take(clock.now()))) {
       core.count('streams_refused')
@@ -169,7 +174,7 @@ export class Streams {
       if (!conduit.isOutbound) conduit.dial().catch(error => conduit.ended(error.message))
       return { conduit, channel: conduit.connection.createDataChannel('', { protocol: PROTOCOL }) }
     } catch (error) {
-      this.network.core.count('dial_failed')
+      this.core.count('dial_failed')
       throw unreachable(error.message)
     }
   }
@@ -183,7 +188,7 @@ export class Streams {
     const server = this.servers.get(conduit.peer.subcluster)?.get(name)
     if (channel.readyState !== 'open') return
     if (!server || conduit.streams.size >= STREAMS_MAX) {
-      this.network.core.count('streams_refused')
+      this.core.count('streams_refused')
       channel.onmessage = null
       return channel.send(REFUSE)
     }
@@ -204,7 +209,7 @@ export class Streams {
   start(conduit, channel, counter) {
     const stream = new ByteStream(channel)
     conduit.track(channel, reason => stream.reset(reason))
-    this.network.core.count(counter)
+    this.core.count(counter)
     return { readable: stream.readable, writable: stream.writable, peer: conduit.peer }
   }
 

@@ -1,0 +1,28 @@
+/** Gives the network of a page its direct channels and byte streams. */
+
+import { Direct } from './direct.js'
+import { PAGE_STREAMS, Streams } from './streams.js'
+
+/**
+ * @param {import('../network.js').Network} network
+ * @param {string[]} stun  servers that report our public endpoint, besides the gateways
+ */
+export function attachChannels(network, stun) {
+  const { clusterId, core, signingKeys } = network
+  const direct = new Direct(core, {
+    clusterId,
+    signingKeys,
+    stun,
+    isOnline: () => network.online,
+    isClosing: () => network.isClosed,
+    onFrame: frame => network.route(frame)
+  })
+  const streams = new Streams(core, direct)
+  Object.assign(network, { direct, streams })
+  network.capabilities |= PAGE_STREAMS
+  network.on('#ready', () => direct.resume())
+  network.on('#join', peer => direct.meet(peer))
+  network.on('#join', peer => streams.meet(peer))
+  network.on('#leave', peer => direct.hangUp(peer.peerId))
+  network.on('#closed', () => streams.maintain())
+}

@@ -1,0 +1,131 @@
+/** Whole pages in virtual time. A seed chooses peer IDs, delays and losses; SEEDS=500 runs more. */
+
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { openPage } from '../sim/page.js'
+import { installWebRtc } from '../sim/webrtc.js'
+import { sodiumReady } from '../src/wire/seal.js'
+import { Lab, peerOf } from './rooms.js'
+
+const SEEDS = Number(process.env.SEEDS ?? 12)
+const GATEWAY_TIMEOUT_MS = [3000, 8000]
+
+await sodiumReady
+
+class Room extends Lab {
+  ice = installWebRtc(this)
+  members = []
+  loss = 0.01
+
+  async fill(count) {
+    while (this.members.length < count) {
+      this.members.push(await openPage(this, this.node.entries))
+      await this.pass(this.between([0, 3000]))
+    }
+    await this.expectChannels()
+    await this.pass(this.between([0, 5000]))
+    return this
+  }
+
+  /** Every pair has a channel, which both the application and the mesh use. */
+  expectChannels() {
+    const isDirect = (page, other) =>
+      peerOf(page, other)?.direct &&
+      page.net.direct.meshes.get(page.room.id).mesh.links.get(other.net.peerId)?.relay === ''
+    const hasAll = page => this.members.every(other => other === page || isDirect(page, other))
+    return this.expect(() => this.members.every(hasAll), 40_000)
+  }
+
+  killServer() {
+    this.node.crash()
+    this.isDropped = () => true
+    this.ice.hasStun = false
+    for (const { net } of this.members) {
+      this.after(this.between(GATEWAY_TIMEOUT_MS), () => (net.link.channel = null))
+    }
+  }
+
+  hangUp() {
+    const [{ direct }, { peerId }] = this.members.map(({ net }) => net)
+    direct.hangUp(peerId)
+  }
+
+  async block(ms) {
+    this.ice.isBlocked = true
+    await this.pass(ms)
+    this.ice.isBlocked = false
+  }
+}
+
+for (let seed = 1; seed <= SEEDS; seed++) {
+  test(`a closed channel is replaced without any server (seed ${seed})`, async () => {
+    const room = await new Room(seed).fill(3)
+    room.killServer()
+
+    room.hangUp()
+
+    await room.expectChannels()
+  })
+
+  test(`failed dials are repeated without any server (seed ${seed})`, async () => {
+    const room = await new Room(-seed).fill(3)
+    room.killServer()
+
+    room.hangUp()
+    await room.block(room.between([10_000, 60_000]))
+
+    await room.expectChannels()
+  })
+}
+
+test('offers that cross open a channel at the first attempt', async () => {
+  const room = await new Room().fill(3)
+  const [one, other] = room.members.map(page => page.net.direct.meshes.get(page.room.id).mesh)
+  room.loss = 0
+  const before = room.ice.connections.size
+  room.hangUp()
+  room.members[1].net.direct.hangUp(one.record.id)
+
+  one.offer(other.record)
+  other.offer(one.record)
+
+  await room.expectChannels()
+  assert.equal(room.ice.connections.size - before, 3, 'two offers and one answer')
+})
+
+test('two pages replace their only channel through the server', async () => {
+  const room = await new Room().fill(2)
+
+  room.hangUp()
+  await room.block(30_000)
+
+  await room.expectChannels()
+})
+
+test('a page that has left a room and joined it again replaces its channel', async () => {
+  const room = await new Room().fill(2)
+  for (const page of room.members) {
+    page.room.leave()
+    await room.pass(10_000)
+    page.room = await page.net.subcluster({ sharedKey: new Uint8Array(32) })
+    await room.expectChannels()
+  }
+
+  room.hangUp()
+
+  await room.expectChannels()
+})
+
+test('a page that ignores offers is dialled less and less often', async () => {
+  const room = await new Room().fill(2)
+  const [, higher] = room.members.toSorted((a, b) => a.net.peerId.localeCompare(b.net.peerId))
+  higher.net.direct.open = () => null
+  room.hangUp()
+  await room.pass(400_000)
+  const before = room.ice.connections.size
+
+  await room.pass(120_000)
+
+  const dials = room.ice.connections.size - before
+  assert.ok(dials >= 1 && dials <= 3, `${dials} dials`)
+})
