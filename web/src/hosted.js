@@ -54,10 +54,9 @@ export const Encryption = {
 /**
  * Stands in for the Courier of a subcluster, which lives in the host page.
  * @param {Subcluster} room
- * @returns {Pick<import('./delivery/courier.js').Courier, 'publish' | 'send' | 'broadcast' | 'settle'>}
  */
 const remoteCourier = ({ id, peers }) => ({
-  publish: (event, value, how) => request('emit', { id, event, value, ...how }),
+  feed: { publish: (event, value, how) => request('emit', { id, event, value, ...how }) },
   send: ({ peerId }, event, value, how) => request('emit', { id, peerId, event, value, ...how }),
   async broadcast(event, value, how) {
     const members = [...peers.values()]

@@ -1,33 +1,27 @@
 /** A peer for programs: the draft's API. */
 
-import { isEqual, toHex } from './base/bytes.js'
+import { toHex } from './base/bytes.js'
 import { Clock } from './base/clock.js'
 import { Core } from './core/core.js'
-import { Courier } from './delivery/courier.js'
 import { ClosedError, NoPeersError, NotReadyError } from './base/errors.js'
 import { Emitter } from './base/events.js'
-import { Failures } from './delivery/failures.js'
-import { Bucket } from './base/limits.js'
+import { Failures, report } from './delivery/failures.js'
 import { sendLeave } from './core/membership.js'
 import { Outbox } from './delivery/outbox.js'
+import { Progress } from './delivery/progress.js'
+import { Repair } from './delivery/repair.js'
+import { Rooms } from './delivery/rooms.js'
+import { Spool } from './delivery/spool.js'
 import { Packer } from './wire/packing.js'
 import { parseOptions } from './options.js'
 import { bootstrap, milliseconds } from './base/parse.js'
 import { Encryption, checkLength, sodiumReady } from './wire/seal.js'
-import { HELLO, isSessionFrame, writeRefusal } from './wire/session.js'
+import { isSessionFrame } from './wire/session.js'
 import { State, openState } from './delivery/state.js'
 import { Subcluster, TIMEOUT_MS } from './subcluster.js'
-import { Waiters } from './base/waiters.js'
 
-const REPAIR_MS = 1000 // between two looks for missing packets
-const QUESTIONS = 64 // at each look, for messages with the head of a member …
-const QUESTIONS_OTHERS = 4 // … and for all others, which anybody can invent
 const PUBLISH_PER_MINUTE = 900 // nodes take 1024 packets from an endpoint
-const SEND_PER_SECOND = 2000 // packets of events: receive buffers hold few
-const BURST = 32
-const REFUSALS_PER_SECOND = 100
 const CLOSE_MS = 30_000
-const PATIENCE_MS = 5000 // without any confirmation, when closing or leaving
 const GOODBYE_MS = 100 // for the last datagrams to leave
 
 /** @type {Set<Promise<void>>} */
@@ -98,10 +92,6 @@ export class Network extends Emitter {
     this.publicKey = options.signingKeys?.publicKey
     /** @type {Map<string, Subcluster>} */
     this.subclusters = new Map()
-    /** @type {Set<Subcluster>} */
-    this.rooms = new Set() // also those that were left and still deliver their last messages
-    /** @type {Set<string>} */
-    this.asked = new Set() // packetIds, in this second
     this.isReady = false
     /** @type {Error | null} */
     this.problem = null
@@ -110,40 +100,57 @@ export class Network extends Emitter {
     /** @type {import('./browser/streams.js').Streams | null} */
     this.streams = null
     this.clock = clock
-    this.queries = new Bucket((0.6 * options.publishPerMinute) / 60, 0.4 * options.publishPerMinute)
-    this.burst = new Bucket(SEND_PER_SECOND, BURST)
-    this.refusals = new Bucket(REFUSALS_PER_SECOND, REFUSALS_PER_SECOND)
-    this.waiters = new Waiters(this.clock)
+    this.progress = new Progress(clock)
     this.failures = new Failures()
-    this.ticket = 0 // of the last accepted event
-    this.progressMs = 0 // the last confirmation
-    this.outbox = new Outbox(this, options.publishPerMinute)
-    this.link = openLink(options, this.clock)
-    const core = {
-      ...options,
-      indexed: bootstrap(options.peers),
-      link: this.link,
-      clock: this.clock
-    }
-    this.core = new Core(core, {
-      ready: () => this.becomeReady(),
-      joined: (peerId, place, id) => this.subclusters.get(id)?.courier.roster.reach(peerId, place),
-      claimed: (peerId, claim, id) =>
-        this.subclusters.get(id)?.courier.roster.noteClaim(peerId, claim),
-      left: peerId => this.rooms.forEach(room => room.courier.roster.lose(peerId)),
-      connected: () => this.outbox.work(),
-      confirmed: packetId => this.outbox.confirm(packetId),
-      moved: (peerId, kind, before) => this.changePath(peerId, kind, before),
-      received: packet =>
-        isSessionFrame(packet) ? this.route(packet) : this.unpack(packet, false),
-      answered: packet => this.unpack(packet, this.asked.has(toHex(packet.packetId)))
-    })
+    const spool = new Spool(
+      state,
+      keys => new Packer(this.clusterId, keys, this.signingKeys, clock)
+    )
+    const unsent = spool.load() // a damaged state must not leave a socket open
+    this.link = openLink(options, clock)
+    this.core = this.startCore()
     this.link.failed = error => {
       this.problem = error
       this.handOut('#offline', error)
     }
-    this.clock.every(REPAIR_MS, () => this.repair())
-    this.outbox.setTimer()
+    this.startDelivery(spool)
+    this.outbox.restore(unsent)
+  }
+
+  startCore() {
+    const { clock, link, options, subclusters } = this
+    const settings = { ...options, indexed: bootstrap(options.peers), link, clock }
+    return new Core(settings, {
+      ready: () => this.becomeReady(),
+      joined: (peerId, place, id) => subclusters.get(id)?.courier.roster.reach(peerId, place),
+      claimed: (peerId, claim, id) => subclusters.get(id)?.courier.roster.noteClaim(peerId, claim),
+      left: peerId => this.rooms.lose(peerId),
+      connected: () => this.outbox.work(),
+      confirmed: packetId => this.outbox.confirm(packetId),
+      moved: (peerId, kind, before) => this.changePath(peerId, kind, before),
+      received: packet =>
+        isSessionFrame(packet) ? this.route(packet) : this.rooms.unpack(packet, false),
+      answered: packet => this.rooms.unpack(packet, this.repair.hasAskedFor(packet))
+    })
+  }
+
+  /** @param {Spool} spool */
+  startDelivery(spool) {
+    const { core, options, progress, subclusters } = this
+    const listComposers = () => [...subclusters.values()].map(({ packer }) => packer.composer)
+    /** @type {Outbox['failed']} */
+    const failed = (undelivered, { packer, room }) =>
+      report(undelivered, room, subclusters.get(packer.roomId), this)
+    this.repair = new Repair(core, listComposers, options.publishPerMinute)
+    this.outbox = new Outbox({ core, progress, spool, failed }, options.publishPerMinute)
+    this.rooms = new Rooms({
+      core,
+      progress,
+      outbox: this.outbox,
+      capabilities: () => this.capabilities,
+      findCall: peerId => this.direct?.calls.get(peerId),
+      report: (undelivered, ...scopes) => report(undelivered, ...scopes, this)
+    })
   }
 
   // --- what a program asks for ---
@@ -192,14 +199,11 @@ export class Network extends Emitter {
     const id = toHex(keys.publicKey)
     const known = this.subclusters.get(id)
     if (known) return known
-    for (const room of this.rooms) if (room.id === id) this.dismiss(room)
     const packer = new Packer(this.clusterId, keys, signingKeys, this.clock)
     const subcluster = new Subcluster(this, packer)
-    subcluster.courier = new Courier(subcluster, replay ? new State() : this.state)
+    subcluster.courier = this.rooms.join(subcluster, packer, replay ? new State() : this.state)
     if (this.isClosed) subcluster.end()
     this.subclusters.set(id, subcluster)
-    this.rooms.add(subcluster)
-    this.core.subscribe(keys.publicKey)
     return subcluster
   }
 
@@ -218,7 +222,8 @@ export class Network extends Emitter {
    * @param {number | string} [timeoutMs]
    */
   async flush(timeoutMs = TIMEOUT_MS) {
-    await this.failures.check(this.settle(milliseconds(timeoutMs, 'timeoutMs')))
+    const waitMs = milliseconds(timeoutMs, 'timeoutMs')
+    await this.failures.check(this.progress.settle(ticket => this.rooms.isPending(ticket), waitMs))
   }
 
   /**
@@ -230,52 +235,20 @@ export class Network extends Emitter {
     if (this.isClosed) return this.closed
     const waitMs = milliseconds(timeoutMs, 'timeoutMs')
     this.end()
-    for (const room of this.rooms) room.end()
+    this.progress.isClosing = true
+    for (const room of this.subclusters.values()) room.end()
     /** @type {Promise<void>} */
     this.closed = this.shutDown(waitMs).finally(() => closing.delete(this.closed))
     closing.add(this.closed)
     return this.closed
   }
 
-  // --- flushing and leaving ---
-
-  /** @param {number} timeoutMs */
-  settle(timeoutMs) {
-    const { ticket } = this
-    return this.waiters.until(() => !this.isPending(ticket), timeoutMs)
-  }
-
-  /** @param {number} ticket */
-  isPending(ticket) {
-    return (
-      this.outbox.isPending(ticket) || [...this.rooms].some(room => room.courier.isPending(ticket))
-    )
-  }
-
-  noteProgress() {
-    this.progressMs = this.clock.now()
-    this.waiters.notify()
-  }
-
-  /**
-   * Waits for a condition as long as confirmations keep coming.
-   * @param {() => boolean} isDone
-   * @param {number} timeoutMs
-   */
-  async linger(isDone, timeoutMs) {
-    const endMs = this.clock.now() + timeoutMs
-    let waitMs = Math.min(timeoutMs, PATIENCE_MS)
-    while (waitMs >= 1 && !this.waiters.isClosed && !(await this.waiters.until(isDone, waitMs))) {
-      waitMs = Math.min(endMs, this.progressMs + PATIENCE_MS) - this.clock.now()
-    }
-  }
+  // --- leaving ---
 
   /** @param {number} timeoutMs */
   async shutDown(timeoutMs) {
-    const isDrained = () =>
-      [...this.rooms].map(room => room.courier.roster.dismissDrained()).every(Boolean) &&
-      !this.outbox.isPending(Infinity)
-    if (!isDrained()) await this.linger(isDrained, timeoutMs)
+    const isDrained = () => this.rooms.dismissDrained() && !this.outbox.isPending(Infinity)
+    if (!isDrained()) await this.progress.linger(isDrained, timeoutMs)
     const failed = this.failures.count
     const wasConnected = this.sayGoodbye('the network was closed')
     this.outbox.close()
@@ -284,8 +257,8 @@ export class Network extends Emitter {
     if (kept) console.warn(`srpnode: ${kept} unconfirmed event(s) will be sent at the next start`)
     this.state.close()
     this.link.receive = () => {}
-    if (wasConnected) await this.waiters.sleep(GOODBYE_MS)
-    this.waiters.close()
+    if (wasConnected) await this.progress.sleep(GOODBYE_MS)
+    this.progress.close()
     this.direct?.close()
     this.clock.stop()
     this.link.close()
@@ -297,44 +270,21 @@ export class Network extends Emitter {
    * @param {string} reason
    */
   sayGoodbye(reason) {
-    for (const room of this.rooms) room.courier.roster.sayGoodbye(reason)
+    this.rooms.sayGoodbye(reason)
     if (this.isClosed) for (const id of this.subclusters.keys()) this.core.unsubscribe(id)
     return sendLeave(this.core)
   }
 
   /** @param {Subcluster} subcluster */
-  async leave(subcluster) {
+  leave(subcluster) {
     const { courier, id } = subcluster
     if (this.subclusters.get(id) !== subcluster) return
     this.subclusters.delete(id)
     subcluster.end()
-    const isDrained = () => courier.roster.dismissDrained()
-    if (!isDrained()) await this.linger(isDrained, CLOSE_MS)
-    this.dismiss(subcluster)
-  }
-
-  /** @param {Subcluster} room */
-  dismiss(room) {
-    if (!this.rooms.has(room)) return
-    room.courier.roster.sayGoodbye('the subcluster was left')
-    this.rooms.delete(room)
-    this.core.unsubscribe(room.id)
-    sendLeave(this.core, room.packer.subclusterId)
+    this.rooms.leave(courier)
   }
 
   // --- for subclusters and peers ---
-
-  /**
-   * Paces best-effort streams. A hidden page has slow timers, so only its send buffer paces it.
-   * @param {import('./core/core.js').Endpoint} to
-   */
-  async takeTurn(to) {
-    const { burst, clock, link, waiters } = this
-    await link.drained?.(to)
-    while (!globalThis.document?.hidden && !waiters.isClosed && !burst.take(clock.now())) {
-      await waiters.sleep(Math.ceil(burst.wait(clock.now())))
-    }
-  }
 
   /** @param {import('./subcluster.js').Peer} peer */
   pathTo({ peerId }) {
@@ -370,37 +320,7 @@ export class Network extends Emitter {
 
   /** @param {import('./core/core.js').Received} packet  a session frame */
   route(packet) {
-    const { clusterId, message, sender, subclusterId, usr4 } = packet
-    if (usr4.length !== 32) return this.core.count('drop_malformed')
-    const prefix = toHex(subclusterId)
-    const room =
-      isEqual(clusterId, this.clusterId) && [...this.rooms].find(({ id }) => id.startsWith(prefix))
-    if (room) room.courier.roster.receive(packet)
-    else if (message[0] === HELLO && this.refusals.take(this.clock.now())) {
-      this.core.send(sender, writeRefusal(packet))
-    }
-  }
-
-  /**
-   * @param {import('./core/core.js').Received} packet
-   * @param {boolean} isAsked
-   */
-  unpack(packet, isAsked) {
-    this.subclusters.get(this.core.ownSubcluster(packet))?.courier.unpack(packet, isAsked)
-  }
-
-  /** Asks for packets of split messages that got lost on the way. */
-  repair() {
-    this.asked.clear()
-    const now = this.clock.now()
-    const find = isTagged =>
-      [...this.subclusters.values()].flatMap(({ packer }) => packer.composer.missing(now, isTagged))
-    const others = find(false).sort(() => Math.random() - 0.5)
-    for (const id of [...find(true).slice(0, QUESTIONS), ...others.slice(0, QUESTIONS_OTHERS)]) {
-      if (!this.queries.take(now)) return
-      this.asked.add(id)
-      this.core.relay.ask(id)
-    }
+    this.rooms.route(packet)
   }
 }
 

@@ -11,7 +11,7 @@ export * from './api.js'
 const running = new Set()
 
 process.on('exit', () => {
-  if (![...running].some(each => each.isPending(Infinity))) return
+  if (![...running].some(each => each.rooms.isPending(Infinity))) return
   console.warn('srpnode: the process exits with unconfirmed events: await close() first')
 })
 

@@ -159,7 +159,7 @@ export class Subcluster extends Emitter {
    */
   async emit(event, value, how = {}) {
     const ttlMs = milliseconds(how?.ttlMs, 'ttlMs')
-    return this.courier.publish(event, value, {
+    return this.courier.feed.publish(event, value, {
       ttlMs,
       parent: how?.parent && readParent(how.parent)
     })

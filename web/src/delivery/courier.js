@@ -1,11 +1,9 @@
-/** Carries the events of one room between the application and sessions, outbox and core. */
+/** Carries the events of one room between the application and its feed, sessions and the core. */
 
 import { isEqual, randomBytes, toHex, toUint } from '../base/bytes.js'
 import { FRAME_OVERHEAD_BYTES, readRecord, writeRecord } from './channel.js'
-import { ClosedError, StalledError } from '../base/errors.js'
+import { StalledError } from '../base/errors.js'
 import { Message } from '../base/events.js'
-import { report } from './failures.js'
-import { Ledger } from './ledger.js'
 import { checkFit, largestOf } from '../core/mtu.js'
 import { encode } from '../wire/packet.js'
 import { hashName, toPayload } from '../wire/packing.js'
@@ -20,49 +18,40 @@ const BUSY_BYTES = 1_000_000
 /** @typedef {import('./channel.js').Outgoing} Outgoing */
 /** @typedef {{reliable: boolean, timeoutMs: number}} Sending */
 
+/**
+ * The application's side of a room.
+ * @typedef {import('./failures.js').Scope & Pick<import('../subcluster.js').Subcluster,
+ *   'id' | 'peers' | 'meet' | 'lose' | 'deliver' | 'keep'>} Audience
+ */
+
 export class Courier {
+  /** @type {Map<Outgoing, Peer | undefined>} */
+  accepting = new Map() // messages whose emit() or stream() has not returned
+  idPrefix = randomBytes(24)
+  delivered = 0
+
   /**
-   * @param {import('../subcluster.js').Subcluster} room
-   * @param {import('./state.js').State} state  remembers which events were delivered
+   * @param {Audience} room
+   * @param {import('../wire/packing.js').Packer} packer
+   * @param {import('./feed.js').Feed} feed
+   * @param {import('./rooms.js').Parts & {pace: import('../base/limits.js').Bucket}} parts
    */
-  constructor(room, state) {
+  constructor(room, packer, feed, parts) {
     this.room = room
-    this.network = room.network
-    this.roster = new Roster(this)
-    this.ledger = new Ledger(room.id, state, this.network.clock)
-    /** @type {Map<Outgoing, Peer | undefined>} */
-    this.accepting = new Map() // messages whose emit() or stream() has not returned
-    this.idPrefix = randomBytes(24)
-    this.delivered = 0
-    for (const packets of this.network.outbox.eventsOf(room.id)) {
-      this.keepOwn(room.packer.openOwn(packets))
-    }
-  }
-
-  // --- published events ---
-
-  /**
-   * @param {string} event
-   * @param {Value} value
-   * @param {{ttlMs?: number, parent?: import('../subcluster.js').Parent}} how
-   */
-  async publish(event, value, { ttlMs, parent }) {
-    const { network, room } = this
-    if (room.isClosed) throw new ClosedError('this peer is closed, or this subcluster was left')
-    const clock = this.ledger.tick(parent?.clock)
-    const packets = room.packer.pack(event, value, { ttlMs, clock, parent: parent?.packetId })
-    checkFit(network.core.mtu.checkNodes(), () => largestOf(packets))
-    await network.outbox.add({ event, room, packets, ttlMs }, stored =>
-      this.keepOwn(room.packer.openOwn(stored))
-    )
-    return packets.map(({ packetId }) => packetId)
-  }
-
-  /** @param {Message | null | undefined} message */
-  keepOwn(message) {
-    if (!message) return
-    this.ledger.record(message)
-    this.room.keep(message)
+    this.packer = packer
+    this.feed = feed
+    this.core = parts.core
+    this.progress = parts.progress
+    this.pace = parts.pace
+    this.findCall = parts.findCall
+    this.report = parts.report
+    this.roster = new Roster(room, packer, parts, {
+      isPending: peer => this.isPending(Infinity, peer),
+      transmit: this.transmit.bind(this),
+      callTo: this.callTo.bind(this),
+      deliver: this.deliverDirect.bind(this),
+      fail: this.fail.bind(this)
+    })
   }
 
   /**
@@ -72,10 +61,9 @@ export class Courier {
    */
   unpack(packet, isAsked) {
     const { room } = this
-    const message = !room.isClosed && room.packer.unpack(packet, isAsked)
+    const message = this.feed.unpack(packet, isAsked)
     if (!message) return
     const { peerId } = message
-    if (!this.ledger.record(message)) return room.keep(message)
     const isEarly = peerId && message.verified && !room.peers.has(peerId)
     if (isEarly) this.roster.noteStream(peerId, packet)
     // After #join the application needs a turn to add its listeners.
@@ -105,12 +93,12 @@ export class Courier {
    * @param {Outgoing} message
    */
   checkMtu(peer, { event, record }) {
-    const { paths } = this.network.core
+    const { paths } = this.core
     paths.use(peer.peerId) // so that an old limit is measured again
     checkFit(paths.maxDatagram(peer.peerId), () => {
       if (peer.reliable) return Math.min(FRAME_OVERHEAD_BYTES + record.length, FRAME_BYTES_MAX)
       const route = this.roster.candidates.get(peer.peerId)?.framer.outbound
-      return largestOf(this.room.packer.pack(event, readRecord(record).payload, { route }))
+      return largestOf(this.packer.pack(event, readRecord(record).payload, { route }))
     })
   }
 
@@ -137,11 +125,9 @@ export class Courier {
    * @returns {Outgoing}
    */
   prepare(event, value, isReliable) {
-    const { network } = this
-    if (network.isClosed) throw new ClosedError('this peer is closed')
-    const sentMs = network.clock.time()
+    const sentMs = this.core.clock.time()
     const record = writeRecord({ eventHash: hashName(event), sentMs, payload: toPayload(value) })
-    return { event, record, isReliable, ticket: ++network.ticket }
+    return { event, record, isReliable, ticket: this.progress.issueTicket() }
   }
 
   /**
@@ -153,19 +139,18 @@ export class Courier {
    * @returns {Promise<number | null>} to how many peers; null after the timeout
    */
   async accept(message, peer, hasRoom, timeoutMs) {
-    const { waiters } = this.network
     const peers = peer ? [peer] : [...this.room.peers.values()]
     let dispatched = null
     this.accepting.set(message, peer)
     try {
-      await waiters.until(() => {
+      await this.progress.until(() => {
         if (hasRoom()) dispatched = this.dispatchAll(message, peers)
         return dispatched !== null
       }, timeoutMs)
       return await dispatched
     } finally {
       this.accepting.delete(message)
-      waiters.notifySoon()
+      this.progress.notifySoon()
     }
   }
 
@@ -198,16 +183,29 @@ export class Courier {
    * @param {Outgoing} message
    */
   async sendBestEffort(peer, message) {
-    const { network, room } = this
+    const { core, packer, room } = this
     const route = this.roster.candidates.get(peer.peerId).framer.outbound
     const { payload } = readRecord(message.record)
-    for (const packet of room.packer.pack(message.event, payload, { route })) {
-      await network.takeTurn(peer.place)
-      if (!room.peers.has(peer.peerId) || !network.core.relay.stream(peer.peerId, encode(packet))) {
+    for (const packet of packer.pack(message.event, payload, { route })) {
+      await this.takeTurn(peer.place)
+      if (!room.peers.has(peer.peerId) || !core.relay.stream(peer.peerId, encode(packet))) {
         return this.fail(peer, message, 'no path to the peer works')
       }
     }
     return true
+  }
+
+  /**
+   * Paces best-effort packets. A hidden page has slow timers, so only its send buffer paces it.
+   * @param {import('../core/core.js').Endpoint} to
+   */
+  async takeTurn(to) {
+    const { pace, progress } = this
+    const { clock, link } = this.core
+    await link.drained?.(to)
+    while (!globalThis.document?.hidden && !progress.isClosed && !pace.take(clock.now())) {
+      await progress.sleep(Math.ceil(pace.wait(clock.now())))
+    }
   }
 
   /**
@@ -235,7 +233,7 @@ export class Courier {
    * @param {Peer} peer
    */
   callTo(peer) {
-    return (peer.direct && this.network.direct?.calls.get(peer.peerId)) || null
+    return (peer.direct && this.findCall(peer.peerId)) || null
   }
 
   /**
@@ -245,7 +243,7 @@ export class Courier {
    * @param {boolean} isReliable  it may take the reliable data channel between two pages
    */
   transmit(peer, framer, frame, isReliable) {
-    const { core } = this.network
+    const { core } = this
     core.paths.use(peer.peerId)
     if (isReliable && this.callTo(peer)?.sendReliably(framer.encodeShort(frame))) return
     core.relay.stream(peer.peerId, framer.encode(frame))
@@ -274,8 +272,8 @@ export class Courier {
    */
   fail(peer, { event, record, isReliable, handle }, reason) {
     const undelivered = { event, value: readRecord(record).payload, peerId: peer.peerId, reason }
-    this.network.core.count(isReliable ? 'undelivered' : 'drop_unreliable')
-    if (isReliable) report(undelivered, peer, handle, this.room, this.network)
+    this.core.count(isReliable ? 'undelivered' : 'drop_unreliable')
+    if (isReliable) this.report(undelivered, peer, handle, this.room)
     return false
   }
 
@@ -304,8 +302,9 @@ export class Courier {
    * @param {Peer} [peer]  only the direct messages to this peer
    */
   settle(timeoutMs, peer) {
-    const { outbox, ticket, waiters } = this.network
-    const isPublishing = () => !peer && outbox.isPending(ticket, this.room.id)
-    return waiters.until(() => !this.isPending(ticket, peer) && !isPublishing(), timeoutMs)
+    /** @param {number} ticket */
+    const isPending = ticket =>
+      this.isPending(ticket, peer) || (!peer && this.feed.isPending(ticket))
+    return this.progress.settle(isPending, timeoutMs)
   }
 }

@@ -15,12 +15,14 @@ const LISTED_BYTES_MAX = 16_000_000
  * @property {Error} [error]  a PathMtuError, for a publish that no path carries
  */
 
+/** @typedef {import('../base/events.js').Emitter<any> & {failures: Failures}} Scope */
+
 let hasWarned = false
 
 /**
  * Fires #undelivered, and fails the next flush(), of each scope. Warns once if nobody listens.
  * @param {Undelivered} undelivered
- * @param {(import('../base/events.js').Emitter<any> & {failures: Failures} | undefined)[]} scopes
+ * @param {(Scope | undefined)[]} scopes
  */
 export function report(undelivered, ...scopes) {
   for (const scope of new Set(scopes)) {

@@ -5,14 +5,11 @@
  * sent again until a receipt comes. Receipts drive the queue; the timer only covers rate and loss.
  */
 
-import sodium from 'libsodium-wrappers'
 import { toHex } from '../base/bytes.js'
 import { ClosedError, OutboxFullError } from '../base/errors.js'
-import { report } from './failures.js'
 import { Bucket } from '../base/limits.js'
 import { checkFit, largestOf } from '../core/mtu.js'
 import { decode, encode } from '../wire/packet.js'
-import { Packer } from '../wire/packing.js'
 
 const EVENTS_MAX = 4096
 const PACKETS_MAX = 16_384
@@ -24,16 +21,16 @@ const SUSPECT_TRIES = 4 // without a receipt, after which the MTU is measured ag
 const STALLED_MS = 60_000
 const TICK_MS = 100
 const SUSTAINED_PART = 0.6 // of a minute's packets; the rest is the burst
-const PREFIX = 'outbox/'
 
 /** @typedef {import('../wire/packet.js').Packet} Packet */
-/** @typedef {import('../subcluster.js').Subcluster} Subcluster */
+/** @typedef {import('../wire/packing.js').Packer} Packer */
+/** @typedef {import('./failures.js').Scope} Scope */
 
 /**
  * @typedef {object} Entry
  * @property {number} ticket
  * @property {string} event
- * @property {Subcluster} [room]  where it was emitted, unless that was before a restart
+ * @property {Scope} [room]  where it was emitted, unless that was before a restart
  * @property {Packer} packer
  * @property {Packet[]} packets
  * @property {number | null} expiresMs  since 1970
@@ -44,7 +41,10 @@ const PREFIX = 'outbox/'
 
 /** @typedef {{entry: Entry, packet: Packet, tries: number, sentMs: number}} Slot */
 
-/** @typedef {{event: string, room: Subcluster, packets: Partial<Packet>[], ttlMs?: number}} Publish */
+/**
+ * @typedef {{event: string, room: Scope, packer: Packer, packets: Partial<Packet>[],
+ *   ttlMs?: number}} Publish
+ */
 
 /**
  * An emit() that waits for space. Its event is not accepted yet.
@@ -74,36 +74,31 @@ export class Outbox {
   isClosed = false
 
   /**
-   * @param {import('../network.js').Network} network
+   * @param {object} parts
+   * @param {import('../core/core.js').Core} parts.core
+   * @param {import('./progress.js').Progress} parts.progress
+   * @param {import('./spool.js').Spool} parts.spool
+   * @param {(undelivered: import('./failures.js').Undelivered, entry: Entry) => void} parts.failed
    * @param {number} perMinute  packets
    */
-  constructor(network, perMinute) {
+  constructor({ core, progress, spool, failed }, perMinute) {
     const burst = Math.max(2, (1 - SUSTAINED_PART) * perMinute)
-    this.network = network
+    this.core = core
+    this.clock = core.clock
+    this.progress = progress
+    this.spool = spool
+    this.failed = failed
     this.perSecond = (SUSTAINED_PART * perMinute) / 60
     this.pace = new Bucket(this.perSecond, burst)
     this.transmissions = new Bucket(perMinute / 60, burst)
-    const stored = network.state.list(PREFIX).sort(([a], [b]) => Number(a) - Number(b))
-    for (const [ticket, value] of stored) this.restore(Number(ticket), value)
   }
 
-  /**
-   * @param {number} ticket
-   * @param {any} stored
-   */
-  restore(ticket, stored) {
-    const { clock, clusterId, signingKeys, state } = this.network
-    try {
-      const { event, expiresMs, sharedKey, datagrams } = stored
-      const keys = sodium.crypto_sign_seed_keypair(sodium.from_base64(sharedKey))
-      const packer = new Packer(clusterId, keys, signingKeys, clock)
-      const packets = datagrams.map(text => decode(sodium.from_base64(text)))
-      if (!packer.payloadOf(packets)) throw new RangeError('the event does not open')
-      this.enqueue(this.reserve({ ticket, event, packer, packets, expiresMs }))
-      this.network.ticket = ticket
-    } catch {
-      throw state.damaged(PREFIX + ticket)
+  /** @param {import('./spool.js').Spooled[]} events */
+  restore(events) {
+    for (const event of events) {
+      this.enqueue(this.reserve({ ...event, ticket: this.progress.issueTicket() }))
     }
+    this.setTimer()
   }
 
   /**
@@ -113,13 +108,12 @@ export class Outbox {
    * @returns {Promise<void>}
    */
   add(publish, accepted) {
-    const { network } = this
-    const ticket = ++network.ticket
+    const ticket = this.progress.issueTicket()
     if (!this.blocked.size && this.hasSpace(publish)) return this.accept(ticket, publish, accepted)
-    network.core.count('outbox_full')
+    this.core.count('outbox_full')
     return new Promise((resolve, reject) => {
       const resume = () => resolve(this.accept(ticket, publish, accepted))
-      this.blocked.add({ ticket, publish, sinceMs: network.clock.now(), resume, reject })
+      this.blocked.add({ ticket, publish, sinceMs: this.clock.now(), resume, reject })
       this.setTimer()
     })
   }
@@ -131,14 +125,14 @@ export class Outbox {
 
   /** Resumes blocked callers in order, and rejects those that have seen no progress. */
   unblock() {
-    const { clock, waiters } = this.network
+    const { clock, progress } = this
     for (const caller of this.blocked) {
       if (this.hasSpace(caller.publish)) caller.resume()
       else if (clock.now() - Math.max(caller.sinceMs, this.confirmedMs) < STALLED_MS) return
       else {
         const problem = `the outbox is full, and nothing was confirmed for ${STALLED_MS} ms`
         caller.reject(new OutboxFullError(`${problem}: check the connection, then emit again`))
-        waiters.notifySoon()
+        progress.notifySoon()
       }
       this.blocked.delete(caller)
     }
@@ -149,12 +143,11 @@ export class Outbox {
    * @param {Publish} publish
    * @param {(packets: Packet[]) => void} accepted
    */
-  async accept(ticket, { event, room, packets: parts, ttlMs }, accepted) {
-    const { network, packer } = room
+  async accept(ticket, { event, room, packer, packets: parts, ttlMs }, accepted) {
     const packets = parts.map(part => decode(encode(part)))
-    const expiresMs = ttlMs ? network.clock.time() + ttlMs : null
+    const expiresMs = ttlMs ? this.clock.time() + ttlMs : null
     const entry = this.reserve({ ticket, event, room, packer, packets, expiresMs })
-    if (network.state.storage) await this.store(entry)
+    if (this.spool.isDurable) await this.store(entry)
     if (this.isClosed || !this.entries.has(entry)) return
     await new Promise(resolve => {
       entry.release = () => resolve(null)
@@ -166,11 +159,8 @@ export class Outbox {
 
   /** @param {Entry} entry */
   async store(entry) {
-    const { ticket, event, expiresMs, packer, packets } = entry
-    const sharedKey = sodium.to_base64(packer.sealer.keys.privateKey.subarray(0, 32))
-    const datagrams = packets.map(({ datagram }) => sodium.to_base64(datagram))
     try {
-      await this.network.state.commit(PREFIX + ticket, { event, expiresMs, sharedKey, datagrams })
+      await this.spool.store(entry)
     } catch (error) {
       this.remove(entry)
       throw error
@@ -197,8 +187,8 @@ export class Outbox {
     if (!this.entries.delete(entry)) return
     this.size -= entry.packets.length
     for (const { packetId } of entry.packets) this.unconfirmed.delete(toHex(packetId))
-    this.network.state.note(PREFIX + entry.ticket, null)
-    this.network.waiters.notify()
+    this.spool.remove(entry)
+    this.progress.notify()
     entry.release()
   }
 
@@ -206,7 +196,7 @@ export class Outbox {
 
   work() {
     if (this.isClosed) return
-    const now = this.network.clock.now()
+    const now = this.clock.now()
     for (const slot of this.inFlight) if (now - slot.sentMs >= RETRY_MS) this.inFlight.delete(slot)
     let isOnline = true
     for (const slot of this.unconfirmed.values()) {
@@ -241,7 +231,7 @@ export class Outbox {
    * @returns {boolean} false: no peer is connected
    */
   transmitIfDue(slot, now) {
-    const { clock, core } = this.network
+    const { clock, core } = this
     const { entry, packet, tries, sentMs } = slot
     if (now - sentMs < Math.min(RETRY_MS * 2 ** (tries - 1), RETRY_MAX_MS)) return true
     if (!core.relay.isConnected()) return false
@@ -267,14 +257,14 @@ export class Outbox {
     this.unconfirmed.delete(packetId)
     this.inFlight.delete(slot)
     if (--slot.entry.unconfirmed === 0) this.remove(slot.entry)
-    this.confirmedMs = this.network.clock.now()
-    this.network.noteProgress()
+    this.confirmedMs = this.clock.now()
+    this.progress.noteConfirmation()
     this.work()
   }
 
   setTimer() {
     if (this.isTimerSet || !(this.entries.size || this.blocked.size)) return
-    const { clock } = this.network
+    const { clock } = this
     this.isTimerSet = true
     clock.after(TICK_MS, () => {
       const timeMs = clock.time()
@@ -291,7 +281,7 @@ export class Outbox {
   /** Gives up the events that emit() would refuse now, because they hold up later ones. */
   failOversized() {
     if (this.isClosed) return
-    const limit = this.network.core.mtu.checkNodes()
+    const limit = this.core.mtu.checkNodes()
     for (const entry of this.entries) {
       try {
         checkFit(limit, () => (entry.largest ??= largestOf(entry.packets)))
@@ -302,7 +292,7 @@ export class Outbox {
   }
 
   warnOfThrottling() {
-    this.network.core.count('publishes_throttled')
+    this.core.count('publishes_throttled')
     if (this.hasWarned) return
     this.hasWarned = true
     console.warn(
@@ -317,16 +307,9 @@ export class Outbox {
    * @param {{error?: Error}} [details]
    */
   fail(entry, reason, details) {
-    const { network } = this
     const { event, packer, packets } = entry
-    const room = network.subclusters.get(packer.roomId)
-    network.core.count('undelivered')
-    report(
-      { event, value: packer.payloadOf(packets), peerId: '', reason, ...details },
-      entry.room,
-      room,
-      network
-    )
+    this.core.count('undelivered')
+    this.failed({ event, value: packer.payloadOf(packets), peerId: '', reason, ...details }, entry)
     this.remove(entry)
   }
 
@@ -342,7 +325,8 @@ export class Outbox {
       if (entry.ticket <= ticket && (!roomId || entry.packer.roomId === roomId)) return true
     }
     for (const caller of this.blocked) {
-      if (caller.ticket <= ticket && (!roomId || caller.publish.room.id === roomId)) return true
+      if (caller.ticket <= ticket && (!roomId || caller.publish.packer.roomId === roomId))
+        return true
     }
     return false
   }
@@ -361,7 +345,7 @@ export class Outbox {
     }
     this.blocked.clear()
     for (const entry of this.entries) {
-      if (this.network.state.storage) entry.release()
+      if (this.spool.isDurable) entry.release()
       else this.fail(entry, 'the network was closed')
     }
   }

@@ -21,6 +21,7 @@ const CLAIMS_MAX = 4096
 const HELLOS_PER_SECOND = 10 // that we check of one peer
 
 /** @typedef {import('../core/core.js').Received} Received */
+/** @typedef {import('../subcluster.js').Peer} Peer */
 /** @typedef {import('../subcluster.js').Place} Place */
 /** @typedef {import('../wire/session.js').Hello} Hello */
 
@@ -42,12 +43,31 @@ const HELLOS_PER_SECOND = 10 // that we check of one peer
  * @property {boolean} hasLeft  it said goodbye, so stray frames start no handshake
  */
 
+/**
+ * Handles the messages of sessions.
+ * @typedef {object} Traffic
+ * @property {(peer: Peer) => boolean} isPending
+ * @property {(peer: Peer, framer: Framer, frame: import('../wire/session.js').Frame,
+ *   isReliable: boolean) => void} transmit
+ * @property {(peer: Peer) => object | null} callTo
+ * @property {(peer: Peer, content: import('./channel.js').Content) => void} deliver
+ * @property {(peer: Peer, message: import('./channel.js').Outgoing, reason: string) => void} fail
+ */
+
 export class Roster {
-  /** @param {import('./courier.js').Courier} courier */
-  constructor(courier) {
-    this.courier = courier
-    this.room = courier.room
-    this.network = courier.network
+  /**
+   * @param {import('./courier.js').Audience} room
+   * @param {import('../wire/packing.js').Packer} packer
+   * @param {Pick<import('./rooms.js').Parts, 'capabilities' | 'core' | 'progress'>} parts
+   * @param {Traffic} traffic
+   */
+  constructor(room, packer, { capabilities, core, progress }, traffic) {
+    this.room = room
+    this.packer = packer
+    this.capabilities = capabilities
+    this.core = core
+    this.progress = progress
+    this.traffic = traffic
     /** @type {Map<string, Candidate>} */
     this.candidates = new Map()
     /** @type {Map<string, number>} */
@@ -99,7 +119,7 @@ export class Roster {
    * @param {Received} packet
    */
   follow(id, packet) {
-    const place = this.network.core.paths.follow(id, packet, this.room.id)
+    const place = this.core.paths.follow(id, packet, this.room.id)
     return place && this.admit(id, place)
   }
 
@@ -108,15 +128,15 @@ export class Roster {
    * @param {Place} place
    */
   admit(id, place) {
-    const { candidates, network, room } = this
+    const { candidates, core, room } = this
     if (candidates.has(id)) return candidates.get(id)
-    if (candidates.size >= 2 * network.core.peers.most) {
-      network.core.count('drop_roster_full')
+    if (candidates.size >= 2 * core.peers.most) {
+      core.count('drop_roster_full')
       const unlisted = [...candidates.keys()].find(other => !room.peers.has(other))
       if (!unlisted) return null
       this.lose(unlisted)
     }
-    const framer = new Framer(room.packer, network.peerId, id)
+    const framer = new Framer(this.packer, core.id, id)
     const hellos = new Bucket(HELLOS_PER_SECOND, 2 * HELLOS_PER_SECOND)
     candidates.set(id, { id, place, framer, hellos, offer: null, channel: null, hasLeft: false })
     return candidates.get(id)
@@ -143,8 +163,8 @@ export class Roster {
   /** Says goodbye to each member that has all our messages. Returns whether none is left. */
   dismissDrained() {
     for (const peer of this.room.peers.values()) {
-      if (this.courier.isPending(Infinity, peer)) continue
-      this.courier.channelOf(peer)?.sayGoodbye()
+      if (this.traffic.isPending(peer)) continue
+      this.candidates.get(peer.peerId)?.channel?.sayGoodbye()
       this.lose(peer.peerId)
     }
     return !this.room.peers.size
@@ -186,7 +206,7 @@ export class Roster {
       return
     }
     this.sendHello(candidate, offer.keys.publicKey, offer.echo, false)
-    this.network.clock.after(RETRY_MS[tries], () => this.repeatOffer(candidate, offer, tries + 1))
+    this.core.clock.after(RETRY_MS[tries], () => this.repeatOffer(candidate, offer, tries + 1))
   }
 
   /**
@@ -196,7 +216,8 @@ export class Roster {
    * @param {boolean} isDone
    */
   sendHello({ id, framer, offer }, ephemeral, echo, isDone) {
-    const { capabilities, core } = this.network
+    const { core } = this
+    const capabilities = this.capabilities()
     const frame = framer.writeHello({ capabilities, ephemeral, echo, isDone })
     offer?.sent.set(toHex(frame.packetId), true)
     core.relay.stream(id, framer.encode(frame))
@@ -210,11 +231,10 @@ export class Roster {
     if (kind === SEALED) {
       this.onSealed(candidate, packet)
     } else if (kind === HELLO) {
-      const { clock, core, peerId } = this.network
+      const { core } = this
+      const { clock, id: peerId } = core
       if (candidate?.hellos.wait(clock.now())) return core.count('drop_hello')
-      const hello = (candidate?.framer ?? new Framer(this.room.packer, peerId, id)).readHello(
-        packet
-      )
+      const hello = (candidate?.framer ?? new Framer(this.packer, peerId, id)).readHello(packet)
       const sender = hello && this.follow(id, packet)
       if (!sender?.hellos.take(clock.now())) return core.count('drop_hello')
       this.claims.set(id, HAS_SESSIONS)
@@ -254,30 +274,30 @@ export class Roster {
    */
   startSession(candidate, hello) {
     const { publicKey, capabilities } = hello
-    const { courier, network } = this
+    const { core, traffic } = this
     const { id, framer, offer, place } = candidate
     let cipher
     try {
       cipher = framer.deriveCipher(offer.keys, hello)
     } catch {
-      return network.core.count('drop_hello')
+      return core.count('drop_hello')
     }
     if (candidate.channel) this.endSession(candidate, 'the peer started a new session')
     const peer = this.room.meet(id, place, { reliable: true, publicKey, capabilities })
     candidate.offer = null
     candidate.hasLeft = false
-    candidate.channel = new Channel(cipher, network.clock, {
-      send: (frame, isReliable) => courier.transmit(peer, framer, frame, isReliable),
-      carrier: () => courier.callTo(peer),
-      maxDatagram: () => network.core.paths.maxDatagram(id),
-      deliver: content => courier.deliverDirect(peer, content),
+    candidate.channel = new Channel(cipher, core.clock, {
+      send: (frame, isReliable) => traffic.transmit(peer, framer, frame, isReliable),
+      carrier: () => traffic.callTo(peer),
+      maxDatagram: () => core.paths.maxDatagram(id),
+      deliver: content => traffic.deliver(peer, content),
       isListening: () => !this.room.isClosed,
-      progress: () => network.noteProgress(),
-      count: name => network.core.count(name),
+      progress: () => this.progress.noteConfirmation(),
+      count: name => core.count(name),
       end: (reason, isGoodbye) => {
         this.endSession(candidate, reason)
         candidate.hasLeft = isGoodbye
-        if (isGoodbye) network.core.paths.release(this.room.id, id)
+        if (isGoodbye) core.paths.release(this.room.id, id)
         else this.consider(candidate)
       }
     })
@@ -290,7 +310,7 @@ export class Roster {
   onSealed(candidate, packet) {
     const plain = candidate?.channel?.cipher.open(packet)
     if (plain) return candidate.channel.receive(plain)
-    this.network.core.count('drop_sealed')
+    this.core.count('drop_sealed')
     if (candidate && !candidate.channel && !candidate.hasLeft) this.offer(candidate, NO_ECHO)
   }
 
@@ -300,9 +320,9 @@ export class Roster {
    */
   endSession(candidate, reason) {
     const peer = this.room.peers.get(candidate.id)
-    for (const message of candidate.channel?.close() ?? []) this.courier.fail(peer, message, reason)
+    for (const message of candidate.channel?.close() ?? []) this.traffic.fail(peer, message, reason)
     candidate.channel = null
     this.room.lose(candidate.id)
-    this.network.waiters.notifySoon()
+    this.progress.notifySoon()
   }
 }

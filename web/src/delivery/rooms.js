@@ -1,0 +1,118 @@
+/** The couriers of all rooms of a peer: routes packets to them, and winds them down. */
+
+import { isEqual, toHex } from '../base/bytes.js'
+import { Bucket } from '../base/limits.js'
+import { sendLeave } from '../core/membership.js'
+import { HELLO, writeRefusal } from '../wire/session.js'
+import { Courier } from './courier.js'
+import { Feed } from './feed.js'
+import { Ledger } from './ledger.js'
+
+const SEND_PER_SECOND = 2000 // best-effort packets: receive buffers hold few
+const SEND_BURST = 32
+const REFUSALS_PER_SECOND = 100
+const LEAVE_MS = 30_000
+
+/** @typedef {import('../core/core.js').Received} Received */
+
+/**
+ * What all rooms of a peer share.
+ * @typedef {object} Parts
+ * @property {import('../core/core.js').Core} core
+ * @property {import('./outbox.js').Outbox} outbox
+ * @property {import('./progress.js').Progress} progress
+ * @property {() => number} capabilities  bits that our sessions announce
+ * @property {(peerId: string) => {sendReliably(frame: Uint8Array): boolean} | undefined} findCall
+ *   the connection to another page
+ * @property {typeof import('./failures.js').report} report  also reports to the network
+ */
+
+export class Rooms {
+  /** @type {Map<string, Courier>} */
+  couriers = new Map() // by room ID; a room that was left stays while it delivers its last messages
+  pace = new Bucket(SEND_PER_SECOND, SEND_BURST)
+  refusals = new Bucket(REFUSALS_PER_SECOND, REFUSALS_PER_SECOND)
+
+  /** @param {Parts} parts */
+  constructor(parts) {
+    this.parts = parts
+    this.core = parts.core
+  }
+
+  /**
+   * @param {import('./courier.js').Audience} room
+   * @param {import('../wire/packing.js').Packer} packer
+   * @param {import('./state.js').State} state  remembers which events were delivered
+   */
+  join(room, packer, state) {
+    const { core, couriers, pace, parts } = this
+    if (couriers.has(room.id)) this.dismiss(couriers.get(room.id))
+    const feed = new Feed(room, packer, new Ledger(room.id, state, core.clock), parts)
+    const courier = new Courier(room, packer, feed, { ...parts, pace })
+    couriers.set(room.id, courier)
+    core.subscribe(packer.subclusterId)
+    return courier
+  }
+
+  /** @param {Courier} courier */
+  async leave(courier) {
+    const isDrained = () => courier.roster.dismissDrained()
+    if (!isDrained()) await this.parts.progress.linger(isDrained, LEAVE_MS)
+    this.dismiss(courier)
+  }
+
+  /** @param {Courier} courier */
+  dismiss(courier) {
+    const { packer, roster } = courier
+    if (this.couriers.get(packer.roomId) !== courier) return
+    roster.sayGoodbye('the subcluster was left')
+    this.couriers.delete(packer.roomId)
+    this.core.unsubscribe(packer.roomId)
+    sendLeave(this.core, packer.subclusterId)
+  }
+
+  /** Says goodbye to each member that has all our messages. Returns whether none is left. */
+  dismissDrained() {
+    return [...this.couriers.values()].map(({ roster }) => roster.dismissDrained()).every(Boolean)
+  }
+
+  /** @param {string} reason */
+  sayGoodbye(reason) {
+    this.couriers.forEach(({ roster }) => roster.sayGoodbye(reason))
+  }
+
+  /** @param {string} peerId */
+  lose(peerId) {
+    this.couriers.forEach(({ roster }) => roster.lose(peerId))
+  }
+
+  /**
+   * Whether any event up to this ticket is neither confirmed nor reported.
+   * @param {number} ticket
+   */
+  isPending(ticket) {
+    if (this.parts.outbox.isPending(ticket)) return true
+    return [...this.couriers.values()].some(courier => courier.isPending(ticket))
+  }
+
+  /** @param {Received} packet  a session frame */
+  route(packet) {
+    const { core, couriers } = this
+    const { clusterId, message, sender, subclusterId, usr4 } = packet
+    if (usr4.length !== 32) return core.count('drop_malformed')
+    const prefix = toHex(subclusterId)
+    const id = [...couriers.keys()].find(each => each.startsWith(prefix))
+    if (id && isEqual(clusterId, core.clusterId)) couriers.get(id).roster.receive(packet)
+    else if (message[0] === HELLO && this.refusals.take(core.clock.now())) {
+      core.send(sender, writeRefusal(packet))
+    }
+  }
+
+  /**
+   * @param {Received} packet  a publish, or a stream packet outside any session
+   * @param {boolean} isAsked
+   */
+  unpack(packet, isAsked) {
+    this.couriers.get(this.core.ownSubcluster(packet))?.unpack(packet, isAsked)
+  }
+}
