@@ -22,9 +22,10 @@ _PARTS = {
         *("DeliveryError", "OutboxFullError", "StateError", "Undelivered"),
         *("StreamRefusedError", "StreamsUnsupportedError"),
     ),
-    "events": ("Message",),
+    "events": ("Events", "Message"),
+    "options": ("Options",),
     "transport.find": ("find_peers",),
-    "network": ("Info", "Network", "network"),
+    "network": ("Answer", "Info", "Network", "Reflector", "network"),
     "server": ("Server",),
     "subcluster": ("Peer", "Subcluster"),
 }

@@ -16,10 +16,14 @@ from srpnode.peer.errors import StreamsUnsupportedError as StreamsUnsupportedErr
 from srpnode.peer.errors import TooLargeError as TooLargeError
 from srpnode.peer.errors import Undelivered as Undelivered
 from srpnode.peer.errors import UnreachableError as UnreachableError
+from srpnode.peer.events import Events as Events
 from srpnode.peer.events import Message as Message
+from srpnode.peer.network import Answer as Answer
 from srpnode.peer.network import Info as Info
 from srpnode.peer.network import Network as Network
+from srpnode.peer.network import Reflector as Reflector
 from srpnode.peer.network import network as network
+from srpnode.peer.options import Options as Options
 from srpnode.peer.server import Server as Server
 from srpnode.peer.subcluster import Peer as Peer
 from srpnode.peer.subcluster import Subcluster as Subcluster

@@ -78,8 +78,7 @@ async def opened(
     more["timeout_s"] = min(max(clock.left_s(), least_s), most_s)
     async with await network(cluster_id=cluster_id, peers=peers, **more) as net:
         try:  # a single name may have several addresses
-            if not more.get("lan"):
-                await net._bootstrap.wait(SECOND_ADDRESS_S, nodes=2)
+            await net.wait_for_nodes(SECOND_ADDRESS_S, nodes=2)
         except NetworkError:
             raise too_few from None
         yield net

@@ -14,6 +14,7 @@ from srpnode.cli.client import Clock, command, hide_warnings, member
 from srpnode.cli.formatting import progress, show
 from srpnode.daemon.units import amount
 from srpnode.errors import OperatorError
+from srpnode.peer.delivery.publisher import pace_log
 from srpnode.peer.errors import StalledError
 from srpnode.peer.network import Network
 from srpnode.peer.wire.packing import PACKET_BYTES
@@ -31,7 +32,7 @@ async def publish(options: argparse.Namespace) -> int:
     total = size if len(payload) == size else os.fstat(STDIN).st_size or None
     clock = Clock(options.timeout)
     async with member(options, clock, publish_per_minute=options.per_minute) as (net, sub):
-        net._publisher.warns_of_throttling = False  # the progress bar shows the rate
+        pace_log.disabled = True  # the progress bar shows the rate
 
         async def send(payload: bytes, size: int) -> None:
             timeout_s = options.timeout
@@ -57,13 +58,12 @@ async def publish(options: argparse.Namespace) -> int:
 
 async def _flush(net: Network, timeout_s: float) -> None:
     """Waits as long as confirmations keep coming: older nodes give only 17 a second."""
-    outbox = net._publisher.outbox
     while True:
-        before = outbox.confirmations
+        before = net.counters()["outbox_confirmed"]
         try:
             return await net.flush(timeout_s)
         except StalledError:
-            if outbox.confirmations == before:
+            if net.counters()["outbox_confirmed"] == before:
                 hide_warnings()
                 raise OperatorError(
                     f"no peer confirmed all events within {timeout_s:g} s: check the network, "

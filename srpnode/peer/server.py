@@ -17,9 +17,8 @@ class Server:
     it as an async context manager.
     """
 
-    def __init__(self, name: str, handler: Handler, on_close: Callable[[], object]) -> None:
+    def __init__(self, name: str, on_close: Callable[[], object]) -> None:
         self.name = name
-        self._handler = handler
         self._on_close = on_close
         self._closed = asyncio.Event()
 
@@ -51,16 +50,19 @@ class Server:
     async def __aexit__(self, *_: object) -> None:
         self.close()
 
-    async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        """Runs the handler. A failure aborts the stream, so the peer cannot mistake it for EOF."""
-        try:
-            if inspect.isawaitable(result := self._handler(reader, writer)):
-                await result
-        except asyncio.CancelledError:
-            if not writer.is_closing():
-                writer.transport.abort()
-            raise
-        except Exception as error:
+
+async def serve(
+    name: str, handler: Handler, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+) -> None:
+    """Runs the handler. A failure aborts the stream, so the peer cannot mistake it for EOF."""
+    try:
+        if inspect.isawaitable(result := handler(reader, writer)):
+            await result
+    except asyncio.CancelledError:
+        if not writer.is_closing():
             writer.transport.abort()
-            context = {"message": f"the handler of stream {self.name!r} failed", "exception": error}
-            asyncio.get_running_loop().call_exception_handler(context)
+        raise
+    except Exception as error:
+        writer.transport.abort()
+        context = {"message": f"the handler of stream {name!r} failed", "exception": error}
+        asyncio.get_running_loop().call_exception_handler(context)

@@ -14,24 +14,26 @@ import asyncio
 import contextlib
 import logging
 import secrets
+from collections.abc import Mapping
 from functools import partial
 from hashlib import sha256
 from hmac import compare_digest
 from importlib.util import find_spec
 from typing import TYPE_CHECKING
 
+from srpnode.peer.delivery.handshake import Identity
+from srpnode.peer.delivery.room import Member, Room
 from srpnode.peer.errors import (
     ClosedError,
     StreamRefusedError,
     StreamsUnsupportedError,
     UnreachableError,
 )
-from srpnode.peer.server import Handler, Server
+from srpnode.peer.server import Handler, Server, serve
+from srpnode.peer.transport.core import Core
 
 if TYPE_CHECKING:
     from srpnode.core.codec import Frame
-    from srpnode.peer.network import Network
-    from srpnode.peer.subcluster import Peer, Subcluster
     from srpnode.quic.connection import Connection, Endpoint
     from srpnode.quic.transport import Stream
 
@@ -68,10 +70,10 @@ def is_carrier(frame: Frame) -> bool:
 class Streams:
     """The byte streams and servers of one Network."""
 
-    def __init__(self, network: Network) -> None:
-        self._network = network
+    def __init__(self, me: Identity, core: Core, rooms: Mapping[bytes, Room]) -> None:
+        self._me, self._core, self._rooms = me, core, rooms
         self._endpoint: Endpoint | None = None
-        self._servers: dict[tuple[Subcluster, bytes], Server] = {}
+        self._servers: dict[tuple[Room, bytes], tuple[Server, Handler]] = {}
         self._handlers: set[asyncio.Task[None]] = set()
         self._is_closing = False
         self.counters = dict.fromkeys(COUNTERS, 0)
@@ -88,27 +90,27 @@ class Streams:
                 if "libgnutls" in str(error):
                     text = "byte streams need GnuTLS: apt install libgnutls30"
                 raise StreamsUnsupportedError(text) from error
-            self._endpoint = Endpoint(bytes.fromhex(self._network.peer_id))
-            self._network._core.attach(self._endpoint.engine, self._endpoint.close)
+            self._endpoint = Endpoint(self._me.peer_id)
+            self._core.attach(self._endpoint.engine, self._endpoint.close)
         return self._endpoint
 
     # --- the client ---
 
-    async def open(self, peer: Peer, name: str, timeout_s: float | None) -> Pair:
+    async def open(self, room: Room, peer: Member, name: str, timeout_s: float | None) -> Pair:
         """See Peer.open_connection()."""
         name_hash = _hash_name(name)
         self.load()
-        peer._subcluster._check_open()
+        room.check_open()
         if not peer.capabilities & CAPABILITY:
             raise StreamsUnsupportedError(
                 f"{peer!r} cannot accept byte streams from Python: it is a JavaScript peer, an "
                 "older release or an installation without QUIC. Use emit() instead"
             )
-        if peer._closed:
+        if peer.listeners.is_closed:
             raise UnreachableError(f"{peer!r} has left: wait for its #join")
         try:
             async with asyncio.timeout(timeout_s):
-                response, (reader, writer) = await self._request(peer, name_hash)
+                response, (reader, writer) = await self._request(room, peer, name_hash)
         except TimeoutError:
             raise UnreachableError(
                 f"{peer!r} did not accept a stream within {timeout_s:g} s: it is unreachable, or "
@@ -124,10 +126,10 @@ class Streams:
         self.counters["streams_opened"] += 1
         return reader, writer
 
-    async def _request(self, peer: Peer, name_hash: bytes) -> tuple[bytes, Pair]:
+    async def _request(self, room: Room, peer: Member, name_hash: bytes) -> tuple[bytes, Pair]:
         usable = [each for each in self._find(peer) if not each.on_stream and not each.reason]
         connection = (
-            usable[0] if usable else self._add(peer, secrets.token_bytes(CONNECTION_ID_BYTES))
+            usable[0] if usable else self._add(room, peer, secrets.token_bytes(CONNECTION_ID_BYTES))
         )
         stream = await connection.open_stream()
         reader, writer = stream.wrap()
@@ -141,33 +143,34 @@ class Streams:
 
     # --- the server ---
 
-    def start_server(self, room: Subcluster, name: str, handler: Handler) -> Server:
+    def start_server(self, room: Room, name: str, handler: Handler) -> Server:
         """See Subcluster.start_server()."""
         key = (room, _hash_name(name))
         if not callable(handler):
             raise TypeError("handler: must be a function of a reader and a writer")
         if key in self._servers:
             raise ValueError(f"this subcluster already has a server {name!r}: close it first")
-        room._check_open()
+        room.check_open()
         self.load()
-        self._servers[key] = Server(name, handler, partial(self._servers.pop, key))
-        return self._servers[key]
+        server = Server(name, partial(self._servers.pop, key))
+        self._servers[key] = server, handler
+        return server
 
     def receive(self, frame: Frame, datagram: bytes) -> None:
         """Handles a carrier of an unknown connection. A member's first packet starts one."""
         connection_id, sender = frame["subcluster_id"], frame["usr4"].hex()
-        for room in () if self._is_closing else self._network.subclusters.values():
-            peer = room.peers.get(sender)
+        for room in () if self._is_closing else self._rooms.values():
+            peer = room.members.get(sender)
             if peer is None or not peer.capabilities & CAPABILITY:
                 continue
-            token = _make_token(room, connection_id, sender, self._network.peer_id)
+            token = _make_token(room, connection_id, sender, self._me.peer_id.hex())
             if (
                 compare_digest(frame["message"][TOKEN], token)
                 and connection_id not in self.load().connections
                 and sum(bool(each.on_stream) for each in self._find(peer)) < INCOMING_PER_PEER
             ):
                 with contextlib.suppress(ConnectionError):
-                    connection = self._add(peer, connection_id, datagram)
+                    connection = self._add(room, peer, connection_id, datagram)
                     connection.on_stream = partial(self._accept, connection)
                     return
         self.counters["stream_packets_ignored"] += 1
@@ -187,59 +190,63 @@ class Streams:
             self.counters["streams_refused"] += 1
             writer.transport.abort()
             return
-        server = self._servers.get((connection.extra["peer"]._subcluster, name_hash))
-        if server is None or len(self._handlers) > HANDLERS_MAX:
+        found = self._servers.get((connection.extra["room"], name_hash))
+        if found is None or len(self._handlers) > HANDLERS_MAX:
             self.counters["streams_refused"] += 1
-            writer.write(_add_proof(connection, b"stream response", BUSY if server else NO_SERVER))
+            writer.write(_add_proof(connection, b"stream response", BUSY if found else NO_SERVER))
             writer.close()
             return
         self.counters["streams_accepted"] += 1
         writer.write(_add_proof(connection, b"stream response", ACCEPTED))
-        await server._serve(reader, writer)
+        server, handler = found
+        await serve(server.name, handler, reader, writer)
 
     # --- connections ---
 
-    def _add(self, peer: Peer, connection_id: bytes, first: bytes | None = None) -> Connection:
+    def _add(
+        self, room: Room, peer: Member, connection_id: bytes, first: bytes | None = None
+    ) -> Connection:
         from srpnode.quic.engine import Setup
 
-        network = self._network
-        ends = (peer.peer_id, network.peer_id) if first else (network.peer_id, peer.peer_id)
+        own_id = self._me.peer_id.hex()
+        ends = (peer.peer_id, own_id) if first else (own_id, peer.peer_id)
         setup = Setup(
             connection_id=connection_id,
-            token=_make_token(peer._subcluster, connection_id, *ends),
-            cluster_id=network.cluster_id,
+            token=_make_token(room, connection_id, *ends),
+            cluster_id=self._me.cluster_id,
             peer_id=bytes.fromhex(peer.peer_id),
             public_key=peer.public_key or b"",
-            private_key=bytes(network._signing_keys.private_key),
+            private_key=bytes(self._me.signing_keys.private_key),
         )
-        return self.load().add(setup, first, peer=peer, peername=(peer.address, peer.port))
+        at = peer.place.address, peer.place.port
+        return self.load().add(setup, first, room=room, member=peer, peer=peer.handle, peername=at)
 
     def _all(self) -> list[Connection]:
         return list(self._endpoint.connections.values()) if self._endpoint else []
 
-    def _find(self, peer: Peer) -> list[Connection]:
-        return [each for each in self._all() if each.extra["peer"] is peer]
+    def _find(self, peer: Member) -> list[Connection]:
+        return [each for each in self._all() if each.extra["member"] is peer]
 
-    def end_peer(self, peer: Peer) -> None:
+    def end_peer(self, peer: Member) -> None:
         """Ends the streams with a peer that is no longer listed."""
-        is_ours = peer._subcluster._closed
         for connection in self._find(peer):
-            connection.close(
-                "the subcluster was left" if is_ours else "the peer left or stopped responding"
-            )
+            connection.close("the peer left or stopped responding")
 
-    def end_room(self, room: Subcluster) -> None:
-        """Closes the servers of a subcluster that was left."""
-        for (owner, _), server in list(self._servers.items()):
+    def end_room(self, room: Room) -> None:
+        """Closes the servers and streams of a subcluster that was left."""
+        for (owner, _), (server, _) in list(self._servers.items()):
             if owner is room:
                 server.close()
+        for connection in self._all():
+            if connection.extra["room"] is room:
+                connection.close("the subcluster was left")
 
-    async def flush(self, timeout_s: float | None, room: Subcluster | None = None) -> None:
+    async def flush(self, timeout_s: float | None, room: Room | None = None) -> None:
         """Waits for the streams that the application has finished, and warns if data is lost."""
         finished = [
             stream
             for connection in self._all()
-            if room in (None, connection.extra["peer"]._subcluster)
+            if room in (None, connection.extra["room"])
             for stream in connection.streams.values()
             if stream.has_written_eof
         ]
@@ -277,15 +284,15 @@ def _hash_name(name: str) -> bytes:
     return sha256(name.encode()).digest()
 
 
-def _make_token(room: Subcluster, connection_id: bytes, client: str, server: str) -> bytes:
+def _make_token(room: Room, connection_id: bytes, client: str, server: str) -> bytes:
     ends = bytes.fromhex(client + server)
-    code = room._packer._sealer.authenticate(b"stream token", connection_id, ends)
+    code = room.sealer.authenticate(b"stream token", connection_id, ends)
     return code[: TOKEN.stop - TOKEN.start]
 
 
 def _add_proof(connection: Connection, label: bytes, data: bytes) -> bytes:
-    room: Subcluster = connection.extra["peer"]._subcluster
-    return data + room._packer._sealer.authenticate(label, connection.binding, data)
+    room: Room = connection.extra["room"]
+    return data + room.sealer.authenticate(label, connection.binding, data)
 
 
 async def _read_proved(

@@ -15,7 +15,7 @@ import pytest
 from srpnode.cli.rendezvous import find_host
 from srpnode.cli.ticket import Kind, issue_ticket
 from srpnode.cli.tunnel import _splice
-from srpnode.peer.server import Server
+from srpnode.peer.server import serve
 from tests.cli.running import DEADLINE_S
 
 TUNNEL = """
@@ -78,7 +78,7 @@ def test_a_cancelled_handler_aborts_its_stream_unless_it_has_closed_it(has_close
     writer = fake_writer()
     writer.is_closing.return_value = has_closed
     with pytest.raises(asyncio.CancelledError):
-        asyncio.run(Server("name", handler, list)._serve(None, writer))
+        asyncio.run(serve("name", handler, None, writer))
     assert writer.transport.abort.called != has_closed
 
 

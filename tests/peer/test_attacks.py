@@ -109,7 +109,7 @@ async def test_a_changed_name_sender_or_time_is_not_verified(
         assert true == data
         assert true.verified
         assert true.event_id == sha256(b"asked").digest()
-        assert true.public_key == sender._signing_keys.public_key
+        assert true.public_key == sender.public_key
 
 
 @asynchronous

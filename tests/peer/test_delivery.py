@@ -8,9 +8,9 @@ from contextlib import AsyncExitStack, closing
 import pytest
 
 from srpnode import DeliveryError, Encryption, PathMtuError, StalledError
-from srpnode.peer import events, subcluster
-from srpnode.peer.delivery import publisher
-from srpnode.peer.network import TASKS_MAX
+from srpnode.peer import listeners
+from srpnode.peer.delivery import direct, publisher
+from srpnode.peer.listeners import TASKS_MAX
 from tests.compat.release import ReleasedNode
 from tests.interop.sut import ReferenceIntroducers, Settings
 from tests.lab.link import OUTAGE, REALISTIC
@@ -26,8 +26,9 @@ def collect(emitter, event):
 
 
 async def pair(world):
-    """Two rooms, and the second one's peer as the first one sees it."""
+    """Two rooms, each with its `net`, and the second one's peer as the first one sees it."""
     (a, room_a), (b, room_b) = await asyncio.gather(member(world), member(world))
+    room_a.net, room_b.net = a, b
     await met(room_b, a)
     return room_a, room_b, await met(room_a, b)
 
@@ -45,8 +46,8 @@ async def test_direct_messages_arrive_once_and_in_order(new_world, link, loss):
         await peer.flush()
         assert received == sent
         assert peer.reliable
-        assert peer.public_key == receiver._network.public_key
-        assert received[0].author == sender._network.public_key
+        assert peer.public_key == receiver.net.public_key
+        assert received[0].author == sender.net.public_key
 
 
 @pytest.mark.parametrize("kind", ["released", "reference", "current"])
@@ -86,7 +87,7 @@ async def test_what_cannot_be_delivered_is_reported(new_world, link, caplog):
         await room.flush()
         await peer.emit("chat", b"direct")
         await room.emit("news", b"published")
-        await room._network.close(0.1)
+        await room.net.close(0.1)
         assert [(each.event, each.value, each.peer_id) for each in failures] == [
             ("news", b"brief", ""),
             ("chat", b"direct", peer.peer_id),
@@ -105,7 +106,7 @@ async def test_a_leaving_member_delivers_its_last_message_first(new_world, link,
         if how == "leave":
             room.leave()
         else:
-            await room._network.close()
+            await room.net.close()
         gone = await anext(left)
         assert received == [bytes(100_000)]
         assert other.peers == {}
@@ -117,10 +118,10 @@ async def test_a_leaving_member_delivers_its_last_message_first(new_world, link,
 
 @asynchronous
 async def test_a_slow_member_holds_up_nobody_and_loses_nothing_silently(new_world, monkeypatch):
-    monkeypatch.setattr(events, "EVENTS_MAX", 10)
-    monkeypatch.setattr(events, "ABANDONED_S", 600)
-    monkeypatch.setattr(subcluster, "QUEUE_BYTES", 50_000)
-    monkeypatch.setattr(subcluster, "BACKLOG_BYTES", 10_000)
+    monkeypatch.setattr(listeners, "EVENTS_MAX", 10)
+    monkeypatch.setattr(listeners, "ABANDONED_S", 600)
+    monkeypatch.setattr(direct, "QUEUE_BYTES", 50_000)
+    monkeypatch.setattr(direct, "BACKLOG_BYTES", 10_000)
     async with AsyncExitStack() as stack:
         world = new_world(stack)
         room, slow, slow_peer = await pair(world)

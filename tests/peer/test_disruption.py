@@ -158,7 +158,7 @@ async def test_packets_that_several_peers_hold_are_gathered(node: Introducer, ne
     async with AsyncExitStack() as stack:
         world = World(net, node, no_clients, stack)
         asker, sub = await member(world)
-        packets = sub._packer.pack("news", b"x" * 20_000)
+        packets = sub._room.packer.pack("news", b"x" * 20_000)
         await asker.close()
         receiver, sub_b = await member(world)
         arriving = sub_b.events("news")

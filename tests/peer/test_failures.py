@@ -8,9 +8,10 @@ from unittest.mock import AsyncMock
 import pytest
 
 from srpnode import DeliveryError, PathMtuError
-from srpnode.peer import events, subcluster
-from srpnode.peer.delivery import channel, outbox
-from srpnode.peer.subcluster import Peer, Place
+from srpnode.peer import listeners
+from srpnode.peer.delivery import channel, direct, outbox
+from srpnode.peer.delivery.room import Place
+from srpnode.peer.delivery.roster import Joined
 from tests.peer.conftest import asynchronous, eventually
 from tests.peer.test_delivery import collect, pair
 from tests.peer.test_network import KEY, member
@@ -38,7 +39,7 @@ def test_a_program_that_ends_without_close_is_warned(tmp_path, caplog):
         net = runner.run(main())
         for task in asyncio.all_tasks(runner.get_loop()):  # as asyncio.run() does at its end
             task.cancel()
-        runner.run(asyncio.wait(net._workers))
+        runner.run(asyncio.wait(net._context.tasks.running))
         runner.run(net.close(0))
     assert "ended with unconfirmed events" in caplog.text
 
@@ -48,8 +49,8 @@ async def test_a_stream_that_cannot_leave_for_a_best_effort_member_is_reported(n
     async with AsyncExitStack() as stack:
         net, room = await member(new_world(stack))
         net._core.send = AsyncMock(side_effect=PathMtuError("raise the MTU"))
-        peer = Peer(room, "7" * 64, Place(0, False, "127.0.0.1", 9))
-        room.peers[peer.peer_id] = peer
+        room._courier.presence.add(Joined(bytes(32), Place(0, False, "127.0.0.1", 9), None, None))
+        (peer,) = room.peers.values()
         assert await room.stream("news", b"cursor", reliable=False) == 0
         assert await room.stream("news", b"letter") == 0
         with pytest.raises(DeliveryError) as raised:
@@ -59,8 +60,8 @@ async def test_a_stream_that_cannot_leave_for_a_best_effort_member_is_reported(n
 
 @asynchronous
 async def test_a_full_iterator_keeps_acknowledged_messages(new_world, monkeypatch):
-    monkeypatch.setattr(events, "EVENTS_MAX", 3)
-    monkeypatch.setattr(events, "ABANDONED_S", 600)
+    monkeypatch.setattr(listeners, "EVENTS_MAX", 3)
+    monkeypatch.setattr(listeners, "ABANDONED_S", 600)
     async with AsyncExitStack() as stack:
         room, other, peer = await pair(new_world(stack))
         unread, sent = other.events("data"), [b"1", b"2", b"3"]
@@ -68,7 +69,7 @@ async def test_a_full_iterator_keeps_acknowledged_messages(new_world, monkeypatc
             await peer.emit("data", value)
         await peer.flush()
         await peer.emit("data", b"buffered")
-        await room._network.close(0.3)
+        await room.net.close(0.3)
         await eventually(lambda: not other.peers, "#leave")
         assert [await anext(unread) for _ in sent] == sent
 
@@ -78,7 +79,7 @@ async def test_a_small_mtu_is_named_and_the_next_session_fits_it(new_world, monk
     monkeypatch.setattr(channel, "TOO_LARGE_S", 0.1)
     async with AsyncExitStack() as stack:
         room, other, peer = await pair(new_world(stack))
-        received, core = collect(other, "data"), room._network._core
+        received, core = collect(other, "data"), room.net._core
         offer = core.offer
         core.offer = lambda datagram: offer(datagram) if len(datagram) <= 548 else -errno.EMSGSIZE
         await peer.emit("data", bytes(5000))
@@ -92,10 +93,10 @@ async def test_a_small_mtu_is_named_and_the_next_session_fits_it(new_world, monk
 
 @asynchronous
 async def test_a_stream_to_a_stuck_member_is_reported_and_does_not_raise(new_world, monkeypatch):
-    monkeypatch.setattr(events, "EVENTS_MAX", 1)
-    monkeypatch.setattr(events, "ABANDONED_S", 600)
-    monkeypatch.setattr(subcluster, "QUEUE_BYTES", 5000)
-    monkeypatch.setattr(subcluster, "BACKLOG_BYTES", 2000)
+    monkeypatch.setattr(listeners, "EVENTS_MAX", 1)
+    monkeypatch.setattr(listeners, "ABANDONED_S", 600)
+    monkeypatch.setattr(direct, "QUEUE_BYTES", 5000)
+    monkeypatch.setattr(direct, "BACKLOG_BYTES", 2000)
     async with AsyncExitStack() as stack:
         room, stuck, _ = await pair(new_world(stack))
         unread, failures = stuck.events("data"), collect(room, "#undelivered")

@@ -86,7 +86,7 @@ async def test_events_and_streams_of_all_sizes(new_world: NewWorld) -> None:
                 message = await anext(published)
                 assert message == data
                 assert message.verified
-                assert message.public_key == sender._signing_keys.public_key
+                assert message.public_key == sender.public_key
                 assert message.peer_id == ""
             peer = await met(sub, receiver)
             for size in SIZES:
@@ -185,8 +185,8 @@ async def test_ttl_is_what_the_event_says(new_world: NewWorld) -> None:
 
 @asynchronous
 async def test_slow_callbacks_hold_the_rest_back(new_world: NewWorld) -> None:
-    """At most TASKS_MAX callbacks run at once; other events wait in the core."""
-    from srpnode.peer.network import TASKS_MAX
+    """At most TASKS_MAX callbacks run at once; further calls wait."""
+    from srpnode.peer.listeners import TASKS_MAX
 
     async with AsyncExitStack() as stack:
         world = new_world(stack)
@@ -211,12 +211,12 @@ async def test_slow_callbacks_hold_the_rest_back(new_world: NewWorld) -> None:
         await eventually(lambda: b.counters()["delivered"] >= count, "all in the core")
         go.set()
         await eventually(lambda: len(done) == count, "all of them")
-        assert most < TASKS_MAX + 300  # what one look at the core brought
+        assert most == TASKS_MAX
 
 
 @asynchronous
 async def test_callbacks_that_last_as_long_as_a_peer_hold_nothing_back(new_world: NewWorld) -> None:
-    from srpnode.peer.network import TASKS_MAX
+    from srpnode.peer.listeners import TASKS_MAX
 
     async with AsyncExitStack() as stack:
         world = new_world(stack)
@@ -263,14 +263,14 @@ async def test_closing_leaves_nothing_behind(new_world: NewWorld) -> None:
 async def test_a_cancelled_emit_ends_at_once(new_world: NewWorld) -> None:
     async with AsyncExitStack() as stack:
         world = new_world(stack)
-        _, sub = await member(world, publish_per_minute=10)
+        net, sub = await member(world, publish_per_minute=10)
         task = asyncio.create_task(sub.emit("news", os.urandom(100_000)))
         await asyncio.sleep(0.2)
         assert not task.done()
         task.cancel()
         with pytest.raises(asyncio.CancelledError):
             await task
-        await sub._network.close(0)
+        await net.close(0)
 
 
 @asynchronous

@@ -208,7 +208,8 @@ async def test_an_unused_connection_is_closed_and_replaced_on_demand(new_world, 
 async def test_an_end_without_the_announced_signing_key_is_rejected(new_world, end):
     """No option makes a peer announce one key and use another."""
     async with two_members(new_world) as pair:
-        getattr(pair, end)._signing_keys = Encryption.create_key_pair()
+        own = getattr(pair, end)._streams
+        own._me = own._me._replace(signing_keys=Encryption.create_key_pair())
         with pytest.raises(UnreachableError, match="signing key"):
             await pair.peer.open_connection("echo")
         assert pair.server.counters()["streams_accepted"] == 0
@@ -223,7 +224,7 @@ async def test_a_client_without_the_room_key_is_not_served(new_world, is_connect
     async with two_members(new_world) as pair:
         if is_connected:
             await ask(pair.peer, b"")
-        pair.own_room._packer = (await pair.client.subcluster(os.urandom(32)))._packer
+        pair.own_room._room.sealer = (await pair.client.subcluster(os.urandom(32)))._room.sealer
         with pytest.raises(UnreachableError):
             await pair.peer.open_connection("echo", timeout_s="500ms")
         await eventually(lambda: pair.server.counters()[counter], counter)

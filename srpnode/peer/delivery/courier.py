@@ -2,31 +2,30 @@
 
 from __future__ import annotations
 
-import asyncio
 import errno
 import math
 import os
 import time
-from collections import deque
+from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from srpnode.core import codec
-from srpnode.peer.delivery.handshake import Handshake, Identity
-from srpnode.peer.delivery.roster import Joined, Left, Received, Roster
-from srpnode.peer.errors import Undelivered
-from srpnode.peer.events import Message
+from srpnode.peer.delivery.context import Context
+from srpnode.peer.delivery.direct import DirectSender
+from srpnode.peer.delivery.handshake import Handshake
+from srpnode.peer.delivery.inbox import Inbox
+from srpnode.peer.delivery.presence import Presence
+from srpnode.peer.delivery.room import Place, Room
+from srpnode.peer.delivery.roster import Claim, Joined, Left, Received, Roster
+from srpnode.peer.message import Message
 from srpnode.peer.waiting import Alarm
 
 if TYPE_CHECKING:
-    from srpnode.peer.subcluster import Subcluster
+    from srpnode.core.codec import Frame
 
 BATCH = 128  # messages delivered before other tasks get a turn
 RETRY_S = 0.02  # while the application has no room for messages
-BURST = 16  # emits in quick succession, after which further ones share datagrams
-BURST_GAP_S = 0.005
 LINGER_S = 30.0
-BACKLOG_MAX = 8192
-BACKLOG_BYTES = 16_000_000
 
 
 class Courier:
@@ -35,43 +34,65 @@ class Courier:
     It never waits for the application, whose callbacks may themselves wait for acknowledgements.
     """
 
-    def __init__(self, room: Subcluster, shared_key: bytes) -> None:
-        network = self._network = room._network
-        peer_id = bytes.fromhex(network.peer_id)
-        me = Identity(network.cluster_id, peer_id, network._signing_keys, network.capabilities)
-        self.roster = Roster(Handshake(me, shared_key), network.max_peers)
-        self.alarm = Alarm()
+    def __init__(
+        self, context: Context, room: Room, max_peers: int, on_stop: Callable[[bytes], object]
+    ) -> None:
+        """on_stop gets the roster's label."""
         self.room = room
-        self._backlog: deque[Message] = deque()  # received outside sessions
-        self._backlog_bytes = 0
+        self.roster = Roster(Handshake(context.me, room.shared_key), max_peers)
+        self.alarm = Alarm()
+        self.inbox = Inbox(room, context.state)
+        self.presence = Presence(context, room, self.roster)
+        self.sender = DirectSender(context, room, self.roster, self.alarm)
+        self._context, self._on_stop = context, on_stop
         self._is_blocked = False
-        self._burst = 0
-        self._emitted_s = 0.0
-        self.tasks: list[asyncio.Task[None]] = []
-
-    def start(self) -> None:
-        if previous := self._network._couriers.get(self.roster.label):
-            previous.stop()
-        self._network._couriers[self.roster.label] = self
-        self.tasks.append(asyncio.create_task(self._run()))
+        self._tasks = [context.tasks.start("delivery", self._run)]
 
     def queued_bytes(self) -> int:
         return sum(session.sender.queued_bytes for session in self.roster.sessions())
 
-    async def put(self, message: Message) -> None:
-        """Queues a message for the application. While this waits, packets queue in the core."""
-        self._backlog.append(message)
-        self._backlog_bytes += len(message)
-        self.alarm.ring()
-        await self._network._waiters.wait(self._has_room, None)
+    # --- input from the core ---
 
-    async def give_turn(self) -> None:
-        """Sends what was just emitted. Within a long burst it does so only now and then."""
-        is_burst = time.monotonic() - self._emitted_s < BURST_GAP_S
-        self._burst = self._burst + 1 if is_burst else 0
-        if self._burst < BURST or self._burst % BURST == 0:
-            await asyncio.sleep(0)
-        self._emitted_s = time.monotonic()
+    def reach(self, peer_id: bytes, place: Place) -> None:
+        """The core has a path to a member or a candidate."""
+        self.presence.move(peer_id.hex(), place)
+        self.roster.reach(peer_id, place)
+        self.alarm.ring()
+
+    def reroute(self, peer_id: bytes, direct: bool, endpoint: tuple[str, int]) -> None:
+        """The core has chosen another path to a peer."""
+        contact = self.roster.find(peer_id)
+        if contact and contact.place:
+            self.reach(peer_id, Place(contact.place.nat_type, direct, *endpoint))
+
+    def claim(self, peer_id: bytes, claim: Claim) -> None:
+        self.roster.claim(peer_id, claim)
+        self.alarm.ring()
+
+    def lose(self, peer_id: bytes) -> None:
+        """The core has no path to a peer any more."""
+        if self.roster.find(peer_id):
+            self.roster.lose(peer_id)
+            self.alarm.ring()
+
+    def receive_frame(self, frame: Frame, source: tuple[str, int]) -> None:
+        self.roster.receive(frame, Place(0, frame["hops"] <= 1, *source), time.monotonic())
+        self.alarm.ring()
+
+    async def receive(self, message: Message) -> None:
+        """Takes a message from outside sessions. While this waits, packets queue in the core."""
+        sender = bytes.fromhex(message.peer_id)
+        if len(sender) == 32 and message.peer_id not in self.room.members:
+            contact = self.roster.find(sender)  # a direct message shows that it is a member
+            if contact is None or contact.claim != Claim.SESSIONS:
+                self.claim(sender, Claim.BEST_EFFORT)
+            if message.verified and (contact is None or contact.place is None):
+                self.reach(sender, Place(0, False, *message.source))
+        self.inbox.put(message)
+        self.alarm.ring()
+        await self._context.waiters.wait(self._has_room, None)
+
+    # --- ending ---
 
     def wind_down(self) -> None:
         """Closes each session as soon as its messages are acknowledged."""
@@ -82,36 +103,38 @@ class Courier:
         """Stops in the background, after a bounded wait for acknowledgements."""
         self.wind_down()
         self._transmit()
-        self.tasks.append(asyncio.create_task(self._linger()))
+        self._tasks.append(self._context.tasks.start("leave", self._linger))
 
     def stop(self) -> None:
         """Ends all sessions now, and reports their unacknowledged messages."""
-        del self._network._couriers[self.roster.label]
-        for task in self.tasks:
+        self._on_stop(self.roster.label)
+        for task in self._tasks:
             task.cancel()
         self.roster.close()
         self._transmit()
         while event := self.roster.next_event(lambda *_: False):
             if isinstance(event, Left):
                 self._handle(event)
-        self._network._waiters.check()
+        self._context.waiters.check()
 
     async def _linger(self) -> None:
-        await self._network._waiters.drain(self.queued_bytes, LINGER_S)
+        await self._context.waiters.drain(self.queued_bytes, LINGER_S)
         self.stop()
+
+    # --- the task ---
 
     async def _run(self) -> None:
         while True:
             self._is_blocked = False
             has_more = self._deliver()
             self._transmit()
-            self._network._waiters.check()
+            self._context.waiters.check()
             pause_s = 0 if has_more else RETRY_S if self._is_blocked else math.inf
             await self.alarm.sleep_until(min(self.roster.due_s, time.monotonic() + pause_s))
 
     def _transmit(self) -> None:
         for datagram in self.roster.transmit(time.monotonic()):
-            if self._network._core.offer(datagram) == -errno.EMSGSIZE:
+            if self._context.core.offer(datagram) == -errno.EMSGSIZE:
                 self.roster.note_too_large(codec.decode(datagram)["usr3"], time.monotonic())
 
     def _deliver(self) -> bool:
@@ -121,49 +144,38 @@ class Courier:
                 self._handle(event)
                 if isinstance(event, Joined):
                     return True  # a coroutine for #join gets to add its listeners first
-            elif self._backlog and not self.roster.is_leaving and self._is_free():
-                self._backlog_bytes -= len(self._backlog[0])
-                self.room._deliver(self._backlog.popleft())
-            else:
+            elif not self.inbox.backlog or self.roster.is_leaving:
+                return False
+            elif not self.inbox.deliver_next():
+                self._is_blocked = True
                 return False
         return True
 
     def _has_room(self) -> bool:
-        is_full = len(self._backlog) >= BACKLOG_MAX or self._backlog_bytes >= BACKLOG_BYTES
-        return self.roster.is_leaving or not is_full
-
-    def _is_free(self) -> bool:
-        self._is_blocked |= self._network._is_busy()
-        return not self._network._is_busy()
+        return self.roster.is_leaving or not self.inbox.is_full
 
     def _accepts(self, peer_id: bytes, event_id: bytes) -> bool:
-        room = self.room
-        if room._closed or not self._is_free():
+        if self.room.is_closed:
             return False
-        is_behind = room._is_behind(event_id) or room.peers[peer_id.hex()]._is_behind(event_id)
+        member = self.room.members[peer_id.hex()]
+        is_behind = self.room.listeners.is_behind(event_id) or member.listeners.is_behind(event_id)
         self._is_blocked |= is_behind
         return not is_behind
 
     def _handle(self, event: Joined | Left | Received) -> None:
-        room, peer_id = self.room, event.peer_id.hex()
         if isinstance(event, Joined):
-            room._add(event)
+            self.presence.add(event)
         elif isinstance(event, Left):
-            gone = room.peers.get(peer_id)
-            handles = (gone, *gone._predecessors) if gone else ()
-            for record in event.undelivered:
-                failure = Undelivered(record.event, record.payload, peer_id, event.reason)
-                self._network._failures.report(failure, *handles, room, self._network)
-            room._remove(peer_id)
-        elif not room._closed:
-            peer = room.peers[peer_id]
+            self.presence.remove(event)
+        elif not self.room.is_closed:
+            peer = self.room.members[event.peer_id.hex()]
             message = Message(event.record.payload)
             message.event_id = event.record.event_id
             message.packet_id = os.urandom(32)
             message.author = message.public_key = peer.public_key or b""
             message.verified = message.signed = True
             message.sent_s = event.record.sent_ms / 1000
-            message.peer_id = peer_id
+            message.peer_id = peer.peer_id
             message.source = event.source.address, event.source.port
             message.hops = 1 if event.source.direct else 2
-            room._deliver(message)
+            self.inbox.deliver(message)

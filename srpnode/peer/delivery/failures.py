@@ -7,9 +7,10 @@ from collections import deque
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
+from weakref import WeakKeyDictionary
 
 from srpnode.peer.errors import DeliveryError, Undelivered
-from srpnode.peer.events import Emitter
+from srpnode.peer.listeners import Listeners
 
 KEPT_MAX = 4096
 BYTES_MAX = 16_000_000
@@ -22,12 +23,13 @@ class Failures:
 
     def __init__(self) -> None:
         self.count = 0
-        self._kept: deque[tuple[Undelivered, list[Emitter]]] = deque()
+        self._kept: deque[tuple[Undelivered, list[Listeners]]] = deque()
         self._bytes = 0
+        self._evicted: WeakKeyDictionary[Listeners, Undelivered] = WeakKeyDictionary()
         self._has_warned = False
-        self._flushes: dict[object, tuple[Emitter, list[Undelivered]]] = {}
+        self._flushes: dict[object, tuple[Listeners, list[Undelivered]]] = {}
 
-    def report(self, failure: Undelivered, *concerned: Emitter | None) -> None:
+    def report(self, failure: Undelivered, *concerned: Listeners | None) -> None:
         emitters = [each for each in concerned if each]
         self.count += 1
         kept = failure if self._bytes < BYTES_MAX else replace(failure, value=b"")
@@ -37,15 +39,15 @@ class Failures:
             oldest, its_emitters = self._kept.popleft()
             self._bytes -= len(oldest.value)
             for emitter in its_emitters:
-                emitter._evicted_failure = replace(oldest, value=b"")
+                self._evicted[emitter] = replace(oldest, value=b"")
         for emitter in emitters:
-            emitter._hand_out("#undelivered", failure)
-        if not self._has_warned and not any(each._listens("#undelivered") for each in emitters):
+            emitter.hand_out("#undelivered", failure)
+        if not self._has_warned and not any(each.has_listener("#undelivered") for each in emitters):
             self._has_warned = True
             log.warning("%s. Handle #undelivered or call flush() to see all failures", failure)
 
     @contextmanager
-    def flushing(self, emitter: Emitter) -> Iterator[None]:
+    def flushing(self, emitter: Listeners) -> Iterator[None]:
         """Ends with raise_for(). It also raises failures that a concurrent flush took meanwhile."""
         key = object()
         self._flushes[key] = emitter, []
@@ -57,7 +59,7 @@ class Failures:
         if taken:
             raise DeliveryError(taken)
 
-    def raise_for(self, emitter: Emitter) -> None:
+    def raise_for(self, emitter: Listeners) -> None:
         """Raises DeliveryError with the failures of a peer, room or network, and forgets them."""
         kept = [each for each in self._kept if emitter in each[1]]
         found = [failure for failure, _ in kept]
@@ -66,8 +68,7 @@ class Failures:
                 taken.extend(failure for failure, emitters in kept if other in emitters)
         self._kept = deque(each for each in self._kept if emitter not in each[1])
         self._bytes -= sum(len(failure.value) for failure in found)
-        if emitter._evicted_failure:
-            found.insert(0, emitter._evicted_failure)
-            emitter._evicted_failure = None
+        if emitter in self._evicted:
+            found.insert(0, self._evicted.pop(emitter))
         if found:
             raise DeliveryError(found)

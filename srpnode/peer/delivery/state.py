@@ -17,7 +17,7 @@ from typing import Any
 from srpnode.peer.crypto import Encryption, KeyPair
 from srpnode.peer.delivery.outbox import Entry
 from srpnode.peer.errors import StateError
-from srpnode.peer.events import Message
+from srpnode.peer.message import Message
 
 FILE_NAME = "state.sqlite"
 VERSION = 1
@@ -49,6 +49,7 @@ class State:
 
     def __init__(self, folder: str | os.PathLike[str]) -> None:
         self.failure: StateError | None = None
+        self.is_closed = False
         self._path = Path(folder).expanduser() / FILE_NAME
         with self._explained():
             self._path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -75,6 +76,7 @@ class State:
             self._db.executescript(SCHEMA)
 
     def close(self) -> None:
+        self.is_closed = True
         self._db.close()
 
     def identity(
@@ -128,7 +130,7 @@ class State:
 
     def was_delivered(self, message: Message) -> bool:
         with self._in_background():
-            key = _shorten(message._keys[-1])
+            key = _shorten(message.digests[-1])
             return bool(self._db.execute("SELECT 1 FROM delivered WHERE key = ?", [key]).fetchone())
         return False
 
@@ -148,7 +150,7 @@ class State:
         self._db.execute("REPLACE INTO settings VALUES (?, ?)", [name, _dump(value)])
 
     def _put_delivered(self, subcluster_id: bytes, message: Message, clock: int) -> None:
-        keys = [[_shorten(key)] for key in message._keys]
+        keys = [[_shorten(key)] for key in message.digests]
         self._db.executemany("INSERT OR IGNORE INTO delivered VALUES (?)", keys)
         self._db.execute(
             "DELETE FROM delivered WHERE rowid <= (SELECT max(rowid) FROM delivered) - ?",

@@ -11,6 +11,7 @@ import asyncio
 import contextlib
 import logging
 import time
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv4Interface
 from typing import TYPE_CHECKING
@@ -21,11 +22,12 @@ from zeroconf import ServiceInfo, ServiceStateChange, Zeroconf
 from zeroconf.asyncio import AsyncServiceBrowser, AsyncServiceInfo, AsyncZeroconf
 
 from srpnode.peer.errors import NetworkError
+from srpnode.peer.transport.core import Core
 from srpnode.peer.waiting import Alarm
 
 if TYPE_CHECKING:
-    from srpnode.peer.network import Network
-    from srpnode.peer.subcluster import Subcluster
+    from srpnode.peer.delivery.handshake import Identity
+    from srpnode.peer.delivery.room import Room
 
 SERVICE = "_srpnode._udp.local."
 ADDRESSES_MAX = 8
@@ -78,21 +80,20 @@ def read_endpoints(text: bytes, interfaces: list[IPv4Interface]) -> list[tuple[s
 class Lan:
     """Announces the subclusters of one peer, and connects to the members that it finds."""
 
-    def __init__(self, network: Network) -> None:
+    def __init__(self, me: Identity, core: Core, rooms: Mapping[bytes, Room], bound: str) -> None:
         self.alarm = Alarm()
         self.evicted = 0
-        self._network = network
-        self._bound = network._options["address"]
+        self._me, self._core, self._rooms, self._bound = me, core, rooms, bound
         self._instances: dict[str, Instance] = {}
-        self._announced: dict[Subcluster, ServiceInfo] = {}
+        self._announced: dict[Room, ServiceInfo] = {}
 
-    async def run(self) -> None:
+    async def run(self, on_ready: Callable[[str, int], None]) -> None:
         """Starts afresh whenever this machine's addresses change."""
         has_warned = False
         while True:
             try:
                 if interfaces := read_interfaces(self._bound):
-                    await self._serve(interfaces)
+                    await self._serve(interfaces, on_ready)
                     continue
             except OSError as error:
                 if not has_warned:
@@ -101,12 +102,14 @@ class Lan:
                 has_warned = True
             await asyncio.sleep(POLL_S)
 
-    async def _serve(self, interfaces: list[IPv4Interface]) -> None:
+    async def _serve(
+        self, interfaces: list[IPv4Interface], on_ready: Callable[[str, int], None]
+    ) -> None:
         addresses = [str(each.ip) for each in interfaces]
         async with AsyncZeroconf(interfaces=addresses) as mdns:
             browser = AsyncServiceBrowser(mdns.zeroconf, SERVICE, handlers=[self._on_change])
             try:
-                self._network._on_lan(addresses[0])
+                on_ready(addresses[0], self._core.port)
                 while read_interfaces(self._bound) == interfaces:
                     await self._announce(mdns, addresses)
                     self._resolve(mdns.zeroconf)
@@ -117,12 +120,12 @@ class Lan:
                 for name in tuple(self._instances):
                     self._forget(name)
 
-    def _token(self, room: Subcluster, text: bytes) -> str:
-        return room._packer._sealer.authenticate(b"lan", self._network.cluster_id, text).hex()
+    def _token(self, room: Room, text: bytes) -> str:
+        return room.sealer.authenticate(b"lan", self._me.cluster_id, text).hex()
 
     async def _announce(self, mdns: AsyncZeroconf, addresses: list[str]) -> None:
-        rooms, port = set(self._network.subclusters.values()), self._network._core.port
-        text = " ".join([self._network.peer_id, str(port), *addresses]).encode()
+        rooms, port = set(self._rooms.values()), self._core.port
+        text = " ".join([self._me.peer_id.hex(), str(port), *addresses]).encode()
         for room in self._announced.keys() - rooms:
             await (await mdns.async_unregister_service(self._announced.pop(room)))
         for room in rooms - self._announced.keys():
@@ -169,25 +172,25 @@ class Lan:
 
     def _connect(self, interfaces: list[IPv4Interface]) -> float:
         """Pings the announced members that have no local path yet. Returns when to do so again."""
-        network, now_s = self._network, time.monotonic()
+        own_id, now_s = self._me.peer_id.hex(), time.monotonic()
         latest = {  # a peer that has crashed and restarted is announced twice
             (room, endpoints[0][2].hex()): (instance, endpoints)
             for name, instance in self._instances.items()
-            for room in network.subclusters.values()
+            for room in self._rooms.values()
             if name == f"{self._token(room, instance.text)}.{SERVICE}"
             and (endpoints := read_endpoints(instance.text, interfaces))
         }
         due_s = now_s + POLL_S
         for (room, peer_id), (instance, endpoints) in latest.items():
-            peer = room.peers.get(peer_id)
-            at = (peer.address, peer.port) if peer and peer.direct else None
-            if peer_id == network.peer_id or (instance.due_s and at in [e[:2] for e in endpoints]):
+            peer = room.members.get(peer_id)
+            at = (peer.place.address, peer.place.port) if peer and peer.direct else None
+            if peer_id == own_id or (instance.due_s and at in [e[:2] for e in endpoints]):
                 instance.tries = 0
                 continue
             if now_s >= instance.due_s:
                 with contextlib.suppress(NetworkError):
                     endpoint = endpoints[instance.tries % len(endpoints)]
-                    network._core.meet(endpoint, network.cluster_id, room.subcluster_id)
+                    self._core.meet(endpoint, self._me.cluster_id, room.subcluster_id)
                 instance.due_s = now_s + min(RETRY_S * (1 + instance.tries), RETRY_MAX_S)
                 instance.tries += 1
             due_s = min(due_s, instance.due_s)

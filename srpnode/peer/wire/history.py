@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import OrderedDict, deque
 from hashlib import sha256
 
-from srpnode.peer.events import Message
+from srpnode.peer.message import Message
 
 CLOCK_EPOCH_S = 1_600_000_000
 CLOCK_MAX = 1_999_999_999  # the wire format wraps above it

@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Any
 from srpnode.core import codec
 from srpnode.peer.crypto import Encryption, KeyPair, Sealer, SealError, check_length, sign, verify
 from srpnode.peer.errors import TooLargeError
-from srpnode.peer.events import Message
+from srpnode.peer.message import Message
 from srpnode.peer.wire.authorship import Proof, read_proof, tagged_part, was_altered
 from srpnode.peer.wire.history import Seen, clock_at
 from srpnode.peer.wire.reassembly import Composer
@@ -184,8 +184,8 @@ class Packer:
         message.verified = message.signed and not self._heard.may_be_replay(sender, tag_ms)
         if not message.verified:
             message.author = None
-        message._keys = (digest, _exact_key(first, digest)) if tag_ms else (digest,)
-        self._heard.add(message._keys, sender, tag_ms)
+        message.digests = (digest, _exact_key(first, digest)) if tag_ms else (digest,)
+        self._heard.add(message.digests, sender, tag_ms)
         return message
 
     def _promise(self, head: Frame) -> str:

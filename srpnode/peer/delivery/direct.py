@@ -1,0 +1,114 @@
+"""Queues direct messages for the members of one room, or reports why it cannot."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from contextlib import suppress
+
+from srpnode.peer.delivery.channel import Record
+from srpnode.peer.delivery.context import Context
+from srpnode.peer.delivery.room import Member, Room
+from srpnode.peer.delivery.roster import Roster
+from srpnode.peer.delivery.session import BACKLOG_BYTES, Session
+from srpnode.peer.errors import StalledError, Undelivered, UnreachableError
+from srpnode.peer.waiting import Alarm
+
+QUEUE_BYTES = 8_000_000  # unacknowledged, for one peer
+BURST = 16  # emits in quick succession, after which further ones share datagrams
+BURST_GAP_S = 0.005
+
+
+class DirectSender:
+    """Writes to the roster's sessions, and rings the alarm of the task that transmits them."""
+
+    def __init__(self, context: Context, room: Room, roster: Roster, alarm: Alarm) -> None:
+        self._context, self._room, self._roster, self._alarm = context, room, roster, alarm
+        self._burst = 0
+        self._emitted_s = 0.0
+
+    async def send(
+        self, member: Member, record: Record, reliable: bool, timeout_s: float | None
+    ) -> None:
+        """See Peer.emit()."""
+        if not member.reliable:
+            await self._send_best_effort(member, record, timeout_s)
+            return
+        if reliable:
+            await self._wait_for_any([member], QUEUE_BYTES, timeout_s)
+        self._queue(member, record, reliable)
+        await self._give_turn()
+
+    async def send_to_all(self, record: Record, reliable: bool, timeout_s: float | None) -> int:
+        """See Subcluster.stream()."""
+        with_session = [each for each in self._room.members.values() if each.reliable]
+        best_effort = [each for each in self._room.members.values() if not each.reliable]
+        if reliable and with_session and not best_effort:
+            with suppress(StalledError):  # _queue() reports the members that have no room
+                await self._wait_for_any(with_session, BACKLOG_BYTES, timeout_s)
+        reached = sum(self._queue(member, record, reliable) for member in with_session)
+        for member in best_effort:
+            try:
+                await self._send_best_effort(member, record, timeout_s)
+                reached += 1
+            except UnreachableError as error:
+                if reliable:
+                    self._report(member, record, str(error))
+        await self._give_turn()
+        return reached
+
+    def _session_of(self, member: Member) -> Session | None:
+        session = self._roster.session(bytes.fromhex(member.peer_id))
+        return session if session is self._room.current(member).session else None
+
+    def _queued_bytes(self, member: Member) -> int:
+        session = self._session_of(member)
+        return session.sender.queued_bytes if session else 0
+
+    def _queue(self, member: Member, record: Record, reliable: bool) -> bool:
+        """Queues a message or reports it. Returns whether it is queued."""
+        self._room.check_open()
+        session = self._session_of(member)
+        if session and not (reliable and session.sender.queued_bytes >= QUEUE_BYTES):
+            session.send(record, reliable)
+            if (current := self._room.current(member)) is not member:
+                current.predecessors.add(member)
+            self._alarm.ring()
+            return True
+        if reliable:
+            reason = "the peer is too slow and its queue is full" if session else "the peer left"
+            self._report(member, record, reason)
+        return False
+
+    def _report(self, member: Member, record: Record, reason: str) -> None:
+        failure = Undelivered(record.event, record.payload, member.peer_id, reason)
+        concerned = member.listeners, self._room.listeners, self._context.listeners
+        self._context.failures.report(failure, *concerned)
+
+    async def _send_best_effort(
+        self, member: Member, record: Record, timeout_s: float | None
+    ) -> None:
+        route = (bytes.fromhex(member.peer_id), self._context.me.peer_id)
+        for packet in self._room.packer.pack(record.event, record.payload, route=route):
+            self._room.check_open()
+            await self._context.core.send(packet, timeout_s)
+
+    async def _wait_for_any(self, peers: list[Member], limit: int, timeout_s: float | None) -> None:
+        """Waits until one of the peers has fewer than `limit` bytes queued."""
+
+        def least() -> int:
+            return min(map(self._queued_bytes, peers))
+
+        if not await self._context.waiters.wait(lambda: least() < limit, timeout_s, least):
+            raise StalledError(
+                f"the queue is full and nothing was acknowledged for {timeout_s:g} s: "
+                "send this message again later. Earlier messages stay queued"
+            )
+
+    async def _give_turn(self) -> None:
+        """Sends what was just emitted. Within a long burst it does so only now and then."""
+        is_burst = time.monotonic() - self._emitted_s < BURST_GAP_S
+        self._burst = self._burst + 1 if is_burst else 0
+        if self._burst < BURST or self._burst % BURST == 0:
+            await asyncio.sleep(0)
+        self._emitted_s = time.monotonic()

@@ -1,0 +1,87 @@
+"""The state of a room and of its members, behind the public Subcluster and Peer."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from srpnode.core.addresses import path_to
+from srpnode.peer.crypto import Encryption, Sealer
+from srpnode.peer.delivery.handshake import Identity
+from srpnode.peer.delivery.session import Session
+from srpnode.peer.errors import ClosedError
+from srpnode.peer.listeners import Listeners
+from srpnode.peer.wire.history import History
+from srpnode.peer.wire.packing import Packer
+
+
+class Place(NamedTuple):
+    """Where a peer is, and how it is reached."""
+
+    nat_type: int
+    direct: bool
+    address: str
+    port: int
+
+
+@dataclass(eq=False)
+class Member:
+    """Another peer, from its #join to its #leave."""
+
+    peer_id: str
+    place: Place
+    listeners: Listeners
+    path: str = "relay"
+    reliable: bool = False
+    public_key: bytes | None = None
+    capabilities: int = 0
+    session: Session | None = None
+    handle: object = None  # the Peer that the application sees
+    predecessors: set[Member] = field(default_factory=set)  # whose Peer the application still uses
+
+    def __repr__(self) -> str:
+        how = "" if self.direct else ", by proxy"
+        return f"<Peer {self.peer_id[:12]} at {self.place.address}:{self.place.port}{how}>"
+
+    @property
+    def direct(self) -> bool:
+        return self.path != "relay"
+
+    def move(self, place: Place, transport: str) -> None:
+        path = path_to(place.address)
+        is_through_gateway = path == "direct" and transport == "tcp"
+        self.place = place
+        self.path = path if place.direct and not is_through_gateway else "relay"
+
+
+class Room:
+    """The keys, history, members and listeners of one room."""
+
+    def __init__(self, me: Identity, shared_key: bytes, listeners: Listeners) -> None:
+        """Raises KeyLengthError."""
+        self.packer = Packer(me.cluster_id, shared_key, me.signing_keys)
+        self.subcluster_id = self.packer.subcluster_id
+        self.shared_key = bytes(shared_key)
+        self.keys = Encryption.create_key_pair(self.shared_key)
+        self.sealer = Sealer(self.keys)
+        self.history = History()
+        self.members: dict[str, Member] = {}
+        self.listeners = listeners
+
+    @property
+    def is_closed(self) -> bool:
+        return self.listeners.is_closed
+
+    def check_open(self) -> None:
+        if self.is_closed:
+            raise ClosedError("this peer is closed, or this subcluster was left")
+
+    def current(self, member: Member) -> Member:
+        """This member, or its successor if it has left and come back with the same key."""
+        listed = self.members.get(member.peer_id, member)
+        return listed if listed.public_key == member.public_key else member
+
+    def close(self) -> None:
+        self.listeners.close()
+        for member in self.members.values():
+            member.listeners.close()

@@ -1,0 +1,61 @@
+"""Joins and leaves rooms, and finds the courier of each."""
+
+from srpnode.peer.delivery.context import Context
+from srpnode.peer.delivery.courier import Courier
+from srpnode.peer.delivery.room import Member, Room
+
+
+class Rooms:
+    """The rooms of one peer.
+
+    joined, couriers    by subcluster ID
+    by_label            couriers by the label of their sessions, also while they flush after leave()
+    """
+
+    def __init__(self, context: Context, max_peers: int) -> None:
+        self.joined: dict[bytes, Room] = {}
+        self.couriers: dict[bytes, Courier] = {}
+        self.by_label: dict[bytes, Courier] = {}
+        self._context, self._max_peers = context, max_peers
+        self._transport = "udp"
+
+    def join(self, room: Room) -> Courier:
+        """Raises NetworkError."""
+        context = self._context
+        if context.state:
+            room.history.clock = context.state.clock(room.subcluster_id)
+        context.core.join(context.me.cluster_id, room.subcluster_id)
+        courier = Courier(context, room, self._max_peers, self.by_label.pop)
+        courier.presence.set_transport(self._transport)
+        if previous := self.by_label.get(courier.roster.label):
+            previous.stop()
+        self.joined[room.subcluster_id] = room
+        self.couriers[room.subcluster_id] = self.by_label[courier.roster.label] = courier
+        return courier
+
+    def leave(self, room: Room) -> None:
+        del self.joined[room.subcluster_id]
+        courier = self.couriers.pop(room.subcluster_id)
+        room.close()
+        if not self._context.listeners.is_closed:
+            courier.leave()
+            self._context.core.leave(self._context.me.cluster_id, room.subcluster_id)
+
+    def members(self) -> list[Member]:
+        return [member for each in self.by_label.values() for member in each.room.members.values()]
+
+    def queued_bytes(self) -> int:
+        return sum(courier.queued_bytes() for courier in self.by_label.values())
+
+    def set_transport(self, transport: str) -> None:
+        self._transport = transport
+        for courier in tuple(self.couriers.values()):
+            courier.presence.set_transport(transport)
+
+    def wind_down(self) -> None:
+        for courier in self.by_label.values():
+            courier.wind_down()
+
+    def stop(self) -> None:
+        for courier in tuple(self.by_label.values()):
+            courier.stop()

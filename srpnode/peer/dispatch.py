@@ -1,0 +1,102 @@
+"""Takes the core's records, and passes each to the part of the peer that handles it."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any
+
+from srpnode.core import codec
+from srpnode.peer.delivery.handshake import LABEL_BYTES, Identity, refuse
+from srpnode.peer.delivery.publisher import Publisher
+from srpnode.peer.delivery.repair import Repair
+from srpnode.peer.delivery.room import Place
+from srpnode.peer.delivery.rooms import Rooms
+from srpnode.peer.delivery.roster import Claim
+from srpnode.peer.streams import Streams, is_carrier
+from srpnode.peer.transport.core import Core
+from srpnode.peer.transport.status import Reflector
+
+if TYPE_CHECKING:
+    from srpnode.core.codec import Frame
+
+
+@dataclass(kw_only=True)
+class Dispatcher:
+    me: Identity
+    core: Core
+    rooms: Rooms
+    publisher: Publisher
+    repair: Repair
+    streams: Streams
+    on_discovery: Callable[[int, tuple[str, int], tuple[Reflector, ...]], None]
+    on_node: Callable[[bytes, bool, int], None]
+    unreadable: int = 0
+
+    async def run(self) -> None:
+        while True:
+            for record in await self.core.take():
+                try:
+                    await self._handle(record)
+                except Exception:  # no packet of another peer may cost the rest of the batch
+                    self.unreadable += 1
+                    if self.unreadable == 1:
+                        text = "a packet could not be handled; Network.unreadable counts any more"
+                        logging.getLogger("srpnode").exception(text)
+
+    async def _handle(self, record: tuple[Any, ...]) -> None:
+        couriers = self.rooms.couriers
+        match record:
+            case ("ready", nat_type, endpoint, reflectors):
+                self.on_discovery(nat_type, endpoint, tuple(Reflector(*at) for at in reflectors))
+            case ("node", peer_id, answers, max_datagram):
+                self.on_node(peer_id, answers, max_datagram)
+            case ("path", peer_id, direct, endpoint):
+                for courier in tuple(couriers.values()):
+                    courier.reroute(peer_id, direct, endpoint)
+            case ("join", peer_id, cluster_id, subcluster_id, nat_type, direct, endpoint):
+                if subcluster_id in couriers and cluster_id == self.me.cluster_id:
+                    couriers[subcluster_id].reach(peer_id, Place(nat_type, direct, *endpoint))
+            case ("claim", peer_id, subcluster_id, claim):
+                if subcluster_id in couriers:
+                    couriers[subcluster_id].claim(peer_id, Claim(claim))
+            case ("leave", peer_id):
+                for courier in couriers.values():
+                    courier.lose(peer_id)
+            case ("answer", datagram, source):
+                await self._on_answer(codec.decode(datagram), source)
+            case (_, datagram, source):
+                frame = codec.decode(datagram)
+                if frame["type"] == codec.STREAM and len(frame["subcluster_id"]) == LABEL_BYTES:
+                    self._on_session_frame(frame, source)
+                elif frame["type"] == codec.STREAM and is_carrier(frame):
+                    self.streams.receive(frame, datagram)
+                else:
+                    await self._unpack(frame, source, asked=False)
+
+    async def _on_answer(self, frame: Frame, source: tuple[str, int]) -> None:
+        self.publisher.confirm(frame["packet_id"])
+        if frame["cluster_id"] == frame["message"] == codec.UNSET:  # only a receipt
+            return
+        was_fetched = self.repair.complete_fetch(frame, source)
+        asked = self.repair.has_asked(frame["packet_id"])
+        if asked or was_fetched or frame["usr2"] != self.me.signing_keys.public_key:
+            await self._unpack(frame, source, asked)
+
+    def _on_session_frame(self, frame: Frame, source: tuple[str, int]) -> None:
+        courier = self.rooms.by_label.get(frame["subcluster_id"])
+        if courier and frame["cluster_id"] == self.me.cluster_id:
+            courier.receive_frame(frame, source)
+        elif refusal := refuse(frame):
+            self.core.offer(refusal)
+
+    async def _unpack(self, frame: Frame, source: tuple[str, int], asked: bool) -> None:
+        courier = self.rooms.couriers.get(frame["subcluster_id"])
+        if courier is None or frame["cluster_id"] != self.me.cluster_id:
+            return
+        message = courier.room.packer.unpack(frame, source, asked)
+        if message is not None:
+            await courier.receive(message)
+        elif asked:
+            self.repair.ask_for_next(courier.room, frame)

@@ -1,0 +1,274 @@
+"""Hands events to the application's callbacks and iterators, each through a bounded queue."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import logging
+import time
+from collections import deque
+from collections.abc import Awaitable, Callable
+from hashlib import sha256
+from typing import Any
+from weakref import WeakSet
+
+from srpnode.peer.errors import Undelivered
+from srpnode.peer.message import Message
+
+EVENTS_MAX = 1024  # waiting events of one iterator
+RESERVE = 16_384  # more of them, rather than dropping a message that was acknowledged
+BYTES_MAX = 64_000_000  # waiting for one iterator or callback; an iterator's reserve doubles it
+ABANDONED_S = 10.0  # a full iterator that is not read for so long stops slowing senders down
+TASKS_MAX = 256  # running coroutines of one callback for messages
+CALLS_MAX = 16_384  # messages that wait for one callback, before senders are slowed down
+STUCK_S = 10.0
+
+Callback = Callable[[Any], Awaitable[Any] | object]
+Receipt = Callable[[], None] | None  # called when the application takes an event
+
+log = logging.getLogger("srpnode")
+
+
+class Runner:
+    """Calls the application for all listeners of one Network, and reports its exceptions."""
+
+    def __init__(self) -> None:
+        self.tasks: set[asyncio.Task[Any]] = set()
+        self.dropped = 0  # events that slow iterators lost
+        self.waiting = 0  # messages whose callback has not started
+        self.is_stopped = False
+
+    def call(self, callback: Callback, value: Any) -> asyncio.Task[Any] | None:
+        """Returns the task if the callback is a coroutine."""
+        try:
+            result = callback(value)
+        except (Exception, asyncio.CancelledError) as error:  # it may read a cancelled future
+            _report(error)
+            return None
+        if not inspect.iscoroutine(result):
+            return None
+        task = asyncio.get_running_loop().create_task(result)
+        self.tasks.add(task)
+        task.add_done_callback(self._on_done)
+        return task
+
+    def count_dropped(self, event: str, count: int) -> None:
+        if count and not self.dropped:
+            log.warning("an iterator over %r is full and drops events: read it faster", event)
+        self.dropped += count
+
+    def stop(self) -> None:
+        """Starts no more waiting calls."""
+        self.is_stopped = True
+        if self.waiting:
+            log.warning("closed while %d message(s) waited for a busy callback", self.waiting)
+
+    def _on_done(self, task: asyncio.Task[Any]) -> None:
+        self.tasks.discard(task)
+        if not task.cancelled() and (error := task.exception()) is not None:
+            _report(error)
+
+
+class Queue:
+    """Waiting events with their receipts."""
+
+    def __init__(self) -> None:
+        self.items: deque[tuple[Any, Receipt]] = deque()
+        self.bytes = 0
+
+    def push(self, value: Any, receipt: Receipt) -> None:
+        self.items.append((value, receipt))
+        self.bytes += _size(value)
+
+    def pop(self) -> tuple[Any, Receipt]:
+        self.bytes -= _size(self.items[0][0])
+        return self.items.popleft()
+
+    def has_reached(self, count: int, size: int) -> bool:
+        return len(self.items) >= count or self.bytes >= size
+
+
+class CallQueue(Queue):
+    """The calls of one callback. While it is busy they wait here, so other events can pass."""
+
+    def __init__(self, event: str, callback: Callback, runner: Runner) -> None:
+        super().__init__()
+        self.callback = callback
+        self._event, self._runner = event, runner
+        self._running = 0
+        self._watchdog: asyncio.TimerHandle | None = None
+
+    @property
+    def is_full(self) -> bool:
+        return self.has_reached(CALLS_MAX, BYTES_MAX)
+
+    def put(self, value: Any, receipt: Receipt) -> None:
+        if isinstance(value, Message):
+            self.push(value, receipt)
+            self._runner.waiting += 1
+            self._start_calls()
+        else:  # a callback for #join may run as long as its peer stays
+            self._runner.call(self.callback, value)
+
+    def _start_calls(self) -> None:
+        while self.items and self._running < TASKS_MAX and not self._runner.is_stopped:
+            message, receipt = self.pop()
+            self._runner.waiting -= 1
+            if task := self._runner.call(self.callback, message):
+                self._running += 1
+                task.add_done_callback(self._on_done)
+            if receipt:
+                receipt()
+        if self.items and not self._watchdog and not self._runner.is_stopped:
+            self._watchdog = asyncio.get_running_loop().call_later(STUCK_S, self._warn)
+
+    def _on_done(self, _: object) -> None:
+        self._running -= 1
+        if self._watchdog:
+            self._watchdog.cancel()
+            self._watchdog = None
+        self._start_calls()
+
+    def _warn(self) -> None:
+        text = "none of %d callbacks for %r has ended for %g s, and more wait: give them a timeout"
+        log.warning(text, self._running, self._event, STUCK_S)
+
+
+class ReadQueue(Queue):
+    """The events of one iterator."""
+
+    def __init__(self, is_closed: bool) -> None:
+        super().__init__()
+        self._changed = asyncio.Event()
+        self._is_closed = is_closed
+        self._active_s = time.monotonic()  # when it was last read or empty
+
+    @property
+    def is_full(self) -> bool:
+        return self.has_reached(EVENTS_MAX, BYTES_MAX)
+
+    @property
+    def is_behind(self) -> bool:
+        """Whether it is full and still being read."""
+        return self.is_full and time.monotonic() - self._active_s < ABANDONED_S
+
+    async def read(self) -> Any:
+        """Raises StopAsyncIteration after the last event."""
+        while not self.items:
+            if self._is_closed:
+                raise StopAsyncIteration
+            self._changed.clear()
+            await self._changed.wait()
+        self._active_s = time.monotonic()
+        value, receipt = self.pop()
+        if receipt:
+            receipt()
+        return value
+
+    def put(self, value: Any, receipt: Receipt) -> int:
+        """Returns how many events were dropped for this one."""
+        if not self.items:
+            self._active_s = time.monotonic()
+        dropped = 0
+        while self.is_full and not self._may_use_reserve():
+            self.pop()
+            dropped += 1
+        self.push(value, receipt)
+        self._changed.set()
+        return dropped
+
+    def close(self) -> None:
+        self._is_closed = True
+        self._changed.set()
+
+    def _may_use_reserve(self) -> bool:
+        oldest = self.items[0][0]
+        is_acknowledged = isinstance(oldest, Message) and bool(oldest.peer_id and oldest.author)
+        is_used_up = self.has_reached(EVENTS_MAX + RESERVE, 2 * BYTES_MAX)
+        return is_acknowledged and self.is_behind and not is_used_up
+
+
+class Listeners:
+    """The callbacks and iterators of a network, room or peer, by event name."""
+
+    def __init__(self, runner: Runner) -> None:
+        self.is_closed = False
+        self.retained: dict[str, Any] = {}  # events that a new callback gets at once
+        self._runner = runner
+        self._callbacks: dict[str, list[CallQueue]] = {}
+        self._iterators: dict[str, WeakSet[ReadQueue]] = {}
+        self._names: dict[bytes, str] = {}  # by the hash that travels
+
+    def add_callback(self, event: str, callback: Callback) -> None:
+        self._learn_name(event)
+        self._callbacks.setdefault(event, []).append(CallQueue(event, callback, self._runner))
+        if event in self.retained:
+            self._runner.call(callback, self.retained[event])
+
+    def remove_callback(self, event: str, callback: Callback) -> None:
+        queues = self._callbacks.get(event, [])
+        if found := next((each for each in queues if each.callback == callback), None):
+            queues.remove(found)
+
+    def add_iterator(self, event: str) -> ReadQueue:
+        """The queue collects events while it is referenced."""
+        self._learn_name(event)
+        queue = ReadQueue(self.is_closed)
+        self._iterators.setdefault(event, WeakSet()).add(queue)
+        return queue
+
+    def has_listener(self, event: str) -> bool:
+        return bool(self._callbacks.get(event) or self._iterators.get(event))
+
+    def is_wanted(self, event_id: bytes) -> bool:
+        return any(map(self.has_listener, self._names_for(event_id)))
+
+    def is_busy(self, event_id: bytes) -> bool:
+        """Whether a callback has no room for one more such message."""
+        names = self._names_for(event_id)
+        return any(queue.is_full for name in names for queue in self._callbacks.get(name, ()))
+
+    def is_behind(self, event_id: bytes) -> bool:
+        """Like is_busy(), but also for iterators that are still being read."""
+        return self.is_busy(event_id) or any(each.is_behind for each in self._readers(event_id))
+
+    def hand_out_message(self, message: Message, receipt: Receipt = None) -> None:
+        """Hands a message to the listeners of its name."""
+        name = self._names.get(message.event_id)
+        if name is not None:
+            message.event = name
+            self.hand_out(name, message, receipt)
+
+    def hand_out(self, event: str, value: Any, receipt: Receipt = None) -> None:
+        for iterator in tuple(self._iterators.get(event, ())):
+            self._runner.count_dropped(event, iterator.put(value, receipt))
+        for calls in tuple(self._callbacks.get(event, ())):
+            calls.put(value, receipt)
+
+    def close(self) -> None:
+        """Ends all iterators after their waiting events."""
+        self.is_closed = True
+        for iterators in self._iterators.values():
+            for iterator in tuple(iterators):
+                iterator.close()
+
+    def _learn_name(self, event: str) -> None:
+        if not event.startswith("#"):  # nobody else can emit these
+            self._names[sha256(event.encode()).digest()] = event
+
+    def _names_for(self, event_id: bytes) -> tuple[str, str]:
+        return self._names.get(event_id, ""), "#message"
+
+    def _readers(self, event_id: bytes) -> list[ReadQueue]:
+        names = self._names_for(event_id)
+        return [queue for name in names for queue in self._iterators.get(name, ())]
+
+
+def _size(value: Any) -> int:
+    payload = value.value if isinstance(value, Undelivered) else value
+    return len(payload) if isinstance(payload, bytes) else 0
+
+
+def _report(error: BaseException) -> None:
+    context = {"message": "an event's callback failed", "exception": error}
+    asyncio.get_running_loop().call_exception_handler(context)

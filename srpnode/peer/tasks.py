@@ -1,0 +1,59 @@
+"""Runs the background tasks of a peer, so that none of them fails unnoticed."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import time
+from collections.abc import Awaitable, Callable, Iterable
+from typing import Any
+
+RESTART_S, RESTART_MAX_S = 0.1, 30.0
+
+log = logging.getLogger("srpnode")
+
+
+class Tasks:
+    """Logs and restarts a task that raises. A task that returns has finished its work."""
+
+    def __init__(self) -> None:
+        self.running: set[asyncio.Task[None]] = set()
+        self.restarts = 0
+
+    def start(self, name: str, work: Callable[[], Awaitable[object]]) -> asyncio.Task[None]:
+        # An eager task factory would run the work before its owner is fully constructed.
+        task = asyncio.Task(self._supervise(name, work), name=f"srpnode {name}")
+        self.running.add(task)
+        task.add_done_callback(self.running.discard)
+        return task
+
+    async def _supervise(self, name: str, work: Callable[[], Awaitable[object]]) -> None:
+        task, pause_s = asyncio.current_task(), RESTART_S
+        assert task is not None
+        while True:
+            started_s = time.monotonic()
+            try:
+                await work()
+                return
+            except asyncio.CancelledError:
+                if task.cancelling():
+                    raise
+                log.exception("the %s task awaited a cancelled future and restarts", name)
+            except Exception as error:
+                log.exception("the %s task failed: please report this", name)
+                # Before Python 3.13, a failed TaskGroup can leave its parent marked as cancelling.
+                if task.cancelling() and (not isinstance(error, ExceptionGroup) or task.uncancel()):
+                    return
+            self.restarts += 1
+            if time.monotonic() - started_s > RESTART_MAX_S:
+                pause_s = RESTART_S
+            await asyncio.sleep(pause_s)
+            pause_s = min(2 * pause_s, RESTART_MAX_S)
+
+
+async def cancel(tasks: Iterable[asyncio.Task[Any]]) -> None:
+    """Cancels all tasks but the calling one, and waits for their end."""
+    others = set(tasks) - {asyncio.current_task()}
+    for task in others:
+        task.cancel()
+    await asyncio.gather(*others, return_exceptions=True)
