@@ -31,6 +31,14 @@ async def until(condition: Callable[[], object]) -> float:
     return time.monotonic() - started_s
 
 
+async def separate(hosts: list[str]) -> None:
+    """Blocks the direct paths among these addresses."""
+    among = "{ " + ", ".join(hosts) + " }"
+    rule = f"type filter hook input priority 0; ip saddr {among} ip daddr {among} drop;"
+    command = ["nft", f"table ip apart {{ chain input {{ {rule} }}; }}"]
+    await asyncio.to_thread(subprocess.check_call, command)
+
+
 class Bench:
     """A node with default settings, and the measurements on it."""
 
@@ -46,10 +54,7 @@ class Bench:
         """Members that all list each other."""
         key, hosts = os.urandom(32), [self._net.host() for _ in range(size)]
         if relayed:
-            among = "{ " + ", ".join(hosts) + " }"
-            rule = f"type filter hook input priority 0; ip saddr {among} ip daddr {among} drop;"
-            command = ["nft", f"table ip apart {{ chain input {{ {rule} }}; }}"]
-            await asyncio.to_thread(subprocess.check_call, command)
+            await separate(hosts)
         async with AsyncExitStack() as stack:
             members = []
             for host in hosts:
@@ -89,10 +94,27 @@ class Bench:
             link.set(REALISTIC.but(loss=loss / 100))
             print(f"| {loss} % | {path} | {await self.pair(path == 'relayed')} |", flush=True)
         link.set(REALISTIC)
+        print()
+        await self.compare_failover()
         started_s = time.monotonic()
         async with self.room(30):
-            print(f"\n30 peers start and list each other: {time.monotonic() - started_s:.1f} s")
+            print(f"30 peers start and list each other: {time.monotonic() - started_s:.1f} s")
         print(f"lost without a report: {self.silently_lost}")
+
+    async def compare_failover(self) -> None:
+        print(f"2 MB, relayed from the start: {await self.relay(from_start=True)}")
+        print(f"2 MB, after a failover: {await self.relay(from_start=False)}")
+
+    async def relay(self, from_start: bool) -> str:
+        async with self.room(2, from_start) as ((_, sender), (_, receiver)):
+            peers = [*sender.peers.values(), *receiver.peers.values()]
+            await until(lambda: all(peer.direct != from_start for peer in peers))
+            await self.send([sender, receiver], 5, 100, publish=False)
+            if not from_start:
+                await separate([peer.address for peer in peers])
+                await peers[0].emit("data", "this message finds the path broken")
+                await until(lambda: not any(peer.direct for peer in peers))
+            return await self.send([sender, receiver], 1, 2_000_000, publish=False)
 
     async def pair(self, relayed: bool) -> str:
         async with self.room(2, relayed) as ((first, sender), (_, receiver)):
@@ -106,12 +128,13 @@ class Bench:
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--runs", type=int, default=3, choices=range(1, 10), help="for each cell")
-    runs = parser.parse_args().runs
+    parser.add_argument("--failover", action="store_true", help="only 2 MB after a failover")
+    arguments = parser.parse_args()
     enter_own_network()
     net = Net()
     with on_loopback() as link, closing(SrpNode(net.node(0), net.pinger, Settings())) as node:
-        bench = Bench(net, node, runs)
-        asyncio.run(bench.run(link))
+        bench = Bench(net, node, arguments.runs)
+        asyncio.run(bench.compare_failover() if arguments.failover else bench.run(link))
     return int(bench.silently_lost > 0)
 
 

@@ -43,6 +43,7 @@ class VirtualNetwork:
     """One way takes 20 ms. All datagrams share a bottleneck with a queue of 50 ms."""
 
     def __init__(self, seed=0, loss=0.0, duplicates=0.0, jitter_s=0.0, mbit=20):
+        self.delay_s = 0.02
         self.random = Random(seed)
         self.loss, self.duplicates, self.jitter_s, self.mbit = loss, duplicates, jitter_s, mbit
         self.now_s = self._free_s = 0.0
@@ -69,7 +70,7 @@ class VirtualNetwork:
         self._free_s = max(self._free_s, self.now_s) + 8e-6 * len(datagram) / self.mbit
         for _ in range(1 + (self.random.random() < self.duplicates)):
             if self.random.random() >= self.loss:
-                at_s = self._free_s + 0.02 + self.random.random() * self.jitter_s
+                at_s = self._free_s + self.delay_s + self.random.random() * self.jitter_s
                 heapq.heappush(self._in_transit, (at_s, next(self._serial), datagram))
 
     def run(self, seconds):

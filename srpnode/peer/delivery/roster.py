@@ -122,6 +122,8 @@ class Roster:
     def reach(self, peer_id: bytes, place: Any) -> None:
         """There is a path to a peer that may be a member."""
         contact = self._contact(peer_id)
+        if contact.session and place != contact.place:
+            contact.session.sender.recovery.change_path()
         contact.place = place
         self._approach(contact)
 

@@ -68,8 +68,8 @@ class Session:
             yield self._seal(ACK_HEAD.pack(ACK, self._largest, first) + bits)
         while self._datagrams:
             yield self._seal(self._datagrams.popleft())
-        while segment := self.sender.take(self._number + 1, now_s):
-            yield self._seal(NUMBERED.pack(DATA, segment[0]) + segment[1])
+        for segment, data in self.sender.take(self._number + 1, now_s):
+            yield self._seal(NUMBERED.pack(DATA, segment) + data)
 
     def close(self) -> list[Envelope]:
         """The frames that end the session. They also acknowledge the last messages."""

@@ -10,7 +10,7 @@
  */
 
 import { concat, readUint, toUint } from '../base/bytes.js'
-import { Congestion } from './congestion.js'
+import { Recovery, SPAN } from './congestion.js'
 import { MESSAGE_BYTES_MAX } from '../wire/packing.js'
 
 const DATA = 1
@@ -23,10 +23,8 @@ const SEGMENT_BYTES = 930 // the datagram fits one SCTP packet of a data channel
 export const FRAME_OVERHEAD_BYTES = 196 // of a segment in a datagram
 const SEGMENT_MIN_BYTES = 352 // the datagram fits an MTU of 576
 const DATAGRAM_BYTES = 1014
-const RECEIVE_WINDOW = 512 // segments
 const ACK_EVERY = 4 // full segments
 const ACK_DELAY_MS = 5
-const TIMEOUT_MAX_MS = 2000
 const GIVE_UP_MS = 45_000
 const CLOSE_COPIES = 3
 
@@ -42,16 +40,6 @@ const CLOSE_COPIES = 3
  */
 
 /** @typedef {{message: Outgoing, lastSegment: number, next: Queued | null}} Queued */
-
-/**
- * @typedef {object} Segment
- * @property {Uint8Array} frame
- * @property {number} number  of its last transmission
- * @property {number} sentMs
- * @property {object | null} [carrier]  the reliable channel that took it
- * @property {boolean} isRepeated
- * @property {boolean} isReceived  possibly out of order
- */
 
 /**
  * @typedef {object} Owner
@@ -116,7 +104,8 @@ export class Channel {
     if (type === DATA && plain.length > 9) {
       this.receiver.onData(readUint(plain, 1, 8), plain.subarray(9))
     } else if (type === ACK && plain.length >= 17) {
-      this.sender.onAck(readUint(plain, 1, 8), readUint(plain, 9, 8), plain.subarray(17))
+      const [largest, first] = [readUint(plain, 1, 8), readUint(plain, 9, 8)]
+      this.sender.onAck({ largest, first, bitmap: plain.subarray(17) })
     } else if (type === DATAGRAM && plain.length === 1 + HEADER_BYTES + readUint(plain, 1, 4)) {
       this.owner.deliver(readRecord(plain.subarray(1)))
     } else if (type === CLOSE) {
@@ -147,18 +136,10 @@ class Sender {
   cutBytes = 0
   unsentBytes = 0
   queuedBytes = 0
-  nextSegment = 0
-  /** @type {Map<number, Segment>} */
-  segments = new Map() // not yet handed to the application
-  /** @type {Set<Segment>} */
-  inFlight = new Set()
-  /** @type {Set<Segment>} */
-  lost = new Set()
-  congestion = new Congestion()
-  roundEnd = 0 // a frame number
+  /** @type {Map<number, Uint8Array>} */
+  segments = new Map() // the frames of those not yet handed to the application
+  recovery = new Recovery()
   heardMs = 0
-  timeouts = 0
-  dueMs = 0
   timerMs = Infinity
 
   /** @param {Channel} channel */
@@ -175,7 +156,6 @@ class Sender {
     } else {
       this.oldest = queued
       this.heardMs = this.clock.now()
-      this.restartTimer()
     }
     this.newest = queued
     this.uncut ??= queued
@@ -190,22 +170,34 @@ class Sender {
     }
   }
 
-  fillWindow() {
-    const isCarried = () => this.unsentBytes >= SEGMENT_BYTES && this.channel.owner.carrier()
-    while (this.inFlight.size < this.congestion.window || isCarried()) {
-      const [lost] = this.lost
-      if (lost) this.transmit(lost)
-      else if (this.uncut && this.segments.size < RECEIVE_WINDOW) this.transmit(this.cut())
-      else return
-    }
+  changePath() {
+    this.recovery.changePath()
+    this.fillWindow()
   }
 
-  /** @returns {Segment} */
-  cut() {
-    const index = this.nextSegment++
-    const parts = []
-    const fitting = (this.channel.owner.maxDatagram?.() ?? Infinity) - FRAME_OVERHEAD_BYTES
+  fillWindow() {
+    const { channel, recovery, segments } = this
+    const { cipher, owner } = channel
+    const fitting = (owner.maxDatagram?.() ?? Infinity) - FRAME_OVERHEAD_BYTES
     const size = Math.max(SEGMENT_MIN_BYTES, Math.min(SEGMENT_BYTES, fitting))
+    recovery.isCarried = Boolean(owner.carrier())
+    const due = recovery.take(cipher.sent + 1, this.unsentBytes / size, this.clock.now())
+    // Sending can change the path and so come back here. All frames are therefore sealed first.
+    const frames = due.map(index => {
+      if (segments.has(index)) owner.count('segments_retransmitted')
+      else segments.set(index, this.cut(index, size))
+      return cipher.seal(segments.get(index))
+    })
+    for (const frame of frames) owner.send(frame, true)
+    this.armTimer()
+  }
+
+  /**
+   * @param {number} index
+   * @param {number} size
+   */
+  cut(index, size) {
+    const parts = []
     for (let room = size; room && this.uncut;) {
       const { record } = this.uncut.message
       const part = record.subarray(this.cutBytes, this.cutBytes + room)
@@ -218,75 +210,19 @@ class Sender {
       this.uncut = this.uncut.next
       this.cutBytes = 0
     }
-    const frame = concat(Uint8Array.of(DATA), toUint(index, 8), ...parts)
-    const segment = { frame, number: 0, sentMs: 0, isRepeated: false, isReceived: false }
-    this.segments.set(index, segment)
-    return segment
+    return concat(Uint8Array.of(DATA), toUint(index, 8), ...parts)
   }
 
-  /** @param {Segment} segment */
-  transmit(segment) {
-    segment.isRepeated = segment.number > 0
-    if (segment.isRepeated) this.channel.owner.count('segments_retransmitted')
-    this.channel.transmit(segment.frame)
-    segment.number = this.channel.cipher.sent
-    segment.carrier = this.channel.owner.carrier()
-    segment.sentMs = this.clock.now()
-    this.lost.delete(segment)
-    if (!segment.isReceived) this.inFlight.add(segment)
-  }
-
-  /**
-   * @param {number} largest  frame number that has arrived
-   * @param {number} next  the application has all segments below it
-   * @param {Uint8Array} bitmap  of the buffered segments from `next` on
-   */
-  onAck(largest, next, bitmap) {
-    const { congestion } = this
-    const now = (this.heardMs = this.clock.now())
-    const { acked } = congestion.round
-    const { size } = this.segments
-    let sample
-    for (const [index, segment] of this.segments) {
-      const bit = index - next
-      if (bit >= 8 * bitmap.length) break
-      if (bit < 0) this.segments.delete(index)
-      if (segment.isReceived || (bit >= 0 && !(bitmap[bit >> 3] & (1 << (bit & 7))))) continue
-      segment.isReceived = true
-      this.inFlight.delete(segment)
-      this.lost.delete(segment)
-      congestion.round.acked++
-      if (segment.number === largest || (!segment.isRepeated && !this.timeouts)) sample = segment
-    }
-    if (sample) congestion.measure(now - sample.sentMs, now)
-    const hasProgress = congestion.round.acked > acked || this.segments.size < size
-    if (hasProgress) this.restartTimer()
-    this.detectLoss(largest, sample, now)
-    if (largest > this.roundEnd) {
-      congestion.endRound(this.uncut !== null)
-      this.roundEnd = this.channel.cipher.sent
-    }
-    this.confirm(next)
+  /** @param {import('./congestion.js').Ack} ack */
+  onAck(ack) {
+    const { recovery } = this
+    const { oldest } = recovery
+    this.heardMs = this.clock.now()
+    recovery.acknowledge(ack, this.uncut !== null, this.heardMs)
+    for (let index = oldest; index < recovery.oldest; index++) this.segments.delete(index)
+    this.confirm(recovery.oldest)
     this.fillWindow()
-    if (hasProgress) this.channel.owner.progress()
-  }
-
-  /**
-   * @param {number} largest
-   * @param {Segment | undefined} arrived  a segment whose last transmission has just arrived
-   * @param {number} now
-   */
-  detectLoss(largest, arrived, now) {
-    const carrier = this.channel.owner.carrier()
-    const overdueMs = now - this.congestion.overdueMs
-    for (const segment of this.inFlight) {
-      // Unreliable frames overtake the reliable channel, so only its own segments prove a loss.
-      const newest = carrier && segment.carrier === carrier ? (arrived?.number ?? 0) : largest
-      if (segment.number >= newest || segment.sentMs > overdueMs) continue
-      this.inFlight.delete(segment)
-      this.lost.add(segment)
-      this.congestion.round.lost++
-    }
+    if (recovery.oldest > oldest) this.channel.owner.progress()
   }
 
   /** @param {number} next */
@@ -298,32 +234,18 @@ class Sender {
     if (!this.oldest) this.newest = null
   }
 
-  /** @param {number} timeouts  in a row */
-  restartTimer(timeouts = 0) {
-    const waitMs = Math.min(this.congestion.timeoutMs * 2 ** timeouts, TIMEOUT_MAX_MS)
-    this.timeouts = timeouts
-    this.dueMs = this.clock.now() + waitMs
-    this.armTimer()
-  }
-
   armTimer() {
-    if (this.timerMs <= this.dueMs) return
-    const timerMs = (this.timerMs = this.dueMs)
+    if (this.timerMs <= this.recovery.dueMs) return
+    const timerMs = (this.timerMs = this.recovery.dueMs)
     const waitMs = Math.max(1, Math.ceil(timerMs - this.clock.now()))
     this.clock.after(waitMs, () => this.timerMs === timerMs && this.onTimer())
   }
 
   onTimer() {
-    const now = this.clock.now()
-    const [oldest] = this.segments.values()
     this.timerMs = Infinity
-    if (!oldest || !this.channel.isOpen) return
-    if (now < this.dueMs) return this.armTimer()
-    if (now - this.heardMs > GIVE_UP_MS) {
-      return this.channel.owner.end('the peer stopped responding', false)
-    }
-    this.transmit(oldest)
-    this.restartTimer(this.timeouts + 1)
+    if (!this.segments.size || !this.channel.isOpen) return
+    if (this.clock.now() - this.heardMs <= GIVE_UP_MS) this.fillWindow()
+    else this.channel.owner.end('the peer stopped responding', false)
   }
 }
 
@@ -348,7 +270,7 @@ class Receiver {
    */
   onData(index, bytes) {
     const isRoutine = index === this.next && !this.buffered.size && bytes.length >= SEGMENT_BYTES
-    if (index >= this.next && index < this.next + RECEIVE_WINDOW) this.buffered.set(index, bytes)
+    if (index >= this.next && index < this.next + SPAN) this.buffered.set(index, bytes)
     while (this.buffered.has(this.next) && this.channel.isOpen) {
       this.consume(this.buffered.get(this.next))
       this.buffered.delete(this.next++)

@@ -151,6 +151,11 @@ export class Roster {
     else if (claim === HAS_SESSIONS || !this.room.peers.has(id)) this.offer(candidate, NO_ECHO)
   }
 
+  /** @param {string} id  of a peer to which the core has chosen another path */
+  changePath(id) {
+    this.candidates.get(id)?.channel?.sender.changePath()
+  }
+
   /** @param {string} id */
   lose(id, reason = 'no path to the peer works') {
     const candidate = this.candidates.get(id)
