@@ -65,18 +65,38 @@ test('identity and accepted events survive a full disk and kill -9', async t => 
   assert.equal(fs.statSync(join(folder, 'journal')).mode & 0o777, 0o600)
 })
 
-test('an interrupted write is discarded', async t => {
-  const folder = newFolder(t)
-  await visit(folder, 'first')
-  fs.appendFileSync(join(folder, 'journal'), '0123 [["outb')
+for (const [kind, tail] of Object.entries({
+  'an interrupted write': '0123 [["outb',
+  'a tail of zeros': '\0'.repeat(300),
+  'a hole among unsynced lines': '0123\0\0\0"]]\n0123456789abcdef\t[]\n'
+})) {
+  test(`${kind} is discarded`, async t => {
+    const folder = newFolder(t)
+    await visit(folder, 'first')
+    fs.appendFileSync(join(folder, 'journal'), tail)
 
-  await visit(folder, 'second')
+    await visit(folder, 'second')
 
-  assert.deepEqual(await visit(folder), ['first', 'second'])
+    assert.deepEqual(await visit(folder), ['first', 'second'])
+  })
+}
+
+test('the lock holds against a process that cannot see our process ID', async t => {
+  const folder = join(newFolder(t), 'longer than the path of a socket '.repeat(4))
+  const storage = await openFolder(folder)
+  const named = fs.readdirSync(folder).find(name => /^lock-[\d-]+$/.test(name))
+  fs.renameSync(join(folder, named), join(folder, 'lock-1-1')) // as seen from another container
+
+  await assert.rejects(openFolder(folder), /StateError.*in use/)
+  storage.close()
+
+  assert.deepEqual(await visit(folder, 'first'), ['first'])
+  assert.deepEqual(fs.readdirSync(folder), ['journal'])
 })
 
 for (const [kind, damage] of Object.entries({
   'a changed byte': text => text.replace('news', 'newt'),
+  'a hole before a synced line': text => text.replace('\n', '\n\0\0\0\n'),
   'a file of zeros': text => '\0'.repeat(text.length)
 })) {
   test(`${kind} is reported and left alone`, async t => {

@@ -1,17 +1,20 @@
 /**
  * Storage for the `state` option in Node.js: an append-only journal in a folder.
  *
- * Each line is one transaction: a checksum, a space, and the changes as JSON. A crash can only cut
- * off the last line, which no caller has been told is stored.
+ * Each line is one transaction: a checksum, a separator, and the changes as JSON. The separator is
+ * a space if the line was synced to disk, else a tab. A crash can cut off the last line, and a power
+ * failure can turn anything after the last synced line into zeros. No caller relies on those lines.
  */
 
 import { createHash } from 'node:crypto'
 import fs from 'node:fs'
 import { join } from 'node:path'
 import { StateError } from '../base/errors.js'
+import { lockFolder } from './lock.js'
 
 const CHECKSUM_DIGITS = 16
-const LINE_START = /^[\da-f]*( [^\0]*)?$/
+const LINE_START = /^[\da-f]*([ \t][^\0]*)?$/
+const SYNCED_LINE = /[\0\n][\da-f]{16} [^\0\n]*\n/
 const SLACK_BYTES = 1 << 20 // the journal is compacted at twice its live size plus this
 
 /** @typedef {import('../delivery/state.js').Change} Change */
@@ -21,25 +24,35 @@ const SLACK_BYTES = 1 << 20 // the journal is compacted at twice its live size p
 const checksum = text => createHash('sha256').update(text).digest('hex').slice(0, CHECKSUM_DIGITS)
 
 /** @param {Change[]} changes */
-function toLine(changes) {
+function toLine(changes, isSynced = true) {
   const json = JSON.stringify(changes)
-  return `${checksum(json)} ${json}\n`
+  return `${checksum(json)}${isSynced ? ' ' : '\t'}${json}\n`
+}
+
+/**
+ * Other damage stays within the size, so that reading reports it.
+ * @param {Buffer} bytes
+ */
+function sizeWithoutTornTail(bytes) {
+  const zeroAt = bytes.indexOf(0)
+  const size = bytes.lastIndexOf('\n', zeroAt) + 1
+  const tail = bytes.toString('utf8', size)
+  const isTorn = zeroAt < 0 ? LINE_START.test(tail) : size > 0 && !SYNCED_LINE.test(tail)
+  return isTorn ? size : bytes.length
 }
 
 /** @implements {Storage} */
 class Journal {
   /**
    * @param {string} folder
-   * @param {string} lock  the file that claims the folder
+   * @param {() => void} unlock
    */
-  constructor(folder, lock) {
+  constructor(folder, unlock) {
     this.folder = folder
-    this.lock = lock
+    this.unlock = unlock
     this.path = join(folder, 'journal')
     this.file = fs.openSync(this.path, 'a', 0o600)
-    const bytes = fs.readFileSync(this.path)
-    this.size = bytes.lastIndexOf('\n') + 1
-    if (!LINE_START.test(bytes.toString('utf8', this.size))) this.size = bytes.length // damage
+    this.size = sizeWithoutTornTail(fs.readFileSync(this.path))
     this.compactedSize = 0
     syncFolder(folder)
   }
@@ -70,7 +83,7 @@ class Journal {
    */
   async write(changes, isDurable) {
     if (this.size > 2 * this.compactedSize + SLACK_BYTES) this.compact()
-    const line = Buffer.from(toLine(changes))
+    const line = Buffer.from(toLine(changes, isDurable))
     fs.ftruncateSync(this.file, this.size) // a crash or a full disk may have left part of a line
     fs.appendFileSync(this.file, line)
     if (isDurable) fs.fdatasyncSync(this.file)
@@ -97,7 +110,7 @@ class Journal {
 
   close() {
     fs.closeSync(this.file)
-    fs.rmSync(this.lock, { force: true })
+    this.unlock()
   }
 }
 
@@ -113,45 +126,16 @@ function syncFolder(folder) {
 }
 
 /**
- * The name of a process's lock file, or '' if it has exited. On Linux the name includes the start
- * time, because process IDs are reused.
- * @param {number} pid
- */
-function lockName(pid) {
-  try {
-    process.kill(pid, 0)
-    if (process.platform !== 'linux') return `lock-${pid}`
-    const fields = fs.readFileSync(`/proc/${pid}/stat`, 'utf8').split(') ').at(-1).split(' ')
-    const { 0: status, 19: startTime } = fields
-    return status === 'Z' ? '' : `lock-${pid}-${startTime}`
-  } catch {
-    return ''
-  }
-}
-
-/**
- * Node.js has no file locks. Each process creates its own file and then looks for others, so two
- * cannot both succeed.
  * @param {string} folder
  * @returns {Promise<Storage>}
  */
 export async function openFolder(folder) {
-  const inUse = new StateError(`${folder} is in use: give each running peer its own state folder`)
-  const own = lockName(process.pid) || `lock-${process.pid}`
-  const lock = join(folder, own)
   fs.mkdirSync(folder, { recursive: true, mode: 0o700 })
-  if (fs.existsSync(lock)) throw inUse
-  fs.writeFileSync(lock, '', { flag: 'wx' })
+  const unlock = await lockFolder(folder)
   try {
-    for (const name of fs.readdirSync(folder)) {
-      const pid = name.match(/^lock-(\d+)(-\d+)?$/)?.[1]
-      if (!pid || name === own) continue
-      if (name === lockName(Number(pid))) throw inUse
-      fs.rmSync(join(folder, name), { force: true })
-    }
-    return new Journal(folder, lock)
+    return new Journal(folder, unlock)
   } catch (error) {
-    fs.rmSync(lock)
+    unlock()
     throw error
   }
 }

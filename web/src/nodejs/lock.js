@@ -1,0 +1,147 @@
+/**
+ * Locks a state folder. Node.js has no file locks, but the kernel also closes a listening socket
+ * when its process dies, and containers that share the folder can connect to it.
+ *
+ * Each process makes its own claim and then looks for others, so two cannot both succeed.
+ */
+
+import { createHash, randomUUID } from 'node:crypto'
+import { once } from 'node:events'
+import fs from 'node:fs'
+import { connect, createServer } from 'node:net'
+import { join, resolve } from 'node:path'
+import { StateError } from '../base/errors.js'
+import { warnOnce } from '../base/warn.js'
+
+const SOCKET_NAME = /^lock-[\da-f-]+\.sock$/
+const NO_SOCKETS = ['EPERM', 'ENOTSUP', 'EINVAL', 'EIO', 'EAFNOSUPPORT']
+
+/** @typedef {(cleanUp: () => unknown) => void} Defer */
+
+/** @param {string} folder */
+const inUse = folder =>
+  new StateError(`${folder} is in use: give each running peer its own state folder`)
+
+/**
+ * Returns the function that unlocks. Throws StateError.
+ * @param {string} folder
+ */
+export async function lockFolder(folder) {
+  /** @type {(() => unknown)[]} */
+  const cleanUps = []
+  /** @type {Defer} */
+  const defer = cleanUp => cleanUps.unshift(cleanUp)
+  const unlock = () => cleanUps.splice(0).forEach(cleanUp => cleanUp())
+  try {
+    const claim = process.platform === 'win32' ? claimByPipe : claimBySocket
+    await claim(folder, defer).catch(error => {
+      if (!NO_SOCKETS.includes(error.code)) throw error
+      warnOnce(`${folder} cannot hold a Unix socket, so do not share it between containers`)
+    })
+    claimByProcessId(folder, defer)
+    return unlock
+  } catch (error) {
+    unlock()
+    throw ['EADDRINUSE', 'EEXIST'].includes(error.code) ? inUse(folder) : error
+  }
+}
+
+/**
+ * @param {string} path
+ * @param {Defer} defer
+ */
+async function listen(path, defer) {
+  const server = createServer(socket => socket.destroy()).unref()
+  await once(server.listen({ path, exclusive: true, writableAll: true }), 'listening')
+  defer(() => server.close())
+}
+
+/**
+ * @param {string} folder
+ * @param {Defer} defer
+ */
+function claimByPipe(folder, defer) {
+  const hash = createHash('sha256').update(fs.realpathSync.native(folder)).digest('hex')
+  return listen(`\\\\.\\pipe\\srpnode-${hash}`, defer)
+}
+
+/**
+ * @param {string} folder
+ * @param {Defer} defer
+ */
+async function claimBySocket(folder, defer) {
+  const alias = createShortAlias(folder, defer)
+  const own = `lock-${randomUUID()}.sock`
+  await listen(join(alias, own), defer)
+  for (const name of fs.readdirSync(folder)) {
+    if (name === own || !SOCKET_NAME.test(name)) continue
+    if (await isListening(join(alias, name))) throw inUse(folder)
+    fs.rmSync(join(folder, name), { force: true })
+  }
+  // Between bind() and listen(), another process can take our socket for a stale one.
+  if (!fs.existsSync(join(folder, own))) throw inUse(folder)
+}
+
+/**
+ * The path of a Unix socket is limited to about 100 bytes.
+ * @param {string} folder
+ * @param {Defer} defer
+ */
+function createShortAlias(folder, defer) {
+  if (fs.existsSync('/proc/self/fd')) {
+    const file = fs.openSync(folder, 'r')
+    defer(() => fs.closeSync(file))
+    return `/proc/self/fd/${file}`
+  }
+  const link = `/tmp/srpnode-${randomUUID()}`
+  fs.symlinkSync(resolve(folder), link)
+  defer(() => fs.rmSync(link, { force: true }))
+  return link
+}
+
+/** @param {string} path */
+async function isListening(path) {
+  const socket = connect(path)
+  try {
+    await once(socket, 'connect')
+    return true
+  } catch (error) {
+    return !['ECONNREFUSED', 'ENOENT'].includes(error.code)
+  } finally {
+    socket.destroy()
+  }
+}
+
+/**
+ * The only lock that version 0.2.0 knows. It holds within one PID namespace.
+ * @param {string} folder
+ * @param {Defer} defer
+ */
+function claimByProcessId(folder, defer) {
+  const own = lockName(process.pid) || `lock-${process.pid}`
+  fs.writeFileSync(join(folder, own), '', { flag: 'wx' })
+  defer(() => fs.rmSync(join(folder, own), { force: true }))
+  for (const name of fs.readdirSync(folder)) {
+    const pid = name.match(/^lock-(\d+)(-\d+)?$/)?.[1]
+    if (!pid || name === own) continue
+    if (name === lockName(Number(pid))) throw inUse(folder)
+    fs.rmSync(join(folder, name), { force: true })
+  }
+}
+
+/**
+ * The name of a process's lock file, or '' if it has exited. On Linux the name includes the start
+ * time, because process IDs are reused.
+ * @param {number} pid
+ */
+function lockName(pid) {
+  try {
+    process.kill(pid, 0)
+    if (process.platform !== 'linux') return `lock-${pid}`
+    const fields = fs.readFileSync(`/proc/${pid}/stat`, 'utf8').split(') ').at(-1).split(' ')
+    const { 0: status, 19: startTime } = fields
+    return status === 'Z' ? '' : `lock-${pid}-${startTime}`
+  } catch {
+    return ''
+  }
+}
