@@ -101,6 +101,10 @@ export class Host {
     return this.internet.dns[name] ?? Promise.reject(new Error('ENOTFOUND'))
   }
 
+  async hasRoute(address) {
+    return Boolean(isIpv6(address) ? this.address6 : this.address)
+  }
+
   interfaces() {
     return [this.address && `${this.address}/24`, this.address6 && `${this.address6}/64`].filter(
       Boolean

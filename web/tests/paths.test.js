@@ -337,11 +337,13 @@ test('an IPv6-only peer reaches an IPv4-only peer through the relay', async () =
   await assertArrives(world)
 })
 
-test('an IPv6-only peer reaches an IPv4 literal through the NAT64 prefix', async () => {
+test('a peer without an IPv4 route reaches an IPv4 literal through the NAT64 prefix', async () => {
   const internet = new Internet(1)
   const { address } = internet.server({ address6: '64:ff9b::c633:6401' })
   internet.dns['ipv4only.arpa'] = ['192.0.0.170', '64:ff9b::c000:aa']
-  const a = await internet.member({ peers: address }, { address: '', address6: '2001:db8:1::2' })
+  const interfaces = () => ['172.17.0.1/16', '2001:db8:1::2/64'] // with a container bridge
+  const home = { address: '', address6: '2001:db8:1::2', interfaces }
+  const a = await internet.member({ peers: address }, home)
   within(await internet.until(() => a.net.isReady), 2000)
 })
 

@@ -13,6 +13,8 @@ const WATCH_MS = 500 // Node.js has no event for changes of interfaces
 const ANY = ['0.0.0.0', '::']
 const LOCAL_MAX = 4 // local addresses that we offer
 const NAT64_PREFIX_BYTES = 12
+const ANY_GLOBAL_IPV6 = '2000::'
+const DISCARD_PORT = 9
 
 /** @typedef {import('../core/core.js').Endpoint} Endpoint */
 /** @typedef {import('../core/core.js').Link} Link */
@@ -32,12 +34,28 @@ const SYSTEM = {
       recvBufferSize: RECEIVE_BYTES
     })
     try {
-      await once(socket.bind(port, address), 'listening')
+      // Without `exclusive`, the workers of node:cluster would share one socket.
+      await once(socket.bind({ port, address, exclusive: true }), 'listening')
     } catch (error) {
       socket.close()
       throw error
     }
     return socket
+  },
+
+  /** @param {string} address */
+  async hasRoute(address) {
+    let socket
+    try {
+      socket = await this.bind(ANY[Number(isIpv6(address))], 0)
+      socket.connect(DISCARD_PORT, address) // sends nothing
+      await once(socket, 'connect')
+      return true
+    } catch {
+      return false
+    } finally {
+      socket?.close()
+    }
   },
 
   /** @param {string} name */
@@ -209,13 +227,13 @@ export class UdpLink {
   }
 
   /**
-   * The NAT64 form of public IPv4 addresses, if this machine has only IPv6 (RFC 7050).
+   * The NAT64 form of public IPv4 addresses, if only IPv6 has a route (RFC 7050).
    * @param {string[]} addresses
    */
   async translate(addresses) {
     const wanted = addresses.filter(address => scopeOf(address) === 'public')
-    const isIpv6Only = this.interfaces.every(({ address }) => isIpv6(address))
-    if (!wanted.length || !this.interfaces.length || !isIpv6Only) return []
+    if (!wanted.length || (await this.system.hasRoute(wanted[0]))) return []
+    if (!(await this.system.hasRoute(ANY_GLOBAL_IPV6))) return []
     const synthetic = (await this.lookup('ipv4only.arpa').catch(() => [])).find(isIpv6)
     const prefix = synthetic && parseAddress(synthetic)?.subarray(0, NAT64_PREFIX_BYTES)
     return prefix ? wanted.map(address => formatAddress(concat(prefix, parseAddress(address)))) : []
