@@ -9,6 +9,8 @@
 import { blake2b } from '@noble/hashes/blake2.js'
 import { sha256 } from '@noble/hashes/sha2.js'
 import { concat, fromHex, toBytes, toHex, toText } from './base/bytes.js'
+import { startTimer } from './base/clock.js'
+import { warnOnce } from './base/warn.js'
 import { BundleError, SilentError } from './base/errors.js'
 import { Emitter } from './base/events.js'
 import { BoundedMap } from './base/limits.js'
@@ -232,7 +234,8 @@ export class Catalog extends Emitter {
   async keepPublished(manifest, files) {
     if (this.known.get(manifest.id)?.version > manifest.version) return
     let pauseMs = FRESH_MS
-    await this.renew(manifest, files).catch(() => {
+    await this.renew(manifest, files).catch(error => {
+      if (!this.network.isClosed) warnOnce(`publishing an application failed, retrying: ${error}`)
       pauseMs = TURN_MS
     })
     this.network.clock.after(pauseMs, () => this.keepPublished(manifest, files))
@@ -305,9 +308,9 @@ function collect(subcluster, wanted, timeoutMs, counts) {
   /** @type {Map<string, Uint8Array>} */
   const found = new Map()
   let size = 0
-  let timer
+  let cancel
   return new Promise((resolve, reject) => {
-    timer = setTimeout(resolve, timeoutMs, found)
+    cancel = startTimer(timeoutMs, () => resolve(found))
     subcluster.on('file', message => {
       const hash = toHex(sha256(message))
       if (!wanted.has(hash) || found.has(hash) || !counts(message)) return
@@ -316,7 +319,7 @@ function collect(subcluster, wanted, timeoutMs, counts) {
       if (size > BUNDLE_BYTES_MAX) reject(new BundleError(TOO_LARGE))
       if (found.size === wanted.size) resolve(found)
     })
-  }).finally(() => clearTimeout(timer))
+  }).finally(() => cancel())
 }
 
 /** @param {Uint8Array} signed */

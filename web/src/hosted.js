@@ -175,8 +175,7 @@ const subclusterEvents = {
     const peer = subcluster.peers.get(peerId)
     if (!peer) return
     peer.place = { direct }
-    peer.handOut('#path', peer.path)
-    peer.handOut('#direct', direct)
+    subcluster.announcePath(peerId, peer.path, direct ? 'relay' : 'direct')
   },
   message: (subcluster, data) => subcluster.deliver(toMessage(data)),
   kept: (subcluster, data) => subcluster.keep(toMessage(data))

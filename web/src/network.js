@@ -3,7 +3,7 @@
 import { toHex } from './base/bytes.js'
 import { Clock } from './base/clock.js'
 import { Core } from './core/core.js'
-import { ClosedError, NoPeersError, NotReadyError } from './base/errors.js'
+import { ClosedError, NetworkError, NoPeersError, NotReadyError } from './base/errors.js'
 import { Emitter } from './base/events.js'
 import { Failures, report } from './delivery/failures.js'
 import { sendLeave } from './core/membership.js'
@@ -13,7 +13,7 @@ import { Repair } from './delivery/repair.js'
 import { Rooms } from './delivery/rooms.js'
 import { Spool } from './delivery/spool.js'
 import { Packer } from './wire/packing.js'
-import { parseOptions } from './options.js'
+import { parseOptions, warnOfUnknown } from './options.js'
 import { bootstrap, milliseconds } from './base/parse.js'
 import { Encryption, checkLength, sodiumReady } from './wire/seal.js'
 import { isSessionFrame } from './wire/session.js'
@@ -21,6 +21,7 @@ import { State, openState } from './delivery/state.js'
 import { Subcluster, TIMEOUT_MS } from './subcluster.js'
 
 const PUBLISH_PER_MINUTE = 900 // nodes take 1024 packets from an endpoint
+const ROOMS_MAX = 256
 const CLOSE_MS = 30_000
 const GOODBYE_MS = 100 // for the last datagrams to leave
 
@@ -28,13 +29,18 @@ const GOODBYE_MS = 100 // for the last datagrams to leave
 const closing = new Set() // networks that still hold their port and their state
 
 /**
- * An entry of `srpnode info --json`.
- * @typedef {object} Entry
+ * An entry of `srpnode info --json`, which has further keys that clients ignore.
+ * @typedef {EntryFields & Record<string, any>} Entry
+ */
+
+/**
+ * @typedef {object} EntryFields
  * @property {string} address  an IP address or a host name
  * @property {number} [port]
  * @property {string} [peerId]  pins the node's identity
  * @property {string} [address6]
- * @property {{port: number, fingerprint: string, tcpPort?: number, address6?: string}} [web]
+ * @property {{port: number, fingerprint: string, tcpPort?: number, address6?: string}
+ *   & Record<string, any>} [web]
  */
 
 /**
@@ -76,15 +82,31 @@ export const DEFAULTS = {
  * @extends {Emitter<import('./subcluster.js').MemberEvents & {'#ready': Info, '#offline': Error}>}
  */
 export class Network extends Emitter {
+  /** @internal @type {Options & import('./options.js').Quantities} */ options
+  /** @internal @type {Clock} */ clock
+  /** @internal @type {State} */ state
+  /** @internal @type {import('./core/core.js').Link} */ link
+  /** @internal @type {Core} */ core
+  /** @internal @type {Progress} */ progress
+  /** @internal @type {Outbox} */ outbox
+  /** @internal @type {Repair} */ repair
+  /** @internal @type {Rooms} */ rooms
+  /** @internal @type {import('./browser/direct.js').Direct | null} */ direct = null
+  /** @internal @type {import('./browser/streams.js').Streams | null} */ streams = null
+  /** @internal @type {Error | null} */ problem = null
+  /** @internal @type {Promise<void>} */ closed
+  /** @internal */ capabilities = 0 // bits that our sessions announce
+  /** @internal */ failures = new Failures()
+
   /**
    * @param {Options & import('./options.js').Quantities} options
    * @param {(options: Options, clock: Clock) => import('./core/core.js').Link} openLink
+   * @internal
    */
   constructor(options, openLink, state = new State(), clock = new Clock()) {
     super()
     this.options = options
     this.state = state
-    this.capabilities = 0 // bits that our sessions announce
     this.clusterId = options.clusterId
     this.peerId = options.peerId
     this.signingKeys = options.signingKeys
@@ -93,41 +115,34 @@ export class Network extends Emitter {
     /** @type {Map<string, Subcluster>} */
     this.subclusters = new Map()
     this.isReady = false
-    /** @type {Error | null} */
-    this.problem = null
-    /** @type {import('./browser/direct.js').Direct | null} */
-    this.direct = null // channels from page to page
-    /** @type {import('./browser/streams.js').Streams | null} */
-    this.streams = null
     this.clock = clock
     this.progress = new Progress(clock)
-    this.failures = new Failures()
     const spool = new Spool(
       state,
       keys => new Packer(this.clusterId, keys, this.signingKeys, clock)
     )
     const unsent = spool.load() // a damaged state must not leave a socket open
     this.link = openLink(options, clock)
-    this.core = this.startCore()
+    this.core = this.#startCore()
     this.link.failed = error => {
       this.problem = error
       this.handOut('#offline', error)
     }
-    this.startDelivery(spool)
+    this.#startDelivery(spool)
     this.outbox.restore(unsent)
   }
 
-  startCore() {
+  #startCore() {
     const { clock, link, options, subclusters } = this
     const settings = { ...options, indexed: bootstrap(options.peers), link, clock }
     return new Core(settings, {
-      ready: () => this.becomeReady(),
+      ready: () => this.#becomeReady(),
       joined: (peerId, place, id) => subclusters.get(id)?.courier.roster.reach(peerId, place),
       claimed: (peerId, claim, id) => subclusters.get(id)?.courier.roster.noteClaim(peerId, claim),
       left: peerId => this.rooms.lose(peerId),
       connected: () => this.outbox.work(),
       confirmed: packetId => this.outbox.confirm(packetId),
-      moved: (peerId, kind, before) => this.changePath(peerId, kind, before),
+      moved: (peerId, kind, before) => this.#changePath(peerId, kind, before),
       received: packet =>
         isSessionFrame(packet) ? this.route(packet) : this.rooms.unpack(packet, false),
       answered: packet => this.rooms.unpack(packet, this.repair.hasAskedFor(packet))
@@ -135,7 +150,7 @@ export class Network extends Emitter {
   }
 
   /** @param {Spool} spool */
-  startDelivery(spool) {
+  #startDelivery(spool) {
     const { core, options, progress, subclusters } = this
     const listComposers = () => [...subclusters.values()].map(({ packer }) => packer.composer)
     /** @type {Outbox['failed']} */
@@ -194,11 +209,16 @@ export class Network extends Emitter {
    * @param {import('./wire/seal.js').KeyPair} [options.signingKeys]  those of the network by default
    * @param {boolean} [options.replay]  also deliver the events that `state` lists as delivered
    */
-  async subcluster({ sharedKey, signingKeys = this.signingKeys, replay = false }) {
+  async subcluster(options) {
+    const { sharedKey, signingKeys = this.signingKeys, replay = false } = options
+    warnOfUnknown(options, ['sharedKey', 'signingKeys', 'replay'])
     const keys = await Encryption.createKeyPair(checkLength(sharedKey, 32, 'sharedKey'))
     const id = toHex(keys.publicKey)
     const known = this.subclusters.get(id)
     if (known) return known
+    if (this.subclusters.size >= ROOMS_MAX) {
+      throw new NetworkError(`a peer can be in ${ROOMS_MAX} rooms: leave one first`)
+    }
     const packer = new Packer(this.clusterId, keys, signingKeys, this.clock)
     const subcluster = new Subcluster(this, packer)
     subcluster.courier = this.rooms.join(subcluster, packer, replay ? new State() : this.state)
@@ -237,8 +257,7 @@ export class Network extends Emitter {
     this.end()
     this.progress.isClosing = true
     for (const room of this.subclusters.values()) room.end()
-    /** @type {Promise<void>} */
-    this.closed = this.shutDown(waitMs).finally(() => closing.delete(this.closed))
+    this.closed = this.#shutDown(waitMs).finally(() => closing.delete(this.closed))
     closing.add(this.closed)
     return this.closed
   }
@@ -246,7 +265,7 @@ export class Network extends Emitter {
   // --- leaving ---
 
   /** @param {number} timeoutMs */
-  async shutDown(timeoutMs) {
+  async #shutDown(timeoutMs) {
     const isDrained = () => this.rooms.dismissDrained() && !this.outbox.isPending(Infinity)
     if (!isDrained()) await this.progress.linger(isDrained, timeoutMs)
     const failed = this.failures.count
@@ -268,6 +287,7 @@ export class Network extends Emitter {
   /**
    * Ends all sessions and memberships synchronously. Returns whether anybody was told.
    * @param {string} reason
+   * @internal
    */
   sayGoodbye(reason) {
     this.rooms.sayGoodbye(reason)
@@ -275,7 +295,10 @@ export class Network extends Emitter {
     return sendLeave(this.core)
   }
 
-  /** @param {Subcluster} subcluster */
+  /**
+   * @param {Subcluster} subcluster
+   * @internal
+   */
   leave(subcluster) {
     const { courier, id } = subcluster
     if (this.subclusters.get(id) !== subcluster) return
@@ -286,12 +309,18 @@ export class Network extends Emitter {
 
   // --- for subclusters and peers ---
 
-  /** @param {import('./subcluster.js').Peer} peer */
+  /**
+   * @param {import('./subcluster.js').Peer} peer
+   * @internal
+   */
   pathTo({ peerId }) {
     return this.core.paths.routes.get(peerId)?.kind ?? 'relay'
   }
 
-  /** @param {import('./subcluster.js').Peer} peer */
+  /**
+   * @param {import('./subcluster.js').Peer} peer
+   * @internal
+   */
   isDirect(peer) {
     return peer.path !== 'relay'
   }
@@ -303,22 +332,22 @@ export class Network extends Emitter {
    * @param {import('./core/route.js').PathKind} kind
    * @param {import('./core/route.js').PathKind} before
    */
-  changePath(peerId, kind, before) {
+  #changePath(peerId, kind, before) {
     this.direct?.follow(peerId)
     if (kind === before) return
-    for (const { peers } of this.subclusters.values()) {
-      peers.get(peerId)?.handOut('#path', kind)
-      if ([kind, before].includes('relay')) peers.get(peerId)?.handOut('#direct', kind !== 'relay')
-    }
+    for (const room of this.subclusters.values()) room.announcePath(peerId, kind, before)
   }
 
-  becomeReady() {
+  #becomeReady() {
     this.isReady = true
     this.problem = null
     this.handOut('#ready', this.info)
   }
 
-  /** @param {import('./core/core.js').Received} packet  a session frame */
+  /**
+   * @param {import('./core/core.js').Received} packet  a session frame
+   * @internal
+   */
   route(packet) {
     this.rooms.route(packet)
   }

@@ -1,6 +1,7 @@
 /** Converts the options of network() that may have a unit or another spelling. */
 
 import { count, hexId, milliseconds, perMinute, size } from './base/parse.js'
+import { warnOnce } from './base/warn.js'
 
 /**
  * @typedef {Record<'keepAliveMs' | 'cacheBytes' | 'maxPeers' | 'publishPerMinute', number>}
@@ -16,12 +17,31 @@ const PARSERS = {
   publishPerMinute: perMinute
 }
 
+const NAMES = [
+  ...Object.keys(PARSERS),
+  ...['clusterId', 'peers', 'signingKeys', 'state', 'metered', 'tcpFallback'],
+  ...['direct', 'lookup', 'stun'], // pages
+  ...['address', 'localAddresses'] // Node.js
+]
+
+/**
+ * An unknown option cannot be an error, because version 0.2.0 ignored it.
+ * @param {object | null | undefined} options
+ * @param {string[]} names
+ */
+export function warnOfUnknown(options, names) {
+  for (const name of Object.keys(options ?? {})) {
+    if (!names.includes(name)) warnOnce(`ignoring the option '${name}': use ${names.join(', ')}`)
+  }
+}
+
 /**
  * Returns the options with plain numbers and a lower-case peerId. Throws RangeError.
  * @param {Record<string, any>} options
  * @returns {any}
  */
 export function parseOptions(options) {
+  warnOfUnknown(options, NAMES)
   const parsed = { ...options }
   for (const [name, parse] of Object.entries(PARSERS)) {
     if (typeof options[name] === 'string') parsed[name] = parse(options[name], name)

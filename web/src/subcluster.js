@@ -6,16 +6,21 @@ import { Emitter, eventIdOf } from './base/events.js'
 import { Failures } from './delivery/failures.js'
 import { History } from './delivery/history.js'
 import { milliseconds } from './base/parse.js'
+import { warnOfUnknown } from './options.js'
 
 export const TIMEOUT_MS = 60_000
 const OPEN_MS = 30_000
+const SIGNALLING = ['signal', 'mesh', 'stream'].map(name => eventIdOf(`srpnode.js ${name}`))
 
 /** @typedef {import('./wire/packing.js').Value} Value */
 /** @typedef {import('./base/events.js').Message} Message */
 /** @typedef {import('./delivery/failures.js').Undelivered} Undelivered */
 /** @typedef {import('./core/route.js').PathKind} PathKind */
 /** @typedef {{packetId: Uint8Array, clock: number}} Parent  usually a Message */
-/** @typedef {{'#join': Peer, '#leave': Peer, '#undelivered': Undelivered}} MemberEvents */
+/**
+ * @typedef {Record<'#join' | '#leave' | '#path', Peer> & {'#undelivered': Undelivered}}
+ *   MemberEvents
+ */
 
 /**
  * @typedef {object} SendOptions
@@ -30,10 +35,13 @@ const OPEN_MS = 30_000
  */
 
 /** @param {SendOptions} [how] */
-const readSendOptions = how => ({
-  reliable: how?.reliable ?? true,
-  timeoutMs: milliseconds(how?.timeoutMs ?? TIMEOUT_MS, 'timeoutMs')
-})
+function readSendOptions(how) {
+  warnOfUnknown(how, ['reliable', 'timeoutMs'])
+  return {
+    reliable: how?.reliable ?? true,
+    timeoutMs: milliseconds(how?.timeoutMs ?? TIMEOUT_MS, 'timeoutMs')
+  }
+}
 
 /** @param {Parent} parent */
 function readParent({ packetId, clock }) {
@@ -65,10 +73,15 @@ function streamsOf({ network }) {
  * @extends {Emitter<{'#direct': boolean, '#path': PathKind, '#undelivered': Undelivered}>}
  */
 export class Peer extends Emitter {
+  capabilities = 0
+  /** @internal */
+  failures = new Failures()
+
   /**
    * @param {Subcluster} subcluster
    * @param {string} peerId  64 hex digits
    * @param {Place} place
+   * @internal
    */
   constructor(subcluster, peerId, place) {
     super()
@@ -79,8 +92,6 @@ export class Peer extends Emitter {
     this.reliable = false
     /** @type {Uint8Array | null} its signing key; of a best-effort peer, after its first message */
     this.publicKey = null
-    this.capabilities = 0
-    this.failures = new Failures()
   }
 
   /**
@@ -133,9 +144,19 @@ export class Peer extends Emitter {
  * @extends {Emitter<MemberEvents & {'#message': Message}>}
  */
 export class Subcluster extends Emitter {
+  /** @internal @type {import('./wire/packing.js').Packer} */
+  packer
+  /** @internal @type {import('./delivery/courier.js').Courier} */
+  courier = null // set by the network
+  /** @internal */
+  failures = new Failures()
+  /** @internal */
+  kept = new History()
+
   /**
    * @param {import('./network.js').Network} network
    * @param {import('./wire/packing.js').Packer} packer
+   * @internal
    */
   constructor(network, packer) {
     super()
@@ -144,10 +165,6 @@ export class Subcluster extends Emitter {
     this.id = toHex(packer.subclusterId)
     /** @type {Map<string, Peer>} */
     this.peers = new Map() // by peerId
-    this.failures = new Failures()
-    this.kept = new History()
-    /** @type {import('./delivery/courier.js').Courier} */
-    this.courier = null // set by the network
   }
 
   /**
@@ -158,6 +175,7 @@ export class Subcluster extends Emitter {
    * @returns {Promise<Uint8Array[]>}
    */
   async emit(event, value, how = {}) {
+    warnOfUnknown(how, ['ttlMs', 'parent'])
     const ttlMs = milliseconds(how?.ttlMs, 'ttlMs')
     return this.courier.feed.publish(event, value, {
       ttlMs,
@@ -214,6 +232,7 @@ export class Subcluster extends Emitter {
    * @param {string} peerId
    * @param {Place} place
    * @param {Pick<Peer, 'reliable' | 'publicKey' | 'capabilities'>} [session]
+   * @internal
    */
   meet(peerId, place, session) {
     const known = this.peers.get(peerId)
@@ -227,6 +246,7 @@ export class Subcluster extends Emitter {
   /**
    * @param {string} event
    * @param {Peer} peer
+   * @internal
    */
   announce(event, peer) {
     if (this.isClosed) return
@@ -235,8 +255,23 @@ export class Subcluster extends Emitter {
   }
 
   /**
+   * @param {string} peerId
+   * @param {PathKind} kind
+   * @param {PathKind} before
+   * @internal
+   */
+  announcePath(peerId, kind, before) {
+    const peer = this.peers.get(peerId)
+    if (!peer) return
+    peer.handOut('#path', kind)
+    if ([kind, before].includes('relay')) peer.handOut('#direct', kind !== 'relay')
+    this.announce('#path', peer)
+  }
+
+  /**
    * Forgets a peer that has left.
    * @param {string} peerId
+   * @internal
    */
   lose(peerId) {
     const peer = this.peers.get(peerId)
@@ -249,6 +284,7 @@ export class Subcluster extends Emitter {
   /**
    * Hands a message to all who listen.
    * @param {import('./base/events.js').Message} message
+   * @internal
    */
   deliver(message) {
     const peer = this.peers.get(message.peerId)
@@ -256,12 +292,13 @@ export class Subcluster extends Emitter {
     if (!message.peerId) this.kept.add(message)
     this.handOutMessage(message)
     peer?.handOutMessage(message)
-    this.handOut('#message', message)
+    if (!SIGNALLING.includes(message.eventId)) this.handOut('#message', message)
   }
 
   /**
    * Adds an event to the history only: it is ours, or was delivered before a restart.
    * @param {Message} message
+   * @internal
    */
   keep(message) {
     if (message.peerId) return
@@ -269,6 +306,7 @@ export class Subcluster extends Emitter {
     this.handOut('#kept', message)
   }
 
+  /** @internal */
   end() {
     super.end()
     for (const peer of this.peers.values()) peer.end()

@@ -192,7 +192,7 @@ class Session {
     if (peerId) return courier.settle(timeoutMs, this.find(id, peerId))
     const settled = this.last.then(() => courier.settle(timeoutMs))
     if (timeoutMs === Infinity) return settled
-    return Promise.race([settled, new Promise(resolve => setTimeout(resolve, timeoutMs, false))])
+    return Promise.race([settled, this.network.progress.sleep(timeoutMs)])
   }
 
   leave(id) {

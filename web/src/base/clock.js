@@ -1,5 +1,23 @@
 /** Time and timers. A simulation has its own. */
 
+const DELAY_MAX_MS = 2 ** 31 - 1 // beyond it, setTimeout() fires at once
+
+/**
+ * Like setTimeout() for any duration, including Infinity. Returns the function that cancels.
+ * @param {number} ms
+ * @param {() => void} callback
+ */
+export function startTimer(ms, callback) {
+  let timer
+  /** @param {number} leftMs */
+  const arm = leftMs => {
+    const next = leftMs > DELAY_MAX_MS ? () => arm(leftMs - DELAY_MAX_MS) : callback
+    timer = setTimeout(next, Math.min(leftMs, DELAY_MAX_MS))
+  }
+  arm(ms)
+  return () => clearTimeout(timer)
+}
+
 export class Clock {
   constructor() {
     this.timers = new Set()
@@ -22,11 +40,11 @@ export class Clock {
    * @param {() => void} callback
    */
   after(ms, callback) {
-    const timer = setTimeout(() => {
-      this.timers.delete(timer)
+    const cancel = startTimer(ms, () => {
+      this.timers.delete(cancel)
       callback()
-    }, ms)
-    this.timers.add(timer)
+    })
+    this.timers.add(cancel)
   }
 
   /**
@@ -41,7 +59,7 @@ export class Clock {
   }
 
   stop() {
-    this.timers.forEach(clearTimeout)
+    this.timers.forEach(cancel => cancel())
     this.timers.clear()
     this.after = () => {}
   }

@@ -2,7 +2,9 @@
 
 import { sha256 } from '@noble/hashes/sha2.js'
 import { toBytes, toHex, toText } from './bytes.js'
+import { startTimer } from './clock.js'
 import { ClosedError, SilentError } from './errors.js'
+import { EventIterator } from './iterator.js'
 import { milliseconds } from './parse.js'
 
 /** The payload of an event, with its origin. `String(message)` is its text. */
@@ -55,15 +57,15 @@ export const eventIdOf = event => toHex(sha256(toBytes(event)))
  * @template [Events={}]
  */
 export class Emitter {
-  constructor() {
-    /** @type {Map<string, Set<(value: any) => unknown>>} */
-    this.callbacks = new Map()
-    /** @type {Map<string, string>} */
-    this.names = new Map() // by the hash that travels
-    /** @type {Set<(error: Error) => void>} */
-    this.waiting = new Set()
-    this.isClosed = false
-  }
+  /** @internal @type {Map<string, Set<(value: any) => unknown>>} */
+  callbacks = new Map()
+  /** @internal @type {Map<EventIterator<any>, string>} */
+  iterators = new Map() // with the names of their events
+  /** @internal @type {Map<string, string>} */
+  names = new Map() // by the hash that travels
+  /** @internal @type {Set<(error: Error) => void>} */
+  waiting = new Set()
+  isClosed = false
 
   /**
    * Calls back for each event of that name.
@@ -99,7 +101,7 @@ export class Emitter {
     return new Promise((resolve, reject) => {
       timeoutMs = milliseconds(timeoutMs, 'timeoutMs')
       const end = (settle, value) => {
-        clearTimeout(timer)
+        cancel()
         this.off(event, heard)
         this.waiting.delete(closed)
         settle(value)
@@ -107,7 +109,7 @@ export class Emitter {
       const heard = value => end(resolve, value)
       const closed = error => end(reject, error)
       const silence = `no '${event}' within ${timeoutMs} ms: does any peer send it?`
-      const timer = setTimeout(() => closed(new SilentError(silence)), timeoutMs)
+      const cancel = startTimer(timeoutMs, () => closed(new SilentError(silence)))
       this.on(event, heard)
       this.waiting.add(closed)
       if (this.isClosed) closed(new ClosedError('this peer is closed'))
@@ -115,25 +117,58 @@ export class Emitter {
   }
 
   /**
+   * Iterates over the events of that name, from now until this object is closed. Throws
+   * StalledError at the point where a slow reader has missed events.
+   * @template {(keyof Events & string) | (string & {})} Name
+   * @param {Name} event
+   * @returns {AsyncIterableIterator<ValueOf<Events, Name>>}
+   */
+  events(event) {
+    if (!event.startsWith('#')) this.names.set(eventIdOf(event), event)
+    const iterator = new EventIterator(() => this.iterators.delete(iterator))
+    this.iterators.set(iterator, event)
+    if (this.isClosed) iterator.end()
+    return iterator
+  }
+
+  /**
+   * @internal
+   * @param {string} event
+   */
+  hasListener(event) {
+    return this.callbacks.get(event)?.size > 0 || [...this.iterators.values()].includes(event)
+  }
+
+  /**
+   * @internal
    * @param {string} event
    * @param {any} value
+   * @param {() => void} [taken]  called for each listener that gets the value
    */
-  handOut(event, value) {
+  handOut(event, value, taken) {
+    for (const [iterator, name] of this.iterators) if (name === event) iterator.put(value, taken)
     for (const callback of [...(this.callbacks.get(event) ?? [])]) {
       Promise.resolve(value).then(callback).catch(reportError)
+      taken?.()
     }
   }
 
-  /** @param {Message} message */
-  handOutMessage(message) {
+  /**
+   * @internal
+   * @param {Message} message
+   * @param {() => void} [taken]
+   */
+  handOutMessage(message, taken) {
     const name = this.names.get(message.eventId)
     if (name === undefined) return
     message.event = name
-    this.handOut(name, message)
+    this.handOut(name, message, taken)
   }
 
+  /** @internal */
   end() {
     this.isClosed = true
+    for (const iterator of this.iterators.keys()) iterator.end()
     for (const closed of [...this.waiting]) {
       closed(new ClosedError('the peer was closed while it waited'))
     }

@@ -5,6 +5,7 @@
  * a node that sees us at a new endpoint, or the first answer after an outage.
  */
 
+import { warnOnce } from '../base/warn.js'
 import { Bootstrap } from './bootstrap.js'
 import { UnreachableError } from '../base/errors.js'
 import { describedIn } from '../wire/pathwire.js'
@@ -140,7 +141,10 @@ export class Nodes {
     this.needsDiscovery = false
     this.isDiscovering = true
     this.hadOneReflector = nodes.length === 1
-    if (!(await link.discover(nodes))) this.needsDiscovery = true
+    const isFound = await link
+      .discover(nodes)
+      .catch(error => warnOnce(`NAT type discovery failed and will be repeated: ${error}`))
+    if (!isFound) this.needsDiscovery = true
     this.isDiscovering = false
     // The next pong starts another discovery.
     if (this.needsDiscovery) for (const node of nodes) liveness.check(node)

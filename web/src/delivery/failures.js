@@ -29,7 +29,7 @@ export function report(undelivered, ...scopes) {
     scope?.failures.add(undelivered)
     scope?.handOut('#undelivered', undelivered)
   }
-  if (hasWarned || scopes.some(scope => scope?.callbacks.get('#undelivered')?.size)) return
+  if (hasWarned || scopes.some(scope => scope?.hasListener('#undelivered'))) return
   hasWarned = true
   console.warn(
     `srpnode: '${undelivered.event}' was not confirmed: ${undelivered.reason}. ` +

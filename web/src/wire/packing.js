@@ -12,6 +12,7 @@ import { concat, readUint, toBytes, toHex, toText } from '../base/bytes.js'
 import { TooLargeError } from '../base/errors.js'
 import { Message } from '../base/events.js'
 import { BoundedMap, Bucket } from '../base/limits.js'
+import { encodeValue } from '../base/values.js'
 import { PUBLISH, QUERY, STREAM, TTL_MS, split } from './packet.js'
 import { Composer } from './reassembly.js'
 import { Sealer, sign, verify } from './seal.js'
@@ -256,10 +257,7 @@ export function hashName(event) {
 
 /** @param {Value} value */
 export function toPayload(value) {
-  const plain =
-    value instanceof Uint8Array
-      ? value
-      : toBytes(typeof value === 'string' ? value : JSON.stringify(value))
+  const plain = encodeValue(value)
   if (plain.length > MESSAGE_BYTES_MAX) {
     throw new TooLargeError(`an event has at most ${MESSAGE_BYTES_MAX} bytes: send more in parts`)
   }
