@@ -51,8 +51,9 @@ def load_or_make(directory: str, name: str) -> Identity:
 
 def was_replaced(directory: str, name: str, peer_id: str) -> bool:
     """Whether the next start would not find the key of this peer ID."""
+    path = state_dir.follow_secret(path_of(directory, name))
     try:
-        with open(os.open(path_of(directory, name), state_dir.READ), "rb") as file:
+        with open(os.open(path, state_dir.READ), "rb") as file:
             return peer_id.encode() not in (file.read(state_dir.SECRET_MAX) or b"")
     except OSError:
         return True

@@ -19,6 +19,8 @@ def remedy_for(error: OSError, directory: str) -> str:
         return f"make room on the disk of {directory}"
     if error.errno == errno.EROFS:
         return f"create {directory}, and add ReadWritePaths={directory} with `systemctl edit`"
+    if error.errno == errno.ELOOP:
+        return "use a regular file; a key may also be a link to a file on a read-only mount"
     if not isinstance(error, PermissionError):
         return f"check that {directory} is a directory of regular files"
     if os.access(directory, os.W_OK):
@@ -30,15 +32,26 @@ def prepare(state_dir: str) -> None:
     """Makes the directory (0700) when it is missing. Raises OperatorError."""
     try:
         os.makedirs(state_dir, mode=0o700, exist_ok=True)
-        mode = os.stat(state_dir).st_mode
+        found = os.stat(state_dir)
     except (FileExistsError, NotADirectoryError):
         problem = "not a directory; remove it or set another state_dir"
         raise OperatorError(f"{state_dir}: {problem}") from None
     except OSError as error:
         problem = f"cannot be created ({error.strerror}); {remedy_for(error, state_dir)}"
         raise OperatorError(f"{state_dir}: {problem}") from None
-    if mode & (stat.S_IWGRP | stat.S_IWOTH):
+    if _foreign_permissions(found, state_dir) & (stat.S_IWGRP | stat.S_IWOTH):
         raise OperatorError(f"{state_dir}: others can write to it; chmod 700 {state_dir}")
+
+
+def _foreign_permissions(found: os.stat_result, directory: str) -> int:
+    """The permission bits that other users have.
+
+    Kubernetes hands a volume to a pod through its group (fsGroup), and makes the directories
+    setgid. Elsewhere our group counts as foreign, because operators are members of it.
+    """
+    is_own_group = found.st_gid in (os.getegid(), *os.getgroups())
+    is_volume = is_own_group and os.stat(directory).st_mode & stat.S_ISGID
+    return found.st_mode & (stat.S_IRWXO if is_volume else stat.S_IRWXO | stat.S_IRWXG)
 
 
 @contextlib.contextmanager
@@ -62,12 +75,13 @@ def lock(state_dir: str, control_socket: str) -> Iterator[None]:
                 f"{state_dir}: {problem}; stop it or set another state_dir"
             ) from None
         try:
-            file.truncate(0)
-            file.write(f"{os.getpid()}\n{control_socket}\n")
-            file.flush()
+            with contextlib.suppress(OSError):  # on a full disk the lock works without its text
+                file.truncate(0)
+                os.write(descriptor, os.fsencode(f"{os.getpid()}\n{control_socket}\n"))
             yield
         finally:
-            file.truncate(0)
+            with contextlib.suppress(OSError):
+                file.truncate(0)
 
 
 def running_control_socket(state_dir: str) -> str:
@@ -102,10 +116,19 @@ def load_or_make(path: str, make: Callable[[], bytes]) -> bytes:
     return _read_secret(path)
 
 
+def follow_secret(path: str) -> str:
+    """The target of a link into a read-only file system, such as a secret volume; else `path`."""
+    with contextlib.suppress(OSError):
+        if os.statvfs(path).f_flag & os.ST_RDONLY:
+            return os.path.realpath(path)
+    return path
+
+
 def _read_secret(path: str) -> bytes:
+    path = follow_secret(path)
     try:
         with open(os.open(path, READ), "rb") as file:
-            if os.fstat(file.fileno()).st_mode & (stat.S_IRWXG | stat.S_IRWXO):
+            if _foreign_permissions(os.fstat(file.fileno()), os.path.dirname(path) or "."):
                 raise OperatorError(f"{path}: open to other users; chmod 600 {path}")
             return file.read(SECRET_MAX)
     except FileNotFoundError:
