@@ -19,6 +19,7 @@ from srpnode.daemon.health import CRITICAL
 from srpnode.daemon.info import NAT_NAMES, endpoints
 from srpnode.daemon.units import amount, duration
 from srpnode.errors import OperatorError
+from srpnode.terminal import printable
 
 TYPES = ("ping", "pong", "intro", "join", "publish", "stream", "sync", "query")
 
@@ -176,7 +177,7 @@ def _peer(row: Figures) -> tuple[str | Text, ...]:
 def reload(answer: dict[str, list[str]]) -> Table:
     """The text of `srpnode reload`."""
     titles = {"applied": "applied", "restart": "needs a restart"}
-    return fields({titles[key]: ", ".join(names) or "nothing" for key, names in answer.items()})
+    return fields({title: ", ".join(answer[key]) or "nothing" for key, title in titles.items()})
 
 
 def blocks(rows: list[Figures]) -> RenderableType:
@@ -215,4 +216,6 @@ def ask(options: argparse.Namespace) -> int:
     arguments: dict[str, Any] = {name: given[name] for name in ("what", "seconds") if name in given}
     answer = _query(options.config, options.command, arguments)
     show(options, answer, TEXTS[options.command](answer))
+    for text in answer.get("warnings", ()) if isinstance(answer, dict) else ():
+        print(printable(f"warning: {text}"), file=sys.stderr)
     return 0

@@ -91,6 +91,7 @@ CONFIG = option("-c --config FILE", f"configuration file (default: {DEFAULT})")
 JSON = option("--json", "print JSON")
 NODE = (CONFIG, JSON)
 MANY: dict[str, Any] = {"action": "append", "default": []}
+SET = option("--set KEY=VALUE", "override a key of the configuration", dest="overrides", **MANY)
 NODES: dict[str, Any] = {"kind": endpoints, "action": "extend", "default": []}
 VIA = "bootstrap node: HOST for both default ports, or HOST:PORT; repeat it or use commas"
 SUBCLUSTER = "subcluster name, also the shared secret: anyone who knows it can read and publish"
@@ -117,13 +118,13 @@ SCENARIO = f"a TOML file, or one of {', '.join(sorted(SHIPPED))}"
 COMMANDS: dict[str, tuple[str, tuple[Option, ...]]] = {
     "run": (
         "run the node in the foreground",
-        (CONFIG, option("--web", "also run the browser gateway and the HTTP service")),
+        (CONFIG, SET, option("--web", "also run the browser gateway and the HTTP service")),
     ),
     "web": ("run the browser gateway in the foreground", (CONFIG,)),
     "http": ("run the HTTP service in the foreground", (CONFIG,)),
     "check": (
         "validate the configuration",
-        (*NODE, option("--print", "print the effective configuration")),
+        (*NODE, SET, option("--print", "print the effective configuration")),
     ),
     "info": (
         "print the node's bootstrap entries for applications",

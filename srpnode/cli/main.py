@@ -32,6 +32,10 @@ def main(arguments: list[str] | None = None) -> int:
         if "lan" in options and not options.lan and not options.via:
             print("name a bootstrap node with --via HOST, or use --lan", file=sys.stderr)
             return 2
+        if getattr(options, "overrides", None):
+            from srpnode.config.load import override
+
+            override(options.overrides)
         file, function = SHARED.get(options.command, (options.command, options.command))
         status: int = getattr(import_module(f"srpnode.cli.{file}"), function)(options)
         sys.stdout.flush()

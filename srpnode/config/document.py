@@ -1,6 +1,7 @@
 """Reads TOML files, and remembers the file and line of each key."""
 
 import codecs
+import json
 from collections.abc import Mapping
 from typing import Any
 
@@ -11,6 +12,7 @@ from srpnode.errors import OperatorError
 Place = tuple[str, int]  # file and line
 FILE_MAX = 4_000_000  # bytes
 DEPTH_MAX = 8  # deeper tables are kept as values; no schema has them
+LISTS_AS_TEXT = ("peer", "access")  # where a string stands for a list of one item
 
 
 class Document:
@@ -20,6 +22,7 @@ class Document:
         self.values: dict[Where, Any] = {}
         self.places: dict[Where, Place] = {}
         self.files: list[str] = []
+        self.warnings: list[str] = []
 
     def read(self, path: str) -> None:
         """Adds a file. Raises OperatorError."""
@@ -31,12 +34,26 @@ class Document:
         values, lines = syntax.read(name, text)
         self.set((), values, (name, 1), lines)
 
+    def add_setting(self, setting: str) -> None:
+        """Adds the KEY=VALUE of a --set option. Raises OperatorError."""
+        key_name, separator, value = setting.partition("=")
+        if not separator:
+            raise OperatorError("--set: must be KEY=VALUE, such as keep_alive=20s")
+        try:
+            self.add("--set", setting)
+        except OperatorError:  # a word without quotes
+            self.add("--set", f"{key_name}={json.dumps(value, ensure_ascii=False)}")
+
     def set(
         self, where: Where, value: Any, place: Place, lines: Mapping[Where, int] | None = None
     ) -> None:
         """Sets one key, or all keys of a table. `lines` has the line of each key, if known."""
         place = place[0], (lines or {}).get(where, place[1])
         is_table = isinstance(value, dict) and len(where) < DEPTH_MAX
+        if self._is_list_lost(where, value) and (old := self.places[where])[0] != place[0]:
+            name = ".".join(map(str, where))
+            problem = f"discards the entries in {old[0]}:{old[1]}; to keep both, use one file"
+            self.warnings.append(f"{place[0]}:{place[1]}: {name}: {problem}")
         if where in self.values:
             del self.values[where]
         elif where in self.places and (not is_table or (*where, 0) in self.places):
@@ -50,6 +67,14 @@ class Document:
                 self.set((*where, number), item, place, lines)
         else:
             self.values[where] = value
+
+    def _is_list_lost(self, where: Where, value: Any) -> bool:
+        """Whether a value replaces an array of tables, or omits an item of a list."""
+        old, new = self.values.get(where), value if isinstance(value, list) else [value]
+        if isinstance(old, str) and (isinstance(value, list) or where[0] in LISTS_AS_TEXT):
+            old = [old]
+        has_omission = isinstance(old, list) and any(item not in new for item in old)
+        return has_omission or (*where, 0) in self.places
 
     def remove(self, where: Where) -> None:
         """Removes a key, or a table with everything in it."""

@@ -19,6 +19,7 @@ from srpnode.errors import OperatorError
 
 # Keys of `srpnode info` that a pasted [[peer]] may have but does not need.
 INFO_KEYS = ("name", "address6", "probePort", "natType", "indexed", "web")
+SETTINGS = "SRPNODE_SET"  # this variable overrides the files, with KEY=VALUE on each line
 EXTRA_PORTS = range(3521, 3700)  # for identities whose default ports are taken
 
 
@@ -36,17 +37,21 @@ def load(path: str | None) -> Loaded:
 
     None means the default file, or embedded() if that does not exist.
     """
-    drop_ins, warnings = _drop_ins(path or schema.DEFAULT_FILE)
-    if path is None:
-        path = schema.DEFAULT_FILE
-        if not os.path.lexists(path):
-            ignored = (f"{file}:1: file: ignored because {path} is missing" for file in drop_ins)
-            return Loaded(embedded(), (), tuple(ignored))
+    is_embedded = path is None and not os.path.lexists(schema.DEFAULT_FILE)
+    path = schema.DEFAULT_FILE if path is None else path
+    drop_ins, warnings = _drop_ins(path)
+    if is_embedded:
+        warnings = [f"{file}:1: file: ignored because {path} is missing" for file in drop_ins]
     document = Document()
-    for file in (path, *drop_ins):
+    for file in () if is_embedded else (path, *drop_ins):
         document.read(file)
+    for setting in filter(str.strip, os.environ.get(SETTINGS, "").split("\n")):
+        document.add_setting(setting.strip())
+    config = embedded() if is_embedded else Config(listen=schema.default_listen())
+    if not document.places:
+        return Loaded(config, (), tuple(warnings))
+    warnings += document.warnings
     _normalize_peers(document)
-    config = Config(listen=schema.default_listen())
     validator = Validator(document, compat.RENAMED)
     validator.fill(config)
     _complete_listen(config)
@@ -58,6 +63,11 @@ def load(path: str | None) -> Loaded:
     _warn(validator, config)
     locations.follow_state_dir(config, path)
     return Loaded(config, tuple(document.files), (*warnings, *validator.warnings))
+
+
+def override(settings: list[str]) -> None:
+    """Applies --set options to each later load(), in this process and in its children."""
+    os.environ[SETTINGS] = "\n".join([os.environ.get(SETTINGS, ""), *settings])
 
 
 def embedded() -> Config:

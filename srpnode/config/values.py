@@ -104,7 +104,7 @@ def _matching(pattern: str, text: str) -> str | None:
     return text if re.fullmatch(pattern, text) else None
 
 
-def _own_address(text: str, family: int = socket.AF_INET) -> str:
+def own_address(text: str, family: int = socket.AF_INET) -> str:
     """One address of this machine. Raises LookupError if a name does not stand for one."""
     host = parse.host(text)
     if re.fullmatch(r"[0-9.]+|.*:.*", host):
@@ -120,9 +120,16 @@ def _own_address(text: str, family: int = socket.AF_INET) -> str:
 
 
 def _advertised(text: str, family: int = socket.AF_INET) -> str | None:
+    """Keeps a host name, because the running node follows its address."""
+    host = parse.host(text)
+    is_fixed = re.fullmatch(r"[0-9.]+|.*:.*|auto|localhost", host.lower())
+    return _specific(text, family) if is_fixed else host
+
+
+def _specific(text: str, family: int) -> str | None:
     if text.strip().lower() == "auto":
         return "auto"
-    address = _own_address(text, family)
+    address = own_address(text, family)
     return None if address in ("0.0.0.0", "::") else address
 
 
@@ -133,14 +140,14 @@ def _advertised_endpoint(text: str) -> str | None:
 
 
 def _bound6(text: str) -> str:
-    return (_advertised(text, socket.AF_INET6) or "::") if text else ""
+    return (_specific(text, socket.AF_INET6) or "::") if text else ""
 
 
 def _listener(text: str, usual_port: int = METRICS_PORT) -> str:
     if not text:
         return ""
     host, port = parse.endpoint(re.sub(r"^\*?(?=:\d+$)", "0.0.0.0", text))
-    return parse.format_endpoint(host if ":" in host else _own_address(host), port or usual_port)
+    return parse.format_endpoint(host if ":" in host else own_address(host), port or usual_port)
 
 
 def _remote(text: str) -> str:
@@ -161,7 +168,7 @@ FORMS: dict[str, tuple[Callable[[str], str | None], str]] = {
         "64 hexadecimal digits, or the first 16",
     ),
     "optional_id": (lambda text: text and parse.hex_id(text), "64 hexadecimal digits"),
-    "ipv4": (_own_address, "an IPv4 address or a host name"),
+    "ipv4": (own_address, "an IPv4 address or a host name"),
     "advertise": (
         _advertised_endpoint,
         "auto or an IPv4 address or a host name, perhaps with :PORT",

@@ -50,6 +50,16 @@ class Blocks:
         self._file.write(self._blocks)
         return what
 
+    @property
+    def is_unsaved(self) -> bool:
+        """Whether a restart would lose the last change."""
+        return self._file.failed
+
+    def save_again(self) -> None:
+        """Repeats a write that has failed."""
+        if self.is_unsaved:
+            self._file.write(self._blocks)
+
     def expire(self) -> bool:
         """Removes blocks that have ended. Returns whether there were any."""
         over = [what for what, until_s in self._blocks.items() if until_s <= time.time()]

@@ -1,7 +1,9 @@
 """What the running node answers to `srpnode status`, `peers`, `top`, `reload` and `block`."""
 
 import collections
+import contextlib
 import copy
+import itertools
 import os
 import time
 from dataclasses import dataclass, field
@@ -24,6 +26,8 @@ from srpnode.errors import OperatorError
 
 OVERVIEW_S = 5.0  # for this time an overview of the peers is not counted again
 OVERVIEW_CLUSTERS = 10
+SAMPLED_CLIENTS = 32
+UNSAVED = "this cannot be saved, so a restart would undo it; check space and owner of state_dir"
 
 
 @dataclass
@@ -77,7 +81,16 @@ class Commands:
             "web": gateway.read_status(self.identities.config.web),
             "federation": list(self.identities.each_remote()),
         }
+        self.health.is_unsaved = volume.is_unsaved or self.policy.blocks.is_unsaved
+        if not self.health.stalled:
+            with contextlib.suppress(OperatorError):  # the watchdog reports it
+                self.health.client_addresses = self._sample_clients()
         return {**status, "conditions": self.health.conditions(status, self.identities.config)}
+
+    def _sample_clients(self) -> list[str]:
+        """The addresses of a few clients that reach the first identity over UDP."""
+        rows = itertools.islice(self.identities.workers[0].each_peer(), SAMPLED_CLIENTS)
+        return [row["address"] for row in rows if not row["indexed"] and not row["browser"]]
 
     def peers(self, _request: dict[str, Any]) -> list[dict[str, Any]]:
         """All known peers."""
@@ -106,24 +119,31 @@ class Commands:
         except OperatorError:
             self.policy.blocks.remove(row["what"])
             raise
-        self.log.write(journal.BLOCK, f"{row['what']} is blocked for {row['seconds']:.0f} s")
-        return row
+        return self._report_block(row, f"is blocked for {row['seconds']:.0f} s")
 
     def unblock(self, request: dict[str, Any]) -> dict[str, Any]:
         """Ends a block before its time."""
         what = self.policy.blocks.remove(str(request["what"]))
         self.identities.apply_policy(self.identities.config)
-        self.log.write(journal.BLOCK, f"{what} is no longer blocked")
-        return {"what": what}
+        return self._report_block({"what": what}, "is no longer blocked")
+
+    def _report_block(self, row: dict[str, Any], change: str) -> dict[str, Any]:
+        """Logs a change of the blocks. Returns the response to the command."""
+        what = row["what"]
+        if "/" in what and self.log.addresses.form != "full":
+            what = self.log.addresses.show(what.partition("/")[0])
+        self.log.write(journal.BLOCK, f"{what} {change}")
+        return row | {"warnings": [UNSAVED]} if self.policy.blocks.is_unsaved else row
 
     def reload(self, _request: dict[str, Any]) -> dict[str, list[str]]:
         """Reads the configuration again, and applies all of it or, with an error, nothing.
 
-        Returns {"applied": keys, "restart": keys that need a restart}.
+        Returns {"applied": keys, "restart": keys that need a restart}, and any "warnings".
         """
         service.reloading()
         try:
-            applied, restart = self._take_over()
+            loaded = configuration.load(self.path)
+            applied, restart = self._take_over(loaded)
         except OperatorError as error:
             self.health.reload_failed = True
             problems = "; ".join(str(error).split("\n"))
@@ -136,12 +156,12 @@ class Commands:
         if restart:
             text += f"; needs a restart: {', '.join(restart)}"
         self.log.write(journal.RELOADED, text)
-        return {"applied": applied, "restart": restart}
+        warnings = {"warnings": [*loaded.warnings]} if loaded.warnings else {}
+        return {"applied": applied, "restart": restart, **warnings}
 
-    def _take_over(self) -> tuple[list[str], list[str]]:
+    def _take_over(self, loaded: configuration.Loaded) -> tuple[list[str], list[str]]:
         """Applies the new configuration. Returns changed keys, and keys that need a restart."""
         config = copy.deepcopy(self.identities.config)
-        loaded = configuration.load(self.path)
         for warning in loaded.warnings:
             self.log.write(journal.CONFIGURATION, warning)
         changed = configuration.take_over(config, loaded.config)

@@ -10,13 +10,14 @@ from typing import Any, TypedDict
 
 from srpnode import parse
 from srpnode.config.schema import DEFAULT_WEB_STATUS, Config
-from srpnode.daemon import identity, interfaces, journal
+from srpnode.daemon import identity, interfaces, journal, machine, own_names
 from srpnode.daemon.journal import Journal, Level
 from srpnode.daemon.units import amount
 
 CRITICAL, WARNING = "critical", "warning"  # critical: clients are not being served
 GATEWAY_ENABLED = "/etc/systemd/system/multi-user.target.wants/srpnode-web.service"
 GATEWAY_START_S = 5.0  # the gateway starts after the node
+PROXIED_CLIENTS = 4  # fewer at one private address may be the operator's own
 QUOTA_REMEDY = "raise limits.volume_bytes_per_month and reload, or wait for the next month"
 
 # name: (severity, remedy)
@@ -29,6 +30,11 @@ KINDS = {
     "peer_wrong_id": (WARNING, "compare peer_id with `srpnode info` on that server"),
     "too_many_peers": (WARNING, "list fewer servers in [[peer]]"),
     "private_address": (WARNING, "set advertise to the public address, unless clients are local"),
+    "no_ipv4": (WARNING, "give the server a public IPv4 address, unless all clients have IPv6"),
+    "advertise_unresolved": (WARNING, "the node keeps its last address until DNS works again"),
+    "source_rewritten": (WARNING, "use host networking, or externalTrafficPolicy: Local"),
+    "state_unsaved": (WARNING, "make room on its disk, and check its owner"),
+    "memory_short": (WARNING, "lower cache.max_bytes, or give the service more memory"),
     "single_identity": (WARNING, "add a second [[listen]] or a [[peer]]"),
     "restart_pending": (WARNING, "systemctl try-restart 'srpnode*'"),
     "reload_failed": (WARNING, "fix what `srpnode check` reports, then reload"),
@@ -55,11 +61,16 @@ class Health:
     stalled: str = ""  # why a loop does not serve
     awaiting_restart: Sequence[str] = ()  # keys, as of the last reload
     reload_failed: bool = False
+    is_unsaved: bool = False  # the last write of a state file failed
+    client_addresses: Sequence[str] = ()  # a sample
     _logged: frozenset[str] = frozenset()
 
     def conditions(self, status: Status, config: Config) -> list[Condition]:
         """The active conditions, critical ones first."""
         found = [*_quota(status, config), *_peers(status), *_identities(status, config)]
+        found += [*_addresses(status, config, self.client_addresses), *_memory(config)]
+        if self.is_unsaved or machine.is_full(config.state_dir):
+            found.append(("state_unsaved", f"nothing can be saved in {config.state_dir}"))
         if self.stalled:
             found.append(("loop_stalled", self.stalled))
         if not status["web"] and _expects_gateway(config, status["uptime"]):
@@ -125,11 +136,32 @@ def _peers(status: Status) -> Found:
                 yield "too_many_peers", f"{who} is not used, because the table is full"
 
 
+def _addresses(status: Status, config: Config, clients: Sequence[str]) -> Found:
+    for problem in own_names.find_problems(config.listen):
+        yield "advertise_unresolved", problem
+    identities = status["identities"]
+    private = {item["address"] for item in identities if interfaces.is_private(item["address"])}
+    if private == {interfaces.LOOPBACK} and identities[0].get("address6", "::1") != "::1":
+        yield "no_ipv4", "only clients with IPv6 can reach this server"
+        return
+    for address in sorted(private):
+        yield "private_address", f"the advertised address {address} is not public"
+    share_address = len(clients) >= PROXIED_CLIENTS and len(set(clients)) == 1
+    if share_address and not private and interfaces.is_private(clients[0]):
+        text = "clients all appear at one private address, so a proxy prevents hole punching"
+        yield "source_rewritten", text
+
+
+def _memory(config: Config) -> Found:
+    """A cache takes memory only as it fills, so the start does not reveal that it is too large."""
+    needed, limit = 2 * len(config.listen) * config.cache.max_bytes, machine.memory_bytes()
+    if needed > limit:
+        text = f"full caches and their copy for a restart need {amount(needed, 'B')}"
+        yield "memory_short", f"{text}, but the memory limit is {amount(limit, 'B')}"
+
+
 def _identities(status: Status, config: Config) -> Found:
     identities = status["identities"]
-    for address in sorted({item["address"] for item in identities}):
-        if interfaces.is_private(address):
-            yield "private_address", f"the advertised address {address} is not public"
     if len(identities) == 1 and not any(row["state"] == "up" for row in status["federation"]):
         yield "single_identity", "clients need two identities to discover their NAT type"
     for item in identities:

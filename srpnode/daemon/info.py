@@ -5,7 +5,7 @@ import json
 from typing import Any
 
 from srpnode.config.schema import Config, Listen, advertised_port
-from srpnode.daemon import control, identity, interfaces, state_dir
+from srpnode.daemon import control, identity, interfaces, own_names, state_dir
 from srpnode.errors import OperatorError
 from srpnode.parse import format_endpoint
 
@@ -54,6 +54,8 @@ def collect(config: Config) -> list[dict[str, Any]]:
     with contextlib.suppress(OperatorError):
         entries: list[dict[str, Any]] = control.ask(config, "info", 2.0)
         return entries
+    if problems := own_names.find_problems(config.listen, wait=True):
+        raise OperatorError(f"advertise: {problems[0]}")
     state_dir.prepare(config.state_dir)
     keys = [identity.load_or_make(config.state_dir, listen.name) for listen in config.listen]
     snapshot = interfaces.snapshot()

@@ -6,6 +6,7 @@ import socket
 from dataclasses import dataclass
 
 from srpnode.config.schema import Listen, advertised_port
+from srpnode.daemon import own_names
 from srpnode.net.netlink import OUTSIDE6, Address, read_addresses, source_towards
 
 IPV6_ADDR_PREFERENCES, IPV6_PREFER_SRC_PUBLIC = 72, 2  # a stable address, not a temporary one
@@ -44,16 +45,17 @@ class Snapshot:
         `seen` is our address as other peers see it. It is used if our own address is private, as
         behind a 1:1 NAT.
         """
-        if (address := listen.advertise.partition(":")[0]) != "auto":
+        if address := own_names.resolve(listen.advertise.partition(":")[0]):
             return address
         own = self._own(listen)
         return seen if seen and is_private(own) and not is_private(seen) else own
 
     def for_siblings(self, listen: Listen) -> str:
         """The address at which the other identities of this process reach `listen.port`."""
-        return (
-            self.advertised(listen) if advertised_port(listen) == listen.port else self._own(listen)
-        )
+        may_move = own_names.is_name(listen.advertise.partition(":")[0])
+        if may_move or advertised_port(listen) != listen.port:
+            return self._own(listen)
+        return self.advertised(listen)
 
     def _own(self, listen: Listen) -> str:
         """The bound address, else the source address of the default route, else any that is up."""
@@ -73,8 +75,8 @@ def bound_ipv6(listen: Listen) -> str:
 def advertised_ipv6(listen: Listen) -> str:
     """The IPv6 address at which clients reach an identity, or ""."""
     bound = bound_ipv6(listen)
-    if bound and listen.advertise6 != "auto":
-        return listen.advertise6
+    if bound and (address := own_names.resolve(listen.advertise6, socket.AF_INET6)):
+        return address
     return public_ipv6() if bound == "::" else bound
 
 

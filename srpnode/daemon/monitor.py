@@ -90,6 +90,7 @@ class Monitor:
     def _summarize_drops(self, worker: Worker) -> None:
         counters = worker.node.counters().items()
         now = Counter({name[5:]: count for name, count in counters if name.startswith("drop_")})
+        del now["duplicate"]  # copies from other servers and members are normal
         new = now - self._dropped.get(worker.name, Counter())
         self._dropped[worker.name] = now
         if new:

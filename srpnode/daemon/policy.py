@@ -42,5 +42,8 @@ class Policy:
 
     def update(self, config: Config, total_bytes: int) -> bool:
         """Ends old blocks and counts the traffic. Returns whether effective() has changed."""
+        self.blocks.save_again()
+        if self.volume.is_unsaved:
+            self.volume.save()
         expired = self.blocks.expire()
         return self.volume.update(total_bytes, config.limits) or expired

@@ -15,16 +15,22 @@ from srpnode import parse
 from srpnode.config.applications import effective_access
 from srpnode.config.load import Loaded
 from srpnode.config.schema import DEFAULT_FILE, Config
-from srpnode.daemon import blocks, identity, state_dir
+from srpnode.daemon import blocks, identity, own_names, state_dir
 from srpnode.errors import OperatorError
 
 SERVICE_USER = "srpnode"
 
 
 def find_problems(loaded: Loaded) -> list[str]:
-    """Reasons why `srpnode run` or the service would refuse to start."""
+    """Reasons why `srpnode run` or the service would not start as configured."""
     config = loaded.config
-    return [*_foreign_addresses(config), *_unusable_state(config), *_unreadable(loaded.files)]
+    names = [f"advertise: {text}" for text in own_names.find_problems(config.listen, wait=True)]
+    return [
+        *names,
+        *_foreign_addresses(config),
+        *_unusable_state(config),
+        *_unreadable(loaded.files),
+    ]
 
 
 def _foreign_addresses(config: Config) -> Iterator[str]:

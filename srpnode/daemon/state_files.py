@@ -24,7 +24,7 @@ class StateFile:
         self._kind = kind
         self._log = log
         self._written = b""
-        self._failed = False
+        self.failed = False
 
     def read(self) -> Any:
         """The data in the file. None without a usable file."""
@@ -59,12 +59,12 @@ class StateFile:
         try:
             state_dir.write_over(self.path, content)
         except OSError as error:
-            if not self._failed:
+            if not self.failed:
                 reason = f"cannot be written ({error.strerror})"
                 self._warn(f"{reason}; keeping the previous file; check space and owner")
-            self._failed, self._written = True, b""
+            self.failed, self._written = True, b""
             return
-        self._failed, self._written = False, content
+        self.failed, self._written = False, content
 
     def _warn(self, text: str) -> None:
         self._log.write(journal.STATE, f"{self.path}: {text}")

@@ -58,6 +58,11 @@ class Volume:
             self._log.write(journal.VOLUME, text, level=journal.Level.ERROR)
         return True
 
+    @property
+    def is_unsaved(self) -> bool:
+        """Whether the last save() failed."""
+        return self._file.failed
+
     def save(self) -> None:
         """Writes the sum to the state directory."""
         self._file.write({"month": self.month, "used": self.used})
