@@ -1,10 +1,12 @@
-"""The commands run, web, check and info. They need no running node."""
+"""The commands run, web, http, check and info. They need no running node."""
 
 import argparse
 import json
+import os
 import sys
 
 from srpnode.config import load as configuration
+from srpnode.config.locations import SUPERVISED
 from srpnode.config.schema import DEFAULT_FILE, Config, Peer
 from srpnode.errors import OperatorError
 from srpnode.terminal import printable
@@ -12,19 +14,23 @@ from srpnode.terminal import printable
 
 def run(options: argparse.Namespace) -> int:
     """Runs the node until a signal."""
+    if options.web:
+        os.environ[SUPERVISED] = str(os.getpid())
     loaded = configuration.load(options.config)
     from srpnode.daemon import process
 
     if not options.web:
         return process.run(loaded, options.config)
-    from srpnode.cli import gateway
+    from srpnode.cli import supervisor
 
-    with gateway.running(loaded.config, options.config):
-        return process.run(loaded, options.config)
+    return process.run(loaded, options.config, supervisor.running(loaded.config, options.config))
 
 
 def web(options: argparse.Namespace) -> int:
     """Runs the gateway for browsers until a signal."""
+    from srpnode.cli import supervisor
+
+    supervisor.end_with_parent()
     loaded = configuration.load(options.config)
     try:
         from srpnode.gateway import service
@@ -34,6 +40,20 @@ def web(options: argparse.Namespace) -> int:
     return service.run(loaded)
 
 
+def http(options: argparse.Namespace) -> int:
+    """Runs the HTTP service until a signal."""
+    from srpnode.cli import supervisor
+
+    supervisor.end_with_parent()
+    loaded = configuration.load(options.config)
+    try:
+        from srpnode.service import process
+    except ImportError as error:
+        remedy = "apt install srpnode-web, or pip install 'srpnode[http]'"
+        raise OperatorError(f"the HTTP service is not installed ({error}): {remedy}") from error
+    return process.run(loaded.config, options.config)
+
+
 def check(options: argparse.Namespace) -> int:
     """Validates the configuration, and with --print shows its effective values."""
     from srpnode.daemon import preflight
@@ -41,6 +61,8 @@ def check(options: argparse.Namespace) -> int:
     try:
         loaded = configuration.load(options.config)
         problems = preflight.find_problems(loaded)
+        warnings = (*loaded.warnings, *preflight.find_taken_ports(loaded.config))
+        loaded = configuration.Loaded(loaded.config, loaded.files, warnings)
     except OperatorError as error:
         loaded, problems = configuration.Loaded(Config(), ()), str(error).split("\n")
     for line in (*problems, *(f"warning: {text}" for text in loaded.warnings)):

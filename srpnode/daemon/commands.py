@@ -22,6 +22,7 @@ from srpnode.daemon.health import Health
 from srpnode.daemon.identities import Identities
 from srpnode.daemon.journal import Journal
 from srpnode.daemon.policy import Policy
+from srpnode.daemon.service import read_status as read_http_status
 from srpnode.errors import OperatorError
 
 OVERVIEW_S = 5.0  # for this time an overview of the peers is not counted again
@@ -79,6 +80,7 @@ class Commands:
             },
             "blocks": len(self.policy.blocks.rows()),
             "web": gateway.read_status(self.identities.config.web),
+            "http": read_http_status(self.identities.config.http),
             "federation": list(self.identities.each_remote()),
         }
         self.health.is_unsaved = volume.is_unsaved or self.policy.blocks.is_unsaved

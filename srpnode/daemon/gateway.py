@@ -12,10 +12,13 @@ import time
 from typing import Any
 
 from srpnode.config.schema import Access, Config, Web
+from srpnode.daemon import journal
+from srpnode.daemon.journal import Journal
 
 OLDEST_S = 5.0  # the gateway writes its status twice a second
 FILE_MAX = 65_536  # bytes
 ACCESS_VERSION = 1
+IPV4_MAPPED = bytes(10) + b"\xff\xff"  # the gateway takes every address as 16 bytes
 
 Figures = dict[str, Any]
 
@@ -26,6 +29,23 @@ def publish(path: str, content: Figures) -> None:
         os.fchmod(file.fileno(), 0o644)
         json.dump(content, file)
     os.replace(path + ".new", path)
+
+
+def report(path: str, content: Figures, log: Journal) -> bool:
+    """Publishes a file, or logs why it cannot. Returns whether it succeeded."""
+    try:
+        os.makedirs(os.path.dirname(path) or ".", mode=0o755, exist_ok=True)
+        publish(path, content)
+    except OSError as error:
+        problem = f"{path}: cannot be written ({error.strerror}); make its directory writable"
+        log.write(journal.TROUBLE, problem, source=path)
+        return False
+    return True
+
+
+def socket_path(web: Web) -> str:
+    """The Unix socket at which the gateway takes the WebSocket clients of the HTTP service."""
+    return web.status_file + ".sock"
 
 
 def access_path(config: Config) -> str:
@@ -61,6 +81,7 @@ def read_status(web: Web) -> Figures | None:
         return {
             "entry": _read_entry(status["entry"]),
             "pid": int(status["pid"]),
+            "problems": [str(text) for text in status.get("problems", ())],
             "sessions": int(status["sessions"]),
             "counters": {str(name): int(n) for name, n in status["counters"].items()},
         }

@@ -17,7 +17,7 @@ METRICS = "text/plain; version=0.0.4"
 POLICY = "default-src 'none'; style-src 'unsafe-inline'; frame-ancestors 'none'"
 
 
-def listen(address: str) -> socket.socket:
+def listen(address: str, key: str = "metrics.listen") -> socket.socket:
     """A listening TCP socket at ADDRESS:PORT. Raises OperatorError."""
     host, port = parse.endpoint(address)
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
@@ -26,7 +26,7 @@ def listen(address: str) -> socket.socket:
     except OSError as error:
         problem = f"TCP port {port} of {host} cannot be bound ({os.strerror(error.errno or 0)})"
         remedy = f"set another one, or \"\" for none; `ss -tlpn 'sport = :{port}'` shows its owner"
-        raise OperatorError(f"metrics.listen: {problem}; {remedy}") from None
+        raise OperatorError(f"{key}: {problem}; {remedy}") from None
 
 
 def handler(commands: dict[str, Command], find_problem: Callable[[], str]) -> Handler:

@@ -3,6 +3,7 @@
 It changes nothing and leaves the ports alone, because the running node may hold them.
 """
 
+import contextlib
 import errno
 import json
 import os
@@ -15,10 +16,11 @@ from srpnode import parse
 from srpnode.config.applications import effective_access
 from srpnode.config.load import Loaded
 from srpnode.config.schema import DEFAULT_FILE, Config
-from srpnode.daemon import blocks, identity, own_names, state_dir
+from srpnode.daemon import blocks, gateway, identity, own_names, state_dir
 from srpnode.errors import OperatorError
 
 SERVICE_USER = "srpnode"
+TCP_LISTEN = "0A"  # in /proc/net/tcp
 
 
 def find_problems(loaded: Loaded) -> list[str]:
@@ -33,11 +35,32 @@ def find_problems(loaded: Loaded) -> list[str]:
     ]
 
 
+def find_taken_ports(config: Config) -> Iterator[str]:
+    """A warning if another program has the TCP port that the operator chose for the gateway."""
+    port, status = config.web.tcp_port, gateway.read_status(config.web)
+    is_ours = status and status["entry"].get("tcpPort") == port
+    if config.web.tcp and port and not is_ours and has_tcp_listener(port):
+        remedy = "choose another, or have that web server forward /srp/ to http.listen"
+        yield f"web.tcp_port: TCP port {port} is taken; {remedy}"
+
+
+def has_tcp_listener(port: int) -> bool:
+    """Whether any program listens on this port. Unlike bind(), this needs no privileges."""
+    for table in ("tcp", "tcp6"):
+        with contextlib.suppress(OSError), open(f"/proc/self/net/{table}") as file:
+            for _, local, _, state, *_ in map(str.split, file):
+                if state == TCP_LISTEN and local.endswith(f":{port:04X}"):
+                    return True
+    return False
+
+
 def _foreign_addresses(config: Config) -> Iterator[str]:
     bound = {listen.address: "listen.address" for listen in config.listen}
     bound |= {at.address6: "listen.address6" for at in config.listen if ":" in at.address6}
     if config.metrics.listen:
         bound.setdefault(parse.endpoint(config.metrics.listen)[0], "metrics.listen")
+    if config.http.listen:
+        bound.setdefault(parse.endpoint(config.http.listen)[0], "http.listen")
     for address, key in bound.items():
         try:
             with socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET) as sock:

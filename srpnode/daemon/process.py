@@ -24,6 +24,7 @@ from srpnode.daemon.journal import Journal, Level
 from srpnode.daemon.known_peers import KnownPeers
 from srpnode.daemon.monitor import Monitor
 from srpnode.daemon.policy import Policy
+from srpnode.daemon.service import ListingFile, read_status
 from srpnode.daemon.stream_server import StreamServer
 from srpnode.daemon.watchdog import Watchdog
 from srpnode.errors import OperatorError
@@ -35,14 +36,23 @@ STATUS_LINE_S = 10.0
 SAVE_S = 60.0
 
 
-def run(loaded: Loaded, path: str | None) -> int:
-    """Runs the node in the foreground until SIGTERM or SIGINT. Returns the exit status."""
+def run(
+    loaded: Loaded,
+    path: str | None,
+    children: contextlib.AbstractContextManager[None] | None = None,
+) -> int:
+    """Runs the node in the foreground until SIGTERM or SIGINT. Returns the exit status.
+
+    `children` is entered once the identities serve.
+    """
     log = Journal(loaded.config.log.level, loaded.config.log.addresses)
     try:
         with contextlib.ExitStack() as stack:
             daemon = Daemon(loaded, path, log, stack)
             for warning in loaded.warnings:
                 log.write(journal.CONFIGURATION, warning)
+            if children:
+                stack.enter_context(children)
             daemon.announce(loaded.files)
             daemon.serve()
     except OperatorError as error:
@@ -95,6 +105,8 @@ class Daemon:
             service.forget(address, port)
         self._identities.start(keys, self._addresses.snapshot, kept)
         self._addresses.follow(self._identities)
+        self._listing = ListingFile(self._identities, log)
+        self._listing.update()
         self._monitor = Monitor(log)
         self._watchdog = Watchdog(self._identities.workers)
         stack.callback(self._watchdog.stop)
@@ -131,6 +143,9 @@ class Daemon:
                 self._log.write(journal.IDENTITY, text, fields={"peer": entry["peerId"]})
         else:
             print("Bootstrap entries for applications:", info.text(entries), sep="\n")
+            http = self._identities.config.http
+            if http.pages and (status := read_status(http)):
+                print(f"\nStart page: {status['url']}/srp/\n")
             sys.stdout.flush()
         for worker in self._identities.workers:
             if worker.ipv6_problem:
@@ -178,6 +193,7 @@ class Daemon:
         try:
             self._identities.federate()
             self._addresses.follow(self._identities)
+            self._listing.update()
             if self._policy.update(self._identities.config, self._identities.traffic()):
                 self._identities.apply_policy(self._identities.config)
         except OperatorError as error:

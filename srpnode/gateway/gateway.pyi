@@ -6,6 +6,7 @@ def start(
     *,
     udp_fd: int,
     tcp_fd: int,
+    unix_fd: int = -1,
     session_port: int,
     network: int,
     sessions: int,

@@ -52,6 +52,7 @@ cdef extern from "loop.h" nogil:
     ctypedef struct web_settings:
         int udp_fd
         int tcp_fd
+        int unix_fd
         uint16_t first_port
         uint32_t network
         web_limits limits
@@ -72,12 +73,13 @@ def make_certificate():
 
 def start(bytes pem, *, int udp_fd, int tcp_fd, uint16_t session_port, uint32_t network,
           uint32_t sessions, uint32_t sessions_per_address, uint32_t sessions_per_prefix,
-          uint32_t connections_per_minute, uint32_t bytes_per_second):
+          uint32_t connections_per_minute, uint32_t bytes_per_second, int unix_fd=-1):
     """Takes the sockets. Returns the fingerprint of the certificate, 32 bytes. Raises OSError."""
     cdef uint8_t fingerprint[32]
     cdef web_settings settings
     settings.udp_fd = udp_fd
     settings.tcp_fd = tcp_fd
+    settings.unix_fd = unix_fd
     settings.first_port = session_port
     settings.network = network
     settings.limits.sessions = sessions

@@ -152,8 +152,9 @@ int web_start(const web_settings *settings, const char *pem, uint32_t pem_size,
     loop.epoll = epoll_create1(EPOLL_CLOEXEC);
     if (loop.epoll < 0 || watch(settings->udp_fd, BROWSERS) != 0) return -errno;
     int error = web_port_start(settings->udp_fd);
-    if (error == 0 && settings->tcp_fd >= 0)
-        error = web_tcp_start(settings->tcp_fd, loop.epoll, &settings->limits, receive_frame);
+    if (error == 0)
+        error = web_tcp_start(settings->tcp_fd, settings->unix_fd, loop.epoll, &settings->limits,
+                              receive_frame);
     if (error != 0) return error;
     if (!web_sessions_start(&settings->limits, &keys[0])) return -ENOMEM;
     web_relay_start(&(web_relay_settings){.first_port = settings->first_port,

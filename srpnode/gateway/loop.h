@@ -8,6 +8,7 @@
 typedef struct web_settings {
     int udp_fd;          /* bound */
     int tcp_fd;          /* listening, or -1 */
+    int unix_fd;         /* listening for the HTTP service, or -1 */
     uint16_t first_port; /* of the sessions */
     uint32_t network;    /* of the sessions towards the node */
     web_limits limits;

@@ -1,4 +1,4 @@
-"""Opens the UDP and TCP ports of the gateway.
+"""Opens the UDP, TCP and Unix sockets of the gateway.
 
 The service has no capabilities, so it cannot bind port 443. Its unit first runs this module as
 root, which binds a privileged TCP port and passes it on through systemd's descriptor store.
@@ -6,11 +6,12 @@ root, which binds a privileged TCP port and passes it on through systemd's descr
 
 import contextlib
 import errno
+import os
 import socket
 
 from srpnode.config.load import load
 from srpnode.config.schema import Web
-from srpnode.daemon import systemd
+from srpnode.daemon import gateway, preflight, systemd
 from srpnode.errors import OperatorError
 
 PRIVILEGED_PORTS = 1024
@@ -35,7 +36,29 @@ def open_tcp(web: Web) -> socket.socket | None:
     try:
         return _bind(socket.SOCK_STREAM, port) if web.tcp else None
     except OSError as error:
+        if preflight.has_tcp_listener(port):  # the kernel checks privileges first
+            error.errno = errno.EADDRINUSE
         raise OperatorError(f"web.tcp_port: TCP port {port} {_explain(error, 'tlpn')}") from None
+
+
+def open_unix(web: Web) -> socket.socket:
+    """Only the gateway's group may connect, because clients state their own address there.
+
+    Raises OperatorError.
+    """
+    path = gateway.socket_path(web)
+    try:
+        os.makedirs(os.path.dirname(path) or ".", mode=0o755, exist_ok=True)
+        with contextlib.suppress(FileNotFoundError):
+            os.unlink(path)
+        with socket.socket(socket.AF_UNIX) as sock:
+            sock.bind(path)
+            os.chmod(path, 0o660)
+            sock.listen(socket.SOMAXCONN)
+            return sock.dup()
+    except OSError as error:
+        problem = f"{path} cannot be created ({error.strerror or error})"
+        raise OperatorError(f"web.status_file: {problem}") from None
 
 
 def _bind(kind: socket.SocketKind, port: int) -> socket.socket:
@@ -54,7 +77,7 @@ def _explain(error: OSError, ss_flags: str) -> str:
     if error.errno == errno.EADDRINUSE:
         return f"is taken; `ss -{ss_flags}` names the process"
     if error.errno == errno.EACCES:
-        return f"needs privileges, or is taken (see `ss -{ss_flags}`); choose a port above 1023"
+        return "needs privileges; choose a port above 1023"
     return f"cannot be opened: {error.strerror}"
 
 

@@ -2,11 +2,9 @@
 
 from srpnode.config.schema import Access, Config
 from srpnode.daemon import journal, policy
-from srpnode.daemon.gateway import access_path, read_access
+from srpnode.daemon.gateway import IPV4_MAPPED, access_path, read_access
 from srpnode.daemon.journal import Journal
 from srpnode.gateway import gateway
-
-IPV4_MAPPED = bytes(10) + b"\xff\xff"
 
 
 class Rules:
@@ -30,7 +28,7 @@ class Rules:
                 f"{access_path(self._config)}: cannot be read ({error}), so reloads and blocks "
                 "do not reach the gateway; check the permissions of its directory"
             )
-            self._log.write(journal.STUCK, problem, source="access")
+            self._log.write(journal.TROUBLE, problem, source="access")
 
     def _apply(self, access: Access) -> None:
         rules = []

@@ -9,13 +9,14 @@ import signal
 import socket
 import sys
 import time
+from collections.abc import Callable
 
 from srpnode import __version__
 from srpnode.config.load import Loaded
-from srpnode.config.schema import Config
+from srpnode.config.schema import Config, Web
 from srpnode.daemon import interfaces, journal, signals, state_dir
 from srpnode.daemon import systemd as service_manager
-from srpnode.daemon.gateway import publish
+from srpnode.daemon.gateway import report
 from srpnode.daemon.journal import Journal
 from srpnode.errors import OperatorError
 from srpnode.gateway import gateway, ports
@@ -52,11 +53,13 @@ class Service:
         signals.register(self._selector, stack, self._on_signal)
         state_dir.prepare(config.web.state_dir)
         udp = stack.enter_context(ports.open_udp(config.web))
-        tcp = self._open_tcp(stack)
+        self._problems: list[str] = []
+        tcp = self._listen("TCP", ports.open_tcp, stack)
+        unix = self._listen("WebSocket", ports.open_unix, stack)
         self._entry = {
             "port": config.web.port,
             "tcpPort": tcp.getsockname()[1] if tcp else 0,
-            "fingerprint": _start(config, udp, tcp),
+            "fingerprint": _start(config, udp, tcp, unix),
         }
         if address6 := interfaces.advertised_ipv6(config.listen[0]) or interfaces.public_ipv6():
             self._entry["address6"] = address6
@@ -65,14 +68,18 @@ class Service:
         stack.callback(gateway.stop)
         stack.callback(self._remove_status)
 
-    def _open_tcp(self, stack: contextlib.ExitStack) -> socket.socket | None:
-        """Only a port that the operator has chosen is worth refusing to start."""
+    def _listen(
+        self,
+        transport: str,
+        opener: Callable[[Web], socket.socket | None],
+        stack: contextlib.ExitStack,
+    ) -> socket.socket | None:
+        """Tries only once: a later attempt could take the port from a restarting web server."""
         try:
-            listener = ports.open_tcp(self._config.web)
+            listener = opener(self._config.web)
         except OperatorError as error:
-            if self._config.web.tcp_port:
-                raise
-            self._log.write(journal.STUCK, f"no TCP fallback: {error}", source="tcp")
+            self._problems.append(f"no {transport} fallback: {error}")
+            self._log.write(journal.STUCK, self._problems[-1])
             return None
         return stack.enter_context(listener) if listener else None
 
@@ -118,26 +125,24 @@ class Service:
 
     def _write_status(self) -> None:
         """Tells the node how the gateway does. Everybody may read it."""
-        path = self._config.web.status_file
         status = {
             "time": time.time(),
             "pid": os.getpid(),
             "entry": self._entry,
+            "problems": self._problems,
             "sessions": gateway.session_count(),
             "counters": gateway.counters(),
         }
-        try:
-            publish(path, status)
-        except OSError as error:
-            problem = f"{path}: cannot be written ({error.strerror}); make its directory writable"
-            self._log.write(journal.STUCK, problem, source="status")
+        report(self._config.web.status_file, status, self._log)
 
     def _remove_status(self) -> None:
         with contextlib.suppress(OSError):
             os.unlink(self._config.web.status_file)
 
 
-def _start(config: Config, udp: socket.socket, tcp: socket.socket | None) -> str:
+def _start(
+    config: Config, udp: socket.socket, tcp: socket.socket | None, unix: socket.socket | None
+) -> str:
     """Starts the gateway; the fingerprint as hexadecimal digits. Raises OperatorError."""
     web = config.web
     # Pages know the gateway by the certificate's fingerprint: a damaged file stays as it is.
@@ -148,6 +153,7 @@ def _start(config: Config, udp: socket.socket, tcp: socket.socket | None) -> str
             pem,
             udp_fd=udp.fileno(),
             tcp_fd=tcp.fileno() if tcp else -1,
+            unix_fd=unix.fileno() if unix else -1,
             session_port=web.session_port,
             network=int(ipaddress.IPv4Network(web.network).network_address),
             sessions=web.sessions,

@@ -24,10 +24,14 @@ enum {
     UNSENT_BYTES = 32 << 10       /* that the kernel may hold; the rest waits in our queue */
 };
 
+enum { DIRECT, PROXIED, LISTENERS };
+
 typedef struct connection {
     int fd;
     web_path path;
-    int64_t deadline_ms; /* for having a session */
+    int64_t deadline_ms;     /* for having a session */
+    uint8_t address_missing; /* bytes of the client's address that are still to be read */
+    bool is_admitted;
     web_frames input;
     uint8_t *queue; /* NULL while empty */
     uint32_t queued, queue_bytes;
@@ -38,7 +42,7 @@ typedef struct connection {
 } connection;
 
 static struct {
-    int listener, epoll;
+    int listeners[LISTENERS], epoll;
     bool is_paused; /* out of file descriptors */
     web_limits limits;
     void (*receive)(const web_datagram *);
@@ -54,17 +58,28 @@ static int watch(int operation, int fd, uint32_t id, uint32_t events)
     return epoll_ctl(tcp.epoll, operation, fd, &(struct epoll_event){events, {.u32 = id}});
 }
 
-int web_tcp_start(int fd, int epoll, const web_limits *limits,
+static bool watch_listeners(int operation, uint32_t events)
+{
+    for (int kind = 0; kind < LISTENERS; kind++) {
+        const int fd = tcp.listeners[kind];
+        if (fd < 0) continue;
+        if (fcntl(fd, F_SETFL, O_NONBLOCK) != 0 || watch(operation, fd, LISTENER, events) != 0)
+            return false;
+    }
+    return true;
+}
+
+int web_tcp_start(int tcp_fd, int unix_fd, int epoll, const web_limits *limits,
                   void (*receive)(const web_datagram *))
 {
     tcp.epoll = epoll;
-    if (fcntl(fd, F_SETFL, O_NONBLOCK) != 0 || watch(EPOLL_CTL_ADD, fd, LISTENER, EPOLLIN) != 0)
-        return -errno;
+    tcp.listeners[DIRECT] = tcp_fd;
+    tcp.listeners[PROXIED] = unix_fd;
+    if (!watch_listeners(EPOLL_CTL_ADD, EPOLLIN)) return -errno;
     const uint32_t capacity = limits->sessions + SPARE_CONNECTIONS;
     const uint32_t cell_count = srp_index_cells(2 * capacity);
     srp_tally_cell *cells = calloc(cell_count, sizeof *cells);
     if (cells == NULL) return -ENOMEM;
-    tcp.listener = fd;
     tcp.capacity = capacity;
     tcp.limits = *limits;
     tcp.receive = receive;
@@ -90,16 +105,27 @@ static bool has_room(uint32_t network, uint32_t sessions)
 static bool admit(const web_path *path)
 {
     if (!web_access_admit(path)) return false;
-    if (tcp.count < tcp.capacity &&
-        has_room(web_address_key(&tcp.key, path), tcp.limits.per_address) &&
+    if (has_room(web_address_key(&tcp.key, path), tcp.limits.per_address) &&
         has_room(web_prefix_key(&tcp.key, path), tcp.limits.per_prefix))
         return true;
     web_count[WEB_DROP_TCP_LIMIT]++;
     return false;
 }
 
-static bool add(int fd, web_path path)
+static void count_admitted(connection *c)
 {
+    c->is_admitted = true;
+    c->path.own = web_any_own(&c->path.browser); /* its DTLS cookie may name a UDP path */
+    srp_tally_add(&tcp.networks, web_address_key(&tcp.key, &c->path));
+    srp_tally_add(&tcp.networks, web_prefix_key(&tcp.key, &c->path));
+}
+
+static bool add(int fd, web_path path, int kind)
+{
+    if (tcp.count == tcp.capacity) {
+        web_count[WEB_DROP_TCP_LIMIT]++;
+        return false;
+    }
     while (tcp.at[tcp.next_slot] != NULL) tcp.next_slot = srp_after(tcp.next_slot, tcp.capacity);
     do path.connection = WEB_TCP_EVENT | ++tcp.serial * SLOTS | tcp.next_slot;
     while (path.connection == LISTENER);
@@ -117,28 +143,30 @@ static bool add(int fd, web_path path)
                       .queue_bytes = WEB_QUEUE_BYTES};
     tcp.at[tcp.next_slot] = c;
     tcp.count++;
-    srp_tally_add(&tcp.networks, web_address_key(&tcp.key, &path));
-    srp_tally_add(&tcp.networks, web_prefix_key(&tcp.key, &path));
+    if (kind == PROXIED)
+        c->address_missing = sizeof path.browser;
+    else
+        count_admitted(c);
     web_count[WEB_TCP_ACCEPTED]++;
     return true;
 }
 
-static void accept_connections(void)
+static void accept_connections(int kind)
 {
+    if (tcp.listeners[kind] < 0) return;
     for (int i = 0; i < ACCEPTS_MAX; i++) {
         web_sockaddr from;
         socklen_t size = sizeof from;
-        const int fd = accept4(tcp.listener, &from.any, &size, SOCK_NONBLOCK | SOCK_CLOEXEC);
+        const int fd = accept4(tcp.listeners[kind], &from.any, &size, SOCK_NONBLOCK | SOCK_CLOEXEC);
         if (fd < 0) {
             if (errno == EAGAIN || errno == ECONNABORTED) return;
             /* The listener stays readable, so the loop would spin. */
             web_count[WEB_TCP_ERRORS]++;
-            tcp.is_paused = watch(EPOLL_CTL_MOD, tcp.listener, LISTENER, 0) == 0;
+            tcp.is_paused = watch_listeners(EPOLL_CTL_MOD, 0);
             return;
         }
-        web_path path = web_path_from(&from);
-        path.own = web_any_own(&path.browser); /* its DTLS cookie may name a UDP path */
-        if (!admit(&path) || !add(fd, path)) close(fd);
+        const web_path path = kind == DIRECT ? web_path_from(&from) : (web_path){0};
+        if ((kind == DIRECT && !admit(&path)) || !add(fd, path, kind)) close(fd);
     }
 }
 
@@ -153,8 +181,10 @@ static void remove_connection(connection *c)
 {
     web_session *session = web_session_at(&c->path);
     if (session != NULL) web_session_end(session);
-    srp_tally_drop(&tcp.networks, web_address_key(&tcp.key, &c->path));
-    srp_tally_drop(&tcp.networks, web_prefix_key(&tcp.key, &c->path));
+    if (c->is_admitted) {
+        srp_tally_drop(&tcp.networks, web_address_key(&tcp.key, &c->path));
+        srp_tally_drop(&tcp.networks, web_prefix_key(&tcp.key, &c->path));
+    }
     tcp.at[c->path.connection % SLOTS] = NULL;
     tcp.count--;
     web_count[WEB_TCP_CLOSED]++;
@@ -181,7 +211,7 @@ void web_tcp_close(uint32_t id)
 
 void web_tcp_tick(void)
 {
-    if (tcp.is_paused) tcp.is_paused = watch(EPOLL_CTL_MOD, tcp.listener, LISTENER, EPOLLIN) != 0;
+    if (tcp.is_paused) tcp.is_paused = !watch_listeners(EPOLL_CTL_MOD, EPOLLIN);
     for (uint32_t slot = 0; tcp.count != 0 && slot < tcp.capacity; slot++) {
         connection *c = tcp.at[slot];
         if (c == NULL || web_now_ms < c->deadline_ms) continue;
@@ -194,13 +224,30 @@ void web_tcp_tick(void)
 
 /* --- receiving --- */
 
+/* Reads the client's address as the HTTP service reports it. Returns where the frames begin. */
+static const uint8_t *read_address(connection *c, const uint8_t *input, const uint8_t *end)
+{
+    if (c->address_missing == 0) return input;
+    while (c->address_missing != 0 && input < end)
+        c->path.browser.s6_addr[sizeof c->path.browser - c->address_missing--] = *input++;
+    if (c->address_missing != 0) return input;
+    if (admit(&c->path))
+        count_admitted(c);
+    else
+        web_tcp_close(c->path.connection);
+    return input;
+}
+
 static void read_frames(connection *c)
 {
     static uint8_t data[READ_BYTES];
     const ssize_t got = recv(c->fd, data, sizeof data, 0);
     if (got < 0 && errno == EAGAIN) return;
-    if (got <= 0) web_tcp_close(c->path.connection);
-    for (const uint8_t *input = data; !c->is_closing;) {
+    if (got <= 0) {
+        web_tcp_close(c->path.connection);
+        return;
+    }
+    for (const uint8_t *input = read_address(c, data, data + got); !c->is_closing;) {
         const int size = web_frames_next(&c->input, &input, data + got);
         if (size == WEB_FRAME_INCOMPLETE) return;
         if (size == WEB_FRAME_TOO_LONG) {
@@ -215,7 +262,7 @@ static void read_frames(connection *c)
 
 void web_tcp_serve(uint32_t id, uint32_t events)
 {
-    if (id == LISTENER) accept_connections();
+    for (int kind = 0; id == LISTENER && kind < LISTENERS; kind++) accept_connections(kind);
     connection *c = find(id);
     if (c == NULL) return;
     if (events & EPOLLOUT) schedule_flush(c);

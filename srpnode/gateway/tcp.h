@@ -7,8 +7,9 @@
 /* Set in the ID of every connection. IDs are also the names of epoll events. */
 #define WEB_TCP_EVENT 0x80000000u
 
-/* Takes over a listening socket, once. `receive` gets every frame. Returns 0 or -errno. */
-int web_tcp_start(int fd, int epoll, const web_limits *limits,
+/* Takes over the listening sockets, once; either may be -1. A connection to the Unix socket begins
+ * with the client's address in 16 bytes. `receive` gets every frame. Returns 0 or -errno. */
+int web_tcp_start(int tcp_fd, int unix_fd, int epoll, const web_limits *limits,
                   void (*receive)(const web_datagram *));
 
 /* Handles an epoll event whose name has WEB_TCP_EVENT set. */

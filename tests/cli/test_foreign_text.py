@@ -44,7 +44,7 @@ def test_run_with_web_ignores_a_package_in_the_working_directory(make_node, tmp_
     command = node.command
     node.command = lambda *words: command(*words, "--web")
     try:
-        node.start()  # the first to be ready is the gateway
+        node.start()  # the children are ready first
         node.wait_for(" identities after ")
         assert node.ask("status")["web"]["entry"]["port"] == gateway.port
     finally:

@@ -135,16 +135,19 @@ def test_dtls_with_the_ice_user_of_a_tunnel_does_not_disturb_it(gateway):
         assert tunnel.read() == b""
 
 
-def test_a_taken_tcp_port_is_an_error_only_if_it_was_chosen(make_gateway):
+def test_a_taken_tcp_port_leaves_udp_and_is_not_taken_later(make_gateway):
     (port,) = free_ports(1)
     gateway = make_gateway(tcp_port=port)
     assert gateway.ask("info")[0]["web"]["tcpPort"] == port
     gateway.end()
-    with socket.create_server(("127.0.0.1", port)), socket.create_server(gateway.at):
-        assert f"TCP port {port} is taken" in srpnode("web", "-c", str(gateway.file)).stderr
-        gateway.configure()
+    with socket.create_server(("127.0.0.1", port)):
+        assert f"TCP port {port} is taken" in srpnode("check", "-c", str(gateway.file)).stderr
         gateway.start()
-        assert gateway.ask("info")[0]["web"]["tcpPort"] == 0
+    assert gateway.count("opened") == 0  # waits for its next turn
+    socket.create_server(("127.0.0.1", port)).close()
+    status = gateway.ask("status")
+    assert status["web"]["entry"]["tcpPort"] == 0
+    assert f"TCP port {port} is taken" in status["web"]["problems"][0]
 
 
 def test_the_gateway_serves_without_ipv6_sockets(gateway):

@@ -1,0 +1,1 @@
+"""The HTTP service: bootstrap entries, WebSockets and pages behind one URL."""

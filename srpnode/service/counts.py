@@ -1,0 +1,65 @@
+"""The counters of the service, and the responses to requests that it refuses."""
+
+from collections import Counter
+
+from aiohttp import web
+
+ANY_ORIGIN = {"Access-Control-Allow-Origin": "*"}
+
+# code: (HTTP status, message). Each is counted as drop_CODE.
+REFUSALS = {
+    "no_forwarded_for": (400, "the reverse proxy hides the client; have it set X-Forwarded-For"),
+    "bad_forwarded_for": (400, "X-Forwarded-For holds no IP address; correct the reverse proxy"),
+    "subprotocol": (400, "the WebSocket subprotocol is unknown; upgrade the client or the server"),
+    "denied": (403, "the server's access rules refuse this address; ask its operator"),
+    "no_upgrade": (
+        426,
+        "this route is a WebSocket; a reverse proxy must use HTTP/1.1 and pass on the headers "
+        "Upgrade and Connection",
+    ),
+    "address_limit": (
+        429,
+        "this network has made too many connections; try again later, or have the operator raise "
+        "http.connections_per_address",
+    ),
+    "connection_limit": (
+        503,
+        "the server is full; try again later, or have the operator raise http.connections",
+    ),
+    "node_down": (503, "the node is not running; its operator should check `srpnode status`"),
+    "gateway_down": (503, "the gateway is not running; its operator should check `srpnode status`"),
+}
+COUNTERS = {
+    "accepted": "TCP connections accepted",
+    "requests": "requests received",
+    "tunnels": "WebSockets connected to the gateway",
+    "in_bytes": "TCP payload received",
+    "out_bytes": "TCP payload sent",
+    "tunnel_bytes": "payload passed to or from the gateway",
+    "forwarded_ignored": "requests with X-Forwarded-For addresses that were not believed",
+    "errors": "failures of the service itself; see its journal",
+    "drop_malformed": "invalid requests and WebSocket messages",
+    "drop_oversized": "connections closed for an oversized request or message",
+    "drop_timeout": "connections without a complete request in time",
+    "drop_stalled": "connections whose client stopped reading",
+    **{f"drop_{code}": message.partition(";")[0] for code, (_, message) in REFUSALS.items()},
+}
+
+
+def new_counts() -> Counter[str]:
+    """All counters, at zero."""
+    return Counter(dict.fromkeys(COUNTERS, 0))
+
+
+class RefusedError(Exception):
+    """Refuses a request with one of REFUSALS."""
+
+    def __init__(self, code: str) -> None:
+        super().__init__(code)
+        self.code = code
+
+    def response(self) -> web.Response:
+        """Tells the client why."""
+        status, message = REFUSALS[self.code]
+        body = {"error": self.code, "message": message}
+        return web.json_response(body, status=status, headers=ANY_ORIGIN)

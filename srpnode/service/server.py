@@ -1,0 +1,81 @@
+"""The routes of the service, and what they know of the node and the gateway."""
+
+import contextlib
+import time
+from collections.abc import Awaitable, Callable
+
+from aiohttp import web
+
+from srpnode.config.schema import Config
+from srpnode.daemon import gateway, service
+from srpnode.service import peers
+from srpnode.service.clients import Clients
+from srpnode.service.connections import Connections, client_of, connection_of
+from srpnode.service.counts import ANY_ORIGIN, RefusedError, new_counts
+from srpnode.service.tunnel import Tunnels
+
+Handler = Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]
+
+
+class Server:
+    """Admits each request, and passes it to its route."""
+
+    def __init__(self, config: Config) -> None:
+        self.config = config
+        self.counts = new_counts()
+        self.listing: service.Listing | None = None
+        self._web: gateway.Figures | None = None
+        self._access = config.access
+        self._clients = Clients(config.http, config.access, self.counts)
+        self.connections = Connections(self._clients, self.counts)
+        self._routes: dict[str, Handler] = {
+            "/srp/peers": self._serve_peers,
+            "/srp/tunnel": Tunnels(gateway.socket_path(config.web), self.counts).serve,
+        }
+
+    def configure(self, config: Config) -> None:
+        """Applies a reload."""
+        self.config = config
+        self._clients.configure(config.http, self._access)
+
+    def tick(self) -> None:
+        """Follows node and gateway. While the node is stopped, its last entries and rules stay."""
+        self._read_entries()
+        with contextlib.suppress(OSError, ValueError, KeyError, TypeError):  # the gateway logs it
+            if (access := gateway.read_access(self.config)) != self._access:
+                self._clients.configure(self.config.http, access)
+                self._access = access
+                self.connections.end_denied()
+        self.connections.expire(time.monotonic())
+
+    def _read_entries(self) -> None:
+        self.listing = service.read_listing(self.config) or self.listing
+        status = gateway.read_status(self.config.web)
+        self._web = status["entry"] if status else None
+
+    async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
+        """Responds to any request."""
+        self.counts["requests"] += 1
+        try:
+            connection_of(request).admit(request)
+            if request.method in ("GET", "HEAD"):
+                response = await self._routes.get(request.path, self._serve_file)(request)
+            else:
+                response = web.Response(status=405, headers={"Allow": "GET, HEAD"})
+        except RefusedError as refusal:
+            self.counts[f"drop_{refusal.code}"] += 1
+            response = refusal.response()
+        response.force_close()
+        return response
+
+    async def _serve_peers(self, request: web.BaseRequest) -> web.Response:
+        if not (self.listing and self._web):
+            self._read_entries()
+        if not self.listing:
+            raise RefusedError("node_down")
+        body = peers.document(self.listing, self._web, client_of(request), self.config.http.servers)
+        caching = "private, max-age=60" if self._web else "no-store"
+        return web.json_response(body, headers={**ANY_ORIGIN, "Cache-Control": caching})
+
+    async def _serve_file(self, request: web.BaseRequest) -> web.Response:
+        return web.Response(status=404, headers=ANY_ORIGIN)

@@ -1,0 +1,64 @@
+"""/srp/tunnel: joins a WebSocket to the gateway, which treats it as a TCP connection.
+
+The gateway parses the frames and ends silent sessions. A slow client fills its queue there.
+"""
+
+import asyncio
+import contextlib
+from collections import Counter
+
+from aiohttp import WSCloseCode, WSMsgType, web
+
+from srpnode.daemon.gateway import IPV4_MAPPED
+from srpnode.service.connections import client_of
+from srpnode.service.counts import RefusedError
+from srpnode.service.websocket import WebSocket
+
+PROTOCOL = "srp-tunnel-1"
+MESSAGE_BYTES = 65_536
+
+
+class Tunnels:
+    """Copies bytes in both directions."""
+
+    def __init__(self, gateway_socket: str, counts: Counter[str]) -> None:
+        self._path = gateway_socket
+        self._counts = counts
+
+    async def serve(self, request: web.BaseRequest) -> web.StreamResponse:
+        """Serves one client until either side closes."""
+        client = client_of(request)
+        socket = WebSocket(request, PROTOCOL, MESSAGE_BYTES)
+        try:
+            reader, writer = await asyncio.open_unix_connection(self._path)
+        except OSError:
+            raise RefusedError("gateway_down") from None
+        with contextlib.closing(writer):
+            writer.write((IPV4_MAPPED if client.version == 4 else b"") + client.packed)
+            await socket.prepare(request)
+            self._counts["tunnels"] += 1
+            upload = asyncio.create_task(self._upload(socket, writer))
+            try:
+                with contextlib.suppress(OSError):
+                    await self._download(reader, socket)
+                await socket.close(code=WSCloseCode.TRY_AGAIN_LATER)
+            finally:
+                upload.cancel()
+        return socket
+
+    async def _upload(self, socket: WebSocket, gateway: asyncio.StreamWriter) -> None:
+        with contextlib.closing(gateway), contextlib.suppress(OSError):
+            while (message := await socket.receive()).type is WSMsgType.BINARY:
+                self._counts["tunnel_bytes"] += len(message.data)
+                gateway.write(message.data)
+                del message  # an idle session holds no data
+                await gateway.drain()
+            if message.type is WSMsgType.TEXT:
+                self._counts["drop_malformed"] += 1
+                await socket.close(code=WSCloseCode.UNSUPPORTED_DATA)
+
+    async def _download(self, gateway: asyncio.StreamReader, socket: WebSocket) -> None:
+        while data := await gateway.read(MESSAGE_BYTES):
+            self._counts["tunnel_bytes"] += len(data)
+            await socket.send_bytes(data)
+            del data
