@@ -24,7 +24,7 @@ EXTENSION_SOURCES := setup.py pyproject.toml srpnode/config/keys.py srpnode/conf
 PACKAGE_SOURCES   := $(EXTENSION_SOURCES) $(wildcard *.md) \
                      $(shell find conf docs packaging srpnode systemd -type f ! -name '*.so' ! -name '*.pyc')
 
-.PHONY: all build run conf docs layers lint quick test test-tools reference sshd web sdist deb emulate-arm64 repo image release released wheel wheelhouse machines hostile soak fuzz memcheck lab bench pictures clean
+.PHONY: all build run conf docs layers lint quick test test-tools reference sshd nats web sdist deb emulate-arm64 repo image release released wheel wheelhouse machines hostile soak fuzz memcheck lab bench pictures clean
 .DELETE_ON_ERROR:
 
 all: build
@@ -136,6 +136,14 @@ $(STAMPS)/sshd: | $(STAMPS)/test-packages
 	cd build/openssh && apt-get -qq download openssh-server && dpkg-deb --extract *.deb .
 	@touch $@
 
+# The tests run nats-server from here. Installing its package would leave a server running.
+nats: $(STAMPS)/nats
+
+$(STAMPS)/nats: | $(STAMPS)/test-packages
+	@rm -rf build/nats && mkdir build/nats
+	cd build/nats && apt-get -qq download nats-server && dpkg-deb --extract *.deb .
+	@touch $@
+
 # The peer for web pages, in one file: web/dist/srpnode.js.
 web: $(STAMPS)/test-tools
 	@python -c 'from tests.node import web_dir; print(web_dir() / "dist" / "srpnode.js")'
@@ -151,7 +159,7 @@ quick: build web
 
 # Debian packages are installed first, because only one apt-get can run. The other preparations run side by side.
 # Tests cannot install anything: each process of theirs has a network of its own.
-test: $(STAMPS)/build-packages $(STAMPS)/test-packages $(STAMPS)/deb-packages $(STAMPS)/sshd
+test: $(STAMPS)/build-packages $(STAMPS)/test-packages $(STAMPS)/deb-packages $(STAMPS)/sshd $(STAMPS)/nats
 	@$(MAKE) --no-print-directory --jobs=4 --output-sync=target docs lint machines reference web wheelhouse released
 	python -m pytest -q -ra --timeout=600 --numprocesses=auto --dist=loadgroup tests $(ARGS)
 

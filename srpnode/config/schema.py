@@ -90,6 +90,38 @@ class Application:
     """Part of cache.max_bytes reserved for this application, which uses no more than that."""
     bytes_per_second: int = rate(0, 100_000_000_000, "bytes per second")
     """Published packets, relayed streams and queries sent for this application."""
+    history: str = key("off", form="retention")
+    """How long the HTTP service keeps the events of each room on disk: "7d", "forever" or "off"."""
+    history_bytes: int = key(2_000_000_000, low=0, high=10**15, unit="bytes")
+    """History of all rooms. A full application refuses new events."""
+    history_room_bytes: int = key(200_000_000, low=0, high=10**15, unit="bytes")
+    """History of one room. A full room refuses new events."""
+    history_source_bytes: int = key(200_000_000, low=0, high=10**15, unit="bytes")
+    """History that one IPv4 address or IPv6 /64 may add in a day, at each HTTP service."""
+    gossip: bool = key(True)
+    """Clients that use history also publish each event to peers, for clients that do not."""
+
+
+@dataclass(slots=True)
+class History:
+    """Where the HTTP service stores the history of applications."""
+
+    engine: str = key("sqlite", form="engine", restart=True)
+    """sqlite: a file in http.state_dir. Or the servers of a NATS JetStream cluster, such as
+    "nats://10.0.0.1, nats://10.0.0.2:4222"; tls:// requires TLS.
+    """
+    replicas: int = key(3, low=1, high=5, restart=True)
+    """NATS servers that store each record. It applies when an application first gets history."""
+    credentials_file: str = key("", restart=True)
+    """File with USER:PASSWORD or a token for NATS."""
+    ca_file: str = key("", restart=True)
+    """Certificates to trust for NATS, instead of the system's. Setting it requires TLS."""
+    certificate_file: str = key("", restart=True)
+    """Client certificate and its private key for NATS, in one PEM file."""
+    hosts: list[str] = field(default_factory=list, metadata=about(form="remote"))
+    """Host names in the URLs of this service. If set, a proof of a room key that a client gave to
+    another server is refused here.
+    """
 
 
 @dataclass(slots=True)
@@ -304,6 +336,7 @@ class Config:
     listen: list[Listen] = field(default_factory=list)
     peer: list[Peer] = field(default_factory=list)
     application: list[Application] = field(default_factory=list)
+    history: History = field(default_factory=History)
     cache: Cache = field(default_factory=Cache)
     limits: Limits = field(default_factory=Limits)
     access: Access = field(default_factory=Access)

@@ -14,6 +14,8 @@ from srpnode.parse import InputError
 SOCKET_PATH_MAX = 107  # bytes, sockaddr_un
 HTTP_PORT = 3516
 METRICS_PORT = 9511
+NATS_PORT = 4222
+RETENTION_S_MAX = 100 * 366 * 86_400
 ID_PATTERN = "[0-9a-f]{64}|[0-9a-f]{16}"  # `top` and `peers` print 16 digits
 KINDS = {
     int: "an integer",
@@ -155,6 +157,27 @@ def _remote(text: str) -> str:
     return parse.format_endpoint(host, port) if port else host
 
 
+def _retention(text: str) -> str | None:
+    if text.strip().lower() in ("off", "forever"):
+        return text.strip().lower()
+    return text.strip() if 1 <= parse.seconds(text) <= RETENTION_S_MAX else None
+
+
+def _engine(text: str) -> str | None:
+    if text.strip().lower() == "sqlite":
+        return "sqlite"
+    if "@" in text:  # the usual error would quote the password
+        raise LookupError("put the user and password into history.credentials_file")
+    servers = []
+    for url in text.replace(",", " ").split():
+        scheme, _, rest = url.lower().partition("://")
+        if scheme not in ("nats", "tls"):
+            return None
+        host, port = parse.endpoint(rest.removesuffix("/"))
+        servers.append(f"{scheme}://{parse.format_endpoint(host, port or NATS_PORT)}")
+    return ",".join(servers) or None
+
+
 # For each form: its parser, and what the string must be. A parser returns the canonical string; for
 # an invalid one it returns None or raises ValueError.
 FORMS: dict[str, tuple[Callable[[str], str | None], str]] = {
@@ -162,6 +185,8 @@ FORMS: dict[str, tuple[Callable[[str], str | None], str]] = {
         lambda text: _matching("[A-Za-z0-9_-]{1,64}", text),
         "1 to 64 letters, digits, - or _",
     ),
+    "retention": (_retention, "a duration such as 7d, or forever, or off"),
+    "engine": (_engine, "sqlite, or a list of nats://HOST[:PORT] or tls://HOST[:PORT]"),
     "id": (parse.hex_id, "64 hexadecimal digits"),
     "short_id": (
         lambda text: _matching(ID_PATTERN, text.strip().lower()),
