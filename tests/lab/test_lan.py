@@ -127,6 +127,37 @@ async def test_lan_events_reach_the_network_once_a_member_reaches_a_node():
         await near.prints("data", "inwards")
 
 
+LATE_LINK = """
+import sys
+from zeroconf._services import browser
+from srpnode.cli.main import main
+from srpnode.peer.transport import lan
+
+browser.STARTUP_QUERIES, lan.POLL_S, lan.BROWSE_S = 1, 0.2, float(sys.argv.pop(1))
+main()
+"""
+
+
+@pytest.mark.parametrize(
+    ("down", "up", "query_s"),
+    [("down", "up", "600"), ("mtu 68", "mtu 1500", "1")],
+    ids=["with a carrier", "without a sign"],
+)
+@asynchronous
+async def test_members_meet_when_their_link_comes_up_late(down, up, query_s):
+    """The peers' first queries and announcements are over by then."""
+    async with AsyncExitStack() as stack:
+        hosts = stack.enter_context(World()).site("home", NatKind.PORT_RESTRICTED, hosts=2).hosts
+        hosts[0].namespace.ip(f"link set lan {down}")
+        argv = "-c", LATE_LINK, query_s, "listen", "--lan", "--cluster=a", "--subcluster=b"
+        one, two = [await Command().start(stack, host, *argv) for host in hosts]
+        await asyncio.gather(one.prints("ready", True), two.prints("ready", True))
+        await asyncio.sleep(2)
+        assert not one.values("join")
+        hosts[0].namespace.ip(f"link set lan {up}")
+        await one.prints("join", two.values("peerId")[0])
+
+
 @pytest.mark.parametrize(
     "text", ["4000 198.51.100.7", "4000 192.168.1.255", "70000 192.168.1.3", "x y", "4000", ""]
 )

@@ -13,15 +13,22 @@ import logging
 import time
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
+from functools import partial
 from ipaddress import IPv4Address, IPv4Interface
 from typing import TYPE_CHECKING
 
 import ifaddr
 from zeroconf import Error as ZeroconfError
-from zeroconf import ServiceInfo, ServiceStateChange, Zeroconf
+from zeroconf import (
+    ServiceInfo,
+    ServiceStateChange,
+    Zeroconf,
+)
 from zeroconf.asyncio import AsyncServiceBrowser, AsyncServiceInfo, AsyncZeroconf
 
+from srpnode.net import netlink
 from srpnode.peer.errors import NetworkError
+from srpnode.peer.tasks import Tasks
 from srpnode.peer.transport.core import Core
 from srpnode.peer.waiting import Alarm
 
@@ -32,7 +39,8 @@ if TYPE_CHECKING:
 SERVICE = "_srpnode._udp.local."
 ADDRESSES_MAX = 8
 INSTANCES_MAX = 1024
-POLL_S = 2.0  # for new addresses
+POLL_S = 2.0  # for new addresses and carriers
+BROWSE_S = 30.0  # zeroconf queries only for 14 s, and a link further away comes up without a sign
 RETRY_S, RETRY_MAX_S = 0.25, 8.0
 LOOKUP_MS = 3000
 
@@ -80,10 +88,13 @@ def read_endpoints(text: bytes, interfaces: list[IPv4Interface]) -> list[tuple[s
 class Lan:
     """Announces the subclusters of one peer, and connects to the members that it finds."""
 
-    def __init__(self, me: Identity, core: Core, rooms: Mapping[bytes, Room], bound: str) -> None:
+    def __init__(
+        self, me: Identity, core: Core, rooms: Mapping[bytes, Room], bound: str, tasks: Tasks
+    ) -> None:
         self.alarm = Alarm()
         self.evicted = 0
         self._me, self._core, self._rooms, self._bound = me, core, rooms, bound
+        self._tasks = tasks
         self._instances: dict[str, Instance] = {}
         self._announced: dict[Room, ServiceInfo] = {}
 
@@ -107,18 +118,30 @@ class Lan:
     ) -> None:
         addresses = [str(each.ip) for each in interfaces]
         async with AsyncZeroconf(interfaces=addresses) as mdns:
-            browser = AsyncServiceBrowser(mdns.zeroconf, SERVICE, handlers=[self._on_change])
             try:
                 on_ready(addresses[0], self._core.port)
                 while read_interfaces(self._bound) == interfaces:
-                    await self._announce(mdns, addresses)
-                    self._resolve(mdns.zeroconf)
-                    await self.alarm.sleep_until(self._connect(interfaces))
+                    await self._browse(mdns, interfaces)
             finally:
-                await browser.async_cancel()
                 self._announced.clear()
                 for name in tuple(self._instances):
                     self._forget(name)
+
+    async def _browse(self, mdns: AsyncZeroconf, interfaces: list[IPv4Interface]) -> None:
+        """One round of queries. A link change ends it, and is announced (RFC 6762, section 8)."""
+        end_s, links = time.monotonic() + BROWSE_S, netlink.read_addresses()
+        browser = AsyncServiceBrowser(mdns.zeroconf, SERVICE, handlers=[self._on_change])
+        try:
+            while time.monotonic() < end_s and read_interfaces(self._bound) == interfaces:
+                if netlink.read_addresses() != links:
+                    for service in self._announced.values():
+                        await mdns.async_update_service(service)
+                    return
+                await self._announce(mdns, [str(each.ip) for each in interfaces])
+                self._resolve(mdns.zeroconf)
+                await self.alarm.sleep_until(self._connect(interfaces))
+        finally:
+            await browser.async_cancel()
 
     def _token(self, room: Room, text: bytes) -> str:
         return room.sealer.authenticate(b"lan", self._me.cluster_id, text).hex()
@@ -159,7 +182,9 @@ class Lan:
     def _resolve(self, zeroconf: Zeroconf) -> None:
         for name, instance in self._instances.items():
             if instance.lookup is None:
-                instance.lookup = asyncio.create_task(self._look_up(zeroconf, name, instance))
+                instance.lookup = self._tasks.start(
+                    "LAN lookup", partial(self._look_up, zeroconf, name, instance)
+                )
 
     async def _look_up(self, zeroconf: Zeroconf, name: str, instance: Instance) -> None:
         with contextlib.suppress(ZeroconfError):  # not a valid instance name
