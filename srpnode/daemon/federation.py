@@ -18,6 +18,8 @@ from typing import NamedTuple
 from srpnode import parse
 from srpnode.config.schema import Config, Listen, Peer
 from srpnode.core import codec
+from srpnode.net import dns
+from srpnode.net.ping import encode_ping
 
 Endpoint = tuple[str, int]
 
@@ -175,28 +177,14 @@ class Federation:
         self.has_surveyed = True
 
     def _resolve(self, hosts: set[str]) -> None:
-        lookups = {host: self._lookups.get(host) or _look_up(host) for host in hosts}
+        lookups = {host: self._lookups.get(host) or dns.look_up(host) for host in hosts}
         done = wait(lookups.values(), DNS_WAIT_S).done
         self._lookups = {host: lookup for host, lookup in lookups.items() if lookup not in done}
+        found = {lookup: sorted(lookup.result()) for lookup in done if not lookup.exception()}
         self._survey.addresses = {
-            host: (lookup in done and lookup.result()) or self._survey.addresses.get(host, [])
+            host: found.get(lookup) or self._survey.addresses.get(host, [])
             for host, lookup in lookups.items()
         }
-
-
-def _look_up(host: str) -> Future[list[str]]:
-    """Resolves a name in a daemon thread; a thread pool would delay the exit of the process."""
-    future: Future[list[str]] = Future()
-
-    def run() -> None:
-        try:
-            rows = socket.getaddrinfo(host, 0, type=socket.SOCK_DGRAM)
-        except (OSError, UnicodeError):
-            rows = []
-        future.set_result(sorted({str(row[4][0]) for row in rows}))
-
-    threading.Thread(target=run, name="dns", daemon=True).start()
-    return future
 
 
 def _identify(endpoints: set[Endpoint], listen: Listen) -> dict[Endpoint, str]:
@@ -217,20 +205,13 @@ def _identify(endpoints: set[Endpoint], listen: Listen) -> dict[Endpoint, str]:
         for wait_s in PING_WAITS_S:
             for ping_id, at in pending.items():
                 with contextlib.suppress(OSError, KeyError):
-                    sockets[":" in at[0]].sendto(_ping(ping_id), at)
+                    sockets[":" in at[0]].sendto(encode_ping(pingId=ping_id, isProbe=True), at)
             deadline = time.monotonic() + wait_s
             while pending and (left_s := deadline - time.monotonic()) > 0:
                 for ping_id, peer_id in _pongs(selector, left_s):
                     if ping_id in pending:
                         found[pending.pop(ping_id)] = peer_id
     return found
-
-
-def _ping(ping_id: str) -> bytes:
-    """A probe, which the receiver does not take for a peer. The padding allows a full response."""
-    keys = {"requesterPeerId": secrets.token_hex(32), "pingId": ping_id, "isProbe": True}
-    padding = bytes(32)
-    return codec.encode(codec.PING, message=codec.write_message(keys), usr3=padding, usr4=padding)
 
 
 def _pongs(selector: selectors.BaseSelector, timeout_s: float) -> Iterator[tuple[str, str]]:

@@ -125,7 +125,9 @@ class Network(Emitter):
             on_node=self._on_node,
         )
         if self._lan_type:
-            self._lan = self._lan_type(me, core, rooms.joined, self._options["address"])
+            self._lan = self._lan_type(
+                me, core, rooms.joined, self._options["address"], context.tasks
+            )
         self._is_started = True
         self._start_tasks()
         for address, port in saved_peers:
@@ -141,6 +143,15 @@ class Network(Emitter):
         start("TCP fallback", partial(self._fallback.run, self._core))
         if self._lan:
             start("LAN discovery", partial(self._lan.run, self._status.on_lan))
+        elif self._state:
+            start("offline warning", self._warn_if_offline)
+
+    async def _warn_if_offline(self) -> None:
+        """network() does not wait for this peer's nodes, so it cannot raise the reason."""
+        if reason := await self._bootstrap.explain_silence(float(self._options["timeout_s"])):
+            tcp = f" TCP failed too: {self._fallback.problem}" if self._fallback.problem else ""
+            text = "the peer is offline, keeps its events and keeps trying: %s%s"
+            logging.getLogger("srpnode").warning(text, reason, tcp)
 
     # --- for programs ---
 
@@ -195,7 +206,7 @@ class Network(Emitter):
         return await self._status.wait(timeout_s)
 
     async def subcluster(self, shared_key: bytes) -> Subcluster:
-        """Joins the subcluster of this key (32 bytes). A peer can be in 32 subclusters.
+        """Joins the subcluster of this key (32 bytes). A peer can be in 256 subclusters.
 
         Raises KeyLengthError, NetworkError.
         """

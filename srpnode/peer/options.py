@@ -9,6 +9,8 @@ from typing import Any, Required, TypedDict, cast
 from srpnode import parse
 from srpnode.peer.crypto import KeyPair
 
+TIMEOUT_S = 15.0  # glibc waits five seconds for each dead name server
+
 
 class Options(TypedDict, total=False):
     """The settings of a peer. Quantities may have a unit: "30s", "16MB", "10/s".
@@ -23,7 +25,7 @@ class Options(TypedDict, total=False):
     max_peers           known peers, in each subcluster: 1024
     publish_per_minute  packets; by default as many as the peers in `peers` accept. 0: no limit
     privileged_ports    whether peers may be on ports below 1024
-    timeout_s           for two bootstrap nodes to resolve and answer: 5
+    timeout_s           for two bootstrap nodes to resolve and answer: 15
     metered             True: carry no packets of other applications
     local_addresses     False: do not offer members our LAN and IPv6 addresses as further paths
     tcp_fallback        False: never use a gateway over TCP, even if UDP is blocked
@@ -61,7 +63,7 @@ DEFAULTS: dict[str, Any] = {
     "max_peers": 1024,
     "publish_per_minute": None,
     "privileged_ports": False,
-    "timeout_s": 5.0,
+    "timeout_s": TIMEOUT_S,
     "lan": False,
     "metered": False,
     "local_addresses": True,
@@ -81,6 +83,8 @@ RANGES: dict[str, tuple[Callable[[str, str], float], float, float]] = {
 def complete(options: Options) -> Options:
     """Adds the defaults. Raises TypeError for an unknown name, ValueError for a wrong value."""
     settings = {**DEFAULTS, **options}
+    if unknown := sorted(settings.keys() - Options.__annotations__.keys()):
+        raise TypeError(f"no option {unknown[0]!r}; options: cluster_id and {', '.join(DEFAULTS)}")
     if len(settings) != len(DEFAULTS) + 1:
         raise TypeError(f"options: cluster_id and {', '.join(DEFAULTS)}")
     for name, (read, least, most) in RANGES.items():

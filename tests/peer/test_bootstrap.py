@@ -2,6 +2,7 @@
 
 import asyncio
 import socket
+import threading
 from contextlib import AsyncExitStack
 
 import pytest
@@ -59,3 +60,24 @@ async def test_two_names_of_one_node_are_called_the_same_peer(new_world, node, n
     peers = [unpinned(named[0]), unpinned(node.entries[0].wire())]
     with pytest.raises(UnreachableError, match="are the same peer"):
         await new_world(AsyncExitStack()).peer(peers=peers, timeout_s=3)
+
+
+@asynchronous
+async def test_a_pending_lookup_is_not_blamed_on_the_firewall(new_world, monkeypatch):
+    async with AsyncExitStack() as stack:
+        released = threading.Event()
+        stack.callback(released.set)
+        monkeypatch.setattr(socket, "getaddrinfo", lambda *_, **__: released.wait() and [])
+        with pytest.raises(UnreachableError, match=r"DNS lookup of slow\.test is still pending"):
+            await new_world(stack).peer(peers="slow.test", timeout_s=0.1)
+
+
+@asynchronous
+async def test_a_peer_with_state_says_once_why_it_is_offline(new_world, named, tmp_path, caplog):
+    async with AsyncExitStack() as stack:
+        await new_world(stack).peer(peers="gone.test", state=tmp_path, timeout_s=0.2)
+        await eventually(lambda: caplog.records, "a warning")
+        await asyncio.sleep(0.5)
+    (warning,) = caplog.messages
+    assert "offline" in warning
+    assert "gone.test" in warning

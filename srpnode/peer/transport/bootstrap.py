@@ -12,7 +12,7 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from srpnode.peer.errors import NetworkError
+from srpnode.peer.errors import NetworkError, UnreachableError
 from srpnode.peer.transport import find
 from srpnode.peer.transport.core import Core
 from srpnode.peer.transport.find import Entry
@@ -91,8 +91,20 @@ class Bootstrap:
         finally:
             self._pause_max_s = PAUSE_MAX_S
 
+    async def explain_silence(self, timeout_s: float) -> UnreachableError | None:
+        """Waits until enough nodes answer. After the timeout, returns the reason."""
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(timeout_s):
+                await self.until(lambda: len(self.answering) >= NEEDED)
+                return None
+        served = {entry for node in self.answering for entry in node.entries}
+        silent = [entry for entry in self.entries if entry not in served]
+        return find.unreachable(silent, timeout_s) if silent else find.same_peer(self.entries)
+
     async def run(self, core: Core) -> None:
-        await asyncio.gather(*(self._follow(core, entry) for entry in self.entries))
+        async with asyncio.TaskGroup() as tasks:
+            for entry in self.entries:
+                tasks.create_task(self._follow(core, entry))
 
     async def _follow(self, core: Core, entry: Entry) -> None:
         pause_s = find.IPV6_DELAY_S if self._nodes_of(entry) else 0.0

@@ -43,6 +43,8 @@ class Fallback:
         return bool(self._targets) and not self.problem
 
     async def run(self, core: Core) -> None:
+        if self.transport == "tcp":  # the task has restarted
+            self._switch(core, None)
         while self._targets:
             await asyncio.sleep(HEAD_START_S)
             opened = await self._open_when_needed()

@@ -1,17 +1,16 @@
 """Finds the endpoints and peer IDs behind bootstrap entries."""
 
 import asyncio
-import concurrent.futures
 import contextlib
 import ipaddress
-import socket
-import threading
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
 from srpnode import parse
+from srpnode.net import dns
 from srpnode.peer.errors import NoPeersError, UnreachableError
+from srpnode.peer.options import TIMEOUT_S
 from srpnode.peer.transport import nat64, probe
 
 FIRST_WAIT_S = 0.25  # for the first answer; twice as long for each further one
@@ -31,18 +30,15 @@ class Entry:
     pinned: str | None
     tcp_ports: tuple[int, ...] = ()  # of its gateway
     problem: str = ""  # why the last search failed, if more is known than silence
+    was_looked_up: bool = False
+
+    @property
+    def awaits_dns(self) -> bool:
+        return not self.was_looked_up and not all(map(is_address, self.hosts))
 
     def __str__(self) -> str:
         problem = f" ({self.problem})" if self.problem else ""
         return f"{parse.format_endpoint(self.hosts[0], self.port)}{problem}"
-
-
-def endpoint(text: str) -> tuple[str, int]:
-    """(host, port) of HOST:PORT. Raises NoPeersError."""
-    host, _, port = text.rpartition(":")
-    if not host or not port.isascii() or not port.isdigit() or not 1 <= int(port) <= 65535:
-        raise NoPeersError(f"{text!r} is no peer: name it HOST:PORT")
-    return host, int(port)
 
 
 def read_entries(peers: object) -> list[Entry]:
@@ -78,23 +74,10 @@ def is_address(host: str) -> bool:
 
 
 async def resolve(host: str) -> list[str]:
-    """All addresses of a host. Raises OSError, UnicodeError.
-
-    The lookup has a daemon thread, because the loop's executor would delay the program's exit.
-    """
+    """All addresses of a host. Raises OSError, UnicodeError."""
     if is_address(host):
         return [host]
-    result: concurrent.futures.Future[list[Any]] = concurrent.futures.Future()
-    result.set_running_or_notify_cancel()
-
-    def look_up() -> None:
-        try:
-            result.set_result(socket.getaddrinfo(host, None, type=socket.SOCK_DGRAM))
-        except (OSError, UnicodeError) as error:
-            result.set_exception(error)
-
-    threading.Thread(target=look_up, name="srp-dns", daemon=True).start()
-    return [row[4][0] for row in await asyncio.wrap_future(result)][:ADDRESSES_MAX]
+    return (await asyncio.wrap_future(dns.look_up(host)))[:ADDRESSES_MAX]
 
 
 async def routable(host: str) -> list[str]:
@@ -125,6 +108,7 @@ async def search(entry: Entry, seconds: float, on_found: Callable[[probe.Pong], 
                 entry.problem = ""
         except (OSError, UnicodeError) as error:
             entry.problem = f"{error}: {CHECK_NAME}"
+    entry.was_looked_up = True
 
     async def ask(address: str) -> None:
         if ":" in address and any(":" not in other for other in addresses):
@@ -161,7 +145,12 @@ async def _ping_until_answered(address: str, port: int, seconds: float) -> probe
     return None
 
 
-def unreachable(silent: Iterable[Entry], timeout_s: float) -> UnreachableError:
+def unreachable(silent: list[Entry], timeout_s: float) -> UnreachableError:
+    if names := dict.fromkeys(entry.hosts[0] for entry in silent if entry.awaits_dns):
+        return UnreachableError(
+            f"the DNS lookup of {', '.join(names)} is still pending after {timeout_s:g} s: "
+            "check the name servers in /etc/resolv.conf, or raise the timeout"
+        )
     return UnreachableError(
         f"no answer from {', '.join(map(str, silent))} within {timeout_s:g} s: "
         "is the port right, does a firewall drop UDP?"
@@ -169,7 +158,7 @@ def unreachable(silent: Iterable[Entry], timeout_s: float) -> UnreachableError:
 
 
 async def find_peers(
-    places: Iterable[str | tuple[str, int]], timeout_s: float | str = 5.0
+    places: Iterable[str | tuple[str, int]], timeout_s: float | str = TIMEOUT_S
 ) -> list[dict[str, Any]]:
     """Pings all places. Returns {"address", "port", "peerId"} for each peer that answers.
 

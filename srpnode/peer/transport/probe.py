@@ -11,10 +11,10 @@ from dataclasses import dataclass
 from typing import Any
 
 from srpnode.core import addresses, codec
+from srpnode.net.ping import encode_ping
 from srpnode.parse import format_endpoint
 from srpnode.peer.errors import UnreachableError
 
-FILL = bytes(32)  # makes the ping longer, because an answer may have only three times its size
 TRAILER_MARK = b"srp1"  # in the packetId of a pong that tells its time (core/traits.pxd)
 ENDPOINT6_BYTES = 18
 # A ping of one of these sizes gets a pong of the same size (core/mtu.pxd).
@@ -40,11 +40,7 @@ class Ping:
     def __init__(self, address: str, port: int, size: int = 0, **keys: Any) -> None:
         self.address, self.port = address, port
         self._id = secrets.token_hex(6) + (f"{SIZES.index(size):x}" if size in SIZES else "")
-        message = {"requesterPeerId": secrets.token_hex(32), "pingId": self._id, **keys}
-        text = codec.write_message(message)
-        self.datagram = codec.encode(codec.PING, message=text, usr3=FILL, usr4=FILL).ljust(
-            size, b"\0"
-        )
+        self.datagram = encode_ping(pingId=self._id, **keys).ljust(size, b"\0")
         self._started_s = time.perf_counter()
 
     def match(self, datagram: bytes) -> Pong | None:
