@@ -20,6 +20,7 @@ from srpnode.daemon.journal import Journal, Level
 MAGIC = b"srpnode-cache"
 VERSION = b"\x01"
 CHUNK_HEADER = struct.Struct(">II")
+MFD_CLOEXEC = 1
 CHUNK_BYTES = 1 << 18
 SLOWEST_BYTES_PER_SECOND = 20_000_000  # assumed when asking systemd for more time
 
@@ -96,7 +97,7 @@ class Handover:
             return
         try:
             _ask_for_time(core.table_bytes)
-            with open(os.memfd_create(f"cache-{name}"), "wb") as file:
+            with open(_create_memfd(f"cache-{name}"), "wb") as file:
                 write_cache(core, file)
                 service.store_named(f"cache-{name}", file.fileno())
         except OSError as error:
@@ -106,3 +107,15 @@ class Handover:
 
 def _ask_for_time(size_bytes: int) -> None:
     service.extend_timeout(5 + size_bytes / SLOWEST_BYTES_PER_SECOND)
+
+
+def _create_memfd(name: str) -> int:
+    """Raises OSError."""
+    if hasattr(os, "memfd_create"):
+        return os.memfd_create(name)
+    import ctypes  # a Python built against an old glibc, such as conda-forge's, lacks the wrapper
+
+    fd: int = ctypes.CDLL(None, use_errno=True).memfd_create(name.encode(), MFD_CLOEXEC)
+    if fd < 0:
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+    return fd

@@ -32,7 +32,9 @@ def greeting(**changes):
     ids=["web server", "refusal", "no object", "bad port", "bad nodes", "silent node"],
 )
 @asynchronous
-async def test_an_unusable_server_is_explained(answer, reason):
+async def test_an_unusable_server_is_explained(answer, reason, monkeypatch):
+    monkeypatch.delattr("socket.TCP_NOTSENT_LOWAT", raising=False)  # as on conda-forge
+
     async def serve(reader, writer):
         try:
             writer.write(answer)

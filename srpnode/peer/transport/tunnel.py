@@ -12,11 +12,13 @@ from typing import NamedTuple
 
 from srpnode.parse import format_endpoint
 from srpnode.peer.errors import UnreachableError
+from srpnode.peer.options import TIMEOUT_S
 from srpnode.peer.transport import find
 from srpnode.peer.transport.probe import Ping, Pong
 
-DIAL_S = 5.0
+DIAL_S = 5.0  # for one address, after the lookup
 STAGGER_S = 0.25  # between attempts at several ports and hosts (RFC 8305)
+TCP_NOTSENT_LOWAT = 25  # not every build of Python has it in `socket`
 UNSENT_BYTES = 128 << 10  # in the kernel; more would only add delay
 GATEWAY = ("0.0.0.0", 0)
 HELLO, REFUSAL = b"+", b"!"
@@ -111,8 +113,11 @@ async def dial(
     async def try_address(target: Target, address: str, position: int) -> None:
         await asyncio.sleep(position * STAGGER_S)
         try:
-            opened.append(await _connect(target, address, labels.get(target, ""), local))
+            async with asyncio.timeout(DIAL_S):
+                opened.append(await _connect(target, address, labels.get(target, ""), local))
             deadline.reschedule(0)
+        except TimeoutError:
+            pass
         except OSError as error:
             problems[target] = os.strerror(error.errno) if error.errno else str(error)
 
@@ -126,7 +131,7 @@ async def dial(
 
     try:
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(DIAL_S + len(targets) * STAGGER_S) as deadline:
+            async with asyncio.timeout(TIMEOUT_S + len(targets) * STAGGER_S) as deadline:
                 await asyncio.gather(*(try_target(each, i) for i, each in enumerate(targets)))
         if opened:
             return opened.pop(0)
@@ -145,7 +150,7 @@ async def _connect(target: Target, address: str, label: str, local: str) -> Tunn
         )
         connection.setblocking(False)
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, True)
-        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, UNSENT_BYTES)
+        connection.setsockopt(socket.IPPROTO_TCP, TCP_NOTSENT_LOWAT, UNSENT_BYTES)
         if local != "0.0.0.0":
             connection.bind((local, 0))
         await asyncio.get_running_loop().sock_connect(connection, (address, target.port))
