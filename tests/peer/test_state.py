@@ -3,6 +3,7 @@
 import json
 import os
 import re
+import shutil
 import signal
 import sqlite3
 import subprocess
@@ -197,3 +198,12 @@ async def test_a_folder_belongs_to_one_peer(tmp_path):
         await offline(tmp_path, signing_keys=Encryption.create_key_pair())
     with pytest.raises(StateError, match="cannot be written"):
         await offline(tmp_path / "state.sqlite")
+
+
+@asynchronous
+async def test_the_main_file_has_the_identity_from_the_first_start(tmp_path):
+    (tmp_path / "backup").mkdir()
+    async with await offline(tmp_path) as net:
+        shutil.copy(tmp_path / "state.sqlite", tmp_path / "backup")
+    async with await offline(tmp_path / "backup") as restored:
+        assert (restored.peer_id, restored.public_key) == (net.peer_id, net.public_key)

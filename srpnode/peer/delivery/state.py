@@ -95,6 +95,8 @@ class State:
         if not stored:
             with self._explained(), self._db:
                 self._put("identity", wanted)
+        with self._explained():  # a commit alone is neither synced nor in the main file
+            self._db.execute("PRAGMA wal_checkpoint(FULL)")
         seed = bytes.fromhex(wanted["signing_keys"])[:32]
         return wanted["peer_id"], Encryption.create_key_pair(seed)
 
