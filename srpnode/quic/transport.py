@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, cast
 
 if TYPE_CHECKING:
     from srpnode.quic.connection import Connection
@@ -35,7 +35,7 @@ class Stream(asyncio.Transport):
         self._id = stream_id
         self._loop = asyncio.get_running_loop()
         self._reader = Reader()
-        self._protocol = asyncio.StreamReaderProtocol(self._reader)
+        self._protocol: asyncio.Protocol = asyncio.StreamReaderProtocol(self._reader)
         self._low, self._high = HIGH_WATER_BYTES // 2, HIGH_WATER_BYTES
         self._is_reading = True
         self._is_writing = True
@@ -52,6 +52,11 @@ class Stream(asyncio.Transport):
 
     def get_protocol(self) -> asyncio.BaseProtocol:
         return self._protocol
+
+    def set_protocol(self, protocol: asyncio.BaseProtocol) -> None:
+        if isinstance(protocol, asyncio.BufferedProtocol):
+            raise TypeError("a byte stream takes an asyncio.Protocol, not a BufferedProtocol")
+        self._protocol = cast(asyncio.Protocol, protocol)
 
     # --- writing ---
 
