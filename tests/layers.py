@@ -17,7 +17,7 @@ BELOW = {
     "service": {"history", "gateway", "daemon", "config", "net", "core"},
     "history": {"config", "core"},
     "transfer": {"peer"},
-    "gateway": {"daemon", "config", "core"},
+    "gateway": {"daemon", "config", "net", "core"},
     "daemon": {"config", "net", "core"},
     "peer": {"quic", "net", "core"},
     "quic": {"net", "core"},
