@@ -35,15 +35,18 @@ class Churn:
             address = (
                 f"198.{18 + self.born // 62_500}.{self.born // 250 % 250}.{self.born % 250 + 1}"
             )
-            born.append(
-                self.world.connect(
-                    Peer(address, cluster=named("cluster"), subcluster=SUBCLUSTERS[self.born % 6])
-                )
-            )
-            self.world.send(born[-1], born[-1].join())
+            born.append(Peer(address, subcluster=SUBCLUSTERS[self.born % 6]))
+            self.connect(born[-1])
+        connected = {row["address"] for row in self.world.node.peers() if row["connected"]}
+        assert connected >= {peer.address for peer in born}
         self.living = [*self.living, born][-2:]
-        for peers in self.world.peers.values():
-            peers.received.clear()
+
+    def connect(self, peer: Peer) -> None:
+        """Unlike World.connect(), this does not list all peers for each new one."""
+        self.world.send(peer, peer.ping(), follow=True)
+        self.world.send(peer, peer.connection_ping())
+        inside.make_member(self.world.node, peer.endpoint, peer.cluster, peer.subcluster)
+        self.world.send(peer, peer.join())
 
     def packet(self) -> tuple[bytes, int, int, int]:
         self.published += 1
