@@ -345,10 +345,14 @@ def test_blocks_are_listed_and_end(node: Node) -> None:
     assert len(node.ask("blocks")) == 1
 
 
-def test_a_block_refuses_and_expires(node: Node) -> None:
+def test_a_block_refuses(node: Node) -> None:
+    srpnode("block", "127.0.0.1", "--for", "3600", "-c", str(node.file), check=True)
+    assert srpnode("ping", "-n", "1", f"127.0.0.1:{node.ports[0]}").returncode == 1
+
+
+def test_a_block_expires(node: Node) -> None:
     port = node.ports[0]
-    srpnode("block", "127.0.0.1", "--for", "3", "-c", str(node.file), check=True)
-    assert srpnode("ping", "-n", "1", f"127.0.0.1:{port}").returncode == 1
+    srpnode("block", "127.0.0.1", "--for", "1", "-c", str(node.file), check=True)
     deadline = time.monotonic() + DEADLINE_S
     while srpnode("ping", "-n", "1", f"127.0.0.1:{port}").returncode != 0:
         assert time.monotonic() < deadline
