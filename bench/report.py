@@ -37,7 +37,7 @@ def machine() -> dict[str, Any]:
             model = line.partition(":")[2].strip()
             break
     done = subprocess.run(
-        ["git", "rev-parse", "--short", "HEAD"],
+        ["env", "git", "rev-parse", "--short", "HEAD"],  # no output if git is missing
         cwd=Path(__file__).parent,
         capture_output=True,
         text=True,

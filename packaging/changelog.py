@@ -4,6 +4,7 @@ An unreleased version contains the time of the last commit, so that apt upgrades
 """
 
 import re
+import shutil
 import subprocess
 import textwrap
 from datetime import UTC, datetime
@@ -26,6 +27,8 @@ def current_version() -> str:
 
 def last_commit() -> datetime:
     """Its time, or now outside of a repository."""
+    if not shutil.which("git"):
+        return datetime.now(UTC)
     done = subprocess.run(
         ["git", "log", "-1", "--format=%ct"], cwd=ROOT, capture_output=True, text=True, check=False
     )

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from tests import needs
 from tests.daemon.node import DEADLINE_S
 
 ROOT = Path(__file__).parents[2]
@@ -27,7 +28,7 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return made
 
 
-@pytest.mark.parametrize("shell", SHELLS)
+@pytest.mark.parametrize("shell", [pytest.param(s, marks=needs.program(s)) for s in SHELLS])
 @pytest.mark.parametrize(
     ("keys", "completed"),
     [

@@ -10,14 +10,11 @@ from prometheus_client.parser import text_string_to_metric_families
 from srpnode import Network, NoPeersError
 from srpnode.compat import OLD_COUNTERS
 from srpnode.daemon import compat, metrics
+from tests import needs
 from tests.compat.release import ROOT
 from tests.daemon.command import srpnode
 from tests.interop.waiting import DEADLINE_S
 from tests.sim.test_command import TOML
-
-
-def file_of_first_release(path):
-    return subprocess.check_output(["git", "show", f"423cbae:{path}"], cwd=ROOT, text=True)
 
 
 def test_a_network_is_constructed_first_and_started_later(node):
@@ -65,6 +62,7 @@ def selector(labels):
     return "{" + ",".join(f'{name}="{value}"' for name, value in labels.items()) + "}"
 
 
+@needs.program("promtool")
 def test_the_old_alert_rules_fire(node, tmp_path):
     status = node.status()
     identity = status["identities"][0]
@@ -86,7 +84,7 @@ def test_the_old_alert_rules_fire(node, tmp_path):
         "exp_samples": [{"labels": "{}", "value": 3}],
     }
     case = {"interval": "1m", "input_series": series, "promql_expr_test": [firing]}
-    rules = file_of_first_release("packaging/debian/examples/prometheus-alerts.yml")
+    rules = (ROOT / "tests/compat/released/423cbae-alerts.yml").read_text()
     (tmp_path / "rules.yml").write_text(rules)
     (tmp_path / "test.yml").write_text(json.dumps({"rule_files": ["rules.yml"], "tests": [case]}))
     assert subprocess.call(["promtool", "test", "rules", "test.yml"], cwd=tmp_path) == 0

@@ -7,6 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from tests import needs
+
 RULES = Path(__file__).parents[2] / "packaging/debian/examples/prometheus-alerts.yml"
 BUCKET = 'srpnode_handling_seconds_bucket{le="%s"}'
 
@@ -43,6 +45,7 @@ def scenario(alert, fails):
 
 
 @pytest.mark.parametrize("alert", re.findall(r"- alert: (\w+)", RULES.read_text()))
+@needs.program("promtool")
 def test_an_alert_fires_only_on_its_failure(alert, tmp_path):
     tests = [scenario(alert, fails=False), scenario(alert, fails=True)]
     path = tmp_path / "test.yml"

@@ -12,6 +12,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from srpnode.daemon import http_server, metrics
 from srpnode.errors import OperatorError
+from tests import needs
 from tests.daemon.node import DEADLINE_S, Node
 
 EXAMPLES = Path(__file__).parents[2] / "packaging/debian/examples"
@@ -34,6 +35,7 @@ def test_the_page_for_people_has_the_entries_and_loads_nothing(node: Node) -> No
     assert "url(" not in page
 
 
+@needs.program("promtool")
 def test_metrics_follow_the_conventions(node: Node) -> None:
     page = node.http("/metrics")[1]
     words = ["promtool", "check", "metrics"]
@@ -60,6 +62,7 @@ def test_every_figure_of_the_status_is_a_metric(node: Node) -> None:
             assert metrics.classify(f"{part}.{name}")
 
 
+@needs.program("promtool")
 def test_the_dashboard_and_the_alerts_use_metrics_that_exist(node: Node) -> None:
     page = node.http("/metrics")[1]
     for name in ("grafana-dashboard.json", "prometheus-alerts.yml"):

@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 
 from srpnode.net import filter as filters
+from tests import needs
 from tests.net.conftest import CEXT, HERE, SANITIZERS, Compile
 from tests.net.udp import MAIN, POOL, PROBE, Datagram, Udp, udp
 
@@ -396,6 +397,7 @@ def test_batches_are_bounded_and_can_be_taken_piece_by_piece(inject: ctypes.CDLL
         assert got == sent
 
 
+@needs.root("a raw socket")
 def test_source_port_0_is_dropped_and_counted(io: Udp) -> None:
     sink = io.use(udp())
     with udp() as source, socket.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_UDP) as raw:

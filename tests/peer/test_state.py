@@ -16,6 +16,7 @@ import pytest
 from srpnode import Encryption, OutboxFullError, StateError, network
 from srpnode.peer.delivery import outbox
 from srpnode.peer.transport import find
+from tests import needs
 from tests.peer.conftest import DEADLINE_S, aside, asynchronous, eventually
 from tests.peer.test_delivery import collect
 from tests.peer.test_network import KEY, member
@@ -150,6 +151,7 @@ async def test_a_full_outbox_refuses_an_event_and_keeps_the_others(tmp_path, mon
 
 
 @pytest.mark.end_to_end
+@needs.root("mounting")
 @asynchronous
 async def test_a_full_disk_refuses_an_event_and_keeps_the_others(tmp_path):
     await aside(subprocess.check_call, ["mount", "-t", "tmpfs", "-o", "size=200k", "x", tmp_path])
