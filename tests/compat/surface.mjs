@@ -10,6 +10,8 @@ const PUBLIC = {
   Peer: 'on off once emit direct peerId place flush openConnection publicKey reliable path',
   Message: `json event eventId packetId publicKey verified signed sentMs keptMs peerId hops
     author parent clock`,
+  SrpProvider: `on off once connect disconnect destroy flush awareness doc roomName room connected
+    synced`,
   Catalog: 'on off once publish fetch known keepPublished'
 }
 const REST_PARAMETERS = 8
@@ -34,6 +36,28 @@ function describe(owner, object, names = Object.keys(object)) {
       facts.push(`${owner}.${name} takes argument ${position}`)
     }
   }
+}
+
+/** Lists the exports, options and events of srpnode/yjs. Returns a connected provider. */
+async function describeYjs() {
+  const library = await import(`${web}/${exports['./yjs'].default}`)
+  const { Doc } = await import(`${web}/node_modules/yjs/dist/yjs.mjs`)
+  const open = options => new library.SrpProvider('notes', new Doc(), options)
+  const provider = open({ network: net, password: 'secret' })
+  const events = ['status', 'peers', 'synced'].map(async name => {
+    describe(`SrpProvider event ${name}`, await new Promise(done => provider.once(name, done)))
+  })
+  open({ network: other, password: 'secret' })
+  await Promise.all(events)
+  describe('yjs', library)
+  facts.push(`SrpProvider room of a name and a password is ${provider.room.id}`)
+  const { awareness } = provider
+  const unusable = open({ awareness, peers: 7 })
+  if (unusable.awareness === awareness) facts.push('SrpProvider option awareness')
+  describe('SrpProvider event error', await new Promise(done => unusable.on('error', done)), [
+    'message'
+  ])
+  return provider
 }
 
 globalThis.parent = { postMessage() {} } // hosted.js greets the page around its frame
@@ -71,6 +95,7 @@ const objects = {
   Message: await received,
   Catalog: await openCatalog(net)
 }
+if (exports['./yjs']) objects.SrpProvider = await describeYjs()
 for (const [name, object] of Object.entries(objects)) {
   describe(name, object, PUBLIC[name].split(/\s+/))
 }
