@@ -1,4 +1,4 @@
-"""Runs the previous release, which `make released` builds from git history."""
+"""Runs earlier releases, which `make released` builds from git history."""
 
 import sys
 from pathlib import Path
@@ -10,46 +10,71 @@ from tests.interop.reference import ReferenceProcess
 from tests.interop.sut import Settings, SrpNode
 from tests.node import node
 
-COMMIT = "bd12910"
 ROOT = Path(__file__).parents[2]
-BUILD = ROOT / "build/released" / COMMIT
-WEB = BUILD / "source/web"
-PYTHON = ["env", f"PYTHONPATH={BUILD}/root/usr/lib/python3/dist-packages", sys.executable, "-P"]
-SRPNODE = [*PYTHON, "-m", "srpnode"]
 
 
-def require():
-    if not (BUILD / "root").is_dir():
-        pytest.skip("the previous release is not built: make released")
+class Version:
+    """The commands that run one version of the package and of srpnode.js."""
+
+    def __init__(self, source, python):
+        self.source = source
+        self.web = source / "web"
+        self.python = python
+        self.srpnode = [*python, "-m", "srpnode"]
+
+    def driver(self, language):
+        if language == "python":
+            return [*self.python, str(ROOT / "tests/peer/driver.py")]
+        return [node(), str(self.web / "tests/driver.js")]
 
 
-def packages():
-    """The release's Debian packages."""
-    require()
-    return sorted(BUILD.glob("source/dist/*.deb"))
+class Release(Version):
+    def __init__(self, commit):
+        self.commit = commit
+        self.build = ROOT / "build/released" / commit
+        path = f"PYTHONPATH={self.build}/root/usr/lib/python3/dist-packages"
+        super().__init__(self.build / "source", ["env", path, sys.executable, "-P"])
+
+    def __str__(self):
+        return self.commit
+
+    def require(self):
+        if not (self.build / "root").is_dir():
+            pytest.skip(f"release {self} is not built: make released, in a full git clone")
+
+    def packages(self):
+        """The release's Debian packages."""
+        self.require()
+        return sorted(self.source.glob("dist/*.deb"))
+
+
+TODAY = Version(ROOT, [sys.executable, "-P"])
+BEST_EFFORT = Release("bd12910")  # it has no sessions, byte streams or client state
+LATEST = Release("7aa20e3")
+RELEASES = [BEST_EFFORT, LATEST]
+
+# The default release is the one that differs most from today's code.
+WEB, PYTHON, require = BEST_EFFORT.web, BEST_EFFORT.python, BEST_EFFORT.require
+SRPNODE = BEST_EFFORT.srpnode
 
 
 class ReleasedNode(SrpNode):
     """A node of the release, at the addresses net.node(number)."""
 
-    def __init__(self, net, number=1, **settings):
-        require()
+    def __init__(self, net, number=1, release=BEST_EFFORT, **settings):
+        release.require()
+        self._release = release
         super().__init__(net.node(number), net.pinger, Settings(**settings))
 
     def command(self):
-        return SRPNODE
+        return self._release.srpnode
 
 
 class Peers(Clients):
     """Makes peers in a process of their own: peers(node, cluster=...) returns a Client."""
 
-    def __init__(self, net, language, *, released=True):
-        require()
-        if language == "python":
-            command = [*(PYTHON if released else [sys.executable]), ROOT / "tests/peer/driver.py"]
-        else:
-            command = [node(), (WEB if released else ROOT / "web") / "tests/driver.js"]
-        self.process = ReferenceProcess(command)
+    def __init__(self, net, language, version):
+        self.process = ReferenceProcess(version.driver(language))
         self.net = net
         self._count = 0
 

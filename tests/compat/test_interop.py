@@ -1,4 +1,4 @@
-"""Peers, nodes and stored state of the previous release work with today's."""
+"""Peers, nodes and stored state of earlier releases work with today's."""
 
 import json
 import os
@@ -8,31 +8,37 @@ from itertools import permutations, product
 
 import pytest
 
-from tests.compat import release
-from tests.compat.release import Peers, ReleasedNode
+from tests.compat.release import RELEASES, TODAY, Peers, ReleasedNode
 from tests.daemon.command import srpnode
 from tests.gateway.server import Gateway, Outside
 from tests.interop.sut import Settings, SrpNode
 from tests.interop.waiting import DEADLINE_S, eventually
 
-pytestmark = [
-    pytest.mark.xdist_group("released"),
-    pytest.mark.lossless("released peers repair no direct messages"),
-]
+pytestmark = pytest.mark.lossless("bd12910 repairs no direct messages")
+
+
+@pytest.fixture(
+    scope="module",
+    params=[pytest.param(each, marks=pytest.mark.xdist_group(str(each))) for each in RELEASES],
+    ids=str,
+)
+def release(request):
+    request.param.require()
+    return request.param
 
 
 @pytest.fixture(scope="module")
-def old_node(shared_net):
-    with closing(ReleasedNode(shared_net)) as made:
+def old_node(shared_net, release):
+    with closing(ReleasedNode(shared_net, release=release)) as made:
         yield made
 
 
 @pytest.fixture(scope="module")
-def kinds(shared_net):
+def kinds(shared_net, release):
     with ExitStack() as stack:
         yield {
             f"{age} {language}": stack.enter_context(
-                closing(Peers(shared_net, language, released=age == "old"))
+                closing(Peers(shared_net, language, release if age == "old" else TODAY))
             )
             for age, language in product(("old", "new"), ("python", "javascript"))
         }
@@ -49,17 +55,16 @@ def join_all(kinds, node, cluster):
     return members
 
 
-def test_the_fixture_runs_the_release():
-    release.require()
+def test_the_fixture_runs_the_release(release):
     program = "import srpnode.core.node as node; print(node.__file__)"
-    path = subprocess.check_output([*release.PYTHON, "-c", program], text=True)
-    assert path.startswith(str(release.BUILD))
+    path = subprocess.check_output([*release.python, "-c", program], text=True)
+    assert path.startswith(str(release.build))
 
 
 @pytest.mark.parametrize("through", ["node", "old_node"])
-def test_old_and_new_peers_exchange_events(kinds, through, request):
-    node = request.getfixturevalue(through)
-    members = join_all(kinds, node, through)
+def test_old_and_new_peers_exchange_events(kinds, through, node, old_node, release):
+    node, cluster = (node if through == "node" else old_node), f"{through} {release}"
+    members = join_all(kinds, node, cluster)
     for one, other in permutations(members, 2):
         one.wait_join(other)
     published = []
@@ -73,16 +78,16 @@ def test_old_and_new_peers_exchange_events(kinds, through, request):
     for member in members:
         member.close()
 
-    latecomers = join_all(kinds, node, through)
+    latecomers = join_all(kinds, node, cluster)
     for member, data in product(latecomers, published):
         member.wait_message(data)
     for member in latecomers:
         member.close()
 
 
-def test_an_old_and_a_new_node_federate(kinds, net):
+def test_an_old_and_a_new_node_federate(kinds, net, release):
     with ExitStack() as stack:
-        old_node = stack.enter_context(closing(ReleasedNode(net, 2)))
+        old_node = stack.enter_context(closing(ReleasedNode(net, 2, release)))
         settings = Settings(peers=tuple(old_node.entries))
         new_node = SrpNode((net.host(), net.host()), net.pinger, settings)
         stack.callback(new_node.close)
@@ -107,13 +112,12 @@ def test_commands_of_both_versions_exchange_a_pipe(old_node, node):
         assert subprocess.check_output([*receiver, "listen", "--raw", "-n1", *where]) == data
 
 
-def test_the_state_of_the_release_opens_whole(make_node):
-    release.require()
+def test_the_state_of_the_release_opens_whole(make_node, release):
     node = make_node()
     with closing(Gateway(node)) as gateway, Outside(("127.0.0.1", node.ports[0])) as peer:
         gateway.configure()
-        node.command = lambda *words: [*release.SRPNODE, *words]
-        gateway.command = lambda _, *words: [*release.SRPNODE, "web", *words]
+        node.command = lambda *words: [*release.srpnode, *words]
+        gateway.command = lambda _, *words: [*release.srpnode, "web", *words]
         node.start()
         gateway.start()
         peer.join()

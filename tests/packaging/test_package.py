@@ -548,8 +548,9 @@ def test_remove_keeps_state_purge_deletes_it(machine: Machine) -> None:
         assert machine.run("test", "-e", path, check=False).returncode == 1, path
 
 
-def test_the_previous_release_upgrades_and_keeps_serving(machine, repository):
-    publish(machine, repository, *release.packages())
+@pytest.mark.parametrize("old", release.RELEASES, ids=str)
+def test_the_previous_release_upgrades_and_keeps_serving(machine, repository, old):
+    publish(machine, repository, *old.packages())
     apt(machine, "install", "srpnode", "srpnode-web")
     conf = machine.path(CONF)
     edited = re.sub(r"^#max_bytes = .*", "max_bytes = 20_000_000", conf.read_text(), flags=re.M)
@@ -558,6 +559,7 @@ def test_the_previous_release_upgrades_and_keeps_serving(machine, repository):
     pid = wait_active(machine)
     machine.run("srpnode", "block", "127.9.0.0/16")
     before = json.loads(machine.run("srpnode", "info", "--json").stdout)
+    publish_event(machine, "before the upgrade")
 
     publish(machine, repository, package(), package("srpnode-web"))
     apt(machine, "-o", "DPkg::Options::=--force-confold", "--with-new-pkgs", "upgrade")
@@ -570,6 +572,10 @@ def test_the_previous_release_upgrades_and_keeps_serving(machine, repository):
     assert status["blocks"] == 1
     assert gateway(machine)["fingerprint"] == before[0]["web"]["fingerprint"]
     machine.run("python3", "-c", "import srpnode.web.service")
+    if old is not release.BEST_EFFORT:  # which hands over no cache
+        with reference_peers(machine, 1, cluster="stored") as (late,):
+            late.listen("room", "news")
+            late.wait_message(b"before the upgrade")
     check_introduction(machine)
     apt(machine, "purge", "srpnode", "srpnode-web")
 
