@@ -1,0 +1,1 @@
+"""Data that a release has stored, and the applications that write and open it."""

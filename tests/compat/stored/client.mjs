@@ -1,0 +1,57 @@
+// The steps of client.py, for pages and Node.js: client.mjs LIBRARY STEP ARGUMENTS-AS-JSON
+
+const KEY = new Uint8Array(32).fill(7)
+const SAVE_MS = 4000 // Node.js peers save their known members periodically
+
+const realNow = Date.now
+const sleep = ms => new Promise(resolve => setTimeout(resolve, ms))
+const hex = bytes => Array.from(bytes, byte => byte.toString(16).padStart(2, '0')).join('')
+
+const steps = {
+  async queue(member, { sender, text }) {
+    const { room } = await member(sender)
+    await room.emit('news', text)
+    return room.history().at(-1).clock
+  },
+
+  async deliver(member, { sender, reader, count }) {
+    const delivered = []
+    const { net: reading, room } = await member(reader)
+    room.on('news', message => delivered.push(String(message)))
+    await reading.ready(60_000)
+    const { net: sending } = await member(sender)
+    while (room.history().length < count || !room.peers.size) await sleep(50)
+    await sending.flush(60_000)
+    if (sender.port) await sleep(SAVE_MS)
+    return {
+      identities: [sending, reading].map(net => [net.peerId, hex(net.publicKey)]),
+      history: room.history().map(each => [String(each), each.clock, hex(each.author)]),
+      delivered
+    }
+  },
+
+  async idle(member, { reader }) {
+    await member(reader)
+    await sleep(90_000)
+  }
+}
+
+export async function run(library, step, request) {
+  const shiftMs = 1000 * request.time_s - realNow()
+  Date.now = () => realNow() + shiftMs
+  const { network } = await import(library)
+  const started = []
+  const member = async options => {
+    const net = await network({ clusterId: KEY, ...options })
+    started.push(net)
+    return { net, room: await net.subcluster({ sharedKey: KEY }) }
+  }
+  const result = await steps[step](member, request)
+  for (const net of started) await net.close(0)
+  return result
+}
+
+if (globalThis.process) {
+  const [library, step, request] = process.argv.slice(2)
+  console.log(JSON.stringify(await run(library, step, JSON.parse(request))))
+}

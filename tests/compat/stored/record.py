@@ -1,0 +1,132 @@
+"""Lets a release write the data that test_stored.py opens. After `make released`, as root:
+
+unshare --net sh -c 'ip link set lo up; python -m tests.compat.stored.record COMMIT'
+"""
+
+import json
+import os
+import shutil
+import socket
+import sys
+import tempfile
+import time
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from tests.browser.internet import Internet
+from tests.cli.running import DEADLINE_S, Running, wait_for
+from tests.compat.release import Release
+from tests.compat.stored import stage
+from tests.compat.stored.stage import SEEN, TIME_S, WAITING
+from tests.gateway.server import Outside
+
+
+def write_json(path, value):
+    path.write_text(json.dumps(value, indent=1) + "\n")
+
+
+def record_clients(application, copy_sender, offline, online, endpoint):
+    """The sender's outbox gets two events. The reader has the first, from a copy of the sender."""
+    sender = {"state": "sender", "peers": offline}
+    application.request("queue", time_s=TIME_S, sender=sender, text=SEEN)
+    copy_sender()
+    clock = application.request("queue", time_s=TIME_S, sender=sender, text=WAITING)
+    peers = online()
+    copy, reader = {"state": "copy", "peers": peers} | endpoint, {"state": "reader", "peers": peers}
+    result = application.request("deliver", time_s=TIME_S, sender=copy, reader=reader, count=1)
+    assert result["delivered"] == [SEEN]
+    history = [*result["history"], [WAITING, clock, result["identities"][0][1]]]
+    return result | {"history": history, "delivered": [WAITING]}
+
+
+def record_folders(release, folder):
+    folder.mkdir()
+    with stage.fixed_node(release.srpnode) as node:
+        expected = record_clients(
+            stage.Application(folder.name, release, folder),
+            lambda: shutil.copytree(folder / "sender", folder / "copy"),
+            stage.SILENT,
+            lambda: node.ask("info"),
+            stage.SENDER,
+        )
+    shutil.rmtree(folder / "copy")
+    write_json(folder / "expected.json", expected)
+
+
+def record_page(release, target):
+    with Internet(link=None) as internet:
+        page, server = stage.open_page(internet, release), internet.server
+
+        def copy_sender():
+            dump = page.request("dump")
+            page.request("restore", databases={n.replace("sender", "copy"): dump[n] for n in dump})
+
+        def start_server():
+            server.start()
+            return server.entries
+
+        server.kill()
+        expected = record_clients(page, copy_sender, server.entries, start_server, {})
+        kept = {name: each for name, each in page.request("dump").items() if "copy" not in name}
+    write_json(target / "indexeddb.json", {"databases": kept, "expected": expected})
+
+
+def record_commands(release, target):
+    srpnode, key_file = release.srpnode, f"--key-file={target}/key"
+    with stage.fixed_node(srpnode) as node:
+        with Running(*srpnode, "expose", 13521, stage.VIA, key_file) as host:
+            (target / "connect.ticket").write_text(host.line())
+        offer = stage.write_offer(node.directory)
+        with Running(*srpnode, "send", offer, stage.VIA, key_file) as sender:
+            (target / "receive.ticket").write_text(ticket := sender.line())
+            limited = ["prlimit", f"--fsize={stage.PART_BYTES}", "env", "PYTHONDONTWRITEBYTECODE=1"]
+            with Running(*limited, *srpnode, "receive", ticket, f"--into={target}/partial") as cut:
+                assert cut.finish() == 1
+
+
+def record_cache(release, target):
+    """Takes the place of systemd, to which a stopping node hands its cache."""
+    texts = ["first", "second" * 150, "third"]
+    at = stage.ADDRESS, stage.PORTS[0]
+    manager = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
+    with manager, tempfile.TemporaryDirectory() as folder, Outside(at) as member:
+        manager.bind(f"{folder}/notify")
+        manager.settimeout(DEADLINE_S)
+        environment = {"NOTIFY_SOCKET": f"{folder}/notify"}
+        with ThreadPoolExecutor() as pool:
+            cache = pool.submit(receive_cache, manager)
+            with stage.fixed_node(release.srpnode, environment=environment) as node:
+                member.join()
+                member.send_paced(at, [member.peer.publish(text.encode()) for text in texts])
+                wait_for(lambda: count_cached(node) == len(texts), "the cached packets")
+                node.process.terminate()
+                (target / "cache").write_bytes(cache.result())
+    uptime_s = int(time.clock_gettime(time.CLOCK_BOOTTIME))
+    write_json(target / "cache.json", {"uptime_s": uptime_s, "texts": texts})
+
+
+def count_cached(node):
+    return node.ask("status")["identities"][0]["gauges"]["cache_packets"]
+
+
+def receive_cache(manager):
+    while True:
+        text, descriptors, *_ = socket.recv_fds(manager, 4096, 16)
+        if descriptors and b"FDNAME=cache-a" in text:
+            return os.pread(descriptors[0], 1 << 20, 0)
+        for descriptor in descriptors:
+            os.close(descriptor)
+
+
+def main(commit):
+    release, target = Release(commit), Path(stage.HERE, commit)
+    target.mkdir()
+    record_folders(release, target / "python")
+    record_folders(release, target / "nodejs")
+    record_commands(release, target)
+    record_cache(release, target)
+    record_page(release, target)
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])
