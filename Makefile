@@ -6,7 +6,10 @@ VENV   := .venv
 STAMPS := build/stamps
 ARCH   := $(shell dpkg --print-architecture)
 ARGS   :=
+IS_ROOT := $(filter 0,$(shell id -u))
 export PATH := $(CURDIR)/$(VENV)/bin:$(PATH)
+# Container images often set this, and each command of each test would compile the package again.
+unexport PYTHONDONTWRITEBYTECODE
 
 # Debian packages by purpose. Only what is missing is installed.
 BUILD_PACKAGES   := build-essential debian-archive-keyring libgnutls28-dev libssl-dev libsystemd-dev libusrsctp-dev pkg-config python3 python3-dev python3-venv
@@ -21,10 +24,10 @@ TESTER_PACKAGES_trixie   := autopkgtest,ansible-core,libgnutls30t64,python3-apt,
 PACKAGES := oldest
 
 EXTENSION_SOURCES := setup.py pyproject.toml srpnode/config/keys.py srpnode/config/schema.py $(wildcard srpnode/*/*.pyx srpnode/*/*.pxd srpnode/*/*.pxi srpnode/*/*.c srpnode/*/*.h cext/*.c cext/*.h cext/*.py)
-PACKAGE_SOURCES   := $(EXTENSION_SOURCES) $(wildcard *.md) \
+PACKAGE_SOURCES   := $(EXTENSION_SOURCES) MANIFEST.in $(wildcard *.md) \
                      $(shell find conf docs packaging srpnode systemd -type f ! -name '*.so' ! -name '*.pyc')
 
-.PHONY: all build run conf docs layers lint quick test test-tools reference sshd nats web sdist deb emulate-arm64 repo image release released wheel wheelhouse machines hostile soak fuzz memcheck lab bench pictures clean
+.PHONY: all build run conf docs layers lint quick test prepared inside build-root test-tools reference sshd nats web sdist deb emulate-arm64 repo image release released wheel wheelhouse machines hostile soak fuzz memcheck lab bench pictures clean
 .DELETE_ON_ERROR:
 
 all: build
@@ -36,7 +39,8 @@ define install
 done; \
 if [ -n "$$missing" ]; then \
   echo "installing:$$missing"; \
-  if [ "$$(id -u)" = 0 ]; then sudo=; else sudo=sudo; fi; \
+  sudo=$(if $(IS_ROOT),,sudo); \
+  $$sudo true 2>/dev/null || { echo "that needs root: ask for apt-get install$$missing" >&2; exit 1; }; \
   $$sudo apt-get -qq update \
   && $$sudo env DEBIAN_FRONTEND=noninteractive \
     apt-get -qq -y -o DPkg::Lock::Timeout=600 --no-install-recommends install $$missing >build/apt.log 2>&1 \
@@ -55,6 +59,10 @@ $(STAMPS)/build-packages: Makefile | $(STAMPS)
 
 $(STAMPS)/test-packages: Makefile | $(STAMPS)
 	$(call install,$(TEST_PACKAGES))
+	@touch $@
+
+$(STAMPS)/mmdebstrap: | $(STAMPS)
+	$(call install,mmdebstrap)
 	@touch $@
 
 $(STAMPS)/deb-packages: Makefile | $(STAMPS)
@@ -139,7 +147,7 @@ $(STAMPS)/sshd: | $(STAMPS)/test-packages
 # The tests run nats-server from here. Installing its package would leave a server running.
 nats: $(STAMPS)/nats
 
-$(STAMPS)/nats: | $(STAMPS)/test-packages
+$(STAMPS)/nats: | $(STAMPS) $(if $(IS_ROOT),$(STAMPS)/sshd)
 	@rm -rf build/nats && mkdir build/nats
 	cd build/nats && apt-get -qq download nats-server && dpkg-deb --extract *.deb .
 	@touch $@
@@ -148,8 +156,14 @@ $(STAMPS)/nats: | $(STAMPS)/test-packages
 web: $(STAMPS)/test-tools
 	@python -c 'from tests.node import web_dir; print(web_dir() / "dist" / "srpnode.js")'
 
+# pre-commit gets its list of files from git, so an unpacked archive needs an index.
 lint: build web
+ifneq ($(wildcard .git),)
 	pre-commit run --all-files
+else
+	export GIT_DIR="$(CURDIR)/build/lint.git" GIT_WORK_TREE="$(CURDIR)"; \
+	  git init --quiet && git add --all && pre-commit run --all-files
+endif
 
 # The unit tests. They need no root, no browser, and no Debian package beyond those of the build.
 quick: build web
@@ -157,32 +171,65 @@ quick: build web
 	  --ignore=tests/core/test_cost.py --ignore=tests/core/test_fuzz.py \
 	  tests/browser/test_units.py tests/config tests/core tests/peer $(ARGS)
 
-# Debian packages are installed first, because only one apt-get can run. The other preparations run side by side.
 # Tests cannot install anything: each process of theirs has a network of its own.
-test: $(STAMPS)/build-packages $(STAMPS)/test-packages $(STAMPS)/deb-packages $(STAMPS)/sshd $(STAMPS)/nats
-	@$(MAKE) --no-print-directory --jobs=4 --output-sync=target docs lint machines reference web wheelhouse released
-	python -m pytest -q -ra --timeout=600 --numprocesses=auto --dist=loadgroup tests $(ARGS)
+test: | $(STAMPS)
+ifdef IS_ROOT
+	$(call install,$(BUILD_PACKAGES) git mmdebstrap)
+else
+	@$(MAKE) --no-print-directory --keep-going $(STAMPS)/test-packages nats \
+	  || echo "continuing without these packages"
+endif
+	@$(MAKE) --no-print-directory --jobs=6 --output-sync=target prepared
+	python -m pytest -q -ra --durations=20 --timeout=600 --numprocesses=auto --dist=loadgroup tests $(ARGS)
+	@$(if $(IS_ROOT),,echo "left out without root: the packages, and the skipped tests above")
+	@$(if $(ABSENT_RELEASES),echo "left out without git history: the tests with $(ABSENT_RELEASES)")
+	@command -v git >/dev/null || echo "left out without git: make lint"
+
+prepared: $(if $(IS_ROOT),wheelhouse released sshd nats machines,released) inside docs reference web \
+          $(if $(shell command -v git),lint)
+
+# Only one apt-get can run. Everything else is prepared meanwhile.
+ifeq ($(MAKECMDGOALS),prepared)
+$(STAMPS)/test-packages: | $(STAMPS)/deb-packages
+$(STAMPS)/sdist: | $(STAMPS)/test-tools
+endif
+
+# The tests' view into the core. Otherwise all workers would wait for one to compile it.
+inside: build
+	@python -c 'from tests.core import inside'
 
 # Releases are made from one source: the tarball, from it the Debian package, and with that the wheel.
-sdist: $(STAMPS)/sdist
 deb: $(STAMPS)/deb-$(ARCH)
 wheel: $(STAMPS)/wheel
+
+# The stamp follows only what the packages contain, and the tarball also has the tests.
+sdist: $(STAMPS)/sdist
+	packaging/build-sdist python
 
 $(STAMPS)/sdist: requirements/release.txt $(PACKAGE_SOURCES) $(STAMPS)/docs-tools
 	$(PIP) install -r requirements/release.txt
 	packaging/build-sdist python
 	@touch $@
 
+build-root: | $(STAMPS)/mmdebstrap
+	@packaging/build-root $(ARCH)
+
 # For the other architecture: make deb ARCH=arm64
-$(STAMPS)/deb-%: $(STAMPS)/sdist $(STAMPS)/ngtcp2-source | $(STAMPS)/deb-packages
+$(STAMPS)/deb-%: $(STAMPS)/sdist $(STAMPS)/ngtcp2-source | $(STAMPS)/deb-packages build-root
 	packaging/build-deb $* $(VENV)/lib/python3*/site-packages
 	lintian --pedantic --fail-on error,warning --allow-root dist/srpnode_*_$*.deb dist/srpnode-web_*_$*.deb
 	@touch $@
 
-# The previous release, from git history, for the tests of interoperation and upgrade.
-released: build/released/bd12910/root
+# Earlier releases, from git history, for the tests of interoperation and upgrade.
+RELEASES        := bd12910 7aa20e3
+ABSENT_RELEASES := $(shell for commit in $(RELEASES); do git cat-file -e $$commit 2>/dev/null || echo $$commit; done)
+RELEASE_STAMP   := $(if $(IS_ROOT),packaged,compiled)
+RELEASE_TOOLS   := $(if $(IS_ROOT),build-root $(STAMPS)/docs-tools $(STAMPS)/ngtcp2-source,$(NGTCP2))
 
-build/released/%/root: tests/compat/build-release | $(STAMPS)/deb-$(ARCH) $(STAMPS)/test-tools
+released: $(patsubst %,build/released/%/$(RELEASE_STAMP),$(filter-out $(ABSENT_RELEASES),$(RELEASES)))
+	@$(if $(ABSENT_RELEASES),echo "cannot build $(ABSENT_RELEASES): that needs a full git clone")
+
+build/released/%/$(RELEASE_STAMP): tests/compat/build-release | $(STAMPS)/test-tools $(RELEASE_TOOLS)
 	tests/compat/build-release $*
 	@touch $@
 
@@ -221,7 +268,7 @@ $(STAMPS)/wheelhouse: $(STAMPS)/wheel
 # The Debian releases that the tests boot to install the package in.
 machines: machine-bookworm machine-trixie
 
-machine-%: $(STAMPS)/test-packages
+machine-%: | $(STAMPS)/mmdebstrap
 	@packaging/debian-root build/machine/$*.tar $* $(ARCH) $(MACHINE_PACKAGES),$(TESTER_PACKAGES_$*) --variant=minbase
 
 # Long measurements run in a network namespace of their own, as root.
