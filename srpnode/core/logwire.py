@@ -1,0 +1,133 @@
+"""The wire format of the room log, for clients and the service. See docs/history-protocol.md."""
+
+import json
+import re
+import struct
+from collections.abc import Iterable
+from dataclasses import dataclass
+from hashlib import sha256
+from typing import Any, NamedTuple
+
+from srpnode.core import codec
+
+SUBPROTOCOL = "srp-log-1"
+PART_BYTES = 65_536  # a larger record travels in parts
+RECORD_BYTES_MAX = 12_000_000  # holds the datagrams of an event of 8 MB
+REQUEST_BYTES_MAX = PART_BYTES + 1_024
+RESPONSE_BYTES_MAX = 262_144
+PAGE_BYTES = 131_072
+PAGE_RECORDS = 256
+REQUESTS_MAX = 256  # in flight on one connection, besides one waiting read for each room
+ROOMS_MAX = 1_024  # open on one connection
+ID_BYTES = 16
+RETRYABLE = frozenset({"busy", "unavailable"})
+
+_PREFIX = struct.Struct(">IH")
+_CURSOR = re.compile(r"(0|[1-9][0-9]{0,14})-[0-9a-f]{16}")
+_to_json = json.JSONEncoder(separators=(",", ":")).encode
+
+
+class LogError(Exception):
+    """A request failed. `code` is one of the protocol's error codes."""
+
+    def __init__(self, code: str, message: str) -> None:
+        super().__init__(message)
+        self.code = code
+
+
+class Frame(NamedTuple):
+    """One WebSocket message."""
+
+    request_id: int
+    header: dict[str, Any]
+    body: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class Listed:
+    """One record of a page. `data` is None if the record must be fetched in parts."""
+
+    cursor: str
+    time_ms: int
+    size: int
+    data: bytes | None
+
+
+def encode(request_id: int, header: dict[str, Any], body: bytes = b"") -> bytes:
+    text = _to_json(header).encode()
+    return _PREFIX.pack(request_id, len(text)) + text + body
+
+
+def decode(message: bytes) -> Frame:
+    """Raises LogError."""
+    try:
+        request_id, length = _PREFIX.unpack_from(message)
+        end = _PREFIX.size + length
+        header = json.loads(message[_PREFIX.size : end].decode())
+    except (struct.error, ValueError, RecursionError):
+        raise LogError("malformed", "the message has no JSON header") from None
+    if end > len(message) or not isinstance(header, dict):
+        raise LogError("malformed", "the header is truncated or is not an object")
+    return Frame(request_id, header, message[end:])
+
+
+def room_challenge(nonce: bytes, cluster_id: bytes, room_id: bytes, host: str) -> bytes:
+    """What a client signs with the room's private key."""
+    return b"srp-log-open1" + nonce + cluster_id + room_id + host.encode()
+
+
+def position(cursor: object) -> int:
+    """The number of a cursor's record in its room. Raises LogError."""
+    if not isinstance(cursor, str) or not (match := _CURSOR.fullmatch(cursor)):
+        raise LogError("malformed", "not a cursor; pass one that the log returned")
+    return int(match[1])
+
+
+def join_record(datagrams: Iterable[bytes]) -> bytes:
+    return b"".join(len(datagram).to_bytes(2, "big") + datagram for datagram in datagrams)
+
+
+def split_record(record: bytes) -> list[bytes]:
+    """The datagrams of a record. Raises LogError."""
+    datagrams: list[bytes] = []
+    end = 0
+    while end < len(record) or not datagrams:
+        start = end + 2
+        end = start + int.from_bytes(record[end:start], "big")
+        if not start < end <= len(record) or len(datagrams) > RECORD_BYTES_MAX // 1_024:
+            raise LogError("malformed", "the record is not the datagrams of one event")
+        datagrams.append(record[start:end])
+    return datagrams
+
+
+def check_record(record: bytes, cluster_id: bytes, room_id: bytes) -> tuple[bytes, bytes]:
+    """Returns the ID that recognises a repeat, and the event name's ID. Raises LogError."""
+    datagrams = split_record(record)
+    expected = codec.PUBLISH, cluster_id, room_id
+    try:
+        first = codec.decode(datagrams[0])
+        for frame in map(codec.decode, datagrams):
+            if (frame["type"], frame["cluster_id"], frame["subcluster_id"]) != expected:
+                raise LogError("malformed", "the record has a packet that is not for this room")
+    except codec.Malformed as error:
+        raise LogError("malformed", f"the record has a bad packet: {error.verdict}") from None
+    # A sender renews the tag of an event that waits, so the ID leaves it out.
+    untagged = record.replace(first["previous_id"], b"", 1)
+    return sha256(untagged).digest()[:ID_BYTES], first["usr1"]
+
+
+def read_page(frame: Frame) -> list[Listed]:
+    """The records of a response to read, back or find. Raises LogError."""
+    rows, records, offset = frame.header.get("records"), [], 0
+    for row in rows if isinstance(rows, list) else [None]:
+        match row:
+            case [str(cursor), int(time_ms), int(size)] if 0 < size <= RECORD_BYTES_MAX:
+                position(cursor)
+                data = frame.body[offset : offset + size] if size <= PART_BYTES else None
+                offset += 0 if data is None else size
+                records.append(Listed(cursor, time_ms, size, data))
+            case _:
+                raise LogError("malformed", "the page has no valid list of records")
+    if offset != len(frame.body):
+        raise LogError("malformed", "the page's body does not match its list of records")
+    return records

@@ -1,0 +1,168 @@
+"""The connection to NATS: credentials, TLS, and JetStream requests that outlast an election.
+
+Reads go to a stream's leader, because a direct get may come from a replica that lags.
+"""
+
+import asyncio
+import json
+import ssl
+import time
+from base64 import b64decode
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from nats.aio.client import Client
+from nats.aio.subscription import Subscription
+from nats.errors import Error as NatsError
+
+from srpnode.config.schema import History
+from srpnode.history.engine import EngineError
+
+ATTEMPT_S = 2
+PATIENCE_S = 12.0  # an election takes up to 9 s
+PAUSE_S = 0.2
+REQUESTS_MAX = 256
+# Error codes of JetStream.
+NO_LEADER, NO_MESSAGE, NO_STREAM = 10008, 10037, 10059
+CONFLICTS = {10071, 10158, 10164}  # another message came first, or is being replicated
+
+Json = dict[str, Any]
+
+
+class Message(NamedTuple):
+    subject: str
+    sequence: int
+    time: str  # RFC 3339
+    data: bytes
+
+
+class Broker:
+    """Raises EngineError."""
+
+    def __init__(self, settings: History) -> None:
+        self._settings = settings
+        self._client: Client | None = None
+        self._problem = "no response"
+        self._slots = asyncio.Semaphore(REQUESTS_MAX)
+        self._watchers: dict[str, Callable[[], None]] = {}
+        self._subscriptions: dict[str, Subscription] = {}
+        self._subscribing = asyncio.Lock()
+
+    async def connect(self) -> None:
+        """Does nothing while the client is connected or still reconnects by itself."""
+        if self._client and not self._client.is_closed:
+            return
+        client = Client()
+        try:
+            await client.connect(
+                self._settings.engine.split(","),
+                name="srpnode",
+                error_cb=self._note_error,
+                reconnected_cb=self._notify_all,
+                max_reconnect_attempts=2,
+                reconnect_time_wait=1,
+                ping_interval=ATTEMPT_S,
+                flush_timeout=ATTEMPT_S,
+                **self._read_credentials(),
+            )
+        except (NatsError, OSError):
+            raise EngineError(f"cannot connect to NATS: {self._problem}") from None
+        self._client, self._subscriptions = client, {}
+        for subject in list(self._watchers):
+            await self._update_subscription(subject)
+        await self._notify_all()
+
+    async def close(self) -> None:
+        if self._client:
+            with suppress(NatsError, OSError):
+                await self._client.close()
+
+    async def watch(self, subject: str, notify: Callable[[], None] | None) -> None:
+        if notify:
+            self._watchers[subject] = notify
+        else:
+            self._watchers.pop(subject, None)
+        await self._update_subscription(subject)
+
+    async def call(self, verb: str, request: Json, absent: int = 0) -> Json:
+        """Calls the stream API. The error code `absent` gives an empty result."""
+        return await self._request(f"$JS.API.STREAM.{verb}", json.dumps(request).encode(), {absent})
+
+    async def get(self, stream: str, **selector: object) -> Message | None:
+        if found := (await self.call(f"MSG.GET.{stream}", selector, NO_MESSAGE)).get("message"):
+            data = b64decode(found.get("data", ""))
+            return Message(found["subject"], found["seq"], found["time"], data)
+        return None
+
+    async def publish(self, subject: str, data: bytes, after: int | None = None) -> int:
+        """Returns the message's sequence, or 0 if the subject's last sequence was not `after`."""
+        headers = {} if after is None else {"Nats-Expected-Last-Subject-Sequence": str(after)}
+        if after:
+            # NATS 2.9 compares the sequence before it replicates, so two concurrent messages can
+            # both pass. It recognises a repeated ID afterwards, which lets only one of them in.
+            headers["Nats-Msg-Id"] = str(after)
+        response = await self._request(subject, data, CONFLICTS, headers or None)
+        return 0 if response.get("duplicate") else int(response.get("seq", 0))
+
+    async def _request(
+        self, subject: str, data: bytes, absent: set[int], headers: dict[str, str] | None = None
+    ) -> Json:
+        start_s = time.monotonic()
+        while (waited_s := time.monotonic() - start_s) < PATIENCE_S:
+            if self._client and self._client.is_connected:
+                with suppress(NatsError, OSError):
+                    async with self._slots:
+                        if time.monotonic() - start_s > PATIENCE_S:
+                            break
+                        reply = await self._client.request(subject, data, ATTEMPT_S, False, headers)
+                    response: Json = json.loads(reply.data)
+                    if not (error := response.get("error")):
+                        return response
+                    if error.get("err_code") in absent:
+                        return {}
+                    if error.get("err_code") != NO_LEADER:
+                        raise EngineError(f"NATS: {error.get('description')}")
+            elif waited_s > 2 * ATTEMPT_S:
+                raise EngineError("not connected to NATS")
+            await asyncio.sleep(PAUSE_S)
+        raise EngineError("JetStream does not respond: it is disabled, or most servers are down")
+
+    async def _update_subscription(self, subject: str) -> None:
+        async with self._subscribing:
+            with suppress(NatsError, OSError):  # connect() subscribes again
+                if subject not in self._watchers:
+                    if subject in self._subscriptions:
+                        await self._subscriptions.pop(subject).unsubscribe()
+                elif self._client and subject not in self._subscriptions:
+                    subscription = await self._client.subscribe(subject, cb=self._notify)
+                    self._subscriptions[subject] = subscription
+
+    async def _notify(self, notice: Any) -> None:
+        if notify := self._watchers.get(notice.subject):
+            notify()
+
+    async def _notify_all(self) -> None:
+        for notify in self._watchers.values():
+            notify()
+
+    async def _note_error(self, error: Exception) -> None:
+        is_refused = isinstance(error, ConnectionRefusedError)  # its text varies with the server
+        self._problem = "connection refused" if is_refused else str(error) or "no response"
+
+    def _read_credentials(self) -> Json:
+        settings, path = self._settings, ""
+        options: Json = {}
+        try:
+            if path := settings.credentials_file:
+                user, colon, password = Path(path).read_text().strip().partition(":")
+                options = {"user": user, "password": password} if colon else {"token": user}
+            if (path := settings.ca_file) or settings.certificate_file or "tls:" in settings.engine:
+                options["tls"] = ssl.create_default_context(cafile=path or None)
+            if path := settings.certificate_file:
+                options["tls"].load_cert_chain(path, password="")
+        except (OSError, UnicodeError) as error:
+            reason = getattr(error, "strerror", "not text")
+            raise EngineError(f"cannot read {path}: {reason}") from None
+        return options

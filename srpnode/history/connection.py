@@ -1,0 +1,216 @@
+"""Serves the requests of one client, as docs/history-protocol.md describes them."""
+
+import asyncio
+import os
+import time
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from dataclasses import dataclass
+
+from nacl.bindings import crypto_sign_open
+from nacl.exceptions import CryptoError
+
+from srpnode.core import logwire
+from srpnode.core.logwire import PART_BYTES, LogError
+from srpnode.history.engine import EngineError, Room
+from srpnode.history.requests import Request, parse
+from srpnode.history.room import Page, RoomLog
+from srpnode.history.store import Store
+
+HELLO_S, IDLE_S, PART_S = 10, 120, 30
+REQUEST_OVERHEAD_BYTES = 2_000  # of its task
+EMPTY = Page({})
+
+
+@dataclass(slots=True)
+class Upload:
+    room: bytes
+    size: int
+    data: bytearray
+    deadline_s: float = 0
+
+
+class Connection:
+    """Handles messages in order. What needs the engine continues in a task."""
+
+    def __init__(self, store: Store, source: bytes, send: Callable[[bytes], Awaitable[None]]):
+        self.cluster = b""
+        self.deadline_s = time.monotonic() + HELLO_S
+        self._store, self._source, self._send = store, source, send
+        self._nonce = os.urandom(32)
+        self._host = ""
+        self._rooms: dict[bytes, RoomLog] = {}
+        self._tasks: set[asyncio.Task[None]] = set()
+        self._waiting: dict[bytes, tuple[int, asyncio.Task[None]]] = {}  # by room
+        self._upload: Upload | None = None
+        self._sending = asyncio.Lock()
+
+    async def greet(self) -> None:
+        await self._respond(0, Page({"version": 1, "nonce": self._nonce.hex()}))
+
+    async def receive(self, message: bytes) -> bool:
+        """Returns False if the connection must end."""
+        request_id = 0
+        try:
+            frame = logwire.decode(message)
+            request_id = frame.request_id
+            if response := await self._handle(parse(frame)):
+                await self._respond(request_id, response)
+        except LogError as error:
+            await self._respond(request_id, self._refuse(error))
+            return request_id != 0
+        finally:
+            if self.cluster:
+                self.deadline_s = time.monotonic() + IDLE_S
+        return True
+
+    def expire_upload(self, now_s: float) -> None:
+        if self._upload and now_s > self._upload.deadline_s:
+            self._end_upload()
+
+    async def close(self) -> None:
+        """Appends in progress finish, so that they are counted and their readers are woken."""
+        self._end_upload()
+        for _, task in self._waiting.values():
+            task.cancel()
+        try:
+            if self._tasks:
+                await asyncio.wait(self._tasks)
+        finally:
+            while self._rooms:
+                await self._store.release(self._rooms.popitem()[1], self._source)
+
+    async def _handle(self, request: Request) -> Page | None:
+        """Returns None if a task will respond."""
+        if request.op == "hello":
+            return self._hello(request)
+        if request.op == "open":
+            await self._open(request)
+        elif request.op == "close":
+            await self._end_wait(request.room)
+            if request.room in self._rooms:
+                await self._store.release(self._rooms.pop(request.room), self._source)
+        elif request.op != "ping":
+            if request.room not in self._rooms:
+                raise LogError("closed", "open the room first")
+            if request.op != "append" or self._assemble(request):
+                await self._start(request, self._rooms[request.room])
+                return None
+        return EMPTY
+
+    def _hello(self, request: Request) -> Page:
+        if self.cluster not in (b"", request.cluster):
+            raise LogError("malformed", "a connection serves one cluster")
+        if self._store.hosts and request.host not in self._store.hosts:
+            raise LogError("denied", "the URL's host is not in history.hosts of this server")
+        terms = self._store.quota_of(request.cluster).terms()
+        self.cluster, self._host = request.cluster, request.host
+        return Page(terms)
+
+    async def _open(self, request: Request) -> None:
+        if not self.cluster:
+            raise LogError("closed", "no hello has been accepted")
+        challenge = logwire.room_challenge(self._nonce, self.cluster, request.room, self._host)
+        await asyncio.sleep(0)  # a burst of signatures must not hold up other clients
+        try:
+            crypto_sign_open(request.proof + challenge, request.room)
+        except CryptoError:
+            raise LogError("denied", "the proof is wrong; check the room key") from None
+        if request.room not in self._rooms:
+            if len(self._rooms) >= logwire.ROOMS_MAX:
+                raise LogError("quota", f"{logwire.ROOMS_MAX} rooms are open; leave one first")
+            room = Room(self.cluster, request.room)
+            self._rooms[request.room] = await self._store.open(room, self._source)
+
+    def _assemble(self, request: Request) -> bool:
+        """Returns True once the request's body is a whole record."""
+        if request.size == len(request.body) and not request.offset:
+            return True
+        if not request.offset:
+            self._end_upload()
+            self._upload = Upload(request.room, request.size, bytearray())
+        if not (upload := self._upload):
+            raise LogError("busy", "the upload has ended; start it again")
+        try:
+            rest = upload.size - len(upload.data)
+            expected = upload.room, upload.size, len(upload.data), min(rest, PART_BYTES)
+            if (request.room, request.size, request.offset, len(request.body)) != expected:
+                raise LogError("malformed", "the part does not continue the upload")
+            self._store.buffers.take(self._source, len(request.body))
+        except LogError:
+            self._end_upload()
+            raise
+        upload.data += request.body
+        upload.deadline_s = time.monotonic() + PART_S
+        if len(upload.data) < upload.size:
+            return False
+        request.body = bytes(upload.data)
+        self._end_upload()
+        return True
+
+    def _end_upload(self) -> None:
+        if self._upload:
+            self._store.buffers.release(self._source, len(self._upload.data))
+            self._upload = None
+
+    async def _end_wait(self, room: bytes) -> None:
+        if room in self._waiting:
+            request_id, task = self._waiting.pop(room)
+            task.cancel()
+            await self._respond(request_id, self._refuse(LogError("closed", "the wait was ended")))
+
+    async def _start(self, request: Request, log: RoomLog) -> None:
+        # A finished task stays in the set until the loop's next turn, hence the margin.
+        if len(self._tasks) >= 2 * (logwire.REQUESTS_MAX + len(self._rooms)):
+            raise LogError("busy", "too many requests are in flight; wait for their responses")
+        if is_waiting := request.op == "read" and request.wait:
+            await self._end_wait(request.room)
+        task = asyncio.create_task(self._run(request, log, is_waiting))
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        if is_waiting:
+            self._waiting[request.room] = request.id, task
+
+    async def _run(self, request: Request, log: RoomLog, is_waiting: bool) -> None:
+        buffers, held = self._store.buffers, 0
+        try:
+            try:
+                if not is_waiting:
+                    buffers.take(self._source, len(request.body) + REQUEST_OVERHEAD_BYTES)
+                    held = len(request.body) + REQUEST_OVERHEAD_BYTES
+                response = await self._execute(request, log)
+                buffers.take(self._source, len(response.body))
+                held += len(response.body)
+                self._store.events["delivered"] += len(response.header.get("records", ()))
+                self._store.events["gaps"] += response.header.get("gap", 0)
+            except LogError as error:
+                response = self._refuse(error)
+            if is_waiting:
+                del self._waiting[request.room]
+            await self._respond(request.id, response)
+        finally:
+            buffers.release(self._source, held)
+
+    async def _execute(self, request: Request, log: RoomLog) -> Page:
+        match request.op:
+            case "read":
+                return await (log.wait if request.wait else log.read)(request.after, request.limit)
+            case "append":
+                cursor = await self._store.append(log, self._source, request.body, request.mark)
+                return Page({"cursor": cursor})
+            case "back":
+                return await log.back(request.before, request.limit)
+            case "find":
+                return await log.find(request.event)
+        return Page({}, await log.fetch(request.cursor, request.offset))
+
+    def _refuse(self, error: LogError) -> Page:
+        self._store.refusals[error.code] += 1
+        is_internal = isinstance(error, EngineError)  # its text names files and servers
+        message = "the server's storage is unavailable; try again" if is_internal else str(error)
+        return Page({"error": error.code, "message": message})
+
+    async def _respond(self, request_id: int, response: Page) -> None:
+        async with self._sending:
+            with suppress(ConnectionError):
+                await self._send(logwire.encode(request_id, *response))

@@ -1,0 +1,112 @@
+"""What the room log needs from a storage engine."""
+
+from collections.abc import AsyncIterator, Callable
+from typing import NamedTuple, Protocol
+
+from srpnode.core.logwire import PART_BYTES, LogError
+
+START = "0-0000000000000000"  # the cursor before a room's first record
+UNLIMITED = 1 << 62
+FLOOR_S = 366 * 86_400  # how long an empty room remembers its last cursor
+
+
+class EngineError(LogError):
+    """The engine cannot serve. The text is for the operator."""
+
+    def __init__(self, message: str) -> None:
+        super().__init__("unavailable", message)
+
+
+class Room(NamedTuple):
+    cluster: bytes
+    id: bytes
+
+
+class Record(NamedTuple):
+    """One event. A large record that was read back has no usable `data`: ask for its parts."""
+
+    position: int
+    id: bytes
+    time_ms: int
+    size: int
+    mark: bytes  # the event ID by which find() returns it, or empty
+    data: bytes
+
+    @property
+    def cursor(self) -> str:
+        """With the time in it, an event that is appended again after a restore gets a new one."""
+        return f"{self.position}-{self.id[:4].hex()}{self.time_ms & 0xFFFF_FFFF:08x}"
+
+    @property
+    def is_large(self) -> bool:
+        return self.size > PART_BYTES
+
+    @property
+    def page_bytes(self) -> int:
+        return 0 if self.size > PART_BYTES else self.size
+
+
+class Append(NamedTuple):
+    """A record to store, unless its room would then exceed `room_bytes_max`."""
+
+    record: Record
+    room_bytes_max: int = UNLIMITED
+
+
+class Stored(NamedTuple):
+    cursor: str
+    is_new: bool
+
+
+class Bounds(NamedTuple):
+    """A room has the records after the cursor `floor`, up to the cursor `head`."""
+
+    floor: str = START
+    head: str = START
+    size: int = 0
+    address: int = 0  # where the engine finds the room
+
+
+class Engine(Protocol):
+    """Stores the records of rooms. Every coroutine may raise EngineError."""
+
+    warning: str  # why the engine is at risk, as of the last usage()
+
+    async def prepare(self, clusters: list[bytes]) -> None:
+        """Opens the storage and creates what these clusters need. It may be called again."""
+
+    async def close(self) -> None: ...
+
+    async def append(self, room: Room, appends: list[Append]) -> list[Stored | None]:
+        """Commits at most one page, in order. None stands for a record that did not fit.
+
+        The engine sets the positions, and keeps the times of a room from decreasing.
+        """
+
+    async def bounds(self, room: Room, certain: bool = False) -> Bounds:
+        """Unless `certain`, the result may be outdated during a failover."""
+
+    async def read(self, room: Room, bounds: Bounds, positions: range) -> list[Record]:
+        """Reads in either direction. Stops before a missing record, or when a page is full."""
+
+    async def read_part(self, room: Room, record: Record, offset: int) -> bytes | None: ...
+
+    async def find(self, room: Room, mark: bytes) -> int:
+        """The position of the newest record with this mark, or 0."""
+
+    async def watch(self, room: Room, notify: Callable[[], None] | None) -> None:
+        """Reports appends by other processes, with best effort. None ends that."""
+
+    async def trim(self, cluster: bytes, before_ms: int) -> None:
+        """Removes old records, oldest first."""
+
+    async def purge(self, room: Room) -> None: ...
+
+    async def start_at(self, room: Room, floor: str) -> None:
+        """Makes a room that never had a record continue after this cursor."""
+
+    async def usage(self) -> dict[bytes, int]:
+        """The stored bytes of every cluster, also of those that are no longer configured."""
+
+    def rooms(self, cluster: bytes) -> AsyncIterator[Room]:
+        """The rooms that have records or a floor."""

@@ -1,0 +1,27 @@
+"""Chooses the engine that the configuration names."""
+
+import sys
+from pathlib import Path
+
+from srpnode.config.schema import Config
+from srpnode.history.engine import Engine, EngineError
+from srpnode.history.sqlite import SqliteEngine
+
+BUNDLED = "/usr/share/srpnode/python"  # Debian has no package of nats-py
+
+
+def database_path(config: Config) -> Path:
+    return Path(config.http.state_dir, "history.sqlite")
+
+
+def create_engine(config: Config) -> Engine:
+    """Returns an engine that is not prepared yet. Raises EngineError."""
+    if config.history.engine == "sqlite":
+        return SqliteEngine(database_path(config))
+    if BUNDLED not in sys.path:
+        sys.path.append(BUNDLED)
+    try:
+        from srpnode.history.jetstream import JetStreamEngine
+    except ModuleNotFoundError:
+        raise EngineError("the NATS engine needs a package: pip install nats-py") from None
+    return JetStreamEngine(config.history)

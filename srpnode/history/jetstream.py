@@ -1,0 +1,240 @@
+"""The engine for many servers. A confirmed record is on a majority of its NATS replicas.
+
+Services keep only caches. An append names the room's last message, and JetStream refuses it if
+another service came first; so positions are consecutive without any lock or consumer.
+"""
+
+import asyncio
+import os
+import random
+import time
+from collections import OrderedDict
+from collections.abc import AsyncIterator, Callable
+
+from srpnode.config.schema import History
+from srpnode.core.logwire import PAGE_BYTES, PART_BYTES, LogError, position
+from srpnode.history import batches
+from srpnode.history.batches import Batch, Link
+from srpnode.history.broker import PATIENCE_S, Broker, Message
+from srpnode.history.engine import START, Append, Bounds, Record, Room, Stored
+from srpnode.history.streams import Streams, stream_of, subject_of
+
+CACHE_BYTES = 32_000_000
+BATCH_OVERHEAD_BYTES = 2_000  # of Python objects
+# Repeats are looked for this far back from a room's newest record.
+REPEAT_MS, REPEAT_BATCHES, REPEAT_RECORDS = 120_000, 256, 16_384
+RECENT_IDS = 100_000
+CONFLICT_PAUSE_S = 0.005
+
+
+class JetStreamEngine:
+    """Implements Engine."""
+
+    def __init__(self, settings: History) -> None:
+        self.warning = ""
+        self._broker = Broker(settings)
+        self._streams = Streams(self._broker, settings.replicas)
+        self._prepared: set[bytes] = set()
+        self._cache: OrderedDict[tuple[Room, str], tuple[Batch, int]] = OrderedDict()
+        self._cache_bytes = 0
+        self._recent: OrderedDict[bytes, int] = OrderedDict()  # positions by record ID
+
+    async def prepare(self, clusters: list[bytes]) -> None:
+        await self._broker.connect()
+        for cluster in set(clusters) - self._prepared:
+            await self._streams.create(cluster)
+            self._prepared.add(cluster)
+
+    async def close(self) -> None:
+        await self._broker.close()
+
+    async def append(self, room: Room, appends: list[Append]) -> list[Stored | None]:
+        tokens: dict[bytes, bytes] = {}
+        deadline_s = time.monotonic() + PATIENCE_S
+        while time.monotonic() < deadline_s:
+            floor, head = await self._load(room)
+            results, new = await self._plan(room, floor, head, appends)
+            if large := [each for each in new if each.is_large and each.id not in tokens]:
+                tokens |= {each.id: await self._upload(room, each) for each in large}
+                deadline_s = time.monotonic() + PATIENCE_S
+                continue  # small records may have passed meanwhile
+            new = [each._replace(data=tokens[each.id]) if each.is_large else each for each in new]
+            earlier = head.links_for_next() if head else [floor._replace(number=0, sequence=0)]
+            subject, data = subject_of(room, "batch"), batches.encode(earlier, new)
+            if not new or await self._broker.publish(subject, data, earlier[-1].sequence):
+                for (record, _), stored in zip(appends, results, strict=True):
+                    if record.mark and stored:
+                        await self._mark(room, record.mark, position(stored.cursor))
+                return results
+            await asyncio.sleep(random.uniform(0, CONFLICT_PAUSE_S))
+        raise LogError("busy", "too many services append to this room at once; try again")
+
+    async def bounds(self, room: Room, certain: bool = False) -> Bounds:
+        if certain:
+            await self._streams.confirm_leader(room)
+        floor, head = await self._load(room)
+        if not head or head.link.position <= floor.position:
+            return Bounds(floor.cursor, floor.cursor)
+        if certain:
+            floor = await self._find_floor(room, floor, head)
+        size = head.link.total_bytes - floor.total_bytes
+        return Bounds(floor.cursor, head.link.cursor, size, head.link.sequence)
+
+    async def read(self, room: Room, bounds: Bounds, positions: range) -> list[Record]:
+        head = await self._follow(room, Link(sequence=bounds.address, cursor=bounds.head))
+        path, records, size = [head] if head else [], [], 0
+        for wanted in positions:
+            record = await self._seek(room, path, wanted)
+            if not isinstance(record, Record) or (size := size + record.page_bytes) > PAGE_BYTES:
+                break
+            records.append(record)
+        return records
+
+    async def read_part(self, room: Room, record: Record, offset: int) -> bytes | None:
+        message = await self._get_last(room, f"part.{record.data.hex()}.{offset}")
+        return message.data if message else None
+
+    async def find(self, room: Room, mark: bytes) -> int:
+        message = await self._get_last(room, f"mark.{mark.hex()}")
+        return int(message.data) if message else 0
+
+    async def watch(self, room: Room, notify: Callable[[], None] | None) -> None:
+        await self._broker.watch("new." + subject_of(room, "batch"), notify)
+
+    async def trim(self, cluster: bytes, before_ms: int) -> None:
+        await self._streams.trim(cluster, before_ms)
+
+    async def purge(self, room: Room) -> None:
+        _, head = await self._load(room)
+        if head:
+            await self._streams.raise_floor(room, head.link)
+            request = {"filter": subject_of(room, ">"), "seq": head.link.sequence + 1}
+            await self._broker.call(f"PURGE.{stream_of(room)}", request)
+
+    async def start_at(self, room: Room, floor: str) -> None:
+        if (await self.bounds(room)).head == START:
+            await self._streams.raise_floor(room, Link(position=position(floor), cursor=floor))
+
+    async def usage(self) -> dict[bytes, int]:
+        sizes, offline = await self._streams.inspect()
+        self._prepared &= sizes.keys()  # streams that were deleted are created again
+        self.warning = f"NATS replicas are offline: {', '.join(sorted(offline))}" if offline else ""
+        return sizes
+
+    def rooms(self, cluster: bytes) -> AsyncIterator[Room]:
+        return self._streams.rooms(cluster)
+
+    async def _plan(
+        self, room: Room, floor: Link, head: Batch | None, appends: list[Append]
+    ) -> tuple[list[Stored | None], list[Record]]:
+        """The result of each append if `head` is still the last batch, and the records to add."""
+        last, time_ms = floor, 0
+        if head:
+            last, time_ms = head.link, head.records[-1].time_ms
+            await self._learn_recent(room, head)
+            needed = last.total_bytes + sum(record.size for record, _ in appends)
+            if not floor.position and any(0 < limit < needed for _, limit in appends):
+                floor = await self._find_floor(room, floor, head)
+        size = last.total_bytes - floor.total_bytes
+        results: list[Stored | None] = []
+        new: dict[bytes, Record] = {}
+        for record, limit in appends:
+            original: Record | Link | None = new.get(record.id)
+            if not original and head and self._recent.get(record.id, 0) > floor.position:
+                original = await self._seek(room, [head], self._recent[record.id])
+            if isinstance(original, Record) and original.id == record.id:
+                results.append(Stored(original.cursor, is_new=False))
+            elif size + record.size > limit:
+                results.append(None)
+            else:
+                size, time_ms = size + record.size, max(time_ms, record.time_ms)
+                record = record._replace(position=last.position + len(new) + 1, time_ms=time_ms)
+                new[record.id] = record
+                results.append(Stored(record.cursor, is_new=True))
+        return results, list(new.values())
+
+    async def _learn_recent(self, room: Room, head: Batch) -> None:
+        batch: Batch | None = head
+        found: list[tuple[bytes, int]] = []
+        while batch and head.link.number - batch.link.number < REPEAT_BATCHES:
+            last = batch.records[-1]
+            is_old = head.records[-1].time_ms - last.time_ms > REPEAT_MS
+            if is_old or len(found) > REPEAT_RECORDS or self._recent.get(last.id) == last.position:
+                break
+            found += ((each.id, each.position) for each in reversed(batch.records))
+            batch = await self._follow(room, batch.earlier[-1])
+        self._recent.update(reversed(found))
+        while len(self._recent) > RECENT_IDS:
+            self._recent.popitem(last=False)
+
+    async def _upload(self, room: Room, record: Record) -> bytes:
+        token = os.urandom(batches.TOKEN_BYTES)
+        for offset in range(0, record.size, PART_BYTES):
+            subject = subject_of(room, f"part.{token.hex()}.{offset}")
+            await self._broker.publish(subject, record.data[offset : offset + PART_BYTES])
+        return token
+
+    async def _mark(self, room: Room, mark: bytes, at: int) -> None:
+        kind = f"mark.{mark.hex()}"
+        while not (old := await self._get_last(room, kind)) or int(old.data) < at:
+            after = old.sequence if old else 0
+            if await self._broker.publish(subject_of(room, kind), b"%d" % at, after):
+                return
+
+    async def _load(self, room: Room) -> tuple[Link, Batch | None]:
+        """The floor and the last batch. Trimming writes the floor first, so we read it last."""
+        message = await self._get_last(room, "batch")
+        floor, _ = await self._streams.read_floor(room)
+        if not message:
+            return floor, None
+        head = self._decode(room, message)
+        # A floor without a batch is from an import, which a first append may have overtaken.
+        origin = head.earlier[0]
+        return floor if floor.sequence and floor.position > origin.position else origin, head
+
+    async def _find_floor(self, room: Room, floor: Link, head: Batch) -> Link:
+        """Finds the true floor, in case its message has expired or batches were deleted in NATS."""
+        while isinstance(missing := await self._seek(room, [head], floor.position + 1), Link):
+            floor = missing
+        return floor
+
+    async def _seek(self, room: Room, path: list[Batch], wanted: int) -> Record | Link | None:
+        """The record at a position, or the link to a batch on the way that no longer exists.
+
+        `path` starts at the head, and is updated so that a neighbouring record is cheap to find.
+        """
+        while path and path[-1].link.position < wanted:
+            path.pop()
+        if not path:
+            return None
+        while link := path[-1].link_towards(wanted):
+            if not (batch := await self._follow(room, link)):
+                return link
+            path.append(batch)
+        return path[-1].records[wanted - path[-1].records[0].position]
+
+    async def _follow(self, room: Room, link: Link) -> Batch | None:
+        if not link.sequence:
+            return None
+        cached = self._cache.get((room, link.cursor))
+        if cached and cached[0].link.sequence == link.sequence:
+            self._cache.move_to_end((room, link.cursor))
+            return cached[0]
+        message = await self._broker.get(stream_of(room), seq=link.sequence)
+        if message and message.subject == subject_of(room, "batch"):
+            batch = self._decode(room, message)
+            return batch if batch.link.cursor == link.cursor else None
+        return None
+
+    async def _get_last(self, room: Room, kind: str) -> Message | None:
+        return await self._broker.get(stream_of(room), last_by_subj=subject_of(room, kind))
+
+    def _decode(self, room: Room, message: Message) -> Batch:
+        """Decodes a batch and caches it."""
+        batch = batches.decode(message.sequence, message.data)
+        key, size = (room, batch.link.cursor), len(message.data) + BATCH_OVERHEAD_BYTES
+        self._cache_bytes += size - self._cache.pop(key, (None, 0))[1]
+        self._cache[key] = batch, size
+        while self._cache_bytes > CACHE_BYTES:
+            self._cache_bytes -= self._cache.popitem(last=False)[1][1]
+        return batch

@@ -1,0 +1,88 @@
+"""Parses and validates the requests of clients. No I/O."""
+
+from dataclasses import dataclass
+from typing import Any
+
+from srpnode.core import logwire
+from srpnode.core.logwire import Frame, LogError
+
+REQUIRED = {
+    "hello": ("cluster", "host"),
+    "open": ("room", "proof"),
+    "close": ("room",),
+    "append": ("room",),
+    "read": ("room",),
+    "back": ("room",),
+    "find": ("room", "event"),
+    "fetch": ("room", "cursor", "offset"),
+    "ping": (),
+}
+HEX_BYTES = {"cluster": 32, "room": 32, "event": 32, "proof": 64}
+HOST_MAX = 253
+
+
+@dataclass(slots=True)
+class Request:
+    """The keys of docs/history-protocol.md, with their defaults."""
+
+    id: int
+    op: str
+    body: bytes
+    cluster: bytes = b""
+    host: str = ""
+    room: bytes = b""
+    proof: bytes = b""
+    event: bytes = b""
+    after: str | None = None
+    before: str | None = None
+    cursor: str = ""
+    limit: int = logwire.PAGE_RECORDS
+    size: int = 0
+    offset: int = 0
+    mark: bool = False
+    wait: bool = False
+
+
+def parse(frame: Frame) -> Request:
+    """Raises LogError."""
+    op = frame.header.get("op")
+    if not isinstance(op, str) or op not in REQUIRED:
+        raise LogError("malformed", f"op must be one of {', '.join(REQUIRED)}")
+    request = Request(frame.request_id, op, frame.body if op == "append" else b"")
+    for key in REQUIRED[op]:
+        if frame.header.get(key) is None:
+            raise LogError("malformed", f"{op} needs the key {key}")
+    for key, value in frame.header.items():
+        try:
+            if value is not None and (converted := _convert(key, value)) is not None:
+                setattr(request, key, converted)
+        except (ValueError, TypeError):
+            raise LogError("malformed", f"{key} has an invalid value") from None
+    if request.size > logwire.RECORD_BYTES_MAX or len(request.body) > logwire.PART_BYTES:
+        limits = f"{logwire.RECORD_BYTES_MAX} bytes, in parts of {logwire.PART_BYTES}"
+        raise LogError("too_large", f"a record has at most {limits}")
+    if op == "read" and not request.limit:
+        raise LogError("malformed", "read needs a limit of at least 1")
+    request.limit = min(request.limit, logwire.PAGE_RECORDS)
+    request.size = request.size or len(request.body)
+    return request
+
+
+def _convert(key: str, value: Any) -> object:
+    """Returns None for an unknown key."""
+    if key in HEX_BYTES:
+        value = bytes.fromhex(value)
+        is_valid = len(value) == HEX_BYTES[key]
+    elif key in ("after", "before", "cursor"):
+        is_valid = logwire.position(value) >= 0
+    elif key in ("mark", "wait"):
+        is_valid = isinstance(value, bool)
+    elif key in ("limit", "size", "offset"):
+        is_valid = type(value) is int and value >= 0
+    elif key == "host":
+        is_valid = isinstance(value, str) and len(value.encode()) <= HOST_MAX
+    else:
+        return None
+    if not is_valid:
+        raise ValueError(key)
+    return value

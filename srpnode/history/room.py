@@ -1,0 +1,165 @@
+"""The log of one open room: it batches appends, turns cursors into pages, and wakes readers."""
+
+import asyncio
+from collections import deque
+from typing import Any, NamedTuple
+
+from srpnode.core.logwire import PAGE_BYTES, PAGE_RECORDS, PART_BYTES, LogError, position
+from srpnode.history.engine import Append, Bounds, Engine, Record, Room, Stored
+
+SHARED_PAGE_BYTES = 4_096
+SHARED_PAGES = 16
+ATTEMPTS = 3
+
+
+class Page(NamedTuple):
+    header: dict[str, Any]
+    body: bytes = b""
+
+
+def make_page(records: list[Record], **more: object) -> Page:
+    rows = [(each.cursor, each.time_ms, each.size) for each in records]
+    body = b"".join(each.data for each in records if not each.is_large)
+    return Page({"records": rows, **more}, body)
+
+
+class RoomLog:
+    """Shared by the connections that have the room open. Raises LogError."""
+
+    def __init__(self, engine: Engine, room: Room) -> None:
+        self.room = room
+        self.users = 0
+        self._engine = engine
+        self._queue: deque[tuple[Append, asyncio.Future[Stored | None]]] = deque()
+        self._writer: asyncio.Task[None] | None = None
+        # What waiting readers share until the next change.
+        self._changed = asyncio.Event()
+        self._bounds: asyncio.Task[Bounds] | None = None
+        self._pages: dict[tuple[str | None, int], Page] = {}
+
+    def notify(self) -> None:
+        """The room may have changed."""
+        self._changed.set()
+        self._changed, self._bounds, self._pages = asyncio.Event(), None, {}
+
+    async def poll(self) -> None:
+        """Makes up for a lost notice, and lets waiting readers find out that the engine is down."""
+        self._pages.clear()
+        if (known := self._bounds) and known.done():
+            try:
+                if known.result() == await self._engine.bounds(self.room):
+                    return
+            except LogError:
+                pass
+            self.notify()
+
+    async def append(self, append: Append) -> Stored | None:
+        if append.record.is_large:  # it must not hold up the queue
+            (stored,) = await self._engine.append(self.room, [append])
+            self.notify()
+            return stored
+        done: asyncio.Future[Stored | None] = asyncio.Future()
+        self._queue.append((append, done))
+        self._writer = self._writer or asyncio.create_task(self._write())
+        return await done
+
+    async def read(self, after: str | None, limit: int) -> Page:
+        return await self._read(await self._engine.bounds(self.room), after, limit)
+
+    async def wait(self, after: str | None, limit: int) -> Page:
+        """Like read(), but returns only with a record or a gap."""
+        while not (page := self._pages.get((after, limit))):
+            changed, pages = self._changed, self._pages
+            bounds = await self._shared_bounds()
+            if after != bounds.head:
+                page = pages.get((after, limit)) or await self._read(bounds, after, limit)
+                if page.header["records"] or page.header["gap"]:
+                    has_space = len(pages) < min(self.users - 1, SHARED_PAGES)
+                    if has_space and len(page.body) <= SHARED_PAGE_BYTES:
+                        pages[after, limit] = page
+                    break
+            await changed.wait()
+        return page
+
+    async def back(self, before: str | None, limit: int) -> Page:
+        for attempt in range(ATTEMPTS):
+            bounds = await self._engine.bounds(self.room, certain=attempt > 0)
+            floor, head = position(bounds.floor), position(bounds.head)
+            last = head if before is None else position(before) - 1
+            if last > head and not attempt:
+                continue
+            older = range(min(last, head), floor, -1)
+            records = await self._engine.read(self.room, bounds, older[:limit])
+            if records or not older[:limit]:
+                return make_page(records[::-1], cursor=bounds.head, more=len(records) < len(older))
+        raise LogError("busy", "the room is being trimmed; try again")
+
+    async def find(self, mark: bytes) -> Page:
+        at = await self._engine.find(self.room, mark)
+        record = await self._get(await self._engine.bounds(self.room), at)
+        return make_page([record] if record and record.mark == mark else [])
+
+    async def fetch(self, cursor: str, offset: int) -> bytes:
+        for certain in (False, True):
+            loading = self._engine.bounds(self.room, True) if certain else self._shared_bounds()
+            record = await self._get(await loading, position(cursor))
+            if record and record.cursor == cursor:
+                if not record.is_large or offset % PART_BYTES or offset >= record.size:
+                    raise LogError("malformed", "the record has no part at this offset")
+                if part := await self._engine.read_part(self.room, record, offset):
+                    return part
+        raise LogError("gone", "the record has expired or was purged")
+
+    async def _shared_bounds(self) -> Bounds:
+        task = self._bounds
+        if not task or (task.done() and task.exception()):
+            task = self._bounds = asyncio.create_task(self._engine.bounds(self.room))
+        return task.result() if task.done() else await asyncio.shield(task)
+
+    async def _read(self, bounds: Bounds, after: str | None, limit: int) -> Page:
+        for attempt in range(ATTEMPTS):
+            if attempt:
+                bounds = await self._engine.bounds(self.room, certain=True)
+            gap = after is not None and not await self._has_cursor(bounds, after)
+            if gap and not attempt:
+                continue
+            start = bounds.floor if gap or after is None else after
+            newer = range(position(start) + 1, position(bounds.head) + 1)
+            records = await self._engine.read(self.room, bounds, newer[:limit]) if newer else []
+            if records or not newer:
+                cursor = records[-1].cursor if records else start
+                return make_page(records, cursor=cursor, more=cursor != bounds.head, gap=gap)
+        raise LogError("busy", "the room is being trimmed; try again")
+
+    async def _has_cursor(self, bounds: Bounds, cursor: str) -> bool:
+        if cursor in (bounds.floor, bounds.head):
+            return True
+        record = await self._get(bounds, position(cursor))
+        return record is not None and record.cursor == cursor
+
+    async def _get(self, bounds: Bounds, at: int) -> Record | None:
+        if not position(bounds.floor) < at <= position(bounds.head):
+            return None
+        return next(iter(await self._engine.read(self.room, bounds, range(at, at + 1))), None)
+
+    async def _write(self) -> None:
+        while self._queue:
+            group, size = [], 0
+            for _ in range(min(len(self._queue), PAGE_RECORDS)):
+                if (size := size + self._queue[0][0].record.size) > PAGE_BYTES:
+                    break
+                group.append(self._queue.popleft())
+            try:
+                results = await self._engine.append(self.room, [append for append, _ in group])
+            except Exception as error:
+                # The rest fails too, so that its senders need not wait for a timeout each.
+                for _, done in (*group, *self._queue):
+                    if not done.done():
+                        done.set_exception(error)
+                self._queue.clear()
+            else:
+                for (_, done), result in zip(group, results, strict=True):
+                    if not done.done():
+                        done.set_result(result)
+                self.notify()
+        self._writer = None

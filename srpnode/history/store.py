@@ -1,0 +1,120 @@
+"""What all connections of a service share: open rooms, quotas, buffer space and counters."""
+
+import asyncio
+import time
+from collections import Counter
+
+from srpnode.core import logwire
+from srpnode.core.logwire import LogError
+from srpnode.history.engine import UNLIMITED, Append, Engine, EngineError, Record, Room
+from srpnode.history.quota import Quota
+from srpnode.history.room import RoomLog
+
+BUFFER_BYTES = 256_000_000  # of requests and responses in progress
+OPEN_ROOMS = 200_000  # counted once for each connection
+SOURCE_SHARE = 4  # one source gets at most a quarter of either
+POLL_ROOMS, POLL_S = 200, 1.0
+REFUSALS = (
+    *("busy", "unavailable", "no_history", "denied", "quota"),
+    *("too_large", "malformed", "gone", "closed"),
+)
+EVENTS = (
+    *("appended", "repeated", "delivered", "gaps"),
+    *("application_full", "room_full", "source_full"),
+)
+FULL = {
+    "application": "the application's history is full; the operator can raise history_bytes",
+    "room": "the room's history is full; the operator can raise history_room_bytes",
+    "source": "this address has stored too much today; the operator can raise history_source_bytes",
+}
+
+
+class Budget:
+    """An amount that sources share."""
+
+    def __init__(self, limit: int, name: str) -> None:
+        self.used = 0
+        self._limit, self._name = limit, name
+        self._by_source: Counter[bytes] = Counter()
+
+    def take(self, source: bytes, amount: int) -> None:
+        """Raises LogError."""
+        if max(self.used + amount, SOURCE_SHARE * (self._by_source[source] + amount)) > self._limit:
+            raise LogError("busy", f"the service has too many {self._name}; try again")
+        self.used += amount
+        self._by_source[source] += amount
+
+    def release(self, source: bytes, amount: int) -> None:
+        self.used -= amount
+        self._by_source[source] -= amount
+        if not self._by_source[source]:
+            del self._by_source[source]
+
+
+class Store:
+    """The service sets `engine` once it is prepared, and keeps `quotas` and `hosts` current."""
+
+    def __init__(self) -> None:
+        self.engine: Engine | None = None
+        self.quotas: dict[bytes, Quota] = {}  # by cluster
+        self.hosts: set[str] = set()
+        self.rooms: dict[Room, RoomLog] = {}
+        self.buffers = Budget(BUFFER_BYTES, "transfers in progress")
+        self.events = dict.fromkeys(EVENTS, 0)
+        self.refusals = dict.fromkeys(REFUSALS, 0)
+        self.write_error = "", 0.0  # and when; cleared by the next commit
+        self._openings = Budget(OPEN_ROOMS, "open rooms")
+
+    def quota_of(self, cluster: bytes) -> Quota:
+        if cluster not in self.quotas:
+            raise LogError("no_history", "this cluster has no [[application]] with history")
+        return self.quotas[cluster]
+
+    async def open(self, room: Room, source: bytes) -> RoomLog:
+        if not self.engine or not self.quota_of(room.cluster).is_prepared:
+            raise EngineError("the engine has not started")
+        self._openings.take(source, 1)
+        log = self.rooms[room] = self.rooms.get(room) or RoomLog(self.engine, room)
+        log.users += 1
+        if log.users == 1:
+            await self.engine.watch(room, log.notify)
+        return log
+
+    async def release(self, log: RoomLog, source: bytes) -> None:
+        self._openings.release(source, 1)
+        log.users -= 1
+        if self.engine and not log.users:
+            del self.rooms[log.room]
+            await self.engine.watch(log.room, None)
+
+    async def append(self, log: RoomLog, source: bytes, data: bytes, is_marked: bool) -> str:
+        """Checks and commits a record, and returns its cursor."""
+        quota = self.quota_of(log.room.cluster)
+        record_id, event_id = logwire.check_record(data, *log.room)
+        mark = event_id if is_marked else b""
+        record = Record(0, record_id, time.time_ns() // 1_000_000, len(data), mark, data)
+        # Also over a limit the engine is asked, because a repeat must still be confirmed.
+        exceeded = quota.find_exceeded(source, record.size, time.monotonic())
+        limit = 0 if exceeded else quota.application.history_room_bytes or UNLIMITED
+        reserved, stored = 0 if exceeded else record.size, None
+        quota.reserve(source, reserved, time.monotonic())
+        try:
+            stored = await log.append(Append(record, limit))
+        except EngineError as error:
+            self.write_error = str(error), time.monotonic()
+            raise
+        finally:
+            quota.settle(source, reserved, time.monotonic(), bool(stored and stored.is_new))
+        if not stored:
+            self.events[f"{exceeded or 'room'}_full"] += 1
+            raise LogError("quota", FULL[exceeded or "room"])
+        self.write_error = "", 0.0
+        self.events["appended" if stored.is_new else "repeated"] += 1
+        return stored.cursor
+
+    async def poll_forever(self) -> None:
+        while True:
+            logs = list(self.rooms.values())
+            for start in range(0, len(logs) or 1, POLL_ROOMS):
+                await asyncio.sleep(POLL_S)
+                await asyncio.gather(*(log.poll() for log in logs[start : start + POLL_ROOMS]))

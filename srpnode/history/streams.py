@@ -1,0 +1,161 @@
+"""The JetStream streams of an application: their names, subjects, creation and trimming.
+
+Rooms are hashed over a fixed number of streams. One more stream has each room's floor, the link to
+its newest removed batch. JetStream's own expiry is not used for records: it would lose the floors,
+split large records, and go on after an application has left the configuration.
+"""
+
+import asyncio
+import json
+import re
+import time
+from collections import Counter
+from collections.abc import AsyncIterator
+from datetime import datetime
+
+from srpnode.history import batches
+from srpnode.history.batches import Link
+from srpnode.history.broker import NO_STREAM, Broker, Json, Message
+from srpnode.history.engine import FLOOR_S, EngineError, Room
+
+SHARDS = 8
+FLOORS = "floors"
+FORMAT = f"srpnode history {batches.VERSION}"
+UPLOAD_S = 600  # parts whose record has not followed by then were abandoned
+CONFLICT_S = 30  # longer than a message can take to replicate
+TRIM_STEP = 256  # messages
+# The tokens of a subject: srp.CLUSTER.SHARD.BUCKET.ROOM.KIND, and .TOKEN.OFFSET for a part.
+ROOM, KIND, TOKEN = 4, 5, 6
+
+
+def stream_of(room: Room) -> str:
+    return _name(room.cluster, room.id[0] % SHARDS)
+
+
+def subject_of(room: Room, kind: str) -> str:
+    """The bucket, a room's first byte, lets rooms be listed in portions."""
+    shard = FLOORS if kind == "floor" else room.id[0] % SHARDS
+    return f"{_prefix(room.cluster, shard)}.{room.id[0]}.{room.id.hex()}.{kind}"
+
+
+def _name(cluster: bytes, shard: object) -> str:
+    return f"srp_{cluster.hex()}_{shard}"
+
+
+def _prefix(cluster: bytes, shard: object) -> str:
+    return f"srp.{cluster.hex()}.{shard}"
+
+
+class Streams:
+    """Raises EngineError."""
+
+    def __init__(self, broker: Broker, replicas: int) -> None:
+        self._broker = broker
+        self._replicas = replicas
+
+    async def create(self, cluster: bytes) -> None:
+        await asyncio.gather(*(self._create(cluster, each) for each in (*range(SHARDS), FLOORS)))
+
+    async def inspect(self) -> tuple[dict[bytes, int], set[str]]:
+        """The bytes of each cluster, and the servers whose replicas are offline."""
+        listed = (await self._broker.call("NAMES", {"subject": "srp.>"}))["streams"] or ()
+        names = [name for name in listed if re.fullmatch(r"srp_[0-9a-f]{64}_\d", name)]
+        infos = await asyncio.gather(*(self._broker.call(f"INFO.{name}", {}) for name in names))
+        sizes: Counter[bytes] = Counter()
+        offline = set()
+        for name, info in zip(names, infos, strict=True):
+            sizes[bytes.fromhex(name.split("_")[1])] += info["state"]["bytes"]
+            for replica in info.get("cluster", {}).get("replicas", ()):
+                if replica.get("offline") or replica["active"] > 10 * 10**9:  # silent for 10 s
+                    offline.add(replica["name"])
+        return dict(sizes), offline
+
+    async def rooms(self, cluster: bytes) -> AsyncIterator[Room]:
+        for bucket in range(256):
+            found = set()
+            for shard in (bucket % SHARDS, FLOORS):
+                request = {"subjects_filter": f"{_prefix(cluster, shard)}.{bucket}.*.*"}
+                info = await self._broker.call(f"INFO.{_name(cluster, shard)}", request)
+                subjects = info["state"].get("subjects", ())
+                if info.get("total", 0) > len(subjects):
+                    raise EngineError("the application has more rooms than NATS can list")
+                found |= {subject.split(".")[ROOM] for subject in subjects}
+            for name in sorted(found):
+                yield Room(cluster, bytes.fromhex(name))
+
+    async def confirm_leader(self, room: Room) -> None:
+        """Returns once a majority has accepted a write, which a deposed leader cannot achieve."""
+        await self._broker.call(
+            f"PURGE.{stream_of(room)}", {"filter": subject_of(room, "nothing"), "seq": 2}
+        )
+
+    async def read_floor(self, room: Room) -> tuple[Link, int]:
+        """The floor, and the sequence of the message that holds it."""
+        stream = _name(room.cluster, FLOORS)
+        message = await self._broker.get(stream, last_by_subj=subject_of(room, "floor"))
+        return (Link(*json.loads(message.data)), message.sequence) if message else (Link(), 0)
+
+    async def raise_floor(self, room: Room, floor: Link) -> None:
+        subject, data = subject_of(room, "floor"), json.dumps(floor).encode()
+        while True:
+            old, after = await self.read_floor(room)
+            if old.position >= floor.position or await self._broker.publish(subject, data, after):
+                return
+
+    async def trim(self, cluster: bytes, before_ms: int) -> None:
+        await asyncio.gather(*(self._trim(cluster, shard, before_ms) for shard in range(SHARDS)))
+
+    async def _trim(self, cluster: bytes, shard: int, before_ms: int) -> None:
+        stream = _name(cluster, shard)
+        while True:
+            end, floors = await self._find_expired(stream, before_ms)
+            if not end:
+                return
+            for name, floor in floors.items():
+                await self.raise_floor(Room(cluster, bytes.fromhex(name)), floor)
+            await self._broker.call(f"PURGE.{stream}", {"seq": end + 1})
+
+    async def _find_expired(self, stream: str, before_ms: int) -> tuple[int, dict[str, Link]]:
+        """A sequence up to which the stream can go without splitting a record, and the floors."""
+        end = sequence = count = 0
+        floors: dict[str, Link] = {}
+        uploads: dict[str, float] = {}  # the deadlines of those whose record has not appeared yet
+        while count < TRIM_STEP or not end:
+            message = await self._broker.get(stream, seq=sequence + 1, next_by_subj=">")
+            now_s = _stored_s(message) if message else time.time()
+            uploads = {token: due_s for token, due_s in uploads.items() if due_s > now_s}
+            end = end if uploads else sequence
+            if not message:
+                break
+            sequence, tokens, count = message.sequence, message.subject.split("."), count + 1
+            if tokens[KIND] == "part":
+                uploads[tokens[TOKEN]] = now_s + UPLOAD_S
+            elif tokens[KIND] == "batch":
+                batch = batches.decode(sequence, message.data)
+                if batch.records[-1].time_ms >= before_ms:
+                    break
+                floors[tokens[ROOM]] = batch.link
+                for record in batch.records:
+                    if record.is_large:
+                        uploads.pop(record.data.hex(), None)
+        return end, floors
+
+    async def _create(self, cluster: bytes, shard: object) -> None:
+        name, prefix = _name(cluster, shard), _prefix(cluster, shard)
+        if info := await self._broker.call(f"INFO.{name}", {}, NO_STREAM):
+            if info["config"].get("description") != FORMAT:
+                raise EngineError("the streams in NATS have a newer format; upgrade srpnode")
+            return
+        config: Json = {"name": name, "description": FORMAT, "subjects": [f"{prefix}.>"]}
+        config |= {"storage": "file", "num_replicas": self._replicas}
+        config["duplicate_window"] = CONFLICT_S * 10**9
+        if shard == FLOORS:
+            config |= {"max_msgs_per_subject": 1, "max_age": FLOOR_S * 10**9}
+        else:
+            notices = {"src": f"{prefix}.>", "dest": f"new.{prefix}.>", "headers_only": True}
+            config["republish"] = notices
+        await self._broker.call(f"CREATE.{name}", config)
+
+
+def _stored_s(message: Message) -> float:
+    return datetime.fromisoformat(message.time).timestamp()

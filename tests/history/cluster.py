@@ -1,0 +1,89 @@
+"""Real NATS servers on loopback. SRPNODE_NATS names another nats-server to test with."""
+
+import json
+import os
+import shutil
+import signal
+import subprocess
+import tempfile
+import time
+from contextlib import closing, suppress
+from http.client import HTTPConnection
+from pathlib import Path
+
+from tests.daemon.node import free_ports
+
+BUILT = Path(__file__).parents[2] / "build/nats/usr/sbin"
+
+
+class Cluster:
+    """Runs in a `with` statement. `url` is for history.engine; `settings` go to every server."""
+
+    def __init__(self, size=3, settings=""):
+        self.directory = Path(tempfile.mkdtemp(prefix="nats-"))
+        ports = free_ports(3 * size)
+        self.ports, routes, self._monitors = ports[::3], ports[1::3], ports[2::3]
+        self.urls = [f"nats://127.0.0.1:{port}" for port in self.ports]
+        self.url = ",".join(self.urls)
+        self.processes = {}
+        peers = json.dumps([f"nats://127.0.0.1:{port}" for port in routes])
+        for index in range(size):
+            lines = [
+                f"server_name: n{index}",
+                f'listen: "127.0.0.1:{self.ports[index]}"',
+                f'http: "127.0.0.1:{self._monitors[index]}"',
+                f'jetstream {{ store_dir: "{self.directory}/{index}" }}',
+                settings,
+            ]
+            if size > 1:
+                route = f'"127.0.0.1:{routes[index]}"'
+                lines.append(f"cluster {{ name: test, listen: {route}, routes: {peers} }}")
+            (self.directory / f"{index}.conf").write_text("\n".join(lines))
+
+    def __enter__(self):
+        try:
+            for index in range(len(self.ports)):
+                self.start(index)
+            self.wait_ready()
+        except BaseException:
+            self.__exit__()
+            raise
+        return self
+
+    def __exit__(self, *_):
+        for index in list(self.processes):
+            self.kill(index)
+        shutil.rmtree(self.directory)
+
+    def start(self, index):
+        name = os.environ.get("SRPNODE_NATS", "nats-server")
+        program = shutil.which(name, path=f"{BUILT}:/usr/sbin")
+        assert program, "nats-server is missing: make nats"
+        base = self.directory / str(index)
+        command = [program, "-c", f"{base}.conf", "-l", f"{base}.log"]
+        self.processes[index] = subprocess.Popen(command)
+
+    def kill(self, index):
+        with self.processes.pop(index) as process:
+            process.kill()
+
+    def pause(self, index):
+        """The server stays connected but silent, as behind a partition."""
+        self.processes[index].send_signal(signal.SIGSTOP)
+
+    def resume(self, index):
+        self.processes[index].send_signal(signal.SIGCONT)
+
+    def wait_ready(self):
+        deadline_s = time.monotonic() + 90
+        while not all(self.report(i, "healthz").get("status") == "ok" for i in self.processes):
+            assert time.monotonic() < deadline_s, (self.directory / "0.log").read_text()
+            time.sleep(0.1)
+
+    def report(self, index, page):
+        """A page of the server's monitoring port; empty while it is down."""
+        client = HTTPConnection("127.0.0.1", self._monitors[index], timeout=10)
+        with suppress(OSError), closing(client):
+            client.request("GET", f"/{page}")
+            return json.load(client.getresponse())
+        return {}
