@@ -112,6 +112,11 @@ TICKET_GUEST = (
 )
 SEND_TIMEOUT = "how long to wait for a receiver (default: no limit, but 10m after a failed attempt)"
 LISTEN = "accept TCP connections on PORT of 127.0.0.1, or on ADDRESS:PORT"
+ACTIONS: dict[str, Any] = {
+    "choices": ("usage", "purge", "export", "import"),
+    "default": "usage",
+    "nargs": "?",
+}
 SCENARIO = f"a TOML file, or one of {', '.join(sorted(SHIPPED))}"
 
 # name: (help, options)
@@ -139,6 +144,18 @@ COMMANDS: dict[str, tuple[str, tuple[Option, ...]]] = {
     "doctor": (
         "diagnose the node and suggest remedies",
         (*NODE, option("--via HOST", "a node on another machine, to test reachability", **NODES)),
+    ),
+    "history": (
+        "show, purge, export or import the stored history of rooms",
+        (
+            *NODE,
+            option("action ACTION", "usage (the default), purge, export or import", **ACTIONS),
+            option("file FILE", "the file to export to or import from", Path, nargs="?"),
+            option("--application NAME", "name or cluster ID; usage then lists its largest rooms"),
+            option(
+                "--room ID", "purge only the room with this subcluster ID", reader(parse.hex_id)
+            ),
+        ),
     ),
     "reload": ("apply configuration changes to the running node", NODE),
     "block": (
