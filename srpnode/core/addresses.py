@@ -3,10 +3,12 @@
 import ipaddress
 import socket
 
-PRIVATE = [
-    ipaddress.ip_network(text)
-    for text in ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10", "169.254.0.0/16")
-]
+# Prefixes as text, because parsing each address would dominate a listing of all peers.
+PRIVATE = (
+    *("10.", "192.168.", "169.254."),
+    *(f"172.{second}." for second in range(16, 32)),
+    *(f"100.{second}." for second in range(64, 128)),
+)
 
 
 def pack(address: str | int) -> bytes:
@@ -22,5 +24,4 @@ def path_to(address: str) -> str:
     """The kind of a direct path to an address: "ipv6", "local" (private IPv4) or "direct"."""
     if ":" in address:
         return "ipv6"
-    parsed = ipaddress.IPv4Address(address)
-    return "local" if any(parsed in network for network in PRIVATE) else "direct"
+    return "local" if address.startswith(PRIVATE) else "direct"
