@@ -5,6 +5,7 @@ Reads go to a stream's leader, because a direct get may come from a replica that
 
 import asyncio
 import json
+import random
 import ssl
 import time
 from base64 import b64decode
@@ -23,6 +24,7 @@ from srpnode.history.engine import EngineError
 ATTEMPT_S = 2
 PATIENCE_S = 12.0  # an election takes up to 9 s
 PAUSE_S = 0.2
+CONFLICT_PAUSE_S = 0.005
 REQUESTS_MAX = 256
 # Error codes of JetStream.
 NO_LEADER, NO_MESSAGE, NO_STREAM = 10008, 10037, 10059
@@ -46,7 +48,7 @@ class Broker:
         self._client: Client | None = None
         self._problem = "no response"
         self._slots = asyncio.Semaphore(REQUESTS_MAX)
-        self._watchers: dict[str, Callable[[], None]] = {}
+        self._watchers: dict[str, Callable[[Message | None], None]] = {}
         self._subscriptions: dict[str, Subscription] = {}
         self._subscribing = asyncio.Lock()
 
@@ -59,8 +61,9 @@ class Broker:
             await client.connect(
                 self._settings.engine.split(","),
                 name="srpnode",
+                dont_randomize=True,
                 error_cb=self._note_error,
-                reconnected_cb=self._notify_all,
+                reconnected_cb=self.notify_all,
                 max_reconnect_attempts=2,
                 reconnect_time_wait=1,
                 ping_interval=ATTEMPT_S,
@@ -72,19 +75,25 @@ class Broker:
         self._client, self._subscriptions = client, {}
         for subject in list(self._watchers):
             await self._update_subscription(subject)
-        await self._notify_all()
+        await self.notify_all()
 
     async def close(self) -> None:
         if self._client:
             with suppress(NatsError, OSError):
                 await self._client.close()
 
-    async def watch(self, subject: str, notify: Callable[[], None] | None) -> None:
+    async def watch(self, subject: str, notify: Callable[[Message | None], None] | None) -> None:
         if notify:
             self._watchers[subject] = notify
         else:
             self._watchers.pop(subject, None)
         await self._update_subscription(subject)
+
+    async def announce(self, subject: str) -> None:
+        """Notifies the watchers of a subject in all processes, with best effort."""
+        if self._client:
+            with suppress(NatsError, OSError):
+                await self._client.publish(subject)
 
     async def call(self, verb: str, request: Json, absent: int = 0) -> Json:
         """Calls the stream API. The error code `absent` gives an empty result."""
@@ -104,7 +113,10 @@ class Broker:
             # both pass. It recognises a repeated ID afterwards, which lets only one of them in.
             headers["Nats-Msg-Id"] = str(after)
         response = await self._request(subject, data, CONFLICTS, headers or None)
-        return 0 if response.get("duplicate") else int(response.get("seq", 0))
+        if response and not response.get("duplicate"):
+            return int(response["seq"])
+        await asyncio.sleep(random.uniform(0, CONFLICT_PAUSE_S))
+        return 0
 
     async def _request(
         self, subject: str, data: bytes, absent: set[int], headers: dict[str, str] | None = None
@@ -141,11 +153,12 @@ class Broker:
 
     async def _notify(self, notice: Any) -> None:
         if notify := self._watchers.get(notice.subject):
-            notify()
+            sequence = int((notice.headers or {}).get("Nats-Sequence", 0))
+            notify(Message(notice.subject, sequence, "", notice.data) if sequence else None)
 
-    async def _notify_all(self) -> None:
+    async def notify_all(self) -> None:
         for notify in self._watchers.values():
-            notify()
+            notify(None)
 
     async def _note_error(self, error: Exception) -> None:
         is_refused = isinstance(error, ConnectionRefusedError)  # its text varies with the server

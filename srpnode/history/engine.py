@@ -67,9 +67,22 @@ class Bounds(NamedTuple):
     address: int = 0  # where the engine finds the room
 
 
+class Growth(NamedTuple):
+    """Records of `size` bytes were appended after the cursor `previous`."""
+
+    previous: str
+    head: str
+    size: int
+    address: int
+
+
+Notify = Callable[[Growth | None], None]  # None: anything may have changed
+
+
 class Engine(Protocol):
     """Stores the records of rooms. Every coroutine may raise EngineError."""
 
+    poll_s: float  # how often to look for changes that watch() has missed
     warning: str  # why the engine is at risk, as of the last usage()
 
     async def prepare(self, clusters: list[bytes]) -> None:
@@ -94,7 +107,7 @@ class Engine(Protocol):
     async def find(self, room: Room, mark: bytes) -> int:
         """The position of the newest record with this mark, or 0."""
 
-    async def watch(self, room: Room, notify: Callable[[], None] | None) -> None:
+    async def watch(self, room: Room, notify: Notify | None) -> None:
         """Reports appends by other processes, with best effort. None ends that."""
 
     async def trim(self, cluster: bytes, before_ms: int) -> None:

@@ -4,31 +4,40 @@ Services keep only caches. An append names the room's last message, and JetStrea
 another service came first; so positions are consecutive without any lock or consumer.
 """
 
-import asyncio
 import os
-import random
 import time
 from collections import OrderedDict
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 
 from srpnode.config.schema import History
 from srpnode.core.logwire import PAGE_BYTES, PART_BYTES, LogError, position
 from srpnode.history import batches
 from srpnode.history.batches import Batch, Link
 from srpnode.history.broker import PATIENCE_S, Broker, Message
-from srpnode.history.engine import START, Append, Bounds, Record, Room, Stored
-from srpnode.history.streams import Streams, stream_of, subject_of
+from srpnode.history.engine import (
+    START,
+    Append,
+    Bounds,
+    EngineError,
+    Growth,
+    Notify,
+    Record,
+    Room,
+    Stored,
+)
+from srpnode.history.streams import NOTICES, Streams, stream_of, subject_of
 
 CACHE_BYTES = 32_000_000
 BATCH_OVERHEAD_BYTES = 2_000  # of Python objects
 # Repeats are looked for this far back from a room's newest record.
 REPEAT_MS, REPEAT_BATCHES, REPEAT_RECORDS = 120_000, 256, 16_384
 RECENT_IDS = 100_000
-CONFLICT_PAUSE_S = 0.005
 
 
 class JetStreamEngine:
     """Implements Engine."""
+
+    poll_s = 15.0
 
     def __init__(self, settings: History) -> None:
         self.warning = ""
@@ -66,7 +75,6 @@ class JetStreamEngine:
                     if record.mark and stored:
                         await self._mark(room, record.mark, position(stored.cursor))
                 return results
-            await asyncio.sleep(random.uniform(0, CONFLICT_PAUSE_S))
         raise LogError("busy", "too many services append to this room at once; try again")
 
     async def bounds(self, room: Room, certain: bool = False) -> Bounds:
@@ -98,8 +106,11 @@ class JetStreamEngine:
         message = await self._get_last(room, f"mark.{mark.hex()}")
         return int(message.data) if message else 0
 
-    async def watch(self, room: Room, notify: Callable[[], None] | None) -> None:
-        await self._broker.watch("new." + subject_of(room, "batch"), notify)
+    async def watch(self, room: Room, notify: Notify | None) -> None:
+        await self._broker.watch(
+            NOTICES + subject_of(room, "batch"),
+            (lambda notice: notify(self._read_notice(room, notice))) if notify else None,
+        )
 
     async def trim(self, cluster: bytes, before_ms: int) -> None:
         await self._streams.trim(cluster, before_ms)
@@ -110,6 +121,7 @@ class JetStreamEngine:
             await self._streams.raise_floor(room, head.link)
             request = {"filter": subject_of(room, ">"), "seq": head.link.sequence + 1}
             await self._broker.call(f"PURGE.{stream_of(room)}", request)
+            await self._broker.announce(NOTICES + subject_of(room, "batch"))
 
     async def start_at(self, room: Room, floor: str) -> None:
         if (await self.bounds(room)).head == START:
@@ -228,6 +240,17 @@ class JetStreamEngine:
 
     async def _get_last(self, room: Room, kind: str) -> Message | None:
         return await self._broker.get(stream_of(room), last_by_subj=subject_of(room, kind))
+
+    def _read_notice(self, room: Room, notice: Message | None) -> Growth | None:
+        """A notice is a copy of the batch, so live readers cost no request."""
+        if not notice:
+            return None
+        try:
+            link, earlier, records = self._decode(room, notice)
+        except EngineError:
+            return None  # reading the room reports it
+        size = sum(record.size for record in records)
+        return Growth(earlier[-1].cursor, link.cursor, size, link.sequence)
 
     def _decode(self, room: Room, message: Message) -> Batch:
         """Decodes a batch and caches it."""

@@ -5,7 +5,7 @@ from collections import deque
 from typing import Any, NamedTuple
 
 from srpnode.core.logwire import PAGE_BYTES, PAGE_RECORDS, PART_BYTES, LogError, position
-from srpnode.history.engine import Append, Bounds, Engine, Record, Room, Stored
+from srpnode.history.engine import Append, Bounds, Engine, Growth, Record, Room, Stored
 
 SHARED_PAGE_BYTES = 4_096
 SHARED_PAGES = 16
@@ -34,13 +34,21 @@ class RoomLog:
         self._writer: asyncio.Task[None] | None = None
         # What waiting readers share until the next change.
         self._changed = asyncio.Event()
-        self._bounds: asyncio.Task[Bounds] | None = None
+        self._bounds: asyncio.Future[Bounds] | None = None
         self._pages: dict[tuple[str | None, int], Page] = {}
 
-    def notify(self) -> None:
-        """The room may have changed."""
+    def notify(self, growth: Growth | None = None) -> None:
+        """The room may have changed. Growth that continues the known bounds saves a query."""
+        task = self._bounds
+        known = task.result() if task and task.done() and not task.exception() else None
+        if known and growth and known.head == growth.head:
+            return
         self._changed.set()
         self._changed, self._bounds, self._pages = asyncio.Event(), None, {}
+        if known and growth and known.head == growth.previous:
+            size = known.size + growth.size
+            self._bounds = asyncio.Future()
+            self._bounds.set_result(Bounds(known.floor, growth.head, size, growth.address))
 
     async def poll(self) -> None:
         """Makes up for a lost notice, and lets waiting readers find out that the engine is down."""

@@ -130,6 +130,9 @@ class History:
             await self._engine.prepare(list(quotas))
             usage = await self._engine.usage()
         except EngineError as error:
+            if not self._error:  # waiting readers find out, and try another service
+                for log in self._store.rooms.values():
+                    log.notify()
             self._error = str(error)
             return
         for cluster, quota in quotas.items():

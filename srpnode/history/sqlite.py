@@ -2,13 +2,23 @@
 
 import shutil
 import time
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from pathlib import Path
 from sqlite3 import Connection
 
 from srpnode.core.logwire import PAGE_BYTES, PART_BYTES, position
 from srpnode.history.database import Database
-from srpnode.history.engine import FLOOR_S, START, Append, Bounds, EngineError, Record, Room, Stored
+from srpnode.history.engine import (
+    FLOOR_S,
+    START,
+    Append,
+    Bounds,
+    EngineError,
+    Notify,
+    Record,
+    Room,
+    Stored,
+)
 
 RESERVE_BYTES = 64_000_000  # of the disk, because removing records needs space too
 LOW_BYTES = 4 * RESERVE_BYTES
@@ -21,6 +31,8 @@ FIELDS = "position, id, time_ms, size, mark"
 
 class SqliteEngine:
     """Implements Engine."""
+
+    poll_s = 1.0
 
     def __init__(self, path: Path) -> None:
         self.warning = ""
@@ -66,7 +78,7 @@ class SqliteEngine:
         query = f"SELECT max(position) FROM records WHERE room = {ROOM} AND mark = ?"
         return next(self._select(query + " AND mark != x''", *room, mark))[0] or 0
 
-    async def watch(self, room: Room, notify: Callable[[], None] | None) -> None:
+    async def watch(self, room: Room, notify: Notify | None) -> None:
         """SQLite has no notices. The log's polling finds what another process appends."""
 
     async def trim(self, cluster: bytes, before_ms: int) -> None:

@@ -114,7 +114,8 @@ class Store:
 
     async def poll_forever(self) -> None:
         while True:
+            await asyncio.sleep(self.engine.poll_s if self.engine else POLL_S)
             logs = list(self.rooms.values())
-            for start in range(0, len(logs) or 1, POLL_ROOMS):
-                await asyncio.sleep(POLL_S)
+            for start in range(0, len(logs), POLL_ROOMS):
+                await asyncio.sleep(POLL_S if start else 0)
                 await asyncio.gather(*(log.poll() for log in logs[start : start + POLL_ROOMS]))

@@ -12,6 +12,7 @@ import time
 from collections import Counter
 from collections.abc import AsyncIterator
 from datetime import datetime
+from hashlib import sha256
 
 from srpnode.history import batches
 from srpnode.history.batches import Link
@@ -20,6 +21,7 @@ from srpnode.history.engine import FLOOR_S, EngineError, Room
 
 SHARDS = 8
 FLOORS = "floors"
+NOTICES = "srp-new."  # the prefix under which JetStream republishes each message
 FORMAT = f"srpnode history {batches.VERSION}"
 UPLOAD_S = 600  # parts whose record has not followed by then were abandoned
 CONFLICT_S = 30  # longer than a message can take to replicate
@@ -43,7 +45,7 @@ def _name(cluster: bytes, shard: object) -> str:
 
 
 def _prefix(cluster: bytes, shard: object) -> str:
-    return f"srp.{cluster.hex()}.{shard}"
+    return f"srp.{sha256(cluster).hexdigest()[:16]}.{shard}"
 
 
 class Streams:
@@ -52,6 +54,7 @@ class Streams:
     def __init__(self, broker: Broker, replicas: int) -> None:
         self._broker = broker
         self._replicas = replicas
+        self._leaders: list[str] = []
 
     async def create(self, cluster: bytes) -> None:
         await asyncio.gather(*(self._create(cluster, each) for each in (*range(SHARDS), FLOORS)))
@@ -61,6 +64,10 @@ class Streams:
         listed = (await self._broker.call("NAMES", {"subject": "srp.>"}))["streams"] or ()
         names = [name for name in listed if re.fullmatch(r"srp_[0-9a-f]{64}_\d", name)]
         infos = await asyncio.gather(*(self._broker.call(f"INFO.{name}", {}) for name in names))
+        leaders = [info.get("cluster", {}).get("leader") for info in infos]
+        if leaders != self._leaders:  # notices get lost in a failover
+            self._leaders = leaders
+            await self._broker.notify_all()
         sizes: Counter[bytes] = Counter()
         offline = set()
         for name, info in zip(names, infos, strict=True):
@@ -111,8 +118,8 @@ class Streams:
             end, floors = await self._find_expired(stream, before_ms)
             if not end:
                 return
-            for name, floor in floors.items():
-                await self.raise_floor(Room(cluster, bytes.fromhex(name)), floor)
+            rooms = (Room(cluster, bytes.fromhex(name)) for name in floors)
+            await asyncio.gather(*map(self.raise_floor, rooms, floors.values()))
             await self._broker.call(f"PURGE.{stream}", {"seq": end + 1})
 
     async def _find_expired(self, stream: str, before_ms: int) -> tuple[int, dict[str, Link]]:
@@ -152,8 +159,7 @@ class Streams:
         if shard == FLOORS:
             config |= {"max_msgs_per_subject": 1, "max_age": FLOOR_S * 10**9}
         else:
-            notices = {"src": f"{prefix}.>", "dest": f"new.{prefix}.>", "headers_only": True}
-            config["republish"] = notices
+            config["republish"] = {"src": f"{prefix}.>", "dest": f"{NOTICES}{prefix}.>"}
         await self._broker.call(f"CREATE.{name}", config)
 
 
