@@ -81,6 +81,11 @@ class Server:
         eventually(self._has_gateway, "node and gateway")
 
     def _has_gateway(self) -> bool:
+        if any(process.poll() is not None for process in self._processes):
+            self.kill()
+            raise RuntimeError(f"the server has exited: {(self._directory / 'log').read_text()}")
+        if not (self._directory / "web.json").exists():  # cheaper than starting `srpnode info`
+            return False
         command = self.namespace.enter([executable(), "info", "--json", "-c", str(self._config)])
         done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
         if done.returncode == 0:

@@ -33,6 +33,40 @@ FIREFOX_SETTINGS = {
     "network.captive-portal-service.enabled": False,
     "network.connectivity-service.enabled": False,
     "toolkit.telemetry.enabled": False,
+    # The rest saves work at start-up that no page can observe.
+    "browser.aboutwelcome.enabled": False,
+    "browser.backup.enabled": False,
+    "browser.ml.enable": False,
+    "browser.newtab.preload": False,
+    "browser.newtabpage.enabled": False,
+    "browser.pagethumbnails.capturing_disabled": True,
+    "browser.preonboarding.enabled": False,
+    "browser.region.update.enabled": False,
+    "browser.startup.homepage_override.mstone": "ignore",
+    "browser.translations.enable": False,
+    "browser.urlbar.quicksuggest.enabled": False,
+    "datareporting.healthreport.uploadEnabled": False,
+    "dom.ipc.processPrelaunch.enabled": False,
+    "layout.frame_rate": 5,
+    "services.settings.server": "data:,#remote-settings-dummy/v1",
+    "ui.prefersReducedMotion": 1,
+}
+# Chromium renders parts of its own window as web pages, even when it is headless.
+CHROMIUM_UNUSED = (
+    "InitialWebUI",
+    "OptimizationHints",
+    "PreloadTopChromeWebUI",
+    "SpareRendererForSitePerProcess",
+    "Translate",
+    "WebUIOmniboxAimPopup",
+    "WebUIOmniboxFullPopup",
+    "WebUIOmniboxPopup",
+    "WebUIReloadButton",
+)
+ENVIRONMENT = {
+    "LANG": "C.UTF-8",
+    "MOZ_REMOTE_SETTINGS_DEVTOOLS": "1",  # or Firefox ignores services.settings.server
+    "PATH": "/usr/bin:/bin",
 }
 
 
@@ -153,6 +187,11 @@ class Browser:
                 "--no-sandbox",
                 "--disable-gpu",
                 "--disable-background-networking",
+                "--disable-component-update",
+                "--disable-extensions",
+                "--disable-software-rasterizer",
+                "--no-first-run",
+                f"--disable-features={','.join(CHROMIUM_UNUSED)}",
                 f"--user-data-dir={self._profile}",
                 url,
             ]
@@ -169,7 +208,7 @@ class Browser:
             stdin=subprocess.DEVNULL,
             stdout=subprocess.DEVNULL,
             stderr=subprocess.DEVNULL,
-            env={"HOME": str(self._profile), "PATH": "/usr/bin:/bin", "LANG": "C.UTF-8"},
+            env={"HOME": str(self._profile), **ENVIRONMENT},
         )
 
     def close(self) -> None:
