@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import http.server
 import json
-import queue
 import shutil
 import signal
 import socket
@@ -76,10 +75,25 @@ class Page(Driver):
     def __init__(self, name: str) -> None:
         super().__init__()
         self.name = name
-        self.requests: queue.SimpleQueue[str] = queue.SimpleQueue()
+        self._requests: list[str] = []
+        self._sent = 0
+        self._requested = threading.Condition()
 
     def send(self, line: str) -> None:
-        self.requests.put(line)
+        with self._requested:
+            self._requests.append(line)
+            self._requested.notify_all()
+
+    def poll(self, after: int | None) -> str:
+        """The requests from a position on. A page that has just loaded knows no position.
+
+        Chromium aborts a poll when the network changes, so only the next poll confirms receipt.
+        """
+        with self._requested:
+            start = self._sent if after is None else after
+            self._requested.wait_for(lambda: len(self._requests) > start, POLL_S)
+            self._sent = end = len(self._requests)
+            return f'{{"next": {end}, "requests": [{",".join(self._requests[start:])}]}}'
 
 
 class Handler(http.server.SimpleHTTPRequestHandler):
@@ -113,14 +127,8 @@ class Handler(http.server.SimpleHTTPRequestHandler):
         if not self.path.startswith("/requests?"):
             super().do_GET()
             return
-        waiting = self._page().requests
-        requests = []
-        try:
-            requests.append(waiting.get(timeout=POLL_S))
-            while True:
-                requests.append(waiting.get_nowait())
-        except queue.Empty:
-            self._answer(f"[{','.join(requests)}]".encode())
+        after = parse_qs(urlsplit(self.path).query).get("after")
+        self._answer(self._page().poll(int(after[0]) if after else None).encode())
 
     def do_POST(self) -> None:
         text = self.rfile.read(int(self.headers["Content-Length"])).decode()

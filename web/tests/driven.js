@@ -3,13 +3,14 @@
 const RETRY_MS = 100
 const query = new URLSearchParams(location.search)
 export const name = query.get('name')
+let after = '' // the position of the next request
 let last = Promise.resolve()
 
 /** Asks the server until it answers. */
 async function ask(path, options) {
   for (;;) {
     try {
-      const answer = await fetch(`${path}?page=${name}`, options)
+      const answer = await fetch(`${path}?page=${name}&after=${after}`, options)
       return await answer.text()
     } catch {
       await new Promise(resolve => setTimeout(resolve, RETRY_MS))
@@ -27,6 +28,8 @@ export function say(message) {
 export async function serve(handle) {
   say({ event: 'loaded', client: name })
   for (;;) {
-    for (const request of JSON.parse(await ask('/requests'))) handle(request)
+    const { next, requests } = JSON.parse(await ask('/requests'))
+    after = next
+    for (const request of requests) handle(request)
   }
 }
