@@ -3,6 +3,7 @@
 const DESCRIBE_MS = [5, 400] // a busy browser takes the longer times
 const CONNECT_MS = [100, 1500]
 const NOTICE_MS = [20, 8000] // until the other end learns of a close
+const CANDIDATE = `a=candidate:1 1 udp 1 ${'0'.repeat(36)}.local 9000 typ host`
 
 class Channel {
   readyState = 'connecting'
@@ -56,7 +57,11 @@ class Connection {
       a=fingerprint:${'0'.repeat(64)}\na=setup:actpass`
     this.localDescription = { type: this.remote ? 'answer' : 'offer', sdp }
     if (!this.remote) this.signalingState = 'have-local-offer'
-    if (this.ice.hasStun) this.later(DESCRIBE_MS, () => this.onicecandidate({}))
+    this.later(this.ice.gatherMs, () => {
+      this.localDescription.sdp += `\n${CANDIDATE}`
+      this.onicecandidate({ candidate: { type: 'host' } })
+      if (this.ice.hasStun) this.later(DESCRIBE_MS, () => this.onicecandidate({}))
+    })
   }
 
   /** @param {RTCSessionDescriptionInit} description */
@@ -70,6 +75,7 @@ class Connection {
   connect() {
     const { ice, remote } = this
     if (ice.isBlocked || remote.remote !== this || remote.connectionState === 'closed') return
+    if (![this, remote].every(end => end.remoteDescription.sdp.includes(CANDIDATE))) return
     for (const end of [this, remote]) {
       end.connectionState = 'connected'
       for (const name of ['reliable', 'lossy']) {
@@ -91,6 +97,7 @@ class Connection {
 /**
  * @typedef {object} Ice
  * @property {Map<string, Connection>} connections  all that were ever made, by ufrag
+ * @property {number[]} gatherMs  the range of times until the first candidate
  * @property {boolean} hasStun  otherwise gathering never completes
  * @property {boolean} isBlocked  new connections fail
  */
@@ -101,7 +108,7 @@ class Connection {
  * @returns {Ice}
  */
 export function installWebRtc(internet) {
-  const ice = { connections: new Map(), hasStun: true, isBlocked: false }
+  const ice = { connections: new Map(), gatherMs: [1, 50], hasStun: true, isBlocked: false }
   globalThis.RTCPeerConnection = Connection.bind(null, internet, ice)
   return ice
 }

@@ -93,6 +93,15 @@ test('offers that cross open a channel at the first attempt', async () => {
   assert.equal(room.ice.connections.size - before, 3, 'two offers and one answer')
 })
 
+test('browsers that are slow to find their first candidate get a channel', async () => {
+  const room = new Room()
+  room.ice.gatherMs = [1200, 1800]
+
+  await room.fill(2)
+
+  assert.equal(room.ice.connections.size, 2)
+})
+
 test('two pages replace their only channel through the server', async () => {
   const room = await new Room().fill(2)
 

@@ -5,7 +5,8 @@ import { shorten } from './signal.js'
 
 export const OPEN_MS = 5000 // from an answer to an open channel
 const WAIT_MS = 20_000 // from the first signal to an open channel
-const GATHER_MS = 1000 // for our candidates: they travel with the signal
+const GATHER_MS = 1000 // from our first candidate to the last: they travel with the signal
+const GATHER_MAX_MS = 10_000 // a busy browser can take seconds for the first
 const SETTLE_MS = 50 // for the other family, once a server has told our public endpoint
 const BUFFERED_MAX = 256 * 1024 // datagrams are dropped, not delayed
 const RELIABLE_ID = 2 // the channel that is opened in band gets 0 or 1
@@ -86,9 +87,9 @@ export class Call {
     const gathered = new Promise(resolve => {
       connection.onicecandidate = ({ candidate }) => {
         if (!candidate) resolve(null)
-        else if (candidate.type === 'srflx') clock.after(SETTLE_MS, () => resolve(null))
+        else clock.after(candidate.type === 'srflx' ? SETTLE_MS : GATHER_MS, () => resolve(null))
       }
-      clock.after(GATHER_MS, () => resolve(null))
+      clock.after(GATHER_MAX_MS, () => resolve(null))
     })
     await connection.setLocalDescription()
     await gathered
