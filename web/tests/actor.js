@@ -47,7 +47,9 @@ export class Actor {
       peerId,
       publishPerMinute: 1e6,
       ...(keepAlive && { keepAliveMs: keepAlive }),
-      ...(lookupUrl && { lookup: () => fetchAddresses(lookupUrl) }),
+      ...(lookupUrl && {
+        lookup: name => (name.endsWith('.invalid') ? [] : fetchAddresses(lookupUrl))
+      }),
       ...options
     })
     this.clients.set(client, { net, subclusters: new Map(), series: [] })
