@@ -1,5 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { Host, Internet, VirtualClock } from '../sim/internet.js'
+import { GatewayLink } from '../src/browser/gateway.js'
 import { Encryption, network } from '../src/index.js'
 
 const web = { port: 3515, fingerprint: '0'.repeat(64) }
@@ -71,3 +73,31 @@ for (const [outcome, lookup] of Object.entries({
     await assert.rejects(net.ready(1), { name: 'UnreachableError', message: /resolve node.test/ })
   })
 }
+
+test('a dial that fails beside an open connection does not report an outage', async t => {
+  globalThis.RTCPeerConnection = class {
+    channel = {}
+    createDataChannel = () => this.channel
+    setLocalDescription() {}
+    setRemoteDescription() {
+      const greeting = { address: '127.0.0.1', port: 20_000, natType: 15, time: Date.now() }
+      this.channel.onmessage({ data: Buffer.from('\0'.repeat(6) + JSON.stringify(greeting)) })
+    }
+    addIceCandidate = async () => {}
+    close() {}
+  }
+  const world = new Internet(1)
+  const clock = new VirtualClock(new Host(world))
+  const lookup = t.mock.fn(async () => [])
+  const both = [...peers, { ...peers[0], address: 'node.invalid', peerId: '2'.repeat(64) }]
+  const link = Object.assign(new GatewayLink({ peers: both, lookup }, clock), {
+    failed: t.mock.fn()
+  })
+  await world.pass(4000)
+
+  link.stalled()
+  await world.pass(1000)
+
+  assert.ok(lookup.mock.callCount() > 0)
+  assert.equal(link.failed.mock.callCount(), 0)
+})

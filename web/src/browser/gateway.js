@@ -191,7 +191,8 @@ export class GatewayLink {
       this.connection = this.channel = null
       this.startRace()
     } else if (this.race === race) {
-      this.failed(error)
+      // If an open connection recovers, no #ready follows. Its nodes report a real outage.
+      if (!this.connection) this.failed(error)
       this.clock.after(waitMs * (0.5 + Math.random()), () =>
         this.keepDialling(gateway, race, Math.min(2 * waitMs, RETRY_MAX_MS))
       )
