@@ -93,12 +93,18 @@ def test_pages_keep_identity_outbox_and_delivered_events(internet, pages):
         assert f"signed {other.name}" not in sees(page, f"signed again {other.name}")
 
 
-def test_a_second_tab_is_told_that_the_state_is_in_use(pages):
-    for page in pages:
-        visit(page, "/tests/twice.html")
-    for page in pages:
-        assert "in use" in sees(page, "StateError")
-        sees(page, "started")
+def test_tabs_share_a_state_and_send_what_a_closed_tab_left(internet, pages):
+    pairs = [pages, pages[::-1]]
+    internet.server.kill()
+    for page, other in pairs:
+        visit(page, f"/tests/twice.html#{other.name}", page.name)
+        one_id, _, other_id, *_ = sees(page, "closed").split()
+        assert one_id != other_id
+
+    internet.server.start()
+
+    for page, other in pairs:
+        sees(page, f"signed from {other.name}")
 
 
 def test_the_editor_merges_edits_and_keeps_the_text_for_a_latecomer(pages):

@@ -21,7 +21,7 @@ const { port1: port, port2: portOfHost } = new MessageChannel()
 const pending = new Map() // requests, by number
 /** @type {Set<HostedNetwork>} */
 const networks = new Set()
-/** @type {Map<string, any[]>} */
+/** @type {Map<string, any>} */
 const early = new Map() // the history that a subcluster has when it is joined
 let requests = 0
 
@@ -56,7 +56,12 @@ export const Encryption = {
  * @param {Subcluster} room
  */
 const remoteCourier = ({ id, peers }) => ({
-  feed: { publish: (event, value, how) => request('emit', { id, event, value, ...how }) },
+  feed: {
+    publish: (event, value, how) => request('emit', { id, event, value, ...how }),
+    older: async (count, timeoutMs) =>
+      (await request('older', { id, count, timeoutMs })).map(toMessage),
+    close() {}
+  },
   send: ({ peerId }, event, value, how) => request('emit', { id, peerId, event, value, ...how }),
   async broadcast(event, value, how) {
     const members = [...peers.values()]
@@ -88,16 +93,23 @@ class HostedNetwork extends Emitter {
     return { peerId: this.peerId }
   }
 
-  /** @param {{sharedKey: Uint8Array, replay?: boolean}} options */
-  async subcluster({ sharedKey, replay }) {
-    const subclusterId = await request('join', { clusterId: this.clusterId, sharedKey, replay })
+  /** @param {{sharedKey: Uint8Array, replay?: boolean, latest?: number}} options */
+  async subcluster({ sharedKey, replay, latest }) {
+    const subclusterId = await request('join', {
+      clusterId: this.clusterId,
+      sharedKey,
+      replay,
+      latest
+    })
     const id = toHex(subclusterId)
     const known = this.subclusters.get(id)
     if (known) return known
     const packer = /** @type {any} */ ({ subclusterId })
     const subcluster = new Subcluster(/** @type {any} */ (this), packer)
     subcluster.courier = /** @type {any} */ (remoteCourier(subcluster))
-    for (const data of early.get(id) ?? []) subcluster.keep(toMessage(data))
+    const { messages = [], hasHistory = false } = early.get(id) ?? {}
+    subcluster.hasHistory = hasHistory
+    for (const data of messages) subcluster.keep(toMessage(data))
     early.delete(id)
     this.subclusters.set(id, subcluster)
     return subcluster
@@ -162,7 +174,8 @@ const networkEvents = {
   offline(network, { error }) {
     network.handOut('#offline', toError(error))
   },
-  undelivered(network, { roomId, undelivered }) {
+  undelivered(network, { roomId, undelivered, error }) {
+    if (error) undelivered.error = toError(error)
     const room = network.subclusters.get(roomId)
     report(undelivered, room?.peers.get(undelivered.peerId), room, network)
   }
@@ -178,11 +191,18 @@ const subclusterEvents = {
     subcluster.announcePath(peerId, peer.path, direct ? 'relay' : 'direct')
   },
   message: (subcluster, data) => subcluster.deliver(toMessage(data)),
-  kept: (subcluster, data) => subcluster.keep(toMessage(data))
+  kept: (subcluster, data) => subcluster.keep(toMessage(data)),
+  log(subcluster, { hasHistory, synced }) {
+    subcluster.noteHistory(hasHistory)
+    subcluster.noteSynced(synced)
+  },
+  gap: subcluster => subcluster.handOut('#gap', subcluster),
+  error: (subcluster, { error }) => subcluster.noteError(toError(error))
 }
 
 const toMessage = ({ bytes, fields }) => Object.assign(new Message(bytes), fields)
-const toError = ({ name, message }) => Object.assign(new (errors[name] ?? Error)(message), { name })
+const toError = ({ name, message, code }) =>
+  Object.assign(new (errors[name] ?? Error)(message), { name, code })
 
 function settle({ number, result, error }) {
   const { resolve, reject } = pending.get(number)
@@ -193,7 +213,7 @@ function settle({ number, result, error }) {
 
 port.onmessage = ({ data }) => {
   if (data.number) return settle(data)
-  if (data.event === 'history') return early.set(data.id, data.messages)
+  if (data.event === 'history') return early.set(data.id, data)
   for (const network of networks) {
     const subcluster = network.subclusters.get(data.id)
     if (subcluster) subclusterEvents[data.event](subcluster, data)

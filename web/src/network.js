@@ -7,10 +7,12 @@ import { ClosedError, NetworkError, NoPeersError, NotReadyError } from './base/e
 import { Emitter } from './base/events.js'
 import { Failures, report } from './delivery/failures.js'
 import { sendLeave } from './core/membership.js'
+import { LogClient } from './delivery/log/client.js'
 import { Outbox } from './delivery/outbox.js'
 import { Progress } from './delivery/progress.js'
 import { Repair } from './delivery/repair.js'
 import { Rooms } from './delivery/rooms.js'
+import { Siblings } from './delivery/siblings.js'
 import { Spool } from './delivery/spool.js'
 import { Packer } from './wire/packing.js'
 import { parseOptions, warnOfUnknown } from './options.js'
@@ -18,11 +20,12 @@ import { bootstrap, milliseconds } from './base/parse.js'
 import { Encryption, checkLength, sodiumReady } from './wire/seal.js'
 import { isSessionFrame } from './wire/session.js'
 import { State, openState } from './delivery/state.js'
-import { Subcluster, TIMEOUT_MS } from './subcluster.js'
+import { Subcluster, TIMEOUT_MS, readCount } from './subcluster.js'
 
 const PUBLISH_PER_MINUTE = 900 // nodes take 1024 packets from an endpoint
 const ROOMS_MAX = 256
 const CLOSE_MS = 30_000
+const COPIES_MS = 3000 // to gossip committed events when closing
 const GOODBYE_MS = 100 // for the last datagrams to leave
 
 /** @type {Set<Promise<void>>} */
@@ -89,6 +92,7 @@ export class Network extends Emitter {
   /** @internal @type {Core} */ core
   /** @internal @type {Progress} */ progress
   /** @internal @type {Outbox} */ outbox
+  /** @internal @type {LogClient} */ log
   /** @internal @type {Repair} */ repair
   /** @internal @type {Rooms} */ rooms
   /** @internal @type {import('./browser/direct.js').Direct | null} */ direct = null
@@ -130,6 +134,17 @@ export class Network extends Emitter {
     }
     this.#startDelivery(spool)
     this.outbox.restore(unsent)
+    if (state.tabs) this.#shareOutbox(spool)
+  }
+
+  /** @param {Spool} spool */
+  #shareOutbox(spool) {
+    return new Siblings(this.state.tabs, this.clock, {
+      read: (key, stored) => spool.read(key, stored),
+      deliver: ({ packer, packets }) =>
+        this.subclusters.get(packer.roomId)?.courier.feed.takeFromTab(packets),
+      adopt: events => this.outbox.restore(events)
+    })
   }
 
   #startCore() {
@@ -156,10 +171,12 @@ export class Network extends Emitter {
     /** @type {Outbox['failed']} */
     const failed = (undelivered, { packer, room }) =>
       report(undelivered, room, subclusters.get(packer.roomId), this)
+    const log = (this.log = new LogClient(core, this.state))
     this.repair = new Repair(core, listComposers, options.publishPerMinute)
-    this.outbox = new Outbox({ core, progress, spool, failed }, options.publishPerMinute)
+    this.outbox = new Outbox({ core, log, progress, spool, failed }, options.publishPerMinute)
     this.rooms = new Rooms({
       core,
+      log,
       progress,
       outbox: this.outbox,
       capabilities: () => this.capabilities,
@@ -208,10 +225,12 @@ export class Network extends Emitter {
    * @param {Uint8Array} options.sharedKey  32 bytes
    * @param {import('./wire/seal.js').KeyPair} [options.signingKeys]  those of the network by default
    * @param {boolean} [options.replay]  also deliver the events that `state` lists as delivered
+   * @param {number} [options.latest]  without a saved cursor, history starts with so many events
    */
   async subcluster(options) {
     const { sharedKey, signingKeys = this.signingKeys, replay = false } = options
-    warnOfUnknown(options, ['sharedKey', 'signingKeys', 'replay'])
+    warnOfUnknown(options, ['sharedKey', 'signingKeys', 'replay', 'latest'])
+    const latest = readCount(options.latest, 'latest')
     const keys = await Encryption.createKeyPair(checkLength(sharedKey, 32, 'sharedKey'))
     const id = toHex(keys.publicKey)
     const known = this.subclusters.get(id)
@@ -222,6 +241,7 @@ export class Network extends Emitter {
     const packer = new Packer(this.clusterId, keys, signingKeys, this.clock)
     const subcluster = new Subcluster(this, packer)
     subcluster.courier = this.rooms.join(subcluster, packer, replay ? new State() : this.state)
+    subcluster.courier.feed.start(latest)
     if (this.isClosed) subcluster.end()
     this.subclusters.set(id, subcluster)
     return subcluster
@@ -267,10 +287,15 @@ export class Network extends Emitter {
   /** @param {number} timeoutMs */
   async #shutDown(timeoutMs) {
     const isDrained = () => this.rooms.dismissDrained() && !this.outbox.isPending(Infinity)
+    const endMs = this.clock.now() + timeoutMs
     if (!isDrained()) await this.progress.linger(isDrained, timeoutMs)
+    const { copies } = this.outbox
+    const leftMs = Math.min(endMs - this.clock.now(), COPIES_MS)
+    if (copies.size) await this.progress.linger(() => !copies.size, leftMs)
     const failed = this.failures.count
     const wasConnected = this.sayGoodbye('the network was closed')
     this.outbox.close()
+    this.log.close()
     const [lost, kept] = [this.failures.count - failed, this.outbox.entries.size]
     if (lost) console.warn(`srpnode: closed with ${lost} unconfirmed event(s), which may be lost`)
     if (kept) console.warn(`srpnode: ${kept} unconfirmed event(s) will be sent at the next start`)
@@ -335,12 +360,16 @@ export class Network extends Emitter {
   #changePath(peerId, kind, before) {
     this.direct?.follow(peerId)
     if (kind === before) return
-    for (const room of this.subclusters.values()) room.announcePath(peerId, kind, before)
+    for (const room of this.subclusters.values()) {
+      room.courier.roster.changePath(peerId)
+      room.announcePath(peerId, kind, before)
+    }
   }
 
   #becomeReady() {
     this.isReady = true
     this.problem = null
+    this.log.recheck()
     this.handOut('#ready', this.info)
   }
 

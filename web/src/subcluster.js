@@ -5,7 +5,8 @@ import { StreamsUnsupportedError } from './base/errors.js'
 import { Emitter, eventIdOf } from './base/events.js'
 import { Failures } from './delivery/failures.js'
 import { History } from './delivery/history.js'
-import { milliseconds } from './base/parse.js'
+import { count as parseCount, milliseconds } from './base/parse.js'
+import { warnOnce } from './base/warn.js'
 import { warnOfUnknown } from './options.js'
 
 export const TIMEOUT_MS = 60_000
@@ -41,6 +42,17 @@ function readSendOptions(how) {
     reliable: how?.reliable ?? true,
     timeoutMs: milliseconds(how?.timeoutMs ?? TIMEOUT_MS, 'timeoutMs')
   }
+}
+
+/**
+ * @param {number | null | undefined} value
+ * @param {string} name
+ */
+export function readCount(value, name) {
+  if (value === undefined || value === null) return undefined
+  const count = parseCount(value, name)
+  if (Number.isInteger(count) && count >= 0) return count
+  throw new RangeError(`${name}: must be a number of events, not ${value}`)
 }
 
 /** @param {Parent} parent */
@@ -141,7 +153,8 @@ export class Peer extends Emitter {
 
 /**
  * A partition of the cluster: all who hold its shared key. Made by Network.subcluster().
- * @extends {Emitter<MemberEvents & {'#message': Message}>}
+ * @extends {Emitter<MemberEvents & {'#message': Message, '#history': boolean,
+ *   '#synced': Subcluster, '#gap': Subcluster, '#error': Error}>}
  */
 export class Subcluster extends Emitter {
   /** @internal @type {import('./wire/packing.js').Packer} */
@@ -152,6 +165,10 @@ export class Subcluster extends Emitter {
   failures = new Failures()
   /** @internal */
   kept = new History()
+  /** @type {boolean | null} whether the room has a log; null until that is known */
+  hasHistory = false
+  /** Whether we have caught up with the log and are following it. */
+  synced = false
 
   /**
    * @param {import('./network.js').Network} network
@@ -209,6 +226,20 @@ export class Subcluster extends Emitter {
   history(event) {
     const messages = this.kept.list(event && eventIdOf(event))
     for (const message of messages) message.event ||= event ?? this.names.get(message.eventId) ?? ''
+    return messages
+  }
+
+  /**
+   * The next older events of the log, oldest first; none at its start. Throws HistoryError,
+   * StalledError.
+   * @param {number} [count]
+   * @param {number | string} [timeoutMs]
+   * @returns {Promise<Message[]>}
+   */
+  async older(count = 50, timeoutMs = TIMEOUT_MS) {
+    const waitMs = milliseconds(timeoutMs, 'timeoutMs')
+    const messages = await this.courier.feed.older(readCount(count, 'count'), waitMs)
+    for (const message of messages) message.event = this.names.get(message.eventId) ?? ''
     return messages
   }
 
@@ -284,15 +315,18 @@ export class Subcluster extends Emitter {
   /**
    * Hands a message to all who listen.
    * @param {import('./base/events.js').Message} message
+   * @param {() => void} [taken]  called when the application has it, or does not listen for it
    * @internal
    */
-  deliver(message) {
+  deliver(message, taken) {
     const peer = this.peers.get(message.peerId)
     if (peer && message.signed) peer.publicKey ??= message.publicKey
     if (!message.peerId) this.kept.add(message)
-    this.handOutMessage(message)
+    this.handOutMessage(message, taken)
     peer?.handOutMessage(message)
-    if (!SIGNALLING.includes(message.eventId)) this.handOut('#message', message)
+    if (message.peerId && SIGNALLING.includes(message.eventId)) return
+    this.handOut('#message', message, taken)
+    if (taken && !this.hasListener(message.event) && !this.hasListener('#message')) taken()
   }
 
   /**
@@ -301,14 +335,40 @@ export class Subcluster extends Emitter {
    * @internal
    */
   keep(message) {
-    if (message.peerId) return
-    this.kept.add(message)
-    this.handOut('#kept', message)
+    if (!message.peerId && this.kept.add(message)) this.handOut('#kept', message)
+  }
+
+  /**
+   * @param {boolean | null} hasHistory
+   * @internal
+   */
+  noteHistory(hasHistory) {
+    if (hasHistory !== this.hasHistory && hasHistory !== null) this.handOut('#history', hasHistory)
+    this.hasHistory = hasHistory
+  }
+
+  /**
+   * @param {boolean} isSynced
+   * @internal
+   */
+  noteSynced(isSynced) {
+    if (isSynced !== this.synced) this.handOut(isSynced ? '#synced' : '#unsynced', this)
+    this.synced = isSynced
+  }
+
+  /**
+   * @param {Error} error
+   * @internal
+   */
+  noteError(error) {
+    this.handOut('#error', error)
+    if (!this.hasListener('#error')) warnOnce(`cannot read history, retrying: ${error.message}`)
   }
 
   /** @internal */
   end() {
     super.end()
+    this.courier.feed.close()
     for (const peer of this.peers.values()) peer.end()
   }
 }

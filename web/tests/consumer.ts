@@ -31,7 +31,8 @@ listMembers<Network>({
     ...{ close: 1, counters: 1, info: 1, isReady: 1, online: 1, ready: 1, transport: 1 }
 })
 listMembers<Subcluster>({
-    ...{ id: 1, network: 1, peers: 1, emit: 1, stream: 1, startServer: 1, leave: 1, history: 1 }
+    ...{ id: 1, network: 1, peers: 1, emit: 1, stream: 1, startServer: 1, leave: 1 },
+    ...{ history: 1, hasHistory: 1, synced: 1, older: 1 }
 })
 listMembers<Peer>({
     ...{ peerId: 1, publicKey: 1, capabilities: 1, reliable: 1, subcluster: 1 },

@@ -174,6 +174,22 @@ test('throttled publishes keep their order and warn once', async () => {
   assert.match(warnings().join('\n'), /^.*throttled.*room\.stream.*$/)
 })
 
+test('a large publish holds up no small one, also in a full outbox', async () => {
+  const lab = new Lab()
+  const [a, b] = [await lab.join({}, { publishPerMinute: 60 }), await lab.join()]
+  await lab.pass(3000)
+  a.net.outbox.size += 16_320
+
+  for (const text of ['large', 'blocked']) a.room.emit('news', text.padEnd(40_000))
+  await lab.pass(1000)
+  a.room.emit('news', 'small')
+
+  await lab.expect(() => b.heard.length, 4000)
+  await lab.wait(a.room.flush('3m'), 180_000)
+  await lab.pass(1000)
+  assert.deepEqual(b.heard, ['small', 'large', 'blocked'])
+})
+
 test('an expired ttl and close() report what no peer has confirmed', async () => {
   const lab = new Lab()
   const [a] = await lab.gather({})

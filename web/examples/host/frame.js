@@ -98,6 +98,7 @@ class Session {
       ['emit', request => (request.peerId ? this.send(request) : this.publish(request))],
       ['stream', request => this.send(request)],
       ['settle', request => this.counted(() => this.settle(request))],
+      ['older', request => this.counted(() => this.older(request))],
       ['leave', ({ id }) => this.inTurn(() => this.leave(id))]
     ])
     this.tellReady = () => port.postMessage({ event: 'ready' })
@@ -139,14 +140,15 @@ class Session {
     return { peerId: this.network.peerId, isReady: this.network.isReady }
   }
 
-  async join({ clusterId, sharedKey, replay }) {
+  async join({ clusterId, sharedKey, replay, latest }) {
     if (this.subclusters.size >= SUBCLUSTERS_MAX) {
       throw new RangeError(`an application has at most ${SUBCLUSTERS_MAX} subclusters: leave one`)
     }
     const subcluster = await this.network.subcluster({
       sharedKey: scopeKey(this.manifest, clusterId, sharedKey),
       signingKeys: this.signingKeys,
-      replay
+      replay,
+      latest
     })
     if (!this.subclusters.has(subcluster.id)) this.forwardEvents(subcluster)
     this.subclusters.set(subcluster.id, subcluster)
@@ -165,9 +167,22 @@ class Session {
     subcluster.on('#message', message => tell('message', describeMessage(message)))
     subcluster.on('#kept', message => tell('kept', describeMessage(message)))
     subcluster.on('#undelivered', undelivered =>
-      this.port.postMessage({ event: 'undelivered', roomId: subcluster.id, undelivered })
+      this.port.postMessage({
+        event: 'undelivered',
+        roomId: subcluster.id,
+        undelivered,
+        error: undelivered.error && describe(undelivered.error)
+      })
     )
-    tell('history', { messages: subcluster.history().map(describeMessage) })
+    const tellLog = () =>
+      tell('log', { hasHistory: subcluster.hasHistory, synced: subcluster.synced })
+    subcluster.on('#history', tellLog).on('#synced', tellLog).on('#unsynced', tellLog)
+    subcluster.on('#gap', () => tell('gap'))
+    subcluster.on('#error', error => tell('error', { error: describe(error) }))
+    tell('history', {
+      hasHistory: subcluster.hasHistory,
+      messages: subcluster.history().map(describeMessage)
+    })
   }
 
   /** The subcluster of a request, or its peer. Messages to a peer that has left are reported. */
@@ -195,6 +210,10 @@ class Session {
     return Promise.race([settled, this.network.progress.sleep(timeoutMs)])
   }
 
+  async older({ id, count, timeoutMs }) {
+    return (await this.find(id).older(count, timeoutMs)).map(describeMessage)
+  }
+
   leave(id) {
     this.subclusters.get(id)?.leave()
     this.subclusters.delete(id)
@@ -215,4 +234,4 @@ const describeMessage = message => ({
 })
 
 /** Errors lose their names on the way to a frame. */
-const describe = ({ name, message }) => ({ name, message })
+const describe = ({ name, message, code }) => ({ name, message, code })

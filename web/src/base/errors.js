@@ -108,3 +108,17 @@ export class DeliveryError extends NetworkError {
     this.undelivered = undelivered
   }
 }
+
+/** The history service refused a request, or cannot be reached. */
+export class HistoryError extends NetworkError {
+  name = 'HistoryError'
+
+  /**
+   * @param {string} message
+   * @param {string} [code]  such as 'quota' or 'denied'
+   */
+  constructor(message, code = '') {
+    super(message)
+    this.code = code
+  }
+}

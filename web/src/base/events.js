@@ -26,6 +26,9 @@ export class Message extends Uint8Array {
   clock = 0 // logical time of a published event
   /** @type {Uint8Array | null} packetId of the event that this one replies to */
   parent = null
+  cursor = '' // its place in the room's log, if it came from there
+  /** @internal @type {import('../wire/packing.js').Trace | null} */
+  trace = null
 
   static get [Symbol.species]() {
     return Uint8Array
@@ -163,6 +166,13 @@ export class Emitter {
     if (name === undefined) return
     message.event = name
     this.handOut(name, message, taken)
+  }
+
+  /** @internal */
+  async waitForIterators() {
+    for (const iterator of this.iterators.keys()) {
+      while (iterator.isBehind && !iterator.isEnded) await iterator.waitForChange()
+    }
   }
 
   /** @internal */

@@ -1,85 +1,101 @@
-/** Storage for the `state` option in pages: one IndexedDB database. */
+/** Storage for the `state` option in pages: one IndexedDB database, shared by all tabs. */
 
-import { StateError } from '../base/errors.js'
+import { warnOnce } from '../base/warn.js'
+import { Tabs, settle } from './tabs.js'
 
 const STORE = 'entries'
-const LOCK_MS = 5000 // a reloading page needs a moment to release its lock
+const DISCONNECTED = ['InvalidStateError', 'UnknownError', 'AbortError']
+
+/** @typedef {import('../delivery/state.js').Change} Change */
+/** @typedef {import('../delivery/state.js').Storage} Storage */
 
 /**
- * @template T
- * @param {IDBRequest<T>} request
- * @returns {Promise<T>}
+ * @param {IDBDatabase} connection
+ * @param {Change[]} changes
+ * @param {boolean} isDurable
+ * @returns {Promise<void>}
  */
-const settle = request =>
+const transact = (connection, changes, isDurable) =>
   new Promise((resolve, reject) => {
-    request.onsuccess = () => resolve(request.result)
-    request.onerror = () => reject(request.error)
+    const durability = isDurable ? 'strict' : 'relaxed'
+    const transaction = connection.transaction(STORE, 'readwrite', { durability })
+    const store = transaction.objectStore(STORE)
+    for (const [key, value] of changes) {
+      if (value === null) store.delete(key)
+      else store.put(value, key)
+    }
+    transaction.oncomplete = () => resolve()
+    transaction.onabort = () => reject(transaction.error)
+    transaction.commit()
   })
 
-/**
- * Takes a lock that lasts until the returned database is closed. An upgrade waits for all other
- * connections, and unlike Web Locks that also works on pages from http://.
- * @param {string} name
- * @returns {Promise<IDBDatabase>}
- */
-async function upgrade(name) {
-  for (;;) {
-    const current = await settle(indexedDB.open(name))
-    current.close()
-    const request = indexedDB.open(name, current.version + 1)
-    let isOurs = false
-    request.onupgradeneeded = () => {
-      isOurs = true
+/** @implements {Storage} */
+class Database {
+  /** @type {IDBDatabase | null} */
+  connection = null
+  /** @type {Promise<void> | null} */
+  reopening = null
+  /** @type {Map<string, any>} */
+  entries = new Map()
+  isClosed = false
+
+  /** @param {string} name */
+  constructor(name) {
+    this.name = name
+    this.tabs = new Tabs(name)
+  }
+
+  async connect() {
+    const opening = indexedDB.open(`srpnode state ${this.name}`)
+    opening.onupgradeneeded = () => opening.result.createObjectStore(STORE)
+    this.connection = await settle(opening)
+    if (this.isClosed) this.connection.close()
+    return this.connection.transaction(STORE).objectStore(STORE)
+  }
+
+  async read() {
+    await this.tabs.elect()
+    const store = await this.connect()
+    const [keys, values] = await Promise.all([settle(store.getAllKeys()), settle(store.getAll())])
+    this.entries = new Map(keys.map((key, i) => [String(key), values[i]]))
+    return this.entries
+  }
+
+  /** @type {Storage['write']} */
+  async write(changes, isDurable) {
+    if (this.reopening) await this.reopening
+    try {
+      await transact(this.connection, changes, isDurable)
+    } catch (error) {
+      if (this.isClosed || !DISCONNECTED.includes(error?.name)) throw error
+      await (this.reopening ??= this.reopen().finally(() => (this.reopening = null)))
+      await transact(this.connection, changes, isDurable)
     }
-    const database = await settle(request)
-    if (isOurs) return database
-    database.close()
+  }
+
+  /** A browser closes the connection when it clears site data or suspends the page. */
+  async reopen() {
+    this.connection.close()
+    this.tabs.relock().catch(error => warnOnce(`cannot lock the state '${this.name}': ${error}`))
+    try {
+      const stored = new Set(await settle((await this.connect()).getAllKeys()))
+      const missing = [...this.entries].filter(([key]) => !stored.has(key))
+      await transact(this.connection, missing, true)
+    } catch (error) {
+      this.connection.close() // so that the next write tries again
+      throw error
+    }
+  }
+
+  close() {
+    this.isClosed = true
+    this.connection?.close()
+    this.tabs.close()
   }
 }
 
-/** @param {string} name */
-async function takeLock(name) {
-  const locking = upgrade(`srpnode lock ${name}`)
-  const timeout = new Promise(resolve => setTimeout(resolve, LOCK_MS))
-  if (await Promise.race([locking, timeout])) return locking
-  locking.then(lock => lock.close()).catch(() => {})
-  throw new StateError(`the state '${name}' is in use: close the other tab, or use another name`)
-}
-
 /**
  * @param {string} name
- * @returns {Promise<import('../delivery/state.js').Storage>}
+ * @returns {Promise<Storage>}
  */
-export async function openDatabase(name) {
-  const opening = indexedDB.open(`srpnode state ${name}`)
-  opening.onupgradeneeded = () => opening.result.createObjectStore(STORE)
-  const database = await settle(opening)
-  const lock = await takeLock(name).catch(error => {
-    database.close()
-    throw error
-  })
-  return {
-    async read() {
-      const store = database.transaction(STORE).objectStore(STORE)
-      const [keys, values] = await Promise.all([settle(store.getAllKeys()), settle(store.getAll())])
-      return new Map(keys.map((key, i) => [String(key), values[i]]))
-    },
-    write: (changes, isDurable) =>
-      new Promise((resolve, reject) => {
-        const durability = isDurable ? 'strict' : 'relaxed'
-        const transaction = database.transaction(STORE, 'readwrite', { durability })
-        const store = transaction.objectStore(STORE)
-        for (const [key, value] of changes) {
-          if (value === null) store.delete(key)
-          else store.put(value, key)
-        }
-        transaction.oncomplete = () => resolve()
-        transaction.onabort = () => reject(transaction.error)
-        transaction.commit()
-      }),
-    close() {
-      database.close()
-      lock.close()
-    }
-  }
-}
+export const openDatabase = async name => new Database(name)

@@ -12,7 +12,7 @@ const LISTED_BYTES_MAX = 16_000_000
  * @property {Uint8Array} value  the payload
  * @property {string} peerId  '' for a published event
  * @property {string} reason
- * @property {Error} [error]  a PathMtuError, for a publish that no path carries
+ * @property {Error} [error]  of a publish: a PathMtuError or a HistoryError
  */
 
 /** @typedef {import('../base/events.js').Emitter<any> & {failures: Failures}} Scope */

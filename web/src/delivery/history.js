@@ -20,21 +20,30 @@ export function compareMessages(a, b) {
 }
 
 export class History {
-  /** @type {Message[]} */
-  messages = [] // in order of arrival
+  /** @type {Map<string | Message, Message>} */
+  messages = new Map() // in order of arrival
   bytes = 0
 
-  /** @param {Message} message */
+  /**
+   * Returns whether the event is new here.
+   * @param {Message} message
+   */
   add(message) {
-    this.messages.push(message)
+    const id = message.trace?.id ?? message
+    if (this.messages.has(id)) return false
+    this.messages.set(id, message)
     this.bytes += message.length
-    while (this.messages.length > EVENTS_MAX || this.bytes > BYTES_MAX) {
-      this.bytes -= this.messages.shift().length
+    for (const [key, oldest] of this.messages) {
+      if (this.messages.size <= EVENTS_MAX && this.bytes <= BYTES_MAX) break
+      this.messages.delete(key)
+      this.bytes -= oldest.length
     }
+    return true
   }
 
   /** @param {string} [eventId] */
   list(eventId) {
-    return this.messages.filter(each => !eventId || each.eventId === eventId).sort(compareMessages)
+    const all = [...this.messages.values()]
+    return all.filter(each => !eventId || each.eventId === eventId).sort(compareMessages)
   }
 }

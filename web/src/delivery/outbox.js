@@ -1,50 +1,39 @@
 /**
- * Our published events, first in, first out, until another peer confirms that it has them.
- *
- * A packet waits for its turn in the publish rate, is sent along with a query for a receipt, and is
- * sent again until a receipt comes. Receipts drive the queue; the timer only covers rate and loss.
+ * Our published events until they are confirmed: by the commit of the log if the application has
+ * history, else by the receipts of another peer. The timer only covers rate, loss and expiry.
  */
 
-import { toHex } from '../base/bytes.js'
 import { ClosedError, OutboxFullError } from '../base/errors.js'
-import { Bucket } from '../base/limits.js'
+import { warnOnce } from '../base/warn.js'
 import { checkFit, largestOf } from '../core/mtu.js'
-import { decode, encode } from '../wire/packet.js'
+import { Gossip, isLarge } from './gossip.js'
+import { Appender } from './log/appender.js'
 
 const EVENTS_MAX = 4096
 const PACKETS_MAX = 16_384
-const IN_FLIGHT_MAX = 32
-const RETRY_MS = 500
-const RETRY_MAX_MS = 2000
-const RETRY_PART = 0.9 // of the rate limit: retransmissions cannot starve new packets
-const SUSPECT_TRIES = 4 // without a receipt, after which the MTU is measured again
 const STALLED_MS = 60_000
+const LOG_PATIENCE_MS = 2000 // without a commit, after which members get events by gossip
 const TICK_MS = 100
-const SUSTAINED_PART = 0.6 // of a minute's packets; the rest is the burst
 
-/** @typedef {import('../wire/packet.js').Packet} Packet */
-/** @typedef {import('../wire/packing.js').Packer} Packer */
-/** @typedef {import('./failures.js').Scope} Scope */
+/** @typedef {import('./spool.js').Spooled} Spooled */
 
 /**
- * @typedef {object} Entry
+ * @typedef {object} Origin  unknown for an event from before a restart
+ * @property {import('./failures.js').Scope} [room]
+ * @property {(cursor: string) => void} [committed]
+ */
+
+/**
+ * @typedef {object} Status
  * @property {number} ticket
- * @property {string} event
- * @property {Scope} [room]  where it was emitted, unless that was before a restart
- * @property {Packer} packer
- * @property {Packet[]} packets
- * @property {number | null} expiresMs  since 1970
- * @property {number} [largest]  datagram size in bytes
- * @property {number} unconfirmed  packets
  * @property {() => void} release  lets emit() return
+ * @property {number} [queuedMs]  once it is stored
+ * @property {number} [largest]  datagram size in bytes
+ * @property {boolean} [wasGossiped]
  */
 
-/** @typedef {{entry: Entry, packet: Packet, tries: number, sentMs: number}} Slot */
-
-/**
- * @typedef {{event: string, room: Scope, packer: Packer, packets: Partial<Packet>[],
- *   ttlMs?: number}} Publish
- */
+/** @typedef {Spooled & Origin & Status} Entry */
+/** @typedef {Omit<Spooled, 'expiresMs'> & Origin & {ttlMs?: number}} Publish */
 
 /**
  * An emit() that waits for space. Its event is not accepted yet.
@@ -61,13 +50,10 @@ export class Outbox {
   blocked = new Set()
   /** @type {Set<Entry>} */
   entries = new Set()
-  /** @type {Set<Slot>} */
-  waiting = new Set() // for their turn
-  /** @type {Map<string, Slot>} */
-  unconfirmed = new Map() // by packetId
-  /** @type {Set<Slot>} */
-  inFlight = new Set()
   size = 0 // packets
+  /** @type {Set<Entry>} */
+  copies = new Set() // committed, but still to be gossiped
+  copiesSize = 0
   confirmedMs = -Infinity
   isTimerSet = false
   hasWarned = false
@@ -76,35 +62,44 @@ export class Outbox {
   /**
    * @param {object} parts
    * @param {import('../core/core.js').Core} parts.core
+   * @param {import('./log/client.js').LogClient} parts.log
    * @param {import('./progress.js').Progress} parts.progress
    * @param {import('./spool.js').Spool} parts.spool
    * @param {(undelivered: import('./failures.js').Undelivered, entry: Entry) => void} parts.failed
    * @param {number} perMinute  packets
    */
-  constructor({ core, progress, spool, failed }, perMinute) {
-    const burst = Math.max(2, (1 - SUSTAINED_PART) * perMinute)
+  constructor({ core, log, progress, spool, failed }, perMinute) {
     this.core = core
     this.clock = core.clock
+    this.log = log
     this.progress = progress
     this.spool = spool
     this.failed = failed
-    this.perSecond = (SUSTAINED_PART * perMinute) / 60
-    this.pace = new Bucket(this.perSecond, burst)
-    this.transmissions = new Bucket(perMinute / 60, burst)
+    this.gossip = new Gossip(core, perMinute, () => this.warnOfThrottling())
+    this.appender = new Appender(log, {
+      committed: (entry, cursor) => this.commit(entry, cursor),
+      refused: (entry, error) => this.fail(entry, error.message, { error }),
+      advanced: () => this.noteConfirmation()
+    })
+    log.watchers.add(() => this.review())
   }
 
-  /** @param {import('./spool.js').Spooled[]} events */
+  // --- accepting ---
+
+  /** @param {Spooled[]} events  of an earlier run or another tab */
   restore(events) {
-    for (const event of events) {
+    if (this.progress.isClosing) return
+    const known = new Set([...this.entries].map(({ key }) => key))
+    for (const event of events.filter(({ key }) => !known.has(key))) {
       this.enqueue(this.reserve({ ...event, ticket: this.progress.issueTicket() }))
     }
     this.setTimer()
   }
 
   /**
-   * Waits for space, stores an event, and waits until its packets have had their turn.
+   * Waits for space, stores an event, and waits until it has had its turn.
    * @param {Publish} publish
-   * @param {(packets: Packet[]) => void} accepted  called once it is stored
+   * @param {() => void} accepted  called once it is stored
    * @returns {Promise<void>}
    */
   add(publish, accepted) {
@@ -123,53 +118,59 @@ export class Outbox {
     return this.entries.size < EVENTS_MAX && this.size + packets.length <= PACKETS_MAX
   }
 
-  /** Resumes blocked callers in order, and rejects those that have seen no progress. */
+  /** Resumes small and large events, each in order, and rejects those that see no progress. */
   unblock() {
-    const { clock, progress } = this
+    let isLargeWaiting = false
     for (const caller of this.blocked) {
-      if (this.hasSpace(caller.publish)) caller.resume()
-      else if (clock.now() - Math.max(caller.sinceMs, this.confirmedMs) < STALLED_MS) return
-      else {
+      if (isLargeWaiting && isLarge(caller.publish)) continue
+      if (this.hasSpace(caller.publish)) {
+        this.blocked.delete(caller)
+        caller.resume()
+      } else if (this.idleMs(caller.sinceMs) >= STALLED_MS) {
         const problem = `the outbox is full, and nothing was confirmed for ${STALLED_MS} ms`
+        this.blocked.delete(caller)
         caller.reject(new OutboxFullError(`${problem}: check the connection, then emit again`))
-        progress.notifySoon()
-      }
-      this.blocked.delete(caller)
+        this.progress.notifySoon()
+      } else if (isLarge(caller.publish)) isLargeWaiting = true
+      else return
     }
+  }
+
+  /** @param {number} sinceMs */
+  idleMs(sinceMs) {
+    return this.clock.now() - Math.max(sinceMs, this.confirmedMs)
   }
 
   /**
    * @param {number} ticket
    * @param {Publish} publish
-   * @param {(packets: Packet[]) => void} accepted
+   * @param {() => void} accepted
    */
-  async accept(ticket, { event, room, packer, packets: parts, ttlMs }, accepted) {
-    const packets = parts.map(part => decode(encode(part)))
+  async accept(ticket, { ttlMs, ...publish }, accepted) {
     const expiresMs = ttlMs ? this.clock.time() + ttlMs : null
-    const entry = this.reserve({ ticket, event, room, packer, packets, expiresMs })
-    if (this.spool.isDurable) await this.store(entry)
+    const entry = this.reserve({ ...publish, ticket, expiresMs })
+    try {
+      if (this.spool.isDurable) await this.spool.store(entry)
+    } catch (error) {
+      this.remove(entry)
+      throw error
+    }
     if (this.isClosed || !this.entries.has(entry)) return
     await new Promise(resolve => {
       entry.release = () => resolve(null)
       this.enqueue(entry)
       this.work()
-      accepted(packets)
+      accepted()
+      if (this.log.hasHistory !== false && !this.log.connection) entry.release()
     })
   }
 
-  /** @param {Entry} entry */
-  async store(entry) {
-    try {
-      await this.spool.store(entry)
-    } catch (error) {
-      this.remove(entry)
-      throw error
-    }
-  }
-
-  /** @param {Omit<Entry, 'unconfirmed' | 'release'>} fields */
+  /**
+   * @param {Omit<Entry, 'release'>} fields
+   * @returns {Entry}
+   */
   reserve(fields) {
-    const entry = { ...fields, unconfirmed: fields.packets.length, release() {} }
+    const entry = { ...fields, release() {} }
     this.entries.add(entry)
     this.size += entry.packets.length
     return entry
@@ -177,128 +178,115 @@ export class Outbox {
 
   /** @param {Entry} entry */
   enqueue(entry) {
-    for (const packet of entry.packets) {
-      this.waiting.add({ entry, packet, tries: 0, sentMs: -Infinity })
-    }
-  }
-
-  /** @param {Entry} entry */
-  remove(entry) {
-    if (!this.entries.delete(entry)) return
-    this.size -= entry.packets.length
-    for (const { packetId } of entry.packets) this.unconfirmed.delete(toHex(packetId))
-    this.spool.remove(entry)
-    this.progress.notify()
-    entry.release()
+    entry.queuedMs = this.clock.now()
+    this.appender.add(entry)
+    this.gossipIfDue(entry)
   }
 
   // --- sending ---
 
+  /** @param {Entry} entry */
+  gossipIfDue(entry) {
+    const { hasHistory, problem, wantsGossip } = this.log
+    if (entry.queuedMs === undefined || (entry.wasGossiped && hasHistory !== false)) return
+    const isWanted = hasHistory === false || (hasHistory && wantsGossip)
+    const isStuck = problem || this.appender.paused.has(entry.packer.roomId)
+    if (!isWanted && !isStuck && this.idleMs(entry.queuedMs) < LOG_PATIENCE_MS) return
+    entry.wasGossiped = true
+    this.gossip.add(entry)
+  }
+
   work() {
     if (this.isClosed) return
-    const now = this.clock.now()
-    for (const slot of this.inFlight) if (now - slot.sentMs >= RETRY_MS) this.inFlight.delete(slot)
-    let isOnline = true
-    for (const slot of this.unconfirmed.values()) {
-      if (!isOnline || this.inFlight.size >= IN_FLIGHT_MAX || this.transmissions.wait(now)) break
-      isOnline = this.transmitIfDue(slot, now)
-    }
-    this.admit(now)
+    this.appender.work()
+    this.gossip.work()
     this.setTimer()
   }
 
-  /**
-   * Gives waiting packets their turn. Offline they pass at the same rate, and are sent later.
-   * @param {number} now
-   */
-  admit(now) {
-    for (const slot of this.waiting) {
-      const { entry, packet } = slot
-      if (this.entries.has(entry)) {
-        if (this.inFlight.size >= IN_FLIGHT_MAX) return
-        if (!this.pace.take(now)) return this.warnOfThrottling()
-        this.unconfirmed.set(toHex(packet.packetId), slot)
-        this.transmitIfDue(slot, now)
-        if (packet === entry.packets.at(-1)) entry.release()
-      }
-      this.waiting.delete(slot)
-    }
-  }
-
-  /**
-   * @param {Slot} slot
-   * @param {number} now
-   * @returns {boolean} false: no peer is connected
-   */
-  transmitIfDue(slot, now) {
-    const { clock, core } = this
-    const { entry, packet, tries, sentMs } = slot
-    if (now - sentMs < Math.min(RETRY_MS * 2 ** (tries - 1), RETRY_MAX_MS)) return true
-    if (!core.relay.isConnected()) return false
-    if (!this.transmissions.take(now, tries ? RETRY_PART : 1)) return true
-    if (packet.index <= 0) entry.packer.renewTag(packet)
-    if (entry.expiresMs) packet.ttl = Math.max(1, Math.ceil(entry.expiresMs - clock.time()))
-    if (tries) core.count('publishes_retransmitted')
-    if (tries >= SUSPECT_TRIES) core.mtu.expireNodes()
-    core.relay.publish(encode(packet), tries > 0)
-    slot.tries++
-    slot.sentMs = now
-    this.inFlight.add(slot)
-    return true
-  }
-
-  /**
-   * Another peer has a packet.
-   * @param {string} packetId
-   */
-  confirm(packetId) {
-    const slot = this.unconfirmed.get(packetId)
-    if (!slot) return
-    this.unconfirmed.delete(packetId)
-    this.inFlight.delete(slot)
-    if (--slot.entry.unconfirmed === 0) this.remove(slot.entry)
-    this.confirmedMs = this.clock.now()
-    this.progress.noteConfirmation()
-    this.work()
-  }
-
   setTimer() {
-    if (this.isTimerSet || !(this.entries.size || this.blocked.size)) return
-    const { clock } = this
+    if (this.isTimerSet || !(this.entries.size || this.blocked.size || this.copies.size)) return
     this.isTimerSet = true
-    clock.after(TICK_MS, () => {
-      const timeMs = clock.time()
+    this.clock.after(TICK_MS, () => {
       this.isTimerSet = false
-      for (const entry of this.entries) {
-        if (entry.expiresMs && entry.expiresMs < timeMs) this.fail(entry, 'its ttl ran out')
-      }
-      this.failOversized()
-      this.unblock()
-      this.work()
+      this.setTimer()
+      this.review()
     })
   }
 
-  /** Gives up the events that emit() would refuse now, because they hold up later ones. */
-  failOversized() {
+  review() {
     if (this.isClosed) return
+    const timeMs = this.clock.time()
+    for (const entry of [...this.entries, ...this.copies]) {
+      if (entry.expiresMs && entry.expiresMs < timeMs) this.fail(entry, 'its ttl ran out')
+      else this.gossipIfDue(entry)
+    }
+    if (this.gossip.entries.size) this.dropOversized()
+    this.unblock()
+    this.work()
+  }
+
+  /** Stops gossiping the events that no path carries, because they hold up later ones. */
+  dropOversized() {
     const limit = this.core.mtu.checkNodes()
-    for (const entry of this.entries) {
+    for (const entry of this.gossip.entries.keys()) {
       try {
         checkFit(limit, () => (entry.largest ??= largestOf(entry.packets)))
       } catch (error) {
-        this.fail(entry, error.message, { error })
+        if (this.log.hasHistory === false) this.fail(entry, error.message, { error })
+        else this.skipGossip(entry, error.message)
       }
     }
   }
 
   warnOfThrottling() {
     this.core.count('publishes_throttled')
-    if (this.hasWarned) return
+    if (this.hasWarned || this.log.hasHistory !== false) return
     this.hasWarned = true
     console.warn(
-      `srpnode: room.emit() is throttled to ${this.perSecond.toFixed(1)} packets a second. ` +
+      `srpnode: room.emit() is throttled to ${this.gossip.perSecond.toFixed(1)} packets a second. ` +
         'Use room.stream() or peer.emit() for frequent or large messages.'
     )
+  }
+
+  // --- outcomes ---
+
+  /**
+   * Another peer has a packet.
+   * @param {string} packetId
+   */
+  confirm(packetId) {
+    const entry = this.gossip.confirm(packetId)
+    if (!entry) return
+    const isWhole = !this.gossip.entries.has(entry)
+    if (isWhole) this.endGossip(entry)
+    if (this.log.hasHistory === false) {
+      if (isWhole) this.remove(entry)
+      this.noteConfirmation()
+    }
+    this.work()
+  }
+
+  /**
+   * @param {Entry} entry
+   * @param {string} cursor
+   */
+  commit(entry, cursor) {
+    if (this.isClosed || !this.entries.has(entry)) return
+    entry.committed?.(cursor)
+    if (!this.log.wantsGossip) this.endGossip(entry)
+    if (this.gossip.entries.has(entry)) {
+      this.copies.add(entry)
+      this.copiesSize += entry.packets.length
+      const isFull = this.copies.size > EVENTS_MAX || this.copiesSize > PACKETS_MAX
+      if (isFull) this.skipGossip(entry, 'gossip cannot keep up')
+    }
+    this.remove(entry)
+    this.noteConfirmation()
+  }
+
+  noteConfirmation() {
+    this.confirmedMs = this.clock.now()
+    this.progress.noteConfirmation()
   }
 
   /**
@@ -307,10 +295,43 @@ export class Outbox {
    * @param {{error?: Error}} [details]
    */
   fail(entry, reason, details) {
+    if (this.copies.has(entry)) this.skipGossip(entry, reason)
+    if (!this.entries.has(entry)) return
     const { event, packer, packets } = entry
     this.core.count('undelivered')
     this.failed({ event, value: packer.payloadOf(packets), peerId: '', reason, ...details }, entry)
+    this.endGossip(entry)
     this.remove(entry)
+  }
+
+  /**
+   * @param {Entry} entry
+   * @param {string} reason
+   */
+  skipGossip(entry, reason) {
+    this.endGossip(entry)
+    this.core.count('gossip_skipped')
+    warnOnce(
+      `clients without history miss some events (${reason}). ` +
+        'Set `gossip = false` on the server if the application has no such clients.'
+    )
+  }
+
+  /** @param {Entry} entry */
+  endGossip(entry) {
+    this.gossip.remove(entry)
+    if (this.copies.delete(entry)) this.copiesSize -= entry.packets.length
+    this.progress.notifySoon()
+  }
+
+  /** @param {Entry} entry */
+  remove(entry) {
+    if (!this.entries.delete(entry)) return
+    this.size -= entry.packets.length
+    this.appender.remove(entry)
+    this.spool.remove(entry)
+    this.progress.notify()
+    entry.release()
   }
 
   // --- for the network and its rooms ---
@@ -344,6 +365,7 @@ export class Outbox {
       reject(new ClosedError('this peer was closed while its outbox was full: await flush() first'))
     }
     this.blocked.clear()
+    for (const entry of this.copies) this.skipGossip(entry, 'the network was closed')
     for (const entry of this.entries) {
       if (this.spool.isDurable) entry.release()
       else this.fail(entry, 'the network was closed')

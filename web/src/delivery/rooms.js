@@ -3,10 +3,10 @@
 import { isEqual, toHex } from '../base/bytes.js'
 import { Bucket } from '../base/limits.js'
 import { sendLeave } from '../core/membership.js'
+import { STREAM } from '../wire/packet.js'
 import { HELLO, writeRefusal } from '../wire/session.js'
 import { Courier } from './courier.js'
 import { Feed } from './feed.js'
-import { Ledger } from './ledger.js'
 
 const SEND_PER_SECOND = 2000 // best-effort packets: receive buffers hold few
 const SEND_BURST = 32
@@ -19,6 +19,7 @@ const LEAVE_MS = 30_000
  * What all rooms of a peer share.
  * @typedef {object} Parts
  * @property {import('../core/core.js').Core} core
+ * @property {import('./log/client.js').LogClient} log
  * @property {import('./outbox.js').Outbox} outbox
  * @property {import('./progress.js').Progress} progress
  * @property {() => number} capabilities  bits that our sessions announce
@@ -40,14 +41,14 @@ export class Rooms {
   }
 
   /**
-   * @param {import('./courier.js').Audience} room
+   * @param {import('./feed.js').Audience} room
    * @param {import('../wire/packing.js').Packer} packer
    * @param {import('./state.js').State} state  remembers which events were delivered
    */
   join(room, packer, state) {
     const { core, couriers, pace, parts } = this
     if (couriers.has(room.id)) this.dismiss(couriers.get(room.id))
-    const feed = new Feed(room, packer, new Ledger(room.id, state, core.clock), parts)
+    const feed = new Feed(room, packer, state, parts)
     const courier = new Courier(room, packer, feed, { ...parts, pace })
     couriers.set(room.id, courier)
     core.subscribe(packer.subclusterId)
@@ -113,6 +114,8 @@ export class Rooms {
    * @param {boolean} isAsked
    */
   unpack(packet, isAsked) {
-    this.couriers.get(this.core.ownSubcluster(packet))?.unpack(packet, isAsked)
+    const courier = this.couriers.get(this.core.ownSubcluster(packet))
+    if (packet.type === STREAM) courier?.unpack(packet, isAsked)
+    else courier?.feed.takeGossip(packet, isAsked)
   }
 }

@@ -15,6 +15,7 @@ const SEED_BYTES = 32
  * @property {Packer} packer
  * @property {import('../wire/packet.js').Packet[]} packets
  * @property {number | null} expiresMs  since 1970
+ * @property {boolean} [mark]  Archive.find() can find it
  */
 
 export class Spool {
@@ -36,7 +37,7 @@ export class Spool {
   /** The events of earlier runs, oldest first. Throws StateError. */
   load() {
     const stored = this.state.list(PREFIX).sort(([a], [b]) => Number(a) - Number(b))
-    this.number = Number(stored.at(-1)?.[0] ?? 0)
+    this.number = Math.floor(Number(stored.at(-1)?.[0] ?? 0))
     return stored.map(([number, value]) => this.read(PREFIX + number, value))
   }
 
@@ -47,28 +48,32 @@ export class Spool {
    */
   read(key, stored) {
     try {
-      const { event, expiresMs, sharedKey, datagrams } = stored
+      const { event, expiresMs, mark, sharedKey, datagrams } = stored
       const keys = sodium.crypto_sign_seed_keypair(sodium.from_base64(sharedKey))
       const packer = this.createPacker(keys)
       const packets = datagrams.map(text => decode(sodium.from_base64(text)))
       if (!packer.payloadOf(packets)) throw new RangeError('the event does not open')
-      return { key, event, packer, packets, expiresMs }
+      return { key, event, packer, packets, expiresMs, mark }
     } catch {
       throw this.state.damaged(key)
     }
   }
 
   /** @param {Spooled} entry */
-  store(entry) {
-    const { event, expiresMs, packer, packets } = entry
+  async store(entry) {
+    const { event, expiresMs, mark, packer, packets } = entry
     const sharedKey = sodium.to_base64(packer.sealer.keys.privateKey.subarray(0, SEED_BYTES))
     const datagrams = packets.map(({ datagram }) => sodium.to_base64(datagram))
-    entry.key = PREFIX + ++this.number
-    return this.state.commit(entry.key, { event, expiresMs, sharedKey, datagrams })
+    const { tabs } = this.state
+    const key = (entry.key = PREFIX + ++this.number + (tabs ? `.${tabs.id}` : ''))
+    const value = { event, expiresMs, mark, sharedKey, datagrams }
+    await this.state.commit(key, value)
+    tabs?.post({ type: 'stored', key, value })
   }
 
   /** @param {Spooled} entry */
   remove({ key }) {
-    if (key) this.state.note(key, null)
+    this.state.note(key, null)
+    this.state.tabs?.post({ type: 'removed', key })
   }
 }

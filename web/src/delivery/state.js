@@ -3,8 +3,9 @@
  *
  *   identity            {format, clusterId, peerId, seed}
  *   peers               endpoints of nodes and members (acquaintances.js)
- *   outbox/NUMBER       an unconfirmed event of ours (outbox.js)
- *   room/ID/…           logical clock and delivered IDs (ledger.js)
+ *   outbox/NUMBER       an unconfirmed event of ours; the decimals name its tab (spool.js)
+ *   room/ID/…           logical clock and delivered IDs (ledger.js), cursor (log/bookmark.js)
+ *   noHistory           the service said so at the last contact (log/client.js)
  *
  * A value with `forgetMs` is deleted at the first start after that time.
  */
@@ -18,9 +19,22 @@ const SEED_BYTES = 32
 
 /** @typedef {[key: string, value: any]} Change  null deletes the key */
 
+/** @typedef {{type: string, from?: string, key?: string, value?: any}} Notice */
+
+/**
+ * The other users of a shared storage.
+ * @typedef {object} Tabs
+ * @property {string} id  ours: digits other than 0
+ * @property {boolean} isFirst  whether the stored peer ID is ours to use
+ * @property {() => void} announce  the identity is stored
+ * @property {(notice: Notice) => void} post
+ * @property {(listener: (notice: Notice) => void) => void} listen
+ */
+
 /**
  * @typedef {object} Storage
- * @property {() => Map<string, any> | Promise<Map<string, any>>} read
+ * @property {Tabs} [tabs]
+ * @property {() => Map<string, any> | Promise<Map<string, any>>} read  State keeps the map current
  * @property {(changes: Change[], isDurable: boolean) => Promise<void>} write  all or nothing
  * @property {() => void} close
  */
@@ -35,6 +49,7 @@ export class State {
   constructor(name = '', storage = null, entries = new Map()) {
     this.name = name
     this.storage = storage
+    this.tabs = storage?.tabs
     this.entries = entries
     /** @type {Map<string, any>} */
     this.unsaved = new Map()
@@ -103,11 +118,17 @@ export class State {
 
   /**
    * The stored identity, or a new one. A given identity is stored, or must match.
+   * Further tabs share the signing keys, but each is a peer with an ID of its own.
    * @param {import('../network.js').Options} options
    */
   async identify({ clusterId, peerId, signingKeys }) {
     const stored = this.entries.get('identity')
     if (this.entries.size) this.check(stored, toHex(clusterId))
+    const isFurtherTab = this.tabs && !this.tabs.isFirst
+    if (isFurtherTab && (peerId || !stored)) {
+      const remedy = peerId ? 'omit the option peerId to share it' : 'close the other tab'
+      throw new StateError(`the state '${this.name}' is in use: ${remedy}`)
+    }
     peerId ??= stored?.peerId ?? (await Encryption.createId())
     signingKeys ??= await Encryption.createKeyPair(stored && fromHex(stored.seed))
     const seed = toHex(signingKeys.privateKey.subarray(0, SEED_BYTES))
@@ -119,7 +140,8 @@ export class State {
         `${option}: differs from the state '${this.name}'; omit the option, or use a new state`
       )
     }
-    return { peerId, signingKeys }
+    this.tabs?.announce()
+    return { peerId: isFurtherTab ? await Encryption.createId() : peerId, signingKeys }
   }
 
   /**

@@ -8,12 +8,12 @@
  */
 
 import { sha256 } from '@noble/hashes/sha2.js'
-import { concat, readUint, toBytes, toHex, toText } from '../base/bytes.js'
+import { concat, isEqual, readUint, toBytes, toHex, toText } from '../base/bytes.js'
 import { TooLargeError } from '../base/errors.js'
 import { Message } from '../base/events.js'
 import { BoundedMap, Bucket } from '../base/limits.js'
 import { encodeValue } from '../base/values.js'
-import { PUBLISH, QUERY, STREAM, TTL_MS, split } from './packet.js'
+import { PUBLISH, QUERY, STREAM, TTL_MS, decode, encode, split } from './packet.js'
 import { Composer } from './reassembly.js'
 import { Sealer, sign, verify } from './seal.js'
 import { TAG_AGE_MAX_MS, clockAt, findStamp, signStamp, stampFields, verifyStamp } from './stamp.js'
@@ -22,11 +22,24 @@ export const MESSAGE_BYTES_MAX = 8_000_000 // half of a default cache: larger on
 const HEARD_MAX = 32_768 // hashes of events, to recognize duplicates: two for each
 const FAILURES_PER_SECOND = 100 // unopened messages; after them a message needs a tag
 const TAG_BYTES = 32
+const ID_BYTES = 16
 const TIME_BYTES = 8
 const RENEW_TAG_MS = 3_600_000
 
 /** @typedef {import('./packet.js').Packet} Packet */
 /** @typedef {string | number | boolean | Uint8Array | object | null} Value  bytes, a text, or what JSON can hold */
+
+/**
+ * What is remembered of an event, to recognize its copies without decrypting them.
+ * @typedef {object} Trace
+ * @property {string} digest  of the sealed payload
+ * @property {string} fields  a hash of the other fields, if a member has tagged them
+ * @property {string} id  the same for all copies with one author
+ * @property {string} author  the start of its key, or ''
+ * @property {number} sentMs
+ * @property {number} clock
+ * @property {boolean} [isAdmitted]  the application has the event, or is about to
+ */
 
 /** Packs and unpacks the events of one subcluster. */
 export class Packer {
@@ -46,7 +59,7 @@ export class Packer {
     this.failures = new Bucket(FAILURES_PER_SECOND, FAILURES_PER_SECOND)
     // The hash of each event, alone and with that of its fields. Another member may send a copy as its
     // own: that is another event.
-    /** @type {Map<string, true>} */
+    /** @type {Map<string, Trace>} */
     this.heard = new BoundedMap(HEARD_MAX)
     this.composer = new Composer(
       (head, sealed, ttl) => this.open(head, sealed, ttl),
@@ -107,12 +120,52 @@ export class Packer {
   }
 
   /**
-   * An event of ours, as other members will see it.
+   * The packets of a publish, and the message that other members will see.
+   * @param {string} event
+   * @param {Value} value
+   * @param {{ttlMs?: number, clock: number, parent?: Uint8Array}} how
+   */
+  packOwn(event, value, how) {
+    const plain = toPayload(value)
+    const packets = this.pack(event, plain, how).map(part => decode(encode(part)))
+    const [first] = packets
+    const sentMs = readUint(first.previousId, 0, TIME_BYTES)
+    const stamp = { clock: how.clock, sentMs, parent: how.parent ?? null }
+    return { packets, message: toMessage(plain, first, sha256(sealedOf(packets)), sentMs, stamp) }
+  }
+
+  /**
+   * The event in a stored record, at any age, even if it was heard before.
+   * @param {Packet[]} packets
+   * @returns {Message | null} null: no member has made it
+   */
+  openRecord(packets) {
+    const [first] = packets
+    if (first?.type !== PUBLISH || !isEqual(first.clusterId, this.clusterId)) return null
+    const sealed = sealedOf(packets)
+    const digest = sha256(sealed)
+    const isCovered =
+      first.index === 0
+        ? promiseOf(first) === toHex(digest) && isEqual(sha256(first.message), first.packetId)
+        : packets.length === 1
+    const sentMs = isCovered && findStamp(first) ? this.readTag(first, Infinity) : 0
+    return this.decrypt(first, sealed, digest, sentMs)
+  }
+
+  /**
+   * The trace of a record's event, if it was heard before.
    * @param {Packet[]} packets
    */
-  openOwn(packets) {
-    this.renewTag(packets[0])
-    return this.open(packets[0], sealedOf(packets))
+  recall(packets) {
+    const digest = toHex(sha256(sealedOf(packets)))
+    if (!this.heard.has(digest)) return undefined
+    const isTagged = findStamp(packets[0]) && this.readTag(packets[0], Infinity)
+    return this.heard.get(digest + (isTagged ? identify(packets[0]) : ''))
+  }
+
+  /** @param {Trace} trace */
+  remember(trace) {
+    this.heard.set(trace.digest, trace).set(trace.digest + trace.fields, trace)
   }
 
   /** @param {Packet[]} packets  all of one event, in order */
@@ -152,25 +205,27 @@ export class Packer {
     if (this.heard.has(key + fields)) return null
     // To open a message takes 50 times as long as to read a tag.
     if (!sentMs && this.failures.wait(this.clock.now()) > 0) return undefined
-    const plain = this.sealer.open(sealed)
-    if (!plain) {
+    const message = this.decrypt(first, sealed, digest, sentMs)
+    if (!message) {
       this.failures.take(this.clock.now())
       return undefined
     }
-    const message = new Message(plain)
-    message.eventId = toHex(first.usr1)
-    message.packetId = sentMs && first.index === -1 ? digest : first.packetId
-    message.publicKey = first.usr2
-    message.peerId = first.type === STREAM ? toHex(first.usr4) : ''
-    message.signed = verify(plain, first.sig, first.usr2)
-    message.verified = message.signed && sentMs > 0
-    message.sentMs = sentMs
-    message.keptMs = first.type === STREAM ? 0 : ttl
-    message.hops = first.hops
-    if (first.type !== STREAM)
-      placeInOrder(message, first, sentMs && verifyStamp(stamp, first, digest))
-    this.heard.set(key, true).set(key + fields, true)
+    message.keptMs &&= ttl
+    this.remember(message.trace)
     return message
+  }
+
+  /**
+   * @param {Packet} first
+   * @param {Uint8Array} sealed
+   * @param {Uint8Array} digest
+   * @param {number} sentMs  from the tag; 0 without a valid one
+   */
+  decrypt(first, sealed, digest, sentMs) {
+    const isStamped = sentMs > 0 && first.type !== STREAM
+    const stamp = isStamped ? verifyStamp(findStamp(first), first, digest) : null
+    const plain = this.sealer.open(sealed)
+    return plain && toMessage(plain, first, digest, sentMs, stamp)
   }
 
   /**
@@ -181,20 +236,19 @@ export class Packer {
    * @param {Packet} head
    */
   promise(head) {
-    const text = toText(head.message)
-    const [, hash] = text.match(/"sha256":"(\w{64})"/) ?? []
-    return hash && text.includes(hashFields(head)) && this.readTag(head) ? hash : ''
+    const hash = promiseOf(head)
+    return hash && this.readTag(head) ? hash : ''
   }
 
   /**
    * When a member emitted the event (ms). 0 if the tag is wrong, missing or too old.
    * @param {Packet} first
    */
-  readTag(first) {
+  readTag(first, ageMaxMs = TAG_AGE_MAX_MS) {
     const tag = first.previousId
     if (tag.length !== TAG_BYTES) return 0
     const sentMs = Number(new DataView(tag.buffer, tag.byteOffset).getBigUint64(0))
-    if (Math.abs(this.clock.time() - sentMs) > TAG_AGE_MAX_MS) return 0
+    if (Math.abs(this.clock.time() - sentMs) > ageMaxMs) return 0
     return toHex(this.tag(first, sentMs)) === toHex(tag) ? sentMs : 0
   }
 
@@ -225,6 +279,40 @@ const identify = first => hashFields(first) + toHex(sha256(findStamp(first)).sub
 /** @param {Packet[]} packets */
 const sealedOf = packets =>
   concat(...packets.filter(({ index }) => index !== 0).map(({ message }) => message))
+
+/** @param {Packet} head */
+function promiseOf(head) {
+  const text = toText(head.message)
+  const [, hash] = text.match(/"sha256":"(\w{64})"/) ?? []
+  return hash && text.includes(hashFields(head)) ? hash : ''
+}
+
+/**
+ * @param {Uint8Array} plain
+ * @param {Packet} first
+ * @param {Uint8Array} digest
+ * @param {number} sentMs  from the tag; 0 without a valid one
+ * @param {import('./stamp.js').Stamp | null} stamp  verified; it proves more than `sig` does
+ */
+function toMessage(plain, first, digest, sentMs, stamp) {
+  const message = new Message(plain)
+  message.eventId = toHex(first.usr1)
+  message.packetId = sentMs && first.index === -1 ? digest : first.packetId
+  message.publicKey = first.usr2
+  message.peerId = first.type === STREAM ? toHex(first.usr4) : ''
+  message.signed = Boolean(stamp) || verify(plain, first.sig, first.usr2)
+  message.verified = message.signed && sentMs > 0
+  message.sentMs = sentMs
+  message.keptMs = first.type === STREAM ? 0 : first.ttl
+  message.hops = first.hops
+  if (first.type !== STREAM) placeInOrder(message, first, stamp)
+  const fields = sentMs ? identify(first) : ''
+  const author = stamp ? toHex(first.usr2.subarray(0, ID_BYTES)) : ''
+  const id = toHex(sha256(concat(digest, toBytes(author || fields))).subarray(0, ID_BYTES))
+  const times = { sentMs: message.sentMs, clock: message.clock }
+  message.trace = { digest: toHex(digest), fields, id, author, ...times }
+  return message
+}
 
 /**
  * Sets clock, parent and author from the best source that the sender offers.

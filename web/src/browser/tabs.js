@@ -1,0 +1,108 @@
+/** The tabs that use one state. They exchange notices, and one of them has the stored peer ID. */
+
+const LOCK_MS = 5000 // a reloading page needs a moment to release its lock
+const ID_DIGITS = 8
+
+/**
+ * @template T
+ * @param {IDBRequest<T>} request
+ * @returns {Promise<T>}
+ */
+export const settle = request =>
+  new Promise((resolve, reject) => {
+    request.onsuccess = () => resolve(request.result)
+    request.onerror = () => reject(request.error)
+  })
+
+/**
+ * Takes a lock that lasts until the returned database is closed. An upgrade waits for all other
+ * connections, and unlike Web Locks that also works on pages from http://.
+ * @param {string} name
+ * @returns {Promise<IDBDatabase>}
+ */
+async function upgrade(name) {
+  for (;;) {
+    const current = await settle(indexedDB.open(name))
+    current.close()
+    const request = indexedDB.open(name, current.version + 1)
+    let isOurs = false
+    request.onupgradeneeded = () => {
+      isOurs = true
+    }
+    const database = await settle(request)
+    if (isOurs) return database
+    database.close()
+  }
+}
+
+/** @typedef {import('../delivery/state.js').Notice} Notice */
+
+export class Tabs {
+  id = Array.from({ length: ID_DIGITS }, () => 1 + Math.floor(9 * Math.random())).join('')
+  isFirst = false
+  hasIdentity = false
+  isClosed = false
+  /** @type {IDBDatabase | null} */
+  lock = null
+  /** @type {Notice[]} */
+  early = []
+  /** @type {(notice: Notice) => unknown} */
+  listener = notice => this.early.push(notice)
+  heardFirst = () => {}
+
+  /** @param {string} name */
+  constructor(name) {
+    this.lockName = `srpnode lock ${name}`
+    this.channel = new BroadcastChannel(`srpnode tabs ${name}`)
+    this.channel.onmessage = ({ data }) => {
+      if (data.type === 'first') this.heardFirst()
+      else if (data.type !== 'new') this.listener(data)
+      else if (this.hasIdentity) this.announce()
+    }
+  }
+
+  /** Waits for the lock, or for a notice from its holder. A frozen tab sends none. */
+  async elect() {
+    const locking = upgrade(this.lockName)
+    const yielding = new Promise(resolve => {
+      this.heardFirst = () => resolve(null)
+      setTimeout(this.heardFirst, LOCK_MS)
+    })
+    this.post({ type: 'new' })
+    this.lock = await Promise.race([locking, yielding])
+    this.isFirst = Boolean(this.lock)
+    if (!this.isFirst) locking.then(lock => lock.close()).catch(() => {})
+  }
+
+  /** The identity is stored, so further tabs can start. */
+  announce() {
+    this.hasIdentity = true
+    if (this.isFirst) this.post({ type: 'first' })
+  }
+
+  /** Takes the lock again after the browser has closed its database. */
+  async relock() {
+    if (!this.lock) return
+    this.lock.close()
+    this.lock = null
+    this.lock = await upgrade(this.lockName)
+    if (this.isClosed) this.lock.close()
+  }
+
+  /** @param {(notice: Notice) => void} listener */
+  listen(listener) {
+    this.listener = listener
+    this.early.splice(0).forEach(listener)
+  }
+
+  /** @param {Notice} notice */
+  post(notice) {
+    if (!this.isClosed) this.channel.postMessage({ ...notice, from: this.id })
+  }
+
+  close() {
+    this.isClosed = true
+    this.channel.close()
+    this.lock?.close()
+  }
+}

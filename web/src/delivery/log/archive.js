@@ -1,0 +1,143 @@
+/** Random access to the log of one room. Requests are repeated across reconnections. */
+
+import { ClosedError, HistoryError, StalledError } from '../../base/errors.js'
+import { eventIdOf } from '../../base/events.js'
+import { PARTS_IN_FLIGHT, PART_BYTES, readPage, readRecord } from '../../wire/logwire.js'
+import { isTransient } from './connection.js'
+
+const PAUSE_MS = 500
+
+/** @typedef {import('../../wire/logwire.js').Header} Header */
+/** @typedef {import('../../wire/logwire.js').Listed} Listed */
+
+const malformed = () =>
+  new HistoryError('the history service sent a malformed response: check its version', 'malformed')
+
+/** @param {import('../../wire/logwire.js').LogMessage} response */
+export function toPage(response) {
+  const page = readPage(response)
+  if (!page) throw malformed()
+  return page
+}
+
+export class Archive {
+  isClosed = false
+
+  /**
+   * @param {import('./client.js').LogClient} log
+   * @param {import('../../wire/packing.js').Packer} packer
+   */
+  constructor(log, packer) {
+    this.log = log
+    this.packer = packer
+  }
+
+  checkOpen() {
+    if (this.isClosed) throw new ClosedError('this peer is closed, or this subcluster was left')
+  }
+
+  /**
+   * Waits for a condition that LogClient announces. Throws ClosedError, StalledError.
+   * @param {() => unknown} isMet
+   */
+  async until(isMet, endMs = Infinity) {
+    const { clock, waiters } = this.log
+    const leftMs = endMs - clock.now()
+    const isDone = leftMs > 0 && (await waiters.until(() => this.isClosed || !!isMet(), leftMs))
+    this.checkOpen()
+    if (!isDone) throw new StalledError('history did not respond in time: check the connection')
+  }
+
+  /** @param {Header} header */
+  async request(header, endMs = Infinity) {
+    const { log } = this
+    for (;;) {
+      await this.until(() => log.connection, endMs)
+      try {
+        return await this.within(log.request(this.packer, header), endMs)
+      } catch (error) {
+        if (!isTransient(error)) throw error
+      }
+      await log.waiters.sleep(PAUSE_MS)
+    }
+  }
+
+  /**
+   * @template T
+   * @param {Promise<T>} promise
+   * @param {number} endMs
+   */
+  async within(promise, endMs) {
+    if (endMs === Infinity) return promise
+    let isSettled = false
+    Promise.allSettled([promise]).then(() => {
+      isSettled = true
+      this.log.waiters.notify()
+    })
+    await this.until(() => isSettled, endMs)
+    return promise
+  }
+
+  /** @param {Header} header  of `read`, `back` or `find` */
+  async page(header, endMs = Infinity) {
+    return toPage(await this.request(header, endMs))
+  }
+
+  /**
+   * The bytes of a record, or null if it was removed meanwhile.
+   * @param {Listed} record
+   */
+  async download({ cursor, size, bytes }, endMs = Infinity) {
+    if (bytes) return bytes
+    const whole = new Uint8Array(size)
+    let parts = 0
+    const fetchParts = async () => {
+      for (let offset; (offset = PART_BYTES * parts++) < size;) {
+        const { body } = await this.request({ op: 'fetch', cursor, offset }, endMs)
+        if (body.length !== Math.min(PART_BYTES, size - offset)) throw malformed()
+        whole.set(body, offset)
+      }
+    }
+    try {
+      await Promise.all(Array.from({ length: PARTS_IN_FLIGHT }, fetchParts))
+      return whole
+    } catch (error) {
+      if (error.code === 'gone') return null
+      throw error
+    }
+  }
+
+  /**
+   * The event in a record, whether or not it was delivered; null if it does not decrypt.
+   * @param {Listed} record
+   * @param {import('../../wire/packet.js').Packet[]} packets
+   */
+  open({ cursor, committedMs }, packets) {
+    const { clock, core, retentionMs } = this.log
+    const message = this.packer.openRecord(packets)
+    if (!message) core.count('drop_history_record')
+    const keptMs = Math.max(0, committedMs + retentionMs - clock.time())
+    return message && Object.assign(message, { cursor, keptMs })
+  }
+
+  /** @param {Listed} record */
+  async load(record, endMs = Infinity) {
+    const bytes = await this.download(record, endMs)
+    return bytes && this.open(record, readRecord(bytes))
+  }
+
+  /**
+   * The newest event of this name that was published with `mark`.
+   * @param {string} event
+   */
+  async find(event) {
+    const { records } = await this.page({ op: 'find', event: eventIdOf(event) })
+    return records.length ? this.load(records[0]) : null
+  }
+
+  close() {
+    this.isClosed = true
+    this.log.connection?.closeRoom(this.packer.roomId)
+    this.log.waiters.notify()
+  }
+}

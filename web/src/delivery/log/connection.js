@@ -1,0 +1,202 @@
+/** One WebSocket to a log service: matches responses to requests, and opens rooms on demand. */
+
+import { fromHex, toHex } from '../../base/bytes.js'
+import { HistoryError } from '../../base/errors.js'
+import { PROTOCOL, prove, readMessage, writeMessage } from '../../wire/logwire.js'
+
+const IN_FLIGHT_MAX = 200 // the service takes 256, besides waiting reads
+const TICK_MS = 2500
+const PING_TICKS = 8
+const PATIENCE_TICKS = 6 // without any message, while a response is due
+const DIAL_TICKS = 4
+const TRANSIENT = ['busy', 'unavailable', 'closed', 'no_history']
+
+/** @typedef {import('../../wire/logwire.js').Header} Header */
+/** @typedef {import('../../wire/logwire.js').LogMessage} LogMessage */
+/** @typedef {import('../../wire/packing.js').Packer} Packer */
+/** @typedef {Pick<WebSocket, 'binaryType' | 'addEventListener' | 'send' | 'close'>} Socket */
+/** @typedef {(url: string, protocol: string) => Socket} Dial */
+
+/**
+ * @typedef {LogMessage & {resolve: (response: LogMessage) => void,
+ *   reject: (error: HistoryError) => void}} Request
+ */
+
+/** @param {string} reason */
+export const unavailable = reason =>
+  new HistoryError(`history is unavailable: ${reason}`, 'unavailable')
+
+/** @param {HistoryError} error */
+export const isTransient = ({ code }) => TRANSIENT.includes(code)
+
+export class Connection {
+  /** @type {Socket | null} */
+  socket = null
+  /** @type {Request[]} */
+  queue = []
+  /** @type {Map<number, Request>} */
+  sent = new Map()
+  /** @type {Map<string, {requests: number, refusal?: HistoryError}>} */
+  rooms = new Map()
+  /** @type {Uint8Array | null} */
+  nonce = null
+  /** @type {HistoryError | null} */
+  error = null
+  lastId = 0
+  inFlight = 0
+  ticks = 0
+  silentTicks = 0
+
+  /**
+   * @param {string} url
+   * @param {Uint8Array} clusterId
+   * @param {import('../../base/clock.js').Clock} clock
+   * @param {(error: HistoryError) => void} ended
+   */
+  constructor(url, clusterId, clock, ended) {
+    this.url = url
+    this.host = new URL(url).hostname.replace(/[[\]]/g, '')
+    this.clusterId = clusterId
+    this.clock = clock
+    this.ended = ended
+  }
+
+  /**
+   * Returns the response to `hello`, or null if the connection has ended.
+   * @param {Dial} dial
+   */
+  async start(dial) {
+    try {
+      const socket = (this.socket = dial(this.url, PROTOCOL))
+      const lose = () => this.end(unavailable(`no connection to ${this.url}; check the network`))
+      socket.binaryType = 'arraybuffer'
+      socket.addEventListener('message', ({ data }) => this.receive(data))
+      socket.addEventListener('error', lose)
+      socket.addEventListener('close', lose)
+      this.tick()
+      const hello = { op: 'hello', cluster: toHex(this.clusterId), host: this.host }
+      const { header } = await this.send(hello)
+      return this.error ? null : header
+    } catch (error) {
+      this.end(error instanceof HistoryError ? error : unavailable(error.message))
+      return null
+    }
+  }
+
+  /**
+   * Throws HistoryError.
+   * @param {Packer} packer  of the room
+   * @param {Header} header
+   * @param {Uint8Array} [body]
+   */
+  async request(packer, header, body) {
+    const room = this.rooms.get(packer.roomId) ?? this.openRoom(packer)
+    room.requests++
+    try {
+      return await this.send({ ...header, room: packer.roomId }, body)
+    } catch (error) {
+      throw room.refusal ?? error
+    } finally {
+      room.requests--
+    }
+  }
+
+  /** @param {Packer} packer */
+  openRoom({ roomId, sealer }) {
+    const room = { requests: 0, refusal: undefined }
+    const proof = prove(sealer.keys, this.nonce, this.clusterId, this.host)
+    this.rooms.set(roomId, room)
+    this.send({ op: 'open', room: roomId, proof }).catch(error => {
+      room.refusal = error
+      this.rooms.delete(roomId)
+    })
+    return room
+  }
+
+  /** @param {string} room */
+  closeRoom(room) {
+    if (this.rooms.delete(room)) this.notify({ op: 'close', room })
+  }
+
+  /**
+   * Sends a request whose response only shows that the connection works.
+   * @param {Header} header
+   */
+  notify(header) {
+    this.send(header).catch(() => {})
+  }
+
+  /**
+   * @param {Header} header
+   * @param {Uint8Array} [body]
+   * @returns {Promise<LogMessage>}
+   */
+  send(header, body = new Uint8Array()) {
+    return new Promise((resolve, reject) => {
+      if (this.error) throw this.interruption()
+      this.queue.push({ id: ++this.lastId, header, body, resolve, reject })
+      this.transmit()
+    })
+  }
+
+  transmit() {
+    while (this.nonce && this.queue.length && this.inFlight < IN_FLIGHT_MAX) {
+      const request = this.queue.shift()
+      if (!request.header.wait) this.inFlight++
+      this.sent.set(request.id, request)
+      this.socket.send(writeMessage(request))
+    }
+  }
+
+  /** @param {ArrayBuffer | string} data */
+  receive(data) {
+    const message = typeof data === 'string' ? null : readMessage(new Uint8Array(data))
+    if (!message) return this.end(unavailable(`${this.url} sent a malformed message`))
+    const { id, header } = message
+    const error = header.error && new HistoryError(String(header.message), String(header.error))
+    const request = this.sent.get(id)
+    this.silentTicks = 0
+    if (request) {
+      this.sent.delete(id)
+      if (!request.header.wait) this.inFlight--
+      if (error) request.reject(error)
+      else request.resolve(message)
+    } else if (/^[\da-f]{64}$/.test(header.nonce)) {
+      this.nonce ??= fromHex(header.nonce)
+    }
+    if (error && (id === 0 || error.code === 'no_history')) this.end(error)
+    this.transmit()
+  }
+
+  /** Counts ticks instead of time, so that a suspended process does not blame the service. */
+  tick() {
+    if (this.error) return
+    this.clock.after(TICK_MS, () => this.tick())
+    if (this.inFlight || !this.nonce) this.silentTicks++
+    if (this.silentTicks > (this.nonce ? PATIENCE_TICKS : DIAL_TICKS)) {
+      return this.end(unavailable(`${this.url} does not respond; check the network`))
+    }
+    // A hidden page may get only one tick a minute.
+    const isSlow = this.clock.now() - this.tickedMs > 2 * TICK_MS
+    this.tickedMs = this.clock.now()
+    if (++this.ticks % PING_TICKS === 0 || isSlow) this.notify({ op: 'ping' })
+    for (const [id, { requests }] of this.rooms) if (!requests) this.closeRoom(id)
+  }
+
+  /** Whatever ended the connection, the service has not refused its open requests. */
+  interruption() {
+    return isTransient(this.error) ? this.error : unavailable(this.error.message)
+  }
+
+  /** @param {HistoryError} error */
+  end(error) {
+    if (this.error) return
+    this.error = error
+    this.socket?.close()
+    for (const { reject } of [...this.sent.values(), ...this.queue.splice(0)]) {
+      reject(this.interruption())
+    }
+    this.sent.clear()
+    this.ended(error)
+  }
+}

@@ -1,0 +1,204 @@
+/** Follows the log of one room from its cursor, at the pace of the application. */
+
+import { PAGE_RECORDS_MAX, positionOf, readRecord } from '../../wire/logwire.js'
+import { toPage } from './archive.js'
+import { isTransient } from './connection.js'
+
+const PAUSE_MS = 500
+const REFUSED_MS = 5000
+const DOWNLOADS_MAX = 256 // large records that wait for their turn
+
+/** @typedef {import('../../base/events.js').Message} Message */
+/** @typedef {import('../../wire/logwire.js').Listed} Listed */
+/** @typedef {import('../../wire/logwire.js').Page} Page */
+
+/**
+ * @typedef {object} Sink
+ * @property {(record: Listed, packets: import('../../wire/packet.js').Packet[],
+ *   done: () => void) => void} take
+ * @property {(cursor: string) => boolean} skipOwn  whether the record is ours and needs no download
+ * @property {() => Promise<void>} ready  waits until the application can take more
+ * @property {(isSynced: boolean) => void} synced
+ * @property {() => void} gap
+ * @property {(error: Error) => void} failed
+ */
+
+export class Reader {
+  /** @type {{record: Listed, done: () => void}[]} */
+  downloads = []
+  isAtEnd = false
+  /** @type {{position: number, before?: string} | null} */
+  edge = null // records up to this position are older than all that the application has
+  /** @type {Promise<unknown>} */
+  paging = Promise.resolve()
+
+  /**
+   * @param {import('./archive.js').Archive} archive
+   * @param {import('./bookmark.js').Bookmark} bookmark
+   * @param {Sink} sink
+   */
+  constructor(archive, bookmark, sink) {
+    this.archive = archive
+    this.log = archive.log
+    this.bookmark = bookmark
+    this.sink = sink
+  }
+
+  /** @param {number} [latest]  how many events to start with if there is no cursor */
+  async run(latest) {
+    if (latest !== undefined && !this.bookmark.cursor) {
+      await this.persist(async () => this.takePage(await this.findLatest(latest)))
+    }
+    await this.persist(() => this.follow())
+  }
+
+  /**
+   * Repeats a task until it succeeds or the room is left.
+   * @param {() => Promise<void>} task
+   */
+  async persist(task) {
+    const { archive, log } = this
+    for (;;) {
+      try {
+        return await task()
+      } catch (error) {
+        if (archive.isClosed || log.waiters.isClosed) return
+        if (!isTransient(error)) this.sink.failed(error)
+        await log.waiters.sleep(isTransient(error) ? PAUSE_MS : REFUSED_MS)
+      }
+    }
+  }
+
+  /**
+   * @param {number} count
+   * @returns {Promise<Page>}
+   */
+  async findLatest(count) {
+    /** @type {Listed[]} */
+    const records = []
+    let page, newest
+    do {
+      const limit = Math.min(count - records.length, PAGE_RECORDS_MAX)
+      page = await this.archive.page({ op: 'back', before: records[0]?.cursor, limit })
+      newest ??= page
+      records.unshift(...page.records)
+    } while (page.more && page.records.length && records.length < count)
+    if (page.more) this.bookmark.horizonMs = records[0]?.committedMs ?? this.log.clock.time()
+    return { ...newest, records }
+  }
+
+  async follow() {
+    await this.archive.until(() => this.log.connection)
+    try {
+      for (let next = this.read(this.bookmark.cursor, false); ;) {
+        const page = await next
+        next = this.read(page.cursor, !page.more) // it travels while we decrypt
+        await this.takePage(page)
+        this.setAtEnd(!page.more)
+      }
+    } finally {
+      this.setAtEnd(false)
+      this.sink.synced(false)
+    }
+  }
+
+  /**
+   * @param {string | undefined} after
+   * @param {boolean} wait
+   */
+  read(after, wait) {
+    this.archive.checkOpen()
+    const reading = this.log.request(this.archive.packer, { op: 'read', after, wait }).then(toPage)
+    reading.catch(() => {}) // follow() awaits it later
+    return reading
+  }
+
+  /** @param {Page} page */
+  async takePage({ records, cursor, gap }) {
+    const { archive, bookmark, downloads, sink } = this
+    if (gap) sink.gap()
+    if (gap || !this.edge) {
+      const before = records[0]?.cursor
+      this.edge = { before, position: before ? positionOf(before) - 1 : positionOf(cursor) }
+      this.log.waiters.notify()
+    }
+    this.edge.before ??= records[0]?.cursor
+    for (const record of records) {
+      await sink.ready()
+      await archive.until(() => downloads.length < DOWNLOADS_MAX)
+      const done = bookmark.hold()
+      bookmark.advance(record.cursor)
+      if (record.bytes) sink.take(record, readRecord(record.bytes), done)
+      else if (downloads.push({ record, done }) === 1) this.persist(() => this.downloadAll())
+    }
+    bookmark.advance(cursor)
+  }
+
+  async downloadAll() {
+    const { archive, downloads, sink } = this
+    while (downloads.length) {
+      const [{ record, done }] = downloads
+      const isOwn = sink.skipOwn(record.cursor)
+      const bytes = !isOwn && (await archive.download(record))
+      await sink.ready()
+      archive.checkOpen()
+      if (!isOwn && !bytes) sink.gap()
+      if (bytes) sink.take(record, readRecord(bytes), done)
+      else done()
+      downloads.shift()
+      this.log.waiters.notify()
+    }
+    this.setAtEnd(this.isAtEnd)
+  }
+
+  /** @param {boolean} isAtEnd */
+  setAtEnd(isAtEnd) {
+    this.isAtEnd = isAtEnd
+    if (isAtEnd && !this.downloads.length && this.log.connection) this.sink.synced(true)
+  }
+
+  /**
+   * The next older events, oldest first. Concurrent calls get consecutive pages.
+   * @param {number} count
+   * @param {number} timeoutMs
+   * @param {(message: Message) => boolean} isNew
+   */
+  older(count, timeoutMs, isNew) {
+    const endMs = this.log.clock.now() + timeoutMs
+    const previous = this.paging
+    const paging = this.archive
+      .within(previous, endMs)
+      .then(() => this.pageBack(count, endMs, isNew))
+    this.paging = Promise.allSettled([previous, paging]).then(() => {})
+    return paging
+  }
+
+  /**
+   * A failure leaves the edge where it was, so the next call skips nothing.
+   * @param {number} count
+   * @param {number} endMs
+   * @param {(message: Message) => boolean} isNew
+   */
+  async pageBack(count, endMs, isNew) {
+    const { archive, log } = this
+    await archive.until(() => this.edge || log.hasHistory === false || log.refusal, endMs)
+    if (log.hasHistory === false) return []
+    if (log.refusal) throw log.refusal
+    /** @type {Map<string, Message>} */
+    const found = new Map()
+    const { edge } = this
+    let { before } = edge
+    for (let more = true; more && found.size < count;) {
+      const limit = Math.min(count - found.size, PAGE_RECORDS_MAX)
+      const page = await archive.page({ op: 'back', before, limit }, endMs)
+      for (const record of page.records.reverse()) {
+        before = record.cursor
+        const message = positionOf(before) <= edge.position && (await archive.load(record, endMs))
+        if (message && isNew(message)) found.set(message.trace.id, message)
+      }
+      more = page.more && page.records.length > 0
+    }
+    edge.before = before
+    return [...found.values()].reverse()
+  }
+}
