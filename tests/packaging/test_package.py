@@ -559,7 +559,9 @@ def test_the_previous_release_upgrades_and_keeps_serving(machine, repository, ol
     pid = wait_active(machine)
     machine.run("srpnode", "block", "127.9.0.0/16")
     before = json.loads(machine.run("srpnode", "info", "--json").stdout)
-    publish_event(machine, "before the upgrade")
+    hands_over_cache = old is not release.BEST_EFFORT
+    if hands_over_cache:
+        publish_event(machine, "before the upgrade")
 
     publish(machine, repository, package(), package("srpnode-web"))
     apt(machine, "-o", "DPkg::Options::=--force-confold", "--with-new-pkgs", "upgrade")
@@ -572,7 +574,7 @@ def test_the_previous_release_upgrades_and_keeps_serving(machine, repository, ol
     assert status["blocks"] == 1
     assert gateway(machine)["fingerprint"] == before[0]["web"]["fingerprint"]
     machine.run("python3", "-c", "import srpnode.web.service")
-    if old is not release.BEST_EFFORT:  # which hands over no cache
+    if hands_over_cache:
         with reference_peers(machine, 1, cluster="stored") as (late,):
             late.listen("room", "news")
             late.wait_message(b"before the upgrade")
