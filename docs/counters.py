@@ -7,6 +7,7 @@ from pathlib import Path
 from srpnode.compat import OLD_COUNTERS, RETIRED_COUNTERS
 from srpnode.daemon.compat import OLD_METRICS, OLD_UDP
 from srpnode.daemon.metrics import METRICS
+from srpnode.service.counts import COUNTERS
 
 ROOT = Path(__file__).parents[1]
 ENTRY = re.compile(r'X\((?:\w+, )?"?(\w+)"?\)[ \\\n]+/\* (.*?) \*/')
@@ -48,5 +49,6 @@ TEXTS = {
     "core counters": describe_core,
     "loop counters": lambda: describe_header("cext/udp.h"),
     "gateway counters": lambda: describe_header("srpnode/gateway/counts.h"),
+    "http counters": lambda: table("counter | meaning", COUNTERS.items()),
     "deprecated counters": describe_deprecated,
 }

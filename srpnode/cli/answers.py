@@ -141,6 +141,16 @@ def _gateway(web: Figures) -> Iterator[RenderableType]:
     yield largest("dropped", drops(counters))
 
 
+def _http(http: Figures) -> Iterator[RenderableType]:
+    """The status of the HTTP service."""
+    counters = http["counters"]
+    traffic = (f"{way} {amount(counters[way + '_bytes'], 'B')}" for way in ("in", "out"))
+    yield Text.assemble((f"\nHTTP  {printable(http['url'])}", "bold"))
+    yield fields({"connected": str(http["connections"]), "traffic": "; ".join(traffic)})
+    yield ""
+    yield largest("dropped", drops(counters))
+
+
 def status(figures: Figures) -> Group:
     """The text of `srpnode status`."""
     parts = [part for identity in figures["identities"] for part in _identity(identity)]
@@ -150,6 +160,7 @@ def status(figures: Figures) -> Group:
         *_health(figures),
         *parts,
         *_gateway(figures["web"]) if figures["web"] else (),
+        *_http(figures["http"]) if figures.get("http") else (),
     )
 
 

@@ -1,5 +1,6 @@
 """Finds the real address of a client, and applies access rules and limits to it."""
 
+import re
 import time
 from collections import Counter
 from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
@@ -14,6 +15,7 @@ from srpnode.service.counts import RefusedError
 Address = IPv4Address | IPv6Address
 
 PROXY_HEADERS = ("Forwarded", "Via", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Real-IP")
+HTTP_PORT = 80
 ADDRESSES_PER_PREFIX = 4
 # In each window, a network may open this many times the connections that it may hold.
 WINDOW_S, TURNOVER = 10.0, 4
@@ -110,6 +112,9 @@ def _is_direct(request: web.BaseRequest) -> bool:
     if request.version < (1, 1) or any(name in request.headers for name in PROXY_HEADERS):
         return False
     host = request.headers.get("Host", "")
+    own_port = request.get_extra_info("sockname")[1]
+    if own_port != HTTP_PORT and not re.search(r":\d+$", host):  # it was sent to port 80 or 443
+        return False
     try:
         read_address(host)
     except ValueError:

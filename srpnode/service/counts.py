@@ -8,14 +8,14 @@ ANY_ORIGIN = {"Access-Control-Allow-Origin": "*"}
 
 # code: (HTTP status, message). Each is counted as drop_CODE.
 REFUSALS = {
-    "no_forwarded_for": (400, "the reverse proxy hides the client; have it set X-Forwarded-For"),
+    "no_forwarded_for": (400, "X-Forwarded-For is missing; have the reverse proxy set it"),
     "bad_forwarded_for": (400, "X-Forwarded-For holds no IP address; correct the reverse proxy"),
     "subprotocol": (400, "the WebSocket subprotocol is unknown; upgrade the client or the server"),
     "denied": (403, "the server's access rules refuse this address; ask its operator"),
     "no_upgrade": (
         426,
-        "this route is a WebSocket; a reverse proxy must use HTTP/1.1 and pass on the headers "
-        "Upgrade and Connection",
+        "the request is no WebSocket handshake; a reverse proxy must use HTTP/1.1 and pass on "
+        "the headers Upgrade and Connection",
     ),
     "address_limit": (
         429,

@@ -21,6 +21,7 @@ from srpnode.config.schema import Config
 from srpnode.daemon import gateway, http_server, journal, state_dir, systemd
 from srpnode.daemon.journal import Journal
 from srpnode.errors import OperatorError
+from srpnode.service.files import MISSING
 from srpnode.service.server import Server
 
 TURN_S = 0.5  # between two status files
@@ -66,6 +67,8 @@ class Process:
         for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
             loop.add_signal_handler(number, self._signals.put_nowait, number)
         _LibraryLog(self._log, server.counts).install()
+        if server.files.are_missing:
+            self._log.write(journal.STATE, MISSING)
         await self._turn()
         handlers = web.Server(
             server.handle, access_log=None, auto_decompress=False, lingering_time=0

@@ -12,7 +12,10 @@ from srpnode.service import peers
 from srpnode.service.clients import Clients
 from srpnode.service.connections import Connections, client_of, connection_of
 from srpnode.service.counts import ANY_ORIGIN, RefusedError, new_counts
+from srpnode.service.files import Files
 from srpnode.service.tunnel import Tunnels
+
+PLAIN_ENTRIES = "/srp/examples/peers.json"  # for the examples that any web server can serve
 
 Handler = Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]
 
@@ -23,6 +26,7 @@ class Server:
     def __init__(self, config: Config) -> None:
         self.config = config
         self.counts = new_counts()
+        self.files = Files()
         self.listing: service.Listing | None = None
         self._web: gateway.Figures | None = None
         self._access = config.access
@@ -30,6 +34,7 @@ class Server:
         self.connections = Connections(self._clients, self.counts)
         self._routes: dict[str, Handler] = {
             "/srp/peers": self._serve_peers,
+            PLAIN_ENTRIES: self._serve_peers,
             "/srp/tunnel": Tunnels(gateway.socket_path(config.web), self.counts).serve,
         }
 
@@ -74,8 +79,10 @@ class Server:
         if not self.listing:
             raise RefusedError("node_down")
         body = peers.document(self.listing, self._web, client_of(request), self.config.http.servers)
+        if request.path == PLAIN_ENTRIES:
+            return web.json_response(body["peers"])
         caching = "private, max-age=60" if self._web else "no-store"
         return web.json_response(body, headers={**ANY_ORIGIN, "Cache-Control": caching})
 
     async def _serve_file(self, request: web.BaseRequest) -> web.Response:
-        return web.Response(status=404, headers=ANY_ORIGIN)
+        return self.files.respond(request, pages=self.config.http.pages)

@@ -2,7 +2,7 @@
 
 import { SrpProvider } from 'srpnode/yjs'
 import * as Y from 'yjs'
-import { askForRoom, showState } from './room.js'
+import { askForRoom, showError, showState } from './room.js'
 
 const PAUSE_MS = 2000
 
@@ -11,6 +11,7 @@ const { title, name, peers } = await askForRoom()
 const doc = new Y.Doc()
 const text = doc.getText()
 const provider = new SrpProvider(title, doc, { peers })
+provider.on('error', showError)
 const { awareness } = provider
 /** @type {Y.RelativePosition[]} */
 let selection = []

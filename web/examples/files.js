@@ -6,12 +6,13 @@ import { enter } from './room.js'
 const PART_BYTES = 50_000
 const AGAIN_MS = 1000 // older peers are best effort: offers and requests are repeated for them
 const AT_ONCE = 4 // parts on their way
+const OPEN_MS = 3000 // for a byte stream, before direct messages carry the file
 const TRIES = 30
 
 const list = document.getElementById('files')
 const drop = document.getElementById('drop')
 const { room, name: ownName } = await enter('srpnode files')
-/** @type {Map<string, {bytes: Uint8Array, offer: object}>} */
+/** @type {Map<string, {bytes: Uint8Array, offer: object, row: HTMLElement, takers: WeakMap}>} */
 const ours = new Map() // by hash
 const theirs = new Map() // who offers each file, and its row, by hash
 let taken = Promise.resolve() // one file after the other: parts do not tell theirs
@@ -38,18 +39,48 @@ async function give(file) {
   const bytes = new Uint8Array(await file.arrayBuffer())
   const sha256 = await Encryption.createId(bytes)
   const parts = Math.ceil(bytes.length / PART_BYTES)
-  const { detail } = addLine(file.name, bytes.length)
+  const { detail, text } = addLine(file.name, bytes.length)
   detail.textContent += ' · offered to everybody here'
   const offer = { name: file.name, from: ownName, size: bytes.length, parts, sha256 }
-  ours.set(sha256, { bytes, offer })
+  ours.set(sha256, { bytes, offer, row: text, takers: new WeakMap() })
   await room.stream('offer', offer)
 }
+
+/**
+ * Shows how many parts a member has. The sender may leave when it has all of them.
+ * @param {{offer: object, row: HTMLElement, takers: WeakMap}} file
+ * @param {import('../src/api.js').Peer} peer
+ * @param {number} parts
+ */
+function showProgress({ offer, row, takers }, peer, parts) {
+  if (!takers.has(peer)) takers.set(peer, row.appendChild(document.createElement('p')))
+  const share = parts < offer.parts ? `${Math.floor((100 * parts) / offer.parts)} %` : 'the file'
+  takers.get(peer).className = 'faint'
+  takers.get(peer).textContent = `${peer.peerId.slice(0, 8)} has ${share}`
+}
+
+/** @param {{readable: ReadableStream, writable: WritableStream, peer: any}} stream */
+async function serve({ readable, writable, peer }) {
+  const file = ours.get(await new Response(readable).text())
+  const writer = writable.getWriter()
+  for (let part = 0; part < file.offer.parts; part++) {
+    showProgress(file, peer, part)
+    await writer.write(file.bytes.subarray(part * PART_BYTES, (part + 1) * PART_BYTES))
+  }
+  await writer.close()
+}
+
+const hasStreams = origin !== 'null' // not in a frame of host/
+if (hasStreams) room.startServer('file', serve)
 
 room.on('ask', async message => {
   const { part, sha256 } = message.json()
   // A terminal does not say which file it wants: it takes the first.
   const file = ours.get(sha256) ?? [...ours.values()][0]
-  if (!message.verified || !(part >= 0 && part < file?.offer.parts)) return
+  const peer = room.peers.get(message.peerId)
+  if (!message.verified || !peer || !(part >= 0 && part <= file?.offer.parts)) return
+  showProgress(file, peer, part)
+  if (part === file.offer.parts) return
   const head = new Uint8Array(4)
   new DataView(head.buffer).setUint32(0, part)
   const data = new Uint8Array(
@@ -58,7 +89,7 @@ room.on('ask', async message => {
       file.bytes.subarray(part * PART_BYTES, (part + 1) * PART_BYTES)
     ]).arrayBuffer()
   )
-  await room.peers.get(message.peerId)?.emit('part', data)
+  await peer.emit('part', data)
 })
 
 function offerTo(peer) {
@@ -106,10 +137,12 @@ async function take(peer, offer, { text, detail }) {
   const bar = document.createElement('progress')
   bar.max = offer.parts
   text.append(bar)
-  const parts = await fetchParts(peer, offer, done => {
+  const progress = done => {
     bar.value = done
-  })
-  bar.remove()
+  }
+  const parts = await streamParts(peer, offer, progress)
+    .catch(() => fetchParts(peer, offer, progress))
+    .finally(() => bar.remove())
   const whole = new Blob(parts)
   if ((await Encryption.createId(new Uint8Array(await whole.arrayBuffer()))) !== offer.sha256) {
     throw new Error('the file that arrived is not the one that was offered')
@@ -121,6 +154,27 @@ async function take(peer, offer, { text, detail }) {
   link.textContent = 'Save'
   detail.append(' · ', link)
   link.click()
+}
+
+/**
+ * Reads the file from a byte stream. Only a page with a direct path can serve one.
+ * @param {import('../src/api.js').Peer} peer
+ * @param {{sha256: string, size: number}} offer
+ * @param {(parts: number) => void} progress
+ */
+async function streamParts(peer, { sha256, size }, progress) {
+  const { readable, writable } = await peer.openConnection('file', { timeoutMs: OPEN_MS })
+  await new Blob([sha256]).stream().pipeTo(writable)
+  const chunks = []
+  let bytes = 0
+  const write = chunk => {
+    bytes += chunk.length
+    if (bytes > size) throw new Error('the file is larger than offered')
+    chunks.push(chunk)
+    progress(bytes / PART_BYTES)
+  }
+  await readable.pipeTo(new WritableStream({ write }))
+  return chunks
 }
 
 /** Asks for the parts of a file, a few at a time, again and again until they are here. */

@@ -11,10 +11,15 @@ const $ = id => document.getElementById(id)
  */
 export async function enter(cluster) {
   const { title, name, peers } = await askForRoom()
-  const net = await network({ clusterId: await Encryption.createClusterId(cluster), peers })
-  const room = await net.subcluster({ sharedKey: await Encryption.createSharedKey(title) })
-  showState(net, room)
-  return { room, name }
+  try {
+    const net = await network({ clusterId: await Encryption.createClusterId(cluster), peers })
+    const room = await net.subcluster({ sharedKey: await Encryption.createSharedKey(title) })
+    showState(net, room)
+    return { room, name }
+  } catch (error) {
+    showError(error)
+    throw error
+  }
 }
 
 /** The room's title, the visitor's name, and the bootstrap entries. */
@@ -36,9 +41,25 @@ export async function askForRoom() {
   if (isHosted) $('invite').remove()
   else keepInAddress(title, name)
 
-  // srpnode info --json > peers.json
-  const peers = isHosted ? [] : await (await fetch('peers.json')).json()
-  return { title, name, peers }
+  return { title, name, peers: isHosted ? [] : await findPeers() }
+}
+
+/** On another web server than the node's, peers.json holds the node's URL or its entries. */
+async function findPeers() {
+  if (location.pathname.startsWith('/srp/examples/')) return location.origin
+  try {
+    return await (await fetch('peers.json')).json()
+  } catch (cause) {
+    const remedy = 'save the output of `srpnode info --json` under this name beside the page'
+    showError(new Error(`peers.json is missing or invalid: ${remedy}`))
+    throw cause
+  }
+}
+
+/** @param {Error} error */
+export function showError(error) {
+  $('state').className = 'faint alarm'
+  $('state').textContent = error.message
 }
 
 function keepInAddress(title, name) {
@@ -61,9 +82,7 @@ export function showState(net, room) {
   net.on('#ready', show)
   if (net.isReady) show()
   net.on('#offline', error => {
-    if (room.peers.size) return
-    $('state').className = 'faint alarm'
-    $('state').textContent = error.message
+    if (!room.peers.size) showError(error)
   })
   room.on('#leave', show)
   room.on('#join', peer => {

@@ -1,0 +1,75 @@
+"""Serves srpnode.js, the start page and the examples from memory."""
+
+import gzip
+import hashlib
+from pathlib import Path
+
+from aiohttp import web
+
+from srpnode.service.counts import ANY_ORIGIN
+
+FOLDERS = (Path(__file__).parents[2] / "web", Path("/usr/share/srpnode/web"))  # clone, package
+LIBRARIES = ("srpnode.js", "yjs.js")
+TYPES = {".html": "text/html", ".js": "text/javascript", ".css": "text/css"}
+START = "/srp/"
+MISSING = (
+    "srpnode.js and its pages are not installed: apt install srpnode-web, or `make web` in a clone"
+)
+
+
+class File:
+    """One file, plain and compressed."""
+
+    def __init__(self, path: Path) -> None:
+        self._plain = path.read_bytes()
+        self._compressed = gzip.compress(self._plain, compresslevel=6)
+        self._tag = f'"{hashlib.sha256(self._plain).hexdigest()[:20]}"'
+        self._headers = {
+            **ANY_ORIGIN,
+            "Content-Type": f"{TYPES[path.suffix]}; charset=utf-8",
+            "Cache-Control": "no-cache",  # pages and library change together
+            "ETag": f"W/{self._tag}",
+            "Vary": "Accept-Encoding",
+            "X-Content-Type-Options": "nosniff",
+        }
+
+    def respond(self, request: web.BaseRequest) -> web.Response:
+        """The shortest response that the client can use."""
+        if self._tag in request.headers.get("If-None-Match", ""):
+            return web.Response(status=304, headers=self._headers)
+        if "gzip" in request.headers.get("Accept-Encoding", ""):
+            headers = {**self._headers, "Content-Encoding": "gzip"}
+            return web.Response(body=self._compressed, headers=headers)
+        return web.Response(body=self._plain, headers=self._headers)
+
+
+class Files:
+    """The files as they were at the start, by route."""
+
+    def __init__(self) -> None:
+        folder = next((at for at in FOLDERS if (at / "dist/srpnode.js").exists()), None)
+        self.are_missing = folder is None
+        self._pages = _read_folder(folder) if folder else {}
+        self._libraries = {
+            START + name: self._pages.get(f"{START}dist/{name}") for name in LIBRARIES
+        }
+
+    def respond(self, request: web.BaseRequest, *, pages: bool) -> web.Response:
+        """With `pages` false, only the libraries exist."""
+        route = request.path
+        if file := self._libraries.get(route) or (pages and self._pages.get(route)):
+            return file.respond(request)
+        if pages and route in ("/", "/srp"):
+            return web.Response(status=302, headers={"Location": START})
+        text = MISSING if self.are_missing else "not found"
+        return web.Response(status=404, text=text + "\n", headers=ANY_ORIGIN)
+
+
+def _read_folder(folder: Path) -> dict[str, File]:
+    files = {
+        START + str(path.relative_to(folder)).removesuffix("index.html"): File(path)
+        for path in (*folder.glob("dist/*.js"), *folder.glob("examples/**/*"))
+        if path.suffix in TYPES
+    }
+    files[START] = files.pop(f"{START}examples/start.html")
+    return files

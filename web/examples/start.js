@@ -1,0 +1,83 @@
+/** The start page: checks each step of a connection, and shows a first page for this server. */
+
+const TIMEOUT_MS = 15_000
+
+/**
+ * Shows the result of one step, or why it failed.
+ * @param {string} title
+ * @param {() => Promise<string>} step
+ */
+async function check(title, step) {
+  const [line, text, detail, mark] = ['li', 'div', 'p', 'b'].map(tag => document.createElement(tag))
+  detail.className = 'faint'
+  detail.textContent = 'checking …'
+  text.append(title, detail)
+  line.append(text, mark)
+  document.getElementById('checks').append(line)
+  try {
+    detail.textContent = await step()
+    mark.textContent = 'OK'
+  } catch (error) {
+    detail.textContent = error.message
+    mark.textContent = 'failed'
+    mark.className = detail.className = 'faint alarm'
+  }
+}
+
+/**
+ * Fetches JSON, or throws the server's explanation.
+ * @param {string} route
+ */
+async function get(route) {
+  const signal = AbortSignal.timeout(TIMEOUT_MS)
+  const response = await fetch(route, { cache: 'no-store', signal })
+  const body = await response.json().catch(() => null)
+  if (response.ok && body) return body
+  const remedy = 'check that the reverse proxy forwards /srp/'
+  throw new Error(body?.message ?? `${response.url} returned status ${response.status}: ${remedy}`)
+}
+
+async function checkEntries() {
+  const { peers, client } = await get('peers')
+  return `${peers.length} bootstrap nodes; the server sees you at ${client}`
+}
+
+async function checkWebSocket() {
+  const url = new URL('tunnel', location.href).href.replace('http', 'ws')
+  const socket = new WebSocket(url, 'srp-tunnel-1')
+  const isOpen = await new Promise(resolve => {
+    socket.onopen = () => resolve(true)
+    socket.onerror = () => resolve(false)
+    setTimeout(resolve, TIMEOUT_MS, false)
+  })
+  socket.close()
+  if (isOpen) return 'available for networks that block WebRTC'
+  // Browsers hide the response to a failed handshake.
+  const { tunnel } = await get('peers')
+  throw new Error(
+    tunnel
+      ? 'a proxy blocks it: a reverse proxy must pass on the headers Upgrade and Connection'
+      : 'the gateway is not running: check `srpnode status` on the server'
+  )
+}
+
+async function checkNode() {
+  const { Encryption, network } = await import('../dist/srpnode.js')
+  const clusterId = await Encryption.createClusterId('hello')
+  const net = await network({ clusterId, peers: location.origin })
+  try {
+    await net.ready(TIMEOUT_MS)
+    return `connected by ${{ udp: 'WebRTC', tcp: 'WebRTC over TCP' }[net.transport] ?? 'WebSocket'}`
+  } finally {
+    net.close()
+  }
+}
+
+check('Server', checkEntries)
+check('WebSocket', checkWebSocket)
+check('Node', checkNode)
+
+const page = await (await fetch('examples/hello.html')).text()
+document.getElementById('snippet').textContent = page
+  .replace('../dist/', `${location.origin}/srp/`)
+  .replace(/const peers = .*/, `const peers = '${location.origin}'`)
