@@ -69,6 +69,7 @@ class Process:
         _LibraryLog(self._log, server.counts).install()
         if server.files.are_missing:
             self._log.write(journal.STATE, MISSING)
+        await server.history.start()
         await self._turn()
         handlers = web.Server(
             server.handle, access_log=None, auto_decompress=False, lingering_time=0
@@ -85,6 +86,7 @@ class Process:
         accepting.close()
         for connection in list(server.connections.open):
             connection.abort()
+        await server.history.close()
         with contextlib.suppress(OSError):
             os.unlink(server.config.http.status_file)
 
@@ -109,6 +111,7 @@ class Process:
             "url": self._url,
             "connections": len(server.connections.open),
             "counters": server.counts,
+            "history": server.history.status(),
         }
         gateway.report(server.config.http.status_file, status, self._log)
         systemd.alive()
@@ -122,7 +125,7 @@ class Process:
             return
         config = copy.deepcopy(self._server.config)
         if applied := configuration.take_over(config, loaded.config)[0]:
-            self._server.configure(config)
+            await self._server.configure(config)
             self._log.level = journal.LEVELS[config.log.level]
             self._log.write(journal.RELOADED, f"the HTTP service applied: {', '.join(applied)}")
 

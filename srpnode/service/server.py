@@ -8,12 +8,14 @@ from aiohttp import web
 
 from srpnode.config.schema import Config
 from srpnode.daemon import gateway, service
+from srpnode.history.service import History
 from srpnode.service import peers
 from srpnode.service.clients import Clients
 from srpnode.service.connections import Connections, client_of, connection_of
 from srpnode.service.counts import ANY_ORIGIN, RefusedError, new_counts
 from srpnode.service.files import Files
 from srpnode.service.tunnel import Tunnels
+from srpnode.service.websocket import WebSocket
 
 PLAIN_ENTRIES = "/srp/examples/peers.json"  # for the examples that any web server can serve
 
@@ -26,6 +28,7 @@ class Server:
     def __init__(self, config: Config) -> None:
         self.config = config
         self.counts = new_counts()
+        self.history = History(config)
         self.files = Files()
         self.listing: service.Listing | None = None
         self._web: gateway.Figures | None = None
@@ -35,13 +38,15 @@ class Server:
         self._routes: dict[str, Handler] = {
             "/srp/peers": self._serve_peers,
             PLAIN_ENTRIES: self._serve_peers,
+            "/srp/log": self._serve_log,
             "/srp/tunnel": Tunnels(gateway.socket_path(config.web), self.counts).serve,
         }
 
-    def configure(self, config: Config) -> None:
+    async def configure(self, config: Config) -> None:
         """Applies a reload."""
         self.config = config
         self._clients.configure(config.http, self._access)
+        await self.history.reload(config)
 
     def tick(self) -> None:
         """Follows node and gateway. While the node is stopped, its last entries and rules stay."""
@@ -81,8 +86,18 @@ class Server:
         body = peers.document(self.listing, self._web, client_of(request), self.config.http.servers)
         if request.path == PLAIN_ENTRIES:
             return web.json_response(body["peers"])
+        if log := self.history.announce():
+            body["log"] = log
         caching = "private, max-age=60" if self._web else "no-store"
         return web.json_response(body, headers={**ANY_ORIGIN, "Cache-Control": caching})
+
+    async def _serve_log(self, request: web.BaseRequest) -> web.StreamResponse:
+        client = client_of(request)
+        socket = WebSocket(request, History.PROTOCOL, History.MESSAGE_MAX)
+        await socket.prepare(request)
+        with contextlib.suppress(ConnectionError):
+            await self.history.serve(socket, str(client))
+        return socket
 
     async def _serve_file(self, request: web.BaseRequest) -> web.Response:
         return self.files.respond(request, pages=self.config.http.pages)
