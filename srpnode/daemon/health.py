@@ -9,13 +9,15 @@ from dataclasses import dataclass
 from typing import Any, TypedDict
 
 from srpnode import parse
-from srpnode.config.schema import DEFAULT_WEB_STATUS, Config
+from srpnode.config.schema import DEFAULT_HTTP_STATUS, DEFAULT_WEB_STATUS, Config
 from srpnode.daemon import identity, interfaces, journal, machine, own_names
 from srpnode.daemon.journal import Journal, Level
 from srpnode.daemon.units import amount
 
 CRITICAL, WARNING = "critical", "warning"  # critical: clients are not being served
 GATEWAY_ENABLED = "/etc/systemd/system/multi-user.target.wants/srpnode-web.service"
+HTTP_ENABLED = "/etc/systemd/system/multi-user.target.wants/srpnode-http.service"
+HTTP_START_S = 15.0  # the HTTP service starts after the gateway
 GATEWAY_START_S = 5.0  # the gateway starts after the node
 PROXIED_CLIENTS = 4  # fewer at one private address may be the operator's own
 QUOTA_REMEDY = "raise limits.volume_bytes_per_month and reload, or wait for the next month"
@@ -25,6 +27,8 @@ KINDS = {
     "loop_stalled": (CRITICAL, "see journalctl -u srpnode, then restart the service"),
     "quota_exhausted": (CRITICAL, QUOTA_REMEDY),
     "gateway_down": (CRITICAL, "see journalctl -u srpnode-web, or disable that service"),
+    "http_down": (CRITICAL, "see journalctl -u srpnode-http, or disable that service"),
+    "fallback_down": (WARNING, "change that key, then systemctl restart srpnode-web"),
     "quota_low": (WARNING, QUOTA_REMEDY),
     "peer_silent": (WARNING, "check its [[peer]] entry, that it runs, and both firewalls"),
     "peer_wrong_id": (WARNING, "compare peer_id with `srpnode info` on that server"),
@@ -75,6 +79,7 @@ class Health:
             found.append(("loop_stalled", self.stalled))
         if not status["web"] and _expects_gateway(config, status["uptime"]):
             found.append(("gateway_down", "the browser gateway is not running"))
+        found += _services(status, config)
         if self.awaiting_restart:
             found.append(("restart_pending", f"not in effect: {', '.join(self.awaiting_restart)}"))
         if self.reload_failed:
@@ -108,6 +113,16 @@ def _expects_gateway(config: Config, uptime_s: float) -> bool:
     """Whether the gateway's service is enabled, or a gateway has left its status file behind."""
     is_enabled = config.web.status_file == DEFAULT_WEB_STATUS and os.path.exists(GATEWAY_ENABLED)
     return (is_enabled and uptime_s > GATEWAY_START_S) or os.path.exists(config.web.status_file)
+
+
+def _services(status: Status, config: Config) -> Found:
+    for problem in status["web"]["problems"] if status["web"] else ():
+        yield "fallback_down", problem
+    http = config.http
+    is_enabled = http.status_file == DEFAULT_HTTP_STATUS and os.path.exists(HTTP_ENABLED)
+    is_due = (is_enabled and status["uptime"] > HTTP_START_S) or os.path.exists(http.status_file)
+    if http.listen and is_due and not status["http"]:
+        yield "http_down", "the HTTP service is not running"
 
 
 def _quota(status: Status, config: Config) -> Found:

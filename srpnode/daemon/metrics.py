@@ -73,6 +73,9 @@ METRICS = {
     "srpnode_browsers": ("", "Open gateway sessions."),
     "srpnode_browser_events_total": ("event", "Events and traffic in the gateway."),
     "srpnode_browser_dropped_total": ("reason", "Datagrams and connections the gateway dropped."),
+    "srpnode_http_connections": ("", "Open connections of the HTTP service."),
+    "srpnode_http_events_total": ("event", "Events and traffic in the HTTP service."),
+    "srpnode_http_dropped_total": ("reason", "Requests and connections the service refused."),
     "process_start_time_seconds": ("", "Start of the process, in Unix time."),
     "process_cpu_seconds_total": ("", "User and system CPU time."),
     "process_virtual_memory_bytes": ("", "Virtual memory size."),
@@ -115,7 +118,11 @@ def _lines(status: dict[str, Any]) -> Iterator[str]:
     yield from _handling_times(status["identities"])
     yield from _conditions({item["name"] for item in status["conditions"]})
     if status["web"]:
-        yield from _gateway(status["web"])
+        yield from _metric("srpnode_browsers", [("", status["web"]["sessions"])])
+        yield from _counters("srpnode_browser", status["web"]["counters"])
+    if status.get("http"):
+        yield from _metric("srpnode_http_connections", [("", status["http"]["connections"])])
+        yield from _counters("srpnode_http", status["http"]["counters"])
     for old in compat.old_metrics(status):
         yield from _metric(*old)
 
@@ -139,18 +146,17 @@ def _applications(identities: list[dict[str, Any]]) -> Iterator[str]:
             yield from _metric(f"srpnode_application_{name}", samples)
 
 
-def _gateway(web: dict[str, Any]) -> Iterator[str]:
-    """The gateway for browsers, a process of its own."""
+def _counters(prefix: str, counters: dict[str, int]) -> Iterator[str]:
+    """The counters of the gateway or of the HTTP service."""
     events: list[Sample] = []
     drops: list[Sample] = []
-    for name, value in web["counters"].items():
+    for name, value in counters.items():
         if name.startswith("drop_"):
             drops.append((f'{{reason="{name[5:]}"}}', value))
         else:
             events.append((f'{{event="{name}"}}', value))
-    yield from _metric("srpnode_browsers", [("", web["sessions"])])
-    yield from _metric("srpnode_browser_events_total", events)
-    yield from _metric("srpnode_browser_dropped_total", drops)
+    yield from _metric(f"{prefix}_events_total", events)
+    yield from _metric(f"{prefix}_dropped_total", drops)
 
 
 def classify(place: str) -> tuple[str, str]:
