@@ -2,9 +2,15 @@
 
 import { appendFileSync, copyFileSync, readFileSync } from 'node:fs'
 
-const LIBRARIES = ['@noble/hashes', 'libsodium', 'libsodium-wrappers']
+const CRYPTO = ['@noble/hashes', 'libsodium', 'libsodium-wrappers']
+const YJS = ['lib0', 'y-protocols', 'yjs']
+const BUNDLES = { srpnode: CRYPTO, hosted: CRYPTO, yjs: YJS, editor: YJS }
 
-const notices = LIBRARIES.map(name => `${name}\n\n${readFileSync(`node_modules/${name}/LICENSE`)}`)
-const comment = `/*! srpnode.js is licensed under Apache-2.0. It uses:\n\n${notices.join('\n')}*/\n`
-for (const bundle of ['srpnode', 'hosted']) appendFileSync(`dist/${bundle}.js`, comment)
+for (const [bundle, libraries] of Object.entries(BUNDLES)) {
+  const notices = libraries.map(
+    name => `${name}\n\n${readFileSync(`node_modules/${name}/LICENSE`)}`
+  )
+  const comment = `/*! srpnode.js is licensed under Apache-2.0. It uses:\n\n${notices.join('\n')}*/\n`
+  appendFileSync(`dist/${bundle}.js`, comment)
+}
 copyFileSync('../LICENSE', 'dist/LICENSE')

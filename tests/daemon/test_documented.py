@@ -2,14 +2,13 @@
 
 import asyncio
 import re
-from contextlib import closing
 
 from prometheus_client.parser import text_string_to_metric_families
 
 from docs.counters import ROOT, TEXTS
 from srpnode import network
 from srpnode.daemon.metrics import METRICS
-from tests.gateway.server import Gateway
+from tests.service.site import Site
 
 SOURCE = (ROOT / "docs/counters.md").read_text()
 PAGE = re.sub(r"<!-- (.*?) -->", lambda found: TEXTS[found[1]](), SOURCE)
@@ -25,18 +24,16 @@ async def client_counters(peers):
         return net.counters()
 
 
-def test_everything_that_a_running_system_reports_is_documented(make_node):
-    node = make_node()
-    with closing(Gateway(node)) as gateway:
-        gateway.configure(access='[[application]]\nname = "chat"')
-        node.start()
-        gateway.start()
+def test_everything_that_a_running_system_reports_is_documented():
+    with Site("[[application]]", 'name = "chat"') as site:
+        node = site.node
         status, page = node.ask("status"), node.http("/metrics")[1]
         client = asyncio.run(client_counters(node.ask("info")))
     identity, old = status["identities"][0], "Deprecated names"
     assert set(identity["counters"]) <= documented("Core", old)
     assert set(identity["udp"]) <= documented("I/O loop", old)
     assert set(status["web"]["counters"]) <= documented("Gateway")
+    assert set(status["http"]["counters"]) <= documented("HTTP service")
     assert set(client) <= documented("Core", "Python client", old)
     served = set(re.findall(r"^# HELP (\w+) .+\.$", page, re.M))
     assert served == set(METRICS) <= documented("Prometheus metrics", old)

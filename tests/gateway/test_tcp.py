@@ -147,7 +147,8 @@ def test_a_taken_tcp_port_leaves_udp_and_is_not_taken_later(make_gateway):
     socket.create_server(("127.0.0.1", port)).close()
     status = gateway.ask("status")
     assert status["web"]["entry"]["tcpPort"] == 0
-    assert f"TCP port {port} is taken" in status["web"]["problems"][0]
+    conditions = {item["name"]: item["text"] for item in status["conditions"]}
+    assert f"TCP port {port} is taken" in conditions["fallback_down"]
 
 
 def test_the_gateway_serves_without_ipv6_sockets(gateway):

@@ -1,0 +1,92 @@
+"""The service as an operator runs it: pages, reload, federation, and `srpnode run --web`."""
+
+import asyncio
+import contextlib
+import gzip
+import json
+import os
+import signal
+import socket
+
+from srpnode import network
+from srpnode.config.load import embedded, load
+from srpnode.daemon.preflight import has_tcp_listener
+from tests.interop.waiting import DEADLINE_S, eventually
+from tests.node import WEB, web_dir
+from tests.service.client import Client
+from tests.service.site import Site
+
+
+def test_one_key_turns_the_pages_off_and_leaves_the_libraries():
+    library = (web_dir() / "dist/srpnode.js").read_bytes()
+    with Site(gateway=False) as site:
+        assert site.get("/").headers["Location"] == "/srp/"
+        assert b"Connection check" in site.get("/srp/").body
+        assert site.get("/srp/examples/chat.html").status == 200
+        site.configure(http={"pages": False})
+        site.node.ask("reload")
+        site.service.wait_for("applied: http.pages")
+        assert {site.get(at).status for at in ("/", "/srp/", "/srp/examples/chat.html")} == {404}
+        assert b"SrpProvider" in site.get("/srp/yjs.js").body
+        response = site.get("/srp/srpnode.js", {"Accept-Encoding": "gzip"})
+        assert gzip.decompress(response.body) == library
+        assert response.headers["Access-Control-Allow-Origin"] == "*"
+        assert (
+            site.get("/srp/srpnode.js", {"If-None-Match": response.headers["ETag"]}).status == 304
+        )
+        assert site.count("out_bytes") > len(response.body)
+
+
+def test_run_with_web_outlives_and_restarts_its_children_and_leaves_none_behind():
+    with contextlib.closing(Site(web={"state_dir": None, "status_file": None})) as site:
+        node, command = site.node, site.node.command
+        node.command = lambda *words: command(*words, "--web")
+        with socket.create_server(("127.0.0.1", site.port)):
+            node.start()
+            node.wait_for(" identities after ")
+            assert "http.listen" in str(node.lines) or node.wait_for("http.listen")
+        node.wait_for("serves HTTP")
+        before = node.ask("status")
+        os.kill(before["web"]["pid"], signal.SIGKILL)
+        node.wait_for("serves browsers")
+        with Client(site) as client:
+            assert client.dial()["nodes"]
+        assert node.ask("info")[0]["web"] == before["web"]["entry"]
+        node.end(signal.SIGKILL)  # returns when the children have closed their output too
+        eventually(lambda: not has_tcp_listener(site.port), "the service has ended")
+
+
+async def meet(lists):
+    async with contextlib.AsyncExitStack() as stack, asyncio.timeout(DEADLINE_S):
+        rooms = []
+        for peers in lists:
+            net = await stack.enter_async_context(await network(cluster_id=b"c" * 32, peers=peers))
+            rooms.append(await net.subcluster(shared_key=b"k" * 32))
+        while not all(room.peers for room in rooms):
+            await asyncio.sleep(0.05)
+
+
+def test_members_who_got_different_servers_meet():
+    def entries(site):
+        return json.loads(site.get("/srp/peers").body)["peers"]
+
+    def listing(site):
+        return f"peer = {[f'127.0.0.1:{port}' for port in site.node.ports[:2]]}"
+
+    with Site(gateway=False) as first, Site(gateway=False, top=listing(first)) as second:
+        first.configure(top=listing(second), http={"servers": 1})
+        first.node.ask("reload")
+        eventually(lambda: len(entries(second)) == 4, "the other server is listed")
+        own, others = entries(second)[:2], entries(second)[2:]
+        assert [at["peerId"] for at in others] == [at["peerId"] for at in entries(first)]
+        asyncio.run(meet([own, others]))
+
+
+def test_make_run_keeps_its_files_where_commands_look():
+    def paths(config):
+        parts = (config.web, config.http)
+        found = [config.state_dir, config.control.socket]
+        found += [path for part in parts for path in (part.state_dir, part.status_file)]
+        return [os.path.abspath(path) for path in found]
+
+    assert paths(load(str(WEB.parent / "examples/node.toml")).config) == paths(embedded())
