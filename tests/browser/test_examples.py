@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -28,8 +29,8 @@ class Visitor:
     def __init__(self, page: Page, example: str, name: str) -> None:
         self._page = page
         page.request("visit", url=f"/examples/{example}#lobby", **{"as": name})
-        self.sees("Invite")
-        eventually(lambda: "connecting" not in page.request("text"), f"{example} connected")
+        connected = re.compile("nobody else|directly connected")
+        eventually(lambda: connected.search(page.request("text")), f"{example} connected")
 
     def sees(self, text: str) -> None:
         eventually(lambda: text in self._page.request("text"), text)
@@ -89,6 +90,7 @@ def test_files_go_from_page_to_page_and_to_a_terminal(internet: Internet, tmp_pa
     bob.sees("from alice")
     bob.does("click", selector="#files button")
     bob.sees("Save")
+    alice.sees("has the file")
     target = tmp_path / "target"
     assert start(internet, "file_transfer.py", "get", "lobby", str(target)).wait(DEADLINE_S) == 0
     assert target.read_bytes() == 333_333 * b"\x07"
@@ -108,5 +110,7 @@ def test_the_page_of_the_manual_chats(internet: Internet) -> None:
 
 
 def test_the_manual_shows_that_page() -> None:
-    page = (WEB / "examples" / "hello.html").read_text().replace("../dist/", "./")
+    url = "http://127.0.0.1:3516"
+    page = (WEB / "examples" / "hello.html").read_text().replace("../dist/", f"{url}/srp/")
+    page = re.sub("const peers = .*", f"const peers = '{url}'", page)
     assert page in (WEB.parent / "docs" / "browser.md").read_text()
