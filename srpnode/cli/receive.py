@@ -12,22 +12,21 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from srpnode.cli.client import command
 from srpnode.cli.formatting import progress
+from srpnode.cli.meter import Meter
 from srpnode.cli.rendezvous import dial, explain, joined
-from srpnode.cli.staging import Staging
-from srpnode.cli.ticket import Kind, read_ticket
-from srpnode.cli.transfer import (
+from srpnode.errors import OperatorError
+from srpnode.terminal import amount, printable
+from srpnode.transfer.protocol import (
     CHUNK_BYTES,
     Entry,
-    Meter,
     TransferError,
     hash_start,
     read_listing,
     read_message,
     write_message,
 )
-from srpnode.daemon.units import amount
-from srpnode.errors import OperatorError
-from srpnode.terminal import printable
+from srpnode.transfer.staging import Staging
+from srpnode.transfer.ticket import Kind, read_ticket
 
 if TYPE_CHECKING:
     from hashlib import _Hash

@@ -11,12 +11,12 @@ from contextlib import asynccontextmanager, suppress
 from typing import Any
 
 from srpnode.cli.client import Clock, opened
-from srpnode.cli.ticket import Kind, Ticket, derive, fingerprint_of, issue_ticket
 from srpnode.errors import OperatorError
 from srpnode.peer.server import Handler
 from srpnode.peer.streams import Pair
 from srpnode.peer.subcluster import Peer, Subcluster
 from srpnode.terminal import printable
+from srpnode.transfer.ticket import Kind, Ticket, derive, fingerprint_of, issue_ticket
 
 READY_S = 30.0
 SERVERS = {Kind.RECEIVE: "srpnode files 1", Kind.CONNECT: "srpnode tcp 1"}

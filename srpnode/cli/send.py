@@ -13,20 +13,20 @@ from pathlib import Path
 
 from srpnode.cli.client import command
 from srpnode.cli.formatting import progress
+from srpnode.cli.meter import Meter
 from srpnode.cli.rendezvous import explain, hosting, say
-from srpnode.cli.ticket import Kind
-from srpnode.cli.transfer import (
+from srpnode.errors import OperatorError
+from srpnode.terminal import amount
+from srpnode.transfer.protocol import (
     CHUNK_BYTES,
     ENTRIES_MAX,
     Entry,
-    Meter,
     TransferError,
     hash_start,
     read_message,
     write_message,
 )
-from srpnode.daemon.units import amount
-from srpnode.errors import OperatorError
+from srpnode.transfer.ticket import Kind
 
 RESUME_S = 600.0  # without --timeout: the wait for another attempt after one has failed
 

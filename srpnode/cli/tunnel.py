@@ -24,11 +24,11 @@ from srpnode.cli.rendezvous import (
     joined,
     say,
 )
-from srpnode.cli.ticket import Kind, Ticket, read_ticket
 from srpnode.errors import OperatorError
 from srpnode.peer.errors import NetworkError
 from srpnode.peer.streams import Pair
 from srpnode.peer.subcluster import Subcluster
+from srpnode.transfer.ticket import Kind, Ticket, read_ticket
 
 CHUNK_BYTES = 1 << 18
 RESET_ON_CLOSE, FLUSH_ON_CLOSE = struct.pack("ii", 1, 0), struct.pack("ii", 0, 0)  # SO_LINGER

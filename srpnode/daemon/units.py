@@ -1,5 +1,9 @@
 """Formats numbers for people."""
 
+from srpnode.terminal import amount
+
+__all__ = ["amount", "duration"]
+
 
 def duration(seconds: float) -> str:
     """1 d 3 h, 5 min, 12 s: two units at most."""
@@ -9,13 +13,3 @@ def duration(seconds: float) -> str:
     while len(parts) > 1 and not parts[0][0]:
         del parts[0]
     return " ".join(f"{count} {unit}" for count, unit in parts[:2] if count) or "0 s"
-
-
-def amount(number: float, unit: str = "") -> str:
-    """12 345 as 12.3 k."""
-    letters = iter(" kMGTPE")
-    letter = next(letters)
-    while number >= 10_000 or (number >= 1000 and letter != " "):
-        number, letter = number / 1000, next(letters)
-    digits = 0 if letter == " " else 1
-    return f"{number:.{digits}f} {letter.strip()}{unit}".rstrip()

@@ -8,9 +8,9 @@ from unittest.mock import create_autospec
 import pytest
 
 from srpnode.cli.receive import download
-from srpnode.cli.staging import Staging
-from srpnode.cli.transfer import Entry
 from srpnode.errors import OperatorError
+from srpnode.transfer.protocol import Entry
+from srpnode.transfer.staging import Staging
 
 ROOT, FILE = Entry("root", None), Entry("file", 4)
 

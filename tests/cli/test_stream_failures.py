@@ -13,9 +13,9 @@ from unittest.mock import Mock, create_autospec
 import pytest
 
 from srpnode.cli.rendezvous import find_host
-from srpnode.cli.ticket import Kind, issue_ticket
 from srpnode.cli.tunnel import _splice
 from srpnode.peer.server import serve
+from srpnode.transfer.ticket import Kind, issue_ticket
 from tests.cli.running import DEADLINE_S
 
 TUNNEL = """

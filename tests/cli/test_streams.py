@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from srpnode.cli.ticket import Kind, read_ticket
+from srpnode.transfer.ticket import Kind, read_ticket
 from tests.cli.running import DEADLINE_S, SRPNODE, Running, partial_bytes, wait_for
 from tests.daemon.node import Node
 

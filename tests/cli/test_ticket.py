@@ -2,9 +2,9 @@
 
 import pytest
 
-from srpnode.cli import ticket as tickets
-from srpnode.cli.ticket import Kind, issue_ticket, read_ticket
 from srpnode.errors import OperatorError
+from srpnode.transfer import ticket as tickets
+from srpnode.transfer.ticket import Kind, issue_ticket, read_ticket
 
 NODES = [("node.example", 3511), ("node.example", 3512), ("2001:db8::1", 4000)]
 TICKET = issue_ticket(Kind.RECEIVE, NODES, None)[0]

@@ -1,4 +1,4 @@
-"""What `srpnode send` and `srpnode receive` share: their protocol, and the progress display.
+"""What `srpnode send` and `srpnode receive` share: their protocol.
 
 Messages are lines of JSON. Either end can send {"error": TEXT} in place of a message.
 
@@ -14,26 +14,15 @@ import asyncio
 import hashlib
 import json
 import os
-import time
-from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, BinaryIO, NamedTuple
-
-from srpnode.cli.rendezvous import say
 
 if TYPE_CHECKING:
     from hashlib import _Hash
-
-    from srpnode.peer.subcluster import Peer
 
 CHUNK_BYTES = 1 << 18
 ENTRIES_MAX = 1_000_000
 LISTING_BYTES_MAX = 200_000_000  # of all paths together
 NAME_BYTES_MAX, DEPTH_MAX = 255, 200
-REFRESH_S = 0.1
-PUNCH_S = 2.0  # a transfer starts on the relay; by now it would have moved to a direct path
-RELAYED = (
-    "There is no direct path, so the transfer is relayed. The node's rate limit caps its speed."
-)
 
 
 class TransferError(Exception):
@@ -105,31 +94,3 @@ async def hash_start(file: BinaryIO, size: int) -> _Hash:
         digest.update(data)
         await asyncio.sleep(0)
     return digest
-
-
-class Meter:
-    """Counts the bytes of a transfer, updates the progress bar, and says when it is relayed."""
-
-    def __init__(self, peer: Peer, show: Callable[[int], None]) -> None:
-        self._peer = peer
-        self._show = show
-        self._shown_s = self._direct_s = time.monotonic()
-        self._has_warned = False
-        self.resumed = self.moved = 0
-
-    def add(self, size: int) -> None:
-        self.moved += size
-        now_s = time.monotonic()
-        if self._peer.direct:
-            self._direct_s = now_s
-        elif not self._has_warned and now_s - self._direct_s > PUNCH_S:
-            self._has_warned = True
-            say(RELAYED)
-        if now_s - self._shown_s >= REFRESH_S:
-            self._shown_s = now_s
-            self._show(self.resumed + self.moved)
-
-    def summarize(self) -> str:
-        resumed = f", {self.resumed:,} of them from an earlier attempt" if self.resumed else ""
-        path = "direct" if self._peer.direct else "relayed"
-        return f"{self.resumed + self.moved:,} bytes{resumed}, {path}, SHA-256 verified"

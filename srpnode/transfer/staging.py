@@ -16,9 +16,9 @@ from hashlib import sha256
 from pathlib import Path
 from typing import Self
 
-from srpnode.cli.transfer import Entry
-from srpnode.daemon.units import amount
 from srpnode.errors import OperatorError
+from srpnode.terminal import amount
+from srpnode.transfer.protocol import Entry
 
 PREFIX = ".srpnode-partial-v1-"
 TREE = "tree"

@@ -1,0 +1,1 @@
+"""Sends files and folders between two peers that share a ticket."""
