@@ -14,12 +14,14 @@ from pathlib import Path
 
 from srpnode.core import codec
 from tests.interop.raw import RawPeer
+from tests.interop.reference import Entry
 
 ROOMS = 300  # in each cluster
 OTHER_APPLICATIONS = ("used chat", "used sensors")
 FULL_PACKETS = 20_000  # more than a default cache holds
 PAYLOAD_BYTES = (312, 1024)
 EVENTS_PER_SECOND = 3
+PUBLISHER = "127.250.0.1"  # in a /24 that no test uses
 HANDOVER_HEADER = b"srpnode-cache\x01"
 RECORDS_PER_CHUNK = 100
 KEPT_S = 3600
@@ -91,3 +93,18 @@ class Traffic:
         self._is_closed.set()
         self._thread.join()
         self._peer.close()
+
+
+def read_entry(info):
+    """One identity of `srpnode info --json`."""
+    return Entry(info["name"], info["address"], info["port"], info["probePort"], info["peerId"])
+
+
+@contextlib.contextmanager
+def running(node, cluster=OTHER_APPLICATIONS[0]):
+    """Starts a configured Node of tests/daemon as a used one. Yields its bootstrap entries."""
+    with contextlib.closing(node):
+        node.start(through=restoring(node.directory / "cache", full_cache(cluster)))
+        entries = node.ask("info")
+        with contextlib.closing(Traffic(read_entry(entries[0]), PUBLISHER, cluster)):
+            yield entries
