@@ -149,6 +149,32 @@ def _http(http: Figures) -> Iterator[RenderableType]:
     yield fields({"connected": str(http["connections"]), "traffic": "; ".join(traffic)})
     yield ""
     yield largest("dropped", drops(counters))
+    if http["history"]:
+        yield from _history(http["history"])
+
+
+def _history(history: Figures) -> Iterator[RenderableType]:
+    """The status of the room log."""
+    events = history["events"]
+    yield Text.assemble((f"\nhistory  {history['engine']}", "bold"))
+    yield fields(
+        {
+            "connected": f"{history['connections']} clients in {history['open_rooms']} rooms",
+            "records": f"{amount(events['appended'])} appended, {amount(events['delivered'])} read",
+        }
+    )
+    rows = [
+        (
+            name,
+            duration(usage["retention_s"]) if usage["retention_s"] else "forever",
+            amount(usage["bytes"], "B"),
+            amount(usage["max_bytes"], "B") if usage["max_bytes"] else "none",
+        )
+        for name, usage in history["applications"].items()
+    ]
+    stored = table("application", "kept", ">stored", ">limit", rows=rows)
+    yield ""
+    yield Columns((stored, largest("refused", history["refusals"])), padding=(1, 4))
 
 
 def status(figures: Figures) -> Group:

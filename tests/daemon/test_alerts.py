@@ -21,6 +21,11 @@ CASES = {
         "srpnode_connected_peers": ("0x20 1 0x18", "0x40"),
         'srpnode_packets_received_total{type="ping"}': ("0+4x40", "0+4x40"),
     },
+    "SrpnodeHistoryDown": {"srpnode_history_up": ("1x39 0", "0x40")},
+    "SrpnodeHistoryRefuses": {
+        'srpnode_history_events_total{event="room_full"}': ("7x40", "0+1x40"),
+        'srpnode_history_events_total{event="appended"}': ("0+9x40", "0x40"),
+    },
     "SrpnodeKernelDrops": {"srpnode_kernel_drops_total": ("7x40", "0+1x40")},
     "SrpnodeRateLimited": {
         'srpnode_packets_dropped_total{reason="rate_endpoint"}': ("0+60x40", "0+6000x40"),
