@@ -20,6 +20,9 @@ MOVED_MODULES = {
         for name in names.split()
     },
     "srpnode.cli.netcheck": "srpnode.peer.transport.netcheck",
+    "srpnode.cli.staging": "srpnode.transfer.staging",
+    "srpnode.cli.ticket": "srpnode.transfer.ticket",
+    "srpnode.cli.transfer": "srpnode.transfer.protocol",
     "srpnode.crypto": "srpnode.peer.crypto",
     "srpnode.events": "srpnode.peer.events",
     "srpnode.find": "srpnode.peer.transport.find",
