@@ -10,7 +10,7 @@ from typing import Any, TypedDict
 
 from srpnode import parse
 from srpnode.config.schema import DEFAULT_HTTP_STATUS, DEFAULT_WEB_STATUS, Config
-from srpnode.daemon import identity, interfaces, journal, machine, own_names
+from srpnode.daemon import history, identity, interfaces, journal, machine, own_names
 from srpnode.daemon.journal import Journal, Level
 from srpnode.daemon.units import amount
 
@@ -20,6 +20,7 @@ HTTP_ENABLED = "/etc/systemd/system/multi-user.target.wants/srpnode-http.service
 HTTP_START_S = 15.0  # the HTTP service starts after the gateway
 GATEWAY_START_S = 5.0  # the gateway starts after the node
 PROXIED_CLIENTS = 4  # fewer at one private address may be the operator's own
+HISTORY_REMEDY = "raise history_bytes and reload, or purge with `srpnode history`"
 QUOTA_REMEDY = "raise limits.volume_bytes_per_month and reload, or wait for the next month"
 
 # name: (severity, remedy)
@@ -30,6 +31,10 @@ KINDS = {
     "http_down": (CRITICAL, "see journalctl -u srpnode-http, or disable that service"),
     "fallback_down": (WARNING, "change that key, then systemctl restart srpnode-web"),
     "quota_low": (WARNING, QUOTA_REMEDY),
+    "history_down": (WARNING, "clients queue their events until the engine works again"),
+    "history_at_risk": (WARNING, "check the disk, or the NATS servers"),
+    "history_full": (WARNING, HISTORY_REMEDY),
+    "history_low": (WARNING, HISTORY_REMEDY),
     "peer_silent": (WARNING, "check its [[peer]] entry, that it runs, and both firewalls"),
     "peer_wrong_id": (WARNING, "compare peer_id with `srpnode info` on that server"),
     "too_many_peers": (WARNING, "list fewer servers in [[peer]]"),
@@ -75,6 +80,7 @@ class Health:
         found += [*_addresses(status, config, self.client_addresses), *_memory(config)]
         if self.is_unsaved or machine.is_full(config.state_dir):
             found.append(("state_unsaved", f"nothing can be saved in {config.state_dir}"))
+        found += history.conditions(status)
         if self.stalled:
             found.append(("loop_stalled", self.stalled))
         if not status["web"] and _expects_gateway(config, status["uptime"]):

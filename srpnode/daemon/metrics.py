@@ -7,7 +7,7 @@ import time
 from collections.abc import Iterable, Iterator
 from typing import Any
 
-from srpnode.daemon import compat, health
+from srpnode.daemon import compat, health, history
 
 STARTED_S = round(time.time(), 2)  # constant, because restart alerts count its changes
 # Beginning of a figure's place in the status, its metric, the label for the rest of the name, help.
@@ -76,6 +76,7 @@ METRICS = {
     "srpnode_http_connections": ("", "Open connections of the HTTP service."),
     "srpnode_http_events_total": ("event", "Events and traffic in the HTTP service."),
     "srpnode_http_dropped_total": ("reason", "Requests and connections the service refused."),
+    **history.METRICS,
     "process_start_time_seconds": ("", "Start of the process, in Unix time."),
     "process_cpu_seconds_total": ("", "User and system CPU time."),
     "process_virtual_memory_bytes": ("", "Virtual memory size."),
@@ -123,6 +124,8 @@ def _lines(status: dict[str, Any]) -> Iterator[str]:
     if status.get("http"):
         yield from _metric("srpnode_http_connections", [("", status["http"]["connections"])])
         yield from _counters("srpnode_http", status["http"]["counters"])
+    for name, samples in history.metrics(status):
+        yield from _metric(name, samples)
     for old in compat.old_metrics(status):
         yield from _metric(*old)
 
