@@ -470,6 +470,43 @@ with socket.create_connection(("127.0.0.1", 443), 30, ("127.9.0.1", 0)) as tunne
     machine.run("rm", drop_in)
 
 
+def check_http_service(machine):
+    script = """import aiohttp, asyncio
+async def main():
+    async with aiohttp.ClientSession("http://127.0.0.1:3516", raise_for_status=True) as session:
+        for path in ("", "srpnode.js", "yjs.js", "examples/chat.html", "dist/editor.js"):
+            await (await session.get("/srp/" + path)).read()
+        print(await (await session.get("/srp/peers")).text())
+        async with session.ws_connect("/srp/tunnel", protocols=["srp-tunnel-1"]) as tunnel:
+            await tunnel.send_bytes(bytes([0, 7]) + bytes(6) + b"+")
+            assert b"label" in await tunnel.receive_bytes()
+asyncio.run(main())"""
+    served = json.loads(machine.run("python3", "-c", script).stdout)
+    assert served["peers"][0]["web"] == gateway(machine)
+    assert json.loads(machine.run("srpnode", "status", "--json").stdout)["http"]
+    assert machine.run("ss", "-Htln", "sport = :3516").stdout.split()[3::5] == ["127.0.0.1:3516"]
+
+
+def check_container_command(machine):
+    """Runs what the image runs, as its user, with only its volume writable."""
+    machine.run("systemctl", "stop", "srpnode-http", "srpnode-web", "srpnode")
+    machine.run("cp", "/usr/share/srpnode/container.toml", f"{CONF}.d")
+    settings = ("User=srpnode", "ProtectSystem=strict", "ReadWritePaths=/var/lib/srpnode")
+    options = [f"--property={setting}" for setting in settings]
+    machine.run("systemd-run", "--unit=image", *options, "srpnode", "run", "--web")
+    eventually(
+        lambda: (
+            {"browsers", "HTTP"} <= {*machine.run("srpnode", "status", check=False).stdout.split()}
+        ),
+        "both children",
+        nap_s=1,
+    )
+    check_http_service(machine)
+    machine.run("systemctl", "stop", "image")
+    machine.run("rm", f"{CONF}.d/container.toml")
+    machine.run("systemctl", "start", "srpnode")
+
+
 @pytest.mark.usefixtures("repository")
 def test_a_gateway_for_browsers_comes_and_goes_with_its_package(machine: Machine) -> None:
     assert "apt install srpnode-web" in machine.run("srpnode", "web", check=False).stderr
@@ -481,11 +518,16 @@ def test_a_gateway_for_browsers_comes_and_goes_with_its_package(machine: Machine
     owner = machine.run("stat", "-c", "%a %U", "/var/lib/srpnode-web/gateway.pem").stdout
     assert owner == "600 srpnode-web\n"
     assert exposure(machine, "srpnode-web") <= 1.3
+    assert exposure(machine, "srpnode-http") <= 1.3
+    check_http_service(machine)
+    machine.run("PYTHONPATH=/usr/share/srpnode/python", "python3", "-B", "-c", "import nats")
     machine.run("systemctl", "stop", "srpnode-web")
     is_down = "the browser gateway is not running"
     eventually(lambda: is_down in machine.run("srpnode", "status").stdout, is_down, nap_s=1)
     check_port_443_and_blocks(machine)
+    check_container_command(machine)
     apt(machine, "purge", "srpnode-web")
+    assert not machine.path("/var/lib/srpnode-http").exists()
     assert is_down not in machine.run("srpnode", "status").stdout
     assert machine.run("test", "-e", "/var/lib/srpnode-web", check=False).returncode == 1
     wait_active(machine)
