@@ -20,7 +20,7 @@ _PARTS = {
         *("ClosedError", "KeyLengthError", "NetworkError", "NoPeersError", "NotReadyError"),
         *("PathMtuError", "SilentError", "StalledError", "TooLargeError", "UnreachableError"),
         *("DeliveryError", "OutboxFullError", "StateError", "Undelivered"),
-        *("StreamRefusedError", "StreamsUnsupportedError"),
+        *("HistoryError", "StreamRefusedError", "StreamsUnsupportedError"),
     ),
     "events": ("Events", "Message"),
     "options": ("Options",),

@@ -2,6 +2,7 @@ from srpnode.peer.crypto import Encryption as Encryption
 from srpnode.peer.crypto import KeyPair as KeyPair
 from srpnode.peer.errors import ClosedError as ClosedError
 from srpnode.peer.errors import DeliveryError as DeliveryError
+from srpnode.peer.errors import HistoryError as HistoryError
 from srpnode.peer.errors import KeyLengthError as KeyLengthError
 from srpnode.peer.errors import NetworkError as NetworkError
 from srpnode.peer.errors import NoPeersError as NoPeersError

@@ -64,6 +64,8 @@ class Dispatcher:
             case ("leave", peer_id):
                 for courier in couriers.values():
                     courier.lose(peer_id)
+            case ("synced", *_):
+                pass  # a cache may have holes, so only the log causes #synced
             case ("answer", datagram, source):
                 await self._on_answer(codec.decode(datagram), source)
             case (_, datagram, source):
@@ -95,8 +97,10 @@ class Dispatcher:
         courier = self.rooms.couriers.get(frame["subcluster_id"])
         if courier is None or frame["cluster_id"] != self.me.cluster_id:
             return
-        message = courier.room.packer.unpack(frame, source, asked)
-        if message is not None:
+        feed = self.rooms.feeds[frame["subcluster_id"]]
+        if frame["type"] != codec.STREAM and feed.has_history is not False:
+            feed.take_gossip((frame, source, asked))
+        elif (message := courier.room.packer.unpack(frame, source, asked)) is not None:
             await courier.receive(message)
-        elif asked:
+        if asked:
             self.repair.ask_for_next(courier.room, frame)

@@ -61,6 +61,14 @@ class StateError(NetworkError):
     """The state folder is damaged, in use, of a newer format, or cannot be written."""
 
 
+class HistoryError(NetworkError):
+    """The history service refused a request. `code` names the reason, such as "quota"."""
+
+    def __init__(self, message: str, code: str = "") -> None:
+        super().__init__(message)
+        self.code = code
+
+
 @dataclass(frozen=True)
 class Undelivered:
     """An event without a confirmation. It may have arrived if only the confirmation was lost.
@@ -69,12 +77,14 @@ class Undelivered:
     value     its payload
     peer_id   the recipient; "" for a published event
     reason    what happened, in words
+    error     the HistoryError or PathMtuError behind it, if there is one
     """
 
     event: str
     value: bytes = field(repr=False)
     peer_id: str
     reason: str
+    error: NetworkError | None = field(default=None, repr=False, compare=False)
 
     def __str__(self) -> str:
         recipient = f" to {self.peer_id[:12]}" if self.peer_id else ""

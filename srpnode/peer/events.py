@@ -43,8 +43,8 @@ class Emitter:
     def events(self, event: str) -> Events:
         """Iterates over the events of that name, from this call on, until the peer is closed.
 
-        When 1024 events or 64 MB wait, senders of reliable messages are slowed down. Other events
-        are then dropped, oldest first, and counted in Network.dropped.
+        When 1024 events or 64 MB wait, senders of reliable messages are slowed down. History waits
+        too. Other events are eventually dropped, oldest first, and counted in Network.dropped.
         """
         return Events(self._listeners.add_iterator(event))
 

@@ -59,9 +59,9 @@ class Runner:
 
     def stop(self) -> None:
         """Starts no more waiting calls."""
-        self.is_stopped = True
-        if self.waiting:
+        if self.waiting and not self.is_stopped:
             log.warning("closed while %d message(s) waited for a busy callback", self.waiting)
+        self.is_stopped = True
 
     def _on_done(self, task: asyncio.Task[Any]) -> None:
         self.tasks.discard(task)
@@ -165,12 +165,15 @@ class ReadQueue(Queue):
             receipt()
         return value
 
-    def put(self, value: Any, receipt: Receipt) -> int:
-        """Returns how many events were dropped for this one."""
+    def put(self, value: Any, receipt: Receipt, is_lossless: bool) -> int:
+        """Returns how many events were dropped. is_lossless: no waiting message may be one."""
+        keeps_all = is_lossless and isinstance(value, Message)
+        if keeps_all and value.peer_id and self._is_used_up():
+            return 1
         if not self.items:
             self._active_s = time.monotonic()
         dropped = 0
-        while self.is_full and not self._may_use_reserve():
+        while self.is_full and not keeps_all and not self._may_use_reserve():
             self.pop()
             dropped += 1
         self.push(value, receipt)
@@ -184,8 +187,10 @@ class ReadQueue(Queue):
     def _may_use_reserve(self) -> bool:
         oldest = self.items[0][0]
         is_acknowledged = isinstance(oldest, Message) and bool(oldest.peer_id and oldest.author)
-        is_used_up = self.has_reached(EVENTS_MAX + RESERVE, 2 * BYTES_MAX)
-        return is_acknowledged and self.is_behind and not is_used_up
+        return is_acknowledged and self.is_behind and not self._is_used_up()
+
+    def _is_used_up(self) -> bool:
+        return self.has_reached(EVENTS_MAX + RESERVE, 2 * BYTES_MAX)
 
 
 class Listeners:
@@ -193,6 +198,7 @@ class Listeners:
 
     def __init__(self, runner: Runner) -> None:
         self.is_closed = False
+        self.is_lossless = False  # publishes wait while is_full(), so iterators drop none
         self.retained: dict[str, Any] = {}  # events that a new callback gets at once
         self._runner = runner
         self._callbacks: dict[str, list[CallQueue]] = {}
@@ -232,6 +238,15 @@ class Listeners:
         """Like is_busy(), but also for iterators that are still being read."""
         return self.is_busy(event_id) or any(each.is_behind for each in self._readers(event_id))
 
+    def is_full(self, event_id: bytes) -> bool:
+        """Like is_behind(), but in a lossless room no iterator counts as abandoned."""
+        if not self.is_lossless:
+            return self.is_behind(event_id)
+        return self.is_busy(event_id) or any(each.is_full for each in self._readers(event_id))
+
+    def name_of(self, event_id: bytes) -> str:
+        return self._names.get(event_id, "")
+
     def hand_out_message(self, message: Message, receipt: Receipt = None) -> None:
         """Hands a message to the listeners of its name."""
         name = self._names.get(message.event_id)
@@ -241,7 +256,7 @@ class Listeners:
 
     def hand_out(self, event: str, value: Any, receipt: Receipt = None) -> None:
         for iterator in tuple(self._iterators.get(event, ())):
-            self._runner.count_dropped(event, iterator.put(value, receipt))
+            self._runner.count_dropped(event, iterator.put(value, receipt, self.is_lossless))
         for calls in tuple(self._callbacks.get(event, ())):
             calls.put(value, receipt)
 
@@ -257,7 +272,7 @@ class Listeners:
             self._names[sha256(event.encode()).digest()] = event
 
     def _names_for(self, event_id: bytes) -> tuple[str, str]:
-        return self._names.get(event_id, ""), "#message"
+        return self.name_of(event_id), "#message"
 
     def _readers(self, event_id: bytes) -> list[ReadQueue]:
         names = self._names_for(event_id)

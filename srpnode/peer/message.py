@@ -21,6 +21,7 @@ class Message(bytes):
     hops          the number of relays, according to the packet
     clock         the logical clock of a published event; 0 for a direct message
     parent        the packet_id of the event that this one replies to, or None
+    cursor        its place in the room's log if it was read from there, else None
     """
 
     event: str = ""
@@ -36,6 +37,7 @@ class Message(bytes):
     author: bytes | None = None
     clock: int = 0
     parent: bytes | None = None
+    cursor: str | None = None
     digests: tuple[bytes, ...] = ()  # by which copies are recognized; the last is the most exact
 
     @property

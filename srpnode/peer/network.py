@@ -8,6 +8,7 @@ await greetings.emit("hello, world", {"language": "english"})
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import logging
 from functools import partial
@@ -20,9 +21,11 @@ from srpnode.peer.delivery import known
 from srpnode.peer.delivery.context import Context
 from srpnode.peer.delivery.courier import LINGER_S
 from srpnode.peer.delivery.flush import Flusher
+from srpnode.peer.delivery.gossip import Gossip, Pace
 from srpnode.peer.delivery.handshake import Identity
-from srpnode.peer.delivery.outbox import Outbox, Pace
-from srpnode.peer.delivery.publisher import Publisher
+from srpnode.peer.delivery.log.client import LogClient
+from srpnode.peer.delivery.outbox import Outbox
+from srpnode.peer.delivery.publisher import Channels, Publisher
 from srpnode.peer.delivery.repair import Answer, Repair
 from srpnode.peer.delivery.room import Room
 from srpnode.peer.delivery.rooms import Rooms
@@ -37,7 +40,7 @@ from srpnode.peer.events import Emitter
 from srpnode.peer.listeners import Listeners, Runner
 from srpnode.peer.options import Options, complete
 from srpnode.peer.streams import Streams, own_capabilities
-from srpnode.peer.subcluster import EMIT_TIMEOUT_S, Services, Subcluster
+from srpnode.peer.subcluster import EMIT_TIMEOUT_S, Services, Subcluster, check_count
 from srpnode.peer.tasks import cancel
 from srpnode.peer.transport.bootstrap import Bootstrap
 from srpnode.peer.transport.connectivity import Connectivity
@@ -76,7 +79,7 @@ class Network(Emitter):
         self._fallback = Fallback(self._bootstrap, options, self._on_transport)
         per_minute = options["publish_per_minute"]
         pace = Pace(PUBLISH_PER_MINUTE * nodes if per_minute is None else int(per_minute))
-        self._outbox = Outbox(pace)
+        self._outbox, self._gossip = Outbox(), Gossip(pace)
         self.keep_alive_s = float(options["keep_alive_s"])
         self.max_peers = int(options["max_peers"])
         self.subclusters: dict[bytes, Subcluster] = {}
@@ -109,10 +112,13 @@ class Network(Emitter):
         self._core = core = Core(me.peer_id, self._bootstrap.known, self._options)
         self._context = context = Context(me, core, self._state, self._runner, self._listeners)
         self._connectivity = Connectivity(core, self._bootstrap, self._options)
-        self._rooms = rooms = Rooms(context, self.max_peers)
-        self._publisher = Publisher(context, self._outbox, self._connectivity, self._fallback)
-        self._flusher = Flusher(context, self._outbox)
-        self._repair = Repair(core, me.cluster_id, self._outbox.pace, rooms.joined)
+        urls = self._bootstrap.urls if self._options["history"] else []
+        self._log = LogClient(me.cluster_id, self._state, urls)
+        self._rooms = rooms = Rooms(context, self._log, self.max_peers)
+        channels = Channels(self._log, self._gossip, self._connectivity, self._fallback)
+        self._publisher = Publisher(context, self._outbox, channels)
+        self._flusher = Flusher(context, self._publisher)
+        self._repair = Repair(core, me.cluster_id, self._gossip.pace, rooms.joined)
         self._streams = Streams(me, core, rooms.joined)
         self._dispatcher = Dispatcher(
             me=me,
@@ -138,6 +144,8 @@ class Network(Emitter):
         start("receive", self._dispatcher.run).add_done_callback(self._warn_if_abandoned)
         start("repair", self._repair.run)
         start("publish", self._publisher.run)
+        start("history connection", self._log.run)
+        start("history upload", self._publisher.appender.upload)
         start("bootstrap", partial(self._bootstrap.run, self._core))
         start("connectivity", self._connectivity.run)
         start("TCP fallback", partial(self._fallback.run, self._core))
@@ -205,17 +213,22 @@ class Network(Emitter):
         timeout_s = parse.seconds(timeout_s, "timeout_s")
         return await self._status.wait(timeout_s)
 
-    async def subcluster(self, shared_key: bytes) -> Subcluster:
+    async def subcluster(self, shared_key: bytes, *, latest: int | None = None) -> Subcluster:
         """Joins the subcluster of this key (32 bytes). A peer can be in 256 subclusters.
+
+        latest    with history and no saved cursor: start with so many events instead of all
 
         Raises KeyLengthError, NetworkError.
         """
         if self._listeners.is_closed:
             raise ClosedError("this peer is closed")
+        if latest is not None:
+            check_count(latest, "latest")
         room = Room(self._me, shared_key, Listeners(self._runner))
         if room.subcluster_id not in self.subclusters:
             services = Services(self._publisher, self._flusher, self._streams, self._leave)
-            self.subclusters[room.subcluster_id] = Subcluster(self._rooms.join(room), services)
+            courier, feed = self._rooms.join(room, latest)
+            self.subclusters[room.subcluster_id] = Subcluster(courier, feed, services)
             self._publisher.restore_history(room)
             if self._lan:
                 self._lan.alarm.ring()
@@ -236,12 +249,14 @@ class Network(Emitter):
         own = {
             "outbox_confirmed": self._outbox.confirmations,
             "tasks_restarted": self._context.tasks.restarts,
+            **self._log.counters,
         }
         return compat.add_old_counters(self._core.counters()) | lan | own | self._streams.counters
 
     def reconnect(self) -> None:
         """Tests all paths and discovers the NAT type anew, as the peer does after any change."""
         self._connectivity.recover()
+        self._log.recheck()
 
     async def fetch(self, packet_id: bytes, timeout_s: float | str = 5.0) -> Answer:
         """Asks the network for one packet (32 bytes), again every second.
@@ -281,7 +296,9 @@ class Network(Emitter):
         try:
             await self._streams.close(timeout_s)  # first: our goodbye ends the members' streams
             self._rooms.wind_down()
-            await self._context.waiters.drain(self._unconfirmed, timeout_s)
+            await self._context.waiters.drain(self._remaining, timeout_s)
+            self._runner.stop()
+            await asyncio.sleep(0)  # a callback that counts as called must at least start
         finally:
             await self._stop()
             if count := self._context.failures.count - failed:
@@ -290,7 +307,12 @@ class Network(Emitter):
                 )
 
     def _unconfirmed(self) -> int:
-        return self._rooms.queued_bytes() + self._outbox.packets
+        return self._rooms.queued_bytes() + len(self._outbox.entries)
+
+    def _remaining(self) -> tuple[int, ...]:
+        """Changes with each confirmation, and is empty when nothing is left to send."""
+        count = self._unconfirmed() + len(self._publisher.copies.entries)
+        return (count, self._outbox.confirmations, self._gossip.receipts) if count else ()
 
     def _warn_if_abandoned(self, _: object) -> None:
         if not self._is_closing and self._unconfirmed():
@@ -339,6 +361,7 @@ class Network(Emitter):
         self, nat_type: int, endpoint: tuple[str, int], reflectors: tuple[Reflector, ...]
     ) -> None:
         self._save_peers()
+        self._log.recheck()
         self._status.on_discovery(nat_type, endpoint, reflectors)
 
     def _on_node(self, peer_id: bytes, answers: bool, max_datagram: int) -> None:

@@ -26,11 +26,12 @@ class Options(TypedDict, total=False):
     publish_per_minute  packets; by default as many as the peers in `peers` accept. 0: no limit
     privileged_ports    whether peers may be on ports below 1024
     timeout_s           for two bootstrap nodes to resolve and answer: 15
-    metered             True: carry no packets of other applications
+    metered             True: carry only the packets of our own rooms
     local_addresses     False: do not offer members our LAN and IPv6 addresses as further paths
     tcp_fallback        False: never use a gateway over TCP, even if UDP is blocked
     state               a folder that keeps identity, known peers, outbox and delivered event IDs
     lan                 True: also find members by multicast DNS; `peers` is then optional
+    history             False: do not use the history of a server whose URL is in `peers`
     """
 
     cluster_id: Required[bytes]
@@ -46,6 +47,7 @@ class Options(TypedDict, total=False):
     privileged_ports: bool
     timeout_s: float | str
     lan: bool
+    history: bool
     metered: bool
     local_addresses: bool
     tcp_fallback: bool
@@ -65,6 +67,7 @@ DEFAULTS: dict[str, Any] = {
     "privileged_ports": False,
     "timeout_s": TIMEOUT_S,
     "lan": False,
+    "history": True,
     "metered": False,
     "local_addresses": True,
     "tcp_fallback": True,
@@ -96,7 +99,7 @@ def complete(options: Options) -> Options:
             raise ValueError(f"{name}: {least} to {most}, not {value!r}")
     if settings["state"] == "" or not isinstance(settings["state"], str | os.PathLike | None):
         raise ValueError(f"state: the path of a folder, not {settings['state']!r}")
-    for name in ("lan", "metered", "tcp_fallback", "local_addresses"):
+    for name in ("lan", "history", "metered", "tcp_fallback", "local_addresses"):
         if settings[name] not in (True, False):
             raise ValueError(f"{name}: True or False, not {settings[name]!r}")
     return cast(Options, settings)

@@ -12,6 +12,7 @@ from srpnode import parse
 from srpnode.core import codec
 from srpnode.peer.delivery.channel import Record
 from srpnode.peer.delivery.courier import LINGER_S, Courier
+from srpnode.peer.delivery.feed import Feed
 from srpnode.peer.delivery.flush import Flusher
 from srpnode.peer.delivery.outbox import Entry
 from srpnode.peer.delivery.publisher import Publisher
@@ -140,16 +141,26 @@ class Subcluster(Emitter):
     peers           by peer_id
     unopened        number of messages that the key did not open, and of packets without a message
 
-    Events of its own: #join and #leave (of a Peer), #message (every message of any name, published
-    or streamed), #undelivered (an Undelivered). It is an async context manager.
+    It is an async context manager.
     """
 
-    def __init__(self, courier: Courier, services: Services) -> None:
+    def __init__(self, courier: Courier, feed: Feed, services: Services) -> None:
         super().__init__(courier.room.listeners)
         self.peers: dict[str, Peer] = {}
         self.subcluster_id = courier.room.subcluster_id
         self._courier, self._room, self._services = courier, courier.room, services
+        self._feed, self._room.handle = feed, self
         courier.presence.on_join, courier.presence.on_leave = self._add_peer, self._remove_peer
+
+    @property
+    def has_history(self) -> bool | None:
+        """Whether a server keeps this room's events. None until #history reports it."""
+        return self._feed.has_history
+
+    @property
+    def synced(self) -> bool:
+        """Whether the room has caught up with its history: from #synced until #unsynced."""
+        return self._feed.is_synced
 
     @property
     def unopened(self) -> int:
@@ -176,12 +187,13 @@ class Subcluster(Emitter):
     ) -> list[bytes]:
         """Publishes an event to all members, also to those that come later. Returns its packetIds.
 
-        The event stays in the outbox until another peer has it; flush() waits for that. emit()
-        waits only for the event's turn at the publish rate, so it also returns while offline.
+        The event stays in the outbox until history has committed it or, in a room without history,
+        another peer has it; flush() waits for that. emit() waits at most for the event's turn at
+        the publish rate, so it also returns while offline.
 
         value      bytes, a text, or a value for JSON
         ttl_s      how long peers keep it, at most and by default six hours. If it is given, it also
-                   limits the time in the outbox
+                   limits the time in the outbox, but not in history
         timeout_s  how long to wait while the outbox is full and nothing is confirmed
         parent     the published message that this event replies to
 
@@ -192,12 +204,13 @@ class Subcluster(Emitter):
         ttl_s, timeout_s = parse.seconds(ttl_s, "ttl_s"), parse.seconds(timeout_s, "timeout_s")
         clock = self._room.history.tick(time.time(), parent)
         position = clock, b"" if parent is None else parent.packet_id
-        packets = self._room.packer.pack(event, value, ttl_s, position=position)
+        plain = to_bytes(value)
+        packets = self._room.packer.pack(event, plain, ttl_s, position=position)
         datagrams = [codec.encode(**packet) for packet in packets]
         entry = Entry(
             event, self._room.shared_key, datagrams, time.monotonic() + (ttl_s or math.inf)
         )
-        await self._services.publisher.publish(self._room, entry, timeout_s)
+        await self._services.publisher.publish(self._room, entry, plain, timeout_s)
         return list(entry.ids)
 
     async def stream(
@@ -241,6 +254,18 @@ class Subcluster(Emitter):
         """
         return self._room.history.select(event)
 
+    async def older(
+        self, count: int = 50, timeout_s: float | str | None = EMIT_TIMEOUT_S
+    ) -> list[Message]:
+        """Returns the next older events of the server's history, oldest first.
+
+        The first call starts where this room began to read. The list is empty at the start of the
+        log, and without history. Raises HistoryError, StalledError, ClosedError.
+        """
+        check_count(count, "count")
+        self._room.check_open()
+        return await self._feed.older(count, parse.seconds(timeout_s, "timeout_s"))
+
     def leave(self) -> None:
         """Leaves the subcluster, and ends its iterators. Queued events are still sent."""
         self._services.leave(self._room)
@@ -252,6 +277,11 @@ class Subcluster(Emitter):
     def _remove_peer(self, member: Member) -> None:
         self.peers.pop(member.peer_id, None)
         self._services.streams.end_peer(member)
+
+
+def check_count(count: int, name: str) -> None:
+    if type(count) is not int or count < 0:
+        raise ValueError(f"{name}: a whole number of events, not {count!r}")
 
 
 def _record(event: str, value: Value) -> Record:

@@ -43,7 +43,7 @@ class Waiters:
             if condition():
                 event.set()
 
-    async def drain(self, remaining: Callable[[], int], timeout_s: float | None) -> None:
+    async def drain(self, remaining: Callable[[], object], timeout_s: float | None) -> None:
         """Waits until nothing remains, the time is up, or the amount stops changing."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(timeout_s):

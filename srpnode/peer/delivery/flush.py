@@ -4,15 +4,16 @@ from collections.abc import Iterable
 
 from srpnode import parse
 from srpnode.peer.delivery.context import Context
-from srpnode.peer.delivery.outbox import Entry, Outbox
+from srpnode.peer.delivery.outbox import Entry
+from srpnode.peer.delivery.publisher import Publisher
 from srpnode.peer.delivery.room import Member
 from srpnode.peer.errors import ClosedError, StalledError
 from srpnode.peer.listeners import Listeners
 
 
 class Flusher:
-    def __init__(self, context: Context, outbox: Outbox) -> None:
-        self._context, self._outbox = context, outbox
+    def __init__(self, context: Context, publisher: Publisher) -> None:
+        self._context, self._publisher = context, publisher
 
     async def flush(
         self,
@@ -26,7 +27,7 @@ class Flusher:
         marks = {peer: peer.session.sender.written for peer in peers if peer.session}
 
         def is_settled() -> bool:
-            while entries and entries[-1] not in self._outbox.entries:
+            while entries and entries[-1] not in self._publisher.outbox.entries:
                 entries.pop()
             return not entries and all(
                 not peer.session or peer.session.sender.acknowledged >= mark
@@ -43,6 +44,5 @@ class Flusher:
         if context.listeners.is_closed and not is_settled():
             raise ClosedError("this peer is closed; its state folder keeps the unconfirmed events")
         if not is_settled():
-            raise StalledError(
-                f"no peer confirmed all events within {timeout_s:g} s: check the network"
-            )
+            reason = self._publisher.explain_stall()
+            raise StalledError(f"no peer confirmed all events within {timeout_s:g} s: {reason}")

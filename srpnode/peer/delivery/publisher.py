@@ -1,16 +1,32 @@
-"""Connects the outbox to asyncio, the core and the state folder."""
+"""Sends published events until they are confirmed.
+
+If the application has or may have history, only the log's commit confirms an event, and gossip
+carries a copy. Otherwise the receipts of another peer confirm it.
+"""
 
 from __future__ import annotations
 
+import asyncio
 import logging
+import math
 import time
-from collections import deque
+from collections import OrderedDict, deque
+from typing import NamedTuple
 from weakref import WeakKeyDictionary
 
 from srpnode.peer.delivery.context import Context
+from srpnode.peer.delivery.gossip import Gossip
+from srpnode.peer.delivery.log.appender import Appender
+from srpnode.peer.delivery.log.client import LogClient
 from srpnode.peer.delivery.outbox import Entry, Outbox
 from srpnode.peer.delivery.room import Room
-from srpnode.peer.errors import NetworkError, OutboxFullError, PathMtuError, Undelivered
+from srpnode.peer.errors import (
+    HistoryError,
+    NetworkError,
+    OutboxFullError,
+    PathMtuError,
+    Undelivered,
+)
 from srpnode.peer.message import Message
 from srpnode.peer.transport.connectivity import Connectivity
 from srpnode.peer.transport.fallback import Fallback
@@ -18,45 +34,75 @@ from srpnode.peer.waiting import Alarm
 from srpnode.peer.wire.packing import Packer, has_old_tag
 
 TOO_LARGE_S = 15.0  # for the peer to find a path with a larger MTU
+LOG_PATIENCE_S = 2.0  # without a commit, after which members get events by gossip
 
 log = logging.getLogger("srpnode")
 pace_log = log.getChild("pace")
 
 
-class Publisher:
-    """Sends the published events of one peer until they are confirmed."""
+class Channels(NamedTuple):
+    """How events leave."""
 
-    def __init__(
-        self, context: Context, outbox: Outbox, connectivity: Connectivity, fallback: Fallback
-    ) -> None:
+    log: LogClient
+    gossip: Gossip
+    connectivity: Connectivity
+    fallback: Fallback
+
+
+class Publisher:
+    """Connects the outbox to asyncio, the log, the core and the state folder."""
+
+    def __init__(self, context: Context, outbox: Outbox, channels: Channels) -> None:
         self.outbox = outbox
+        self.copies = Outbox()  # committed, but still to be gossiped
+        self.appender = Appender(channels.log, outbox, self._on_appended)
+        self._context = context
+        self._log, self._gossip, self._connectivity, self._fallback = channels
         self._warns_of_throttling = True
-        self._context, self._connectivity, self._fallback = context, connectivity, fallback
         self._alarm = Alarm()
-        self._blocked: deque[Entry] = deque()  # not accepted yet
+        self._blocked: list[deque[Entry]] = [deque(), deque()]  # not accepted yet, by is_large
+        self._ungossiped = OrderedDict.fromkeys(outbox.entries, time.monotonic())  # since when
         self._rooms: WeakKeyDictionary[Entry, Room] = WeakKeyDictionary()  # also left ones
+        self._log.watchers.append(self._follow_log)
+
+    @property
+    def _uses_log(self) -> bool:
+        return self._log.has_history is not False
+
+    def explain_stall(self) -> str:
+        if not self._uses_log or not self.outbox.entries:
+            return "check the network"
+        return str(self._log.problem or self.appender.problem or "history has not committed them")
 
     def pending(self, subcluster_id: bytes | None = None) -> list[Entry]:
         return [each for each in self.outbox.entries if subcluster_id in (None, each.subcluster_id)]
 
-    async def publish(self, room: Room, entry: Entry, timeout_s: float | None) -> None:
+    async def publish(
+        self, room: Room, entry: Entry, plain: bytes, timeout_s: float | None
+    ) -> None:
         """Accepts an event, then waits for its turn. An exception means that it is not accepted."""
         context, outbox = self._context, self.outbox
         if not await self._wait_for_space(room, entry, timeout_s):
             raise OutboxFullError(
-                f"the outbox is full, and no peer confirmed a packet for {timeout_s:g} s: check "
-                "the network and emit this event again. Earlier events are kept"
+                f"the outbox is full, and nothing was confirmed for {timeout_s:g} s: "
+                f"{self.explain_stall()}. Emit this event again; earlier events are kept"
             )
         room.check_open()
-        if not self._fallback.is_available:  # otherwise the outbox waits for TCP
+        if not self._uses_log and not self._fallback.is_available:  # else it waits for TCP
             self._connectivity.check_size(max(map(len, entry.datagrams)))
-        message = self._read(entry, room.packer)
+        message = self._read(entry, room.packer, plain)
         if context.state:
             context.state.add(entry, message, room.history.clock)
         room.history.add(message, time.time())
         outbox.add(entry)
         self._rooms[entry] = room
+        self._ungossiped[entry] = time.monotonic()
+        self._start_gossip(time.monotonic())
+        self.appender.add(entry)
         self._alarm.ring()
+        if self._uses_log:
+            await asyncio.sleep(0)
+            return
         await context.waiters.wait(
             lambda: (
                 context.listeners.is_closed
@@ -72,59 +118,108 @@ class Publisher:
             room.history.add(self._read(entry, room.packer), time.time())
 
     def confirm(self, packet_id: bytes) -> None:
-        entry = self.outbox.confirm(packet_id)
-        if entry and self._context.state:
-            self._context.state.note_done(entry)
+        """Another peer has a packet."""
+        before = self._gossip.receipts
+        entry = self._gossip.confirm(packet_id)
+        if entry:
+            self.copies.remove(entry)
+        if not self._uses_log:
+            self.outbox.confirmations += self._gossip.receipts - before
+            if entry:
+                self._finish(entry)
         self._alarm.ring()
 
     async def run(self) -> None:
         while True:
-            for entry in self.outbox.expire(time.monotonic()):
+            now_s = time.monotonic()
+            for entry in self.outbox.expire(now_s):
                 self._fail(entry, "its time to live ended before a peer confirmed it")
-            for entry, index in self.outbox.transmit(time.monotonic()):
+            for entry in self.copies.expire(now_s):
+                self._skip_gossip(entry, "their time to live ended")
+            due_s = self._start_gossip(now_s)
+            for entry, index in self._gossip.transmit(now_s):
                 self._send(entry, index)
-            if self.outbox.was_throttled and self._warns_of_throttling:
+            if self._gossip.was_throttled and self._warns_of_throttling and not self._uses_log:
                 self._warns_of_throttling = False
                 pace_log.warning(
                     "publishing is throttled to %g packets a second. Send frequent or large "
                     "messages with room.stream() or peer.emit()",
-                    self.outbox.pace.per_second,
+                    self._gossip.pace.per_second,
                 )
             self._context.waiters.check()
-            await self._alarm.sleep_until(self.outbox.due_s)
+            expiry_s = min(self.outbox.expiry_s, self.copies.expiry_s)
+            await self._alarm.sleep_until(min(due_s, self._gossip.due_s, expiry_s))
 
     def close(self) -> None:
         """Reports the events that are left, unless the state folder keeps them."""
+        for entry in tuple(self.copies.entries):
+            self._skip_gossip(entry, "the peer was closed first")
         if not self._context.state:
             for entry in self.pending():
-                self.outbox.remove(entry)
                 self._fail(entry, "the peer was closed before another peer confirmed it")
         elif count := len(self.outbox.entries):
             log.warning("%d unconfirmed event(s) will be sent after the next start", count)
 
+    def _start_gossip(self, now_s: float) -> float:
+        """Gossips the events that should not wait for the log. Returns when the next is due."""
+        is_wanted = not self._uses_log or self._log.wants_gossip or self._log.problem
+        while self._ungossiped:
+            entry, since_s = next(iter(self._ungossiped.items()))
+            if entry.subcluster_id not in self.appender.paused:
+                since_s = max(since_s, self.appender.advanced_s)
+            if not is_wanted and now_s < since_s + LOG_PATIENCE_S:
+                return since_s + LOG_PATIENCE_S
+            del self._ungossiped[entry]
+            self._gossip.add(entry)
+        return math.inf
+
+    def _follow_log(self) -> None:
+        if not self._uses_log:  # earlier receipts have confirmed nothing
+            self._ungossiped = OrderedDict.fromkeys(self.outbox.entries, 0.0)
+        self._start_gossip(time.monotonic())
+        self._alarm.ring()
+
+    def _on_appended(self, entry: Entry, error: HistoryError | None) -> None:
+        if self._context.listeners.is_closed:
+            return
+        if error:
+            self._fail(entry, str(error), error)
+            return
+        self._finish(entry)
+        if not self._log.wants_gossip:
+            self._gossip.remove(entry)
+        elif entry in self._gossip.entries:
+            if self.copies.has_space(entry):
+                self.copies.add(entry)
+            else:
+                self._skip_gossip(entry, "gossip cannot keep up")
+
     async def _wait_for_space(self, room: Room, entry: Entry, timeout_s: float | None) -> bool:
         """First in, first out. Returns False after a whole timeout without a confirmation."""
-        self._blocked.append(entry)
+        blocked = self._blocked[entry.is_large]
+        blocked.append(entry)
         try:
             return await self._context.waiters.wait(
-                lambda: room.is_closed or (self._blocked[0] is entry and not self.outbox.is_full),
+                lambda: room.is_closed or (blocked[0] is entry and self.outbox.has_space(entry)),
                 timeout_s,
                 lambda: self.outbox.confirmations,
             )
         finally:
-            self._blocked.remove(entry)
+            blocked.remove(entry)
             self._alarm.ring()
 
     def _send(self, entry: Entry, index: int) -> None:
-        if entry not in self.outbox.entries:
+        if entry not in self._gossip.entries:
             return
         try:
             self._connectivity.check_size(len(entry.datagrams[index]))
         except PathMtuError as error:
             entry.too_large_s = min(entry.too_large_s, time.monotonic())
             if time.monotonic() - entry.too_large_s > TOO_LARGE_S:
-                self.outbox.remove(entry)
-                self._fail(entry, str(error))
+                if self._uses_log or entry in self.copies.entries:
+                    self._skip_gossip(entry, str(error))
+                else:
+                    self._fail(entry, str(error), error)
                 return
         except NetworkError:
             return  # the core is busy; the outbox repeats the packet
@@ -132,19 +227,36 @@ class Publisher:
             entry.datagrams[0] = self._packer(entry).renew_tag(entry.datagrams[0])
         self._context.core.hand_over(entry.datagrams[index])
 
-    def _fail(self, entry: Entry, reason: str) -> None:
+    def _finish(self, entry: Entry) -> None:
+        self.outbox.remove(entry)
+        self._ungossiped.pop(entry, None)
+        if self._context.state:
+            self._context.state.note_done(entry)
+        self._alarm.ring()
+
+    def _skip_gossip(self, entry: Entry, reason: str) -> None:
+        self._gossip.remove(entry)
+        self.copies.remove(entry)
+        self._log.counters["gossip_skipped"] += 1
+        self._log.warn_once(
+            "clients without history miss some events (%s). Set `gossip = false` on the server if "
+            "the application has no such clients",
+            reason,
+        )
+
+    def _fail(self, entry: Entry, reason: str, error: NetworkError | None = None) -> None:
         context = self._context
         value = bytes(self._read(entry, self._packer(entry)))
         room = self._rooms.get(entry)
-        failure = Undelivered(entry.event, value, "", reason)
+        failure = Undelivered(entry.event, value, "", reason, error)
         context.failures.report(failure, room.listeners if room else None, context.listeners)
-        if context.state:
-            context.state.note_done(entry)
+        self._gossip.remove(entry)
+        self._finish(entry)
 
     def _packer(self, entry: Entry) -> Packer:
         return Packer(self._context.me.cluster_id, entry.shared_key, self._context.me.signing_keys)
 
-    def _read(self, entry: Entry, packer: Packer) -> Message:
-        message = packer.open_own(entry.datagrams)
+    def _read(self, entry: Entry, packer: Packer, plain: bytes | None = None) -> Message:
+        message = packer.open_own(entry.datagrams, plain)
         message.event = entry.event
         return message

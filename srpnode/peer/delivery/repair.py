@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, NamedTuple, Self
 
 from srpnode.core import codec
-from srpnode.peer.delivery.outbox import Pace
+from srpnode.peer.delivery.gossip import Pace
 from srpnode.peer.delivery.room import Room
 from srpnode.peer.errors import NetworkError, UnreachableError
 from srpnode.peer.transport.core import Core

@@ -67,6 +67,7 @@ class Room:
         self.history = History()
         self.members: dict[str, Member] = {}
         self.listeners = listeners
+        self.handle: object = None  # the Subcluster that the application sees
 
     @property
     def is_closed(self) -> bool:

@@ -2,6 +2,9 @@
 
 from srpnode.peer.delivery.context import Context
 from srpnode.peer.delivery.courier import Courier
+from srpnode.peer.delivery.feed import Feed
+from srpnode.peer.delivery.log.bookmark import Bookmark
+from srpnode.peer.delivery.log.client import LogClient
 from srpnode.peer.delivery.room import Member, Room
 
 
@@ -9,21 +12,24 @@ class Rooms:
     """The rooms of one peer.
 
     joined, couriers    by subcluster ID
+    feeds               by subcluster ID
     by_label            couriers by the label of their sessions, also while they flush after leave()
     """
 
-    def __init__(self, context: Context, max_peers: int) -> None:
+    def __init__(self, context: Context, log: LogClient, max_peers: int) -> None:
         self.joined: dict[bytes, Room] = {}
         self.couriers: dict[bytes, Courier] = {}
         self.by_label: dict[bytes, Courier] = {}
-        self._context, self._max_peers = context, max_peers
+        self.feeds: dict[bytes, Feed] = {}
+        self._context, self._log, self._max_peers = context, log, max_peers
         self._transport = "udp"
 
-    def join(self, room: Room) -> Courier:
+    def join(self, room: Room, latest: int | None) -> tuple[Courier, Feed]:
         """Raises NetworkError."""
         context = self._context
         if context.state:
             room.history.clock = context.state.clock(room.subcluster_id)
+        bookmark = Bookmark(room.subcluster_id, context.state)
         context.core.join(context.me.cluster_id, room.subcluster_id)
         courier = Courier(context, room, self._max_peers, self.by_label.pop)
         courier.presence.set_transport(self._transport)
@@ -31,11 +37,15 @@ class Rooms:
             previous.stop()
         self.joined[room.subcluster_id] = room
         self.couriers[room.subcluster_id] = self.by_label[courier.roster.label] = courier
-        return courier
+        feed = self.feeds[room.subcluster_id] = Feed(room, courier.inbox, self._log, bookmark)
+        if self._log.urls:
+            feed.start(context.tasks, latest)
+        return courier, feed
 
     def leave(self, room: Room) -> None:
         del self.joined[room.subcluster_id]
         courier = self.couriers.pop(room.subcluster_id)
+        self.feeds.pop(room.subcluster_id).stop()
         room.close()
         if not self._context.listeners.is_closed:
             courier.leave()
@@ -53,9 +63,13 @@ class Rooms:
             courier.presence.set_transport(transport)
 
     def wind_down(self) -> None:
+        for feed in self.feeds.values():
+            feed.stop()
         for courier in self.by_label.values():
             courier.wind_down()
 
     def stop(self) -> None:
+        for feed in self.feeds.values():
+            feed.stop()
         for courier in tuple(self.by_label.values()):
             courier.stop()

@@ -1,4 +1,4 @@
-"""The folder in which a peer keeps its identity, known peers, outbox and delivered event IDs."""
+"""The folder in which a peer keeps its identity, known peers, outbox and reading positions."""
 
 from __future__ import annotations
 
@@ -15,9 +15,11 @@ from pathlib import Path
 from typing import Any
 
 from srpnode.peer.crypto import Encryption, KeyPair
+from srpnode.peer.delivery.log import ledger
 from srpnode.peer.delivery.outbox import Entry
 from srpnode.peer.errors import StateError
 from srpnode.peer.message import Message
+from srpnode.peer.wire.history import Trace
 
 FILE_NAME = "state.sqlite"
 VERSION = 1
@@ -29,6 +31,15 @@ CREATE TABLE outbox (packet_id BLOB UNIQUE, value BLOB NOT NULL);
 CREATE TABLE delivered (key BLOB UNIQUE);
 PRAGMA user_version = {VERSION};
 COMMIT;
+"""
+# 0.2.0 ignores these tables, so they need no new version. `number` counts the rows of one room.
+LEDGER_SCHEMA = """
+CREATE TABLE IF NOT EXISTS logged (
+    room BLOB, number INTEGER, key BLOB, author BLOB, sent_ms REAL, clock INTEGER,
+    PRIMARY KEY (room, number)) WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS floors (
+    room BLOB, number INTEGER, key BLOB, author BLOB, sent_ms REAL, clock INTEGER,
+    PRIMARY KEY (room, number), UNIQUE (room, author)) WITHOUT ROWID;
 """
 DAMAGED = "is damaged: restore it from a backup, or move it away to start with a new identity"
 UNWRITABLE = "cannot be written: check the free disk space and the permissions"
@@ -74,6 +85,7 @@ class State:
         )
         if version == 0:
             self._db.executescript(SCHEMA)
+        self._db.executescript(LEDGER_SCHEMA)
 
     def close(self) -> None:
         self.is_closed = True
@@ -107,6 +119,15 @@ class State:
 
     def clock(self, subcluster_id: bytes) -> int:
         return int(self.get(f"clock {subcluster_id.hex()}", 0))
+
+    def bookmark(self, subcluster_id: bytes) -> tuple[str | None, float]:
+        cursor, horizon_s = self.get(f"cursor {subcluster_id.hex()}", (None, 0.0))
+        return cursor, horizon_s
+
+    def ledger(self, subcluster_id: bytes) -> tuple[list[Trace], list[Trace]]:
+        """The newest events from a room's log, and the floors of their authors."""
+        with self._explained():
+            return self._traces("logged", subcluster_id), self._traces("floors", subcluster_id)
 
     def outbox(self) -> list[Entry]:
         with self._explained():
@@ -147,6 +168,41 @@ class State:
     def note_done(self, entry: Entry) -> None:
         with self._in_background():
             self._db.execute("DELETE FROM outbox WHERE packet_id = ?", [entry.ids[0]])
+
+    def note_bookmark(
+        self,
+        room: bytes,
+        bookmark: tuple[str | None, float],
+        recent: list[Trace],
+        floors: list[Trace],
+    ) -> None:
+        with self._in_background():
+            self._put(f"cursor {room.hex()}", bookmark)
+            oldest = self._put_traces("logged", room, recent) - ledger.RECENT_MAX
+            self._db.execute("DELETE FROM logged WHERE room = ? AND number <= ?", [room, oldest])
+            if floors:
+                self._put_traces("floors", room, floors)
+                self._db.execute(
+                    "DELETE FROM floors WHERE room = ? AND number <= (SELECT number FROM floors "
+                    "WHERE room = ? ORDER BY number DESC LIMIT 1 OFFSET ?)",
+                    [room, room, ledger.FLOORS_MAX],
+                )
+
+    def _traces(self, table: str, room: bytes) -> list[Trace]:
+        query = f"SELECT key, author, sent_ms, clock FROM {table} WHERE room = ? ORDER BY number"
+        rows = self._db.execute(query, [room])
+        return [Trace(key, author, int(sent_ms), clock) for key, author, sent_ms, clock in rows]
+
+    def _put_traces(self, table: str, room: bytes, traces: list[Trace]) -> int:
+        """Returns the last number. An author may state a time too large for SQLite's integers."""
+        query = f"SELECT max(number) FROM {table} WHERE room = ?"
+        last: int = self._db.execute(query, [room]).fetchone()[0] or 0
+        rows = [
+            (room, number, trace.key, trace.author, float(trace.sent_ms), trace.clock)
+            for number, trace in enumerate(traces, last + 1)
+        ]
+        self._db.executemany(f"REPLACE INTO {table} VALUES (?, ?, ?, ?, ?, ?)", rows)
+        return last + len(rows)
 
     def _put(self, name: str, value: Any) -> None:
         self._db.execute("REPLACE INTO settings VALUES (?, ?)", [name, _dump(value)])

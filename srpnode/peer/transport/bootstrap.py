@@ -13,7 +13,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from srpnode.peer.errors import NetworkError, UnreachableError
-from srpnode.peer.transport import find
+from srpnode.peer.transport import find, web
 from srpnode.peer.transport.core import Core
 from srpnode.peer.transport.find import Entry
 from srpnode.peer.transport.probe import Pong
@@ -51,6 +51,10 @@ class Bootstrap:
 
     def __init__(self, peers: object) -> None:
         """Raises NoPeersError."""
+        self.urls: list[str] = []
+        if isinstance(peers, list):
+            self.urls = [entry for entry in peers if web.is_url(entry)]
+            peers = [entry for entry in peers if not web.is_url(entry)]
         self.entries = find.read_entries(peers)
         self.nodes: dict[bytes, BootstrapNode] = {}
         self.known: list[tuple[str, int, bytes]] = []

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections import OrderedDict, deque
+from collections import OrderedDict
 from hashlib import sha256
+from typing import NamedTuple
 
 from srpnode.peer.message import Message
 
@@ -20,6 +21,26 @@ def clock_at(time_s: float) -> int:
     return max(0, int(time_s) - CLOCK_EPOCH_S)
 
 
+class Trace(NamedTuple):
+    """What is kept of an event from the log. `author` is empty if it has none."""
+
+    key: bytes
+    author: bytes
+    sent_ms: int
+    clock: int
+
+
+def make_trace(digests: tuple[bytes, ...], author: bytes, sent_ms: int, clock: int) -> Trace:
+    """Any member can pack another's signed event differently, so its key covers no packing."""
+    key = sha256(digests[0] + author).digest() if author else digests[-1]
+    return Trace(key[:16], author, sent_ms, clock)
+
+
+def trace_of(message: Message) -> Trace:
+    sent_ms = round(1000 * message.sent_s)
+    return make_trace(message.digests, message.author or b"", sent_ms, message.clock)
+
+
 class History:
     """The newest published events, and a hybrid logical clock.
 
@@ -29,7 +50,7 @@ class History:
 
     def __init__(self, clock: int = 0) -> None:
         self.clock = clock
-        self._messages: deque[Message] = deque()
+        self._messages: OrderedDict[tuple[bytes, ...], Message] = OrderedDict()
         self._bytes = 0
 
     def tick(self, time_s: float, parent: Message | None) -> int:
@@ -40,13 +61,13 @@ class History:
     def add(self, message: Message, time_s: float) -> None:
         if message.verified:
             self.clock = max(self.clock, min(message.clock, clock_at(time_s) + CLOCK_LEAD_MAX))
-        self._messages.append(message)
-        self._bytes += len(message)
+        self._bytes += len(message) - len(self._messages.get(message.digests, b""))
+        self._messages[message.digests] = message
         while len(self._messages) > EVENTS_MAX or self._bytes > BYTES_MAX:
-            self._bytes -= len(self._messages.popleft())
+            self._bytes -= len(self._messages.popitem(last=False)[1])
 
     def select(self, event: str | None) -> list[Message]:
-        found = list(self._messages)
+        found = list(self._messages.values())
         if event is not None:
             event_id = sha256(event.encode()).digest()
             found = [message for message in found if message.event_id == event_id]
@@ -64,6 +85,12 @@ class Seen:
 
     def __contains__(self, key: bytes) -> bool:
         return key in self._keys
+
+    def sender_of(self, key: bytes) -> bytes:
+        return self._keys[key][0]
+
+    def discard(self, key: bytes) -> None:
+        self._keys.pop(key, None)
 
     def may_be_replay(self, sender: bytes, tag_ms: int) -> bool:
         return tag_ms <= self._evicted_ms.get(sender, 0)

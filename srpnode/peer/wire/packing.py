@@ -9,6 +9,7 @@ and fields, which only members of the subcluster can compute.
 from __future__ import annotations
 
 import json
+import math
 import time
 from collections import Counter
 from collections.abc import Mapping
@@ -17,12 +18,12 @@ from hashlib import sha256
 from hmac import compare_digest
 from typing import TYPE_CHECKING, Any
 
-from srpnode.core import codec
+from srpnode.core import codec, logwire
 from srpnode.peer.crypto import Encryption, KeyPair, Sealer, SealError, check_length, sign, verify
 from srpnode.peer.errors import TooLargeError
 from srpnode.peer.message import Message
 from srpnode.peer.wire.authorship import Proof, read_proof, tagged_part, was_altered
-from srpnode.peer.wire.history import Seen, clock_at
+from srpnode.peer.wire.history import Seen, Trace, clock_at, make_trace
 from srpnode.peer.wire.reassembly import Composer
 
 if TYPE_CHECKING:
@@ -109,13 +110,47 @@ class Packer:
         tag = self._tag(first, time.time_ns() // 1_000_000, ())
         return datagram.replace(first["previous_id"], tag, 1)
 
-    def open_own(self, datagrams: list[bytes]) -> Message:
-        """One of our publishes as others receive it. From now on, copies of it are duplicates."""
+    def open_own(self, datagrams: list[bytes], plain: bytes | None = None) -> Message:
+        """One of our publishes as others receive it. From now on, copies of it are duplicates.
+
+        plain    its payload, if we have just packed it: that saves decrypting and verifying
+        """
         first, *fragments = map(codec.decode, datagrams)
         sealed = b"".join(each["message"] for each in fragments or [first])
-        message = self._read(first, sealed, _tag_time_ms(first))
+        message = self._decrypt(first, sealed, _tag_time_ms(first), plain)
         message.source, message.hops = SEVERAL, 0
+        self._heard.add(message.digests, _sender_of(message), _tag_time_ms(first))
         return message
+
+    def open_record(self, record: bytes) -> Message | None:
+        """The event in a record of the log, however old. None if no member has made it."""
+        with suppress(logwire.LogError, ValueError, codec.Malformed):
+            first, *fragments = map(codec.decode, logwire.split_record(record))
+            sealed = b"".join(each["message"] for each in fragments or [first])
+            if self._vouched_digest(first) == sha256(sealed).digest():
+                return self._decrypt(first, sealed, _tag_time_ms(first))
+        return None
+
+    def recall(self, record: bytes) -> Trace | None:
+        """The trace of a record's event if we already have it. The first packet is enough."""
+        with suppress(ValueError, codec.Malformed):
+            first = codec.decode(record[2 : 2 + int.from_bytes(record[:2])])
+            if (digest := _stated_digest(first)) not in self._heard:
+                return None
+            if (key := _exact_key(first, digest)) in self._heard:
+                author = self._heard.sender_of(key).removeprefix(first["usr2"])
+                proof = read_proof(first) or Proof(0, 0)
+                return make_trace((digest, key), author, proof.sent_ms, proof.clock)
+        return None
+
+    def remember(self, message: Message) -> bool:
+        """Makes copies of an event from the log duplicates. Returns whether it is new."""
+        is_new = message.digests[-1] not in self._heard
+        self._heard.add(message.digests, _sender_of(message), round(1000 * message.sent_s))
+        return is_new
+
+    def forget(self, message: Message) -> None:
+        self._heard.discard(message.digests[-1])
 
     def unpack(self, frame: Frame, source: tuple[str, int], asked: bool) -> Message | None:
         """The event that this packet completes. None for a duplicate or an incomplete event.
@@ -165,9 +200,20 @@ class Packer:
 
     def _read(self, first: Frame, sealed: bytes, tag_ms: int) -> Message:
         """Opens an event and remembers it. tag_ms: 0 without a valid tag. Raises SealError."""
+        message = self._decrypt(first, sealed, tag_ms)
+        sender = _sender_of(message)
+        if self._heard.may_be_replay(sender, tag_ms):
+            message.verified, message.author = False, None
+        self._heard.add(message.digests, sender, tag_ms)
+        return message
+
+    def _decrypt(
+        self, first: Frame, sealed: bytes, tag_ms: int, own: bytes | None = None
+    ) -> Message:
+        """own: the payload, if the event is ours. Raises SealError."""
         digest = sha256(sealed).digest()
         try:
-            message = Message(self._sealer.open(sealed))
+            message = Message(self._sealer.open(sealed) if own is None else own)
         except SealError:
             self.unopened += 1
             raise
@@ -175,18 +221,24 @@ class Packer:
         message.packet_id = first["packet_id"]
         message.public_key = first["usr2"]
         message.peer_id = first["usr4"].hex() if first["type"] == codec.STREAM else ""
-        message.signed = verify(message, first["sig"], first["usr2"])
+        message.signed = own is not None or verify(message, first["sig"], first["usr2"])
         message.sent_s = tag_ms / 1000
         if first["type"] != codec.STREAM:
-            _set_position(message, first, digest, tag_ms)
-        # Any member can use another's key without a proof, so such events are tracked apart.
-        sender = message.public_key + (message.author or b"")
-        message.verified = message.signed and not self._heard.may_be_replay(sender, tag_ms)
+            _set_position(message, first, digest, tag_ms, is_own=own is not None)
+        message.verified = message.signed and bool(tag_ms)
         if not message.verified:
             message.author = None
         message.digests = (digest, _exact_key(first, digest)) if tag_ms else (digest,)
-        self._heard.add(message.digests, sender, tag_ms)
         return message
+
+    def _vouched_digest(self, first: Frame) -> bytes:
+        """The digest of the sealed payload, if a member has published this first packet."""
+        address = first["type"], first["cluster_id"], first["subcluster_id"]
+        is_valid = address == (codec.PUBLISH, self._cluster_id, self.subcluster_id)
+        if first["index"] != -1:
+            is_valid &= sha256(first["message"]).digest() == first["packet_id"]
+            is_valid &= _hash_fields(first).hex().encode() in first["message"]
+        return _stated_digest(first) if is_valid and self._read_tag(first, math.inf) else b""
 
     def _promise(self, head: Frame) -> str:
         """The digest of the sealed message, if its sender has made this head; else "".
@@ -198,15 +250,11 @@ class Packer:
         is_true = _hash_fields(head).hex().encode() in head["message"]
         return digest.decode("latin-1") if is_true and self._read_tag(head) else ""
 
-    def _read_tag(self, first: Frame) -> int:
+    def _read_tag(self, first: Frame, age_max_s: float = TAG_AGE_S_MAX) -> int:
         """The time (ms) at which a member emitted the event. 0 if the tag is wrong or too old."""
         tag = first["previous_id"]
         sent_ms = _tag_time_ms(first)
-        if (
-            len(tag) != 32
-            or abs(time.time() - sent_ms / 1000) > TAG_AGE_S_MAX
-            or was_altered(first)
-        ):
+        if len(tag) != 32 or abs(time.time() - sent_ms / 1000) > age_max_s or was_altered(first):
             return 0
         route = (first["usr3"], first["usr4"]) if first["type"] == codec.STREAM else ()
         return sent_ms if compare_digest(tag, self._tag(first, sent_ms, route)) else 0
@@ -227,11 +275,23 @@ def has_old_tag(datagram: bytes) -> bool:
     return abs(time.time() - _tag_time_ms(codec.decode(datagram)) / 1000) > TAG_RENEWAL_S
 
 
+def _sender_of(message: Message) -> bytes:
+    """Any member can use another's key without a proof, so such events are tracked apart."""
+    return message.public_key + (message.author or b"")
+
+
+def _stated_digest(first: Frame) -> bytes:
+    """The digest of the sealed payload, according to its first packet. Raises ValueError."""
+    if first["index"] != 0:
+        return sha256(first["message"]).digest()
+    return bytes.fromhex(first["message"].partition(b'"sha256":"')[2][:64].decode())
+
+
 def _tag_time_ms(first: Frame) -> int:
     return int.from_bytes(first["previous_id"][:8], "big")
 
 
-def _set_position(message: Message, first: Frame, digest: bytes, tag_ms: int) -> None:
+def _set_position(message: Message, first: Frame, digest: bytes, tag_ms: int, is_own: bool) -> None:
     """Sets the clock, parent and author of a published event."""
     if not tag_ms:
         previous = first["previous_id"]
@@ -241,7 +301,7 @@ def _set_position(message: Message, first: Frame, digest: bytes, tag_ms: int) ->
     if first["index"] == -1:
         message.packet_id = digest  # the tag does not cover the field
     proof = read_proof(first)
-    if proof and proof.holds(first, digest):
+    if proof and (is_own or proof.holds(first, digest)):
         message.author = message.public_key
     elif proof is None or proof.signature:
         proof = Proof(clock_at(tag_ms / 1000), tag_ms)

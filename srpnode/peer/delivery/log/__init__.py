@@ -1,0 +1,1 @@
+"""The client of the room log. See docs/history-protocol.md."""

@@ -1,0 +1,108 @@
+"""Random access to the log of one room."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import NamedTuple
+
+from srpnode.core import logwire
+from srpnode.core.logwire import PART_BYTES, Frame, Listed, LogError
+from srpnode.peer.delivery.log.appender import PARTS_IN_FLIGHT, PAUSE_S
+from srpnode.peer.delivery.log.client import LogClient
+from srpnode.peer.delivery.log.connection import TRANSIENT, Header, malformed
+from srpnode.peer.delivery.room import Room
+from srpnode.peer.errors import HistoryError
+from srpnode.peer.message import Message
+from srpnode.peer.tasks import cancel
+
+
+class Page(NamedTuple):
+    records: list[Listed]
+    cursor: str
+    has_more: bool
+    has_gap: bool
+
+
+def to_page(frame: Frame) -> Page:
+    """Raises HistoryError."""
+    header = frame.header
+    try:
+        logwire.position(header.get("cursor"))
+        records = logwire.read_page(frame)
+    except LogError:
+        raise malformed() from None
+    return Page(records, header["cursor"], bool(header.get("more")), bool(header.get("gap")))
+
+
+class Archive:
+    """Requests are repeated across connections. They raise HistoryError if they are refused."""
+
+    def __init__(self, log: LogClient, room: Room) -> None:
+        self._log, self._room = log, room
+
+    async def start_reading(self) -> Callable[[str | None, bool], asyncio.Future[Frame]]:
+        """Returns read(after, wait), which uses one connection and repeats nothing."""
+        request = (await self._log.connected()).request
+        return lambda after, wait: request(self._room, {"op": "read", "after": after, "wait": wait})
+
+    async def back(self, before: str | None, count: int) -> Page:
+        limit = min(count, logwire.PAGE_RECORDS)
+        return to_page(await self._request({"op": "back", "before": before, "limit": limit}))
+
+    async def download(self, record: Listed, skips_known: bool = False) -> bytes | None:
+        """Returns None if the record was removed meanwhile.
+
+        skips_known    stop after the first part if we already have the event
+        """
+        if record.data is not None:
+            return record.data
+        try:
+            first = await self._fetch(record, 0)
+            if skips_known and self._room.packer.recall(first):
+                return first
+            async with self._log.downloads:
+                return first + await self._fetch_rest(record)
+        except HistoryError as error:
+            if error.code == "gone":
+                return None
+            raise
+
+    def open(self, record: Listed, data: bytes) -> Message | None:
+        """Returns None if no member has made the record."""
+        message = self._room.packer.open_record(data)
+        if message is None:
+            self._log.counters["drop_history_record"] += 1
+        else:
+            message.cursor, message.source, message.hops = record.cursor, self._log.endpoint, 0
+        return message
+
+    async def _fetch_rest(self, record: Listed) -> bytes:
+        parts = dict.fromkeys(range(PART_BYTES, record.size, PART_BYTES), b"")
+        offsets = iter(parts)
+
+        async def fetch_parts() -> None:
+            for offset in offsets:
+                parts[offset] = await self._fetch(record, offset)
+
+        tasks = [asyncio.create_task(fetch_parts()) for _ in range(PARTS_IN_FLIGHT)]
+        try:
+            await asyncio.gather(*tasks)
+        finally:
+            await cancel(tasks)
+        return b"".join(parts.values())
+
+    async def _fetch(self, record: Listed, offset: int) -> bytes:
+        response = await self._request({"op": "fetch", "cursor": record.cursor, "offset": offset})
+        if len(response.body) != min(PART_BYTES, record.size - offset):
+            raise malformed()
+        return response.body
+
+    async def _request(self, header: Header) -> Frame:
+        while True:
+            try:
+                return await (await self._log.connected()).request(self._room, header)
+            except HistoryError as error:
+                if error.code not in TRANSIENT:
+                    raise
+            await asyncio.sleep(PAUSE_S)

@@ -1,0 +1,154 @@
+"""Keeps a connection to one of the log services, and knows whether the application has history."""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+import logging
+import random
+import time
+from collections.abc import Callable, Sequence
+from urllib.parse import urlsplit
+
+from srpnode.core import logwire
+from srpnode.peer.delivery.log.connection import TRANSIENT, Connection, unavailable
+from srpnode.peer.delivery.state import State
+from srpnode.peer.errors import HistoryError, NetworkError
+from srpnode.peer.tasks import cancel
+from srpnode.peer.transport import web
+from srpnode.peer.waiting import Alarm, Waiters
+
+RETRY_S, RETRY_MAX_S = 0.25, 5.0
+RECHECK_S = 600.0  # the operator may turn history on
+FAILURES_BEFORE_WARNING = 6
+DOWNLOADS_MAX = 2  # large records in memory
+NO_HISTORY = "no history"  # in the state folder
+COUNTERS = (
+    *("history_disconnects", "history_gaps", "history_appended_bytes", "gossip_skipped"),
+    *("drop_history_record", "drop_history_replay", "drop_held_gossip"),
+)
+
+
+class LogClient:
+    """Calls its watchers when one of these changes:
+
+    has_history     None until it is known
+    wants_gossip    whether committed events are gossiped too
+    connection      once the service has accepted it
+    problem         why there is no connection
+    """
+
+    def __init__(self, cluster_id: bytes, state: State | None, urls: Sequence[str]) -> None:
+        self.has_history: bool | None = None if urls else False
+        self.wants_gossip = False
+        self.connection: Connection | None = None
+        self.problem: HistoryError | None = None
+        self.endpoint = ("", 0)  # of the last service
+        self.watchers: list[Callable[[], None]] = []
+        self.waiters = Waiters()
+        self.downloads = asyncio.Semaphore(DOWNLOADS_MAX)
+        self.counters = dict.fromkeys(COUNTERS, 0)
+        self._cluster_id, self._state = cluster_id, state
+        self.urls = random.sample(urls, len(urls))  # spreads clients over the services
+        self._without_history: set[str] = set()
+        self._failures = 0  # since the last connection that lasted
+        self._warnings: set[str] = set()
+        self._alarm = Alarm()
+
+    @property
+    def refusal(self) -> HistoryError | None:
+        """Why the service turns us away, unless waiting is likely to help."""
+        return self.problem if self.problem and self.problem.code not in TRANSIENT else None
+
+    def note_announcement(self, url: str, has_log: bool) -> None:
+        """Takes what /srp/peers says, which also passes a proxy that blocks WebSockets."""
+        if url in self.urls and not self.connection:
+            if has_log:
+                self._alarm.ring()
+            else:
+                self._note_absence(url)
+                self._announce()
+
+    def recheck(self) -> None:
+        """The network has changed, so a connection may be dead or possible again."""
+        if self.connection:
+            self.connection.ping()
+        elif self.has_history is not False:
+            self._alarm.ring()
+
+    def warn_once(self, text: str, *values: object) -> None:
+        if text not in self._warnings:
+            self._warnings.add(text)
+            logging.getLogger("srpnode").warning(text, *values)
+
+    async def connected(self) -> Connection:
+        while not self.connection:
+            await self.waiters.wait(lambda: self.connection, None)
+        return self.connection
+
+    async def run(self) -> None:
+        for url in itertools.cycle(self.urls):
+            try:
+                await self._use(url)
+            except HistoryError as error:
+                self._lose(url, error)
+            except (NetworkError, OSError) as error:
+                self._lose(url, unavailable(str(error)))
+            pause_s = min(RETRY_S * self._failures, RETRY_MAX_S)
+            if self._without_history.issuperset(self.urls):
+                pause_s = RECHECK_S
+            await self._alarm.sleep_until(time.monotonic() + pause_s * random.uniform(0.5, 1.5))
+
+    async def _use(self, url: str) -> None:
+        """Raises the reason why the connection has ended."""
+        parts = urlsplit(url)
+        self.endpoint = parts.hostname or "", parts.port or (443 if parts.scheme == "https" else 80)
+        dial = web.websocket(url, "/srp/log", logwire.SUBPROTOCOL, logwire.RESPONSE_BYTES_MAX)
+        async with dial as socket:
+            connection = Connection(socket, self._cluster_id, self.endpoint[0])
+            work = connection.receive(), connection.transmit(), connection.watch()
+            tasks = [asyncio.create_task(each) for each in (self._greet(url, connection), *work)]
+            try:
+                await asyncio.gather(*tasks)
+            finally:
+                self.connection = None
+                connection.close()
+                await cancel(tasks)
+
+    async def _greet(self, url: str, connection: Connection) -> None:
+        terms = await connection.greet()
+        self.connection, self.problem, self.has_history = connection, None, True
+        self.wants_gossip = terms.get("gossip") is not False
+        self._without_history.discard(url)
+        if self._state:
+            self._state.note(NO_HISTORY, False)
+        self._announce()
+        await asyncio.sleep(RETRY_MAX_S)
+        self._failures = 0
+
+    def _lose(self, url: str, error: HistoryError) -> None:
+        self.problem = error
+        self._failures += 1
+        if error.code == "no_history":
+            self._note_absence(url)
+        else:
+            self.counters["history_disconnects"] += 1
+            if self._state and self._state.get(NO_HISTORY, False):
+                self.has_history = False
+            if self._failures >= FAILURES_BEFORE_WARNING and self.has_history is not False:
+                self.warn_once("events wait in the outbox, and the peer keeps trying: %s", error)
+        self._announce()
+
+    def _note_absence(self, url: str) -> None:
+        """One service without history does not overrule another that is known to have it."""
+        self._without_history.add(url)
+        is_unknown = self.has_history is None and self._failures >= len(self.urls)
+        if is_unknown or self._without_history.issuperset(self.urls):
+            self.has_history = False
+            if self._state:
+                self._state.note(NO_HISTORY, True)
+
+    def _announce(self) -> None:
+        for watcher in tuple(self.watchers):
+            watcher()
+        self.waiters.check()

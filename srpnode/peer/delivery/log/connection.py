@@ -1,0 +1,190 @@
+"""One WebSocket to a log service: matches responses to requests, and opens rooms on demand."""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+import math
+from collections import deque
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any, Protocol
+
+from srpnode.core import logwire
+from srpnode.core.logwire import Frame, LogError
+from srpnode.peer.crypto import Encryption, sign_whole
+from srpnode.peer.errors import HistoryError
+from srpnode.peer.waiting import Alarm
+from srpnode.terminal import printable
+
+if TYPE_CHECKING:
+    from aiohttp import ClientWebSocketResponse
+
+IN_FLIGHT_MAX = 200  # the service takes 256, besides waiting reads
+TICK_S = 2.5
+PING_TICKS = 8
+PATIENCE_TICKS = 6  # without any message, while a response is due
+LOYALTY_TICKS = 4  # to a service whose engine fails, before the next one is tried
+TRANSIENT = {*logwire.RETRYABLE, "closed", "no_history"}
+
+Header = dict[str, Any]
+
+
+class RoomKey(Protocol):
+    subcluster_id: bytes
+    shared_key: bytes
+
+
+def unavailable(reason: str) -> HistoryError:
+    return HistoryError(f"history is unavailable: {reason}", "unavailable")
+
+
+def malformed() -> HistoryError:
+    return HistoryError("the history service sent a bad response: check its version", "malformed")
+
+
+@dataclass
+class OpenRoom:
+    requests: int = 0  # that somebody still awaits
+    error: HistoryError | None = None  # why it did not open
+
+    def end_request(self, _: object) -> None:
+        self.requests -= 1
+
+
+@dataclass
+class Request:
+    header: Header
+    body: bytes = b""
+    room: OpenRoom | None = None
+    response: asyncio.Future[Frame] = field(default_factory=asyncio.Future)
+
+    def fail(self, error: HistoryError) -> None:
+        if not self.response.done():
+            self.response.set_exception(HistoryError(str(error), error.code))
+            self.response.exception()  # a caller with several requests reads only the first error
+
+
+class Connection:
+    """Requests leave in the order of the calls. Their futures fail with HistoryError.
+
+    The owner runs receive(), transmit() and watch() until one of them raises, then calls close().
+    """
+
+    def __init__(self, socket: ClientWebSocketResponse, cluster_id: bytes, host: str) -> None:
+        self._has_engine_failed = False
+        self._socket, self._cluster_id, self._host = socket, cluster_id, host
+        self._nonce = b""
+        self._queue: deque[Request] = deque()
+        self._sent: dict[int, Request] = {}
+        self._rooms: dict[str, OpenRoom] = {}
+        self._in_flight = self._silent_ticks = 0
+        self._alarm = Alarm()
+        self._is_closed = False
+
+    async def greet(self) -> Header:
+        """Returns the application's terms."""
+        hello = {"op": "hello", "cluster": self._cluster_id.hex(), "host": self._host}
+        return (await self._enqueue(Request(hello))).header
+
+    def request(self, key: RoomKey, header: Header, body: bytes = b"") -> asyncio.Future[Frame]:
+        room_id = key.subcluster_id.hex()
+        room = self._rooms.get(room_id)
+        if room is None or room.error:
+            room = self._open(key)
+        given = {name: value for name, value in header.items() if value is not None}
+        response = self._enqueue(Request({**given, "room": room_id}, body, room))
+        room.requests += 1
+        response.add_done_callback(room.end_request)
+        return response
+
+    def ping(self) -> None:
+        self._enqueue(Request({"op": "ping"}))
+
+    def close(self) -> None:
+        self._is_closed = True
+        for request in (*self._sent.values(), *self._queue):
+            request.fail(unavailable("the connection has ended"))
+
+    async def receive(self) -> None:
+        async for message in self._socket:
+            if not isinstance(message.data, bytes):
+                break
+            self._silent_ticks = 0
+            try:
+                self._handle(logwire.decode(message.data))
+            except (LogError, ValueError):
+                raise malformed() from None
+        raise unavailable("the service ended the connection")
+
+    async def transmit(self) -> None:
+        ids = itertools.count(1)
+        while True:
+            while self._queue and self._in_flight < IN_FLIGHT_MAX:
+                request_id, request = next(ids), self._queue.popleft()
+                self._sent[request_id] = request
+                self._in_flight += not request.header.get("wait")
+                message = logwire.encode(request_id, request.header, request.body)
+                await self._socket.send_bytes(message)
+            await self._alarm.sleep_until(math.inf)
+
+    async def watch(self) -> None:
+        """Counts ticks instead of time, so that a suspended process does not blame the service."""
+        for tick in itertools.count(1):
+            await asyncio.sleep(TICK_S)
+            self._silent_ticks += bool(self._in_flight)
+            if self._silent_ticks > PATIENCE_TICKS:
+                raise unavailable("the service does not respond; check the network")
+            if self._has_engine_failed and tick >= LOYALTY_TICKS:
+                raise unavailable("the server's storage fails; see `srpnode status` there")
+            self._has_engine_failed = False
+            if tick % PING_TICKS == 0:
+                self.ping()
+            self._close_idle_rooms()
+
+    def _enqueue(self, request: Request) -> asyncio.Future[Frame]:
+        if self._is_closed:
+            request.fail(unavailable("the connection has ended"))
+        else:
+            self._queue.append(request)
+            self._alarm.ring()
+        return request.response
+
+    def _open(self, key: RoomKey) -> OpenRoom:
+        if len(self._rooms) >= logwire.ROOMS_MAX:
+            self._close_idle_rooms()
+        room_id = key.subcluster_id
+        challenge = logwire.room_challenge(self._nonce, self._cluster_id, room_id, self._host)
+        proof = sign_whole(challenge, Encryption.create_key_pair(key.shared_key).private_key)
+        room = self._rooms[room_id.hex()] = OpenRoom()
+        header = {"op": "open", "room": room_id.hex(), "proof": proof.hex()}
+        self._enqueue(Request(header, room=room))
+        return room
+
+    def _close_idle_rooms(self) -> None:
+        for room_id in [key for key, room in self._rooms.items() if not room.requests]:
+            del self._rooms[room_id]
+            self._enqueue(Request({"op": "close", "room": room_id}))
+
+    def _handle(self, frame: Frame) -> None:
+        code = frame.header.get("error")
+        text = printable(str(frame.header.get("message"))) if code else ""
+        error = HistoryError(text, str(code)) if code else None
+        if error and (frame.request_id == 0 or code == "no_history"):
+            raise error
+        if frame.request_id == 0:
+            self._nonce = self._nonce or bytes.fromhex(str(frame.header.get("nonce")))
+        elif request := self._sent.pop(frame.request_id, None):
+            self._in_flight -= not request.header.get("wait")
+            self._settle(request, frame, error)
+            if self._queue:
+                self._alarm.ring()
+
+    def _settle(self, request: Request, frame: Frame, error: HistoryError | None) -> None:
+        room = request.room
+        if error:
+            self._has_engine_failed |= error.code == "unavailable"
+            if room and request.header["op"] == "open":
+                room.error = error
+            request.fail(room.error if room and room.error else error)
+        elif not request.response.done():
+            request.response.set_result(frame)

@@ -1,0 +1,121 @@
+"""Follows the log of one room from its cursor, at the pace of the application."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from collections.abc import Awaitable, Callable
+from typing import Protocol
+
+from srpnode.core.logwire import Listed
+from srpnode.peer.delivery.log.appender import PAUSE_S
+from srpnode.peer.delivery.log.archive import Archive, Page, to_page
+from srpnode.peer.delivery.log.bookmark import Bookmark, Release
+from srpnode.peer.delivery.log.connection import TRANSIENT
+from srpnode.peer.errors import HistoryError
+from srpnode.peer.waiting import Waiters
+
+REFUSED_S = 5.0
+DOWNLOADS_MAX = 256  # large records that wait for their turn
+BATCH = 32  # records opened before other tasks get a turn
+
+
+class Sink(Protocol):
+    """Receives what a reader finds."""
+
+    async def wait_for_space(self) -> None: ...
+    async def take_record(self, record: Listed, data: bytes, release: Release) -> None: ...
+    def note_page(self, page: Page) -> None: ...
+    def note_synced(self, is_synced: bool) -> None: ...
+    def report_gap(self) -> None: ...
+    def report_error(self, error: HistoryError) -> None: ...
+
+
+class Reader:
+    """follow() and download() run as two tasks, so a large record holds up no small one."""
+
+    def __init__(self, archive: Archive, bookmark: Bookmark, sink: Sink) -> None:
+        self._archive, self._bookmark, self._sink = archive, bookmark, sink
+        self._downloads: deque[tuple[Listed, Release]] = deque()
+        self._waiters = Waiters()
+        self._is_at_end = False
+
+    async def follow(self, latest: int | None) -> None:
+        if latest is not None and not self._bookmark.cursor:
+            await self._persist(lambda: self._skip_all_but(latest))
+        await self._persist(self._read_pages)
+
+    async def download(self) -> None:
+        while True:
+            await self._waiters.wait(lambda: self._downloads, None)
+            await self._persist(self._download_next)
+
+    async def _persist(self, work: Callable[[], Awaitable[None]]) -> None:
+        while True:
+            try:
+                return await work()
+            except HistoryError as error:
+                if error.code not in TRANSIENT:
+                    self._sink.report_error(error)
+                await asyncio.sleep(PAUSE_S if error.code in TRANSIENT else REFUSED_S)
+
+    async def _skip_all_but(self, latest: int) -> None:
+        before, missing = None, latest + 1  # the one more is where reading starts
+        while records := (await self._archive.back(before, missing)).records:
+            before, missing = records[0].cursor, missing - len(records)
+            if missing <= 0:
+                self._bookmark.horizon_s = records[0].time_ms / 1000
+                self._bookmark.advance(before)
+                return
+
+    async def _read_pages(self) -> None:
+        read = await self._archive.start_reading()
+        response = read(self._bookmark.cursor, False)
+        try:
+            while True:
+                page = to_page(await response)
+                self._is_at_end = False
+                # The next page travels while this one is decrypted.
+                response = read(page.cursor, not page.has_more)
+                await self._take(page)
+                self._is_at_end = not page.has_more
+                self._report_end()
+        except HistoryError:
+            self._is_at_end = False
+            self._sink.note_synced(False)
+            raise
+        finally:
+            response.cancel()
+
+    async def _take(self, page: Page) -> None:
+        self._sink.note_page(page)
+        if page.has_gap:
+            self._sink.report_gap()
+        for number, record in enumerate(page.records):
+            if number % BATCH == 1:
+                await asyncio.sleep(0)
+            await self._sink.wait_for_space()
+            release = self._bookmark.hold()
+            if record.data is None:
+                await self._waiters.wait(lambda: len(self._downloads) < DOWNLOADS_MAX, None)
+                self._downloads.append((record, release))
+                self._waiters.check()
+            else:
+                await self._sink.take_record(record, record.data, release)
+            self._bookmark.advance(record.cursor)
+        self._bookmark.advance(page.cursor)
+
+    async def _download_next(self) -> None:
+        record, release = self._downloads[0]
+        if data := await self._archive.download(record, skips_known=True):
+            await self._sink.take_record(record, data, release)
+        else:
+            self._sink.report_gap()
+            release()
+        self._downloads.popleft()
+        self._waiters.check()
+        self._report_end()
+
+    def _report_end(self) -> None:
+        if self._is_at_end and not self._downloads:
+            self._sink.note_synced(True)

@@ -1,0 +1,242 @@
+"""The Python client with a real log service. tests/history has the cases for all clients."""
+
+import asyncio
+import os
+import time
+from contextlib import asynccontextmanager
+
+import pytest
+
+from srpnode import ClosedError, DeliveryError, Encryption, StalledError, network
+from srpnode.core import codec, logwire
+from srpnode.peer import listeners
+from srpnode.peer.delivery import outbox
+from srpnode.peer.delivery.log import bookmark, ledger
+from srpnode.peer.wire.packing import Packer
+from tests.peer.conftest import aside, asynchronous, eventually
+from tests.peer.test_delivery import collect
+from tests.service.site import Site
+
+APPLICATIONS = """
+[[application]]
+name = "quiet"
+history = "7d"
+gossip = false
+[[application]]
+name = "gossip"
+history = "7d"
+[[application]]
+name = "tiny"
+history = "7d"
+history_bytes = "100kB"
+gossip = false
+"""
+
+
+@pytest.fixture(scope="module")
+def site():
+    with Site(APPLICATIONS, gateway=False) as running:
+        yield running
+
+
+@pytest.fixture
+def join(site):
+    """Makes members of a new room, each with its `net` and with `news`, the events it received."""
+    key = os.urandom(32)
+
+    @asynccontextmanager
+    async def join(name="quiet", latest=None, listens=True, **options):
+        peers = [site.url, *(f"127.0.0.1:{port}" for port in site.node.ports[:2])]
+        net = await network(cluster_id=Encryption.create_cluster_id(name), peers=peers, **options)
+        try:
+            room = await net.subcluster(key, latest=latest)
+            room.net, room.news = net, collect(room, "news") if listens else None
+            yield room
+            assert net.counters()["tasks_restarted"] == net.unreadable == net.dropped == 0
+        finally:
+            await net.close(0)
+
+    join.key = key
+    return join
+
+
+def numbers(*limits):
+    return [b"%d" % number for number in range(*limits)]
+
+
+async def write(room, values):
+    for value in values:
+        await room.emit("news", value)
+    await room.flush()
+
+
+async def fill(join, values):
+    async with join() as writer:
+        await write(writer, values)
+
+
+async def read(join, **options):
+    async with join(**options) as room:
+        await room.once("#synced")
+        return room.news
+
+
+def pack(join, keys, value, **options):
+    packer = Packer(Encryption.create_cluster_id("quiet"), join.key, keys)
+    return packer.pack("news", value, **options)
+
+
+async def append(room, packets):
+    """No public call appends chosen packets, so this uses the member's connection."""
+    record = logwire.join_record(codec.encode(**packet) for packet in packets)
+    await (await room.net._log.connected()).request(room._room, {"op": "append"}, record)
+
+
+@asynchronous
+async def test_a_reader_continues_after_the_last_event_that_it_took(join, tmp_path):
+    await fill(join, [b"", *numbers(1, 300)])
+    async with join(state=tmp_path, listens=False) as room:
+        events = room.events("news")
+        await room.once("#synced")
+        assert [await anext(events) for _ in range(10)] == [b"", *numbers(1, 10)]
+        await write(room, [b"own"])
+    assert await read(join, state=tmp_path) == numbers(10, 300)
+    async with join(state=tmp_path) as room:
+        assert await room.older(2) == [b"299", b"own"]
+        assert (room.has_history, room.news) == (True, [])
+
+
+@pytest.mark.parametrize("name", ["quiet", "gossip"])
+@asynchronous
+async def test_a_slow_iterator_loses_nothing(join, monkeypatch, name):
+    monkeypatch.setattr(listeners, "EVENTS_MAX", 5)
+    monkeypatch.setattr(listeners, "ABANDONED_S", 0)
+    async with join(name) as writer, join(name) as room:
+        events = room.events("news")
+        await eventually(lambda: writer.peers and room.synced, "both are connected")
+        await write(writer, numbers(60))
+        await eventually(lambda: len(room.news) == 5, "the iterator is full")
+        await writer.stream("news", b"60")
+        await writer.flush()
+        assert sorted([await anext(events) for _ in range(61)], key=int) == numbers(61)
+        assert writer.news == []
+
+
+@asynchronous
+async def test_a_discarded_iterator_stops_no_reader(join, tmp_path, monkeypatch):
+    monkeypatch.setattr(bookmark, "LEAD_MAX", 10)
+    await fill(join, numbers(50))
+    async with join(state=tmp_path, listens=False) as room:
+        events = room.events("news")
+        await eventually(lambda: len(room.history()) == 10, "the reader waits")
+        del events
+        await room.once("#synced")
+
+
+@asynchronous
+async def test_a_newcomer_starts_with_the_latest_and_pages_back(join):
+    async with join("gossip") as writer:
+        await write(writer, numbers(300))
+        async with join("gossip", latest=3) as room:
+            pages = await asyncio.gather(room.older(7), room.older(1000), room.older())
+            await eventually(lambda: room.net.counters()["delivered"] >= 50, "old gossip")
+            assert pages == [numbers(290, 297), numbers(290), []]
+            assert (room.news, room.history()) == (numbers(297, 300), numbers(300))
+
+
+@asynchronous
+async def test_small_events_pass_a_large_one_and_a_restart_still_brings_it(join, tmp_path):
+    large = os.urandom(2_000_000)
+    async with join() as writer:
+        await write(writer, [large, b"passes the upload"])
+        await write(writer, [b"passes the download"])
+    async with join(state=tmp_path) as room:
+        room.on("news", lambda message: message.endswith(b"download") and room.leave())
+        await eventually(lambda: not room.net.subclusters, "the room is left")
+        assert room.news == [b"passes the upload", b"passes the download"]
+        assert room.news[0].cursor.startswith("1-")
+    assert await read(join, state=tmp_path) == [large]
+
+
+@asynchronous
+async def test_a_week_old_event_keeps_its_author_and_bad_records_stop_nobody(join, monkeypatch):
+    keys, then_s = Encryption.create_key_pair(), int(time.time()) - 7 * 86_400
+    with monkeypatch.context() as clock:
+        clock.setattr(time, "time_ns", lambda: then_s * 10**9)
+        (single,), reply = (
+            pack(join, keys, b"old"),
+            pack(join, keys, b"re", position=(2, b"p" * 32)),
+        )
+    bad = [single | {"message": b"noise"}], [single | {"usr1": bytes(32)}], reply[:1], reply[1:]
+    async with join() as room:
+        for packets in *bad, [reply[0], single], [single], reply:
+            await append(room, packets)
+        await eventually(lambda: room.news == [b"old", b"re"], "both events")
+        assert room.net.counters()["drop_history_record"] == 5
+    facts = {(each.verified, each.author, each.sent_s) for each in room.news}
+    assert (facts, room.news[1].parent) == ({(True, keys.public_key, then_s)}, b"p" * 32)
+
+
+@pytest.mark.parametrize("remembered", [2, 100])
+@asynchronous
+async def test_a_replay_is_not_delivered_after_a_restart(join, tmp_path, monkeypatch, remembered):
+    monkeypatch.setattr(ledger, "RECENT_MAX", remembered)
+    monkeypatch.setattr("srpnode.peer.delivery.state.DELIVERED_MAX", 2)
+    (packet,) = pack(join, Encryption.create_key_pair(), b"pay")
+    async with join() as writer:
+        await append(writer, [packet])
+        await write(writer, numbers(5))
+        assert await read(join, state=tmp_path) == [b"pay", *numbers(5)]
+        await append(writer, [packet | {"hops": 3}])
+        await write(writer, [b"new"])
+    (new,) = await read(join, state=tmp_path)
+    assert new.cursor.startswith("8-")
+
+
+@asynchronous
+async def test_a_full_quota_is_a_typed_failure(join):
+    async with join("tiny") as room:
+        with pytest.raises(DeliveryError) as raised:
+            await write(room, [bytes(200_000), b"fits"])
+    assert [each.error.code for each in raised.value.undelivered] == ["quota"]
+    assert await read(join, name="tiny") == [b"fits"]
+
+
+@asynchronous
+async def test_without_history_receipts_confirm(join):
+    async with join("other") as writer, join("other") as room:
+        await write(writer, [b"plain"])
+        await eventually(lambda: room.news, "the event")
+        assert (await room.older(), room.has_history) == ([], False)
+        with pytest.raises(ValueError, match="latest"):
+            await room.net.subcluster(join.key, latest=-1)
+
+
+@asynchronous
+async def test_slow_gossip_delays_no_commit_and_is_reported(join, monkeypatch, caplog):
+    monkeypatch.setattr(outbox, "EVENTS_MAX", 10)
+    async with join("gossip", history=False) as old, join("gossip", publish_per_minute=10) as room:
+        await write(room, numbers(50))
+        await eventually(lambda: b"0" in old.news, "a gossiped event")
+        assert room.net.counters()["gossip_skipped"] >= 30
+    assert caplog.text.count("gossip cannot keep up") == 1
+
+
+@asynchronous
+async def test_members_get_events_while_the_log_is_down(site, join):
+    async with join() as writer, join() as room, join() as leaving:
+        await eventually(lambda: writer.synced and room.synced, "#synced")
+        await aside(site.service.end, 9)
+        try:
+            await writer.emit("news", b"meanwhile")
+            await eventually(lambda: room.news, "gossip")
+            with pytest.raises(StalledError, match="history is unavailable"):
+                await writer.flush(0.2)
+            asyncio.get_running_loop().call_soon(leaving.leave)
+            with pytest.raises(ClosedError):
+                await leaving.older()
+        finally:
+            await aside(site.service.start)
+        await write(writer, [b"after"])
+        await eventually(lambda: room.synced and b"after" in room.news, "the log is back")
+        assert room.news == await read(join) == [b"meanwhile", b"after"]
