@@ -1,5 +1,6 @@
 """The command line: srpnode COMMAND. Exit status: 0 success, 1 failure, 2 wrong usage."""
 
+import argparse
 import io
 import os
 import sys
@@ -28,7 +29,7 @@ def main(arguments: list[str] | None = None) -> int:
     try:
         if words[:1] == ["bench"]:
             return bench(words[1:])
-        options = add_old_options(parser()).parse_args(words)
+        options = parse_words(words)
         if "lan" in options and not options.lan and not options.via:
             print("name a bootstrap node with --via HOST, or use --lan", file=sys.stderr)
             return 2
@@ -56,6 +57,17 @@ def main(arguments: list[str] | None = None) -> int:
     except BrokenPipeError:  # the reader of our output has ended, as in `srpnode peers | head`
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         return 0
+
+
+def parse_words(words: list[str]) -> argparse.Namespace:
+    """argparse misses an optional argument after an option: `history import -c CONFIG FILE`."""
+    grammar = add_old_options(parser())
+    options, rest = grammar.parse_known_args(words)
+    if rest and options.command == "history" and not options.file and rest[0][:1] != "-":
+        options.file = Path(rest.pop(0))
+    if rest:
+        grammar.error(f"unrecognized arguments: {' '.join(rest)}")
+    return options
 
 
 def bench(words: list[str]) -> int:
