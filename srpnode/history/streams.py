@@ -116,10 +116,10 @@ class Streams:
         stream = _name(cluster, shard)
         while True:
             end, floors = await self._find_expired(stream, before_ms)
-            if not end:
-                return
             rooms = (Room(cluster, bytes.fromhex(name)) for name in floors)
             await asyncio.gather(*map(self.raise_floor, rooms, floors.values()))
+            if not end:
+                return
             await self._broker.call(f"PURGE.{stream}", {"seq": end + 1})
 
     async def _find_expired(self, stream: str, before_ms: int) -> tuple[int, dict[str, Link]]:

@@ -236,6 +236,23 @@ async def test_messages_that_were_deleted_in_nats_are_a_gap(jetstream):
     assert (page["gap"], page["data"]) == (True, records[5:])
 
 
+@on_nats
+@staged
+async def test_an_abandoned_upload_delays_no_purge_and_is_removed(jetstream, monkeypatch):
+    room, broker = await jetstream.room(), Broker(jetstream.config.history)
+    await jetstream.command("purge", "--application=chat")
+    await broker.connect()
+    await broker.publish(subject_of(Room(room.client.cluster, room.id), "part.00.0"), b"part")
+    await broker.close()
+    await room.fill(2)
+    await jetstream.command("purge", "--application=chat")
+    assert await room.read_all() == []
+    assert (await jetstream.command())[0]["bytes"]
+    monkeypatch.setattr("srpnode.history.streams.UPLOAD_S", 0)
+    await jetstream.trim(room, await next_ms())
+    assert not (await jetstream.command())[0]["bytes"]
+
+
 async def retry(request, *arguments, **keys):
     while True:
         try:
