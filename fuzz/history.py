@@ -5,6 +5,7 @@
 The options are libFuzzer's. DIRECTORY keeps the inputs that reach new code.
 """
 
+import inspect
 import sys
 from contextlib import suppress
 from pathlib import Path
@@ -52,6 +53,8 @@ if __name__ == "__main__":
     corpus.mkdir(parents=True, exist_ok=True)
     for number, seed in enumerate(SEEDS):
         (corpus / f"seed-{number}").write_bytes(seed)
-    atheris.instrument_all()
+    for value in (run, *vars(logwire).values(), *vars(requests).values()):
+        if inspect.isfunction(value):
+            atheris.instrument_func(value)
     atheris.Setup(sys.argv, run)
     atheris.Fuzz()

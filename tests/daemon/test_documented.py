@@ -25,7 +25,7 @@ async def client_counters(peers):
 
 
 def test_everything_that_a_running_system_reports_is_documented():
-    with Site("[[application]]", 'name = "chat"') as site:
+    with Site("[[application]]", 'name = "chat"', 'history = "7d"') as site:
         node = site.node
         status, page = node.ask("status"), node.http("/metrics")[1]
         client = asyncio.run(client_counters(node.ask("info")))
