@@ -139,14 +139,18 @@ def read_javascript_client(folder: Path) -> Graph:
     }
 
 
+def _layer_of(module: str) -> str:
+    return module.partition("/")[0] if "/" in module else ""
+
+
 def find_upward_in_client(graph: Graph, language: str) -> list[str]:
     """Imports that the layers of a client forbid."""
     return sorted(
         f"{module} imports {target}"
         for module, targets in graph.items()
         for target in targets
-        if (folder := module.rpartition("/")[0])
-        and target.rpartition("/")[0] not in {folder, *CLIENT_BELOW[language][folder]}
+        if (folder := _layer_of(module))
+        and _layer_of(target) not in {folder, *CLIENT_BELOW[language][folder]}
     )
 
 

@@ -202,6 +202,7 @@ COMMANDS: dict[str, tuple[str, tuple[Option, ...]]] = {
             *MEMBER,
             option("event EVENT", "print only events with this name", nargs="?"),
             option("--raw", "write only the payload bytes"),
+            option("--latest N", "with history, start with the latest N events", integer(0, 10**6)),
             option("-n --count N", "exit after N events", COUNT),
             option("--timeout TIME", "exit after this long without an event", seconds),
         ),
