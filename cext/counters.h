@@ -107,6 +107,8 @@
     X(syncs_started)      /* cache synchronisations started */                                     \
     X(sync_summaries)     /* cache summaries sent */                                               \
     X(sync_packets)       /* cached packets sent during synchronisation */                         \
+    X(sync_pages)         /* requests for a room's cached packets that were served */              \
+    X(sync_skipped)       /* cached packets that this client requested in vain */                  \
     X(sync_rounds)        /* rounds in which a client requested missed packets */                  \
     X(reflections)        /* NAT type discoveries started */                                       \
     X(reflections_failed) /* NAT type discoveries that failed */                                   \

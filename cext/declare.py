@@ -16,6 +16,7 @@ HEADERS = (
     "table",
     "peers",
     "applications",
+    "shares",
     "store",
 )
 FOLDER = Path(__file__).parent

@@ -2,7 +2,10 @@
 
 _Static_assert(sizeof(srp_peer) == 256, "four cache lines");
 
-static uint32_t members_for(uint32_t capacity) { return capacity / 2u * 5u + 16u; }
+static uint32_t members_for(uint32_t peers, uint32_t clusters)
+{
+    return (peers > clusters / 2u ? peers / 2u : clusters / 4u) * 5u + 16u;
+}
 
 size_t srp_peers_bytes(uint32_t capacity, uint32_t indexed, uint32_t clusters)
 {
@@ -11,7 +14,7 @@ size_t srp_peers_bytes(uint32_t capacity, uint32_t indexed, uint32_t clusters)
            2 * srp_align64(8u * (size_t)srp_index_cells(slots)) +
            srp_align64(8u * (size_t)srp_index_cells(clusters)) + srp_align64(4u * (size_t)slots) +
            srp_align64(4u * (size_t)indexed + 4u) +
-           srp_align64(sizeof(srp_member) * members_for(slots)) +
+           srp_align64(sizeof(srp_member) * members_for(slots, clusters)) +
            srp_align64(sizeof(srp_cluster) * clusters) +
            2 * srp_align64(sizeof(srp_tally_cell) * (size_t)srp_index_cells(slots));
 }
@@ -33,7 +36,7 @@ void srp_peers_init(srp_peers *t, void *memory, uint32_t capacity, uint32_t inde
     srp_index_init(&t->by_cluster, srp_take_part(&at, 8u * (size_t)cluster_cells), cluster_cells);
     t->live = srp_take_part(&at, 4u * (size_t)slots);
     t->indexed = srp_take_part(&at, 4u * (size_t)indexed + 4u);
-    t->member_capacity = members_for(slots);
+    t->member_capacity = members_for(slots, clusters);
     t->member = srp_take_part(&at, sizeof(srp_member) * t->member_capacity);
     t->cluster_capacity = clusters;
     t->cluster = srp_take_part(&at, sizeof(srp_cluster) * clusters);
@@ -241,7 +244,7 @@ uint32_t srp_get_cluster(srp_peers *t, uint64_t key, const void *id, size_t len)
     memset(c, 0, sizeof *c);
     c->key = key;
     memcpy(c->prefix, id, len < sizeof c->prefix ? len : sizeof c->prefix);
-    c->ring = c->crowd = c->oldest = c->newest = SRP_NONE;
+    c->ring = c->crowd = SRP_NONE;
     srp_index_add(&t->by_cluster, key, slot);
     return slot;
 }
@@ -249,14 +252,14 @@ uint32_t srp_get_cluster(srp_peers *t, uint64_t key, const void *id, size_t len)
 void srp_release_cluster(srp_peers *t, uint32_t cluster)
 {
     srp_cluster *c = &t->cluster[cluster];
-    if (c->members != 0 || c->oldest != SRP_NONE) return;
+    if (c->members != 0) return;
     srp_index_remove(&t->by_cluster, c->key, cluster);
     c->ring = t->cluster_free;
     t->cluster_free = cluster;
     t->cluster_count--;
 }
 
-static srp_member *membership(const srp_peers *t, const srp_peer *p, uint32_t cluster)
+srp_member *srp_membership(const srp_peers *t, const srp_peer *p, uint32_t cluster)
 {
     for (uint32_t m = p->members; m != SRP_NONE; m = t->member[m].peer_next)
         if (t->member[m].cluster == cluster) return &t->member[m];
@@ -265,7 +268,7 @@ static srp_member *membership(const srp_peers *t, const srp_peer *p, uint32_t cl
 
 bool srp_is_member(const srp_peers *t, const srp_peer *p, uint32_t cluster)
 {
-    return membership(t, p, cluster) != NULL;
+    return srp_membership(t, p, cluster) != NULL;
 }
 
 static void end_membership(srp_peers *t, uint32_t *link)
@@ -292,27 +295,30 @@ void srp_leave_stale(srp_peers *t, srp_peer *p, uint32_t stale_s)
             link = &t->member[*link].peer_next;
 }
 
-/* Whether the peer gets one more membership. If it has too many, the newest one ends. */
-static bool make_membership_room(srp_peers *t, srp_peer *p)
+/* The fuller the tables, the fewer: a few peers with many rooms must not fill them. */
+static uint32_t memberships_allowed(const srp_peers *t)
 {
-    /* While the tables are nearly full, a few peers with many clusters must not fill them. */
-    bool crowded = t->cluster_count > t->cluster_capacity / 4u * 3u ||
-                   t->member_count > t->member_capacity / 4u * 3u;
-    uint32_t count = 0;
-    for (uint32_t m = p->members; m != SRP_NONE; m = t->member[m].peer_next) count++;
-    if (crowded && count >= SRP_MEMBERSHIPS_CROWDED) return false;
-    if (count >= SRP_MEMBERSHIPS_MAX) end_membership(t, &p->members);
-    return true;
+    if (t->cluster_count > t->cluster_capacity / 4u * 3u ||
+        t->member_count > t->member_capacity / 4u * 3u)
+        return SRP_MEMBERSHIPS_CROWDED;
+    if (t->cluster_count > t->cluster_capacity / 2u || t->member_count > t->member_capacity / 2u)
+        return SRP_MEMBERSHIPS_BUSY;
+    return SRP_MEMBERSHIPS_MAX;
 }
 
 bool srp_add_member(srp_peers *t, srp_peer *p, uint32_t cluster, uint32_t now_s)
 {
-    srp_member *known = membership(t, p, cluster);
+    srp_member *known = srp_membership(t, p, cluster);
     if (known) {
         known->renewed_s = now_s;
         return true;
     }
-    if (!make_membership_room(t, p) || t->member_count == t->member_capacity) return false;
+    uint32_t count = 0;
+    for (uint32_t m = p->members; m != SRP_NONE; m = t->member[m].peer_next) count++;
+    const uint32_t allowed = memberships_allowed(t);
+    if (count >= allowed && allowed == SRP_MEMBERSHIPS_CROWDED) return false;
+    if (count >= allowed) end_membership(t, &p->members);
+    if (t->member_count == t->member_capacity) return false;
     uint32_t m = t->member_free;
     if (m == SRP_NONE)
         m = t->member_count;
@@ -324,6 +330,7 @@ bool srp_add_member(srp_peers *t, srp_peer *p, uint32_t cluster, uint32_t now_s)
     x->peer = slot_of(t, p);
     x->cluster = cluster;
     x->renewed_s = now_s;
+    x->owed = 0;
     x->peer_next = p->members;
     p->members = m;
     uint32_t peers = srp_tally_get(&t->prefixes, srp_network_of(p->endpoint.addr));
@@ -338,5 +345,5 @@ bool srp_add_member(srp_peers *t, srp_peer *p, uint32_t cluster, uint32_t now_s)
         t->member[*ring].ring_prev = m;
     }
     c->members++;
-    return true;
+    return count < allowed;
 }

@@ -12,7 +12,8 @@
 #include "digest.h"
 #include "table.h"
 
-#define SRP_MEMBERSHIPS_MAX 16    /* clusters and subclusters of one peer */
+#define SRP_MEMBERSHIPS_MAX 272   /* of one peer: 256 rooms, and their clusters */
+#define SRP_MEMBERSHIPS_BUSY 16   /* the same while a table is half full */
 #define SRP_MEMBERSHIPS_CROWDED 2 /* the same while a table is nearly full */
 #define SRP_NETWORK_SMALL 32      /* peers of a /24 that is not a crowd */
 #define SRP_DISTANCE_UNKNOWN UINT16_MAX
@@ -27,7 +28,7 @@ enum {
     SRP_PEER_LIVE = 8,
     SRP_PEER_JOINED = 16, /* has joined a subcluster: later ones need an echo (introduce.pxd) */
     SRP_PEER_SENDS_COOKIE = 32, /* sends our cookie back (validation.pxd) */
-    SRP_PEER_METERED = 64,      /* takes no packets of other clusters (traits.pxd) */
+    SRP_PEER_METERED = 64,      /* takes no packets of other rooms (traits.pxd) */
     SRP_PEER_SERVED = 128       /* takes them from its bootstrap nodes only */
 };
 
@@ -76,7 +77,9 @@ typedef struct srp_peer {
     uint8_t mtu_round;
     uint8_t has_traits; /* its pongs tell its clock */
     uint8_t has_pinged; /* with our cookie, since our last heartbeat was due */
-    uint8_t padding[21];
+    uint8_t traits;     /* of its last pong (traits.pxd) */
+    uint8_t is_synced;  /* a node whose cache we have received since our start */
+    uint8_t padding[19];
 } srp_peer;
 
 typedef struct srp_member {
@@ -84,18 +87,18 @@ typedef struct srp_member {
     uint32_t ring_prev, ring_next; /* the members of one cluster, in one of its two rings */
     uint32_t peer_next;            /* the memberships of one peer, newest first; or free list */
     uint32_t renewed_s;            /* last join */
+    uint32_t owed;                 /* which cached packets the peer still gets (sync.pxd) */
 } srp_member;
 
 /* Members of a crowd, a /24 with many peers, have a ring of their own. So a crowd on one machine
  * does not hide the other members, however large it is. */
-#pragma pack(push, 4) /* 36 bytes, because each peer has memory for two clusters */
+#pragma pack(push, 4) /* 28 bytes, because each peer has memory for two clusters */
 typedef struct srp_cluster {
-    uint64_t key;            /* hash of the cluster id, or of cluster and subcluster id */
-    uint8_t prefix[8];       /* of the id, for people */
-    uint32_t ring;           /* member at which the next selection starts; or free list */
-    uint32_t crowd;          /* the same for members of crowds */
-    uint32_t members;        /* of both rings */
-    uint32_t oldest, newest; /* packets in the store, in order of arrival; SRP_NONE: none */
+    uint64_t key;      /* hash of the cluster id, or of cluster and subcluster id */
+    uint8_t prefix[8]; /* of the id, for people */
+    uint32_t ring;     /* member at which the next selection starts; or free list */
+    uint32_t crowd;    /* the same for members of crowds */
+    uint32_t members;  /* of both rings */
 } srp_cluster;
 #pragma pack(pop)
 
@@ -187,18 +190,20 @@ static inline uint32_t srp_network_of(uint32_t addr) { return addr >> 8; } /* /2
 uint64_t srp_cluster_key(const srp_peers *t, const void *cluster, size_t len,
                          const void *subcluster, size_t sublen);
 uint32_t srp_find_cluster(const srp_peers *t, uint64_t key);
-/* Finds or adds a cluster. Returns SRP_NONE if the table is full. If it gets neither a member nor a
- * packet, the caller must call srp_release_cluster(). */
+/* Finds or adds a cluster. Returns SRP_NONE if the table is full. If it gets no member,
+ * the caller must call srp_release_cluster(). */
 uint32_t srp_get_cluster(srp_peers *t, uint64_t key, const void *id, size_t len);
-/* Removes the cluster if it has neither members nor packets. */
+/* Removes the cluster if it has no members. */
 void srp_release_cluster(srp_peers *t, uint32_t cluster);
 
-/* Adds or renews a membership. Returns false without room. If the peer has too many memberships,
+/* Adds or renews a membership. Returns false at any limit. If the peer has too many memberships,
  * the newest one ends. So forged joins do not replace clusters that the peer joined before. */
 bool srp_add_member(srp_peers *t, srp_peer *p, uint32_t cluster, uint32_t now_s);
 /* Ends memberships that were not renewed since stale_s. */
 void srp_leave_stale(srp_peers *t, srp_peer *p, uint32_t stale_s);
 void srp_leave(srp_peers *t, srp_peer *p, uint32_t cluster);
+/* NULL if the peer is no member. */
+srp_member *srp_membership(const srp_peers *t, const srp_peer *p, uint32_t cluster);
 bool srp_is_member(const srp_peers *t, const srp_peer *p, uint32_t cluster);
 
 #endif

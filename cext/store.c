@@ -3,6 +3,7 @@
 #include <openssl/sha.h>
 
 enum { DIRTY = 0, EMPTY = 1, FULL = 2 };
+enum { NEWEST_PART = 4, DISTANT_LOOKS = 96 }; /* see distant_packet() */
 
 _Static_assert(sizeof(SHA_CTX) <= sizeof(((srp_store *)0)->refresh_sha), "room for the hash state");
 
@@ -29,18 +30,19 @@ size_t srp_store_bytes(uint64_t max_bytes)
     size_t bytes = srp_align64(sizeof(srp_entry) * entries_for(max_bytes)) +
                    srp_align64((size_t)SRP_BLOCK * blocks_for(max_bytes)) +
                    srp_align64(4u * (size_t)blocks_for(max_bytes)) +
-                   srp_align64(sizeof(uint32_t) << bits);
+                   srp_align64(sizeof(uint32_t) << bits) +
+                   2u * srp_shares_bytes(entries_for(max_bytes));
     for (unsigned level = 0; level < levels_for(bits); level++)
         bytes += srp_align64(sizeof(srp_range) << (4u * (level + 1u)));
     return bytes;
 }
 
-void srp_store_init(srp_store *s, void *memory, uint64_t max_bytes, srp_peers *clusters,
-                    const uint8_t own_id[32])
+void srp_store_init(srp_store *s, void *memory, uint64_t max_bytes, srp_key key,
+                    const uint8_t *own_id)
 {
     char *at = memory;
     memset(s, 0, sizeof *s);
-    s->clusters = clusters;
+    s->key = key;
     s->entries = entries_for(max_bytes);
     s->blocks = blocks_for(max_bytes);
     s->bits = bits_for(max_bytes);
@@ -52,10 +54,13 @@ void srp_store_init(srp_store *s, void *memory, uint64_t max_bytes, srp_peers *c
     for (unsigned level = 0; level < s->levels; level++)
         s->level[level] = srp_take_part(&at, sizeof(srp_range) << (4u * (level + 1u)));
     memset(s->chain, 0xff, sizeof(uint32_t) << s->bits);
-    s->next_free = s->block_free = s->oldest = s->newest = s->first_new = s->seen_oldest =
-        s->seen_newest = SRP_NONE;
-    s->new_blocks_max = s->blocks / SRP_NEWEST_PART;
-    memcpy(s->own_id, own_id, 32);
+    s->next_free = s->block_free = s->oldest = s->newest = s->seen_oldest = s->seen_newest =
+        SRP_NONE;
+    srp_shares_init(&s->rooms, &at, s->entries);
+    srp_shares_init(&s->addresses, &at, s->entries);
+    memset(s->largest, 0xff, sizeof s->largest);
+    s->keeps_near = own_id != NULL;
+    if (own_id) memcpy(s->own_id, own_id, 32);
     s->top_dirty = true;
     while (!srp_store_refresh(s, 64));
 }
@@ -104,15 +109,6 @@ static void count_packet(srp_store *s, const uint8_t id[32], int32_t change)
 
 static uint32_t blocks_of(uint32_t size) { return (size + SRP_BLOCK - 1u) / SRP_BLOCK; }
 
-static void count_old(srp_store *s, const uint8_t id[32], int32_t change)
-{
-    uint32_t at = 0;
-    for (unsigned level = 0; level < s->levels; level++) {
-        at = at << 4 | digit_of(id, level);
-        s->level[level][at].old += (uint32_t)change;
-    }
-}
-
 /* Whether the first id is farther from our own than the second. */
 static bool is_farther(const srp_store *s, const uint8_t a[32], const uint8_t b[32])
 {
@@ -121,34 +117,25 @@ static bool is_farther(const srp_store *s, const uint8_t a[32], const uint8_t b[
     return false;
 }
 
-/* Chooses one of the four old packets whose ids are farthest from our own: if possible one whose
- * cluster has no member here, and then the farthest. */
-static uint32_t farthest_old(const srp_store *s)
+/* A room's most distant packet in a sample. Spares the newest quarter of the cache. */
+static uint32_t distant_packet(const srp_store *s, uint32_t room)
 {
-    uint32_t at = 0, own = srp_store_chain(s, s->own_id), looked = 0, best = SRP_NONE;
-    bool best_is_foreign = false;
-    for (unsigned level = 0; level < s->levels; level++) {
-        unsigned far = 16, digit = digit_of(s->own_id, level);
-        while (far > 0 && s->level[level][at << 4 | ((far - 1u) ^ digit)].old == 0) far--;
-        if (far == 0) return SRP_NONE;
-        at = at << 4 | ((far - 1u) ^ digit);
-    }
-    unsigned below = s->bits - 4u * s->levels;
-    for (uint32_t far = 1u << below; far > 0 && looked < 4; far--) {
-        uint32_t chain = at << below | ((far - 1u) ^ (own & ((1u << below) - 1u)));
-        for (uint32_t e = s->chain[chain]; e != SRP_NONE; e = s->entry[e].chain_next) {
-            const srp_entry *x = &s->entry[e];
-            if (x->kind != SRP_OLD) continue;
-            bool foreign = x->cluster == SRP_NONE || s->clusters->cluster[x->cluster].members == 0;
-            if (best == SRP_NONE || (foreign && !best_is_foreign) ||
-                (foreign == best_is_foreign && is_farther(s, x->id, s->entry[best].id))) {
-                best = e;
-                best_is_foreign = foreign;
-            }
-            looked++;
-        }
+    uint32_t best = s->rooms.share[room].oldest;
+    for (uint32_t i = 0; i < DISTANT_LOOKS; i++) {
+        const uint32_t e = srp_home((s->serial * DISTANT_LOOKS + i) * 0x9e3779b9u, s->high);
+        const srp_entry *x = &s->entry[e];
+        if (x->room == room && s->serial - x->serial > s->held / NEWEST_PART &&
+            is_farther(s, x->id, s->entry[best].id))
+            best = e;
     }
     return best;
+}
+
+static uint32_t fair_victim(const srp_store *s, unsigned slot)
+{
+    if (s->largest[slot] == SRP_NONE) return SRP_NONE;
+    const uint32_t room = s->addresses.share[s->largest[slot]].largest;
+    return s->keeps_near ? distant_packet(s, room) : s->rooms.share[room].oldest;
 }
 
 /* The application in this slot if it has a reservation, else NULL. */
@@ -175,13 +162,12 @@ static uint32_t make_room(const srp_store *s, const srp_application *a, uint32_t
     if (a) {
         bool fits =
             a->blocks + blocks <= a->blocks_max && a->packets + packets <= entries_reserved(a);
-        return fits ? SRP_NONE : a->oldest;
+        return fits ? SRP_NONE : fair_victim(s, (unsigned)(a - s->applications->slot));
     }
     if (s->blocks_used + s->unused_blocks + blocks <= s->blocks &&
         s->held + s->unused_entries + packets <= s->entries)
         return SRP_NONE;
-    uint32_t far = farthest_old(s);
-    return far != SRP_NONE ? far : s->oldest;
+    return fair_victim(s, SRP_OTHER);
 }
 
 /* The entry to remove from a full chain before a new one: an id without a packet, or the packet
@@ -218,6 +204,99 @@ uint32_t srp_store_victim(srp_store *s, const srp_arrival *packet)
     if (victim != SRP_NONE) srp_store_remove(s, victim);
     if (s->count >= s->entries && s->seen_oldest != SRP_NONE) srp_store_remove(s, s->seen_oldest);
     return make_room(s, own, blocks_of(packet->size), 1);
+}
+
+/* --- rooms --- */
+
+/* Entries run out before blocks if packets have only one. */
+static int32_t weight_of(const srp_entry *x)
+{
+    return x->size > SRP_BLOCK ? (int32_t)blocks_of(x->size) : 2;
+}
+
+static inline void weigh_room(srp_store *s, uint32_t room, int32_t change)
+{
+    const uint32_t at = s->rooms.share[room].parent;
+    srp_share *address = &s->addresses.share[at];
+    srp_weigh_share(s->rooms.share, &address->largest, room, change);
+    srp_weigh_share(s->addresses.share, &s->largest[address->parent], at, change);
+    if (address->weight == 0) srp_free_share(&s->addresses, at);
+}
+
+/* Charges the room of an entry to an address, within the entry's reservation. */
+static void charge_room(srp_store *s, const srp_entry *x, uint32_t address)
+{
+    const uint32_t slot = reservation(s, x->slot) ? x->slot : SRP_OTHER;
+    const uint64_t key = srp_hash_word(&s->key, (uint64_t)slot << 32 | address);
+    const int32_t weight = (int32_t)s->rooms.share[x->room].weight;
+    if (weight != 0) weigh_room(s, x->room, -weight);
+    uint32_t at = srp_find_share(&s->addresses, key);
+    if (at == SRP_NONE) at = srp_add_share(&s->addresses, key);
+    s->addresses.share[at].address = address;
+    s->addresses.share[at].parent = slot;
+    s->rooms.share[x->room].parent = at;
+    if (weight != 0) weigh_room(s, x->room, weight);
+}
+
+static uint32_t address_of(const srp_store *s, const srp_entry *x)
+{
+    return s->addresses.share[s->rooms.share[x->room].parent].address;
+}
+
+static void append_to_room(srp_store *s, uint32_t e, const srp_arrival *packet)
+{
+    srp_entry *x = &s->entry[e];
+    x->room = srp_find_share(&s->rooms, packet->room);
+    if (x->room == SRP_NONE) x->room = srp_add_share(&s->rooms, packet->room);
+    srp_share *room = &s->rooms.share[x->room];
+    if (room->weight == 0 ||
+        (packet->address != SRP_UNKNOWN_ADDRESS && address_of(s, x) == SRP_UNKNOWN_ADDRESS))
+        charge_room(s, x, packet->address);
+    x->room_older = room->newest;
+    x->room_newer = SRP_NONE;
+    *(room->newest != SRP_NONE ? &s->entry[room->newest].room_newer : &room->oldest) = e;
+    room->newest = e;
+    room->digest += srp_get32(x->id);
+    weigh_room(s, x->room, weight_of(x));
+}
+
+static void remove_from_room(srp_store *s, uint32_t e)
+{
+    srp_entry *x = &s->entry[e];
+    srp_share *room = &s->rooms.share[x->room];
+    *(x->room_older != SRP_NONE ? &s->entry[x->room_older].room_newer : &room->oldest) =
+        x->room_newer;
+    *(x->room_newer != SRP_NONE ? &s->entry[x->room_newer].room_older : &room->newest) =
+        x->room_older;
+    room->digest -= srp_get32(x->id);
+    weigh_room(s, x->room, -weight_of(x));
+    if (room->weight == 0) srp_free_share(&s->rooms, x->room);
+    x->room = SRP_NONE;
+}
+
+const srp_share *srp_store_room(const srp_store *s, uint64_t key)
+{
+    const uint32_t at = srp_find_share(&s->rooms, key);
+    return at != SRP_NONE ? &s->rooms.share[at] : NULL;
+}
+
+uint32_t srp_store_following(const srp_store *s, uint64_t room, uint64_t cursor)
+{
+    const uint32_t at = srp_find_share(&s->rooms, room);
+    if (at == SRP_NONE) return SRP_NONE;
+    for (uint32_t e = s->chain[cursor >> (64u - s->bits)]; e != SRP_NONE;
+         e = s->entry[e].chain_next)
+        if (s->entry[e].room == at && srp_store_cursor(s, e) == cursor)
+            return s->entry[e].room_newer;
+    return s->rooms.share[at].oldest;
+}
+
+bool srp_store_knows(const srp_store *s, const uint8_t *tag)
+{
+    uint32_t e = s->chain[srp_get32(tag) >> (32u - s->bits)];
+    while (e != SRP_NONE && memcmp(s->entry[e].id, tag, SRP_TAG_BYTES) != 0)
+        e = s->entry[e].chain_next;
+    return e != SRP_NONE;
 }
 
 /* --- insertion and removal --- */
@@ -275,43 +354,18 @@ static void age_link(srp_store *s, uint32_t e, uint32_t *oldest, uint32_t *newes
     *newest = e;
 }
 
-/* Appends an entry to the list of packets by age. Packets before the last new_blocks_max blocks
- * become old. */
+/* Appends an entry to the list of packets by age. */
 static void append_newest(srp_store *s, uint32_t e)
 {
     srp_entry *x = &s->entry[e];
     srp_application *a = reservation(s, x->slot);
-    x->kind = SRP_NEW;
+    x->kind = SRP_HELD;
     count_usage(s, x, 1);
     if (a) {
         age_link(s, e, &a->oldest, &a->newest);
         return;
     }
     age_link(s, e, &s->oldest, &s->newest);
-    if (s->first_new == SRP_NONE) s->first_new = e;
-    s->new_blocks += blocks_of(x->size);
-    while (s->new_blocks > s->new_blocks_max) {
-        srp_entry *old = &s->entry[s->first_new];
-        old->kind = SRP_OLD;
-        s->new_blocks -= blocks_of(old->size);
-        count_old(s, old->id, 1);
-        s->first_new = old->newer;
-    }
-}
-
-static void append_to_cluster(srp_store *s, uint32_t e, uint32_t cluster)
-{
-    srp_entry *x = &s->entry[e];
-    x->cluster = cluster;
-    x->cluster_older = x->cluster_newer = SRP_NONE;
-    if (cluster == SRP_NONE) return;
-    srp_cluster *c = &s->clusters->cluster[cluster];
-    x->cluster_older = c->newest;
-    if (c->newest != SRP_NONE)
-        s->entry[c->newest].cluster_newer = e;
-    else
-        c->oldest = e;
-    c->newest = e;
 }
 
 uint32_t srp_store_insert(srp_store *s, const srp_arrival *packet)
@@ -336,7 +390,7 @@ uint32_t srp_store_insert(srp_store *s, const srp_arrival *packet)
     *chain = e;
 
     append_newest(s, e);
-    append_to_cluster(s, e, packet->cluster);
+    append_to_room(s, e, packet);
     count_packet(s, packet->id, 1);
     return e;
 }
@@ -365,11 +419,6 @@ static void unlink_packet(srp_store *s, uint32_t e)
         age_unlink(s, e, &a->oldest, &a->newest);
         return;
     }
-    if (x->kind == SRP_OLD)
-        count_old(s, x->id, -1);
-    else
-        s->new_blocks -= blocks_of(x->size);
-    if (s->first_new == e) s->first_new = x->newer;
     age_unlink(s, e, &s->oldest, &s->newest);
 }
 
@@ -378,19 +427,7 @@ static void free_packet(srp_store *s, uint32_t e)
 {
     srp_entry *x = &s->entry[e];
     unlink_packet(s, e);
-    if (x->cluster != SRP_NONE) {
-        srp_cluster *c = &s->clusters->cluster[x->cluster];
-        if (x->cluster_older != SRP_NONE)
-            s->entry[x->cluster_older].cluster_newer = x->cluster_newer;
-        else
-            c->oldest = x->cluster_newer;
-        if (x->cluster_newer != SRP_NONE)
-            s->entry[x->cluster_newer].cluster_older = x->cluster_older;
-        else
-            c->newest = x->cluster_older;
-        srp_release_cluster(s->clusters, x->cluster);
-        x->cluster = SRP_NONE;
-    }
+    remove_from_room(s, e);
     for (uint32_t b = x->block, next; b != SRP_NONE; b = next) {
         next = s->block_next[b];
         s->block_next[b] = s->block_free;
@@ -477,12 +514,13 @@ static void move_packet(srp_store *s, uint32_t e, unsigned slot)
     unlink_packet(s, e);
     s->entry[e].slot = slot % SRP_APPLICATION_SLOTS;
     append_newest(s, e);
+    if (s->entry[e].room_older == SRP_NONE)
+        charge_room(s, &s->entry[e], address_of(s, &s->entry[e]));
 }
 
 void srp_store_unreserve(srp_store *s)
 {
     if (!s->applications) return;
-    s->new_blocks_max = s->blocks / SRP_NEWEST_PART;
     for (uint32_t slot = 1; slot <= s->applications->count; slot++)
         while (s->applications->slot[slot].oldest != SRP_NONE)
             move_packet(s, s->applications->slot[slot].oldest, SRP_OTHER);
@@ -504,7 +542,6 @@ uint32_t srp_store_reserve(srp_store *s, srp_applications *t)
         s->unused_blocks += a->blocks_max;
         s->unused_entries += entries_reserved(a);
     }
-    s->new_blocks_max = (s->blocks - s->unused_blocks) / SRP_NEWEST_PART;
     for (uint32_t i = 0; i < held; i++) { /* one full rotation keeps the order */
         const srp_entry *x = &s->entry[s->oldest];
         move_packet(s, s->oldest, slot_of(s, s->block + (size_t)x->block * SRP_BLOCK, x->size));
@@ -678,7 +715,7 @@ uint32_t srp_store_summary(srp_store *s, const srp_prefix *prefix, uint8_t bucke
     srp_prefix child = *prefix;
     child.len++;
     for (unsigned i = 0; i < 16 && prefix->len < 64; i++) {
-        srp_range fresh = {0, 0, {0}, DIRTY}, *h = &fresh;
+        srp_range fresh = {0, {0}, DIRTY}, *h = &fresh;
         child.digit[prefix->len] = (uint8_t)i;
         if (prefix->len == 0)
             h = &s->top_bucket[i];

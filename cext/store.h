@@ -1,8 +1,9 @@
 /* The cache of published packets, in memory of fixed size. Packets are found by packetId, by age
- * and by cluster. Peers compare summaries of their caches to find missing packets.
+ * and by room. Peers compare summaries of their caches to find missing packets.
  *
- * A quarter of the cache is for the newest packets. In the rest, a full cache keeps the packets
- * whose ids are nearest (XOR) to our own peerId. Peers have different ids, so their caches keep
+ * A room is charged to the address that sent its first packet. A full cache evicts from the largest
+ * room of the address that uses most. A node evicts that room's oldest packet. A client keeps the
+ * newest packets, and older ones whose ids are near (XOR) to its own peerId: members then keep
  * different packets, and together they keep more.
  *
  * A removed packet leaves its id in the cache. The id still counts in the summaries, so that peers
@@ -14,7 +15,7 @@
  * attacker cannot choose ids that replace certain packets.
  *
  * An application may reserve part of the cache. Its packets then stay outside the shared order:
- * they evict only each other, oldest first. */
+ * they evict only each other, by the same rule. */
 #ifndef SRP_STORE_H
 #define SRP_STORE_H
 
@@ -22,19 +23,21 @@
 #include <stddef.h>
 #include <stdint.h>
 #include "applications.h"
-#include "peers.h"
+#include "digest.h"
+#include "shares.h"
 #include "wire.h"
 
 #define SRP_BLOCK 160               /* bytes; nine blocks hold the largest packet */
-#define SRP_NEWEST_PART 4           /* one of four blocks is for the newest packets */
+#define SRP_TAG_BYTES 8             /* the start of an id, as listings have it */
+#define SRP_UNKNOWN_ADDRESS 0       /* of packets from other nodes, or from before a restart */
 #define SRP_CHAIN_MAX 64            /* entries of a chain */
 #define SRP_TWINS_MAX 8             /* packets with one id */
 #define SRP_REFUSED (SRP_NONE - 1u) /* no place for this id */
 
 enum { SRP_SUMMARY_LEVELS = 5 }; /* most levels of bucket hashes that are kept: 16, 256, … */
 
-/* The kind of an entry: one of the newest packets, an older packet, the id of a removed packet. */
-enum { SRP_NEW = 1, SRP_OLD = 2, SRP_SEEN = 3 };
+/* The kind of an entry: a packet, or the id of a removed packet. */
+enum { SRP_HELD = 1, SRP_SEEN = 2 };
 
 typedef struct srp_entry {
     uint8_t id[32];
@@ -47,8 +50,8 @@ typedef struct srp_entry {
     unsigned slot : 6;     /* of its application */
     uint32_t chain_next;   /* next entry of the chain, in order of id and content; or free list */
     uint32_t older, newer; /* packets by arrival; ids by the time when their packets were removed */
-    uint32_t cluster;      /* SRP_NONE: none */
-    uint32_t cluster_older, cluster_newer;
+    uint32_t room;         /* its share; SRP_NONE: removed */
+    uint32_t room_older, room_newer;
     uint32_t expires_s; /* seconds of the monotonic clock */
     uint32_t serial;    /* order of arrival, wraps */
 } srp_entry;
@@ -56,15 +59,16 @@ typedef struct srp_entry {
 /* A bucket: all packets whose ids have the same first digits. */
 typedef struct srp_range {
     uint32_t count;
-    uint32_t old; /* of kind SRP_OLD */
     uint8_t hash[20];
     uint8_t state; /* DIRTY: the hash is out of date; EMPTY, FULL */
 } srp_range;
 
 typedef struct srp_store {
-    srp_peers *clusters;                    /* the table of clusters */
-    srp_applications *applications;         /* NULL: there are none */
-    uint32_t unused_blocks, unused_entries; /* reserved, but still free */
+    srp_key key;
+    srp_shares rooms, addresses;
+    uint32_t largest[SRP_APPLICATION_SLOTS]; /* the heap of addresses of each reservation */
+    srp_applications *applications;          /* NULL: there are none */
+    uint32_t unused_blocks, unused_entries;  /* reserved, but still free */
     srp_entry *entry;
     uint32_t entries, next_free;
     uint32_t count; /* used entries */
@@ -78,10 +82,9 @@ typedef struct srp_store {
     uint32_t *chain; /* by the first `bits` bits of the id */
     unsigned bits, levels;
     uint32_t oldest, newest, serial;
-    uint32_t first_new;                  /* the oldest packet of kind SRP_NEW */
-    uint32_t new_blocks, new_blocks_max; /* blocks of all packets of kind SRP_NEW */
     uint32_t seen_oldest, seen_newest;
     uint8_t own_id[32];
+    bool keeps_near;
     srp_range *level[SRP_SUMMARY_LEVELS];
     /* The summary of all packets. It hashes all ids, so srp_store_refresh() computes it in steps,
      * and it may be out of date. */
@@ -94,8 +97,9 @@ typedef struct srp_store {
 } srp_store;
 
 size_t srp_store_bytes(uint64_t max_bytes);
-void srp_store_init(srp_store *s, void *memory, uint64_t max_bytes, srp_peers *clusters,
-                    const uint8_t own_id[32]);
+/* own_id: of a client; NULL for a node. */
+void srp_store_init(srp_store *s, void *memory, uint64_t max_bytes, srp_key key,
+                    const uint8_t *own_id);
 
 /* The first entry with this id, with or without a packet. */
 uint32_t srp_store_find(const srp_store *s, const uint8_t id[32]);
@@ -122,8 +126,9 @@ static inline void srp_store_prefetch(const srp_store *s, const uint8_t id[32])
 /* A packet to insert. data is the datagram. */
 typedef struct srp_arrival {
     const uint8_t *id, *data;
-    uint32_t content, hops, cluster, expires_s;
+    uint32_t content, hops, address, expires_s;
     uint16_t size;
+    uint64_t room; /* a secret hash */
 } srp_arrival;
 /* The packet to remove before a new one. SRP_NONE: there is room. SRP_REFUSED: the cache must
  * refuse the new packet. Reads only id, content, data and size. */
@@ -140,8 +145,20 @@ uint32_t srp_store_copy(const srp_store *s, uint32_t entry, uint8_t *out);
  * entry it starts again with the first. Returns SRP_NONE if there is none. */
 uint32_t srp_store_expired(srp_store *s, uint32_t now_s, uint32_t *looks);
 
-/* Visits all packets, those of each cluster in order of arrival. Starts and ends with SRP_NONE. */
+/* Visits all packets, those of each room in order of arrival. Starts and ends with SRP_NONE. */
 uint32_t srp_store_walk(const srp_store *s, uint32_t entry);
+
+/* The room with this key, or NULL if it has no packet. */
+const srp_share *srp_store_room(const srp_store *s, uint64_t key);
+/* The position of a packet in its room. It stays harmless after an eviction or a restart. */
+static inline uint64_t srp_store_cursor(const srp_store *s, uint32_t entry)
+{
+    return (uint64_t)srp_get32(s->entry[entry].id) << 32 | (s->entry[entry].serial + 1u);
+}
+/* A room's next packet after a cursor, or SRP_NONE. Its oldest one if the cursor is 0 or gone. */
+uint32_t srp_store_following(const srp_store *s, uint64_t room, uint64_t cursor);
+/* Whether an id starts with this tag, with or without a packet. */
+bool srp_store_knows(const srp_store *s, const uint8_t *tag);
 
 /* Whether every reservation, and the shared rest, has room for the largest packet. */
 bool srp_store_can_reserve(const srp_store *s, const srp_applications *t);

@@ -43,6 +43,8 @@ static inline uint32_t srp_digits_of(uint32_t number)
     return number ? 32u - (uint32_t)__builtin_clz(number) : 0;
 }
 
+static inline uint32_t srp_bits_of(uint64_t set) { return (uint32_t)__builtin_popcountll(set); }
+
 /* --- cells of tables with open addressing and linear probing; any number of cells --- */
 
 /* The number of cells for this number of slots. The table is at most three quarters full. */

@@ -169,7 +169,7 @@ static inline const char *srp_check_peers(const srp_peers *t)
         const srp_cluster *x = &t->cluster[c];
         if (cluster_seen[c]) continue;
         SRP_CHECK(srp_find_cluster(t, x->key) == c, "key of cluster %u", c);
-        SRP_CHECK(x->members != 0 || x->oldest != SRP_NONE, "cluster %u holds nothing", c);
+        SRP_CHECK(x->members != 0, "cluster %u holds nothing", c);
         uint32_t first[2] = {x->ring, x->crowd}, found = 0;
         for (int ring = 0; ring < 2; ring++) {
             uint32_t m = first[ring];
@@ -218,10 +218,30 @@ static inline void srp_check_bucket(uint8_t **from, uint8_t **end, uint8_t out[2
     SHA1_Final(out, &sha);
 }
 
+/* Returns the weight of a heap of shares. Counts the packets of those that are consistent. */
+static inline uint32_t srp_check_heap(const srp_store *s, const srp_shares *t, uint32_t at,
+                                      uint32_t rank_max, uint32_t *listed)
+{
+    if (at == SRP_NONE) return 0;
+    const srp_share *x = &t->share[at];
+    uint32_t packets = 0, digest = 0, before = SRP_NONE;
+    uint32_t weight = srp_check_heap(s, &s->rooms, x->largest, UINT32_MAX, &packets);
+    for (uint32_t e = x->oldest; e != SRP_NONE; before = e, e = s->entry[e].room_newer) {
+        const srp_entry *y = &s->entry[e];
+        packets += y->room == at && y->room_older == before;
+        weight += y->size > SRP_BLOCK ? (y->size + SRP_BLOCK - 1u) / SRP_BLOCK : 2u;
+        digest += srp_get32(y->id);
+    }
+    if (weight == x->weight && digest == x->digest && before == x->newest && x->rank <= rank_max &&
+        srp_find_share(t, x->key) == at)
+        *listed += packets;
+    return weight + srp_check_heap(s, t, x->child[0], x->rank, listed) +
+           srp_check_heap(s, t, x->child[1], x->rank, listed);
+}
+
 static inline const char *srp_check_store(const srp_store *s)
 {
-    const srp_peers *t = s->clusters;
-    uint32_t n = 0, blocks = 0, before = SRP_NONE, listed = 0;
+    uint32_t n = 0, blocks = 0, before = SRP_NONE;
     uint64_t bytes = 0;
     uint8_t *seen = calloc(1, (size_t)s->entries + s->blocks + 32u +
                                   sizeof(uint8_t *) * ((size_t)s->entries + 1u));
@@ -229,8 +249,6 @@ static inline const char *srp_check_store(const srp_store *s)
     uint8_t *block_seen = seen + s->entries;
     uint8_t **sorted = (uint8_t **)(void *)(block_seen + s->blocks + 16u -
                                             (uintptr_t)(block_seen + s->blocks) % 16u);
-
-    uint32_t new_blocks = 0, first_new = SRP_NONE;
 
     /* By arrival, and the blocks of each. */
     for (uint32_t e = s->oldest; e != SRP_NONE; before = e, e = s->entry[e].newer) {
@@ -249,29 +267,19 @@ static inline const char *srp_check_store(const srp_store *s)
         }
         SRP_CHECK(b == SRP_NONE, "too many blocks of %u", e);
         SRP_CHECK(x->size != 0, "entry %u is empty", e);
-        SRP_CHECK(x->kind == (first_new != SRP_NONE || e == s->first_new ? SRP_NEW : SRP_OLD),
-                  "kind of %u", e);
-        if (x->kind == SRP_NEW) {
-            first_new = first_new == SRP_NONE ? e : first_new;
-            new_blocks += (x->size + SRP_BLOCK - 1u) / SRP_BLOCK;
-        }
+        SRP_CHECK(x->kind == SRP_HELD, "kind of %u", e);
         bytes += x->size;
         sorted[n++] = (uint8_t *)(uintptr_t)x->id;
     }
     SRP_CHECK(n == s->held && s->newest == before, "%u packets counted as %u", n, s->held);
-    SRP_CHECK(first_new == s->first_new, "the newest packets begin at %u, not %u", first_new,
-              s->first_new);
-    SRP_CHECK(new_blocks == s->new_blocks && new_blocks <= s->new_blocks_max,
-              "%u blocks of the newest counted as %u", new_blocks, s->new_blocks);
-    const uint32_t held = n;
     before = SRP_NONE;
     for (uint32_t e = s->seen_oldest; e != SRP_NONE; before = e, e = s->entry[e].newer) {
         const srp_entry *x = &s->entry[e];
         SRP_CHECK(e < s->entries && !seen[e], "order of ids at %u", e);
         seen[e] = 1;
         SRP_CHECK(x->older == before && x->kind == SRP_SEEN, "order of ids, back from %u", e);
-        SRP_CHECK(x->size == 0 && x->block == SRP_NONE && x->cluster == SRP_NONE,
-                  "id %u has a packet", e);
+        SRP_CHECK(x->size == 0 && x->block == SRP_NONE && x->room == SRP_NONE, "id %u has a packet",
+                  e);
         SRP_CHECK(srp_store_same(s, x->id, x->content) == e, "id of %u", e);
         sorted[n++] = (uint8_t *)(uintptr_t)x->id;
     }
@@ -296,7 +304,7 @@ static inline const char *srp_check_store(const srp_store *s)
         SRP_CHECK(block_seen[b] == (b < blocks + free_blocks), "block %u is neither used nor free",
                   b);
 
-    /* By id and content, by cluster. */
+    /* By id and content, by room. */
     uint32_t in_chains = 0;
     for (uint32_t c = 0; c < 1u << s->bits; c++) {
         uint32_t length = 0;
@@ -314,20 +322,9 @@ static inline const char *srp_check_store(const srp_store *s)
         in_chains += length;
     }
     SRP_CHECK(in_chains == n, "%u of %u entries in chains", in_chains, n);
-    for (uint32_t c = 0; c < t->cluster_capacity; c++) {
-        const srp_cluster *x = &t->cluster[c];
-        if (srp_find_cluster(t, x->key) != c) continue;
-        before = SRP_NONE;
-        for (uint32_t e = x->oldest; e != SRP_NONE; before = e, e = s->entry[e].cluster_newer) {
-            SRP_CHECK(s->entry[e].cluster == c && s->entry[e].cluster_older == before,
-                      "packets of cluster %u at %u", c, e);
-            SRP_CHECK(++listed <= held, "packets of cluster %u", c);
-        }
-        SRP_CHECK(x->newest == before, "newest packet of cluster %u", c);
-    }
-    for (uint32_t e = s->oldest; e != SRP_NONE; e = s->entry[e].newer)
-        listed += s->entry[e].cluster == SRP_NONE;
-    SRP_CHECK(listed == held, "%u of %u packets listed by cluster", listed, held);
+    uint32_t listed = 0;
+    srp_check_heap(s, &s->addresses, s->largest[SRP_OTHER], UINT32_MAX, &listed);
+    SRP_CHECK(listed == s->held, "%u of %u packets are in sound shares", listed, s->held);
 
     /* The bucket hashes that count as known. */
     qsort(sorted, n, sizeof *sorted, srp_check_order);
@@ -342,12 +339,7 @@ static inline const char *srp_check_store(const srp_store *s)
             }
             const srp_range *h = &s->level[level][at];
             uint8_t digest[20];
-            uint32_t old = 0;
-            for (uint32_t i = first; i < end; i++)
-                old += ((const srp_entry *)(const void *)(sorted[i] - offsetof(srp_entry, id)))
-                           ->kind == SRP_OLD;
-            SRP_CHECK(h->count == end - first && h->old == old, "count of bucket %x of level %u",
-                      at, level);
+            SRP_CHECK(h->count == end - first, "count of bucket %x of level %u", at, level);
             if (h->state == 0) continue;
             SRP_CHECK(h->state == (first == end ? 1 : 2), "bucket %x of level %u", at, level);
             srp_check_bucket(sorted + first, sorted + end, digest);

@@ -11,12 +11,11 @@
         if (!(x)) abort();                                                                         \
     } while (0)
 
-enum { CLUSTERS = 6, SIZE_MAX_BYTES = 1421, KEPT = 4096 };
+enum { ADDRESSES = 6, SIZE_MAX_BYTES = 1421, KEPT = 4096 };
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
 
 typedef struct world {
-    srp_peers peers;
     srp_store store;
     uint32_t now_s;
     uint32_t age; /* counts insertions: what a packet's bytes are made of */
@@ -25,7 +24,6 @@ typedef struct world {
 static void consistent(const world *w)
 {
     const char *wrong = srp_check_store(&w->store);
-    if (wrong == NULL) wrong = srp_check_peers(&w->peers);
     if (wrong != NULL) {
         fprintf(stderr, "%s\n", wrong);
         abort();
@@ -66,48 +64,28 @@ static void give_way(world *w, uint32_t e)
     CHECK(!srp_store_holds(&w->store, e));
 }
 
-/* Nothing old that is kept is farther than what gives way, but for those of other clusters. */
-static void check_farthest(const world *w, uint32_t victim)
-{
-    const srp_store *s = &w->store;
-    const unsigned digits = s->bits / 4u; /* beyond them four are looked at */
-    uint8_t mine[32], theirs[32];
-    if (s->entry[victim].kind != SRP_OLD) return;
-    for (uint32_t e = s->oldest; e != SRP_NONE && s->entry[e].kind == SRP_OLD;
-         e = s->entry[e].newer) {
-        for (unsigned i = 0; i < 32; i++) {
-            mine[i] = s->entry[victim].id[i] ^ s->own_id[i];
-            theirs[i] = s->entry[e].id[i] ^ s->own_id[i];
-        }
-        for (unsigned d = 0; d + 1u < digits; d++) {
-            const int a = (int)srp_check_digit(mine, d), b = (int)srp_check_digit(theirs, d);
-            CHECK(a >= b);
-            if (a != b) break;
-        }
-    }
-}
-
 /* hops / 16: one of two contents with the same id. */
 static void put(world *w, const uint8_t id[32], uint16_t size, uint8_t hops, uint32_t ttl_s)
 {
     uint8_t bytes[SIZE_MAX_BYTES];
     const uint32_t content = hops / 16u;
-    srp_arrival packet = {id, bytes, content, hops, SRP_NONE, w->now_s + ttl_s, size};
+    srp_arrival packet = {id,
+                          bytes,
+                          content,
+                          hops,
+                          size % ADDRESSES,
+                          w->now_s + ttl_s,
+                          size,
+                          srp_hash_word(&w->store.key, hops)};
     uint32_t victim;
     if (srp_store_same(&w->store, id, content) != SRP_NONE) return;
     for (uint32_t i = 0; i < size; i++) bytes[i] = byte_of(id, i);
     while ((victim = srp_store_victim(&w->store, &packet)) != SRP_NONE) {
         if (victim == SRP_REFUSED) return;
-        check_farthest(w, victim);
         if (hops & 1)
             give_way(w, victim);
         else
             take_out(w, victim);
-    }
-    if (hops % 3 != 0) {
-        const uint8_t text[1] = {hops};
-        packet.cluster =
-            srp_get_cluster(&w->peers, srp_cluster_key(&w->peers, text, 1, NULL, 0), text, 1);
     }
     const uint32_t e = srp_store_insert(&w->store, &packet);
     CHECK(srp_store_same(&w->store, id, content) == e);
@@ -200,14 +178,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     world w;
     const srp_key key = {1, 2};
     const uint64_t max_bytes = data[0] & 1 ? 16384 : data[0] & 2 ? 70000 : 1100000;
-    void *peers = calloc(1, srp_peers_bytes(8, 1, CLUSTERS)),
-         *memory = calloc(1, srp_store_bytes(max_bytes));
-    CHECK(peers != NULL && memory != NULL);
+    void *memory = calloc(1, srp_store_bytes(max_bytes));
+    CHECK(memory != NULL);
     memset(&w, 0, sizeof w);
     w.now_s = 1000;
-    srp_peers_init(&w.peers, peers, 8, 1, CLUSTERS, key);
     const uint8_t own_id[32] = {data[0], (uint8_t)(data[0] * 3u), 0xcd};
-    srp_store_init(&w.store, memory, max_bytes, &w.peers, own_id);
+    srp_store_init(&w.store, memory, max_bytes, key, data[0] & 4 ? own_id : NULL);
     consistent(&w);
     unsigned since = 0;
     for (size_t i = 1; i + 3 < len; i += 4) {
@@ -250,13 +226,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     while (w.store.seen_oldest != SRP_NONE) take_out(&w, w.store.seen_oldest);
     consistent(&w);
     CHECK(w.store.count == 0 && w.store.bytes == 0 && w.store.blocks_used == 0 &&
-          w.peers.cluster_count == 0);
+          w.store.rooms.count == 0 && w.store.addresses.count == 0);
     while (!srp_store_refresh(&w.store, 64)) {
     }
     static const uint8_t empty[20] = {0xda, 0x39, 0xa3, 0xee, 0x5e, 0x6b, 0x4b, 0x0d, 0x32, 0x55,
                                       0xbf, 0xef, 0x95, 0x60, 0x18, 0x90, 0xaf, 0xd8, 0x07, 0x09};
     CHECK(memcmp(w.store.top, empty, 20) == 0);
     free(memory);
-    free(peers);
     return 0;
 }

@@ -56,13 +56,12 @@ cdef inline bint matches_cluster_rule(const State *s, const Packet *packet,
 cdef inline bint check_cluster(State *s, Packet *packet) noexcept nogil:
     """Sets the cluster hashes of a packet. Returns False (counted) if a rule refuses the cluster.
 
-    Pings, pongs, summaries and questions belong to all clusters. Streams are relayed without these
+    Pings, pongs and packets without a cluster ID belong to all. Streams are relayed without these
     hashes, so they are computed only for the rules.
     """
     cdef uint32_t i
     cdef bint allowed
     if packet.frame.type == srp.PING or packet.frame.type == srp.PONG \
-            or packet.frame.type == srp.SYNC \
             or (packet.frame.type == srp.STREAM and s.rules.clusters == 0):
         return True
     membership.find_clusters(s, packet)

@@ -25,9 +25,6 @@ cdef inline bint are_configured(const State *s) noexcept nogil:
 cdef inline srp.Application *find(State *s, const uint8_t *data, uint32_t size) noexcept nogil:
     return &s.applications.slot[srp.application_of(&s.applications, data, size)]
 
-cdef inline bint is_named(const State *s, const Packet *packet) noexcept nogil:
-    return srp.application_of(&s.applications, packet.data, packet.frame.size) != srp.OTHER
-
 cdef inline void count_received(State *s, const Packet *packet) noexcept nogil:
     if are_configured(s):
         find(s, packet.data, packet.size).in_bytes += packet.size

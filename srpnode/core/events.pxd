@@ -18,6 +18,7 @@ cdef enum:
     NAME_TAKEN = 5
     REFUSED = 6
     SEEN = 7                    # the endpoint is ours, as this peer sees it
+    CACHE_SYNCED = 8            # our first comparison of caches with this node has ended
     # For programs.
     # READY: nat_type u8, our Endpoint, and for each of two reflectors: its Endpoint, our Endpoint
     # as it sees us, u8 (1: its datagrams from another port arrived)
@@ -30,6 +31,7 @@ cdef enum:
     PATH = 22                   # direct u8, Endpoint, peerId
     NODE = 23                   # u8 (1: this bootstrap node answers), max_datagram u16, peerId
     CLAIMED = 30                # claim u8 (presence.pxd), peerId, subcluster
+    SYNCED = 31                 # u8 (1: we have all that a node holds), subcluster
 
 ctypedef struct Record:
     uint16_t size               # of the rest
@@ -97,6 +99,12 @@ cdef inline void tell_joined(State *s, srp.Endpoint at, uint8_t nat_type, bint d
 cdef inline void tell_left(State *s, const uint8_t *peer_id) noexcept nogil:
     cdef Record r = begin(LEFT)
     put(s, &r, peer_id, 32)
+
+cdef inline bint tell_synced(State *s, const uint8_t *subcluster_id,
+                             uint8_t is_complete) noexcept nogil:
+    cdef Record r = begin(SYNCED)
+    add(&r, &is_complete, 1)
+    return put(s, &r, subcluster_id, 32)
 
 cdef inline void tell_path(State *s, const uint8_t *peer_id, uint8_t is_direct,
                            srp.Endpoint at) noexcept nogil:

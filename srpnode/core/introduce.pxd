@@ -2,7 +2,7 @@
 from libc.stdint cimport int64_t, uint8_t, uint16_t, uint32_t
 
 from srpnode.core cimport counters, membership, output, presence, rate, renewal, selection, srp
-from srpnode.core cimport state, validation
+from srpnode.core cimport state, traits, validation
 from srpnode.core.state cimport Choice, Deferred, Packet, State
 
 cdef enum:
@@ -59,7 +59,9 @@ cdef inline void echo_later(State *s, Packet *packet, srp.Peer *to, srp.Peer *ab
     nobody relays it.
     """
     cdef output.Writer w
-    cdef Deferred *echo = defer(s, ECHO, to, packet.sender, after_us)
+    cdef Deferred *echo = NULL
+    if not to.traits & traits.FETCHES_ROOMS:  # such clients heed every introduction
+        echo = defer(s, ECHO, to, packet.sender, after_us)
     if echo == NULL:
         return
     output.start(&w, srp.JOIN)
@@ -228,6 +230,8 @@ cdef inline void introduce_to_members(State *s, Packet *join, bint joined_before
             selection.add(met, other)
             continue
         if not is_member and srp.nat_is_hard(joiner.nat_type) and srp.nat_is_hard(other.nat_type):
+            continue
+        if joiner.flags & srp.PEER_METERED and not membership.has_joined(s, other, join):
             continue
         if not other.flags & srp.PEER_NAMED:
             continue

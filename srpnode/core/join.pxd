@@ -168,9 +168,7 @@ cdef inline void on_direct_join(State *s, Packet *packet) noexcept nogil:
         membership.add_by_join(s, packet)
     peers.connect_sender(s, packet)
     if is_news:
-        sync.send_members_first(s, p, packet.cluster)
-        if p.flags & srp.PEER_METERED:  # it got no packets while its cluster was unknown
-            sync.offer(s, p)
+        sync.send_room(s, p, packet.subcluster)
     if not peers.claim_name(s, p, packet.message.requester_peer_id, False):
         if not p.flags & srp.PEER_INDEXED:
             validation.park_and_ask(s, packet)

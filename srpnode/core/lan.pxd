@@ -28,5 +28,5 @@ cdef inline int meet(State *s, const Neighbour *n) noexcept nogil:
     allowance = output.allow_probes(s, n.endpoint.addr, 1, False)
     if validation.write_greeting(s, &w, n.endpoint, n.cluster_id, n.subcluster_id):
         output.probe(s, n.endpoint, w.data, w.size, &allowance)
-    r.shared |= routes.bit_of(s, own)
+    routes.add(s, &r.shared, own)
     return 0

@@ -16,7 +16,7 @@ cdef inline Subscription *find_subscription(State *s, const uint8_t *cluster,
     """Our subscription to a subcluster, or NULL. cluster, subcluster: ids of 32 bytes"""
     cdef uint32_t i
     cdef Subscription *own
-    for i in range(s.subscriptions.capacity if s.subscriptions.count != 0 else 0):
+    for i in range(s.subscriptions.high):
         own = &s.subscriptions.item[i]
         if own.used and srp.is_same_id(own.subcluster_id, subcluster) \
                 and srp.is_same_id(own.cluster_id, cluster):
@@ -89,9 +89,13 @@ cdef inline bint is_member(State *s, const srp.Peer *p, uint64_t key) noexcept n
     cdef uint32_t cluster = srp.find_cluster(&s.peers, key)
     return cluster != srp.NONE and srp.is_member(&s.peers, p, cluster)
 
+cdef inline uint64_t room_of(const Packet *packet) noexcept nogil:
+    """The key of a packet's subcluster, or of its cluster if it has none."""
+    return packet.subcluster if packet.subcluster != 0 else packet.cluster
+
 cdef inline bint has_joined(State *s, const srp.Peer *p, const Packet *join) noexcept nogil:
     """Whether a peer is a member of the subcluster of a join, or of the cluster if it has none."""
-    return is_member(s, p, join.subcluster if join.subcluster != 0 else join.cluster)
+    return is_member(s, p, room_of(join))
 
 cdef inline void add_by_join(State *s, Packet *packet) noexcept nogil:
     """Makes the sender of a join a member of the cluster and subcluster in it."""
@@ -114,7 +118,7 @@ cdef inline void tell_all(State *s, srp.Peer *p) noexcept nogil:
     """Tells the application of a member that has its name back."""
     cdef uint32_t i
     cdef const Subscription *own
-    for i in range(s.subscriptions.capacity if s.subscriptions.count != 0 else 0):
+    for i in range(s.subscriptions.high):
         own = &s.subscriptions.item[i]
         if own.used and is_member(s, p, own.subcluster):
             tell(s, p, own)
@@ -128,12 +132,5 @@ cdef inline void note_member(State *s, srp.Peer *p, const Subscription *own) noe
     add(s, p, own.cluster, own.cluster_id, 32)
     add(s, p, own.subcluster, own.subcluster_id, 32)
 
-cdef inline bint is_own_cluster(const State *s, const Packet *packet) noexcept nogil:
-    cdef uint32_t i
-    for i in range(s.subscriptions.capacity):
-        if s.subscriptions.item[i].used and s.subscriptions.item[i].cluster == packet.cluster:
-            return True
-    return False
-
-cdef inline bint is_unwanted(const State *s, const Packet *packet) noexcept nogil:
-    return s.me.is_metered and not is_own_cluster(s, packet)
+cdef inline bint is_unwanted(State *s, const Packet *packet) noexcept nogil:
+    return s.me.is_metered and subscription_of(s, packet) == NULL

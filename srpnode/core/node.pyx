@@ -12,10 +12,9 @@ call the system: all memory is allocated at construction, and random numbers com
 """
 from libc.stdint cimport int32_t, int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 
-from srpnode.core cimport admission, bootstrap, commands, counters, events, ipv6, join, output
-from srpnode.core cimport paths, ping, publish, punch, receive, reflection, selection, srp, state
-from srpnode.core cimport subscriptions, sync
-from srpnode.core cimport stream
+from srpnode.core cimport admission, bootstrap, catchup, commands, counters, events, ipv6, join
+from srpnode.core cimport output, paths, ping, publish, punch, receive, reflection, selection, srp
+from srpnode.core cimport state, stream, subscriptions, summary, sync
 from srpnode.core.state cimport Attempt, Deferred, Interfaces, Limits, Packet, Parked, Prefetch
 from srpnode.core.state cimport Route, Rules, State, Subscription, SyncJob
 
@@ -55,7 +54,7 @@ cdef dict SIZES = {
     "event_bytes": (65536, 2048, 1 << 30),
     "queue_bytes": (0, 0, 1 << 31),
     "attempts": (0, 0, 65536),
-    "subclusters": (0, 0, 64),  # a route has one bit for each
+    "subclusters": (0, 0, state.ROOMS_MAX),
     "unsent": (0, 0, 65536),
 }
 
@@ -98,7 +97,8 @@ cdef size_t lay_out(State *s, const Sizes *n, uint8_t *memory, bint place) noexc
     cdef void *networks = take(&at, sizeof(srp.BucketCell) * <size_t>srp.recent_cells(n.networks))
     if place:
         srp.peers_init(&s.peers, tables, capacity, n.spare_peers, n.clusters, s.key)
-        srp.store_init(&s.cache, cache, n.cache_max_bytes, &s.peers, s.me.peer_id)
+        srp.store_init(&s.cache, cache, n.cache_max_bytes, s.key,
+                       &s.me.peer_id[0] if s.events.for_program else NULL)
         srp.buckets_init(&s.networks, <srp.BucketCell *>networks, srp.recent_cells(n.networks))
     take_recent(&s.dedup.publishes, &at, <uint32_t>s.limits.gate_entries, place)
     take_recent(&s.dedup.joins, &at, <uint32_t>s.limits.gate_entries // 4, place)
@@ -172,13 +172,14 @@ cdef void run_tasks(State *s) noexcept nogil:
     run(s, state.PATHS, paths.tend_routes)
     run(s, state.JOINS, subscriptions.send_joins)
     run(s, state.DELIVER_STORED, publish.deliver_stored)
+    run(s, state.CATCH_UP, catchup.work_on_rooms)
     run(s, state.RESEND, publish.resend_unsent)
     run(s, state.TAKE_UP_OFFER, sync.take_up_offer)
     run(s, state.BACKFILL, sync.backfill)
     run(s, state.DEFERRED, join.work_on_deferred)
     run(s, state.SYNC, sync.work_on_jobs)
     run(s, state.EXPIRE_PACKETS, publish.expire_packets)
-    run(s, state.REFRESH_SUMMARY, sync.refresh_summary)  # after whatever changes the cache
+    run(s, state.REFRESH_SUMMARY, summary.refresh)  # after whatever changes the cache
 
 
 # --- identity ---
@@ -264,6 +265,7 @@ cdef class Node:
         s.limits = measured.limits
         srp.memcpy(s.me.peer_id, <const uint8_t *>peer_id, 32)
         derive_keys(s, seed)
+        s.events.for_program = for_program
         lay_out(s, &n, <uint8_t *>s + (sizeof(State) + 63) // 64 * 64, True)
         s.me.address = address
         s.me.port = port
@@ -274,7 +276,6 @@ cdef class Node:
         s.reflection.wanted = nat_type == srp.NAT_UNKNOWN
         s.keep_alive_us = <int64_t>(keep_alive * 1e6)
         s.publish.ttl_s = cache_ttl
-        s.events.for_program = for_program
         begin(s, srp.Now(mono_us=mono_us, wall_ms=wall_ms))
         for peer_address, peer_port, other_id in indexed_peers:
             self.add_configured(endpoint_of(peer_address, peer_port), other_id)
@@ -416,13 +417,14 @@ APPLICATIONS = commands.APPLICATIONS
 USAGE = commands.USAGE
 EXPORT_CACHE = commands.EXPORT_CACHE
 IMPORT_CACHE = commands.IMPORT_CACHE
+ROOMS_MAX = state.ROOMS_MAX
 PEERS_BYTES = sizeof(commands.PeersQuestion)
 GAUGES_BYTES = sizeof(commands.Gauges)
 
 LOG_EVENTS = {
     events.VALIDATED: "validated", events.CONNECTED: "connected", events.GONE: "gone",
     events.NAME_MOVED: "name_moved", events.NAME_TAKEN: "name_taken", events.REFUSED: "refused",
-    events.SEEN: "seen",
+    events.SEEN: "seen", events.CACHE_SYNCED: "synced",
 }
 PACKET_EVENTS = {events.PACKET: "packet", events.STREAMED: "stream", events.ANSWERED: "answer"}
 
@@ -602,6 +604,8 @@ cdef tuple unpack_event(int kind, bytes body):
         return unpack_log_event(kind, body)
     if kind == events.LEFT:
         return "leave", body
+    if kind == events.SYNCED:
+        return "synced", body[1:], bool(body[0])
     if kind == events.CLAIMED:
         return "claim", body[1:33], body[33:], body[0]
     if kind == events.PATH:
@@ -631,6 +635,7 @@ def unpack_events(data):
     whether it reached our probe socket);
     ("join", peer_id, cluster, subcluster, nat_type, direct, endpoint); ("leave", peer_id);
     ("claim", peer_id, subcluster, claim), see presence.pxd;
+    ("synced", subcluster, complete), after the packets that nodes hold for it;
     ("path", peer_id, direct, endpoint); ("node", peer_id, answers, max_datagram or 0);
     ("packet", datagram, endpoint) with where it came from, likewise "stream" and "answer".
     """

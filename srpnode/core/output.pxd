@@ -182,6 +182,11 @@ cdef inline bint send(State *s, srp.Peer *p, uint8_t *data, uint32_t size,
         return False
     return queue(s, p.endpoint, data, size)
 
+cdef inline bint has_bandwidth(State *s, const srp.Peer *p, uint32_t size) noexcept nogil:
+    """Whether send() would accept a BULK datagram. One that can wait is then no drop."""
+    cdef srp.Bucket copy = srp.bucket_at(&s.networks, p.address_hash)[0]
+    return rate.take(s, &copy, &s.limits.address_out_bytes_per_second, size, BULK)
+
 cdef inline bint send_paced(State *s, srp.Peer *p, uint8_t *data, uint32_t size) noexcept nogil:
     """Like send(), for byte streams: their congestion control replaces the limit per address."""
     return queue(s, p.endpoint, data, size)
@@ -230,7 +235,7 @@ cdef inline bint forward(State *s, srp.Peer *p, const Packet *packet) noexcept n
 cdef enum:
     LIVE = 0                    # a new packet for a member: always sent
     STORED = 1                  # a packet from the cache
-    FOREIGN = 2                 # a packet of a cluster that the receiver is not in
+    FOREIGN = 2                 # a packet of a room that the receiver is not in
 
 cdef inline bint send_replicated(State *s, srp.Peer *p, uint8_t *data, uint32_t size,
                                  uint32_t share) noexcept nogil:

@@ -66,28 +66,27 @@ cdef inline srp.Peer *relay_of(State *s, const Route *r) noexcept nogil:
 
 cdef inline void renew_memberships(State *s, Route *r, srp.Peer *p) noexcept nogil:
     """Tells a member that we are still in the subclusters that we share."""
-    cdef uint64_t bits = r.shared
+    cdef state.Rooms rooms = r.shared
     cdef Subscription *own
     r.renewed_us = s.now.us
-    while bits != 0:
-        own = routes.take_next(s, &bits)
+    while routes.has_any(&rooms):
+        own = routes.take_next(s, &rooms)
         if membership.is_member(s, p, own.subcluster):
             validation.greet(s, p, own.cluster_id, own.subcluster_id)
         else:
-            r.shared &= ~routes.bit_of(s, own)
-    r.announced &= r.shared
+            routes.unshare(s, r, own)
 
 cdef inline void go_direct(State *s, Route *r, srp.Peer *p) noexcept nogil:
-    cdef uint64_t bits = r.shared
-    cdef bint is_upgrade = r.direct == 0 and r.announced != 0
+    cdef state.Rooms rooms = r.shared
+    cdef bint is_upgrade = r.direct == 0 and routes.has_any(&r.announced)
     routes.set_direct(s, r, p)
     s.counter[counters.PROXIES_UPGRADED] += is_upgrade
-    if r.announced != 0:
+    if routes.has_any(&r.announced):
         events.tell_path(s, r.id, True, p.endpoint)
-    if bits != 0 and srp.nat_is_valid(r.nat_type):
+    if routes.has_any(&rooms) and srp.nat_is_valid(r.nat_type):
         peers.connect(s, p, r.nat_type)
-    while bits != 0:
-        membership.note_member(s, p, routes.take_next(s, &bits))
+    while routes.has_any(&rooms):
+        membership.note_member(s, p, routes.take_next(s, &rooms))
 
 cdef inline void go_relayed(State *s, Route *r) noexcept nogil:
     r.direct = 0
@@ -101,13 +100,15 @@ cdef inline void go_relayed(State *s, Route *r) noexcept nogil:
 
 cdef inline void announce(State *s, Route *r) noexcept nogil:
     """Tells the application of a relayed member, without waiting for the punch to end."""
-    cdef uint64_t bits = r.shared & ~r.announced
+    cdef state.Rooms rooms = r.shared
     cdef Subscription *own
     cdef Names names
-    r.announced = r.shared
     srp.copy_id(names.peer_id, r.id)
-    while bits != 0:
-        own = routes.take_next(s, &bits)
+    while routes.has_any(&rooms):
+        own = routes.take_next(s, &rooms)
+        if routes.has(s, &r.announced, own):
+            continue
+        routes.add(s, &r.announced, own)
         srp.copy_id(names.cluster_id, own.cluster_id)
         srp.copy_id(names.subcluster_id, own.subcluster_id)
         events.tell_joined(s, r.candidate[state.PUBLIC], r.nat_type, False, &names)
@@ -342,7 +343,7 @@ cdef inline void on_intro(State *s, Packet *packet) noexcept nogil:
     if own != NULL:
         r = routes.get(s, packet.message.requester_peer_id, packet.sender.flags & srp.PEER_INDEXED)
     if r != NULL:
-        r.shared |= routes.bit_of(s, own)
+        routes.add(s, &r.shared, own)
         punch.set_introducer(s, r, packet.sender, ipv6.named_in(s, packet), packet.message.nat_type)
         if punch.strategy_to(s, r.candidate[state.PUBLIC], r.nat_type) == punch.PROXY:
             r.punches = renewal.PUNCHES

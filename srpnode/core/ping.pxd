@@ -7,7 +7,7 @@ from libc.string cimport memmove
 
 from srpnode.core cimport counters, dedup, events, ipv6, membership, mtu, output, paths, peers
 from srpnode.core cimport pong_form, punch, rate, reflection, routes, srp, state, subscriptions
-from srpnode.core cimport sync, traits, validation
+from srpnode.core cimport summary, sync, traits, validation
 from srpnode.core.state cimport Packet, Route, State
 
 cdef enum:
@@ -55,7 +55,7 @@ cdef inline void accept_connection(State *s, Packet *packet) noexcept nogil:
     membership.note_member(s, p, membership.subscription_of(s, packet))
     if srp.has(m, srp.CACHE_SUMMARY_HASH) \
             and srp.memcmp(m.cache_summary_hash, s.cache.top, 20) == 0:
-        p.sync_pauses = 0  # both caches are equal
+        sync.note_equal(s, p)
     elif srp.is_true(m, srp.IS_CONNECTION):
         sync.offer(s, p)
 
@@ -284,7 +284,8 @@ cdef inline bint allow_greeting(State *s, const srp.Peer *node) noexcept nogil:
     """
     if not s.reflection.ready or not node.has_traits:
         return True
-    return srp.memcmp(&node.summary, s.cache.top, sizeof(node.summary)) != 0 \
+    return summary.is_exchanged_with(s, node) \
+        and srp.memcmp(&node.summary, s.cache.top, sizeof(node.summary)) != 0 \
         and dedup.remember(s, &s.dedup.others, ~srp.hash(&s.key, node.id, 32),
                            state.keep_alives_ms(s, SYNC_KEEP_ALIVES))
 

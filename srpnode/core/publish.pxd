@@ -6,19 +6,19 @@ last time.
 """
 from libc.stdint cimport int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 
-from srpnode.core cimport applications, counters, dedup, events, membership, output, rate
-from srpnode.core cimport selection, srp, state
-from srpnode.core.state cimport Asked, Choice, Cursor, Packet, State, Subscription
+from srpnode.core cimport counters, dedup, events, membership, output, rate, selection, srp, state
+from srpnode.core.state cimport Asked, Choice, Packet, Source, State, Subscription, Walk
 
 cdef enum:
     SEEN_KEEP_ALIVES = 6
+    OWN_ROOMS = 1               # takes the place of an address in the cache of a client
     FAR_HOPS = 8
     EXPIRE_AT_ONCE = 64         # packets relayed in one tick
     EXPIRE_ROUND_S = 64         # time in which each entry is looked at once
     EXPIRE_LOOKS = 1024         # least number of entries looked at in one tick
     RESEND_AT_ONCE = 16
     QUIET_PER_MINUTE = 32       # a network with more publishes is not quiet
-    WALK = 64                   # packets of a cluster looked at in one step
+    WALK = 64                   # packets of a room looked at in one step
     ANSWER_US = 10000000        # longest time between two packets of a backfill
 
 # --- relaying ---
@@ -75,21 +75,13 @@ cdef inline void let_go(State *s, uint32_t entry) noexcept nogil:
         relay(s, &packet, output.STORED)
     srp.store_forget(&s.cache, entry)
 
-cdef inline uint32_t find_packet_cluster(State *s, Packet *packet) noexcept nogil:
-    """The index of a packet's cluster. Adds a cluster that is new.
-
-    Clusters that are only known from packets use at most half of the table, so that there is always
-    room for clusters of peers.
-    """
-    cdef uint32_t cluster = srp.find_cluster(&s.peers, packet.cluster)
-    if packet.cluster == 0:
-        return srp.NONE
-    if cluster == srp.NONE and (s.peers.cluster_count < s.peers.cluster_capacity // 2
-                                or applications.is_named(s, packet)):
-        cluster = srp.get_cluster(&s.peers, packet.cluster,
-                                  packet.data + packet.frame.field[srp.CLUSTER_ID].at, 32)
-    s.counter[counters.CLUSTER_TABLE_FULL] += cluster == srp.NONE
-    return cluster
+cdef inline uint32_t payer_of(State *s, const Packet *packet) noexcept nogil:
+    """The address that a new room is charged to. A client only tells its own rooms from others."""
+    if s.events.for_program:
+        return OWN_ROOMS if membership.subscription_of(s, packet) != NULL else srp.UNKNOWN_ADDRESS
+    if packet.sender == NULL or packet.sender.flags & srp.PEER_INDEXED:
+        return srp.UNKNOWN_ADDRESS
+    return packet.source.addr
 
 cdef inline uint32_t expiry_s(const State *s, const Packet *packet) noexcept nogil:
     return s.now.s + min(packet.frame.ttl // 1000, s.publish.ttl_s) + 1
@@ -118,7 +110,8 @@ cdef inline uint32_t store(State *s, Packet *packet, bint relay_evicted) noexcep
         else:
             srp.store_forget(&s.cache, victim)
     arrival.hops = packet.frame.hops
-    arrival.cluster = find_packet_cluster(s, packet)
+    arrival.room = membership.room_of(packet)
+    arrival.address = payer_of(s, packet)
     arrival.expires_s = expiry_s(s, packet)
     s.counter[counters.CACHE_INSERTED] += 1
     state.wake(s, state.EXPIRE_PACKETS, s.now.us + state.SECOND_US)
@@ -217,8 +210,35 @@ cdef inline bint count_packet(State *s, srp.Endpoint at) noexcept nogil:
     cdef srp.Rate little = srp.rate_of(QUIET_PER_MINUTE, 1000 * <int64_t>state.MINUTE_US)
     return rate.take(s, rate.of_network(s, at.addr, rate.PUBLISHES), &little, 1, rate.ALL)
 
+cdef inline void note_requested(State *s, Walk *walk) noexcept nogil:
+    if walk.awaited == 0:
+        return
+    walk.awaited -= 1
+    if walk.stage == state.REQUESTED:
+        walk.due_us = s.now.us + walk.timeout_us  # the link is slow, not down
+    elif walk.awaited == 0 and walk.sent == walk.asked:
+        walk.due_us = s.now.us
+        state.wake(s, state.CATCH_UP, s.now.us)
+
+cdef inline bint deliver(State *s, Subscription *own, Packet *packet) noexcept nogil:
+    """Hands a new packet to the application. Returns False if we requested it, so it is old news.
+
+    A live packet brings the next walk forward (catchup.pxd), because others may have been lost.
+    """
+    cdef Walk *walk = &own.catchup.walk
+    cdef Source *sources = own.catchup.source
+    events.tell_packet(s, events.PACKET, packet)
+    if walk.stage != state.RESTING and walk.asked != 0 \
+            and sources[walk.source].peer == srp.handle_of(&s.peers, packet.sender):
+        note_requested(s, walk)
+        return False
+    sources[0].due_us = min(sources[0].due_us, s.now.us + s.keep_alive_us // 3)
+    state.wake(s, state.CATCH_UP, max(sources[0].due_us, s.now.us + state.SECOND_US))
+    return True
+
 cdef inline void on_publish(State *s, Packet *packet) noexcept nogil:
     """Caches a new packet, hands it to the application if it subscribed, and relays it."""
+    cdef Subscription *own
     if packet.frame.field[srp.PACKET_ID].len != 32:
         state.drop(s, counters.DROP_PACKET_ID)
         return
@@ -228,63 +248,42 @@ cdef inline void on_publish(State *s, Packet *packet) noexcept nogil:
     if drop_known(s, packet):
         return
     packet.quiet = count_packet(s, packet.source)
+    own = membership.subscription_of(s, packet)
     if handle_copy(s, packet):
+        if own != NULL and not srp.store_holds(&s.cache, packet.entry) \
+                and not own.catchup.has_taken_all \
+                and <int>(s.cache.entry[packet.entry].serial - own.until) < 0:
+            deliver(s, own, packet)  # we carried and evicted it before we joined
         return
     packet.entry = store(s, packet, True)
     note_backfill(s, packet)
-    if membership.subscription_of(s, packet) != NULL:
-        events.tell_packet(s, events.PACKET, packet)
-    if packet.frame.hops < srp.HOPS_MAX:
+    if (own == NULL or deliver(s, own, packet)) and packet.frame.hops < srp.HOPS_MAX:
         relay(s, packet, output.LIVE)
-
-# --- walking through the packets of a cluster ---
-
-cdef inline uint32_t next_of_cluster(State *s, uint64_t key, const Cursor *last) noexcept nogil:
-    """The packet after `last` in order of arrival, or NONE. `last` may have left the cache."""
-    cdef uint32_t c = srp.find_cluster(&s.peers, key), at, steps = WALK
-    cdef srp.Entry *e = s.cache.entry
-    if c == srp.NONE:
-        return srp.NONE
-    at = s.peers.cluster[c].oldest
-    if last.entry == srp.NONE:
-        return at
-    if e[last.entry].serial == last.serial and e[last.entry].cluster == c \
-            and e[last.entry].size != 0:
-        return e[last.entry].cluster_newer
-    while at != srp.NONE and <int>(e[at].serial - last.serial) <= 0 and steps > 0:
-        at = e[at].cluster_newer
-        steps -= 1
-    return at
-
-cdef inline void step_to(State *s, uint32_t entry, Cursor *last) noexcept nogil:
-    last.entry = entry
-    last.serial = s.cache.entry[entry].serial
 
 # --- stored packets for a new subscription ---
 
 cdef inline bint deliver_next(State *s, Subscription *own) noexcept nogil:
-    """Looks at the next stored packet of the cluster, and delivers it if it is of the subcluster.
+    """Delivers the next stored packet of the room.
 
     Returns False if the application has to read its events first.
     """
     cdef Packet packet
-    cdef uint32_t entry = next_of_cluster(s, own.cluster, &own.last)
+    cdef uint32_t entry = srp.store_following(&s.cache, own.subcluster, own.last)
     if entry == srp.NONE or <int>(s.cache.entry[entry].serial - own.until) >= 0:
         own.is_behind = False
         return True
     if not events.has_room(s, 2 * srp.DATAGRAM_MAX) or not read_entry(s, entry, &packet):
         return False
-    step_to(s, entry, &own.last)
-    if membership.subscription_of(s, &packet) == own:
-        srp.memset(&packet.source, 0, sizeof(srp.Endpoint))
-        events.tell_packet(s, events.PACKET, &packet)
+    own.last = srp.store_cursor(&s.cache, entry)
+    srp.memset(&packet.source, 0, sizeof(srp.Endpoint))
+    events.tell_packet(s, events.PACKET, &packet)
     return True
 
 cdef inline int64_t deliver_stored(State *s) noexcept nogil:
     """Delivers stored packets to new subscriptions, as fast as the application reads them."""
     cdef uint32_t i, _
     cdef bint is_behind = False
-    for i in range(s.subscriptions.capacity if s.subscriptions.count != 0 else 0):
+    for i in range(s.subscriptions.high):
         for _ in range(WALK):
             if not s.subscriptions.item[i].used or not s.subscriptions.item[i].is_behind \
                     or not deliver_next(s, &s.subscriptions.item[i]):

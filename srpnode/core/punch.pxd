@@ -139,8 +139,8 @@ cdef inline void use_proxy(State *s, const Attempt *a) noexcept nogil:
         r.was_direct = False
     r.direct = 0
     r.punches += 1
-    r.announced |= routes.bit_of(
-        s, membership.find_subscription(s, a.names.cluster_id, a.names.subcluster_id))
+    routes.add(s, &r.announced,
+               membership.find_subscription(s, a.names.cluster_id, a.names.subcluster_id))
     s.counter[counters.ATTEMPTS_PROXIED] += 1
     events.tell_joined(s, a.endpoint, a.nat_type, False, &a.names)
 

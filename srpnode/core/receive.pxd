@@ -8,11 +8,11 @@
 
 Each refusal has a counter of its own (cext/counters.h).
 """
-from libc.stdint cimport int64_t, uint32_t, uint64_t
+from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t
 
-from srpnode.core cimport admission, applications, counters, ipv6, join, membership, paths, ping
-from srpnode.core cimport presence, publish, query, rate, reflection, routes, selection, srp, state
-from srpnode.core cimport stream, sync, validation
+from srpnode.core cimport admission, applications, catchup, counters, ipv6, join, membership, pages
+from srpnode.core cimport paths, ping, presence, publish, query, rate, reflection, routes
+from srpnode.core cimport selection, srp, state, stream, sync, validation
 from srpnode.core.state cimport Packet, Parked, Prefetch, State
 
 cdef enum:
@@ -116,6 +116,17 @@ cdef inline void handle_parked(State *s, srp.Peer *p) noexcept nogil:
     else:
         ping.accept_connection(s, &packet)
 
+cdef inline void handle_sync(State *s, Packet *packet) noexcept nogil:
+    cdef uint8_t label = pages.label_of(packet)
+    if label == pages.REQUEST:
+        pages.on_request(s, packet)
+    elif label == pages.LISTING:
+        catchup.on_listing(s, packet)
+    elif label != pages.END:
+        sync.on_sync(s, packet)
+    elif validation.require_cookie(s, packet):
+        sync.note_synced(s, packet.sender)
+
 cdef inline void handle_validated(State *s, Packet *packet) noexcept nogil:
     if packet.frame.type == srp.PING:
         ping.on_ping(s, packet)
@@ -126,7 +137,7 @@ cdef inline void handle_validated(State *s, Packet *packet) noexcept nogil:
     elif packet.frame.type == srp.STREAM:
         stream.on_stream(s, packet)
     elif packet.frame.type == srp.SYNC:
-        sync.on_sync(s, packet)
+        handle_sync(s, packet)
     elif packet.frame.type == srp.QUERY:
         query.on_query(s, packet)
     elif packet.frame.type == srp.INTRO:

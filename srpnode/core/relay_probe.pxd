@@ -12,7 +12,7 @@ address, and count only inside one of our subnets: customers of a carrier share 
 """
 from libc.stdint cimport int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 
-from srpnode.core cimport counters, ipv6, output, srp, state, validation
+from srpnode.core cimport counters, ipv6, output, routes, srp, state, validation
 from srpnode.core.state cimport Interfaces, Packet, Route, State
 
 cdef enum:
@@ -121,7 +121,7 @@ cdef inline void answer(State *s, Packet *probe, const Route *r) noexcept nogil:
     srp.memcpy(body, body_of(probe), PROBE_BYTES)
     body[0] = ANSWER
     put16(body + PROBE_BYTES, probe.sender.max_datagram)
-    if r != NULL and r.shared != 0 and probe.sender.flags & srp.PEER_INDEXED:
+    if r != NULL and routes.has_any(&r.shared) and probe.sender.flags & srp.PEER_INDEXED:
         size += write_candidates(s, r, body + size)
     if write(s, &w, probe.data + probe.frame.field[srp.USR4].at, body, size):
         output.reply(s, probe, w.data, w.size)

@@ -23,7 +23,7 @@ cdef inline bint is_settled(State *s, const Route *r, const Subscription *own) n
 
     A relayed peer that answers no probes is known to be alive only by its introductions.
     """
-    if r == NULL or not r.used or not r.announced & routes.bit_of(s, own):
+    if r == NULL or not r.used or not routes.has(s, &r.announced, own):
         return False
     if r.answers_probes:
         return r.direct != 0 or r.misses > 1 or r.punches >= PUNCHES

@@ -6,7 +6,7 @@ paths to a peer, and the subclusters that we share with it. Only applications ha
 from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t
 
 from srpnode.core cimport counters, events, srp, state, validation
-from srpnode.core.state cimport Route, State, Subscription
+from srpnode.core.state cimport Rooms, Route, State, Subscription
 
 cdef inline Route *find(State *s, const uint8_t *peer_id) noexcept nogil:
     cdef uint32_t at = srp.NONE, slot
@@ -104,28 +104,47 @@ cdef inline bint is_local_candidate(State *s, srp.Endpoint at) noexcept nogil:
 
 # --- shared subclusters ---
 
-cdef inline uint64_t bit_of(const State *s, const Subscription *own) noexcept nogil:
-    """The bit of a subscription in Route.shared. 0 for NULL."""
-    return <uint64_t>1 << (own - s.subscriptions.item) if own != NULL else 0
+cdef inline bint has(const State *s, const Rooms *rooms, const Subscription *own) noexcept nogil:
+    cdef size_t slot = own - s.subscriptions.item
+    return rooms.word[slot // 64] >> slot % 64 & 1
 
-cdef inline Subscription *take_next(State *s, uint64_t *bits) noexcept nogil:
+cdef inline void add(const State *s, Rooms *rooms, const Subscription *own) noexcept nogil:
+    """own: NULL changes nothing"""
+    cdef size_t slot
+    if own != NULL:
+        slot = own - s.subscriptions.item
+        rooms.word[slot // 64] |= <uint64_t>1 << slot % 64
+
+cdef inline void unshare(const State *s, Route *r, const Subscription *own) noexcept nogil:
+    cdef size_t slot = own - s.subscriptions.item
+    r.shared.word[slot // 64] &= ~(<uint64_t>1 << slot % 64)
+    r.announced.word[slot // 64] &= ~(<uint64_t>1 << slot % 64)
+
+cdef inline bint has_any(const Rooms *rooms) noexcept nogil:
+    cdef uint32_t i
+    for i in range(state.ROOM_WORDS):
+        if rooms.word[i] != 0:
+            return True
+    return False
+
+cdef inline Subscription *take_next(State *s, Rooms *rooms) noexcept nogil:
     """Removes the first subscription from a set that is not empty, and returns it."""
-    cdef uint32_t i = 0
-    while not bits[0] >> i & 1:
+    cdef uint32_t i = 0, bit
+    while rooms.word[i] == 0:
         i += 1
-    bits[0] &= bits[0] - 1
-    return &s.subscriptions.item[i]
+    bit = srp.bits_of(~rooms.word[i] & (rooms.word[i] - 1))
+    rooms.word[i] &= rooms.word[i] - 1
+    return &s.subscriptions.item[64 * i + bit]
 
 cdef inline bint note_member(State *s, const srp.Peer *p, const Subscription *own) noexcept nogil:
     """The application is told of a connected member. Returns whether its route is direct."""
     cdef Route *r = get(s, p.id, False)
     if r != NULL:
-        r.shared |= bit_of(s, own)
-        r.announced |= bit_of(s, own)
+        add(s, &r.shared, own)
+        add(s, &r.announced, own)
     return r == NULL or r.direct != 0
 
 cdef inline void unsubscribe(State *s, const Subscription *own) noexcept nogil:
     cdef uint32_t i
     for i in range(s.routing.high):
-        s.routing.route[i].shared &= ~bit_of(s, own)
-        s.routing.route[i].announced &= ~bit_of(s, own)
+        unshare(s, &s.routing.route[i], own)

@@ -23,7 +23,7 @@ cdef enum:
     HUB_LOOK = 5                # members that a hub looks at for each receiver
     HUBS_MAX = 16
     NETWORK_FREE = 2            # peers of one /24 without a worse score, as networks share cells
-    NETWORK_SHARE = 16          # each further peer of a /24 costs this part of its budget
+    NETWORK_SHARE = 4           # each further peer of a /24 costs so many units of its budget
     NETWORK_CELLS = 512
     # Scores, as time since the peer was heard.
     OTHER_HUB_US = 100000000    # for a member that another hub is responsible for
@@ -227,17 +227,30 @@ cdef inline uint32_t take_ranked(State *s, Choice *choice, uint64_t key, Ranking
 
 # --- members and others ---
 
+cdef inline void take_of_cluster(State *s, Choice *choice, const Packet *packet, uint32_t want,
+                                 const Choice *exclude) noexcept nogil:
+    """Adds peers of the cluster's other rooms, except metered ones, until there are `want`."""
+    cdef uint32_t i, first = choice.count, kept = choice.count
+    if packet.subcluster == 0:
+        return
+    take_round_robin(s, choice, packet.cluster, want, exclude)
+    for i in range(first, choice.count):
+        if not choice.peer[i].flags & srp.PEER_METERED:
+            choice.peer[kept] = choice.peer[i]
+            kept += 1
+    choice.count = kept
+
 cdef inline void take_members(State *s, Choice *choice, const Packet *packet, uint32_t want,
                               const Choice *exclude) noexcept nogil:
-    """Adds members of the packet's subcluster, then of its cluster, until there are `want`.
+    """Adds members of the packet's room until there are `want`. Its cluster fills up to three.
 
     If there are too few, it also adds members that have not answered the last ping yet. They may
     only be busy, and a join comes once.
     """
     cdef int silent_too
     for silent_too in range(2):
-        take_round_robin(s, choice, packet.subcluster, want, exclude, silent_too)
-        take_round_robin(s, choice, packet.cluster, want, exclude, silent_too)
+        take_round_robin(s, choice, membership.room_of(packet), want, exclude, silent_too)
+    take_of_cluster(s, choice, packet, min(want, <uint32_t>FANOUT), exclude)
     choice.members = choice.count
 
 cdef inline bint may_carry(State *s, const srp.Peer *p) noexcept nogil:
@@ -294,10 +307,10 @@ cdef inline void take_indexed(State *s, Choice *choice, const Choice *exclude) n
     if chosen != NULL:
         add(choice, chosen)
 
-# --- packets that leave their cluster ---
+# --- packets that leave their room ---
 
 cdef inline bint allow_crossing(State *s, srp.Bucket *bucket, bint quiet) noexcept nogil:
-    """Limits packets that leave their cluster, because every receiver relays them again.
+    """Limits packets that leave their room, because every receiver relays them again.
 
     Packets are counted, not copies. Half of the budget is for networks that publish little.
     """
@@ -350,6 +363,7 @@ cdef inline bint limit_networks(State *s, Choice *choice) noexcept nogil:
                                  &s.limits.fan_out_packets_per_second, NETWORK_SHARE, rate.ALL):
             choice.peer[kept] = p
             kept += 1
+    s.counter[counters.FAN_OUTS_NARROWED] += kept < choice.count
     choice.count = kept
     return had_more
 
@@ -384,7 +398,7 @@ cdef inline uint32_t choose_as_member(State *s, Choice *choice, const Packet *pa
     cdef Ranking r
     cdef uint32_t fanout = FANOUT if packet.frame.hops < LATE_HOPS else LATE_FANOUT
     if packet.sender != NULL and packet.sender.flags & srp.PEER_INDEXED:
-        if s.bootstrap.up != 0 and not membership.is_own_cluster(s, packet):
+        if s.bootstrap.up != 0 and membership.subscription_of(s, packet) == NULL:
             return 0  # we only store it: the hub has sent it to its members
         fanout = FROM_HUB_FANOUT
     take_round_robin(s, choice, packet.subcluster, fanout - NEWEST, exclude)
@@ -410,7 +424,7 @@ cdef inline void choose_members(State *s, Run *run, const Packet *packet, uint32
     else:
         run.wanted = choose_as_member(s, choice, packet, exclude)
         run.left = 1  # the choice depends on the packet's sender and hops
-    if run.wanted >= FANOUT:
+    if run.wanted >= FANOUT and packet.subcluster == 0:
         take_round_robin(s, choice, packet.cluster, FANOUT, exclude)
     choice.members = choice.count
     run.cluster = packet.cluster
@@ -462,10 +476,11 @@ cdef inline bint is_served_elsewhere(State *s, const srp.Peer *p, uint32_t share
     rank_among_hubs(s, &r)
     return share == STORED or p.id[31] % r.hubs != r.place
 
-cdef inline void take_carriers(State *s, Choice *choice, const Choice *exclude,
-                               uint32_t share) noexcept nogil:
-    """Fills the fan-out of a publish with peers of other clusters."""
+cdef inline void take_carriers(State *s, Choice *choice, const Packet *packet,
+                               const Choice *exclude, uint32_t share) noexcept nogil:
+    """Fills the fan-out of a publish with peers of other rooms, first those of its cluster."""
     cdef uint32_t i, first = choice.count, kept = choice.count
+    take_of_cluster(s, choice, packet, FANOUT, exclude)
     take_others(s, choice, FANOUT, exclude)
     for i in range(first, choice.count):
         if not is_served_elsewhere(s, choice.peer[i], share):
@@ -523,7 +538,7 @@ cdef inline const Choice *choose_for_publish(State *s, const Packet *packet,
     if run.wanted >= FANOUT and choice.count < FANOUT \
             and s.peers.live_count > choice.count + exclude.count \
             and (is_own or allow_stored_crossing(s, packet.entry, packet.quiet)):
-        take_carriers(s, choice, &exclude, share)
+        take_carriers(s, choice, packet, &exclude, share)
     if is_own or s.subscriptions.count == 0 or needs_uplink(s, packet.sender):
         take_indexed(s, choice, &exclude)
     if is_own:

@@ -12,8 +12,9 @@ cdef enum:
     MINUTE_US = 60000000
     MAX_INTRODUCTIONS = 64
     POOL_SOCKETS = 256
-    JOB_CLUSTERS = 8            # clusters of a peer whose packets are sent first
-    JOB_RANGES = 16
+    ROOMS_MAX = 256             # subscriptions of an application
+    ROOM_WORDS = 4              # a bit for each
+    PAGE_PACKETS = 64
     WATCHED_MAX = 64            # bootstrap nodes of an application
     SUBNETS = 4                 # local addresses that are offered as candidates
     RULES_MAX = 256             # prefixes, and also clusters
@@ -32,6 +33,7 @@ cdef enum:
     BOOTSTRAP
     PATHS
     JOINS
+    CATCH_UP
     DELIVER_STORED
     RESEND
     TASKS
@@ -56,7 +58,7 @@ ctypedef struct Identity:
     uint32_t browsers_mask      # 0: no browsers
     int64_t started_us
     int64_t moved_us            # when our address last changed
-    bint is_metered             # carries no packets of other clusters
+    bint is_metered             # carries no packets of other rooms
 
 # A datagram on its way through the core.
 ctypedef struct Packet:
@@ -162,10 +164,58 @@ ctypedef struct Selection:
     uint32_t others_left        # packets that may still use `others`
     bint as_reference           # for comparisons in the simulator
 
-# The position of a walk through the packets of a cluster.
-ctypedef struct Cursor:
-    uint32_t entry              # the last entry that was looked at; NONE at the start
-    uint32_t serial             # its serial number
+# The sources of a room: two bootstrap nodes, then the peer that is visited.
+cdef enum:
+    VISIT = 2
+    SOURCES = 3
+
+ctypedef struct Source:
+    uint32_t peer               # handle; 0: none
+    uint64_t cursor             # we have its packets up to here
+    int64_t due_us              # the next walk
+    int64_t pause_us            # after that walk
+
+# The stages of a walk.
+cdef enum:
+    RESTING
+    TO_REQUEST
+    REQUESTED
+    LISTED
+
+# Reads one source. Each set has a bit for each packet of the current page.
+ctypedef struct Walk:
+    uint8_t stage
+    uint32_t source
+    uint32_t window
+    uint32_t tries
+    uint32_t awaited            # packets that are still on their way
+    int64_t due_us
+    int64_t timeout_us
+    uint64_t token              # of the last request
+    uint64_t unasked            # to request even if we know their IDs
+    uint64_t asked              # in the last request
+    uint64_t sent               # in response to it
+    uint64_t skipped            # given up
+    uint64_t next               # cursor of the next page
+    bint takes_all
+    bint has_more
+    bint has_gained
+    uint32_t count
+    uint8_t tags[512]
+
+ctypedef struct Catchup:
+    bint is_started
+    bint has_taken_all
+    bint is_complete            # a node was read to its end since the last restart
+    bint is_told
+    bint has_skipped
+    uint32_t tried              # walks of nodes since the last restart
+    Source source[SOURCES]
+    Walk walk
+
+# A set of subscriptions.
+ctypedef struct Rooms:
+    uint64_t word[ROOM_WORDS]
 
 # A subcluster that the application joined.
 ctypedef struct Subscription:
@@ -177,13 +227,16 @@ ctypedef struct Subscription:
     uint32_t joins              # number of joins sent
     int64_t due_us              # time of the next join
     bint is_behind              # the application still gets the stored packets …
-    Cursor last                 # … after this one …
+    uint64_t last               # … after this cursor …
     uint32_t until              # … and before this serial number
     char text[96]               # the join's key: base64(cluster):base64(subcluster)
     uint32_t text_size
+    Catchup catchup
 
 ctypedef struct Subscriptions:
     Subscription *item
+    uint32_t high               # no slot from here on was ever used
+    uint32_t turn               # the slot that may request a page first
     uint32_t capacity
     uint32_t count
 
@@ -247,8 +300,8 @@ ctypedef struct Route:
     uint32_t misses             # probes since the last answer on the current path
     uint32_t punches            # attempts that failed in a row
     uint16_t relay_max_datagram  # between the relay and the peer; 0: unknown
-    uint64_t shared             # bit n: introduced for subscription n
-    uint64_t announced          # the same, as far as the application knows
+    Rooms shared                # those that it was introduced for
+    Rooms announced             # the same, as far as the application knows
     srp.Endpoint candidate[CANDIDATES]  # addr 0: none
     int64_t used_us             # the last stream in either direction
     int64_t heard_us            # the last sign of life on any path
@@ -311,21 +364,29 @@ ctypedef struct Range:
     srp.Prefix prefix
     uint16_t digits             # bit n: digit n
 
-# Sends one peer the packets that it lacks: first those of its own clusters, then all others.
+# A set of packetIds, with a bit for each value of their first three digits.
+ctypedef struct Cells:
+    uint64_t word[64]
+
+# Sends one peer the packets that it lacks: first those of its own rooms, then all others.
 ctypedef struct SyncJob:
     uint32_t peer               # handle; 0: free
     bint offers                 # the peer still gets the summary of our cache
     int64_t since_us
     int64_t next_us
     Range compare               # summaries that the peer waits for
-    Range lacks[16]             # packets that the peer waits for
-    uint32_t ranges             # number of `lacks`
-    uint32_t members_sent       # ranges whose packets of the peer's clusters were sent
-    uint32_t members_covered    # ranges in the present walk through the peer's clusters
-    uint32_t cluster            # index of the cluster that the walk has reached
-    uint32_t clusters           # number of the peer's clusters
-    uint64_t cluster_key[8]
-    Cursor last                 # position in this cluster
+    int64_t compared_us         # the last summary of another node; 0: none
+    Cells reported              # lacking, for the next pass through the peer's rooms
+    Cells lacks                 # lacking, in this pass
+    Cells others                # lacking, for the walk through all other packets
+    Cells taken                 # ever part of that walk
+    bint has_reported
+    bint in_pass
+    uint32_t owed               # which packets of the current room it gets; 0: there is none
+    uint64_t room
+    uint64_t cursor
+    uint32_t until              # serial number from which the room's packets were sent live
+    uint32_t cell               # of `others`, while `started`
     bint started                # the walk through all packets has reached last_id
     uint8_t last_id[32]
     uint32_t last_content
@@ -339,6 +400,7 @@ ctypedef struct Sync:
     srp.Bucket step             # packetIds hashed for summaries that may wait
     srp.Bucket sent             # old and foreign packets to peers, if we serve an application
     int64_t refresh_us
+    int64_t refill_until_us     # until then we compare our whole cache with the nodes
 
 # The peer that was asked for all packets whose packetId starts with one digit.
 ctypedef struct Asked:

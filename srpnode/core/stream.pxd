@@ -27,7 +27,9 @@ cdef inline srp.Peer *find_named_sender(State *s, Packet *packet) noexcept nogil
     r = routes.find(s, packet.data + id.at)
     if r == NULL or not srp.is_same_address(&r.candidate[state.PUBLIC], &packet.source):
         return NULL
-    return paths.relay_of(s, r) if r.announced != 0 or punch.is_listening(s, r.id) else NULL
+    if routes.has_any(&r.announced) or punch.is_listening(s, r.id):
+        return paths.relay_of(s, r)
+    return NULL
 
 cdef inline void on_stream(State *s, Packet *packet) noexcept nogil:
     """Forwards a stream to its receiver. The added hop ends loops between proxies."""

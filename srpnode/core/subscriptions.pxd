@@ -1,8 +1,8 @@
 """The subclusters that our application joined, and the joins that we send for them."""
 from libc.stdint cimport int64_t, uint8_t, uint32_t
 
-from srpnode.core cimport counters, ipv6, membership, output, presence, renewal, routes, selection
-from srpnode.core cimport srp, state, validation
+from srpnode.core cimport catchup, counters, ipv6, membership, output, presence, renewal, routes
+from srpnode.core cimport selection, srp, state, sync, validation
 from srpnode.core.state cimport Choice, Packet, State, Subscription
 
 cdef enum:
@@ -70,9 +70,9 @@ cdef inline int subscribe(State *s, const uint8_t *cluster,
         own.text[own.text_size] = 58  # ":"
         own.text_size += 1 + write_base64(subcluster, 32, own.text + own.text_size + 1)
         own.used = own.is_behind = True
-        own.last.entry = srp.NONE
         own.until = s.cache.serial
         s.subscriptions.count += 1
+        s.subscriptions.high = max(s.subscriptions.high, i + 1)
         state.wake(s, state.JOINS, s.now.us)
         state.wake(s, state.DELIVER_STORED, s.now.us)
         tell_known_members(s, own)
@@ -147,12 +147,16 @@ cdef inline int64_t send_joins(State *s) noexcept nogil:
     if not srp.nat_is_valid(s.me.nat_type) or s.me.address == 0 \
             or s.peers.indexed_count + s.peers.live_count == 0:
         return next_us  # this task is woken when that changes
-    for i in range(s.subscriptions.capacity if s.subscriptions.count != 0 else 0):
+    for i in range(s.subscriptions.high):
         own = &s.subscriptions.item[i]
         if not own.used:
             continue
         if own.due_us <= s.now.us:
             send_join(s, own)
+            if own.joins == 0:
+                catchup.restart(s, own)
+            elif own.joins == 1:
+                sync.offer_to_nodes(s)
             own.joins += 1
             own.due_us = s.now.us + until_next_join(s, own)
         next_us = min(next_us, own.due_us)
@@ -161,9 +165,10 @@ cdef inline int64_t send_joins(State *s) noexcept nogil:
 cdef inline void join_again(State *s) noexcept nogil:
     """Joins all subclusters again now, because our address changed or an indexed peer restarted."""
     cdef uint32_t i
-    for i in range(s.subscriptions.capacity):
+    for i in range(s.subscriptions.high):
         s.subscriptions.item[i].due_us = 0
         s.subscriptions.item[i].joins = 0
+    sync.begin_refill(s)
     state.wake(s, state.JOINS, s.now.us)
 
 cdef inline void validate_rendezvous(State *s, srp.Endpoint at) noexcept nogil:

@@ -4,135 +4,65 @@ A summary has sixteen hashes for the packetIds that start with a prefix, one for
 Two peers compare their summaries. If one has no packet for a digit, the other sends its packets. If
 the hashes differ, they compare summaries with a prefix that is longer by this digit.
 
-Each peer has at most one job. It sends summaries, then packets of the peer's own clusters, then all
-others, at a rate that a peer can handle.
+Each peer has at most one job. It sends summaries, then packets of the peer's own rooms, then all
+others, at a rate that a peer can handle. Current clients mostly use catchup.pxd instead.
 """
 from libc.stdint cimport int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 
-from srpnode.core cimport counters, dedup, output, publish, rate, selection, srp, state, validation
-from srpnode.core.state cimport Packet, Range, State, SyncJob
+from srpnode.core cimport counters, dedup, events, membership, output, pages, publish, rate
+from srpnode.core cimport selection, srp, state, summary, traits, validation
+from srpnode.core.state cimport Cells, Packet, Range, State, SyncJob
 
 cdef enum:
-    STEP_US = 10000             # time between two steps of a job
     STEP_PACKETS = 4            # packets in a step; the reference peer handles 700 a second
     GATHER_US = 20000           # a new job waits for further summaries of its peer
     NO_SHARE_US = 1000000       # pause when the peer's limit is used up
     AT_ONCE = 8                 # up to so many packets are sent without a job
     WALK = 64                   # entries looked at in one step
     SEARCH = 32                 # jobs looked at when one has to end for a newcomer
-    REFRESH_US = 250000         # time until a changed cache is hashed again …
-    REFRESH_ID_US = 40          # … longer by this for each packetId (each costs 0.1 us) …
-    REFRESH_MAX_US = 3000000    # … but not longer than this
-    REFRESH_IDS = 512           # packetIds hashed in one slice
     SMALL = 5000                # a cache with fewer packetIds is hashed before it is compared …
     FRESH_WITHIN_US = 300000    # … if that takes no longer than this
     OFFER_US = 6000000          # least time between two offers to a peer; it doubles …
     OFFER_PAUSES = 7            # … up to this number of times, less one
     SEEN_MS = 1000
-    WORK_AT_ONCE = 125000       # packetIds hashed for summaries; eight times as many in a second
-    BASE_WORK = 32              # cost of a summary without packetIds
-    STEP_WORK = 2048            # packetIds hashed in one step (0.3 ms)
-    LITTLE = 64                 # a summary of fewer packetIds never waits for the next step
-    SINCE_MS = 21600000
     REFILL_US = 600000000       # a configured peer gets all our packets once in this time
     REFILL_LEAST = 1024         # packets for it in this time, however few we have
     NS_PER_US = 1000
+    REFILL_KEEP_ALIVES = 6      # a client offers its cache to the nodes so long after an outage
+    QUIET_US = 1000000          # a comparison has ended after this time without a summary
+    END_COPIES = 2
+    CELL_DIGITS = 3
+    CELLS = 4096
 
-# --- our summary ---
-
-cdef inline bint is_stale(State *s) noexcept nogil:
-    return s.cache.top_dirty or s.cache.refreshing
-
-cdef inline int64_t refresh_summary(State *s) noexcept nogil:
-    """Hashes a changed cache again after a while, in slices. Pongs carry this summary."""
-    if not is_stale(s):
-        return s.now.us + state.MINUTE_US  # a change of the cache wakes this task
-    if s.now.us >= s.sync.refresh_us:
-        if not srp.store_refresh(&s.cache, REFRESH_IDS + s.cache.count // 256) \
-                and s.cache.refreshing:
-            return s.now.us + state.SECOND_US // 1000
-        s.sync.refresh_us = s.now.us + min(REFRESH_US + REFRESH_ID_US * <int64_t>s.cache.count,
-                                           <int64_t>REFRESH_MAX_US)
-    return s.sync.refresh_us
-
-cdef inline bint allow_hashing(State *s, srp.Peer *p, uint32_t ids) noexcept nogil:
-    """Limits the packetIds that are hashed for one peer, and for all peers."""
-    cdef srp.Rate limit = srp.rate_of(WORK_AT_ONCE, state.SECOND_US * NS_PER_US // 8)
-    cdef uint32_t units = min(ids + BASE_WORK, <uint32_t>WORK_AT_ONCE)
-    if rate.take_share(s, &s.sync.work, &p.sync_work, &limit, units, rate.ALL):
-        return True
-    state.drop(s, counters.DROP_SYNC_WORK)
-    return False
-
-cdef inline bint allow_in_step(State *s, const srp.Prefix *prefix) noexcept nogil:
-    """Whether a summary may be made in this step. Other peers wait while it is made."""
-    cdef srp.Rate step = srp.rate_of(STEP_WORK, STEP_US * NS_PER_US)
-    cdef uint32_t ids = srp.store_summary_work(&s.cache, prefix)
-    if ids <= LITTLE:
-        return True
-    return rate.take(s, &s.sync.step, &step, min(ids, <uint32_t>STEP_WORK), rate.ALL)
-
-cdef inline bint takes_all_from(State *s, const srp.Peer *p) noexcept nogil:
-    """Whether a peer sends us all its packets now. The first configured peer does, once.
-
-    Caches are compared by packetId, and anybody can send a newcomer invented packets with the
-    packetIds of all that it lacks. So we tell this peer that we have nothing.
-    """
-    if s.subscriptions.count == 0 or not p.flags & srp.PEER_INDEXED:
-        return False
-    if s.backfill.giver == 0:
-        s.backfill.giver = srp.handle_of(&s.peers, p)
-        s.backfill.giver_until_us = s.now.us + state.SECOND_US
-    return s.backfill.giver == srp.handle_of(&s.peers, p) and s.now.us < s.backfill.giver_until_us
-
-cdef inline uint32_t summarize(State *s, const srp.Peer *p, const srp.Prefix *prefix,
-                               uint8_t (*bucket)[20], uint8_t *digest) noexcept nogil:
-    """Computes our summary for a peer. Returns the mask of the buckets that are not empty."""
-    cdef uint32_t work = 0
-    if takes_all_from(s, p):
-        srp.memset(digest, 0, 20)
-        return 0
-    return srp.store_summary(&s.cache, prefix, bucket, digest, &work)
-
-cdef inline bint send_summary(State *s, srp.Peer *p, const srp.Prefix *prefix) noexcept nogil:
-    """Sends our summary for a prefix. The peer answers with packets that we lack."""
-    cdef uint8_t bucket[16][20]
-    cdef uint8_t digest[20]
-    cdef uint8_t since[20]
-    cdef uint32_t mask, at
-    cdef output.Writer w
-    if not rate.take(s, &p.summaries, &s.limits.sync_summaries_per_minute, 1, rate.ALL):
-        state.drop(s, counters.DROP_SYNC_SUMMARIES)
-        return False
-    if not allow_hashing(s, p, srp.store_summary_work(&s.cache, prefix)):
-        return False
-    w.data = output.reserve(s)
-    if w.data == NULL:
-        return False
-    mask = summarize(s, p, prefix, bucket, digest)
-    output.start(&w, srp.SYNC)
-    output.set_field(&w, srp.USR4, since, srp.write_decimal(s.now.wall_ms - SINCE_MS, since))
-    at = srp.message_offset(&w.draft)
-    output.set_field(&w, srp.MESSAGE, w.data + at,
-                     srp.write_summary(prefix, digest, mask, <const uint8_t (*)[20]>bucket,
-                                       w.data + at))
-    w.size = srp.encode(&w.draft, w.data, srp.DATAGRAM_MAX)
-    if w.size == 0 or not output.send_with_cookie(s, p, w.data, w.size, output.BULK):
-        return False
-    s.counter[counters.SYNC_SUMMARIES] += 1
-    return True
+# Member.owed: which cached packets of a room the member still gets.
+cdef enum:
+    LACKING = 1
+    WHOLE = 2
 
 # --- ranges of ids ---
 
-cdef inline bint covers(const Range *r, const uint8_t *id) noexcept nogil:
-    cdef uint32_t i, digit
-    for i in range(r.prefix.len + <uint32_t>1):
-        digit = (id[i // 2] & 15) if i & 1 else (id[i // 2] >> 4)
-        if i == r.prefix.len:
-            return (r.digits >> digit) & 1
-        if digit != r.prefix.digit[i]:
-            return False
-    return False
+cdef inline bint covers(const Cells *cells, const uint8_t *id) noexcept nogil:
+    cdef uint32_t cell = srp.get32(id) >> (32 - 4 * CELL_DIGITS)
+    return cells.word[cell // 64] >> cell % 64 & 1
+
+cdef inline void mark(Cells *cells, const srp.Prefix *bucket, const Cells *unless) noexcept nogil:
+    """Adds the cells that a bucket touches."""
+    cdef uint32_t i, first = 0, count = CELLS
+    cdef uint64_t bits
+    for i in range(min(<uint32_t>bucket.len, <uint32_t>CELL_DIGITS)):
+        count //= 16
+        first += bucket.digit[i] * count
+    bits = ((<uint64_t>1 << count) - 1) << first % 64 if count < 64 else ~<uint64_t>0
+    for i in range(first // 64, (first + count + 63) // 64):
+        cells.word[i] |= bits & ~unless.word[i]
+
+cdef inline uint32_t first_cell(const Cells *cells) noexcept nogil:
+    """CELLS if the set is empty."""
+    cdef uint32_t i
+    for i in range(CELLS // 64):
+        if cells.word[i] != 0:
+            return 64 * i + srp.bits_of(~cells.word[i] & (cells.word[i] - 1))
+    return CELLS
 
 cdef inline bint first_bucket(const Range *r, srp.Prefix *bucket) noexcept nogil:
     """Finds the lowest bucket of a range. Returns False if the range is empty."""
@@ -159,14 +89,15 @@ cdef inline bint gives_way(State *s, const SyncJob *job, const SyncJob *next_job
                            const srp.Peer *newcomer) noexcept nogil:
     """Whether a job may end for a newcomer.
 
-    It may if its peer already has the packets of its clusters, or has to wait for its limit. It
+    It may if its peer already has the packets of its rooms, or has to wait for its limit. It
     also may if the next job is of the same /24, and the newcomer is of another one.
     """
     cdef srp.Peer *p = srp.peer_of(&s.peers, job.peer)
     cdef srp.Peer *other = srp.peer_of(&s.peers, next_job.peer)
     cdef uint32_t network
     if p == NULL or (not job.offers and job.compare.digits == 0
-                     and (job.members_sent == job.ranges or job.next_us - s.now.us > GATHER_US)):
+                     and (not (job.in_pass or job.has_reported)
+                          or job.next_us - s.now.us > GATHER_US)):
         return True
     network = srp.network_of(p.endpoint.addr)
     return other != NULL and p != other and srp.network_of(other.endpoint.addr) == network \
@@ -205,6 +136,15 @@ cdef inline SyncJob *job_of(State *s, srp.Peer *p) noexcept nogil:
     state.drop(s, counters.DROP_SYNC_JOBS)
     return NULL
 
+cdef inline bint is_current_node(const srp.Peer *p) noexcept nogil:
+    return p.flags & srp.PEER_INDEXED and p.traits & traits.SERVES_ROOMS
+
+cdef inline bint may_start(const State *s, const srp.Peer *p) noexcept nogil:
+    """A node leaves it to current clients to start a comparison."""
+    if s.events.for_program:
+        return summary.is_exchanged_with(s, p)
+    return not p.traits & traits.FETCHES_ROOMS
+
 cdef inline void offer(State *s, srp.Peer *p) noexcept nogil:
     """Lets a job send our summary to a peer that connects.
 
@@ -212,7 +152,8 @@ cdef inline void offer(State *s, srp.Peer *p) noexcept nogil:
     of other clusters.
     """
     cdef SyncJob *job
-    if s.now.us < p.next_sync_us or (p.flags & srp.PEER_METERED and p.members == srp.NONE):
+    if s.now.us < p.next_sync_us or not may_start(s, p) \
+            or (p.flags & srp.PEER_METERED and p.members == srp.NONE):
         return
     job = job_of(s, p)
     if job == NULL:
@@ -223,78 +164,87 @@ cdef inline void offer(State *s, srp.Peer *p) noexcept nogil:
         p.sync_pauses += 1
     s.counter[counters.SYNCS_STARTED] += 1
 
-cdef inline void begin_members(State *s, SyncJob *job, const srp.Peer *p) noexcept nogil:
-    """Starts a walk through the packets of the peer's clusters, for all ranges without one."""
-    cdef uint32_t m = p.members, found = 0
-    cdef srp.Cluster *c
-    job.members_covered = job.ranges
-    job.cluster = 0
-    job.last.entry = srp.NONE
-    while m != srp.NONE:  # the newest first
-        c = &s.peers.cluster[s.peers.member[m].cluster]
-        if c.oldest != srp.NONE:
-            job.cluster_key[found % state.JOB_CLUSTERS] = c.key
-            found += 1
-        m = s.peers.member[m].peer_next
-    job.clusters = min(found, <uint32_t>state.JOB_CLUSTERS)
-    if job.clusters == 0:
-        job.members_sent = job.ranges
-
-cdef inline bint is_of_members(const SyncJob *job, uint64_t cluster) noexcept nogil:
-    """Whether serve_members() sends the packets of this cluster."""
+cdef inline void begin_refill(State *s) noexcept nogil:
+    """We were cut off, or a node has restarted, so the nodes may lack packets that we hold."""
     cdef uint32_t i
-    for i in range(job.clusters):
-        if job.cluster_key[i] == cluster:
-            return True
-    return False
+    if s.cache.held != 0:
+        s.sync.refill_until_us = s.now.us + REFILL_KEEP_ALIVES * s.keep_alive_us
+        for i in range(s.peers.indexed_count):
+            s.peers.peer[s.peers.indexed[i]].next_sync_us = 0
 
-cdef inline void send_members_first(State *s, srp.Peer *p, uint64_t cluster) noexcept nogil:
-    """Adds a cluster that a peer has just joined to the clusters whose packets are sent first.
+cdef inline void offer_to_nodes(State *s) noexcept nogil:
+    cdef uint32_t i
+    for i in range(s.peers.indexed_count if s.now.us < s.sync.refill_until_us else 0):
+        offer(s, &s.peers.peer[s.peers.indexed[i]])
 
-    The job continues otherwise, because the join may be forged.
+cdef inline void note_synced(State *s, srp.Peer *p) noexcept nogil:
+    if p.flags & srp.PEER_INDEXED and not p.is_synced:
+        p.is_synced = True
+        events.log(s, events.CACHE_SYNCED, 0, p.endpoint, p.id)
+
+cdef inline void note_equal(State *s, srp.Peer *p) noexcept nogil:
+    """A ping has the hash of our cache. It may be stale, so a current node has to confirm it."""
+    p.sync_pauses = 0
+    if not is_current_node(p):
+        note_synced(s, p)
+    elif not p.is_synced and not s.events.for_program:
+        offer(s, p)
+
+cdef inline void send_room(State *s, srp.Peer *p, uint64_t room) noexcept nogil:
+    """Sends a room's packets to a new member that does not request them itself.
+
+    Its older rooms keep their turn, because the join may be forged.
     """
+    cdef srp.Member *m
     cdef SyncJob *job
-    if p.sync_job == 0:
+    if p.traits & traits.FETCHES_ROOMS or srp.store_room(&s.cache, room) == NULL:
         return
-    job = &s.sync.job[p.sync_job - 1]
-    if job.clusters == state.JOB_CLUSTERS or is_of_members(job, cluster):
-        return
-    if job.members_sent == job.ranges:
-        job.members_sent = 0
-        job.members_covered = job.ranges
-        job.cluster = job.clusters
-        job.last.entry = srp.NONE
-    job.cluster_key[job.clusters] = cluster
-    job.clusters += 1
-    job.next_us = s.now.us
+    m = srp.membership(&s.peers, p, srp.find_cluster(&s.peers, room))
+    job = job_of(s, p) if m != NULL else NULL
+    if job != NULL:
+        m.owed = WHOLE
+        job.in_pass = True
+        job.next_us = min(job.next_us, s.now.us + GATHER_US)
 
-cdef inline uint16_t waiting_digits(const SyncJob *job, const srp.Prefix *prefix) noexcept nogil:
-    """The digits after a prefix whose packets the job still has to send."""
-    cdef uint32_t i
-    cdef uint16_t digits = 0
-    for i in range(job.ranges):
-        if job.lacks[i].prefix.len == prefix.len \
-                and srp.memcmp(job.lacks[i].prefix.digit, prefix.digit, prefix.len) == 0:
-            digits |= job.lacks[i].digits
-    return digits
-
-cdef inline void add_lacking(State *s, srp.Peer *p, const srp.Prefix *prefix,
-                             uint16_t digits) noexcept nogil:
-    """Lets the peer's job send the packets whose packetId continues a prefix with these digits."""
+cdef inline bint add_lacking(State *s, srp.Peer *p, const srp.Prefix *bucket) noexcept nogil:
+    """Lets the peer's job send a bucket, unless it does so already. False if it gets no job."""
     cdef SyncJob *job = job_of(s, p)
-    if job == NULL:
+    if job != NULL:
+        mark(&job.reported, bucket, &job.lacks)
+        job.has_reported = True
+    return job != NULL
+
+cdef inline void begin_pass(State *s, SyncJob *job, const srp.Peer *p) noexcept nogil:
+    """Starts a pass through the peer's rooms, for the packets that it has reported as lacking."""
+    cdef uint32_t i, m = p.members
+    job.lacks = job.reported
+    srp.memset(&job.reported, 0, sizeof(Cells))
+    job.has_reported = False
+    job.in_pass = True
+    for i in range(0 if p.flags & srp.PEER_METERED else CELLS // 64):
+        job.others.word[i] |= job.lacks.word[i] & ~job.taken.word[i]
+        job.taken.word[i] |= job.lacks.word[i]
+    while m != srp.NONE:
+        s.peers.member[m].owed = max(s.peers.member[m].owed, <uint32_t>LACKING)
+        m = s.peers.member[m].peer_next
+
+cdef inline void begin_room(State *s, SyncJob *job, const srp.Peer *p) noexcept nogil:
+    """Turns to the peer's oldest room that is owed packets, or ends the pass."""
+    cdef uint32_t m = p.members
+    cdef srp.Member *oldest = NULL
+    while m != srp.NONE:
+        if s.peers.member[m].owed != 0:
+            oldest = &s.peers.member[m]
+        m = s.peers.member[m].peer_next
+    if oldest == NULL:
+        job.in_pass = False
+        srp.memset(&job.lacks, 0, sizeof(Cells))
         return
-    digits &= ~waiting_digits(job, prefix)
-    if digits == 0:
-        return
-    if job.ranges == state.JOB_RANGES:
-        state.drop(s, counters.DROP_SYNC_JOBS)
-        return
-    job.lacks[job.ranges].prefix = prefix[0]
-    job.lacks[job.ranges].digits = digits
-    job.ranges += 1
-    if job.members_covered == job.members_sent:
-        begin_members(s, job, p)
+    job.room = s.peers.cluster[oldest.cluster].key
+    job.owed = oldest.owed
+    job.cursor = 0
+    job.until = s.cache.serial
+    oldest.owed = 0
 
 # --- sending packets ---
 
@@ -311,6 +261,9 @@ cdef inline bint allow_refill(State *s, const srp.Peer *p) noexcept nogil:
     state.drop(s, counters.DROP_SYNC_SHARE)
     return False
 
+cdef inline bint is_of_member(State *s, const srp.Peer *p, uint32_t entry) noexcept nogil:
+    return membership.is_member(s, p, s.cache.rooms.share[s.cache.entry[entry].room].key)
+
 cdef inline bint send_entry(State *s, srp.Peer *p, uint32_t entry) noexcept nogil:
     """Sends one packet. Returns False if there is no room or a limit is used up."""
     cdef uint32_t share = output.STORED, size
@@ -318,7 +271,7 @@ cdef inline bint send_entry(State *s, srp.Peer *p, uint32_t entry) noexcept nogi
     if p.flags & srp.PEER_INDEXED:
         if not allow_refill(s, p):
             return False
-    elif not srp.is_member(&s.peers, p, s.cache.entry[entry].cluster):
+    elif not is_of_member(s, p, entry):
         if p.flags & srp.PEER_METERED:
             return True
         share = output.FOREIGN
@@ -333,65 +286,75 @@ cdef inline bint send_entry(State *s, srp.Peer *p, uint32_t entry) noexcept nogi
     s.counter[counters.SYNC_PACKETS] += 1
     return True
 
-cdef inline bint is_wanted(const SyncJob *job, const uint8_t *id) noexcept nogil:
-    """Whether the present walk through the peer's clusters sends this packet."""
-    cdef uint32_t i
-    for i in range(job.members_sent, job.members_covered):
-        if covers(&job.lacks[i], id):
-            return True
-    return False
+cdef inline bint send_history(State *s, srp.Peer *p, uint32_t entry) noexcept nogil:
+    """Sends a packet to a new member of its room.
 
-cdef inline uint32_t serve_members(State *s, SyncJob *job, srp.Peer *p,
-                                   uint32_t packets) noexcept nogil:
-    """Sends packets of the peer's own clusters.
+    A join with our cookie is not forged, so a node waives sync_per_minute. The other members have
+    the packet already, so the copy has the last hop.
+    """
+    cdef uint8_t *at
+    cdef uint32_t size = s.cache.entry[entry].size
+    if s.events.for_program or not p.flags & srp.PEER_SENDS_COOKIE:
+        return send_entry(s, p, entry)
+    at = output.reserve(s)
+    if at == NULL or not output.has_bandwidth(s, p, size):
+        return False
+    publish.copy_entry(s, entry, at)
+    srp.put32(at + srp.HOPS_OFFSET, srp.HOPS_MAX)
+    s.counter[counters.SYNC_PACKETS] += 1
+    return output.send(s, p, at, size, output.BULK)
+
+cdef inline uint32_t serve_rooms(State *s, SyncJob *job, srp.Peer *p,
+                                 uint32_t packets) noexcept nogil:
+    """Sends packets of the peer's own rooms.
 
     Returns the number of packets that may still be sent in this step, or 0 if the job has to wait.
     """
     cdef uint32_t entry, _
     for _ in range(WALK):
-        if packets == 0 or job.members_sent == job.ranges:
+        if job.has_reported and not job.in_pass:
+            begin_pass(s, job, p)
+        if packets == 0 or not job.in_pass:
             return packets
-        if job.cluster == job.clusters:
-            job.members_sent = job.members_covered
-            begin_members(s, job, p)  # for ranges that were added meanwhile
+        if job.owed == 0:
+            begin_room(s, job, p)
             continue
-        entry = publish.next_of_cluster(s, job.cluster_key[job.cluster], &job.last)
-        if entry == srp.NONE:
-            job.cluster += 1
-            job.last.entry = srp.NONE
+        entry = srp.store_following(&s.cache, job.room, job.cursor)
+        if entry == srp.NONE or <int>(s.cache.entry[entry].serial - job.until) >= 0:
+            job.owed = 0
             continue
-        if is_wanted(job, s.cache.entry[entry].id):
-            if not send_entry(s, p, entry):
+        if job.owed == WHOLE or covers(&job.lacks, s.cache.entry[entry].id):
+            if not (send_history(s, p, entry) if job.owed == WHOLE else send_entry(s, p, entry)):
                 job.next_us = s.now.us + NO_SHARE_US
                 return 0
             packets -= 1
-        publish.step_to(s, entry, &job.last)
+        job.cursor = srp.store_cursor(&s.cache, entry)
     return 0
 
 cdef inline void serve_others(State *s, SyncJob *job, srp.Peer *p, uint32_t packets) noexcept nogil:
-    """Sends packets of other clusters, range by range, in the order of packetIds."""
-    cdef uint32_t entry, cluster, _
+    """Sends packets of other rooms in the order of packetIds. Only a node waits for its limit."""
+    cdef uint32_t entry, i, _
     cdef srp.Prefix bucket
-    for _ in range(WALK):
-        if packets == 0 or job.ranges == 0:
+    bucket.len = CELL_DIGITS
+    for _ in range(4 * WALK):
+        if not job.started:
+            job.cell = first_cell(&job.others)
+        if packets == 0 or job.cell == CELLS:
             return
-        if not first_bucket(&job.lacks[0], &bucket):
-            job.ranges -= 1
-            job.members_sent = job.members_covered = job.ranges
-            job.lacks[0] = job.lacks[job.ranges]
-            continue
+        for i in range(CELL_DIGITS):
+            bucket.digit[i] = job.cell >> 4 * (CELL_DIGITS - 1 - i) & 15
         entry = srp.store_after(&s.cache, &bucket, job.last_id if job.started else NULL,
                                 job.last_content)
         if entry == srp.NONE:
-            job.lacks[0].digits &= ~(<uint16_t>1 << bucket.digit[bucket.len - 1])
+            job.others.word[job.cell // 64] &= ~(<uint64_t>1 << job.cell % 64)
             job.started = False
             continue
-        cluster = s.cache.entry[entry].cluster
-        if srp.store_holds(&s.cache, entry) \
-                and (cluster == srp.NONE
-                     or not is_of_members(job, s.peers.cluster[cluster].key)):
+        if srp.store_holds(&s.cache, entry) and not is_of_member(s, p, entry):
             if not send_entry(s, p, entry):
                 job.next_us = s.now.us + NO_SHARE_US
+                if not p.flags & srp.PEER_INDEXED:
+                    srp.memset(&job.others, 0, sizeof(Cells))
+                    job.started = False
                 return
             packets -= 1
         job.started = True
@@ -409,7 +372,7 @@ cdef inline bint wait_for_another(State *s, srp.Peer *p) noexcept nogil:
     cdef uint32_t handle = srp.handle_of(&s.peers, p)
     if s.subscriptions.count == 0 or s.now.us >= s.backfill.until_us \
             or s.backfill.source == handle \
-            or srp.peer_of(&s.peers, s.backfill.source) == NULL or takes_all_from(s, p):
+            or srp.peer_of(&s.peers, s.backfill.source) == NULL or summary.takes_all_from(s, p):
         return False
     s.backfill.next = handle
     state.wake(s, state.TAKE_UP_OFFER, s.backfill.until_us)
@@ -421,7 +384,7 @@ cdef inline void compare_below(State *s, srp.Peer *p, const srp.Prefix *bucket) 
     After a start, the first peer that gets one has some time to send its packets before we ask
     others. It gets this time only once, or it could keep us from asking others.
     """
-    if send_summary(s, p, bucket) and s.subscriptions.count != 0 and s.backfill.source == 0:
+    if summary.send(s, p, bucket) and s.subscriptions.count != 0 and s.backfill.source == 0:
         s.backfill.source = srp.handle_of(&s.peers, p)
         s.backfill.until_us = s.now.us + 3 * state.SECOND_US // 2
 
@@ -431,28 +394,42 @@ cdef inline void serve_summaries(State *s, SyncJob *job, srp.Peer *p) noexcept n
     if job.offers:
         # If new packets keep coming, the summary is never up to date. The offer is sent anyway: the
         # summaries with longer prefixes that follow are exact.
-        if is_stale(s) and s.cache.count < SMALL and s.now.us - job.since_us < FRESH_WITHIN_US:
+        if summary.is_stale(s) and s.cache.count < SMALL \
+                and s.now.us - job.since_us < FRESH_WITHIN_US:
             s.sync.refresh_us = 0
             state.wake(s, state.REFRESH_SUMMARY, s.now.us)
             return
         bucket.len = 0
         if not wait_for_another(s, p):
-            send_summary(s, p, &bucket)
+            summary.send(s, p, &bucket)
         job.offers = False
-    while first_bucket(&job.compare, &bucket) and allow_in_step(s, &bucket):
+    while first_bucket(&job.compare, &bucket) and summary.allow_in_step(s, &bucket):
         compare_below(s, p, &bucket)
         job.compare.digits &= ~(<uint16_t>1 << bucket.digit[bucket.len - 1])
+
+cdef inline void finish(State *s, SyncJob *job, srp.Peer *p) noexcept nogil:
+    """Ends a job that has sent everything. Another node is told once it has stopped comparing."""
+    cdef output.Writer w
+    cdef uint32_t _
+    if job.compared_us != 0:
+        if s.now.us - job.compared_us < QUIET_US and s.now.us - job.since_us < state.MINUTE_US:
+            return
+        output.start(&w, srp.SYNC)
+        for _ in range(END_COPIES):
+            pages.send(s, p, &w, pages.END)
+    end_job(s, job)
 
 cdef inline void serve(State *s, SyncJob *job, srp.Peer *p) noexcept nogil:
     """Does one step of a job."""
     cdef uint32_t left
-    job.next_us = s.now.us + STEP_US
+    job.next_us = s.now.us + summary.STEP_US
     serve_summaries(s, job, p)
-    left = serve_members(s, job, p, STEP_PACKETS)
+    left = serve_rooms(s, job, p, STEP_PACKETS)
     if left != 0:
         serve_others(s, job, p, left)
-    if not job.offers and job.compare.digits == 0 and job.ranges == 0:
-        end_job(s, job)
+    if not (job.offers or job.in_pass or job.has_reported) and job.compare.digits == 0 \
+            and first_cell(&job.others) == CELLS:
+        finish(s, job, p)
 
 cdef inline int64_t work_on_jobs(State *s) noexcept nogil:
     cdef uint32_t i, seen = 0, active = s.sync.active
@@ -470,7 +447,7 @@ cdef inline int64_t work_on_jobs(State *s) noexcept nogil:
             end_job(s, job)
         elif job.next_us <= s.now.us:
             serve(s, job, p)
-    return s.now.us + (STEP_US if s.sync.active != 0 else state.MINUTE_US)
+    return s.now.us + (summary.STEP_US if s.sync.active != 0 else state.MINUTE_US)
 
 # --- receiving ---
 
@@ -496,21 +473,26 @@ cdef inline bint read_summary(State *s, Packet *packet, Summary *theirs) noexcep
                         theirs.bucket) != 0:
         state.drop(s, counters.DROP_SUMMARY)
         return False
-    if not allow_hashing(s, packet.sender, srp.store_summary_work(&s.cache, &theirs.prefix)):
+    if not summary.allow_hashing(s, packet.sender, srp.store_summary_work(&s.cache, &theirs.prefix)):
         return False
-    if theirs.prefix.len == 0 and is_stale(s) and s.cache.count < SMALL \
-            and allow_hashing(s, packet.sender, s.cache.count):
-        while not srp.store_refresh(&s.cache, REFRESH_IDS):
+    if theirs.prefix.len == 0 and summary.is_stale(s) and s.cache.count < SMALL \
+            and summary.allow_hashing(s, packet.sender, s.cache.count):
+        while not srp.store_refresh(&s.cache, summary.REFRESH_IDS):
             pass
     return True
 
 cdef inline bint send_bucket(State *s, srp.Peer *p, const srp.Prefix *bucket) noexcept nogil:
-    """Sends all packets of a small bucket. Returns False if a job has to send the rest."""
+    """Sends all packets of a small bucket. Returns False if a job has to send the rest.
+
+    Two nodes that start to compare at once report each large gap twice. Their job sends it once.
+    """
     cdef uint32_t entry = srp.store_after(&s.cache, bucket, NULL, 0)
-    if srp.store_below(&s.cache, bucket) > AT_ONCE:
+    if srp.store_below(&s.cache, bucket) > AT_ONCE \
+            or (is_current_node(p) and bucket.len <= CELL_DIGITS):
         return False
     while entry != srp.NONE:
-        if srp.store_holds(&s.cache, entry) and not send_entry(s, p, entry):
+        if srp.store_holds(&s.cache, entry) and not send_entry(s, p, entry) \
+                and (p.flags & srp.PEER_INDEXED or is_of_member(s, p, entry)):
             return False
         entry = srp.store_after(&s.cache, bucket, s.cache.entry[entry].id,
                                 s.cache.entry[entry].content)
@@ -523,13 +505,18 @@ cdef inline void on_sync(State *s, Packet *packet) noexcept nogil:
     """
     cdef Summary theirs, ours
     cdef Range later
-    cdef uint16_t lacking = 0
+    cdef bint has_job = True, is_node = is_current_node(packet.sender)
     cdef srp.Prefix bucket
     cdef SyncJob *job
     cdef uint32_t i
-    if not validation.require_cookie(s, packet) or not read_summary(s, packet, &theirs):
+    if not validation.require_cookie(s, packet) \
+            or not summary.is_exchanged_with(s, packet.sender) \
+            or not read_summary(s, packet, &theirs):
         return
-    ours.mask = summarize(s, packet.sender, &theirs.prefix, ours.bucket, ours.hash)
+    job = job_of(s, packet.sender) if is_node and not s.events.for_program else NULL
+    if job != NULL:
+        job.compared_us = s.now.us
+    ours.mask = summary.summarize(s, packet.sender, &theirs.prefix, ours.bucket, ours.hash)
     if srp.memcmp(ours.hash, theirs.hash, 20) == 0 or theirs.prefix.len >= 64 \
             or (theirs.prefix.len == 0 and wait_for_another(s, packet.sender)):
         return
@@ -540,21 +527,21 @@ cdef inline void on_sync(State *s, Packet *packet) noexcept nogil:
         bucket.digit[theirs.prefix.len] = <uint8_t>i
         if not (theirs.mask >> i) & 1:
             if (ours.mask >> i) & 1 and not send_bucket(s, packet.sender, &bucket):
-                lacking |= <uint16_t>1 << i
+                has_job = has_job and add_lacking(s, packet.sender, &bucket)
+        elif not (ours.mask >> i) & 1 and is_node and s.events.for_program:
+            continue  # we only give: our own rooms come page by page
         elif not (ours.mask >> i) & 1 or srp.memcmp(ours.bucket[i], theirs.bucket[i], 20) != 0:
-            if allow_in_step(s, &bucket):
+            if summary.allow_in_step(s, &bucket):
                 compare_below(s, packet.sender, &bucket)
             else:
                 later.digits |= <uint16_t>1 << i
-    if lacking != 0:
-        add_lacking(s, packet.sender, &theirs.prefix, lacking)
     if later.digits != 0:
         job = job_of(s, packet.sender)
         if job != NULL and job.compare.digits == 0:
             job.compare = later
 
 # --- backfill ---
-# Each cache holds the newest packets, and older ones whose packetId is near to its owner's peerId.
+# A client holds the newest packets, and older ones whose packetId is near to its peerId.
 # So no peer has all packets that we missed while we were away. A round asks one peer for each first
 # digit of packetIds, a peer whose peerId is near to it. The next round comes soon if many packets
 # came, and later if not.
@@ -584,7 +571,7 @@ cdef inline srp.Peer *find_holder(State *s, uint32_t digit) noexcept nogil:
                           else s.peers.indexed[at - s.peers.live_count]]
         far = (p.id[0] >> 4) ^ digit
         if far < best_far and p.summary != ours and p.summary != 0 \
-                and validation.is_validated(s, p) \
+                and validation.is_validated(s, p) and may_start(s, p) \
                 and not validation.is_silent(s, p):
             best = p
             best_far = far
@@ -619,7 +606,7 @@ cdef inline int64_t backfill(State *s) noexcept nogil:
         prefix.len = 1
         prefix.digit[0] = <uint8_t>digit
         p = find_holder(s, digit)
-        if p != NULL and send_summary(s, p, &prefix):
+        if p != NULL and summary.send(s, p, &prefix):
             s.backfill.asked[digit].peer = srp.handle_of(&s.peers, p)
             s.backfill.asked[digit].at_us = s.now.us
     s.backfill.digit += 1

@@ -16,6 +16,8 @@ cdef enum:
     MARK = 0x73727031           # "srp1"
     METERED = 1
     SERVED = 2
+    SERVES_ROOMS = 4            # responds to requests for pages (pages.pxd)
+    FETCHES_ROOMS = 8           # requests the packets of its rooms itself (catchup.pxd)
     AGREE_MS = 1000             # clocks that differ by less count as equal
 
 cdef inline void write(const State *s, uint8_t *packet_id) noexcept nogil:
@@ -24,6 +26,8 @@ cdef inline void write(const State *s, uint8_t *packet_id) noexcept nogil:
     srp.put32(at + 4, <uint32_t>(s.now.wall_ms >> 32) & 0xffff)
     srp.put32(at + 8, <uint32_t>s.now.wall_ms)
     at[4] = (METERED if s.me.is_metered else 0) | (SERVED if s.bootstrap.up != 0 else 0)
+    if not s.selection.as_reference:
+        at[4] |= SERVES_ROOMS | (FETCHES_ROOMS if s.events.for_program else 0)
 
 cdef inline void read(const State *s, const Packet *pong) noexcept nogil:
     """Takes the trailer of a pong that has validated its sender."""
@@ -32,6 +36,7 @@ cdef inline void read(const State *s, const Packet *pong) noexcept nogil:
     cdef srp.Peer *p = pong.sender
     p.flags &= ~(srp.PEER_METERED | srp.PEER_SERVED)
     p.has_traits = id.len == 32 and srp.get32(at) == MARK
+    p.traits = at[4] if p.has_traits else 0
     if not p.has_traits:
         return
     p.clock_ms = (<int64_t>(srp.get32(at + 4) & 0xffff) << 32 | srp.get32(at + 8)) - s.now.ms

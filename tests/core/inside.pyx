@@ -303,6 +303,8 @@ def cache_bytes(Node node):
     cdef uint32_t level
     for level in range(store.levels):
         memory += sizeof(srp.Range) << (4 * (level + 1))
+    memory += 8 * store.rooms.chains
+    memory += (store.rooms.count + store.addresses.count) * sizeof(srp.Share)
     return store.bytes, memory + store.count * <uint64_t>sizeof(srp.Entry)
 
 

@@ -89,11 +89,12 @@ def test_a_member_whose_bandwidth_is_used_up_spoils_no_other_introduction() -> N
 
 def test_members_of_the_subcluster_first_then_of_the_cluster(world: World) -> None:
     near = world.connect_many(3, network="198.51.101")
-    close = world.connect_many(3, network="198.51.102", subcluster=SUB)
+    close = world.connect_many(2, network="198.51.102", subcluster=SUB)
     world.connect_many(5, network="198.51.103", cluster=named("another"), subcluster=SUB)
     met = join(world, world.connect(Peer("198.51.100.7", subcluster=SUB)))
-    assert set(met[:3]) == {peer.endpoint for peer in close}
-    assert set(met[3:]) == {peer.endpoint for peer in near}
+    assert set(met[:2]) == {peer.endpoint for peer in close}
+    assert len(met) == 3
+    assert met[2] in {peer.endpoint for peer in near}
 
 
 @pytest.mark.parametrize("count", [0, 1, 2, 3, 4])

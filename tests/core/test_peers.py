@@ -410,17 +410,18 @@ def test_a_thousand_departed_peers_leave_empty_tables() -> None:
 # --- memberships ---
 
 
-def test_a_peer_has_sixteen_memberships(world: World) -> None:
+def test_a_peer_has_272_memberships(world: World) -> None:
     """Those that it renews stay: clusters that are forged in its name push out each other."""
     peer = world.connect(Peer("198.51.100.7", subcluster=named("sub")))
     world.send(peer, peer.join())
     world.advance(2 * KEEP_ALIVE)
     world.send(peer, peer.join())
     forged = Peer(peer.address, peer_id=peer.peer_id)
-    for i in range(100):
+    for i in range(300):
         forged.cluster = named(f"cluster {i}")
         world.send(forged, forged.join())
-    assert world.node.gauges()["memberships"] == world.node.gauges()["clusters"] == 16
+    assert world.node.gauges()["memberships"] == world.node.gauges()["clusters"] == 272
+    assert world.count("member_table_full") == 30
     inside.check(world.node)
     world.connect_many(10, network="198.51.101", cluster=named("others"))
     sender = world.connect(Peer("198.51.100.8", subcluster=named("sub")))
@@ -477,8 +478,7 @@ def test_published_clusters_leave_room_for_members() -> None:
     two = world.connect(Peer("198.51.100.8", cluster=named("ours")))
     sent = only(world.send(one, one.join()), codec.INTRO)
     assert two.endpoint in {item.to for item in sent}
-    assert world.count("cluster_table_full") > 0
-    assert world.count("member_table_full") == 0
+    assert world.count("cluster_table_full") == world.count("member_table_full") == 0
     inside.check(world.node)
 
 

@@ -40,7 +40,7 @@ def test_a_peer_contacts_only_endpoints_within_its_scope(row):
 
 @pytest.mark.parametrize("row", PATHS["trailers"])
 def test_pongs_tell_traits_and_time(row):
-    world, peer = client(wall_ms=row["timeMs"], metered=row["traits"]), Peer("198.51.100.7")
+    world, peer = client(wall_ms=row["timeMs"], metered=row["traits"] & 1), Peer("198.51.100.7")
     (pong,) = only(world.send(peer, peer.ping()), codec.PONG)
     assert pong.frame["packet_id"][20:].hex() == row["trailer"]
     assert read_clock_ms(pong.frame["packet_id"]) == row["timeMs"]

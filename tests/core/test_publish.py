@@ -125,7 +125,7 @@ def test_packets_stay_when_all_members_of_their_cluster_left(world: World) -> No
     world.send(peer, peer.publish(b"left behind"))
     peer.alive = False
     world.advance(6 * KEEP_ALIVE)
-    assert world.node.gauges()["clusters"] == world.cached() == 1
+    assert (world.node.gauges()["clusters"], world.cached()) == (0, 1)
     inside.check(world.node)
 
 
@@ -223,7 +223,7 @@ def distance(packet_id: bytes) -> int:
     return int.from_bytes(packet_id, "big") ^ int.from_bytes(NODE_ID, "big")
 
 
-def test_ejection_takes_the_farthest_of_the_old_and_relays_it_once() -> None:
+def test_ejection_takes_the_oldest_and_relays_it_once() -> None:
     world = World(cache_max_bytes=100_000, replicated_per_minute=0, sync_per_minute=0)
     sender, *_ = world.connect_many(5)
     fill(world, sender)
@@ -235,11 +235,8 @@ def test_ejection_takes_the_farthest_of_the_old_and_relays_it_once() -> None:
         now = inside.packets(world.node)
         gone = [(packet_id, old) for packet_id, old in held if packet_id not in now]
         assert len(gone) == world.changed(before).get("cache_ejected", 0)
-        old_ids = sorted(
-            (packet_id for packet_id, _ in held[: len(held) * 3 // 4 + 2]), key=distance
-        )
+        assert gone == held[: len(gone)]
         for packet_id, old in gone:
-            assert packet_id in old_ids[-8:]
             copies = [item for item in sent if item.frame["packet_id"] == packet_id]
             assert len(copies) == 3
             assert all(
@@ -249,12 +246,12 @@ def test_ejection_takes_the_farthest_of_the_old_and_relays_it_once() -> None:
     inside.check(world.node)
 
 
-def test_a_full_cache_holds_the_newest_and_the_nearest() -> None:
-    """A quarter holds the newest packets, the rest those with ids nearest to the node's.
+def test_the_full_cache_of_a_client_holds_the_newest_and_the_nearest() -> None:
+    """A quarter holds the newest packets, the rest those with ids nearest to its own.
 
-    A few packets at the border may differ.
+    Eviction looks at a sample, so packets at the border may differ.
     """
-    world = World(cache_max_bytes=300_000, replicated_per_minute=0)
+    world = World(for_program=True, cache_max_bytes=300_000, replicated_per_minute=0)
     sender = world.connect(Peer("198.51.100.7"))
     order = []
     for i in range(900):
@@ -265,7 +262,7 @@ def test_a_full_cache_holds_the_newest_and_the_nearest() -> None:
     newest = order[-len(held) // 4 + 2 :]
     assert held.issuperset(newest)
     near = sorted(order[: -len(newest)], key=distance)[: len(held) - len(newest)]
-    assert len(held.intersection(near)) >= 0.95 * len(near)
+    assert len(held.intersection(near)) >= 0.85 * len(near)
     assert set(inside.ids(world.node)) == set(order)
     inside.check(world.node)
 
@@ -303,28 +300,6 @@ def test_packets_near_the_node_take_no_more_than_their_number() -> None:
         world.send(sender, data)
         assert codec.decode(data)["packet_id"] in inside.packets(world.node)
     inside.check(world.node)
-
-
-def test_ejection_prefers_what_nobody_here_wants() -> None:
-    """Among the farthest packets, those without a member of their cluster here go first."""
-    world = World(cache_max_bytes=20_000, replicated_per_minute=0)
-    sender = world.connect(Peer("198.51.100.7"))
-    ours, theirs = named("cluster"), named("elsewhere")
-    far = bytes([NODE_ID[0] ^ 0xFF])
-    order = [far + bytes(30) + b"\2", far + bytes(30) + b"\1"]
-    world.send(sender, sender.publish(b"ours" + bytes(900), cluster_id=ours, packet_id=order[1]))
-    world.send(
-        sender, sender.publish(b"theirs" + bytes(900), cluster_id=theirs, packet_id=order[0])
-    )
-    seen: list[bytes] = []
-    for i in range(100):
-        near = NODE_ID[:1] + bytes([i]) + bytes(30)
-        world.send(sender, sender.publish(b"%d" % i + bytes(900), cluster_id=ours, packet_id=near))
-        held = inside.packets(world.node)
-        seen += [
-            packet_id for packet_id in order if packet_id not in held and packet_id not in seen
-        ]
-    assert seen == order
 
 
 def test_a_large_packet_ejects_several_small_ones() -> None:

@@ -8,6 +8,7 @@ import pytest
 
 from srpnode.core import codec
 from tests.core import inside
+from tests.core.test_sync import below
 from tests.core.world import (
     KEEP_ALIVE,
     NODE_ADDRESS,
@@ -473,7 +474,9 @@ def test_sync_counts_each_crossing_packet_once(crossing: World) -> None:
     assert MINUTE // 2 <= crossing.count("crossings") <= MINUTE // 2 + 20
     for _ in range(7):
         for peer in late:
-            crossing.send(peer, peer.summary(sorted(got([peer]))))
+            prefixes = [""]
+            for prefix in prefixes:
+                prefixes += below(crossing.send(peer, peer.summary(sorted(got([peer])), prefix)))
         crossing.advance(30)
     assert [len(got([peer])) for peer in late] == [300] * 5
     assert crossing.count("crossings") == 300

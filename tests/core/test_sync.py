@@ -366,8 +366,8 @@ def test_the_clock_of_the_other_side_does_not_matter(world: World) -> None:
 
 def test_a_job_ends_with_its_peer(world: World) -> None:
     world.node.set_limits(replicated_per_minute=0, sync_per_minute=100, cross_cluster_per_minute=0)
-    put(world, some_ids(700))
-    peer = late_joiner(world)
+    put(world, some_ids(700), cluster=CLUSTER)
+    peer = late_joiner(world, cluster=CLUSTER)
     world.send(peer, peer.summary([]))
     world.advance(1)
     assert world.node.gauges()["sync_jobs"] == 1
@@ -624,9 +624,11 @@ def test_a_late_joiner_is_served_when_all_jobs_are_taken(others: str) -> None:
     strange, own = some_ids(2000, seed=1), some_ids(200, seed=2)
     put(world, strange, cluster=named("another"))
     put(world, own, cluster=CLUSTER)
-    cluster = named("another") if others == "are of one network" else None
+    is_one_network = others == "are of one network"
+    world.node.set_limits(sync_per_minute=0 if is_one_network else 250)
     for i in range(4):
-        greedy = late_joiner(world, f"203.0.113.{i + 1}", cluster)
+        address = f"203.0.113.{i + 1}" if is_one_network else f"203.0.{i}.1"
+        greedy = late_joiner(world, address, named("another"))
         world.send(greedy, greedy.summary([]))
     world.advance(0.1)
     assert world.node.gauges()["sync_jobs"] == 4

@@ -402,7 +402,7 @@ class TestBadInput:
                 )
 
             async def many() -> None:
-                for _ in range(100):
+                for _ in range(257):
                     await net.subcluster(os.urandom(32))
 
             with pytest.raises(srpnode.NetworkError, match="leave one"):

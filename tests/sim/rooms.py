@@ -18,27 +18,30 @@ DAY_S = 86_400
 
 
 class Internet:
-    def __init__(self, nodes=2, loss=0.0, seed=1):
+    def __init__(self, nodes=2, loss=0.0, seed=1, **settings):
         latency = array("q", [20_000] * (quantiles.KNOTS + 1))
         self.world = World(seed, Links(latency=latency, jitter=50, loss=round(loss * 1e6)))
         self.numbers = itertools.count()
         self.nodes = [self.world.add_host(NODES) for _ in range(nodes)]
         self.entries = [(*self.world.endpoint(host), named(f"{host}")) for host in self.nodes]
         for host in self.nodes:
-            self.start(host, nat_type=31, address=self.world.endpoint(host)[0])
+            self.start(host, nat_type=31, address=self.world.endpoint(host)[0], **settings)
 
     def start(self, host, **settings):
         identity = named(f"{host}"), self.world.draw_bytes(32)
         self.world.start(host, identity, **{**SMALL, "indexed_peers": self.entries, **settings})
 
     def peer(self, nat=PORT_RESTRICTED, *, box=None, group=PEERS, cluster=CLUSTER, **settings):
+        rooms = settings.pop("rooms", [SUB])
         box = self.world.add_box(nat) if box is None else box
         host = self.world.add_host(group, box)
         self.world.take_events(host)
         self.start(
-            host, join=[(cluster, SUB)], **{**PROGRAM, "nat_type": 0, "attempts": 64, **settings}
+            host,
+            join=[(cluster, room) for room in rooms],
+            **{**PROGRAM, "nat_type": 0, "attempts": 64, **settings},
         )
-        return Application(self, host, cluster)
+        return Application(self, host, cluster, rooms[0])
 
     def pair(self, ours=PORT_RESTRICTED, theirs=PORT_RESTRICTED):
         pair = self.peer(ours), self.peer(theirs)
@@ -77,7 +80,8 @@ class Internet:
 
 
 class Application:
-    def __init__(self, internet, host, cluster):
+    def __init__(self, internet, host, cluster, room=SUB):
+        self.room = room
         self.internet, self.host, self.cluster = internet, host, cluster
         self.id = named(f"{host}")
         self.events = []
@@ -96,7 +100,7 @@ class Application:
 
     def encode(self, kind, size, **fields):
         """A new datagram of this size."""
-        fields |= {"cluster_id": self.cluster, "subcluster_id": SUB, "sig": bytes(64)}
+        fields |= {"cluster_id": self.cluster, "subcluster_id": self.room, "sig": bytes(64)}
         fields |= dict.fromkeys(("previous_id", "next_id", "usr1", "usr2"), bytes(32))
         size -= len(codec.encode(kind, message=b"x", **fields)) - 1
         return codec.encode(kind, message=next(self.internet.numbers).to_bytes(size), **fields)

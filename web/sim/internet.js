@@ -74,6 +74,7 @@ class Router {
 /** A machine, and the `system` of its UdpLink. */
 export class Host {
   sockets = []
+  cores = [] // of a node
   bytes = 0 // sent and received
   skewMs = 0
   wakeMs = 0
@@ -219,6 +220,7 @@ function startNode(host, port) {
   const link = Object.assign(new UdpLink({ peerId, port }, clock, host), { natType: 31 })
   const options = { ...DEFAULTS, peerId, clock, link, indexed: [], clusterId: randomBytes(32) }
   const core = new Core(options, { left() {} })
+  host.cores.push(core)
   const validate = core.joins.onJoin.bind(core.joins)
   core.joins.onJoin = join => {
     const { clusterId, json, sender, sig, subclusterId } = join

@@ -29,6 +29,7 @@ from srpnode.peer.options import Options
 
 COMMAND_TIMEOUT_S = 2.0
 EVENT_BYTES = 8 << 20  # packets that wait for the program in the core
+CLUSTERS = 32_768  # sizes the table of memberships for 80 members in each of 256 rooms
 TAKE_BYTES = 1 << 16  # packets that the program takes at once
 BURST_PACKETS = 32  # packets to send before a pause for other tasks
 BURST_PAUSE_S = 0.008
@@ -211,7 +212,9 @@ def _check(result: int) -> None:
             "MTU, or send smaller events"
         )
     if result == -errno.ENOSPC:
-        raise NetworkError("too many subclusters at a time: leave one first")
+        raise NetworkError(
+            f"too many subclusters at a time (at most {node.ROOMS_MAX}): leave one first"
+        )
     if result < 0:
         raise NetworkError(f"refused by the core: {os.strerror(-result)}")
 
@@ -243,7 +246,8 @@ def _make_node(
             cache_max_bytes=int(options["cache_bytes"]),
             for_program=True,
             event_bytes=EVENT_BYTES,
-            subclusters=32,
+            subclusters=node.ROOMS_MAX,
+            clusters=max(CLUSTERS, 2 * int(options["max_peers"])),
             unsent=4096,
             attempts=64,
             metered=options["metered"],

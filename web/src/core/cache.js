@@ -1,6 +1,9 @@
-/** Published packets that we keep for others, in memory only. */
+/**
+ * Published packets that we keep for others, in memory only. Our own rooms have one share and all
+ * others another. A full cache evicts the oldest packet of the larger share's largest room.
+ */
 
-import { toHex } from '../base/bytes.js'
+import { toHex, toUint } from '../base/bytes.js'
 import { TTL_MS, isCopy } from '../wire/packet.js'
 import { BoundedMap } from '../base/limits.js'
 import { summarize } from '../wire/summary.js'
@@ -9,7 +12,10 @@ const TWINS_MAX = 4 // packets with one packetId: anybody can invent one
 const REFRESH_MS = 500 // summaries are at most so old: to make one takes milliseconds
 const SUMMARIES_MAX = 1024
 const ENTRY_BYTES = 1024 // smaller packets count as much: each makes summaries slower
-const LOOK = 32 // oldest packets, among which a foreign one is dropped first
+const TAGS_MAX = 65_536
+const RANKS_PER_DOUBLING = 8
+
+export const START = '0'.repeat(16) // the cursor before a room's first packet
 
 /**
  * @typedef {object} Entry
@@ -17,17 +23,95 @@ const LOOK = 32 // oldest packets, among which a foreign one is dropped first
  * @property {Uint8Array} datagram
  * @property {number} hops
  * @property {number} expiresMs
- * @property {boolean} isOurs  it belongs to a subcluster of ours
+ * @property {number} serial  order of arrival, from 1
+ * @property {Room} room
  */
 
 /** @param {Entry} entry */
 const sizeOf = ({ datagram }) => Math.max(datagram.length, ENTRY_BYTES)
 
+/** @param {{clusterId: Uint8Array, subclusterId: Uint8Array}} packet */
+export const roomOf = ({ clusterId, subclusterId }) => `${toHex(clusterId)} ${toHex(subclusterId)}`
+
+/** @param {string} id */
+export const tagOf = id => id.slice(0, 16)
+
+/** @param {Entry} entry */
+export const cursorOf = ({ id, serial }) => id.slice(0, 8) + toHex(toUint(serial, 4))
+
+class Share {
+  bytes = 0
+  /** @type {Set<Room>[]} */
+  ranks = [] // rooms of similar size
+
+  get largest() {
+    const [room] = this.ranks.findLast(rooms => rooms?.size)
+    return room
+  }
+}
+
+class Room {
+  /** @type {Entry[]} */
+  entries = [] // the oldest one first
+  bytes = 0
+  digest = 0 // sum of the first four bytes of its packetIds
+
+  /**
+   * @param {string} key
+   * @param {Share} share
+   */
+  constructor(key, share) {
+    this.key = key
+    this.share = share
+  }
+
+  /**
+   * Accounts for an entry that was added or removed.
+   * @param {Entry} entry
+   * @param {1 | -1} sign
+   */
+  count(entry, sign) {
+    this.digest = (this.digest + sign * parseInt(entry.id.slice(0, 8), 16)) >>> 0
+    this.charge(this.share, this.bytes + sign * sizeOf(entry))
+  }
+
+  /** @param {Share} share */
+  charge(share, bytes = this.bytes) {
+    this.rank?.delete(this)
+    this.share.bytes -= this.bytes
+    share.bytes += bytes
+    this.share = share
+    this.bytes = bytes
+    if (!bytes) return
+    /** @type {Set<Room>} */
+    this.rank = share.ranks[Math.floor(RANKS_PER_DOUBLING * Math.log2(bytes))] ??= new Set()
+    this.rank.add(this)
+  }
+
+  /**
+   * The entries after a cursor. The oldest ones if the cursor is gone.
+   * @param {string} cursor
+   * @param {number} most
+   */
+  after(cursor, most) {
+    const serial = parseInt(cursor.slice(8), 16)
+    const from =
+      1 + this.entries.findLastIndex(entry => entry.serial === serial && cursorOf(entry) === cursor)
+    return this.entries.slice(from, from + most)
+  }
+}
+
 export class Cache {
   /** @param {number} bytesMax */
   constructor(bytesMax) {
     this.bytesMax = bytesMax
-    this.bytes = 0
+    this.own = new Share()
+    this.foreign = new Share()
+    this.serial = 0
+    /** @type {Map<string, Room>} */
+    this.rooms = new Map()
+    /** @type {Map<string, true>} */
+    this.tags = new BoundedMap(TAGS_MAX) // also of evicted packets, which we do not fetch again
     /** @type {Set<Entry>} */
     this.entries = new Set() // the oldest one first
     /** @type {Map<string, Entry[]>} */
@@ -48,6 +132,7 @@ export class Cache {
    */
   add(packet, isOurs, now) {
     const id = toHex(packet.packetId)
+    this.tags.set(tagOf(id), true)
     const twins = this.byId.get(id) ?? []
     const expiresMs = now + Math.min(packet.ttl || TTL_MS, TTL_MS)
     const known = twins.find(twin => isCopy(twin.datagram, packet.datagram))
@@ -57,24 +142,24 @@ export class Cache {
       return []
     }
     if (twins.length >= TWINS_MAX) return []
-    const entry = { id, datagram: packet.datagram.slice(), hops: packet.hops, expiresMs, isOurs }
+    const key = roomOf(packet)
+    const room = this.rooms.get(key) ?? new Room(key, isOurs ? this.own : this.foreign)
+    const datagram = packet.datagram.slice()
+    const entry = { id, datagram, hops: packet.hops, expiresMs, serial: ++this.serial, room }
+    this.rooms.set(key, room)
+    room.entries.push(entry)
+    room.count(entry, 1)
     this.isStale ||= !twins.length
     this.byId.set(id, [...twins, entry])
     this.entries.add(entry)
-    this.bytes += sizeOf(entry)
     const removed = []
-    while (this.bytes > this.bytesMax) removed.push(this.removeLeastUseful())
+    while (this.own.bytes + this.foreign.bytes > this.bytesMax)
+      removed.push(this.removeLeastUseful())
     return removed
   }
 
   removeLeastUseful() {
-    let chosen
-    let looks = LOOK
-    for (const entry of this.entries) {
-      chosen ??= entry
-      if (!entry.isOurs) chosen = entry
-      if (!entry.isOurs || --looks === 0) break
-    }
+    const [chosen] = (this.own.bytes > this.foreign.bytes ? this.own : this.foreign).largest.entries
     this.remove(chosen)
     return chosen
   }
@@ -89,7 +174,21 @@ export class Cache {
       this.isStale = true
     }
     this.entries.delete(entry)
-    this.bytes -= sizeOf(entry)
+    const { room } = entry
+    room.entries.splice(room.entries.indexOf(entry), 1)
+    room.count(entry, -1)
+    if (!room.bytes) this.rooms.delete(room.key)
+  }
+
+  /**
+   * We have joined or left a room. Returns its entries.
+   * @param {string} key
+   * @param {boolean} isOurs
+   */
+  assign(key, isOurs) {
+    const room = this.rooms.get(key)
+    room?.charge(isOurs ? this.own : this.foreign)
+    return [...(room?.entries ?? [])]
   }
 
   /**

@@ -8,6 +8,7 @@ import { BoundedMap } from '../base/limits.js'
 import { PING_ID_DIGITS, pad, testedSize } from './mtu.js'
 import { JOIN, PING, PONG, encode } from '../wire/packet.js'
 import { METERED, SERVED, describe, readTrailer, writeTrailer } from '../wire/pathwire.js'
+import { FETCHES_ROOMS, SERVES_ROOMS } from './pages.js'
 import { keyOf } from './peers.js'
 
 const EPOCH_MS = 64_000 // a pingId is good for one to two of them
@@ -168,7 +169,7 @@ export class Contacts {
     if (json.isReflection) answer.isReflection = true
     else Object.assign(answer, this.natType)
     const traits = (core.isMetered ? METERED : 0) | (core.nodes.isReady ? SERVED : 0)
-    const packetId = writeTrailer(traits, core.clock.time())
+    const packetId = writeTrailer(traits | SERVES_ROOMS | FETCHES_ROOMS, core.clock.time())
     const pong = { type: PONG, clock: this.cookieFor(source), packetId }
     if (json.isConnection && json.natType)
       return { ...pong, json: { ...answer, isConnection: true } }

@@ -5,8 +5,9 @@
  * queries. sync.js compares caches. nodes.js watches the bootstrap nodes, paths.js all other peers.
  */
 
-import { Cache } from './cache.js'
-import { isEqual, toHex } from '../base/bytes.js'
+import { Cache, roomOf } from './cache.js'
+import { Catchup } from './catchup.js'
+import { fromHex, isEqual, toHex } from '../base/bytes.js'
 import { Contacts } from './contacts.js'
 import { Joins } from './joins.js'
 import { Liveness } from './liveness.js'
@@ -80,6 +81,8 @@ const REPLY_FACTOR = 3 // bytes sent back for each byte received (RFC 9000, sect
  * @property {(id: string, kind: PathKind, before: PathKind) => void} [moved]  to another path
  * @property {(id: string, claim: number, subcluster: string) => void} [claimed]  membership.js
  * @property {(packetId: string) => void} [confirmed]  another peer has a packet of ours
+ * @property {(subcluster: string, isComplete: boolean) => void} [synced]  after the packets that
+ *   the nodes hold for a room; isComplete is false if no node could send them all
  * @property {() => void} [connected]  one more peer takes our packets
  * @property {(packet: Received) => void} received  a packet of a subcluster of ours
  * @property {(packet: Received) => void} answered  the same, as an answer to a question of ours
@@ -122,6 +125,7 @@ export class Core {
     this.joins = new Joins(this)
     this.relay = new Relay(this)
     this.sync = new Sync(this)
+    this.catchup = new Catchup(this)
     this.link.receive = (from, datagram) => this.receive(from, datagram)
     this.link.opened = () => this.nodes.onOpened()
     this.link.count = name => this.count(name)
@@ -135,8 +139,8 @@ export class Core {
   subscribe(subclusterId) {
     const id = toHex(subclusterId)
     this.subclusters.set(id, subclusterId)
-    this.joins.joinAll()
-    const cached = [...this.cache.entries]
+    this.joins.join(id)
+    const cached = this.cache.assign(roomOf({ clusterId: this.clusterId, subclusterId }), true)
     this.clock.after(0, () => this.handOut(cached, id)) // the program first says what it listens to
   }
 
@@ -149,7 +153,6 @@ export class Core {
     for (const entry of entries) {
       const packet = /** @type {Received} */ (decode(entry.datagram))
       if (this.ownSubcluster(packet) !== id) continue
-      entry.isOurs = true
       packet.ttl = entry.expiresMs - this.clock.now()
       this.program.received(packet)
     }
@@ -159,6 +162,8 @@ export class Core {
   unsubscribe(id) {
     this.subclusters.delete(id)
     this.joins.due.delete(id)
+    this.catchup.rooms.delete(id)
+    this.cache.assign(roomOf({ clusterId: this.clusterId, subclusterId: fromHex(id) }), false)
     for (const peer of this.peers) peer.subclusters.delete(id)
     this.paths.release(id)
   }
@@ -201,7 +206,7 @@ export class Core {
       return this.count('drop_unvalidated')
     }
     const isCarried = this.isMetered && (packet.type === PUBLISH || packet.type === INTRO)
-    if (isCarried && !isEqual(packet.clusterId, this.clusterId)) return this.count('drop_metered')
+    if (isCarried && !this.ownSubcluster(packet)) return this.count('drop_metered')
     this.handle(packet)
   }
 
@@ -222,7 +227,7 @@ export class Core {
       case STREAM:
         return isLeave(packet) ? onLeave(this, packet) : this.relay.onStream(packet)
       case SYNC:
-        return this.sync.onSummary(packet)
+        return this.sync.onSync(packet)
       case QUERY:
         return this.relay.onQuery(packet)
     }

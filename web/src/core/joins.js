@@ -51,10 +51,15 @@ export class Joins {
   /** Looks for the members of all our subclusters, now and again in a moment. */
   joinAll() {
     this.due.clear()
+    this.core.sync.beginRefill()
+    for (const subcluster of this.core.subclusters.keys()) this.join(subcluster)
+  }
+
+  /** @param {string} subcluster */
+  join(subcluster) {
     if (!this.core.link.natType) return
-    for (const subcluster of this.core.subclusters.keys()) {
-      this.due.set(subcluster, { sent: 0, dueMs: 0 })
-    }
+    this.due.set(subcluster, { sent: 0, dueMs: 0 })
+    this.core.catchup.restart(subcluster)
     this.sendDue()
   }
 
@@ -64,7 +69,11 @@ export class Joins {
    */
   joinAt(node) {
     if (!this.nodes.includes(node)) return
-    for (const subcluster of this.due.keys()) this.core.send(node, this.write(subcluster))
+    for (const subcluster of this.due.keys()) {
+      this.core.send(node, this.write(subcluster))
+      this.core.catchup.restart(subcluster)
+    }
+    this.core.sync.beginRefill()
   }
 
   /** The nodes that get our joins. */

@@ -15,7 +15,7 @@ const LATE_HOPS = 4 // a packet that has come that far …
 const LATE_FANOUT = 5 // … goes to more
 const LONELY_FANOUT = 8 // without any node
 const INDEXED = 2 // well-known peers that a packet of ours goes to
-const FOREIGN_PER_MINUTE = 120 // packets that leave their cluster: every receiver relays them again
+const FOREIGN_PER_MINUTE = 120 // packets that leave their room: every receiver relays them again
 const BRIEF_MS = 60_000
 const EXPIRE_MS = 5000
 const QUESTION_MAX_MS = 2048
@@ -58,8 +58,10 @@ export class Relay {
   onPublish(packet) {
     const { core } = this
     const subcluster = core.ownSubcluster(packet)
-    if (packet.packetId.length !== 32 || !this.remember(packet)) return
-    const mayPass = packet.sender.received.take(core.clock.now())
+    if (packet.packetId.length !== 32) return
+    const isRequested = core.catchup.notePacket(subcluster, packet.sender)
+    if (!this.remember(packet) && !isRequested) return
+    const mayPass = !isRequested && packet.sender.received.take(core.clock.now())
     if (!subcluster && !mayPass) return core.count('drop_rate')
     this.spreadLast(core.cache.add(packet, subcluster !== '', core.clock.now()))
     if (subcluster) core.program.received(packet)
@@ -144,10 +146,10 @@ export class Relay {
    * @param {import('./cache.js').Entry[]} entries
    */
   spreadLast(entries) {
-    for (const { datagram, hops, isOurs } of entries) {
+    for (const { datagram, hops } of entries) {
       if (hops >= HOPS_MAX || !this.foreign.take(this.core.clock.now())) continue
       const packet = /** @type {Received} */ (decode(withTtl(datagram, 1)))
-      this.spread(packet, isOurs ? this.core.ownSubcluster(packet) : '')
+      this.spread(packet, this.core.ownSubcluster(packet))
     }
   }
 

@@ -6,8 +6,9 @@
 import { toBytes, toHex } from '../base/bytes.js'
 import { BoundedMap, Bucket } from '../base/limits.js'
 import { SYNC, TTL_MS, decode, withTtl } from '../wire/packet.js'
-import { METERED } from '../wire/pathwire.js'
+import { METERED, SERVED } from '../wire/pathwire.js'
 import { decodeSummary, encodeSummary, summarize } from '../wire/summary.js'
+import { LISTING, REQUEST, SERVES_ROOMS, respond } from './pages.js'
 
 const OFFER_MS = 6000 // between two offers to a peer …
 const OFFER_MAX_MS = 384_000 // … ever longer, up to that
@@ -20,6 +21,7 @@ const JOB_MAX = 64 // packets below one prefix: the peer asks again for more
 const SAME_MS = 1000 // the same summary of the same peer is compared again after that time
 const GIVEN_PER_MINUTE = 2048 // packets of the cache that all peers together get
 const GIVE_MS = 1000 // in which the first node sends us all its packets
+const REFILL_KEEP_ALIVES = 6 // we offer our cache to the nodes so long after an outage
 const DIGITS = '0123456789abcdef'
 
 /** @typedef {import('./peers.js').Known} Known */
@@ -30,13 +32,56 @@ export class Sync {
     this.core = core
     /** @type {Map<string, number>} */
     this.compared = new BoundedMap(1024)
-    /** @type {Map<Known, Set<string>>} */
+    /** @type {Map<Known, {own: Set<string>, others: Set<string>}>} */
     this.jobs = new Map() // packetIds that a peer lacks
     /** @type {Known | undefined} */
     this.giver = undefined
     this.giverUntilMs = 0
     this.nextTurnMs = 0
+    this.refillUntilMs = -Infinity
     this.given = new Bucket(GIVEN_PER_MINUTE / 60, GIVEN_PER_MINUTE / 2)
+  }
+
+  /**
+   * Whether we compare whole caches with a peer, which costs in proportion to the larger one. We
+   * fetch our rooms instead, unless a node may lack our packets or one of us has no node.
+   * @param {Known} peer
+   */
+  comparesWith(peer) {
+    if (!(peer.traits & SERVES_ROOMS)) return true
+    if (peer.isIndexed) return this.core.clock.now() < this.refillUntilMs
+    return !this.core.nodes.isReady || !(peer.traits & SERVED)
+  }
+
+  /** We were cut off, or a node has restarted, so the nodes may lack packets that we hold. */
+  beginRefill() {
+    const { cache, clock, keepAliveMs, nodes } = this.core
+    if (!cache.entries.size) return
+    this.refillUntilMs = clock.now() + REFILL_KEEP_ALIVES * keepAliveMs
+    for (const node of nodes.all) Object.assign(node, { nextSyncMs: -Infinity, syncPauseMs: 0 })
+  }
+
+  /** @param {import('./core.js').Received} packet */
+  onSync(packet) {
+    const label = packet.usr1.length === 1 ? packet.usr1[0] : 0
+    if (label === REQUEST) this.onRequest(packet)
+    else if (label === LISTING) this.core.catchup.onListing(packet.message)
+    else if (this.comparesWith(packet.sender)) this.onSummary(packet)
+  }
+
+  /**
+   * The response is far larger than the request, so the request always needs our cookie.
+   * @param {import('./core.js').Received} packet
+   */
+  onRequest(packet) {
+    const { core } = this
+    const { sender } = packet
+    const now = core.clock.now()
+    if (!core.contacts.checkCookie(packet)) return core.count('drop_forged')
+    if (!sender.summaries.take(now)) return core.count('drop_rate')
+    for (const each of respond(core.cache, packet, now, () => this.allowPacket(sender))) {
+      core.send(sender, each)
+    }
   }
 
   /**
@@ -47,7 +92,7 @@ export class Sync {
    */
   summarizeFor(peer, prefix) {
     const now = this.core.clock.now()
-    if (peer.isIndexed && !this.giver) {
+    if (peer.isIndexed && !(peer.traits & SERVES_ROOMS) && !this.giver) {
       this.giver = peer
       this.giverUntilMs = now + GIVE_MS
     }
@@ -61,6 +106,7 @@ export class Sync {
    * @param {string} hash  of the peer's summary
    */
   offer(peer, hash) {
+    if (!this.comparesWith(peer)) return
     const now = this.core.clock.now()
     if (hash === this.core.cache.summarize('', now).hash) peer.syncPauseMs = 0
     else if (now >= peer.nextSyncMs && this.offerInTurn(peer)) {
@@ -114,8 +160,10 @@ export class Sync {
     this.compared.set(key, clock.now())
     const ours = this.summarizeFor(sender, theirs.prefix)
     if (ours.hash === theirs.hash) return
+    const onlyGives = sender.isIndexed && sender.traits & SERVES_ROOMS // our rooms come in pages
     for (const [i, digit] of [...DIGITS].entries()) {
       const prefix = theirs.prefix + digit
+      if (onlyGives && ours.buckets[i] === null) continue
       if (theirs.buckets[i] === null) this.sendLater(sender, cache.idsBelow(prefix, JOB_MAX))
       else if (theirs.buckets[i] !== ours.buckets[i]) this.sendSummary(sender, prefix)
     }
@@ -127,21 +175,29 @@ export class Sync {
    */
   sendLater(peer, packetIds) {
     if (!packetIds.length) return
-    const job = this.jobs.get(peer)
-    if (job) return packetIds.forEach(id => job.add(id))
-    if (this.jobs.size >= JOBS_MAX) return
-    this.jobs.set(peer, new Set(packetIds))
-    if (this.jobs.size === 1) this.work()
+    if (!this.jobs.has(peer)) {
+      if (this.jobs.size >= JOBS_MAX) return this.core.count('drop_sync_jobs')
+      if (!this.jobs.size) this.core.clock.after(0, () => this.work())
+      this.jobs.set(peer, { own: new Set(), others: new Set() })
+    }
+    const { own, others } = this.jobs.get(peer)
+    for (const id of packetIds) {
+      const [entry] = this.core.cache.byId.get(id) ?? []
+      if (entry && peer.subclusters.has(this.core.ownSubcluster(decode(entry.datagram))))
+        own.add(id)
+      else if (!(peer.traits & METERED)) others.add(id)
+    }
   }
 
-  /** Sends each peer a few of the packets that it lacks. */
+  /** Sends each peer a few of the packets that it lacks, first those of its own rooms. */
   work() {
-    for (const [peer, packetIds] of this.jobs) {
+    for (const [peer, { own, others }] of this.jobs) {
+      const packetIds = own.size ? own : others
       for (const id of [...packetIds].slice(0, STEP_PACKETS)) {
         packetIds.delete(id)
         if (!this.sendPackets(peer, id)) packetIds.clear()
       }
-      if (!packetIds.size) this.jobs.delete(peer)
+      if (!own.size && !others.size) this.jobs.delete(peer)
     }
     if (this.jobs.size) this.core.clock.after(STEP_MS, () => this.work())
   }
@@ -163,8 +219,6 @@ export class Sync {
   sendPackets(peer, id) {
     const now = this.core.clock.now()
     return (this.core.cache.byId.get(id) ?? []).every(({ datagram, expiresMs }) => {
-      const isMetered = peer.traits & METERED
-      if (isMetered && !peer.subclusters.has(this.core.ownSubcluster(decode(datagram)))) return true
       if (!this.allowPacket(peer)) return false
       this.core.send(peer, withTtl(datagram, expiresMs - now))
       return true

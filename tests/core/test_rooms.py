@@ -1,0 +1,136 @@
+"""The cache by room: pages, fair eviction, and peers that only know summaries."""
+
+import json
+from pathlib import Path
+
+import pytest
+
+from srpnode.core import codec, node
+from tests.core import inside
+from tests.core.pair import Pair
+from tests.core.test_sync import got
+from tests.core.world import CLUSTER, SUB, Peer, World, client, named, only, with_cookie
+
+VECTORS = json.loads((Path(__file__).parents[1] / "policy" / "rooms.json").read_text())
+
+
+def fill(world, count, room=SUB, address="192.0.2.1"):
+    """Returns the packet IDs. Without a room, each packet has its own."""
+    source = world.prove(Peer(address))
+    ids = [named(f"{address} {room} {i}") for i in range(count)]
+    for each in ids:
+        fields = {"packet_id": each, "subcluster_id": room or each}
+        world.send(source, source.publish(bytes(900), hops=16, **fields))
+    return ids
+
+
+def signed(world, peer, datagram):
+    return with_cookie(datagram, only(world.send(peer, peer.ping()), codec.PONG)[0])
+
+
+def request(message=bytes(16) + b"\xff" * 8 + bytes(4)):
+    return codec.encode(
+        codec.SYNC, cluster_id=CLUSTER, subcluster_id=SUB, usr1=b"\1", message=message
+    )
+
+
+@pytest.mark.parametrize("row", VECTORS["pages"], ids=lambda row: row["name"])
+def test_a_request_is_served_as_the_vectors_say(row):
+    world = client()
+    peer = world.prove(Peer("198.51.100.7"))
+    ids = [bytes([i + 1]) * 32 for i in range(VECTORS["stored"])]
+    for each in ids:
+        world.send(peer, peer.publish(b"x", packet_id=each, subcluster_id=SUB, hops=16))
+
+    *_, listing = world.send(peer, signed(world, peer, request(bytes.fromhex(row["request"]))))
+
+    assert got(peer) == [ids[i] for i in row["sent"]]
+    tags = b"".join(each[:8] for each in ids[slice(*row["listed"])])
+    assert listing.frame["message"] == bytes.fromhex(row["head"]) + tags
+
+
+@pytest.mark.parametrize("row", VECTORS["evictions"], ids=lambda row: row["name"])
+def test_a_client_evicts_as_the_vectors_say(row):
+    world = client(cache_max_bytes=row["cacheBytes"])
+    for room in row["own"]:
+        world.node.join(CLUSTER, named(room))
+    ids = {room: set(fill(world, count, named(room))) for room, count in row["arrivals"]}
+    assert [room for room in ids if ids[room] <= set(inside.packets(world.node))] == row["whole"]
+
+
+@pytest.mark.parametrize("reason", ["forged", "summary", "denied_cluster"])
+def test_a_bad_request_gets_no_response(reason):
+    world = World()
+    fill(world, 5)
+    peer = world.prove(Peer("198.51.100.7"))
+    datagram = request(b"short") if reason == "summary" else request()
+    if reason != "forged":
+        datagram = signed(world, peer, datagram)
+    if reason == "denied_cluster":
+        world.node.run_command(node.RULES, bytearray(node.pack_rules(denied=[CLUSTER])))
+    before = world.counters()
+
+    assert world.send(peer, datagram) == []
+    assert world.drops(before) == {reason: 1}
+
+
+@pytest.mark.parametrize("address", ["192.0.2.1", "198.51.100.66"])
+def test_a_large_room_loses_its_oldest_packets_and_a_small_one_none(address):
+    world = World(cache_max_bytes=16_000_000, replicated_per_minute=0)
+    small, large = fill(world, 100), fill(world, 37_000, named("40 MB"), address)
+    assert list(inside.packets(world.node)) == small + large[100 - world.cached() :]
+    inside.check(world.node)
+
+
+def test_many_rooms_gain_an_address_no_larger_share():
+    world = World(replicated_per_minute=0)
+    honest = fill(world, 350)  # of about 900 places
+    fill(world, 3000, None, "198.51.100.66")
+    assert set(honest) <= set(inside.packets(world.node))
+    inside.check(world.node)
+
+
+def test_a_peer_without_pages_gets_each_room_when_it_joins():
+    world = World(cache_max_bytes=16_000_000, replicated_per_minute=0)
+    fill(world, 3000, None)
+    first, later = fill(world, 20), fill(world, 20, named("later"))
+    peer = world.connect(Peer("198.51.100.7"))
+
+    for peer.subcluster in (SUB, named("later")):
+        world.send(peer, peer.join())
+        world.advance(0.2)
+
+    assert got(peer) == first + later
+
+
+@pytest.mark.parametrize(("has_cookie", "least", "most"), [(True, 1500, 1500), (False, 511, 560)])
+def test_only_a_join_with_our_cookie_waives_the_rate_limit(has_cookie, least, most):
+    world = World(cache_max_bytes=4_000_000, replicated_per_minute=0)
+    fill(world, 1500)
+    peer = world.prove(Peer("198.51.100.7", subcluster=SUB))
+    world.send(peer, signed(world, peer, peer.join()) if has_cookie else peer.join())
+    world.advance(5)
+    assert least <= len(got(peer)) <= most
+
+
+def test_any_number_of_lacking_ranges_fits_into_one_job():
+    world = World(cache_max_bytes=16_000_000, replicated_per_minute=0, sync_per_minute=0)
+    ids = fill(world, 3000)
+    peer = world.connect(Peer("198.51.100.7", subcluster=SUB))
+    for prefix in [*"0123456789abcdef", ""]:
+        world.send(peer, peer.summary([], prefix))
+    world.advance(10)
+    assert set(got(peer)) == set(ids)
+    assert world.count("drop_sync_jobs") == world.node.gauges()["sync_jobs"] == 0
+
+
+@pytest.mark.parametrize("count", [0, 900])
+def test_a_node_reports_the_end_of_its_first_sync(count):
+    pair, held = Pair(), []
+    pair.put(pair.one, [b"%d" % i for i in range(count)])
+    for _ in range(80):
+        pair.advance(0.1)
+        buffer = bytearray(65_536)
+        events = node.unpack_events(buffer[: pair.two.node.run_command(node.EVENTS, buffer)])
+        held += [pair.two.cached() for e in events if e[0] == "log" and e[1]["event"] == "synced"]
+    assert held == [count]

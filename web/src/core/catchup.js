@@ -1,0 +1,357 @@
+/**
+ * Fetches the cached packets of our own rooms from two nodes, and now and then from another peer.
+ * srpnode/core/catchup.pxd explains the rules.
+ */
+
+import { fromHex, randomBytes, toHex } from '../base/bytes.js'
+import { SYNC } from '../wire/packet.js'
+import { METERED } from '../wire/pathwire.js'
+import { START, roomOf } from './cache.js'
+import {
+  PAGE_PACKETS,
+  REQUEST,
+  SERVES_ROOMS,
+  TOKEN_BYTES,
+  readListing,
+  writeRequest
+} from './pages.js'
+
+const NODES = 2 // sources of a room, before the peer that is visited
+const REQUESTS_MAX = 8 // outstanding, of all rooms
+const FIRST_WINDOW = 32 // packets; it halves if over a quarter is lost, and else grows
+const LEAST_WINDOW = 4
+const TRIES = 6 // requests in a row without progress
+const TIMEOUT_MS = 100 // beyond two round trips
+const UNKNOWN_RTT_MS = 200
+const REORDER_MS = 5 // beyond a quarter round trip: a listing may overtake its packets
+const BUSY_MS = 100 // pause when the source is at its limit
+const PAUSE_MS = 2000 // between two walks of a source; it doubles up to …
+const PAUSE_KEEP_ALIVES = [8, 20, 20] // … this, by source
+const PLACES = Array.from({ length: PAGE_PACKETS }, (_, i) => i)
+
+/** @typedef {import('./peers.js').Known} Known */
+/** @typedef {{peer?: Known, cursor: string, dueMs: number, pauseMs: number}} Source */
+
+/** @param {Known[]} peers */
+const anyOf = peers => peers[Math.floor(Math.random() * peers.length)]
+
+/** Reads one source from its cursor to the end. Numbers are places in the current page. */
+class Walk {
+  /** @type {'idle' | 'requested' | 'listed' | 'done' | 'failed'} */
+  stage = 'idle'
+  window = FIRST_WINDOW
+  dueMs = 0
+  /** @type {number[]} */
+  asked = []
+  hasGained = false
+  skippedCount = 0
+
+  /**
+   * @param {Source} source
+   * @param {{has: (tag: string) => boolean}} known
+   * @param {{isVisit: boolean, takesAll: boolean}} kind  takesAll: even packets whose IDs we know
+   */
+  constructor(source, known, { isVisit, takesAll }) {
+    this.source = source
+    this.known = known
+    this.isVisit = isVisit
+    this.takesAll = takesAll
+    this.rttMs = source.peer?.rttMs || UNKNOWN_RTT_MS
+    this.beginPage()
+  }
+
+  beginPage() {
+    this.unasked = this.takesAll ? PLACES : []
+    this.skipped = []
+    this.listing = null
+    this.tries = 0
+  }
+
+  /** @param {number} i */
+  isMissing = i => i < this.listing?.tags.length && !this.known.has(this.listing.tags[i])
+
+  get wanted() {
+    return PLACES.filter(
+      i => (this.unasked.includes(i) || this.isMissing(i)) && !this.skipped.includes(i)
+    )
+  }
+
+  /**
+   * @param {number} digest  of our packets of the room
+   * @param {number} now
+   */
+  request(digest, now) {
+    const wanted = (this.asked = this.wanted.slice(0, this.window))
+    const token = (this.token = toHex(randomBytes(TOKEN_BYTES)))
+    this.stage = 'requested'
+    this.awaited = wanted.length
+    this.timeoutMs = (TIMEOUT_MS + 2 * this.rttMs) * 2 ** (this.tries >> 1)
+    this.dueMs = now + this.timeoutMs
+    return writeRequest({
+      token,
+      cursor: this.source.cursor,
+      wanted,
+      digest: this.takesAll ? 0 : digest
+    })
+  }
+
+  /**
+   * @param {ReturnType<typeof readListing>} listing
+   * @param {number} now
+   */
+  take(listing, now) {
+    this.listing = listing
+    this.asked = this.asked.filter(i => i < listing.tags.length)
+    this.sent = this.asked.slice(0, listing.sent)
+    this.unasked = this.unasked.filter(i => i < listing.tags.length && !this.sent.includes(i))
+    this.stage = 'listed'
+    this.dueMs = now
+    const isBusy = this.sent.length < this.asked.length
+    this.awaited = isBusy ? 0 : this.sent.filter(this.isMissing).length
+    if (isBusy) this.dueMs += BUSY_MS
+    else if (this.awaited) this.dueMs += REORDER_MS + this.rttMs / 4
+  }
+
+  shrink() {
+    this.window = Math.max(this.window >> 1, LEAST_WINDOW)
+  }
+
+  timeOut() {
+    this.shrink()
+    this.stage = ++this.tries === TRIES ? 'failed' : 'idle'
+  }
+
+  /** Moves on if the page is complete, or if its last packets never arrive (a small MTU). */
+  review() {
+    const { sent, listing } = this
+    const lost = sent.filter(this.isMissing).length
+    if (lost > 1 && 4 * lost > sent.length) this.shrink()
+    else this.window = Math.min(this.window + sent.length - lost, PAGE_PACKETS)
+    this.stage = this.isVisit && this.asked.length && !sent.length ? 'failed' : 'idle'
+    if (lost < sent.length) {
+      this.hasGained = true
+      this.tries = 0
+    } else if (lost && ++this.tries === TRIES) {
+      this.skipped.push(...sent)
+      this.skippedCount += lost
+      this.tries = 0
+    }
+    if (this.wanted.length) return
+    this.source.cursor = listing.next
+    this.beginPage()
+    if (!listing.hasMore) this.stage = 'done'
+  }
+}
+
+/** How far we have read a room. */
+class Progress {
+  /** @type {Source[]} */
+  sources = PAUSE_KEEP_ALIVES.map(() => ({ cursor: START, dueMs: 0, pauseMs: 0 }))
+  /** @type {Walk | null} */
+  walk = null
+  hasTakenAll = false
+
+  /** @param {number} now */
+  restart(now) {
+    this.sources.forEach((source, i) => {
+      source.dueMs = now + (i < NODES ? 0 : PAUSE_MS)
+      source.pauseMs = PAUSE_MS
+    })
+    this.isTold = this.isComplete = this.hasSkipped = false
+    this.tried = 0
+  }
+
+  /**
+   * Returns whether to tell the application: when both nodes were tried, or a later walk succeeds.
+   * @param {Walk} walk  of a node
+   */
+  record(walk) {
+    this.hasTakenAll ||= walk.stage === 'done'
+    this.hasSkipped ||= walk.skippedCount > 0
+    if (walk.stage === 'done' && !this.hasSkipped && !this.isComplete) {
+      this.isComplete = true
+      this.isTold = false
+    }
+    if (++this.tried < (this.isComplete ? 1 : 2) * NODES || this.isTold) return false
+    return (this.isTold = true)
+  }
+}
+
+export class Catchup {
+  /** @type {Map<string, Progress>} */
+  rooms = new Map() // in the order of their turns
+  wakeMs = Infinity
+
+  /**
+   * @param {Pick<import('./core.js').Core, 'clock' | 'cache' | 'peers' | 'clusterId' | 'program' |
+   *   'keepAliveMs' | 'isValidated' | 'send' | 'count'>} core
+   */
+  constructor(core) {
+    this.core = core
+  }
+
+  /**
+   * Reads all sources soon, because we have joined the room or were away.
+   * @param {string} id
+   */
+  restart(id) {
+    if (!this.rooms.has(id)) this.rooms.set(id, new Progress())
+    this.rooms.get(id).restart(this.core.clock.now())
+    this.wake(this.core.clock.now())
+  }
+
+  /**
+   * Returns whether we requested a packet. A live one brings the next walk forward.
+   * @param {string} id
+   * @param {Known} sender
+   */
+  notePacket(id, sender) {
+    if (!this.rooms.has(id)) return false
+    const { walk, sources } = this.rooms.get(id)
+    const now = this.core.clock.now()
+    if (walk?.asked.length && walk.source.peer === sender) {
+      if (walk.stage === 'requested' && walk.awaited-- > 0) walk.dueMs = now + walk.timeoutMs
+      else if (walk.stage === 'listed' && --walk.awaited === 0) this.wake((walk.dueMs = now))
+      return true
+    }
+    sources[0].dueMs = Math.min(sources[0].dueMs, now + this.core.keepAliveMs / 3)
+    if (!walk) this.wake(sources[0].dueMs)
+    return false
+  }
+
+  /** @param {Uint8Array} message */
+  onListing(message) {
+    const listing = readListing(message)
+    const room = this.requesting.find(({ walk }) => walk.token === listing?.token)
+    if (!room) return this.core.count('drop_stale')
+    room.walk.take(listing, this.core.clock.now())
+    this.work()
+  }
+
+  get requesting() {
+    return [...this.rooms.values()].filter(({ walk }) => walk?.stage === 'requested')
+  }
+
+  /** @param {number} atMs */
+  wake(atMs) {
+    const { clock } = this.core
+    if (atMs >= this.wakeMs) return
+    // A timer cannot be cancelled, so a short one keeps obsolete timers from piling up.
+    const wakeMs = (this.wakeMs = Math.min(atMs, clock.now() + PAUSE_MS))
+    clock.after(Math.max(0, wakeMs - clock.now()), () => {
+      if (this.wakeMs !== wakeMs) return
+      this.wakeMs = Infinity
+      this.work()
+    })
+  }
+
+  work() {
+    const { cache, clock, clusterId } = this.core
+    const now = clock.now()
+    for (const [id, room] of [...this.rooms]) this.advance(id, room, now)
+    const waiting = [...this.rooms].filter(([, { walk }]) => walk?.stage === 'idle')
+    for (const [id, room] of waiting.slice(0, REQUESTS_MAX - this.requesting.length)) {
+      const names = { clusterId, subclusterId: fromHex(id) }
+      const message = room.walk.request(cache.rooms.get(roomOf(names))?.digest ?? 0, now)
+      this.rooms.delete(id)
+      this.rooms.set(id, room)
+      this.wake(room.walk.dueMs)
+      this.core.send(room.walk.source.peer, {
+        type: SYNC,
+        ...names,
+        usr1: Uint8Array.of(REQUEST),
+        message
+      })
+    }
+  }
+
+  /**
+   * Takes the steps of a room that are due, up to its next request.
+   * @param {string} id
+   * @param {Progress} room
+   * @param {number} now
+   */
+  advance(id, room, now) {
+    if (!room.walk) {
+      const source = room.sources.reduce((a, b) => (b.dueMs < a.dueMs ? b : a))
+      if (source.dueMs > now) return this.wake(source.dueMs)
+      this.begin(id, room, source)
+    }
+    const { walk } = room
+    if (walk.dueMs > now) return this.wake(walk.dueMs)
+    if (walk.stage === 'listed') walk.review()
+    else if (walk.stage === 'requested') walk.timeOut()
+    // Any peer can invent pages without end, so a visit must not keep a node waiting.
+    const isOverdue = walk.isVisit && now - room.sources[0].dueMs > PAUSE_MS
+    if (walk.stage === 'idle' && this.isUsable(walk.source.peer) && !isOverdue) return
+    this.end(id, room, now)
+    this.advance(id, room, now)
+  }
+
+  /** @param {Known} [peer] */
+  isUsable = peer => Boolean(peer?.traits & SERVES_ROOMS) && this.core.isValidated(peer)
+
+  /**
+   * @param {string} id
+   * @param {Progress} room
+   * @param {Source} source
+   */
+  begin(id, room, source) {
+    const index = room.sources.indexOf(source)
+    const isVisit = index === NODES
+    let { peer } = source
+    if (isVisit) peer = this.chooseVisit(id)
+    else if (!this.isUsable(peer)) peer = this.chooseNode(room.sources[1 - index].peer)
+    if (peer !== source.peer) Object.assign(source, { peer, cursor: START })
+    const takesAll = !isVisit && !room.hasTakenAll
+    room.walk = new Walk(source, this.core.cache.tags, { isVisit, takesAll })
+  }
+
+  /**
+   * A node besides `other`: preferably one that responds, then of another server.
+   * @param {Known} [other]
+   */
+  chooseNode(other) {
+    const nodes = [...this.core.peers].filter(
+      peer => peer.isIndexed && peer !== other && this.isUsable(peer)
+    )
+    const answering = nodes.filter(node => !node.missed)
+    return (
+      anyOf(answering.filter(node => node.address !== other?.address)) ??
+      anyOf(answering) ??
+      anyOf(nodes)
+    )
+  }
+
+  /**
+   * A member, or else any peer, which may carry packets of the room.
+   * @param {string} id
+   */
+  chooseVisit(id) {
+    const peers = [...this.core.peers].filter(
+      peer => !peer.isIndexed && !peer.missed && this.isUsable(peer)
+    )
+    return (
+      anyOf(peers.filter(peer => peer.subclusters.has(id))) ??
+      anyOf(peers.filter(peer => !(peer.traits & METERED)))
+    )
+  }
+
+  /**
+   * @param {string} id
+   * @param {Progress} room
+   * @param {number} now
+   */
+  end(id, room, now) {
+    const { walk } = room
+    const { source } = walk
+    const longestMs = PAUSE_KEEP_ALIVES[room.sources.indexOf(source)] * this.core.keepAliveMs
+    if (walk.hasGained) source.pauseMs = PAUSE_MS
+    source.dueMs = now + source.pauseMs
+    source.pauseMs = Math.min(2 * source.pauseMs, longestMs)
+    if (walk.stage !== 'done') source.peer = undefined
+    room.walk = null
+    for (let i = 0; i < walk.skippedCount; i++) this.core.count('sync_skipped')
+    if (!walk.isVisit && room.record(walk)) this.core.program.synced?.(id, room.isComplete)
+  }
+}
