@@ -58,7 +58,10 @@ const REPLY_FACTOR = 3 // bytes sent back for each byte received (RFC 9000, sect
  * @property {() => void} [stalled]  called about once a second while no node answers
  * @property {(isServed: boolean, answering: Endpoint[]) => void} [review]  called each second;
  *   isServed: a node answers, and its path has no known size limit
- * @property {'udp' | 'tcp'} [transport]
+ * @property {'udp' | 'tcp' | 'websocket'} [transport]
+ * @property {(entries: import('../base/parse.js').Bootstrap[],
+ *   services: import('./service.js').Service[]) => void} [use]  takes what the URLs list now
+ * @property {(nodes: Endpoint[]) => void} [tunnelled]  set by directory.js: a WebSocket is in use
  * @property {boolean} [hasFallback]  TCP is in use or still worth waiting for
  * @property {(name: string) => void} [count]  set by the core
  * @property {() => Endpoint[]} [candidates]  our local and IPv6 endpoints
