@@ -190,7 +190,7 @@ async def test_an_export_replaces_no_other_file_and_restores_a_purge(sqlite, tmp
     room, file = await sqlite.room(), tmp_path / "backup"
     records, _ = await room.fill(3)
     assert "another name" in await sqlite.command("export", sqlite.directory / "history.sqlite")
-    await sqlite.command("export", file)
+    await sqlite.command("export", "--application=chat", file)
     await sqlite.command("purge", "--application=chat")
     await sqlite.command("import", file)
     assert await room.read_all() == records
