@@ -1,4 +1,4 @@
-"""Sends a file from peer to peer, in direct messages that the receiver asks for.
+"""Sends a file from peer to peer in a byte stream, also to and from web/examples/files.html.
 
 On one machine, then on another, which ends when the first has the file:
 
@@ -9,114 +9,70 @@ python examples/file_transfer.py put SECRET FILE HOST:PORT HOST:PORT
 import asyncio
 import hashlib
 import sys
-from collections.abc import AsyncIterator
 from pathlib import Path
 
 from terminal import run
 
-from srpnode import Encryption, Message, Network, Peer, Subcluster, UnreachableError, network
+from srpnode import Encryption, Subcluster, network
 
-PART_BYTES = 50_000
-AHEAD = 16  # parts requested in advance
-AGAIN_S = 1.0  # a best-effort peer is asked again after this time
-TRIES = 30
+BUFFER_BYTES = 1 << 18
 
 
-async def part_of(path: Path, number: int) -> bytes:
-    def read() -> bytes:
-        with path.open("rb") as file:
-            file.seek(number * PART_BYTES)
-            return file.read(PART_BYTES)
+def show_progress(done: int, size: int) -> None:
+    if done == size or sys.stderr.isatty():
+        print(f"\r{done} of {size} bytes", end="\n" if done == size else "", file=sys.stderr)
 
-    return await asyncio.to_thread(read)
+
+def hash_file(path: Path) -> str:
+    with path.open("rb") as file:
+        return hashlib.file_digest(file, "sha256").hexdigest()
 
 
 async def put(room: Subcluster, path: Path) -> None:
-    """Sends the file to the first who asks for it."""
-    asked = room.events("ask")
-    size = path.stat().st_size
-    parts = -(-size // PART_BYTES)
-    digest = hashlib.sha256(path.read_bytes()).hexdigest()
+    """Serves the file under its hash, until one receiver has confirmed it."""
 
-    async def offer() -> None:
-        while True:  # who comes late hears the next one
-            details = {"size": size, "parts": parts, "sha256": digest}
-            await room.stream("offer", details, reliable=False)
-            await asyncio.sleep(AGAIN_S)
+    async def send(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        with path.open("rb") as file:
+            while data := await asyncio.to_thread(file.read, BUFFER_BYTES):
+                writer.write(data)
+                await writer.drain()
+                show_progress(file.tell(), size)
+        writer.write_eof()
+        if await reader.read() == b"ok":
+            server.close()
+        writer.close()
 
-    offering = asyncio.create_task(offer())
-    try:
-        async for message in asked:
-            if not message.verified:
-                continue
-            peer = room.peers.get(message.peer_id)
-            number = message.json()["part"]
-            if number == parts:
-                return
-            if peer is not None and 0 <= number < parts:
-                data = number.to_bytes(4, "big") + await part_of(path, number)
-                try:
-                    await peer.emit("part", data)
-                except UnreachableError:
-                    continue  # it asks again, or is gone
-                print(f"part {number + 1} of {parts} to {peer.peer_id[:8]}", file=sys.stderr)
-    finally:
-        offering.cancel()
+    size, digest = path.stat().st_size, await asyncio.to_thread(hash_file, path)
+    server = room.start_server(digest, send)
+    offer = {"name": path.name, "size": size, "sha256": digest}
+    room.on("#join", lambda peer: peer.emit("offer", offer))
+    await room.stream("offer", offer)
+    await server.wait_closed()
 
 
 async def get(room: Subcluster, path: Path) -> None:
-    """Writes the file that somebody offers. Raises ValueError if another one arrives."""
-    offer: Message = await room.once("offer", timeout_s=None)
-    while not offer.verified:
-        offer = await room.once("offer", timeout_s=None)
-    wanted = offer.json()
-    sender: Peer = room.peers[offer.peer_id]
-    digest = hashlib.sha256()
+    """Writes the first file that somebody offers. Raises ValueError if another one arrives."""
+    message = await anext(each async for each in room.events("offer") if each.peer_id in room.peers)
+    offer = message.json()
+    reader, writer = await room.peers[message.peer_id].open_connection(offer["sha256"])
     with path.open("wb") as file:
-        async for data in _fetch(sender, wanted["parts"]):
-            digest.update(data)
+        while file.tell() <= offer["size"] and (data := await reader.read(BUFFER_BYTES)):
             await asyncio.to_thread(file.write, data)
-    if digest.hexdigest() != wanted["sha256"]:
+            show_progress(file.tell(), offer["size"])
+    if await asyncio.to_thread(hash_file, path) != offer["sha256"]:
         raise ValueError("the file that arrived is not the one that was offered")
-    for _ in range(1 if sender.reliable else 3):  # tells the sender that it may exit
-        await sender.emit("ask", {"part": wanted["parts"]})
-    print(f"{path}: {wanted['size']} bytes", file=sys.stderr)
-
-
-async def _fetch(sender: Peer, parts: int) -> AsyncIterator[bytes]:
-    """The parts in order. Raises UnreachableError if the sender leaves or stays silent."""
-    arriving = sender.events("part")
-    early: dict[int, bytes] = {}
-    asked = 0
-    for number in range(parts):
-        while asked < min(parts, number + (AHEAD if sender.reliable else 1)):
-            await sender.emit("ask", {"part": asked})
-            asked += 1
-        tries = 0
-        while number not in early:
-            try:
-                message = await asyncio.wait_for(anext(arriving), AGAIN_S)
-            except (TimeoutError, StopAsyncIteration):
-                tries += 1
-                if tries == TRIES:
-                    raise UnreachableError(f"the sender stopped at part {number}") from None
-                if not sender.reliable:
-                    await sender.emit("ask", {"part": number})
-                continue
-            if number <= (index := int.from_bytes(message[:4], "big")) < asked:
-                early[index] = message[4:]
-        yield early.pop(number)
+    writer.write(b"ok")
+    writer.close()
 
 
 async def main(what: str, secret: str, file: str, *peers: str) -> None:
     if what not in ("put", "get"):
         raise ValueError(f"{what!r}: put or get")
-    net: Network
     async with await network(
         cluster_id=Encryption.create_cluster_id("srpnode files"), peers=peers
     ) as net:
-        room = await net.subcluster(Encryption.create_shared_key(secret))
         await net.ready()
+        room = await net.subcluster(Encryption.create_shared_key(secret))
         await (put if what == "put" else get)(room, Path(file))
 
 

@@ -1,5 +1,7 @@
 """Byte streams between the members of a subcluster: who may connect, and to which server.
 
+Two Python peers use QUIC, and all other pairs their session, which needs only step 3 and no MAC.
+
 1. The client's first QUIC packet holds a token made with the room key. Others start no handshake.
 2. In the TLS handshake, both ends prove the signing keys that their session announced.
 3. Each stream begins with a request: the hash of a server's name. The response is one byte.
@@ -31,15 +33,16 @@ from srpnode.peer.errors import (
 )
 from srpnode.peer.server import Handler, Server, serve
 from srpnode.peer.transport.core import Core
+from srpnode.quic.connection import MTU_REASON, Connection
 
 if TYPE_CHECKING:
     from srpnode.core.codec import Frame
-    from srpnode.quic.connection import Connection, Endpoint
+    from srpnode.quic.endpoint import Endpoint
     from srpnode.quic.transport import Stream
 
 Pair = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
-CAPABILITY = 1  # in Peer.capabilities
+QUIC, SESSION_STREAMS = 1, 4  # in Peer.capabilities
 CONNECTION_ID_BYTES = 8  # in the subclusterId field, where no other packet has this length
 TOKEN = slice(6, 26)  # the destination connection ID in a QUIC long header
 NAME_BYTES, PROOF_BYTES = 32, 24
@@ -58,8 +61,7 @@ REMEDY = (
 
 
 def own_capabilities() -> int:
-    """CAPABILITY if this installation includes QUIC, else 0."""
-    return CAPABILITY if find_spec("srpnode.quic.engine") else 0
+    return SESSION_STREAMS | (QUIC if find_spec("srpnode.quic.engine") else 0)
 
 
 def is_carrier(frame: Frame) -> bool:
@@ -74,19 +76,19 @@ class Streams:
         self._me, self._core, self._rooms = me, core, rooms
         self._endpoint: Endpoint | None = None
         self._servers: dict[tuple[Room, bytes], tuple[Server, Handler]] = {}
+        self._sessions: dict[Member, Connection] = {}
+        self._narrow: set[Member] = set()  # no path to them carries QUIC
         self._handlers: set[asyncio.Task[None]] = set()
         self._is_closing = False
         self.counters = dict.fromkeys(COUNTERS, 0)
 
     def load(self) -> Endpoint:
-        """Starts QUIC in the peer's thread. Raises StreamsUnsupportedError, ClosedError."""
-        if self._is_closing:
-            raise ClosedError("this peer is closed")
+        """Starts QUIC in the peer's thread. Raises StreamsUnsupportedError."""
         if self._endpoint is None:
             try:
-                from srpnode.quic.connection import Endpoint
+                from srpnode.quic.endpoint import Endpoint
             except ImportError as error:
-                text = f"this installation has no byte streams: {REMEDY}"
+                text = f"this installation has no QUIC: {REMEDY}"
                 if "libgnutls" in str(error):
                     text = "byte streams need GnuTLS: apt install libgnutls30"
                 raise StreamsUnsupportedError(text) from error
@@ -94,17 +96,20 @@ class Streams:
             self._core.attach(self._endpoint.engine, self._endpoint.close)
         return self._endpoint
 
+    def _check_open(self, room: Room) -> None:
+        if self._is_closing:
+            raise ClosedError("this peer is closed")
+        room.check_open()
+
     # --- the client ---
 
     async def open(self, room: Room, peer: Member, name: str, timeout_s: float | None) -> Pair:
         """See Peer.open_connection()."""
         name_hash = _hash_name(name)
-        self.load()
-        room.check_open()
-        if not peer.capabilities & CAPABILITY:
+        self._check_open(room)
+        if not peer.capabilities & (QUIC | SESSION_STREAMS):
             raise StreamsUnsupportedError(
-                f"{peer!r} cannot accept byte streams from Python: it is a JavaScript peer, an "
-                "older release or an installation without QUIC. Use emit() instead"
+                f"{peer!r} cannot accept our streams: upgrade it to srpnode 0.3.0, or use emit()"
             )
         if peer.listeners.is_closed:
             raise UnreachableError(f"{peer!r} has left: wait for its #join")
@@ -127,19 +132,19 @@ class Streams:
         return reader, writer
 
     async def _request(self, room: Room, peer: Member, name_hash: bytes) -> tuple[bytes, Pair]:
-        usable = [each for each in self._find(peer) if not each.on_stream and not each.reason]
-        connection = (
-            usable[0] if usable else self._add(room, peer, secrets.token_bytes(CONNECTION_ID_BYTES))
-        )
-        stream = await connection.open_stream()
-        reader, writer = stream.wrap()
-        try:
-            writer.write(_add_proof(connection, b"stream request", name_hash))
-            response = await _read_proved(connection, b"stream response", reader, len(ACCEPTED))
-        except BaseException:
-            stream.abort()
-            raise
-        return response, (reader, writer)
+        has_fallback = peer.capabilities & SESSION_STREAMS
+        has_quic = self._me.capabilities & peer.capabilities & QUIC and peer not in self._narrow
+        if has_quic or not has_fallback:
+            usable = [each for each in self._find(peer) if not each.on_stream and not each.reason]
+            connection_id = secrets.token_bytes(CONNECTION_ID_BYTES)
+            connection = usable[0] if usable else self._add(room, peer, connection_id)
+            try:
+                return await _request_on(connection, name_hash)
+            except ConnectionError:
+                if connection.reason != MTU_REASON or not (has_fallback and peer.session):
+                    raise
+                self._narrow.add(peer)
+        return await _request_on(self._use_session(room, peer), name_hash)
 
     # --- the server ---
 
@@ -150,8 +155,9 @@ class Streams:
             raise TypeError("handler: must be a function of a reader and a writer")
         if key in self._servers:
             raise ValueError(f"this subcluster already has a server {name!r}: close it first")
-        room.check_open()
-        self.load()
+        self._check_open(room)
+        if self._me.capabilities & QUIC:
+            self.load()
         server = Server(name, partial(self._servers.pop, key))
         self._servers[key] = server, handler
         return server
@@ -161,7 +167,7 @@ class Streams:
         connection_id, sender = frame["subcluster_id"], frame["usr4"].hex()
         for room in () if self._is_closing else self._rooms.values():
             peer = room.members.get(sender)
-            if peer is None or not peer.capabilities & CAPABILITY:
+            if peer is None or not self._me.capabilities & peer.capabilities & QUIC:
                 continue
             token = _make_token(room, connection_id, sender, self._me.peer_id.hex())
             if (
@@ -174,6 +180,11 @@ class Streams:
                     connection.on_stream = partial(self._accept, connection)
                     return
         self.counters["stream_packets_ignored"] += 1
+
+    def receive_in_session(self, room: Room, peer: Member, frame: bytes) -> None:
+        if peer.session and (peer in self._sessions or not self._is_closing):
+            self._use_session(room, peer)
+            peer.session.streams.receive(frame)
 
     def _accept(self, connection: Connection, stream: Stream) -> None:
         task = asyncio.create_task(self._respond(connection, *stream.wrap()))
@@ -203,9 +214,23 @@ class Streams:
 
     # --- connections ---
 
+    def _use_session(self, room: Room, peer: Member) -> Connection:
+        if peer.session is None or room.is_closed:
+            raise ConnectionResetError("one of the peers has left")
+        if peer not in self._sessions:
+            streams = peer.session.streams
+            connection = self._sessions[peer] = Connection(
+                streams, _describe(room, peer, "session")
+            )
+            connection.on_stream = partial(self._accept, connection)
+            streams.on_news = partial(asyncio.get_running_loop().call_soon, connection.update)
+            connection.update()
+        return self._sessions[peer]
+
     def _add(
         self, room: Room, peer: Member, connection_id: bytes, first: bytes | None = None
     ) -> Connection:
+        endpoint = self.load()
         from srpnode.quic.engine import Setup
 
         own_id = self._me.peer_id.hex()
@@ -218,18 +243,21 @@ class Streams:
             public_key=peer.public_key or b"",
             private_key=bytes(self._me.signing_keys.private_key),
         )
-        at = peer.place.address, peer.place.port
-        return self.load().add(setup, first, room=room, member=peer, peer=peer.handle, peername=at)
+        return endpoint.add(setup, first, **_describe(room, peer, "quic"))
 
-    def _all(self) -> list[Connection]:
+    def _with_quic(self) -> list[Connection]:
         return list(self._endpoint.connections.values()) if self._endpoint else []
 
+    def _all(self) -> list[Connection]:
+        return [*self._with_quic(), *self._sessions.values()]
+
     def _find(self, peer: Member) -> list[Connection]:
-        return [each for each in self._all() if each.extra["member"] is peer]
+        return [each for each in self._with_quic() if each.extra["member"] is peer]
 
     def end_peer(self, peer: Member) -> None:
         """Ends the streams with a peer that is no longer listed."""
-        for connection in self._find(peer):
+        self._narrow.discard(peer)
+        for connection in filter(None, (*self._find(peer), self._sessions.pop(peer, None))):
             connection.close("the peer left or stopped responding")
 
     def end_room(self, room: Room) -> None:
@@ -263,7 +291,7 @@ class Streams:
     async def close(self, timeout_s: float | None) -> None:
         """Delivers finished streams for at most timeout_s, then aborts the others."""
         self._is_closing = True
-        if self._endpoint is None:
+        if not self._handlers and not self._all():
             return
         await self.flush(timeout_s)
         for connection in self._all():
@@ -276,6 +304,24 @@ class Streams:
             async with asyncio.timeout(LINGER_S):
                 ends = [each.wait_closed() for each in self._all()]
                 await asyncio.gather(*handlers, *ends, return_exceptions=True)
+
+
+async def _request_on(connection: Connection, name_hash: bytes) -> tuple[bytes, Pair]:
+    stream = await connection.open_stream()
+    reader, writer = stream.wrap()
+    try:
+        writer.write(_add_proof(connection, b"stream request", name_hash))
+        response = await _read_proved(connection, b"stream response", reader, len(ACCEPTED))
+    except BaseException:
+        stream.abort()
+        raise
+    return response, (reader, writer)
+
+
+def _describe(room: Room, peer: Member, carrier: str) -> dict[str, object]:
+    """What get_extra_info() returns."""
+    at = peer.place.address, peer.place.port
+    return {"room": room, "member": peer, "peer": peer.handle, "peername": at, "carrier": carrier}
 
 
 def _hash_name(name: str) -> bytes:
@@ -291,6 +337,8 @@ def _make_token(room: Room, connection_id: bytes, client: str, server: str) -> b
 
 
 def _add_proof(connection: Connection, label: bytes, data: bytes) -> bytes:
+    if connection.extra["carrier"] == "session":
+        return data
     room: Room = connection.extra["room"]
     return data + room.sealer.authenticate(label, connection.binding, data)
 
@@ -299,6 +347,8 @@ async def _read_proved(
     connection: Connection, label: bytes, reader: asyncio.StreamReader, size: int
 ) -> bytes:
     """Reads what _add_proof() wrote. A wrong proof ends the whole connection."""
+    if connection.extra["carrier"] == "session":
+        return await reader.readexactly(size)
     received = await reader.readexactly(size + PROOF_BYTES)
     if not compare_digest(received, _add_proof(connection, label, received[:size])):
         connection.close("the peer did not prove the key of the subcluster")

@@ -151,6 +151,7 @@ class Subcluster(Emitter):
         self._courier, self._room, self._services = courier, courier.room, services
         self._feed, self._room.handle = feed, self
         courier.presence.on_join, courier.presence.on_leave = self._add_peer, self._remove_peer
+        courier.on_stream_frame = services.streams.receive_in_session
 
     @property
     def has_history(self) -> bool | None:

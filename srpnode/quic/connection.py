@@ -1,15 +1,17 @@
-"""The QUIC connections of one peer, for asyncio."""
+"""A connection for asyncio. It needs no compiled engine, because a session can stand in for it."""
 
 from __future__ import annotations
 
 import asyncio
 import errno
-import os
 from collections.abc import Callable
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
-from srpnode.quic import engine
 from srpnode.quic.transport import Stream
+
+if TYPE_CHECKING:
+    from srpnode.peer.delivery.multiplex import Multiplexer
+    from srpnode.quic import engine
 
 UNUSED_S = 15.0  # a client closes a connection that has had no stream for this long
 REASONS = {
@@ -19,8 +21,7 @@ REASONS = {
     "failed": "the connection failed with a QUIC protocol error",
 }
 MTU_REASON = (
-    f"no path to the peer carries the {engine.CARRIER_BYTES}-byte UDP datagrams that byte streams "
-    "need: raise the MTU or let IP fragments pass"
+    "no path to the peer carries the UDP datagrams of QUIC: raise the MTU or let IP fragments pass"
 )
 
 
@@ -32,7 +33,7 @@ class Connection:
     reason      why it is closing or has ended, else ""
     """
 
-    def __init__(self, quic: engine.Connection, extra: dict[str, Any]) -> None:
+    def __init__(self, quic: engine.Connection | Multiplexer, extra: dict[str, Any]) -> None:
         self.quic = quic
         self.extra = extra
         self.on_stream: Callable[[Stream], None] | None = None
@@ -80,6 +81,8 @@ class Connection:
 
     def update(self) -> None:
         """Passes on what the engine has done since the last call."""
+        if self.has_ended:
+            return
         state, path_error, changed = self.quic.take_news()
         if state in REASONS:
             self.reason = self.reason or REASONS[state]
@@ -109,37 +112,3 @@ class Connection:
         if not self.streams and not self.on_stream:
             loop = asyncio.get_running_loop()
             self._unused = loop.call_later(UNUSED_S, self.close, REASONS["timed out"])
-
-
-class Endpoint:
-    """Owns the engine, and hands its news to the connections. Attach `engine` to a driver."""
-
-    def __init__(self, peer_id: bytes) -> None:
-        self._notify_fd = os.eventfd(0, os.EFD_NONBLOCK | os.EFD_CLOEXEC)
-        self.engine = engine.Engine(peer_id, self._notify_fd)
-        self.connections: dict[bytes, Connection] = {}
-        asyncio.get_running_loop().add_reader(self._notify_fd, self._update)
-
-    def add(self, setup: engine.Setup, first: bytes | None, **extra: Any) -> Connection:
-        """Connects, or accepts a client's first packet. Raises ConnectionError at the limit."""
-        if len(self.connections) >= engine.CONNECTIONS_MAX:
-            raise ConnectionError(
-                f"this peer already has {engine.CONNECTIONS_MAX} connections: close some streams"
-            )
-        connection = Connection(engine.Connection(self.engine, setup, first), extra)
-        self.connections[setup.connection_id] = connection
-        return connection
-
-    def close(self) -> None:
-        """Call it after the driver has stopped."""
-        self.engine.detach()
-        asyncio.get_running_loop().remove_reader(self._notify_fd)
-        os.close(self._notify_fd)
-
-    def _update(self) -> None:
-        os.eventfd_read(self._notify_fd)
-        for connection_id in self.engine.take_news():
-            connection = self.connections[connection_id]
-            connection.update()
-            if connection.has_ended:
-                del self.connections[connection_id]

@@ -22,6 +22,10 @@ class Member(Client):
     def send(self, other, sizes):
         return self.ask("send", to=other.peer_id, sizes=sizes)
 
+    def act(self, action, other=None, **options):
+        """Runs a function of tests/peer/streaming.py or web/tests/streaming.js."""
+        return self.ask("streaming", action=action, to=other and other.peer_id, **options)
+
     def flush(self):
         self._request("flush")
 
@@ -48,6 +52,7 @@ def gather(internet, pages, is_direct):
         "node": script,
         "node2": script,
         "python": [sys.executable, "-m", "tests.peer.driver"],
+        "python2": [sys.executable, "-m", "tests.peer.driver"],
     }
     programs = pages | {name: internet.terminal(each, nat) for name, each in commands.items()}
     cluster = os.urandom(4).hex()
@@ -57,6 +62,8 @@ def gather(internet, pages, is_direct):
     }
     for member, other in itertools.permutations(members.values(), 2):
         eventually(partial(member.has_session, other), f"a session from {member} to {other}")
+    for member in members.values():
+        member.act("serve")
     if is_direct:
         wait_direct([members[name] for name in pages])
         wait_direct([members["node"], members["node2"]])

@@ -2,6 +2,7 @@
 
 import itertools
 import os
+from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
 import pytest
@@ -70,6 +71,36 @@ def test_a_megabyte_arrives(members):
 
 def test_2000_messages_of_a_page_arrive(members):
     check_delivery([(members["chromium"], members["firefox"])], 2000 * [100])
+
+
+def act_in_pairings(members, action, **options):
+    """The result for each pairing of client and server."""
+    pairs = list(itertools.permutations(members, 2))
+    with ThreadPoolExecutor(len(pairs)) as pool:
+        acts = {
+            (a, b): pool.submit(members[a].act, action, members[b], **options) for a, b in pairs
+        }
+    return {pair: act.exception() or act.result() for pair, act in acts.items()}
+
+
+@pytest.mark.parametrize(
+    ("action", "options", "expected"),
+    [
+        ("echo", {"sizes": [0, 1, 40_000]}, [True] * 3),
+        ("failure", {"name": "closed"}, "StreamRefusedError"),
+        ("failure", {"name": "throws"}, "StreamResetError"),
+        ("declined", {}, "no"),
+    ],
+    ids=["echo", "refusal", "reset", "early response"],
+)
+def test_byte_streams_behave_alike_in_every_pairing(members, action, options, expected):
+    results = act_in_pairings(members, action, **options)
+    assert results == dict.fromkeys(results, expected)
+
+
+@pytest.mark.parametrize(("client", "server"), [("python", "chromium"), ("node", "python")])
+def test_an_unread_byte_stream_holds_up_only_its_own_writer(members, client, server):
+    assert members[client].act("overtake", members[server], size=1_200_000) == [1_200_000, True]
 
 
 def test_all_members_see_the_same_thread_with_its_authors(members):

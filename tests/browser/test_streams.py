@@ -1,10 +1,12 @@
 """Byte streams between Chromium and Firefox, behind kernel NATs on a realistic link."""
 
 import re
+from functools import partial
 from pathlib import Path
 
 from tests.browser.internet import SUBCLUSTER, Internet
 from tests.browser.recovery import ask, move, start
+from tests.interop.waiting import eventually
 from tests.lab.conftest import laboratory
 from tests.lab.link import REALISTIC
 
@@ -18,11 +20,16 @@ def act(page, action, to=None, **options):
     return ask(page, "streaming", subcluster=SUBCLUSTER, action=action, to=peer_id, **options)
 
 
+def holds_native_stream(page, other):
+    before = act(page, "nativeCount")
+    act(page, "hold", other)
+    return act(page, "nativeCount") > before
+
+
 def test_streams_between_pages_complete_or_fail_with_a_typed_error(laboratory):
     with Internet(link=REALISTIC.half()) as internet:
-        chromium, firefox, nodejs = (
-            start(internet, kind, internet.home(kind).namespace)
-            for kind in ("chromium", "firefox", "nodejs")
+        chromium, firefox = (
+            start(internet, kind, internet.home(kind).namespace) for kind in ("chromium", "firefox")
         )
         for page, other in ((chromium, firefox), (firefox, chromium)):
             page.wait_join(other)
@@ -30,10 +37,7 @@ def test_streams_between_pages_complete_or_fail_with_a_typed_error(laboratory):
             assert act(page, "echo", other, sizes=[0, 1, 200_000]) == [True] * 3
             assert act(page, "failure", other, name="closed") == "StreamRefusedError"
             assert act(page, "failure", other, name="throws") == "StreamResetError"
-            act(page, "hold", other)
-
-        chromium.wait_join(nodejs)
-        assert act(chromium, "failure", nodejs, name="echo") == "StreamsUnsupportedError"
+            eventually(partial(holds_native_stream, page, other), "a native stream")
 
         server, client = re.findall(r"```js\n(.*?)```", MANUAL.read_text(), re.DOTALL)
         act(firefox, "example", source=server)

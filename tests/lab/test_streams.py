@@ -135,9 +135,9 @@ async def test_an_unmodified_reference_peer_relays_a_transfer(lab, tmp_path, ref
     assert (tmp_path / "in/file").read_bytes() == (tmp_path / "file").read_bytes()
 
 
-def test_a_path_that_drops_large_datagrams_is_named(lab, tmp_path):
+def test_a_path_that_drops_large_datagrams_carries_the_stream_in_the_session(lab, tmp_path):
     chain = "chain in {\ntype filter hook prerouting priority 0\nip length > 1280 drop\n}"
     lab.guest.nft(f"table ip narrow {{\n{chain}\n}}\n")
     receiver = start_small_transfer(lab, tmp_path, NODE)
-    assert receiver.finish() == 1
-    assert "MTU" in receiver.log
+    assert receiver.finish() == 0
+    assert (tmp_path / "in/file").read_bytes() == (tmp_path / "file").read_bytes()

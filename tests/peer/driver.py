@@ -90,6 +90,12 @@ class Host:
         messages = [each for each in self.series[client] if each.peer_id == sender]
         return [hashlib.sha256(message).hexdigest()[:8] for message in messages]
 
+    async def streaming(self, client, subcluster, action, to=None, **options):
+        from tests.peer import streaming  # not on the path of a release
+
+        room = self.subclusters[client, subcluster]
+        return await getattr(streaming, action)(room.peers[to] if to else room, **options)
+
     async def flush(self, client):
         await self.peers[client].flush()
 

@@ -22,6 +22,14 @@ from tests.peer.conftest import asynchronous, eventually
 KEY = Encryption.create_shared_key("streams")
 
 
+@pytest.fixture(params=["quic", "session"])
+def carrier(request, monkeypatch):
+    """An installation without QUIC uses sessions."""
+    if request.param == "session":
+        monkeypatch.setitem(sys.modules, "srpnode.quic.engine", None)
+    return request.param
+
+
 @asynccontextmanager
 async def two_members(new_world):
     """`room` is the server's; `peer` is the server as the client sees it."""
@@ -63,7 +71,7 @@ async def open_both_ends(pair):
 
 
 @asynchronous
-async def test_streams_in_both_directions_arrive_intact_on_a_lossy_link(new_world, link):
+async def test_streams_in_both_directions_arrive_intact_on_a_lossy_link(new_world, carrier, link):
     async with two_members(new_world) as pair:
         pair.own_room.start_server("echo", echo)
         peers = [pair.peer, pair.room.peers[pair.client.peer_id]]
@@ -72,7 +80,7 @@ async def test_streams_in_both_directions_arrive_intact_on_a_lossy_link(new_worl
 
 
 @asynchronous
-async def test_streams_above_the_limit_wait_for_their_turn(new_world):
+async def test_streams_above_the_limit_wait_for_their_turn(new_world, carrier):
     async with two_members(new_world) as pair:
         sent = [b"%d" % number for number in range(2 * engine.STREAMS_MAX + 1)]
         assert await asyncio.gather(*(ask(pair.peer, data) for data in sent)) == sent
@@ -80,13 +88,13 @@ async def test_streams_above_the_limit_wait_for_their_turn(new_world):
 
 
 @asynchronous
-async def test_a_reader_that_stops_holds_up_only_its_own_writer(new_world):
+async def test_a_reader_that_stops_holds_up_only_its_own_writer(new_world, carrier):
     async with two_members(new_world) as pair:
         _, writer, far_reader, _far_writer = await open_both_ends(pair)
         data = os.urandom(8_000_000)
         writer.write(data)
         drained = asyncio.create_task(writer.drain())
-        await eventually(lambda: writer.transport.get_write_buffer_size() < 6e6, "a full window")
+        await eventually(lambda: writer.transport.get_write_buffer_size() < 7e6, "a full window")
         assert await ask(pair.peer, data[:500_000]) == data[:500_000]
         assert not drained.done()
         assert await far_reader.readexactly(len(data)) == data
@@ -94,14 +102,15 @@ async def test_a_reader_that_stops_holds_up_only_its_own_writer(new_world):
 
 
 @asynchronous
-async def test_the_server_knows_who_has_connected(new_world):
+async def test_the_server_knows_who_has_connected(new_world, carrier):
     async with two_members(new_world) as pair:
         *_, far_writer = await open_both_ends(pair)
         assert far_writer.get_extra_info("peer").public_key == pair.client.public_key
+        assert far_writer.get_extra_info("carrier") == carrier
 
 
 @asynchronous
-async def test_a_name_is_served_once_in_its_own_room_until_it_is_closed(new_world):
+async def test_a_name_is_served_once_in_its_own_room_until_it_is_closed(new_world, carrier):
     async with two_members(new_world) as pair:
         (await pair.server.subcluster(os.urandom(32))).start_server("once", echo)
         await open_both_ends(pair)
@@ -112,14 +121,14 @@ async def test_a_name_is_served_once_in_its_own_room_until_it_is_closed(new_worl
 
 
 @asynchronous
-async def test_a_peer_that_never_used_streams_refuses_them(new_world):
+async def test_a_peer_that_never_used_streams_refuses_them(new_world, carrier):
     async with two_members(new_world) as pair:
         with pytest.raises(ConnectionRefusedError):
             await pair.room.peers[pair.client.peer_id].open_connection("echo")
 
 
 @asynchronous
-async def test_a_server_with_too_many_handlers_says_so(new_world, monkeypatch):
+async def test_a_server_with_too_many_handlers_says_so(new_world, carrier, monkeypatch):
     monkeypatch.setattr(streams, "HANDLERS_MAX", 1)
     async with two_members(new_world) as pair:
         _first = await pair.peer.open_connection("echo")
@@ -128,7 +137,7 @@ async def test_a_server_with_too_many_handlers_says_so(new_world, monkeypatch):
 
 
 @asynchronous
-async def test_a_failing_handler_is_logged_and_resets_the_stream(new_world, caplog):
+async def test_a_failing_handler_is_logged_and_resets_the_stream(new_world, carrier, caplog):
     async def fail(reader, writer):
         raise KeyError(await reader.readline())
 
@@ -142,7 +151,7 @@ async def test_a_failing_handler_is_logged_and_resets_the_stream(new_world, capl
 
 
 @asynchronous
-async def test_writing_to_a_closed_stream_fails_but_its_response_stays_readable(new_world):
+async def test_writing_to_a_closed_stream_fails_but_its_response_stays_readable(new_world, carrier):
     async with two_members(new_world) as pair:
         reader, writer, _, far_writer = await open_both_ends(pair)
         far_writer.write(bytes(600_000))
@@ -155,7 +164,9 @@ async def test_writing_to_a_closed_stream_fails_but_its_response_stays_readable(
 
 
 @asynchronous
-async def test_closing_a_peer_delivers_closed_streams_and_resets_open_ones(new_world, link):
+async def test_closing_a_peer_delivers_closed_streams_and_resets_open_ones(
+    new_world, carrier, link
+):
     async with two_members(new_world) as pair:
         _, finished, complete, _one = await open_both_ends(pair)
         _, _unfinished, truncated, _other = await open_both_ends(pair)
@@ -170,7 +181,7 @@ async def test_closing_a_peer_delivers_closed_streams_and_resets_open_ones(new_w
 
 
 @asynchronous
-async def test_closing_a_peer_warns_about_data_that_it_cannot_deliver(new_world, caplog):
+async def test_closing_a_peer_warns_about_data_that_it_cannot_deliver(new_world, carrier, caplog):
     async with two_members(new_world) as pair:
         _, writer, *_far = await open_both_ends(pair)
         writer.write(bytes(20_000_000))
@@ -180,7 +191,7 @@ async def test_closing_a_peer_warns_about_data_that_it_cannot_deliver(new_world,
 
 
 @asynchronous
-async def test_leaving_ends_the_servers_and_streams_of_a_room(new_world):
+async def test_leaving_ends_the_servers_and_streams_of_a_room(new_world, carrier):
     async with two_members(new_world) as pair:
         reader, *_others = await open_both_ends(pair)
         server = pair.room.start_server("other", echo)
@@ -232,17 +243,26 @@ async def test_a_client_without_the_room_key_is_not_served(new_world, is_connect
 
 
 @asynchronous
-async def test_without_quic_events_work_and_streams_name_the_remedy(new_world, monkeypatch):
+async def test_peers_with_and_without_quic_connect_through_their_session(new_world, monkeypatch):
     async with two_members(new_world) as pair:
-        for module in ("engine", "connection"):
-            monkeypatch.setitem(sys.modules, f"srpnode.quic.{module}", None)
+        monkeypatch.setitem(sys.modules, "srpnode.quic.engine", None)
         plain = await pair.world.peer()
         room = await plain.subcluster(KEY)
-        greetings = room.events("hello")
+        room.start_server("echo", echo)
         peer = await eventually(lambda: pair.room.peers.get(plain.peer_id), "it has joined")
-        await peer.emit("hello", "there")
-        assert await anext(greetings) == b"there"
-        with pytest.raises(StreamsUnsupportedError, match="Use emit"):
-            await peer.open_connection("echo")
-        with pytest.raises(StreamsUnsupportedError, match="libngtcp2-dev"):
-            await room.peers[pair.server.peer_id].open_connection("echo")
+        assert await ask(peer, b"there") == b"there"
+        assert await ask(room.peers[pair.server.peer_id], b"back") == b"back"
+
+
+@pytest.mark.parametrize("carrier", ["session"], indirect=True)
+@pytest.mark.parametrize(("bits", "remedy"), [(0, "upgrade"), (streams.QUIC, "libngtcp2-dev")])
+@asynchronous
+async def test_without_a_common_carrier_streams_name_the_remedy(
+    new_world, carrier, monkeypatch, bits, remedy
+):
+    """The peer is given the capabilities that 0.2.0 announces."""
+    monkeypatch.setitem(sys.modules, "srpnode.quic.endpoint", None)
+    async with two_members(new_world) as pair:
+        pair.peer._member.capabilities = bits
+        with pytest.raises(StreamsUnsupportedError, match=remedy):
+            await pair.peer.open_connection("echo")

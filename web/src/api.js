@@ -17,4 +17,4 @@ export { Peer, Subcluster } from './subcluster.js'
 /** @typedef {import('./subcluster.js').SendOptions} SendOptions */
 /** @typedef {import('./delivery/failures.js').Undelivered} Undelivered */
 /** @typedef {import('./core/route.js').PathKind} PathKind */
-/** @typedef {import('./browser/streams.js').Connection} Connection */
+/** @typedef {import('./streams.js').Connection} Connection */

@@ -5,8 +5,9 @@
 
 import { toHex } from './base/bytes.js'
 import * as errors from './base/errors.js'
-import { Emitter, Message } from './base/events.js'
+import { Emitter, Message, eventIdOf } from './base/events.js'
 import { Failures, report } from './delivery/failures.js'
+import { HOSTED_STREAM, pipeThroughHost } from './delivery/hostpipe.js'
 import { milliseconds } from './base/parse.js'
 import { Peer, Subcluster, TIMEOUT_MS } from './subcluster.js'
 
@@ -15,6 +16,7 @@ export { compareMessages } from './delivery/history.js'
 export { HostedNetwork as Network, Message, Peer, Subcluster }
 
 const CLOSE_MS = 5000
+const HOSTED_STREAM_ID = eventIdOf(HOSTED_STREAM)
 
 const { port1: port, port2: portOfHost } = new MessageChannel()
 /** @type {Map<number, {resolve: (result: any) => void, reject: (error: Error) => void}>} */
@@ -55,7 +57,8 @@ export const Encryption = {
  * Stands in for the Courier of a subcluster, which lives in the host page.
  * @param {Subcluster} room
  */
-const remoteCourier = ({ id, peers }) => ({
+const remoteCourier = ({ id, peers, streams }) => ({
+  pipeTo: peer => (peer.reliable ? pipeThroughHost(peer, streams) : null),
   feed: {
     publish: (event, value, how) => request('emit', { id, event, value, ...how }),
     older: async (count, timeoutMs) =>
@@ -177,6 +180,7 @@ const networkEvents = {
   undelivered(network, { roomId, undelivered, error }) {
     if (error) undelivered.error = toError(error)
     const room = network.subclusters.get(roomId)
+    if (undelivered.event === HOSTED_STREAM) return // the stream itself fails, at #leave
     report(undelivered, room?.peers.get(undelivered.peerId), room, network)
   }
 }
@@ -190,7 +194,12 @@ const subclusterEvents = {
     peer.place = { direct }
     subcluster.announcePath(peerId, peer.path, direct ? 'relay' : 'direct')
   },
-  message: (subcluster, data) => subcluster.deliver(toMessage(data)),
+  message(subcluster, data) {
+    const { author, eventId, peerId } = data.fields
+    const peer = subcluster.peers.get(peerId)
+    if (eventId !== HOSTED_STREAM_ID) subcluster.deliver(toMessage(data))
+    else if (peer && author) subcluster.streams.receive(peer, data.bytes)
+  },
   kept: (subcluster, data) => subcluster.keep(toMessage(data)),
   log(subcluster, { hasHistory, synced }) {
     subcluster.noteHistory(hasHistory)

@@ -96,7 +96,7 @@ export class Network extends Emitter {
   /** @internal @type {Repair} */ repair
   /** @internal @type {Rooms} */ rooms
   /** @internal @type {import('./browser/direct.js').Direct | null} */ direct = null
-  /** @internal @type {import('./browser/streams.js').Streams | null} */ streams = null
+  /** @internal @type {import('./browser/streams.js').NativeStreams | null} */ streams = null
   /** @internal @type {Error | null} */ problem = null
   /** @internal @type {Promise<void>} */ closed
   /** @internal */ capabilities = 0 // bits that our sessions announce

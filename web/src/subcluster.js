@@ -1,13 +1,13 @@
 /** A subcluster as a program sees it, and the other peers in it. */
 
 import { toHex } from './base/bytes.js'
-import { StreamsUnsupportedError } from './base/errors.js'
 import { Emitter, eventIdOf } from './base/events.js'
 import { Failures } from './delivery/failures.js'
 import { History } from './delivery/history.js'
 import { count as parseCount, milliseconds } from './base/parse.js'
 import { warnOnce } from './base/warn.js'
 import { warnOfUnknown } from './options.js'
+import { Streams } from './streams.js'
 
 export const TIMEOUT_MS = 60_000
 const OPEN_MS = 30_000
@@ -60,14 +60,6 @@ function readParent({ packetId, clock }) {
   const isId = packetId instanceof Uint8Array && packetId.length === 32
   if (isId && Number.isInteger(clock)) return { packetId, clock }
   throw new TypeError('parent: pass a message from a listener or from history()')
-}
-
-/** @param {Subcluster} room */
-function streamsOf({ network }) {
-  if (network.streams) return network.streams
-  throw new StreamsUnsupportedError(
-    'byte streams need a page with direct channels, outside a host frame: use peer.emit()'
-  )
 }
 
 /**
@@ -131,14 +123,14 @@ export class Peer extends Emitter {
   }
 
   /**
-   * Opens a byte stream to a server of this page. Throws StreamsUnsupportedError,
+   * Opens a byte stream to a server of this peer. Throws StreamsUnsupportedError,
    * StreamRefusedError, UnreachableError.
    * @param {string} name
    * @param {{timeoutMs?: number | string}} [how]  30 s
-   * @returns {Promise<import('./browser/streams.js').Connection>}
+   * @returns {Promise<import('./streams.js').Connection>}
    */
   async openConnection(name, { timeoutMs = OPEN_MS } = {}) {
-    return streamsOf(this.subcluster).open(this, name, milliseconds(timeoutMs, 'timeoutMs'))
+    return this.subcluster.streams.open(this, name, milliseconds(timeoutMs, 'timeoutMs'))
   }
 
   /**
@@ -169,6 +161,8 @@ export class Subcluster extends Emitter {
   hasHistory = false
   /** Whether we have caught up with the log and are following it. */
   synced = false
+  /** @internal */
+  streams
 
   /**
    * @param {import('./network.js').Network} network
@@ -179,6 +173,11 @@ export class Subcluster extends Emitter {
     super()
     this.network = network
     this.packer = packer
+    this.streams = new Streams({
+      pipeTo: peer => this.courier.pipeTo(peer),
+      native: network.streams,
+      count: name => network.core?.count(name)
+    })
     this.id = toHex(packer.subclusterId)
     /** @type {Map<string, Peer>} */
     this.peers = new Map() // by peerId
@@ -246,11 +245,11 @@ export class Subcluster extends Emitter {
   /**
    * Calls the handler for each byte stream that a member opens to this name.
    * @param {string} name
-   * @param {import('./browser/streams.js').Handler} handler
+   * @param {import('./streams.js').Handler} handler
    * @returns {{close: () => void}}
    */
   startServer(name, handler) {
-    return streamsOf(this).serve(this, name, handler)
+    return this.streams.serve(name, handler)
   }
 
   /** Stops being a member. */
@@ -308,6 +307,7 @@ export class Subcluster extends Emitter {
     const peer = this.peers.get(peerId)
     if (!peer) return
     this.peers.delete(peerId)
+    this.streams.lose(peer)
     this.announce('#leave', peer)
     peer.end()
   }
@@ -369,6 +369,7 @@ export class Subcluster extends Emitter {
   end() {
     super.end()
     this.courier.feed.close()
+    this.streams.close()
     for (const peer of this.peers.values()) peer.end()
   }
 }

@@ -5,6 +5,7 @@
 
 import { sha256 } from '@noble/hashes/sha2.js'
 import { randomBytes, toHex } from '../src/base/bytes.js'
+import * as streaming from './streaming.js'
 
 const fromBase64 = text => Uint8Array.from(atob(text), digit => digit.charCodeAt(0))
 const digest = data => ({ size: data.length, sha256: toHex(sha256(data)) })
@@ -38,6 +39,11 @@ export class Actor {
     } catch (error) {
       this.say({ id, error: String(error) })
     }
+  }
+
+  async streaming({ client, subcluster, action, to, ...options }) {
+    const room = this.clients.get(client).subclusters.get(subcluster)
+    return (await streaming[action](to ? room.peers.get(to) : room, options)) ?? {}
   }
 
   async create({ client, cluster, nodes, peerId, keepAlive, lookupUrl, ...options }) {

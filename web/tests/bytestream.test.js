@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { Internet } from '../sim/internet.js'
-import { ByteStream, WINDOW_BYTES } from '../src/browser/bytestream.js'
+import { ByteStream, WINDOW_BYTES } from '../src/base/bytestream.js'
 
 const RESET = { name: 'StreamResetError' }
 const settle = () => new Promise(resolve => setImmediate(() => setImmediate(resolve)))
@@ -76,9 +75,4 @@ test('a peer that ignores the window is reset', async () => {
   const [a, b] = connect()
   a.channel.send(new Uint8Array(WINDOW_BYTES + 1))
   await assert.rejects(sizeOf(b), /exceeded the window/)
-})
-
-test('Node.js says at once that it has no streams', async () => {
-  const { room } = await new Internet(1).member({ peers: 'node.test' })
-  assert.throws(() => room.startServer('echo', () => {}), { name: 'StreamsUnsupportedError' })
 })

@@ -3,7 +3,6 @@
 import * as library from '../dist/srpnode.js'
 import { Actor } from './actor.js'
 import { say, serve } from './driven.js'
-import * as streaming from './streaming.js'
 import { checkVectors } from './vectors.js'
 
 const hours = Number(new URLSearchParams(location.search).get('hours')) // the clock may be wrong
@@ -11,11 +10,6 @@ const now = Date.now
 Date.now = () => now() + hours * 3_600_000
 
 class PageActor extends Actor {
-  async streaming({ client, subcluster, action, to, ...options }) {
-    const room = this.clients.get(client).subclusters.get(subcluster)
-    return (await streaming[action](to ? room.peers.get(to) : room, options)) ?? {}
-  }
-
   vectors() {
     return checkVectors(async name => (await fetch(`/vectors/${name}.json`)).json())
   }

@@ -54,6 +54,11 @@ class Sender:
         return self.written - self.acknowledged
 
     @property
+    def waiting_bytes(self) -> int:
+        """Unsent bytes beyond what the window allows now."""
+        return len(self._unsent) - self.recovery.room * self.segment_bytes
+
+    @property
     def due_s(self) -> float:
         """The time of the next probe."""
         return self.recovery.due_ms / 1000

@@ -39,6 +39,7 @@ class Congestion:
         self._variation_ms = INITIAL_RTT_MS / 2
         self._base_ms = math.inf
         self._base_expires_ms = math.inf
+        self._round_rtt_ms = math.inf  # the least of this round: jitter does not raise it
         self._start_round()
 
     @property
@@ -82,7 +83,7 @@ class Congestion:
 
     def _start_round(self) -> None:
         self._round_size = max(self._window, WINDOW_INITIAL)  # fewer say little about the loss rate
-        self._round_rtt_ms: float = math.inf  # the least: jitter does not raise it
+        self._round_rtt_ms = math.inf
         self._arrived = self._lost = 0
 
     def _end_round(self, has_backlog: bool, now_ms: float) -> None:
@@ -126,6 +127,11 @@ class Recovery:
         timeout_ms = self.congestion.timeout_ms
         return self._sent_ms + max(timeout_ms, min(timeout_ms * (1 << self._probes), PROBE_MAX_MS))
 
+    @property
+    def room(self) -> int:
+        """How many segments the window allows now."""
+        return max(0, math.ceil(self.congestion.window) - len(self._in_flight))
+
     def change_path(self) -> None:
         """Starts afresh (RFC 9000, 9.4), and repeats what was sent on the old path."""
         self.congestion = Congestion()
@@ -135,7 +141,7 @@ class Recovery:
 
     def take(self, number: int, waiting: int, now_ms: float) -> list[int]:
         """The segments to send now, as packets from `number` on. waiting: new segments on hand."""
-        room = max(0, math.ceil(self.congestion.window) - len(self._in_flight))
+        room = self.room
         first_new, segments = self.next, sorted(self._lost)[:room]
         self.next = min(first_new + min(waiting, room - len(segments)), self.oldest + SPAN)
         segments += range(first_new, self.next)

@@ -14,8 +14,9 @@ from srpnode.peer.delivery.context import Context
 from srpnode.peer.delivery.direct import DirectSender
 from srpnode.peer.delivery.handshake import Handshake
 from srpnode.peer.delivery.inbox import Inbox
+from srpnode.peer.delivery.multiplex import STREAM_EVENT
 from srpnode.peer.delivery.presence import Presence
-from srpnode.peer.delivery.room import Place, Room
+from srpnode.peer.delivery.room import Member, Place, Room
 from srpnode.peer.delivery.roster import Claim, Joined, Left, Received, Roster
 from srpnode.peer.message import Message
 from srpnode.peer.waiting import Alarm
@@ -44,6 +45,7 @@ class Courier:
         self.inbox = Inbox(room, context.state)
         self.presence = Presence(context, room, self.roster)
         self.sender = DirectSender(context, room, self.roster, self.alarm)
+        self.on_stream_frame: Callable[[Room, Member, bytes], None] = lambda *_: None
         self._context, self._on_stop = context, on_stop
         self._is_blocked = False
         self._tasks = [context.tasks.start("delivery", self._run)]
@@ -155,6 +157,8 @@ class Courier:
         return self.roster.is_leaving or not self.inbox.is_full
 
     def _accepts(self, peer_id: bytes, event_id: bytes) -> bool:
+        if event_id == STREAM_EVENT:  # streams have their own flow control
+            return True
         if self.room.is_closed:
             return False
         member = self.room.members[peer_id.hex()]
@@ -164,11 +168,16 @@ class Courier:
 
     def _handle(self, event: Joined | Left | Received) -> None:
         if isinstance(event, Joined):
+            if event.session:
+                event.session.streams.on_output = self.alarm.ring
             self.presence.add(event)
         elif isinstance(event, Left):
             self.presence.remove(event)
         elif not self.room.is_closed:
             peer = self.room.members[event.peer_id.hex()]
+            if event.record.event_id == STREAM_EVENT:
+                self.on_stream_frame(self.room, peer, event.record.payload)
+                return
             message = Message(event.record.payload)
             message.event_id = event.record.event_id
             message.packet_id = os.urandom(32)

@@ -11,6 +11,7 @@ from nacl import bindings
 from nacl.exceptions import CryptoError
 
 from srpnode.peer.delivery.channel import RECORD, SEGMENT_BYTES, Receiver, Record, Sender
+from srpnode.peer.delivery.multiplex import Multiplexer
 
 HELLO, REFUSE, SEALED = b"\1", b"\2", b"\3"  # the first byte of a frame
 DATA, ACK, DATAGRAM, CLOSE = range(1, 5)  # the first byte inside SEALED
@@ -46,6 +47,7 @@ class Session:
         self.ours, self.theirs, self._sending_key, self._receiving_key = keys
         self.sender = Sender()
         self.receiver = Receiver()
+        self.streams = Multiplexer(self.sender)
         self.is_closed = False  # by the peer
         self._datagrams: deque[bytes] = deque(maxlen=BACKLOG_BYTES // SEGMENT_BYTES)
         self._number = 0
@@ -68,6 +70,7 @@ class Session:
             yield self._seal(ACK_HEAD.pack(ACK, self._largest, first) + bits)
         while self._datagrams:
             yield self._seal(self._datagrams.popleft())
+        self.streams.pump()
         for segment, data in self.sender.take(self._number + 1, now_s):
             yield self._seal(NUMBERED.pack(DATA, segment) + data)
 

@@ -1,7 +1,7 @@
 /** Gives the network of a page its direct channels and byte streams. */
 
 import { Direct } from './direct.js'
-import { PAGE_STREAMS, Streams } from './streams.js'
+import { NativeStreams, PAGE_STREAMS } from './streams.js'
 
 /**
  * @param {import('../network.js').Network} network
@@ -17,7 +17,7 @@ export function attachChannels(network, stun) {
     isClosing: () => network.isClosed,
     onFrame: frame => network.route(frame)
   })
-  const streams = new Streams(core, direct)
+  const streams = new NativeStreams(core, direct)
   Object.assign(network, { direct, streams })
   network.capabilities |= PAGE_STREAMS
   network.on('#ready', () => direct.resume())

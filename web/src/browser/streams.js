@@ -1,46 +1,28 @@
 /**
- * Byte streams between pages: servers, connections and limits.
+ * Byte streams on native data channels between pages: connections and limits.
  *
  * The first message on a new data channel names the server. The response accepts or refuses it.
  */
 
 import { randomBytes, toHex } from '../base/bytes.js'
-import { ByteStream } from './bytestream.js'
+import { ByteStream, awaitOpening, refused, unreachable } from '../base/bytestream.js'
+import { eventIdOf } from '../base/events.js'
 import { Conduit, STREAM_SIGNAL } from './conduit.js'
-import {
-  ClosedError,
-  StreamRefusedError,
-  StreamsUnsupportedError,
-  UnreachableError
-} from '../base/errors.js'
 
 export const PAGE_STREAMS = 2 // the capability
 const PROTOCOL = 'srp-stream/1'
 const ACCEPT = 'accept'
 const REFUSE = 'refuse'
-const NAME_MAX = 255
 const STREAMS_MAX = 64 // of one connection
 const CONDUITS_MAX = 32 // in each direction
+const GRACE_MS = 3000 // for a connection, before a stream takes the session
 const TICK_MS = 1000
 
 /** @typedef {import('../subcluster.js').Peer} Peer */
-/** @typedef {import('../subcluster.js').Subcluster} Subcluster */
-/** @typedef {Pick<ByteStream, 'readable' | 'writable'> & {peer: Peer}} Connection */
-/** @typedef {(connection: Connection) => unknown} Handler */
 
-/** @param {unknown} name */
-function checkName(name) {
-  if (typeof name === 'string' && name && name.length <= NAME_MAX) return
-  throw new TypeError(`name: must be a string of 1 to ${NAME_MAX} characters`)
-}
-
-/** @param {string} reason */
-const unreachable = reason =>
-  new UnreachableError(`cannot open a stream because ${reason}: try again, or use peer.emit()`)
-
-export class Streams {
-  /** @type {WeakMap<Subcluster, Map<string, {handler: Handler}>>} */
-  servers = new WeakMap()
+export class NativeStreams {
+  /** @type {WeakSet<Peer>} */
+  distant = new WeakSet() // no connection came about in time, so streams do not wait for the next
   /** @type {Map<Peer, Conduit>} */
   outbound = new Map()
   /** @type {Map<Peer, Conduit>} */
@@ -132,38 +114,40 @@ export class Streams {
    * @param {Peer} peer
    * @param {string} name
    * @param {number} timeoutMs
-   * @returns {Promise<Connection>}
+   * @param {boolean} hasFallback  the session can carry the stream instead
+   * @returns {Promise<ByteStream | null>} null: not on a native channel
    */
-  async open(peer, name, timeoutMs) {
-    checkName(name)
-    if (peer.subcluster.isClosed) throw new ClosedError('this subcluster was left')
-    if (peer.isClosed) throw unreachable('the peer has left')
-    if (!(peer.capabilities & PAGE_STREAMS)) {
-      throw new StreamsUnsupportedError(
-        'this peer is not a page that takes streams: use peer.emit()'
-      )
-    }
-    const { conduit, channel } = this.createChannel(peer)
-    let timer
+  async open(peer, name, timeoutMs, hasFallback) {
+    const known = this.outbound.get(peer)
+    const isUnfit = known && (known.streams.size >= STREAMS_MAX || this.isHopeless(known))
+    if (!(peer.capabilities & PAGE_STREAMS) || (hasFallback && isUnfit)) return null
+    const endMs = this.clock.now() + timeoutMs
+    let conduit, channel
     try {
-      return await new Promise((resolve, reject) => {
-        const fail = (/** @type {string} */ reason) => reject(unreachable(reason))
-        timer = setTimeout(fail, Math.min(timeoutMs, 2 ** 31 - 1), `${timeoutMs} ms have passed`)
-        conduit.track(channel, fail)
-        channel.onopen = () => channel.send(name)
-        channel.onclose = () => fail('the peer has closed the connection')
-        channel.onmessage = ({ data }) => {
-          if (data === ACCEPT) resolve(this.start(conduit, channel, 'streams_opened'))
-          else
-            reject(new StreamRefusedError(`the peer has no server "${name}", or is at its limit`))
-        }
+      ;({ conduit, channel } = this.createChannel(peer))
+      const graceMs = this.isHopeless(conduit) ? 0 : Math.min(GRACE_MS, timeoutMs / 2)
+      await awaitOpening(channel, hasFallback ? graceMs : timeoutMs, (resolve, reject) => {
+        conduit.track(channel, reason => reject(unreachable(reason)))
+        channel.onopen = resolve
       })
     } catch (error) {
-      channel.close()
-      throw error
-    } finally {
-      clearTimeout(timer)
+      if (!hasFallback) throw error
+      conduit?.streams.delete(channel)
+      this.distant.add(peer)
+      return null
     }
+    this.distant.delete(peer)
+    return awaitOpening(channel, endMs - this.clock.now(), (resolve, reject) => {
+      conduit.track(channel, reason => reject(unreachable(reason)))
+      channel.onmessage = ({ data }) =>
+        data === ACCEPT ? resolve(this.start(conduit, channel)) : reject(refused(name))
+      channel.send(name)
+    })
+  }
+
+  /** @param {Conduit} conduit */
+  isHopeless({ isConnected, peer }) {
+    return !isConnected && this.distant.has(peer)
   }
 
   /** @param {Peer} peer */
@@ -184,53 +168,27 @@ export class Streams {
    * @param {RTCDataChannel} channel
    * @param {string} name
    */
-  async accept(conduit, channel, name) {
-    const server = this.servers.get(conduit.peer.subcluster)?.get(name)
+  accept(conduit, channel, name) {
+    const { peer, streams } = conduit
     if (channel.readyState !== 'open') return
-    if (!server || conduit.streams.size >= STREAMS_MAX) {
-      this.core.count('streams_refused')
-      channel.onmessage = null
-      return channel.send(REFUSE)
-    }
-    channel.send(ACCEPT)
-    try {
-      await server.handler(this.start(conduit, channel, 'streams_accepted'))
-    } catch (error) {
-      conduit.streams.get(channel)?.('its handler threw')
-      console.error(`srpnode: the handler of "${name}" failed:`, error)
-    }
+    channel.onmessage = null
+    peer.subcluster.streams.respond(peer, streams.size < STREAMS_MAX ? eventIdOf(`${name}`) : '', {
+      refuse: () => channel.send(REFUSE),
+      accept: () => {
+        channel.send(ACCEPT)
+        return this.start(conduit, channel)
+      }
+    })
   }
 
   /**
    * @param {Conduit} conduit
    * @param {RTCDataChannel} channel
-   * @param {string} counter
    */
-  start(conduit, channel, counter) {
+  start(conduit, channel) {
     const stream = new ByteStream(channel)
     conduit.track(channel, reason => stream.reset(reason))
-    this.core.count(counter)
-    return { readable: stream.readable, writable: stream.writable, peer: conduit.peer }
-  }
-
-  /**
-   * @param {Subcluster} room
-   * @param {string} name
-   * @param {Handler} handler
-   */
-  serve(room, name, handler) {
-    checkName(name)
-    if (typeof handler !== 'function') throw new TypeError('handler: must be a function')
-    if (room.isClosed) throw new ClosedError('this subcluster was left')
-    const servers = this.servers.get(room) ?? new Map()
-    if (servers.has(name)) throw new RangeError(`a server "${name}" is running: close it first`)
-    const server = { handler }
-    this.servers.set(room, servers.set(name, server))
-    return {
-      /** Refuses new streams. Open ones go on. */
-      close() {
-        if (servers.get(name) === server) servers.delete(name)
-      }
-    }
+    this.core.count('streams_native')
+    return stream
   }
 }

@@ -48,6 +48,7 @@ const CLOSE_COPIES = 3
  * @property {() => number} [maxDatagram]  of the path in use
  * @property {() => boolean} isListening  otherwise messages stay unacknowledged
  * @property {(content: Content) => void} deliver
+ * @property {() => void} [refill]  the queue may have become shorter
  * @property {() => void} progress  segments were acknowledged
  * @property {(reason: string, isGoodbye: boolean) => void} end
  * @property {(counter: string) => void} count
@@ -222,6 +223,7 @@ class Sender {
     for (let index = oldest; index < recovery.oldest; index++) this.segments.delete(index)
     this.confirm(recovery.oldest)
     this.fillWindow()
+    this.channel.owner.refill?.()
     if (recovery.oldest > oldest) this.channel.owner.progress()
   }
 

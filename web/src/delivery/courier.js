@@ -1,17 +1,20 @@
 /** Carries the events of one room between the application and its feed, sessions and the core. */
 
-import { isEqual, randomBytes, toHex, toUint } from '../base/bytes.js'
+import { fromHex, isEqual, randomBytes, toHex, toUint } from '../base/bytes.js'
 import { FRAME_OVERHEAD_BYTES, readRecord, writeRecord } from './channel.js'
 import { StalledError } from '../base/errors.js'
-import { Message } from '../base/events.js'
+import { Message, eventIdOf } from '../base/events.js'
 import { checkFit, largestOf } from '../core/mtu.js'
 import { encode } from '../wire/packet.js'
 import { hashName, toPayload } from '../wire/packing.js'
+import { FRAME_BYTES, SESSION_STREAMS, STREAM_EVENT } from './multiplex.js'
 import { Roster } from './roster.js'
 
 const QUEUE_BYTES_MAX = 8_000_000 // for one peer
 const FRAME_BYTES_MAX = 1202 // a session frame as a datagram
 const BUSY_BYTES = 1_000_000
+const UNREAD_BYTES_MAX = 20_000_000 // more than messages can queue
+const STREAM_ID = eventIdOf(STREAM_EVENT)
 
 /** @typedef {import('../subcluster.js').Peer} Peer */
 /** @typedef {import('../wire/packing.js').Value} Value */
@@ -21,7 +24,7 @@ const BUSY_BYTES = 1_000_000
 /**
  * The application's side of a room.
  * @typedef {import('./failures.js').Scope & Pick<import('../subcluster.js').Subcluster,
- *   'id' | 'peers' | 'meet' | 'lose' | 'deliver' | 'keep'>} Audience
+ *   'id' | 'peers' | 'meet' | 'lose' | 'deliver' | 'keep' | 'streams'>} Audience
  */
 
 export class Courier {
@@ -253,9 +256,12 @@ export class Courier {
    * @param {Peer} peer
    * @param {import('./channel.js').Content} content
    */
-  deliverDirect({ peerId, publicKey }, { eventHash, sentMs, payload }) {
+  deliverDirect(peer, { eventHash, sentMs, payload }) {
+    const { peerId, publicKey } = peer
+    const eventId = toHex(eventHash)
+    if (eventId === STREAM_ID) return this.deliverFrame(peer, payload)
     const message = new Message(payload)
-    message.eventId = toHex(eventHash)
+    message.eventId = eventId
     message.packetId = toUint(++this.delivered, 32)
     message.packetId.set(this.idPrefix)
     message.publicKey = message.author = publicKey
@@ -271,10 +277,39 @@ export class Courier {
    * @param {string} reason
    */
   fail(peer, { event, record, isReliable, handle }, reason) {
+    if (event === STREAM_EVENT) return false // the stream itself fails
     const undelivered = { event, value: readRecord(record).payload, peerId: peer.peerId, reason }
     this.core.count(isReliable ? 'undelivered' : 'drop_unreliable')
     if (isReliable) this.report(undelivered, peer, handle, this.room)
     return false
+  }
+
+  // --- byte streams ---
+
+  /**
+   * @param {Peer} peer
+   * @returns {import('./multiplex.js').Pipe | null}
+   */
+  pipeTo(peer) {
+    const sender = this.channelOf(peer)?.sender
+    if (!sender || !(peer.capabilities & SESSION_STREAMS)) return null
+    const eventHash = fromHex(STREAM_ID)
+    return {
+      hasRoom: () => sender.unsentBytes < FRAME_BYTES,
+      send(payload, isReliable) {
+        const record = writeRecord({ eventHash, sentMs: 0, payload })
+        sender.enqueue({ event: STREAM_EVENT, record, isReliable, ticket: Infinity })
+      }
+    }
+  }
+
+  /**
+   * @param {Peer} peer
+   * @param {Uint8Array} frame
+   */
+  deliverFrame(peer, frame) {
+    if (this.queuedBytes(peer) < UNREAD_BYTES_MAX) this.room.streams.receive(peer, frame)
+    else this.roster.lose(peer.peerId, 'the peer opens streams and takes no responses')
   }
 
   // --- flush ---

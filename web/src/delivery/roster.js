@@ -11,6 +11,7 @@
 
 import { isEqual, toHex } from '../base/bytes.js'
 import { Channel } from './channel.js'
+import { SESSION_STREAMS } from './multiplex.js'
 import { BoundedMap, Bucket } from '../base/limits.js'
 import { BEST_EFFORT, HAS_SESSIONS, NOT_MEMBER, UNKNOWN } from '../core/membership.js'
 import { Framer, HELLO, NO_ECHO, REFUSE, SEALED, createEphemeral } from '../wire/session.js'
@@ -222,7 +223,7 @@ export class Roster {
    */
   sendHello({ id, framer, offer }, ephemeral, echo, isDone) {
     const { core } = this
-    const capabilities = this.capabilities()
+    const capabilities = this.capabilities() | SESSION_STREAMS
     const frame = framer.writeHello({ capabilities, ephemeral, echo, isDone })
     offer?.sent.set(toHex(frame.packetId), true)
     core.relay.stream(id, framer.encode(frame))
@@ -298,6 +299,7 @@ export class Roster {
       deliver: content => traffic.deliver(peer, content),
       isListening: () => !this.room.isClosed,
       progress: () => this.progress.noteConfirmation(),
+      refill: () => this.room.streams.pump(peer),
       count: name => core.count(name),
       end: (reason, isGoodbye) => {
         this.endSession(candidate, reason)

@@ -1,30 +1,72 @@
 /**
- * One byte stream on its own reliable, ordered data channel, as a pair of WHATWG streams.
+ * One byte stream on its own data channel or lane of a session, as a pair of WHATWG streams.
  *
  * Binary messages are data. Data channels have neither flow control nor half-close, so text adds
  * both: a number allows that many more bytes, END follows the last byte, RECEIVED confirms END, and
  * STOP says that nobody reads any more. A channel that closes early is a reset.
  */
 
-import { StreamResetError } from '../base/errors.js'
+import { startTimer } from './clock.js'
+import { StreamRefusedError, StreamResetError, UnreachableError } from './errors.js'
 
 export const WINDOW_BYTES = 2 << 20
 export const CHUNK_BYTES = 65_536
-const END = 'end'
-const RECEIVED = 'received'
-const STOP = 'stop'
+export const END = 'end'
+export const RECEIVED = 'received'
+export const STOP = 'stop'
+
+/**
+ * @typedef {object} Channel  reliable and ordered
+ * @property {(message: any) => void} send
+ * @property {() => void} close
+ * @property {(event: any) => unknown} onmessage
+ * @property {(event: any) => unknown} onclose
+ * @property {string} [binaryType]
+ */
+
+/** @param {string} reason */
+export const unreachable = reason =>
+  new UnreachableError(`cannot open a stream because ${reason}: try again, or use peer.emit()`)
+
+/** @param {string} name */
+export const refused = name =>
+  new StreamRefusedError(`the peer has no server "${name}", or is at its limit`)
+
+/**
+ * Waits for a step in opening a stream. A failure closes the channel.
+ * @template T
+ * @param {Channel} channel
+ * @param {number} timeoutMs
+ * @param {(resolve: (result: T) => void, reject: (error: Error) => void) => void} start
+ * @returns {Promise<T>}
+ */
+export async function awaitOpening(channel, timeoutMs, start) {
+  let cancel = () => {}
+  try {
+    return await new Promise((resolve, reject) => {
+      const late = () => reject(unreachable('the peer did not accept it in time'))
+      cancel = startTimer(Math.max(0, timeoutMs), late)
+      channel.onclose = ({ reason }) => reject(unreachable(reason ?? 'the peer has closed it'))
+      start(resolve, reject)
+    })
+  } catch (error) {
+    channel.close()
+    throw error
+  } finally {
+    cancel()
+  }
+}
 
 export class ByteStream {
-  sendCredit = WINDOW_BYTES
-  receiveCredit = WINDOW_BYTES
   isReading = true
   isWriting = true
   /** @type {Error | null} */
   writeError = null
   wakeWriter = () => {}
 
-  /** @param {RTCDataChannel} channel  open */
-  constructor(channel) {
+  /** @param {Channel} channel  open */
+  constructor(channel, windowBytes = WINDOW_BYTES) {
+    this.windowBytes = this.sendCredit = this.receiveCredit = windowBytes
     this.channel = channel
     /** @type {ReadableStreamDefaultController<Uint8Array>} */
     this.reader = null
@@ -40,7 +82,7 @@ export class ByteStream {
           this.isReading = false
         }
       },
-      { highWaterMark: WINDOW_BYTES, size: chunk => chunk.length }
+      { highWaterMark: windowBytes, size: chunk => chunk.length }
     )
     /** @type {WritableStream<ArrayBufferView | ArrayBuffer>} */
     this.writable = new WritableStream({
@@ -56,7 +98,7 @@ export class ByteStream {
     channel.binaryType = 'arraybuffer'
     channel.onmessage = ({ data }) =>
       typeof data === 'string' ? this.onText(data) : this.onData(data)
-    channel.onclose = () => this.reset('the peer aborted it')
+    channel.onclose = event => this.reset(event?.reason ?? 'the peer aborted it')
   }
 
   /** @param {any} data */
@@ -95,12 +137,12 @@ export class ByteStream {
 
   grantCredit() {
     const credit = this.reader.desiredSize - this.receiveCredit
-    if (credit < WINDOW_BYTES / 4) return
+    if (credit < this.windowBytes / 4) return
     this.receiveCredit += credit
     this.send(String(credit))
   }
 
-  /** @param {ArrayBuffer} data */
+  /** @param {ArrayBuffer | Uint8Array} data */
   onData(data) {
     this.receiveCredit -= data.byteLength
     if (this.receiveCredit < 0) this.reset('the peer exceeded the window')
