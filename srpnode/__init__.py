@@ -18,7 +18,14 @@ _PARTS = {
     "crypto": ("Encryption", "KeyPair"),
     "errors": (
         *("ClosedError", "KeyLengthError", "NetworkError", "NoPeersError", "NotReadyError"),
-        *("PathMtuError", "SilentError", "StalledError", "TooLargeError", "UnreachableError"),
+        *(
+            "PathMtuError",
+            "ServiceError",
+            "SilentError",
+            "StalledError",
+            "TooLargeError",
+            "UnreachableError",
+        ),
         *("DeliveryError", "OutboxFullError", "StateError", "Undelivered"),
         *("HistoryError", "StreamRefusedError", "StreamsUnsupportedError"),
     ),

@@ -9,6 +9,7 @@ from srpnode.peer.errors import NoPeersError as NoPeersError
 from srpnode.peer.errors import NotReadyError as NotReadyError
 from srpnode.peer.errors import OutboxFullError as OutboxFullError
 from srpnode.peer.errors import PathMtuError as PathMtuError
+from srpnode.peer.errors import ServiceError as ServiceError
 from srpnode.peer.errors import SilentError as SilentError
 from srpnode.peer.errors import StalledError as StalledError
 from srpnode.peer.errors import StateError as StateError

@@ -9,11 +9,13 @@ import contextlib
 import ipaddress
 import json
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, overload
 
 DEFAULT_PORTS = (3511, 3512)  # of a node's two identities
 TEXT_MAX = 64  # characters of a quantity
+
+Via = tuple[str, int] | str  # the endpoint of a bootstrap node, or the URL of its HTTP service
 
 _MILLISECONDS = {
     unit: factor
@@ -193,18 +195,46 @@ def format_endpoint(address: str, number: int) -> str:
     return f"[{address}]:{number}" if ":" in address else f"{address}:{number}"
 
 
+def is_url(value: str) -> bool:
+    """Whether a text is meant as a URL."""
+    return "://" in value
+
+
+def url(value: str, name: str = "") -> str:
+    """The URL of a node's HTTP service, without a default port, /srp/ or a trailing slash."""
+    pattern = r"(?i:(https?))://([^/]+)((?:/[\w.~%-]+)*?)(?:/srp(?:/peers)?)?/?"
+    with contextlib.suppress(InputError):
+        if parts := re.fullmatch(pattern, value.strip(), re.ASCII):
+            scheme, (address, number) = parts[1].lower(), endpoint(parts[2])
+            default = 443 if scheme == "https" else 80
+            authority = format_endpoint(address, number or default).removesuffix(f":{default}")
+            return f"{scheme}://{authority}{parts[3]}"
+    raise InputError("a URL like https://HOST[:PORT], without user or query", value, name)
+
+
+def urls(value: object, name: str = "peers") -> list[str]:
+    """The URLs in a value that bootstrap() takes."""
+    return list(dict.fromkeys(each for each in _entries(value, name) if isinstance(each, str)))
+
+
+def via(value: str, name: str = "") -> list[Via]:
+    """The URLs and endpoints in a text that bootstrap() takes."""
+    return [*urls(value, name), *((at["address"], at["port"]) for at in bootstrap(value, name))]
+
+
 def bootstrap(value: object, name: str = "peers") -> list[dict[str, Any]]:
     """Bootstrap entries with "address" (a name or an IP address), "port" and perhaps "peerId".
 
     Takes endpoints separated by commas or spaces, the output of `srpnode info`, one of its entries,
     a (host, port) tuple, or a list of these. A host without a port stands for both default ports,
     or for the first if it has a peerId. Other keys of an entry are kept; duplicates are dropped.
+    URLs are left to urls().
     """
-    entries = _entries(value, name)
+    entries = [each for each in _entries(value, name) if not isinstance(each, str)]
     return list({(at["address"], at["port"], at.get("peerId")): at for at in entries}.values())
 
 
-def _entries(value: object, name: str) -> list[dict[str, Any]]:
+def _entries(value: object, name: str) -> Sequence[dict[str, Any] | str]:
     match value:
         case str() if re.match(r'\s*(\{|\[\s*["{\]])', value):
             try:
@@ -213,7 +243,9 @@ def _entries(value: object, name: str) -> list[dict[str, Any]]:
                 raise InputError("the complete output of `srpnode info`", value, name) from None
             return _entries(pasted, name)
         case str():
-            return _entries([{"address": word} for word in value.replace(",", " ").split()], name)
+            words = value.replace(",", " ").split()
+            hosts = [{"address": word} for word in words if not is_url(word)]
+            return [*(url(word, name) for word in words if is_url(word)), *_entries(hosts, name)]
         case (str() as address, int() as number):
             return _entries({"address": address, "port": number}, name)
         case {"address": address, **entry} if address is not None:

@@ -9,12 +9,12 @@ import json
 import logging
 import signal
 import time
-from collections.abc import AsyncIterator, Callable, Coroutine
+from collections.abc import AsyncIterator, Callable, Coroutine, Sequence
 from contextlib import asynccontextmanager, suppress
 from typing import Any, ParamSpec
 
 from srpnode.errors import OperatorError
-from srpnode.parse import format_endpoint
+from srpnode.parse import Via, format_endpoint
 from srpnode.peer.crypto import Encryption
 from srpnode.peer.errors import NetworkError
 from srpnode.peer.events import Message
@@ -65,7 +65,7 @@ def command(work: Callable[Given, Coroutine[Any, Any, int]]) -> Callable[Given, 
 
 @asynccontextmanager
 async def opened(
-    via: list[tuple[str, int]], clock: Clock, cluster_id: bytes, **more: Any
+    via: Sequence[Via], clock: Clock, cluster_id: bytes, **more: Any
 ) -> AsyncIterator[Network]:
     """Starts a peer of a cluster from the peers in `via`. Raises OperatorError, NetworkError."""
     too_few = OperatorError(
@@ -73,7 +73,7 @@ async def opened(
     )
     if not via and not more.get("lan"):
         raise too_few
-    peers = [{"address": host, "port": port} for host, port in via]
+    peers = [at if isinstance(at, str) else format_endpoint(*at) for at in via]
     _, least_s, most_s = RANGES["timeout_s"]
     more["timeout_s"] = min(max(clock.left_s(), least_s), most_s)
     async with await network(cluster_id=cluster_id, peers=peers, **more) as net:

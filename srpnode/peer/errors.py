@@ -25,6 +25,18 @@ class UnreachableError(NetworkError):
     """No way to this peer is known, or it does not answer."""
 
 
+class ServiceError(UnreachableError):
+    """A URL in `peers` does not lead to the HTTP service of a node.
+
+    `code` is "connection", "proxy", "certificate", "status", "content", "unavailable",
+    "unsupported" (aiohttp is missing), or the service's reason for a refusal, such as "denied".
+    """
+
+    def __init__(self, message: str, code: str = "") -> None:
+        super().__init__(message)
+        self.code = code
+
+
 class StreamsUnsupportedError(NetworkError):
     """This installation or the other peer cannot be an end of a byte stream."""
 

@@ -46,6 +46,7 @@ from srpnode.peer.transport.bootstrap import Bootstrap
 from srpnode.peer.transport.connectivity import Connectivity
 from srpnode.peer.transport.core import Core
 from srpnode.peer.transport.fallback import Fallback
+from srpnode.peer.transport.service import Service
 from srpnode.peer.transport.status import Info, Reflector, Status
 
 if TYPE_CHECKING:
@@ -75,7 +76,7 @@ class Network(Emitter):
         private_key = getattr(signing_keys, "private_key", b"")
         check_length(private_key, 64, "signing_keys.private_key")
         self._bootstrap = Bootstrap(options["peers"])
-        nodes = len(self._bootstrap.entries) or 2  # a LAN may reach a server later
+        nodes = len(self._bootstrap.entries) or 2  # a URL or a LAN leads to a server later
         self._fallback = Fallback(self._bootstrap, options, self._on_transport)
         per_minute = options["publish_per_minute"]
         pace = Pace(PUBLISH_PER_MINUTE * nodes if per_minute is None else int(per_minute))
@@ -112,8 +113,9 @@ class Network(Emitter):
         self._core = core = Core(me.peer_id, self._bootstrap.known, self._options)
         self._context = context = Context(me, core, self._state, self._runner, self._listeners)
         self._connectivity = Connectivity(core, self._bootstrap, self._options)
-        urls = self._bootstrap.urls if self._options["history"] else []
+        urls = [each.url for each in self._bootstrap.services] if self._options["history"] else []
         self._log = LogClient(me.cluster_id, self._state, urls)
+        self._bootstrap.on_listing.append(self._on_listing)
         self._rooms = rooms = Rooms(context, self._log, self.max_peers)
         channels = Channels(self._log, self._gossip, self._connectivity, self._fallback)
         self._publisher = Publisher(context, self._outbox, channels)
@@ -194,7 +196,7 @@ class Network(Emitter):
 
         :meta private:
         """
-        if not self._bootstrap.entries and not self._lan:
+        if not (self._bootstrap.entries or self._bootstrap.services or self._lan):
             raise NoPeersError("no peers given: name at least two, as `srpnode info --json` does")
         if not self._state and not self._lan:
             await self._bootstrap.wait(timeout_s, nodes)
@@ -236,7 +238,7 @@ class Network(Emitter):
 
     @property
     def transport(self) -> str:
-        """Either "udp", or "tcp" while the peer uses the TCP fallback of a gateway."""
+        """Normally "udp"; "tcp" or "websocket" while the peer falls back to a gateway."""
         return self._fallback.transport
 
     def peers(self) -> list[dict[str, Any]]:
@@ -368,6 +370,9 @@ class Network(Emitter):
         self._bootstrap.note(peer_id, answers, max_datagram)
         self._connectivity.refresh()
         self._status.on_nodes(bool(self._bootstrap.answering))
+
+    def _on_listing(self, service: Service) -> None:
+        self._log.note_announcement(service.url, "log" in (service.listing or {}))
 
     def _on_transport(self) -> None:
         self._rooms.set_transport(self.transport)

@@ -16,7 +16,7 @@ class Options(TypedDict, total=False):
     """The settings of a peer. Quantities may have a unit: "30s", "16MB", "10/s".
 
     cluster_id          32 bytes: the application; Encryption.create_cluster_id()
-    peers               bootstrap nodes: "HOST", "HOST:PORT", or as `srpnode info --json` prints
+    peers               bootstrap nodes: "https://HOST", "HOST[:PORT]", or `srpnode info --json`
     signing_keys        sign this peer's events; new ones by default
     peer_id             64 hex digits; a new one by default. Keep both to be the same peer next time
     address, port       to listen on; by default all addresses and a free port
@@ -28,7 +28,7 @@ class Options(TypedDict, total=False):
     timeout_s           for two bootstrap nodes to resolve and answer: 15
     metered             True: carry only the packets of our own rooms
     local_addresses     False: do not offer members our LAN and IPv6 addresses as further paths
-    tcp_fallback        False: never use a gateway over TCP, even if UDP is blocked
+    tcp_fallback        False: never use a gateway over TCP or WebSocket, even if UDP is blocked
     state               a folder that keeps identity, known peers, outbox and delivered event IDs
     lan                 True: also find members by multicast DNS; `peers` is then optional
     history             False: do not use the history of a server whose URL is in `peers`

@@ -1,6 +1,9 @@
 """Saves known peers in the state folder, so that a restart depends less on DNS and on nodes."""
 
+import contextlib
+
 from srpnode.peer.delivery.state import State
+from srpnode.peer.errors import ServiceError
 from srpnode.peer.transport.bootstrap import Bootstrap, BootstrapNode
 from srpnode.peer.transport.core import Core
 from srpnode.peer.transport.find import Entry
@@ -29,7 +32,12 @@ def save(state: State, bootstrap: Bootstrap, core: Core) -> None:
 
 
 def restore_nodes(state: State, bootstrap: Bootstrap) -> None:
-    """Starts each entry that is still configured with the nodes that it last led to."""
+    """Starts each URL and entry with the nodes that it last led to, and saves later listings."""
+    listings = state.get("listings", {})
+    for service in bootstrap.services:
+        with contextlib.suppress(ServiceError):  # none is stored
+            service.accept(listings.get(service.url) or {})
+    bootstrap.on_listing.append(lambda _: _save_listings(state, bootstrap))
     entries = {_key(entry): entry for entry in bootstrap.entries}
     for key, address, port, hex_id in state.get("nodes", []):
         peer_id = bytes.fromhex(hex_id)
@@ -37,6 +45,11 @@ def restore_nodes(state: State, bootstrap: Bootstrap) -> None:
         if key in entries and peer_id not in bootstrap.nodes and not is_taken:
             bootstrap.known.append((address, port, peer_id))
             bootstrap.nodes[peer_id] = BootstrapNode(address, port, {entries[key]})
+
+
+def _save_listings(state: State, bootstrap: Bootstrap) -> None:
+    if not state.is_closed:
+        state.note("listings", {service.url: service.listing for service in bootstrap.services})
 
 
 def _key(entry: Entry) -> str:

@@ -49,7 +49,7 @@ class Member:
 
     def move(self, place: Place, transport: str) -> None:
         path = path_to(place.address)
-        is_through_gateway = path == "direct" and transport == "tcp"
+        is_through_gateway = path == "direct" and transport != "udp"
         self.place = place
         self.path = path if place.direct and not is_through_gateway else "relay"
 

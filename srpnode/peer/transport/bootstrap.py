@@ -1,6 +1,7 @@
 """Keeps the core's bootstrap nodes in step with the names that the application gave.
 
 An entry is looked up and pinged until one of its nodes answers, and again when they fall silent.
+A URL is fetched at the start, and again while no node answers.
 """
 
 import asyncio
@@ -8,19 +9,23 @@ import contextlib
 import functools
 import itertools
 import math
+import random
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 
-from srpnode.peer.errors import NetworkError, UnreachableError
-from srpnode.peer.transport import find, web
+from srpnode import parse
+from srpnode.peer.errors import NetworkError, ServiceError, UnreachableError
+from srpnode.peer.transport import find
 from srpnode.peer.transport.core import Core
 from srpnode.peer.transport.find import Entry
 from srpnode.peer.transport.probe import Pong
+from srpnode.peer.transport.service import Service
 
 NEEDED = 2  # for NAT discovery
 SEARCH_S = 4.0  # of pings after one lookup
 PAUSE_MAX_S = 15.0
+FETCH_AGAIN_S = 2.0
 VALIDATION_S = 2.0  # for the core to reach a new endpoint, before another one may replace it
 
 
@@ -45,17 +50,18 @@ class BootstrapNode:
 class Bootstrap:
     """The bootstrap nodes of one peer.
 
-    known    address, port and peer ID of the entries that need no lookup
-    nodes    by peer ID
+    known       address, port and peer ID of the entries that need no lookup
+    nodes       by peer ID
+    services    one for each URL
+    on_listing  called after each successful fetch of a URL
     """
 
     def __init__(self, peers: object) -> None:
         """Raises NoPeersError."""
-        self.urls: list[str] = []
-        if isinstance(peers, list):
-            self.urls = [entry for entry in peers if web.is_url(entry)]
-            peers = [entry for entry in peers if not web.is_url(entry)]
-        self.entries = find.read_entries(peers)
+        peers = list(peers) if isinstance(peers, Iterator) else peers
+        self._given = find.read_entries(peers)
+        self.services = [Service(url) for url in parse.urls(peers or ())]
+        self.on_listing: list[Callable[[Service], None]] = []
         self.nodes: dict[bytes, BootstrapNode] = {}
         self.known: list[tuple[str, int, bytes]] = []
         self._changed = asyncio.Event()
@@ -66,6 +72,11 @@ class Bootstrap:
                 peer_id = bytes.fromhex(entry.pinned)
                 self.known.append((entry.hosts[0], entry.port, peer_id))
                 self.nodes[peer_id] = BootstrapNode(entry.hosts[0], entry.port, {entry})
+
+    @property
+    def entries(self) -> list[Entry]:
+        """The given entries, and those that the URLs list now."""
+        return self._given + [entry for service in self.services for entry in service.entries]
 
     @property
     def answering(self) -> list[BootstrapNode]:
@@ -83,17 +94,20 @@ class Bootstrap:
 
     async def wait(self, timeout_s: float, nodes: int = 0) -> None:
         """Waits until enough nodes are known. Raises UnreachableError."""
-        nodes = nodes or min(NEEDED, len(self.entries))
+        nodes = nodes or (NEEDED if self.services else min(NEEDED, len(self.entries)))
         self._pause_max_s = find.LOOKUP_AGAIN_S
         try:
             async with asyncio.timeout(timeout_s):
-                await self.until(lambda: len(self.nodes) >= nodes)
+                await self.until(lambda: len(self.nodes) >= nodes or self._is_misconfigured())
         except TimeoutError:
-            if silent := [entry for entry in self.entries if not self._nodes_of(entry)]:
-                raise find.unreachable(silent, timeout_s) from None
-            raise find.same_peer(self.entries) from None
+            pass
         finally:
             self._pause_max_s = PAUSE_MAX_S
+        if len(self.nodes) < nodes:
+            raise self._explain([at for at in self.entries if not self._nodes_of(at)], timeout_s)
+
+    def _is_misconfigured(self) -> bool:
+        return not self.entries and all(service.is_misconfigured for service in self.services)
 
     async def explain_silence(self, timeout_s: float) -> UnreachableError | None:
         """Waits until enough nodes answer. After the timeout, returns the reason."""
@@ -102,13 +116,51 @@ class Bootstrap:
                 await self.until(lambda: len(self.answering) >= NEEDED)
                 return None
         served = {entry for node in self.answering for entry in node.entries}
-        silent = [entry for entry in self.entries if entry not in served]
-        return find.unreachable(silent, timeout_s) if silent else find.same_peer(self.entries)
+        return self._explain([entry for entry in self.entries if entry not in served], timeout_s)
+
+    def _explain(self, silent: list[Entry], timeout_s: float) -> UnreachableError:
+        errors = [error for each in self.services if (error := each.explain(timeout_s))]
+        if not errors:
+            return find.unreachable(silent, timeout_s) if silent else find.same_peer(self.entries)
+        reasons = [*errors, find.unreachable(silent, timeout_s)] if silent else errors
+        return ServiceError("; ".join(map(str, reasons)), errors[0].code)
 
     async def run(self, core: Core) -> None:
+        followed: dict[Entry, asyncio.Task[None]] = {}
         async with asyncio.TaskGroup() as tasks:
-            for entry in self.entries:
-                tasks.create_task(self._follow(core, entry))
+            for service in self.services:
+                tasks.create_task(self._follow_service(core, service))
+            while True:
+                for entry in followed.keys() - self.entries:
+                    followed.pop(entry).cancel()
+                for entry in self.entries:
+                    if entry not in followed:
+                        followed[entry] = tasks.create_task(self._follow(core, entry))
+                await self._changed.wait()
+
+    async def _follow_service(self, core: Core, service: Service) -> None:
+        pause_s = FETCH_AGAIN_S
+        while True:
+            await service.fetch()
+            self._drop_unlisted(core)
+            for callback in () if service.error else self.on_listing:
+                callback(service)
+            await self.pause(pause_s * random.uniform(0.5, 1))
+            pause_s = min(2 * pause_s, max(self._pause_max_s, FETCH_AGAIN_S))
+            if self.answering and not service.error:
+                await self.until(lambda: not self.answering)
+                pause_s = FETCH_AGAIN_S
+
+    def _drop_unlisted(self, core: Core) -> None:
+        """Removes the nodes that no entry leads to any more."""
+        for peer_id, node in list(self.nodes.items()):
+            node.entries.intersection_update(self.entries)
+            node.entries.update(at for at in self.entries if at.pinned == peer_id.hex())
+            if not node.entries:
+                with contextlib.suppress(NetworkError):
+                    core.remove_bootstrap(node.address, node.port, peer_id)
+                    del self.nodes[peer_id]
+        _pulse(self._changed)
 
     async def _follow(self, core: Core, entry: Entry) -> None:
         pause_s = find.IPV6_DELAY_S if self._nodes_of(entry) else 0.0
@@ -139,6 +191,10 @@ class Bootstrap:
 
     def adopt_server(self, core: Core, host: str, pongs: list[Pong]) -> None:
         """Uses the nodes behind the gateway of a host, at the endpoints that the gateway serves."""
+        for service in self.services:
+            if service.url == host:
+                service.add_tunnel_nodes(pongs)
+                self._drop_unlisted(core)
         for pong, entry in itertools.product(pongs, self.entries):
             is_named = entry.port == pong.port and {host, pong.address} & set(entry.hosts)
             if entry.pinned == pong.peer_id or (is_named and not entry.pinned):

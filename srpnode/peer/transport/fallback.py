@@ -1,4 +1,4 @@
-"""Moves a peer to TCP while UDP is blocked or drops full-size datagrams, and back again."""
+"""Moves a peer to TCP or a WebSocket while UDP is blocked or drops full-size datagrams."""
 
 import asyncio
 import contextlib
@@ -23,7 +23,7 @@ RETRY_S, RETRY_MAX_S = 1.0, 30.0  # between attempts at the other transport
 class Fallback:
     """The transport of one peer.
 
-    transport    "udp" or "tcp"
+    transport    "udp", "tcp" or "websocket"
     problem      why the last attempt at TCP failed, or ""
     """
 
@@ -34,8 +34,15 @@ class Fallback:
         self.problem = ""
         self._bootstrap, self._on_switch = bootstrap, on_switch
         self._local = options["address"]
-        self._targets = tunnel.targets_of(bootstrap.entries) if options["tcp_fallback"] else []
+        self._is_enabled = options["tcp_fallback"]
         self._labels: dict[Target, str] = {}
+        self._silent_s: dict[Target, float] = {}  # when the nodes behind a gateway fell silent
+
+    @property
+    def _targets(self) -> list[Target]:
+        services = [service for service in self._bootstrap.services if service.listing]
+        targets = tunnel.targets_of(self._bootstrap.entries, services) if self._is_enabled else []
+        return sorted(targets, key=lambda target: self._silent_s.get(target, 0))
 
     @property
     def is_available(self) -> bool:
@@ -43,9 +50,10 @@ class Fallback:
         return bool(self._targets) and not self.problem
 
     async def run(self, core: Core) -> None:
-        if self.transport == "tcp":  # the task has restarted
+        if self.transport != "udp":  # the task has restarted
             self._switch(core, None)
-        while self._targets:
+        while True:
+            await self._bootstrap.until(lambda: bool(self._targets))
             await asyncio.sleep(HEAD_START_S)
             opened = await self._open_when_needed()
             with opened.socket, contextlib.suppress(OSError):
@@ -89,7 +97,7 @@ class Fallback:
             udp = tasks.create_task(self._wait_for_udp())
             while opened.is_open() and not udp.done():
                 if not self._bootstrap.answering and time.monotonic() > settled_s:
-                    self._targets.sort(key=lambda target: target == opened.target)
+                    self._silent_s[opened.target] = time.monotonic()
                     break
                 await asyncio.wait([udp], timeout=CHECK_S)
             udp.cancel()
@@ -97,7 +105,7 @@ class Fallback:
 
     def _switch(self, core: Core, opened: Tunnel | None) -> None:
         core.use_tunnel(*((opened.socket, opened.endpoint) if opened else (None, tunnel.GATEWAY)))
-        self.transport = "tcp" if opened else "udp"
+        self.transport = opened.target.transport if opened else "udp"
         self._on_switch()
 
     async def _wait_for_udp(self) -> None:

@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 import ipaddress
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any
 
@@ -167,7 +167,10 @@ async def find_peers(
     single place. network() needs no such list: given names, it keeps looking them up.
     """
     timeout_s = parse.seconds(timeout_s, "timeout_s")
+    places = list(places) if isinstance(places, Iterator) else places
     entries = read_entries(places)
+    if parse.urls(places or ()):
+        raise NoPeersError("find_peers() takes HOST[:PORT]: pass a URL to network() as `peers`")
     if not entries:
         raise NoPeersError("no peers given: name at least two, HOST:PORT each")
     answers = await asyncio.gather(*(_first_answer(entry, timeout_s) for entry in entries))

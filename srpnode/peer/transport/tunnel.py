@@ -1,4 +1,4 @@
-"""Opens a TCP session at the gateway of a bootstrap node. net/tunnel.pxd then carries its data."""
+"""Opens a session at a gateway, over TCP or a WebSocket. net/tunnel.pxd then carries its data."""
 
 import asyncio
 import contextlib
@@ -11,25 +11,35 @@ from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
 from srpnode.parse import format_endpoint
-from srpnode.peer.errors import UnreachableError
+from srpnode.peer.errors import ServiceError, UnreachableError
 from srpnode.peer.options import TIMEOUT_S
 from srpnode.peer.transport import find
 from srpnode.peer.transport.probe import Ping, Pong
+from srpnode.peer.transport.pump import Pump, limit_unsent
+from srpnode.peer.transport.service import Service
 
 DIAL_S = 5.0  # for one address, after the lookup
 STAGGER_S = 0.25  # between attempts at several ports and hosts (RFC 8305)
-TCP_NOTSENT_LOWAT = 25  # not every build of Python has it in `socket`
-UNSENT_BYTES = 128 << 10  # in the kernel; more would only add delay
+TCP_HEAD_START_S = 0.6  # before the first WebSocket
 GATEWAY = ("0.0.0.0", 0)
 HELLO, REFUSAL = b"+", b"!"
 ENDPOINT = struct.Struct("!4sH")
 
 
 class Target(NamedTuple):
-    """Where a gateway may listen."""
+    """Where a gateway may listen: at a TCP port, or behind the service whose URL is `host`."""
 
     host: str
     port: int
+    service: Service | None = None
+
+    @property
+    def transport(self) -> str:
+        """As Network.transport names it."""
+        return "websocket" if self.service else "tcp"
+
+    def __str__(self) -> str:
+        return "WebSocket" if self.service else format_endpoint(self.host, self.port)
 
 
 class Tunnel:
@@ -98,9 +108,9 @@ def _pack(endpoint: tuple[str, int]) -> bytes:
     return ENDPOINT.pack(socket.inet_pton(socket.AF_INET, endpoint[0]), endpoint[1])
 
 
-def targets_of(entries: Iterable[find.Entry]) -> list[Target]:
+def targets_of(entries: Iterable[find.Entry], services: Iterable[Service] = ()) -> list[Target]:
     targets = (Target(host, port) for at in entries for port in at.tcp_ports for host in at.hosts)
-    return list(dict.fromkeys(targets))
+    return [*dict.fromkeys(targets), *(Target(each.url, 0, each) for each in services)]
 
 
 async def dial(
@@ -109,6 +119,16 @@ async def dial(
     """The first tunnel that opens, from a local address. Raises UnreachableError."""
     opened: list[Tunnel] = []
     problems = dict.fromkeys(targets, "no answer")
+    direct = [target for target in targets if not target.service]
+    services = [target for target in targets if target.service]
+
+    async def try_service(target: Target, position: int) -> None:
+        await asyncio.sleep(position * STAGGER_S + (TCP_HEAD_START_S if direct else 0))
+        try:
+            opened.append(await _connect_websocket(target, labels.get(target, ""), local))
+            deadline.reschedule(0)
+        except (ServiceError, OSError) as error:
+            problems[target] = str(error)
 
     async def try_address(target: Target, address: str, position: int) -> None:
         await asyncio.sleep(position * STAGGER_S)
@@ -132,15 +152,16 @@ async def dial(
     try:
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(TIMEOUT_S + len(targets) * STAGGER_S) as deadline:
-                await asyncio.gather(*(try_target(each, i) for i, each in enumerate(targets)))
+                await asyncio.gather(
+                    *(try_target(each, i) for i, each in enumerate(direct)),
+                    *(try_service(each, i) for i, each in enumerate(services)),
+                )
         if opened:
             return opened.pop(0)
     finally:
         for spare in opened:
             spare.socket.close()
-    raise UnreachableError(
-        ", ".join(f"{format_endpoint(*target)} ({text})" for target, text in problems.items())
-    )
+    raise UnreachableError(", ".join(f"{target} ({text})" for target, text in problems.items()))
 
 
 async def _connect(target: Target, address: str, label: str, local: str) -> Tunnel:
@@ -150,11 +171,28 @@ async def _connect(target: Target, address: str, label: str, local: str) -> Tunn
         )
         connection.setblocking(False)
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, True)
-        connection.setsockopt(socket.IPPROTO_TCP, TCP_NOTSENT_LOWAT, UNSENT_BYTES)
+        limit_unsent(connection)
         if local != "0.0.0.0":
             connection.bind((local, 0))
         await asyncio.get_running_loop().sock_connect(connection, (address, target.port))
         tunnel = Tunnel(target, connection)
         await tunnel.shake_hands(label)
+        undo.pop_all()
+        return tunnel
+
+
+async def _connect_websocket(target: Target, label: str, local: str) -> Tunnel:
+    service = target.service
+    assert service is not None
+    pump = Pump(service.url, local)
+    with contextlib.ExitStack() as undo:
+        tunnel = Tunnel(target, undo.enter_context(pump.socket))
+        try:
+            await tunnel.shake_hands(label)
+        except OSError as error:
+            text = f"{service.url}: {error}; try again later"
+            service.tunnel_error = pump.error or ServiceError(text, "unavailable")
+            raise service.tunnel_error from None
+        service.tunnel_error = None
         undo.pop_all()
         return tunnel

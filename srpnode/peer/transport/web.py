@@ -1,36 +1,173 @@
-"""Reaches the HTTP service of a server. aiohttp is loaded when it is first needed."""
+"""Requests and WebSockets to the HTTP service of a node, through `https_proxy` if it is set."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING
+import contextlib
+import importlib
+import ipaddress
+import json
+import os
+import socket
+from collections.abc import AsyncIterator, Iterator
+from http import HTTPStatus
+from typing import TYPE_CHECKING, Any, cast
+from urllib.parse import urlsplit
 
-from srpnode.peer.errors import UnreachableError
+from srpnode.peer.errors import ServiceError
 from srpnode.peer.options import TIMEOUT_S
+from srpnode.peer.transport import find
 
 if TYPE_CHECKING:
-    from aiohttp import ClientWebSocketResponse
+    from aiohttp import ClientSession, ClientWebSocketResponse
+
+BODY_BYTES = 65_536
+TEXT_MAX = 300  # characters of a server's explanation
+CONNECT_S = 5.0  # for one address
+CLOSE_S = 1.0
+CHECK_ROUTE = "check the URL, and that the reverse proxy forwards /srp/ with its path unchanged"
 
 
-def is_url(entry: object) -> bool:
-    return isinstance(entry, str) and entry.startswith(("http://", "https://"))
+async def get(url: str, path: str) -> dict[str, Any]:
+    """The JSON object at a path such as "/srp/peers". Raises ServiceError."""
+    async with await _open_session() as session:
+        with _explained(url + path):
+            async with asyncio.timeout(TIMEOUT_S):
+                status, body = await _request(session, url + path)
+    if status != HTTPStatus.OK or body is None:
+        raise _refusal(url + path, status, body)
+    return body
 
 
-@asynccontextmanager
+@contextlib.asynccontextmanager
 async def websocket(
-    url: str, path: str, protocol: str, max_bytes: int
+    url: str, path: str, protocol: str, max_bytes: int, local: str = "0.0.0.0"
 ) -> AsyncIterator[ClientWebSocketResponse]:
-    """Raises UnreachableError. Leaving the block does not wait for the server."""
+    """An open WebSocket at a path such as "/srp/log". Raises ServiceError if it does not open."""
+    async with await _open_session(local) as session:
+        with _explained(url + path):
+            async with asyncio.timeout(TIMEOUT_S):
+                opened = await _upgrade(session, url + path, protocol, max_bytes)
+        try:
+            yield opened
+        finally:
+            with contextlib.suppress(OSError):
+                async with asyncio.timeout(CLOSE_S):
+                    await opened.close()
+
+
+def is_loopback(host: str) -> bool:
+    """Whether a name or an address stands for this machine."""
+    return ipaddress.ip_address(host).is_loopback if find.is_address(host) else host == "localhost"
+
+
+def proxy_for(url: str) -> str | None:
+    """The proxy that the environment names. As in browsers, loopback never uses one."""
+    from urllib.request import getproxies, proxy_bypass
+
+    parts = urlsplit(url)
+    proxy = getproxies().get(parts.scheme)
+    if not proxy or is_loopback(parts.hostname or "") or proxy_bypass(parts.netloc):
+        return None
+    return proxy if "://" in proxy else f"http://{proxy}"
+
+
+class _Resolver:
+    """The resolver of aiohttp uses a thread pool, which would delay the exit of the process."""
+
+    async def resolve(self, host: str, port: int, **_: object) -> list[dict[str, Any]]:
+        common = {"hostname": host, "port": port, "proto": 0, "flags": socket.AI_NUMERICHOST}
+        return [
+            {**common, "host": each, "family": socket.AF_INET6 if ":" in each else socket.AF_INET}
+            for each in await find.resolve(host)
+        ]
+
+
+async def _open_session(local: str = "0.0.0.0") -> ClientSession:
+    try:
+        await asyncio.to_thread(importlib.import_module, "aiohttp")  # too slow for the event loop
+    except ImportError:
+        text = "a URL needs aiohttp: `apt install python3-aiohttp` or `pip install aiohttp`"
+        raise ServiceError(text, "unsupported") from None
     import aiohttp
 
-    async with aiohttp.ClientSession() as session:
-        try:
-            async with asyncio.timeout(TIMEOUT_S):
-                socket = await session.ws_connect(
-                    url.rstrip("/") + path, protocols=[protocol], max_msg_size=max_bytes
-                )
-        except (aiohttp.ClientError, OSError) as error:
-            raise UnreachableError(f"{url}: {str(error) or 'no response'}") from None
-        yield socket
+    source = None if local == "0.0.0.0" else (local, 0)
+    return aiohttp.ClientSession(
+        connector=aiohttp.TCPConnector(resolver=cast(Any, _Resolver()), local_addr=source),
+        timeout=aiohttp.ClientTimeout(sock_connect=CONNECT_S),
+        headers={"Accept-Encoding": "identity"},
+        auto_decompress=False,
+    )
+
+
+async def _request(session: ClientSession, url: str) -> tuple[int, dict[str, Any] | None]:
+    """The status, and the body if it is a JSON object. WebSockets follow no redirects either."""
+    data = b""
+    async with session.get(url, proxy=proxy_for(url), allow_redirects=False) as response:
+        while part := await response.content.read(BODY_BYTES - len(data)):
+            data += part
+    try:
+        body = json.loads(data)
+    except (ValueError, RecursionError):
+        body = None
+    return response.status, body if isinstance(body, dict) else None
+
+
+async def _upgrade(
+    session: ClientSession, url: str, protocol: str, max_bytes: int
+) -> ClientWebSocketResponse:
+    from aiohttp import WSServerHandshakeError
+
+    try:
+        return await session.ws_connect(
+            url, protocols=[protocol], max_msg_size=max_bytes + 1, proxy=proxy_for(url)
+        )
+    except WSServerHandshakeError as error:
+        status, body = await _request(session, url)  # the exception lacks the body
+        raise _refusal(url, error.status, body if status == error.status else None) from None
+
+
+def _refusal(url: str, status: int, body: dict[str, Any] | None) -> ServiceError:
+    match body:
+        case {"error": str(code), "message": str(text)} if text.isprintable():
+            return ServiceError(f"{url} returned status {status}: {text[:TEXT_MAX]}", code)
+    if status == HTTPStatus.OK:
+        return ServiceError(f"{url} returned HTML or other content: {CHECK_ROUTE}", "content")
+    if status >= HTTPStatus.INTERNAL_SERVER_ERROR or status == HTTPStatus.TOO_MANY_REQUESTS:
+        remedy = "check `srpnode status` on the server, and the upstream port of the reverse proxy"
+        return ServiceError(f"{url} returned status {status}: {remedy}", "unavailable")
+    remedy = "use the URL that it redirects to" if status < HTTPStatus.BAD_REQUEST else CHECK_ROUTE
+    return ServiceError(f"{url} returned status {status}: {remedy}", "status")
+
+
+@contextlib.contextmanager
+def _explained(url: str) -> Iterator[None]:
+    """No text quotes the URL of the proxy, which may hold a password."""
+    import aiohttp
+
+    variable = f"{urlsplit(url).scheme}_proxy"
+    try:
+        yield
+    except aiohttp.ClientConnectorCertificateError as error:
+        cause = getattr(error.certificate_error, "verify_message", "not trusted")
+        remedy = "renew it, or name its authority in SSL_CERT_FILE"
+        text = f"{url} has a bad certificate ({cause}): {remedy}"
+        raise ServiceError(text, "certificate") from error
+    except aiohttp.ClientSSLError as error:
+        text = f"the TLS handshake with {url} failed: check the scheme, port and certificate"
+        raise ServiceError(text, "connection") from error
+    except aiohttp.ClientHttpProxyError as error:
+        text = f"the proxy refused {url} with status {error.status}: check {variable} and the URL"
+        raise ServiceError(text, "proxy") from None
+    except (aiohttp.ClientError, OSError, ValueError) as error:
+        if proxy_for(url):
+            text = f"cannot reach {url} through the proxy ({_describe(error)}): check {variable}"
+            raise ServiceError(text, "proxy") from None
+        text = f"cannot reach {url} ({_describe(error)}): check the URL and the network"
+        raise ServiceError(text, "connection") from error
+
+
+def _describe(error: Exception) -> str:
+    if isinstance(error, OSError) and error.errno:
+        return os.strerror(error.errno) if error.errno > 0 else str(error.strerror)
+    return "no response" if isinstance(error, TimeoutError) else type(error).__name__

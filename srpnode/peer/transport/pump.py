@@ -1,0 +1,77 @@
+"""Joins a socket pair to the WebSocket at /srp/tunnel, so that the core sees a TCP tunnel."""
+
+from __future__ import annotations
+
+import asyncio
+import atexit
+import contextlib
+import socket
+import threading
+from typing import TYPE_CHECKING
+
+from srpnode.peer.errors import ServiceError
+from srpnode.peer.transport import web
+
+if TYPE_CHECKING:
+    from aiohttp import ClientWebSocketResponse
+
+PATH = "/srp/tunnel"
+PROTOCOL = "srp-tunnel-1"
+MESSAGE_BYTES = 65_536
+STALLED_S = 30.0  # by then the gateway has ended the session
+EXIT_S = 0.25  # for the last datagrams to leave when the process exits
+TCP_NOTSENT_LOWAT = 25  # not every build of Python has it in `socket`
+UNSENT_BYTES = 128 << 10  # in the kernel; more would only add delay
+
+
+def limit_unsent(connection: socket.socket) -> None:
+    """Keeps the kernel's send queue of a TCP connection short."""
+    connection.setsockopt(socket.IPPROTO_TCP, TCP_NOTSENT_LOWAT, UNSENT_BYTES)
+
+
+class Pump:
+    """Copies in a thread of its own, which a busy application does not stall.
+
+    socket    the caller's end; closing it ends the thread
+    error     why the WebSocket did not open; set before `socket` reaches its end
+    """
+
+    def __init__(self, url: str, local: str) -> None:
+        self.error: ServiceError | None = None
+        self.socket, self._inner = socket.socketpair(type=socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
+        self._thread = threading.Thread(
+            target=lambda: asyncio.run(self._run(url, local)), name="srp-websocket", daemon=True
+        )
+        self._thread.start()
+
+    async def _run(self, url: str, local: str) -> None:
+        atexit.register(self._thread.join, EXIT_S)
+        try:
+            async with web.websocket(url, PATH, PROTOCOL, MESSAGE_BYTES, local) as remote:
+                await self._copy(remote)
+        except ServiceError as error:
+            self.error = error
+        finally:
+            self._inner.close()
+            atexit.unregister(self._thread.join)
+
+    async def _copy(self, remote: ClientWebSocketResponse) -> None:
+        if connection := remote.get_extra_info("socket"):
+            with contextlib.suppress(OSError):  # it has closed already
+                limit_unsent(connection)
+        tasks = [asyncio.create_task(copy(remote)) for copy in (self._upload, self._download)]
+        await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)  # any failure ends the tunnel
+
+    async def _upload(self, remote: ClientWebSocketResponse) -> None:
+        while data := await asyncio.get_running_loop().sock_recv(self._inner, MESSAGE_BYTES):
+            async with asyncio.timeout(STALLED_S):
+                await remote.send_bytes(data)
+            await asyncio.sleep(0)  # neither call yields while data flows
+
+    async def _download(self, remote: ClientWebSocketResponse) -> None:
+        while isinstance(data := (await remote.receive()).data, bytes):
+            with contextlib.suppress(ConnectionError):  # the upload still sends the peer's goodbye
+                await asyncio.get_running_loop().sock_sendall(self._inner, data)
