@@ -1,8 +1,10 @@
-/** srpnode.js in a web page. */
+/** srpnode.js in a web page or a worker. */
 
 import { attachChannels } from './browser/attach.js'
 import { openGateway } from './browser/gateway.js'
 import { openDatabase } from './browser/indexeddb.js'
+import * as web from './browser/web.js'
+import { followUrls } from './directory.js'
 import { startNetwork } from './network.js'
 
 export * from './api.js'
@@ -13,8 +15,10 @@ export * from './api.js'
  */
 export async function network(options) {
   const started = await startNetwork(options, openGateway, openDatabase)
-  if (options.direct ?? true) attachChannels(started, options.stun ?? [])
+  if ((options.direct ?? true) && globalThis.RTCPeerConnection)
+    attachChannels(started, options.stun ?? [])
   leaveWithPage(started)
+  await followUrls(started, () => web)
   return started
 }
 

@@ -1,5 +1,6 @@
 /** srpnode.js in Node.js. */
 
+import { followUrls } from './directory.js'
 import { keepAcquaintances } from './nodejs/acquaintances.js'
 import { openWithFallback } from './nodejs/fallback.js'
 import { openFolder } from './nodejs/folder.js'
@@ -21,6 +22,7 @@ process.on('exit', () => {
  */
 export async function network(options) {
   const started = await startNetwork(options, openWithFallback, openFolder)
+  await followUrls(started, () => import('./nodejs/web.js'))
   if (options.state) keepAcquaintances(started)
   running.add(started)
   started.on('#closed', () => running.delete(started))

@@ -25,6 +25,22 @@ export class UnreachableError extends NetworkError {
   name = 'UnreachableError'
 }
 
+/** A URL in `peers` does not lead to the HTTP service of a node. */
+export class ServiceError extends UnreachableError {
+  name = 'ServiceError'
+
+  /**
+   * @param {string} message
+   * @param {string} [code]  'connection', 'proxy', 'certificate', 'status', 'content',
+   *   'unavailable', or the service's reason for a refusal, such as 'denied'
+   * @param {{cause?: unknown}} [options]
+   */
+  constructor(message, code = '', options = {}) {
+    super(message, options)
+    this.code = code
+  }
+}
+
 /** A server has another certificate than its entry says. */
 export class FingerprintError extends NetworkError {
   name = 'FingerprintError'

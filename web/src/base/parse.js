@@ -155,33 +155,61 @@ export function endpoint(value, name = '') {
   return [host, parts && Number(parts[2])]
 }
 
+/**
+ * The URL of a node's HTTP service, without a default port, /srp/ or a trailing slash.
+ * @param {string} value
+ */
+export function url(value, name = '') {
+  const pattern = /^(\w+):\/\/([^/]+)((?:\/[\w.~%-]+)*?)(?:\/srp(?:\/peers)?)?\/?$/
+  const [, scheme, authority, prefix] = pattern.exec(value.trim()) ?? []
+  try {
+    endpoint(/^https?$/i.test(scheme) ? authority : '')
+    return new URL(`${scheme}://${authority}`).origin + prefix
+  } catch {
+    throw invalid('a URL like https://HOST[:PORT], without user or query', value, name)
+  }
+}
+
+/**
+ * The URLs in a value that bootstrap() takes.
+ * @param {unknown} value
+ */
+export function urls(value, name = 'peers') {
+  return [...new Set(readEntries(value, name).filter(each => typeof each === 'string'))]
+}
+
 /** @typedef {{address: string, port: number, peerId?: string, [key: string]: any}} Bootstrap */
 
 /**
  * Bootstrap entries from endpoints separated by commas or spaces, the output of `srpnode info`, one
  * of its entries, or an array of these. A host without a port stands for both default ports, or for
  * the first if it has a peerId. Other keys of an entry are kept; duplicates are dropped.
+ * URLs are left to urls().
  * @param {unknown} value
  * @returns {Bootstrap[]}
  */
 export function bootstrap(value, name = 'peers') {
-  const entries = readEntries(value, name)
+  const entries = readEntries(value, name).filter(each => typeof each !== 'string')
   return [...new Map(entries.map(at => [`${at.address} ${at.port} ${at.peerId}`, at])).values()]
 }
 
 /**
  * @param {any} value
  * @param {string} name
- * @returns {Bootstrap[]}
+ * @returns {(Bootstrap | string)[]}
  */
 function readEntries(value, name) {
+  if (value instanceof URL) return [url(value.href, name)]
   if (Array.isArray(value)) return value.flatMap(item => readEntries(item, name))
   if (typeof value?.address === 'string') return expand(value, name)
   if (typeof value !== 'string') {
     throw invalid('HOST[:PORT] or an entry of `srpnode info`', value, name)
   }
   if (!/^\s*(\{|\[\s*["{\]])/.test(value)) {
-    return [...value.matchAll(/[^\s,]+/g)].flatMap(([address]) => expand({ address }, name))
+    const words = [...value.matchAll(/[^\s,]+/g)].map(([word]) => word)
+    return words
+      .map(address => (address.includes('://') ? url(address, name) : expand({ address }, name)))
+      .flat()
   }
   try {
     value = JSON.parse(`[${value.trim().replace(/,$/, '')}]`)

@@ -48,12 +48,7 @@ export class Direct {
     this.clock = core.clock
     this.page = page
     this.link = /** @type {import('./gateway.js').GatewayLink} */ (core.link)
-    const gateways = this.link.gateways.flatMap(({ address, address6, port }) =>
-      [address, address6]
-        .filter(Boolean)
-        .map(host => `stun:${isIpv6(host) ? `[${host}]` : host}:${port}`)
-    )
-    this.configuration = { iceServers: [{ urls: [...stun, ...gateways] }] }
+    this.stun = stun
     this.allowance = new Bucket(CALLS_PER_MINUTE / 60, CALLS_PER_MINUTE)
     this.answers = new Bucket(CALLS_PER_MINUTE / 60, CALLS_PER_MINUTE)
     /** @type {Map<string, Call>} */
@@ -62,6 +57,16 @@ export class Direct {
     this.meshes = new Map() // by subcluster
     this.clock.every(REVIEW_MS, () => this.review())
     this.clock.every(RENEW_MS, () => this.renewRecords())
+  }
+
+  get configuration() {
+    const gateways = this.link.gateways.flatMap(({ address, address6, port }) =>
+      [address, address6]
+        .filter(Boolean)
+        .map(host => `stun:${isIpv6(host) ? `[${host}]` : host}:${port}`)
+    )
+    const urls = [...this.stun, ...gateways]
+    return { iceServers: urls.length ? [{ urls }] : [] }
   }
 
   /** A server responds again, and our endpoint may be a new one. */

@@ -1,6 +1,6 @@
 /**
  * Datagrams of a page: the gateway of a server gives us a UDP port of its own, and one data channel
- * carries what is sent and received there. srpnode/gateway/README.md describes the messages.
+ * or WebSocket carries its traffic. srpnode/gateway/README.md describes the messages.
  */
 
 import { isIpv6, readEndpoint, writeEndpoint } from '../wire/address.js'
@@ -8,9 +8,12 @@ import { drained } from './backpressure.js'
 import { concat, toText } from '../base/bytes.js'
 import { FingerprintError, FullError, NoPeersError, UnreachableError } from '../base/errors.js'
 import { isAddress } from '../wire/message.js'
-import { bootstrap } from '../base/parse.js'
+import { bootstrap, urls } from '../base/parse.js'
 import { keyOf } from '../core/peers.js'
 import { answerOf, tcpCandidatesOf } from './signal.js'
+import { Tunnel } from './tunnel.js'
+import { Service } from '../core/service.js'
+import { HEAD_BYTES } from '../wire/frames.js'
 
 const DIAL_MS = 10_000
 const STAGGER_MS = 200 // between the dials of two gateways
@@ -19,15 +22,16 @@ const TRIAL_MS = 3000 // for the nodes of a new connection to answer
 const RETRY_MS = 1000
 const RETRY_MAX_MS = 4000 // pages are back within 10 s of their server
 const UDP_HEAD_START_MS = 600
+const WEBRTC_HEAD_START_MS = 1500 // before the first WebSocket
 const UDP_RETRY_MS = 5000 // between attempts to leave TCP
 const UDP_RETRY_MAX_MS = 30_000
 const UDP_CHECK_MS = 2000 // for ICE to connect in such an attempt
 const BUFFERED_MAX = 256 * 1024 // datagrams are dropped, not delayed
-const HEAD_BYTES = 6 // address and port in front of each datagram
 const GREETING = 0x7b // "{"
 
 /** @typedef {import('../core/core.js').Endpoint} Endpoint */
 /** @typedef {import('../core/core.js').Link} Link */
+/** @typedef {RTCPeerConnection | Tunnel} Connection */
 
 /**
  * @typedef {object} Gateway
@@ -52,49 +56,63 @@ function configurationFor({ address6 }, all) {
   return other ? { iceServers: [{ urls: `stun:[${other.address6}]:${other.port}` }] } : {}
 }
 
+/**
+ * @param {import('../base/parse.js').Bootstrap[]} entries
+ * @param {boolean} tcpFallback
+ * @returns {Gateway[]}
+ */
+const gatewaysOf = (entries, tcpFallback) =>
+  entries
+    .filter(({ address, web }) => web && !isIpv6(address))
+    .filter(({ address }, i, all) => all.findIndex(other => other.address === address) === i)
+    .map(({ address, web }) => ({
+      address,
+      ...web,
+      ...(!tcpFallback && { tcpPort: 0 }),
+      label: ''
+    }))
+
+/** @param {Gateway | Service} target */
+const nameOf = target =>
+  JSON.stringify(target, ['url', 'address', 'address6', 'port', 'tcpPort', 'fingerprint'])
+
 /** @implements {Link} */
 export class GatewayLink {
   address = ''
   port = 0
   natType = 0
-  /** @type {'udp' | 'tcp'} */
+  /** @type {Link['transport']} */
   transport = 'udp'
   receive = (_from, _datagram) => {}
   opened = () => {}
   changed = () => {}
   failed = _error => {}
+  tunnelled = _nodes => {}
 
   /**
    * @param {import('../network.js').Options} options
    * @param {import('../base/clock.js').Clock} clock
    */
   constructor({ peers, lookup, tcpFallback = true }, clock) {
-    /** @type {Gateway[]} */
-    this.gateways = bootstrap(peers)
-      .filter(({ address, web }) => web && !isIpv6(address))
-      .filter(({ address }, i, all) => all.findIndex(other => other.address === address) === i)
-      .map(({ address, web }) => ({
-        address,
-        ...web,
-        ...(!tcpFallback && { tcpPort: 0 }),
-        label: ''
-      }))
-    if (!this.gateways.length) {
+    /** @type {(Gateway | Service)[]} */
+    this.targets = gatewaysOf(bootstrap(peers), tcpFallback) // the last one used comes first
+    if (!this.targets.length && !urls(peers).length) {
       throw new NoPeersError(
-        'peers: no server has a gateway for pages: install srpnode-web there, and pass the ' +
-          'output of `srpnode info --json`; a host name alone lacks the fingerprint of the gateway'
+        'peers: no server has a gateway for pages: install srpnode-web there, and pass its URL ' +
+          'or the output of `srpnode info --json`; a host name alone lacks the fingerprint'
       )
     }
     this.clock = clock
     this.lookup = lookup
+    this.tcpFallback = tcpFallback
     this.isClosed = false
-    /** @type {RTCDataChannel | null} */
+    /** @type {RTCDataChannel | Tunnel | null} */
     this.channel = null
     /** @type {Map<string, import('./call.js').Call>} */
     this.routes = new Map() // by endpoint: ways that need no gateway
-    /** @type {RTCPeerConnection | null} */
+    /** @type {Connection | null} */
     this.connection = null // of the channel
-    /** @type {Set<RTCPeerConnection> | null} */
+    /** @type {Set<Connection> | null} */
     this.race = null // dials in progress: the first one that is greeted wins
     this.isLeavingTcp = false // the race is one dial over UDP, while TCP works
     this.greetedMs = -Infinity
@@ -102,6 +120,31 @@ export class GatewayLink {
     this.listening = new AbortController()
     this.watchNetwork()
     this.startRace()
+  }
+
+  get gateways() {
+    return this.targets.flatMap(target => (target instanceof Service ? [] : [target]))
+  }
+
+  get hasWebSocket() {
+    return this.targets.some(target => target instanceof Service)
+  }
+
+  /**
+   * @param {import('../base/parse.js').Bootstrap[]} entries
+   * @param {Service[]} services
+   */
+  use(entries, services) {
+    const tunnels = this.tcpFallback ? services : []
+    const skipsWebRtc = tunnels.length && !globalThis.RTCPeerConnection
+    const wanted = [...gatewaysOf(skipsWebRtc ? [] : entries, this.tcpFallback), ...tunnels]
+    const kept = this.targets.filter(target => wanted.map(nameOf).includes(nameOf(target)))
+    const added = wanted.filter(target => !kept.map(nameOf).includes(nameOf(target)))
+    const hasLost = kept.length < this.targets.length
+    this.targets = [...kept, ...added]
+    if (!this.race || this.isLeavingTcp) return
+    if (hasLost) this.startRace()
+    else this.addToRace(added)
   }
 
   watchNetwork() {
@@ -127,18 +170,25 @@ export class GatewayLink {
     const now = this.clock.now()
     if (this.race || now - this.heardMs < SILENT_MS) return
     if (this.heardMs >= this.greetedMs) this.startRace()
-    else if (now - this.greetedMs > TRIAL_MS && this.gateways.length > 1) {
-      this.gateways.push(this.gateways.shift()) // the gateway runs, but its node does not
-      this.startRace(this.gateways.slice(0, -1))
+    else if (now - this.greetedMs > TRIAL_MS && this.targets.length > 1) {
+      this.targets.push(this.targets.shift()) // the gateway runs, but its node does not
+      this.startRace(this.targets.slice(0, -1))
     }
   }
 
   /** Dials gateways in parallel. The last one used has a head start, because it keeps our port. */
-  startRace(gateways = this.gateways) {
+  startRace(targets = this.targets) {
     this.endRace()
-    const race = (this.race = new Set())
-    for (const [i, gateway] of gateways.entries()) {
-      this.clock.after(i * STAGGER_MS, () => this.keepDialling(gateway, race))
+    this.race = new Set()
+    this.addToRace(targets)
+  }
+
+  /** @param {(Gateway | Service)[]} targets */
+  addToRace(targets) {
+    const { gateways, race } = this
+    for (const [i, target] of targets.entries()) {
+      const delayMs = target instanceof Service && gateways.length ? WEBRTC_HEAD_START_MS : 0
+      this.clock.after(delayMs + i * STAGGER_MS, () => this.keepDialling(target, race))
     }
   }
 
@@ -150,31 +200,38 @@ export class GatewayLink {
 
   /**
    * Dials over UDP now and then while a TCP connection is in use, because ICE gives up on UDP.
-   * @param {RTCPeerConnection} connection
+   * @param {Connection} connection
    */
   retryUdp(connection, waitMs = UDP_RETRY_MS) {
     this.clock.after(waitMs, () => {
       if (connection !== this.connection) return
       this.retryUdp(connection, Math.min(2 * waitMs, UDP_RETRY_MAX_MS))
-      if (this.race) return
-      this.startRace(this.gateways.slice(0, 1))
+      const { address, gateways } = this
+      if (this.race || !gateways.length) return
+      const sameServer = connection instanceof Tunnel && gateways.find(at => at.address === address)
+      this.startRace([sameServer || gateways[0]])
       this.isLeavingTcp = true
     })
   }
 
   /**
-   * @param {Gateway} gateway
-   * @param {Set<RTCPeerConnection>} race
+   * @param {Gateway | Service} gateway
+   * @param {Set<Connection>} race
    */
   async keepDialling(gateway, race, waitMs = RETRY_MS) {
     if (this.race !== race) return
     let connection, error
     try {
-      connection = new RTCPeerConnection(configurationFor(gateway, this.gateways))
-      race.add(connection)
-      error = await this.serve(gateway, connection)
+      if (gateway instanceof Service) {
+        race.add((connection = new Tunnel(gateway, this.clock)))
+        error = await connection.serve(data => this.take(gateway, connection, connection, data))
+      } else {
+        race.add((connection = new RTCPeerConnection(configurationFor(gateway, this.gateways))))
+        error = await this.serve(gateway, connection)
+      }
     } catch (cause) {
-      error = cause instanceof UnreachableError ? cause : explainException(cause)
+      if (gateway instanceof Service) error = gateway.web.explain(gateway.url, cause)
+      else error = cause instanceof UnreachableError ? cause : explainException(cause)
     }
     connection?.close()
     race.delete(connection)
@@ -192,7 +249,8 @@ export class GatewayLink {
       this.startRace()
     } else if (this.race === race) {
       // If an open connection recovers, no #ready follows. Its nodes report a real outage.
-      if (!this.connection) this.failed(error)
+      const isLastResort = gateway instanceof Service || !this.hasWebSocket
+      if (!this.connection && isLastResort) this.failed(error)
       this.clock.after(waitMs * (0.5 + Math.random()), () =>
         this.keepDialling(gateway, race, Math.min(2 * waitMs, RETRY_MAX_MS))
       )
@@ -265,9 +323,9 @@ export class GatewayLink {
 
   /**
    * Takes a message of the gateway.
-   * @param {Gateway} gateway
-   * @param {RTCPeerConnection} connection
-   * @param {RTCDataChannel} channel
+   * @param {Gateway | Service} gateway
+   * @param {Connection} connection
+   * @param {RTCDataChannel | Tunnel} channel
    * @param {Uint8Array} message
    */
   take(gateway, connection, channel, message) {
@@ -284,11 +342,12 @@ export class GatewayLink {
       Object.assign(this, { address, port, natType, connection, channel })
       Object.assign(gateway, { label, nodes })
       this.endRace()
-      this.gateways = [gateway, ...this.gateways.filter(other => other !== gateway)]
-      this.transport = tcp ? 'tcp' : 'udp'
-      if (tcp) this.retryUdp(connection)
+      this.targets.sort((a, b) => Number(b === gateway) - Number(a === gateway))
+      this.transport = connection instanceof Tunnel ? 'websocket' : tcp ? 'tcp' : 'udp'
+      if (this.transport !== 'udp') this.retryUdp(connection)
       this.greetedMs = this.clock.now()
       this.clock.offsetMs = time - Date.now()
+      if (connection instanceof Tunnel) this.tunnelled(connection.greeting.nodes)
       this.opened()
     } else {
       channel.send(/** @type {any} */ (message)) // it asks whether we have moved to another network
@@ -323,7 +382,8 @@ export class GatewayLink {
    * @param {Endpoint} [to]  without it, the buffer towards the gateway
    */
   drained(to) {
-    return drained((to && this.routes.get(keyOf(to))?.channel) ?? this.channel)
+    const channel = (to && this.routes.get(keyOf(to))?.channel) ?? this.channel
+    return channel instanceof Tunnel ? channel.drained() : drained(channel)
   }
 
   close() {
@@ -338,7 +398,7 @@ export class GatewayLink {
 const explainException = cause =>
   new UnreachableError(
     `the browser cannot open a WebRTC connection (${cause.message}): ` +
-      'check that WebRTC is enabled, or reload the page',
+      'check that WebRTC is enabled, or pass the URL of the node as `peers`',
     { cause }
   )
 

@@ -26,6 +26,9 @@ const ADDRESSES_MAX = 16 // of one name
  * @property {string} problem  why the entry is unusable, other than silence
  */
 
+/** @param {Entry} entry */
+const nameOf = ({ address, address6, port, peerId }) => [address, address6, port, peerId].join()
+
 export class Bootstrap {
   /**
    * @param {import('./core.js').Core} core
@@ -34,12 +37,42 @@ export class Bootstrap {
   constructor(core, entries) {
     this.core = core
     /** @type {Search[]} */
-    this.searches = entries.map(entry => {
-      const { address, port, peerId } = entry
-      if (peerId && isAddress(address) && !core.peers.byId.has(peerId)) this.add(entry, peerId)
-      const endpoints = parseAddress(address) ? [{ address, port }] : []
-      return { entry, endpoints, isResolving: false, dueMs: 0, waitMs: RETRY_MS, problem: '' }
-    })
+    this.searches = entries.map(entry => this.startSearch(entry))
+    /** @type {import('./service.js').Service[]} */
+    this.services = [] // set by directory.js
+  }
+
+  /** @param {Entry} entry */
+  startSearch(entry) {
+    const { address, port, peerId } = entry
+    if (peerId && isAddress(address) && !this.core.peers.byId.has(peerId)) this.add(entry, peerId)
+    const endpoints = parseAddress(address) ? [{ address, port }] : []
+    return { entry, endpoints, isResolving: false, dueMs: 0, waitMs: RETRY_MS, problem: '' }
+  }
+
+  /**
+   * Replaces the entries, and forgets the nodes of the old ones. Returns whether any differ.
+   * @param {Entry[]} entries
+   */
+  use(entries) {
+    const { contacts, peers } = this.core
+    const before = new Map(this.searches.map(search => [nameOf(search.entry), search]))
+    const added = entries.filter(entry => !before.has(nameOf(entry)))
+    this.searches = entries.flatMap(entry => before.get(nameOf(entry)) ?? [])
+    if (!added.length && this.searches.length === before.size) return false
+    for (const peer of [...peers]) {
+      const isAffected =
+        peer.isIndexed || added.some(({ peerId }) => peers.byId.get(peerId) === peer)
+      if (isAffected && !this.searchesFor(peer).length) contacts.forget(peer)
+    }
+    this.searches.push(...added.map(entry => this.startSearch(entry)))
+    return true
+  }
+
+  /** Whether there are no entries yet, but a URL may still list some. */
+  get isFetching() {
+    const { searches, services } = this
+    return !searches.length && !(services.length && services.every(service => service.error))
   }
 
   get problems() {

@@ -7,7 +7,7 @@
 
 import { warnOnce } from '../base/warn.js'
 import { Bootstrap } from './bootstrap.js'
-import { UnreachableError } from '../base/errors.js'
+import { ServiceError, UnreachableError } from '../base/errors.js'
 import { describedIn } from '../wire/pathwire.js'
 import { keyOf } from './peers.js'
 
@@ -59,6 +59,7 @@ export class Nodes {
     this.tickedMs = clock.time()
     if (wasAsleep) this.recover()
     this.bootstrap.retry()
+    if (!this.bootstrap.searches.length) return // until a URL lists entries
     if (!this.all.length) link.stalled?.() // entries with names have no node that could time out
     const alive = this.all.filter(
       node => node.timeouts < FALLBACK_TIMEOUTS && this.core.isValidated(node)
@@ -164,13 +165,23 @@ export class Nodes {
   }
 
   reportOffline() {
-    const reasons = this.bootstrap.problems.join('; ')
-    const problem = reasons
-      ? `no bootstrap node answers: ${reasons}. Check the network connection and \`peers\``
-      : 'no bootstrap node answers: check the network connection, and whether a firewall drops UDP'
+    if (this.bootstrap.isFetching) return
+    const error = this.explainSilence()
     this.isReady = false
-    if (problem === this.problem) return
-    this.problem = problem
-    this.core.link.failed(new UnreachableError(problem))
+    if (error.message === this.problem) return
+    this.problem = error.message
+    this.core.link.failed(error)
+  }
+
+  explainSilence() {
+    const { problems, services } = this.bootstrap
+    const errors = services.flatMap(service => service.error ?? service.tunnelError ?? [])
+    const reasons = [...errors.map(error => error.message), ...problems].join('; ')
+    if (errors.length) return new ServiceError(reasons, errors[0].code, { cause: errors[0].cause })
+    return new UnreachableError(
+      reasons
+        ? `no bootstrap node answers: ${reasons}. Check the network connection and \`peers\``
+        : 'no bootstrap node answers: check the network connection, and whether a firewall drops UDP'
+    )
   }
 }

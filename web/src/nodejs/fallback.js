@@ -1,5 +1,6 @@
-/** Moves a Node.js peer to TCP while UDP is blocked or drops full-size datagrams, and back again. */
+/** Moves a Node.js peer to TCP or a WebSocket while UDP is blocked or drops full-size datagrams. */
 
+import { connect } from 'node:net'
 import { isIpv6, scopeOf } from '../wire/address.js'
 import { randomBytes, toHex } from '../base/bytes.js'
 import { PING_ID_DIGITS, SIZES, pad } from '../core/mtu.js'
@@ -12,6 +13,8 @@ import { UdpLink } from './udp.js'
 const TCP_PORTS = [3515, 443] // where a server with default ports may have its gateway
 const DIAL_MS = 5000
 const STAGGER_MS = 250 // between attempts at several ports and hosts (RFC 8305)
+const TCP_HEAD_START_MS = 600 // before the first WebSocket
+const UDP_HEAD_START_MS = 300 // at least, after a URL has listed the first entries
 const GRACE_MS = 50 // for UDP, once a tunnel works
 const SILENT_MS = 5000 // of the nodes behind a tunnel, before it is given up
 const RETRY_MS = 1000 // between attempts at the other transport
@@ -19,6 +22,7 @@ const RETRY_MAX_MS = 30_000
 
 /** @typedef {import('../core/core.js').Endpoint} Endpoint */
 /** @typedef {import('./tunnel.js').Target} Target */
+/** @typedef {import('../core/service.js').Service} Service */
 
 /**
  * @param {import('../base/parse.js').Bootstrap[]} entries
@@ -59,6 +63,11 @@ export class FallbackLink extends UdpLink {
   dials = null // in progress: the first one whose node answers wins
   probe = new Probe()
   count = _name => {}
+  tunnelled = _nodes => {}
+  /** @type {Target[]} */
+  targets = []
+  /** @type {Service[]} */
+  services = []
   hasFailed = false
   waitMs = RETRY_MS
   dueMs = 0
@@ -74,16 +83,30 @@ export class FallbackLink extends UdpLink {
     super(options, clock)
     this.clock = clock
     this.entries = bootstrap(options.peers)
-    this.targets = options.tcpFallback === false ? [] : targetsOf(this.entries)
+    this.isEnabled = options.tcpFallback !== false
+    this.use(this.entries, [])
     this.localAddress = options.address === '::' ? undefined : options.address
   }
 
+  /**
+   * @param {import('../base/parse.js').Bootstrap[]} entries
+   * @param {Service[]} services
+   */
+  use(entries, services) {
+    if (!this.entries.length) this.dueMs = this.clock.now() + UDP_HEAD_START_MS
+    this.entries = entries
+    if (!this.isEnabled) return
+    this.targets = targetsOf(entries)
+    this.services = services
+  }
+
   get transport() {
-    return this.tunnel ? 'tcp' : 'udp'
+    if (!this.tunnel) return 'udp'
+    return this.tunnel.target.entry ? 'tcp' : 'websocket'
   }
 
   get hasFallback() {
-    return this.targets.length > 0 && !this.hasFailed
+    return this.targets.length + this.services.length > 0 && !this.hasFailed
   }
 
   /**
@@ -110,26 +133,35 @@ export class FallbackLink extends UdpLink {
 
   async tryTcp() {
     const dials = (this.dials = new Set())
-    await Promise.all(
-      this.targets.map(async (target, position) => {
-        const addresses = await super.resolve(target.entry).catch(() => [])
-        await Promise.all(addresses.map((each, i) => this.dial(target, each, position + i, dials)))
-      })
-    )
+    const overTcp = this.targets.map(async (target, position) => {
+      const addresses = await super.resolve(target.entry).catch(() => [])
+      const options = { port: target.port, localAddress: this.localAddress, noDelay: true }
+      const attempts = addresses.map((host, i) =>
+        this.dial(target, () => connect({ ...options, host }), (position + i) * STAGGER_MS, dials)
+      )
+      await Promise.all(attempts)
+    })
+    const overWebSocket = this.services.map(async (service, position) => {
+      const delayMs = position * STAGGER_MS + (this.targets.length ? TCP_HEAD_START_MS : 0)
+      const open = () => service.web.toStream(service.dialTunnel())
+      const tunnel = await this.dial(service, open, delayMs, dials).catch(() => null)
+      if (this.dials === dials && !tunnel?.mapping) service.explainTunnel(tunnel?.isRefused)
+    })
+    await Promise.all([...overTcp, ...overWebSocket])
     if (this.dials === dials) Object.assign(this, { dials: null, hasFailed: true })
   }
 
   /**
-   * Returns when the connection has closed.
+   * Returns the tunnel when it has closed.
    * @param {Target} target
-   * @param {string} address
-   * @param {number} position
+   * @param {() => import('node:stream').Duplex} open
+   * @param {number} delayMs
    * @param {Set<Tunnel>} dials
    */
-  async dial(target, address, position, dials) {
-    await new Promise(resolve => this.clock.after(position * STAGGER_MS, () => resolve(null)))
-    if (this.dials !== dials) return
-    const tunnel = new Tunnel(target, address, this.localAddress)
+  async dial(target, open, delayMs, dials) {
+    await new Promise(resolve => this.clock.after(delayMs, () => resolve(null)))
+    if (this.dials !== dials) return null
+    const tunnel = new Tunnel(target, open())
     const probe = new Probe()
     dials.add(tunnel)
     tunnel.greeted = () => {
@@ -144,6 +176,7 @@ export class FallbackLink extends UdpLink {
     this.clock.after(DIAL_MS, () => tunnel === this.tunnel || tunnel.close())
     await new Promise(resolve => (tunnel.closed = () => resolve(null)))
     if (tunnel === this.tunnel && !this.isClosed) this.switchTo(null)
+    return tunnel
   }
 
   tryUdp() {
@@ -172,6 +205,7 @@ export class FallbackLink extends UdpLink {
     this.reset()
     this.servedMs = this.clock.now()
     this.dueMs = this.servedMs + RETRY_MS
+    if (this.transport === 'websocket') this.tunnelled(tunnel.nodes)
     if (tunnel) this.adopt(tunnel.mapping)
     this.changed()
   }
@@ -184,7 +218,7 @@ export class FallbackLink extends UdpLink {
 
   /** @param {import('../base/parse.js').Bootstrap} entry */
   async resolve(entry) {
-    const isBehindTunnel = this.tunnel?.target.entry.address === entry.address
+    const isBehindTunnel = this.tunnel?.target.entry?.address === entry.address
     const node = isBehindTunnel && this.tunnel.nodes.find(({ port }) => port === entry.port)
     return node ? [node.address] : super.resolve(entry)
   }

@@ -1,24 +1,27 @@
-/** A TCP session at a gateway, for Node.js. srpnode/gateway/README.md describes the frames. */
+/** A session at a gateway for Node.js, over TCP or a WebSocket. */
 
-import { connect } from 'node:net'
 import { readEndpoint, writeEndpoint } from '../wire/address.js'
-import { concat, toText } from '../base/bytes.js'
-import { isAddress } from '../wire/message.js'
+import { concat } from '../base/bytes.js'
+import {
+  FrameReader,
+  HEAD_BYTES,
+  KEEP_ALIVE_MS,
+  frame,
+  hello,
+  isRefusal,
+  readGreeting
+} from '../wire/frames.js'
 
-const LENGTH_BYTES = 2
-const HEAD_BYTES = 6
 const LOW_WATER_BYTES = 64 * 1024
 const BUFFERED_MAX = 512 * 1024
-const KEEP_ALIVE_MS = 10_000 // the gateway ends a session after 30 s of silence
-const GATEWAY = { address: '0.0.0.0', port: 0 }
 
 /** @typedef {import('../core/core.js').Endpoint} Endpoint */
 
 /**
- * Where a gateway may listen.
+ * Where a gateway may listen. A Service is a target without entry and port.
  * @typedef {object} Target
- * @property {import('../base/parse.js').Bootstrap} entry
- * @property {number} port
+ * @property {import('../base/parse.js').Bootstrap} [entry]
+ * @property {number} [port]
  * @property {string} label  gets our endpoint of the last session back
  */
 
@@ -27,59 +30,46 @@ export class Tunnel {
   mapping = null // our endpoint at the gateway
   /** @type {Endpoint[]} */
   nodes = []
-  input = new Uint8Array()
+  isRefused = false
   greeted = () => {}
   receive = (_from, _datagram) => {}
   closed = () => {}
 
   /**
    * @param {Target} target
-   * @param {string} host
-   * @param {string} [localAddress]
+   * @param {import('node:stream').Duplex} socket
    */
-  constructor(target, host, localAddress) {
+  constructor(target, socket) {
     this.target = target
-    this.socket = connect({ host, port: target.port, localAddress, noDelay: true })
+    this.socket = socket
+    const frames = new FrameReader()
     const keepAlive = setInterval(() => this.write(new Uint8Array()), KEEP_ALIVE_MS).unref()
-    this.socket.on('data', data => this.split(concat(this.input, /** @type {Uint8Array} */ (data))))
+    this.socket.on('data', data => frames.read(data).forEach(message => this.take(message)))
+    this.socket.on('end', () => this.close())
     this.socket.on('error', () => {}) // 'close' follows
     this.socket.on('close', () => {
       clearInterval(keepAlive)
       this.closed()
     })
-    this.send(GATEWAY, new TextEncoder().encode(`+${target.label}`))
-  }
-
-  /** @param {Uint8Array} input */
-  split(input) {
-    while (input.length >= LENGTH_BYTES && !this.socket.destroyed) {
-      const end = LENGTH_BYTES + ((input[0] << 8) | input[1])
-      if (end > input.length) break
-      if (end > LENGTH_BYTES + HEAD_BYTES) this.take(input.subarray(LENGTH_BYTES, end))
-      input = input.subarray(end)
-    }
-    this.input = input.slice()
-  }
-
-  /** @param {Uint8Array} frame */
-  take(frame) {
-    const from = readEndpoint(frame.subarray(0, HEAD_BYTES))
-    if (!this.mapping) this.readGreeting(frame.subarray(HEAD_BYTES))
-    else if (from.port) this.receive(from, frame.slice(HEAD_BYTES))
+    this.write(hello(target.label))
   }
 
   /** @param {Uint8Array} message */
-  readGreeting(message) {
-    try {
-      const { address, port, natType, label, nodes } = JSON.parse(toText(message))
-      this.nodes = nodes.map(([address, port]) => ({ address, port }))
-      const isValid = each => isAddress(each.address) && Number.isInteger(each.port)
-      if (![{ address, port }, ...this.nodes].every(isValid)) return this.close()
-      this.mapping = { address, port, natType }
-      this.target.label = String(label)
-    } catch {
-      return this.close() // a refusal, or another kind of server
-    }
+  take(message) {
+    if (this.socket.destroyed) return
+    const from = readEndpoint(message.subarray(0, HEAD_BYTES))
+    if (!this.mapping) this.takeGreeting(message)
+    else if (from.port) this.receive(from, message.subarray(HEAD_BYTES))
+  }
+
+  /** @param {Uint8Array} message */
+  takeGreeting(message) {
+    const greeting = readGreeting(message)
+    this.isRefused = isRefusal(message)
+    if (!greeting) return this.close()
+    this.mapping = greeting.mapping
+    this.nodes = greeting.nodes
+    this.target.label = greeting.label
     this.greeted()
   }
 
@@ -92,10 +82,10 @@ export class Tunnel {
     return this.write(concat(writeEndpoint(to), datagram))
   }
 
-  /** @param {Uint8Array} frame */
-  write(frame) {
+  /** @param {Uint8Array} message */
+  write(message) {
     if (!this.socket.writable || this.socket.writableLength > BUFFERED_MAX) return false
-    this.socket.write(concat(Uint8Array.of(frame.length >> 8, frame.length & 255), frame))
+    this.socket.write(frame(message))
     return true
   }
 

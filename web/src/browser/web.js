@@ -1,0 +1,40 @@
+/** Requests and WebSockets in a page or a worker. */
+
+import { ServiceError } from '../base/errors.js'
+import { CHECK_ROUTE } from '../core/service.js'
+
+/** @type {import('../core/service.js').Web['get']} */
+export async function get(url, signal) {
+  try {
+    const response = await fetch(url, { cache: 'no-store', signal })
+    return { status: response.status, chunks: readChunks(response) }
+  } catch (cause) {
+    // Browsers report a response without CORS headers like a network failure.
+    await fetch(url, { cache: 'no-store', signal, mode: 'no-cors', method: 'HEAD' })
+    const problem = 'returned an error or a page that is not from srpnode'
+    throw new ServiceError(`${url} ${problem}: ${CHECK_ROUTE}`, 'content', { cause })
+  }
+}
+
+/**
+ * Safari cannot iterate over a stream.
+ * @param {Response} response
+ */
+async function* readChunks({ body }) {
+  const reader = body?.getReader()
+  for (let chunk; (chunk = (await reader?.read())?.value);) yield chunk
+}
+
+/** @type {import('../core/service.js').Web['explain']} */
+export function explain(url, cause) {
+  const isMixed = globalThis.origin?.startsWith('https:') && url.startsWith('http:')
+  const remedy = isMixed
+    ? 'an https:// page needs an https:// URL'
+    : 'check the network, and open the URL in a tab to check its certificate'
+  return new ServiceError(`cannot reach ${url} (${cause.message}): ${remedy}`, 'connection', {
+    cause
+  })
+}
+
+/** @type {import('../core/service.js').Web['dial']} */
+export const dial = (url, protocol) => new WebSocket(url, protocol)

@@ -1,0 +1,125 @@
+/** Fetches the URLs in `peers`, again while no node answers, and passes on what they list. */
+
+import { bootstrap, urls } from './base/parse.js'
+import { keyOf } from './core/peers.js'
+import { Service } from './core/service.js'
+
+const KEY = 'listings'
+const CHECK_MS = 500
+const RETRY_MS = 2000
+const RETRY_MAX_MS = 15_000
+
+/** @typedef {import('./core/service.js').Web} Web */
+/** @typedef {import('./network.js').Network} Network */
+
+class Directory {
+  /** @type {import('./core/core.js').Endpoint[]} */
+  tunnelNodes = [] // behind a load balancer, the listing may name another server
+  /** @type {Set<Service>} */
+  stale = new Set()
+  isClosed = false
+
+  /**
+   * @param {Pick<Network, 'core' | 'log' | 'state'>} parts
+   * @param {unknown} peers
+   * @param {Web} web
+   */
+  constructor({ core, log, state }, peers, web) {
+    this.core = core
+    this.log = log
+    this.state = state
+    this.web = web
+    this.given = bootstrap(peers)
+    this.services = urls(peers).map(url => new Service(url, web, core.clock))
+    for (const service of this.services) service.accept(state.entries.get(KEY)?.[service.url] ?? {})
+    core.nodes.bootstrap.services = this.services
+    core.link.tunnelled = nodes => {
+      // A WebSocket also works with an outdated address or fingerprint, but UDP does not.
+      if (core.nodes.wasReady) this.stale = new Set(this.services)
+      for (const service of this.services) service.tunnelError = null
+      this.tunnelNodes = nodes
+      this.shareEntries()
+    }
+    this.shareEntries()
+    this.shareLogs()
+    for (const service of this.services) this.follow(service)
+  }
+
+  /** @param {Service} service */
+  async follow(service) {
+    const { clock, nodes } = this.core
+    /** @param {number} ms */
+    const sleep = ms => new Promise(resolve => clock.after(ms, () => resolve(null)))
+    for (let waitMs = RETRY_MS; ; waitMs = Math.min(2 * waitMs, RETRY_MAX_MS)) {
+      await this.fetch(service)
+      const { changes } = nodes
+      const dueMs = clock.now() + waitMs * (0.5 + Math.random() / 2)
+      do await sleep(CHECK_MS)
+      while (clock.now() < dueMs && changes === nodes.changes)
+      while (!service.error && nodes.answering.length && !this.stale.has(service)) {
+        waitMs = RETRY_MS / 2
+        await sleep(CHECK_MS)
+      }
+    }
+  }
+
+  /** @param {Service} service */
+  async fetch(service) {
+    const { core, services } = this
+    const before = JSON.stringify(service.listing)
+    this.stale.delete(service)
+    await service.fetch()
+    if (this.isClosed) return
+    if (service.error) {
+      core.count('lookups_failed')
+      if (!core.nodes.bootstrap.searches.length) core.nodes.reportOffline()
+    } else if (JSON.stringify(service.listing) !== before) {
+      this.state.note(KEY, Object.fromEntries(services.map(each => [each.url, each.listing])))
+      this.shareEntries()
+    }
+    this.shareLogs()
+  }
+
+  shareEntries() {
+    const { link, nodes } = this.core
+    const all = [...this.given, ...this.services.flatMap(service => service.entries)]
+    // A server lists its partners without `web`. Of two duplicates, the later one counts.
+    const listed = bootstrap([...all, ...all.filter(entry => entry.web)])
+    const unlisted = this.tunnelNodes.filter(node => !listed.map(keyOf).includes(keyOf(node)))
+    const entries = [...listed, ...unlisted]
+    link.use(
+      entries,
+      this.services.filter(service => service.listing)
+    )
+    if (nodes.bootstrap.use(entries)) nodes.reattach()
+  }
+
+  shareLogs() {
+    const { services } = this
+    const logs = services.filter(each => each.listing?.log).map(each => `${each.socketUrl}/srp/log`)
+    const isKnown =
+      services.some(each => each.listing) && services.every(each => each.listing || each.error)
+    if ((!logs.length && !isKnown) || this.sharedLogs === logs.join()) return
+    this.sharedLogs = logs.join()
+    this.log.use(logs, this.web.dial)
+  }
+
+  close() {
+    this.isClosed = true
+    for (const service of this.services) service.close()
+  }
+}
+
+/**
+ * Follows the URLs in the option `peers`, if it has any.
+ * @param {Network} network
+ * @param {() => Web | Promise<Web>} loadWeb
+ * @internal
+ */
+export async function followUrls(network, loadWeb) {
+  const { core, log, options, state } = network
+  if (!urls(options.peers).length) return
+  log.use(null, null)
+  const directory = new Directory({ core, log, state }, options.peers, await loadWeb())
+  network.on('#closed', () => directory.close())
+}
