@@ -55,12 +55,11 @@ def endpoint(text: str) -> tuple[str, int]:
 
 
 @reader
-def endpoints(text: str) -> list[tuple[str, int]]:
-    """(host, port) of each bootstrap node in a list of HOST[:PORT], or in `info` output."""
-    entries = parse.bootstrap(text, "")
-    if not entries:
+def endpoints(text: str) -> list[parse.Via]:
+    """The bootstrap nodes in a list of URLs and HOST[:PORT], or in `info` output."""
+    if not (nodes := parse.via(text)):
         raise parse.InputError("HOST or HOST:PORT", text)
-    return [(entry["address"], entry["port"]) for entry in entries]
+    return nodes
 
 
 @reader
@@ -93,7 +92,7 @@ NODE = (CONFIG, JSON)
 MANY: dict[str, Any] = {"action": "append", "default": []}
 SET = option("--set KEY=VALUE", "override a key of the configuration", dest="overrides", **MANY)
 NODES: dict[str, Any] = {"kind": endpoints, "action": "extend", "default": []}
-VIA = "bootstrap node: HOST for both default ports, or HOST:PORT; repeat it or use commas"
+VIA = "bootstrap node: its URL, HOST (both default ports) or HOST:PORT; repeat it or use commas"
 SUBCLUSTER = "subcluster name, also the shared secret: anyone who knows it can read and publish"
 MEMBER = (
     JSON,
