@@ -9,8 +9,9 @@ import pytest
 
 from srpnode import Encryption
 from srpnode.core import codec
+from srpnode.peer.delivery.gossip import Gossip, Pace
 from srpnode.peer.delivery.handshake import BINDS, BODY, FRAME, Handshake, Identity, refuse
-from srpnode.peer.delivery.outbox import Entry, Outbox, Pace
+from srpnode.peer.delivery.outbox import Entry
 from srpnode.peer.delivery.roster import Claim
 from srpnode.peer.delivery.session import HELLO
 from srpnode.peer.delivery.state import State
@@ -80,7 +81,7 @@ def test_each_accepted_message_is_delivered_once_and_in_order_or_reported(seed):
 
 
 def restart_outbox(folder):
-    state, outbox = State(folder), Outbox(Pace(1800))
+    state, outbox = State(folder), Gossip(Pace(1800))
     for entry in state.outbox():
         outbox.add(entry)
     return state, outbox
@@ -111,7 +112,7 @@ def test_each_accepted_publish_reaches_a_node_across_losses_and_restarts(seed, t
                 assert held.issuperset(done.ids)
                 state.note_done(done)
     assert held == accepted
-    assert (state.outbox(), outbox.packets, outbox.due_s) == ([], 0, math.inf)
+    assert (state.outbox(), len(outbox.entries), outbox.due_s) == ([], 0, math.inf)
     state.close()
 
 
