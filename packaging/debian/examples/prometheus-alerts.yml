@@ -31,6 +31,19 @@ groups:
         annotations:
           summary: identity {{ $labels.identity }} on {{ $labels.instance }} has had no client for 15 minutes
           description: "a firewall may block it, or the advertised address is wrong: srpnode doctor"
+      - alert: SrpnodeHistoryDown
+        expr: srpnode_history_up == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: history on {{ $labels.instance }} stores no events
+          description: "srpnode status shows the cause"
+      - alert: SrpnodeHistoryRefuses
+        expr: increase(srpnode_history_events_total{event=~".*_full"}[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: history on {{ $labels.instance }} refuses events ({{ $labels.event }})
+          description: "raise the application's limit, or purge: srpnode history"
       - alert: SrpnodeKernelDrops
         expr: increase(srpnode_kernel_drops_total[10m]) > 0
         labels: {severity: warning}
