@@ -15,6 +15,7 @@ from tests.service.site import Site
 
 DATAGRAM = bytes(1232)
 OFFERED_BYTES_PER_SECOND = 5_000_000  # above the default web.bytes_per_second
+KEEP_ALIVE_S = 10.0
 WARM_UP_S, MEASURE_S = 5.0, 5.0  # the first spends the burst that the limit allows
 
 
@@ -29,8 +30,15 @@ def measure_sessions(site: Site, count: int) -> None:
     pid = site.status()["pid"]
     before_bytes, before_s = usage(pid)
     with contextlib.ExitStack() as stack:
+        clients, due_s = [], time.monotonic() + KEEP_ALIVE_S
         for n in range(count):
-            stack.enter_context(Client(site, forwarded=f"10.{n // 250}.{n % 250}.1")).dial()
+            client = stack.enter_context(Client(site, forwarded=f"10.{n // 250}.{n % 250}.1"))
+            client.dial()
+            clients.append(client)
+            if time.monotonic() > due_s:
+                due_s += KEEP_ALIVE_S
+                for client in clients:
+                    client.socket.send(b"")
         held = site.status()["connections"]
         after_bytes, after_s = usage(pid)
     print(
