@@ -30,6 +30,10 @@ class Pace:
     def per_second(self) -> float:
         return 0.6 * self.per_minute / 60
 
+    def packets_within(self, seconds: float) -> float:
+        """An upper bound for the packets that may be sent from now on."""
+        return 0.4 * self.per_minute + self.per_second * seconds if self.per_minute else math.inf
+
     def take(self, now_s: float) -> float:
         """Returns 0 if one more packet may be sent now, else the seconds to wait."""
         if self.per_minute == 0:

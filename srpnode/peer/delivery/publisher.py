@@ -150,6 +150,15 @@ class Publisher:
             expiry_s = min(self.outbox.expiry_s, self.copies.expiry_s)
             await self._alarm.sleep_until(min(due_s, self._gossip.due_s, expiry_s))
 
+    def wind_down(self, timeout_s: float | None) -> None:
+        """Gives up the copies that gossip cannot complete in this time."""
+        budget = math.inf if timeout_s is None else self._gossip.pace.packets_within(timeout_s)
+        for entry in tuple(self.copies.entries):
+            if (unsent := len(entry.ids) - entry.sent) > budget:
+                self._skip_gossip(entry, "gossip cannot keep up")
+            else:
+                budget -= unsent
+
     def close(self) -> None:
         """Reports the events that are left, unless the state folder keeps them."""
         for entry in tuple(self.copies.entries):

@@ -53,16 +53,18 @@ class Archive:
     async def download(self, record: Listed, skips_known: bool = False) -> bytes | None:
         """Returns None if the record was removed meanwhile.
 
-        skips_known    stop after the first part if we already have the event
+        skips_known    it may stop after the first part if we already have the event
         """
         if record.data is not None:
             return record.data
         try:
-            first = await self._fetch(record, 0)
-            if skips_known and self._room.packer.recall(first):
-                return first
+            first = b""
+            if skips_known and record.size > PARTS_IN_FLIGHT * PART_BYTES:
+                first = await self._fetch(record, 0)
+                if self._room.packer.recall(first):
+                    return first
             async with self._log.downloads:
-                return first + await self._fetch_rest(record)
+                return first + await self._fetch_from(record, len(first))
         except HistoryError as error:
             if error.code == "gone":
                 return None
@@ -77,8 +79,8 @@ class Archive:
             message.cursor, message.source, message.hops = record.cursor, self._log.endpoint, 0
         return message
 
-    async def _fetch_rest(self, record: Listed) -> bytes:
-        parts = dict.fromkeys(range(PART_BYTES, record.size, PART_BYTES), b"")
+    async def _fetch_from(self, record: Listed, start: int) -> bytes:
+        parts = dict.fromkeys(range(start, record.size, PART_BYTES), b"")
         offsets = iter(parts)
 
         async def fetch_parts() -> None:

@@ -61,6 +61,7 @@ class Pager:
                 if data and (message := self._archive.open(record, data)) is not None:
                     trace = trace_of(message)
                     if trace.key not in self._returned and not self._ledger.has_since_start(trace):
+                        found.pop(trace.key, None)  # the oldest copy has the event's place
                         found[trace.key] = message
             has_more = page.has_more and bool(page.records)
         edge.before = before or edge.before
