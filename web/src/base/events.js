@@ -169,10 +169,13 @@ export class Emitter {
   }
 
   /** @internal */
+  findSlowIterator() {
+    return [...this.iterators.keys()].find(({ isBehind }) => isBehind)
+  }
+
+  /** @internal */
   async waitForIterators() {
-    for (const iterator of this.iterators.keys()) {
-      while (iterator.isBehind && !iterator.isEnded) await iterator.waitForChange()
-    }
+    for (let slow; (slow = this.findSlowIterator());) await slow.waitForChange()
   }
 
   /** @internal */

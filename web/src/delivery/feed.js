@@ -9,8 +9,8 @@ import { Archive } from './log/archive.js'
 import { Bookmark } from './log/bookmark.js'
 import { Reader } from './log/reader.js'
 
-const HOLD_MS = 3000 // gossip waits so long for the log, which has the order
-const HELD_MAX = 1024 // packets
+const HOLD_MS = 3000 // gossip waits so long for the next record, because the log has the order
+const HELD_MAX = 16_384 // packets
 const OWN_MAX = 256
 const PAGED_MAX = 32_768
 
@@ -61,7 +61,7 @@ export class Feed {
     for (const packets of this.outbox.eventsOf(this.room.id)) this.keepOwn(packets)
     this.log.watchers.add(this.followLog)
     this.followLog()
-    if (this.held) this.core.clock.after(HOLD_MS, () => this.releaseGossip())
+    if (this.held) this.holdWhileReading()
     this.reader.run(latest)
   }
 
@@ -125,15 +125,36 @@ export class Feed {
    * @param {boolean} isAsked
    */
   takeGossip(packet, isAsked) {
-    if (this.held) {
-      if (this.held.push([packet, isAsked]) >= HELD_MAX) this.releaseGossip()
-      return
+    if (!this.held && this.log.hasHistory && this.room.findSlowIterator()) {
+      this.held = []
+      this.room.waitForIterators().then(() => this.releaseGossip())
     }
+    if (this.held) return this.holdGossip(packet, isAsked)
     const message = !this.room.isClosed && this.packer.unpack(packet, isAsked)
     if (!message) return
     const isLeftOut = message.sentMs > 0 && message.sentMs < this.bookmark.horizonMs
     if (isLeftOut || this.ledger.isBelowLogFloor(message.trace)) this.room.keep(message)
     else this.deliver(message)
+  }
+
+  /**
+   * @param {Packet} packet
+   * @param {boolean} isAsked
+   */
+  holdGossip(packet, isAsked) {
+    if (this.held.push([packet, isAsked]) <= HELD_MAX) return
+    if (!this.room.findSlowIterator()) return this.releaseGossip()
+    this.held.pop()
+    this.core.count('drop_gossip_held')
+    warnOnce('a slow iterator may miss events of clients without history: read it faster')
+  }
+
+  holdWhileReading() {
+    const { cursor } = this.bookmark
+    this.core.clock.after(HOLD_MS, () => {
+      if (this.held && this.bookmark.cursor !== cursor) this.holdWhileReading()
+      else this.releaseGossip()
+    })
   }
 
   releaseGossip() {

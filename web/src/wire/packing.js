@@ -224,7 +224,7 @@ export class Packer {
   decrypt(first, sealed, digest, sentMs) {
     const isStamped = sentMs > 0 && first.type !== STREAM
     const stamp = isStamped ? verifyStamp(findStamp(first), first, digest) : null
-    const plain = this.sealer.open(sealed)
+    const plain = this.sealer.open(sealed, Boolean(stamp))
     return plain && toMessage(plain, first, digest, sentMs, stamp)
   }
 

@@ -26,6 +26,8 @@ export class LogClient {
   watchers = new Set() // called when any of the above changes
   /** @type {string[]} */
   urls = []
+  /** @type {Set<string>} */
+  lacking = new Set() // URLs that have responded with no_history since the last connection
   turn = 0
   retryMs = RETRY_MS
   connectedMs = Infinity
@@ -70,6 +72,7 @@ export class LogClient {
     if (!terms || attempt.error) return
     this.connection = attempt
     this.connectedMs = this.clock.now()
+    this.lacking.clear()
     this.problem = null
     this.hasHistory = true
     this.wantsGossip = terms.gossip !== false
@@ -81,14 +84,18 @@ export class LogClient {
   /** @param {HistoryError} error */
   lose(error) {
     const { clock, state, turn } = this
-    const isAbsent = error.code === 'no_history'
+    const isLacking = error.code === 'no_history'
+    if (isLacking) this.lacking.add(this.attempt.url)
+    const isAbsent = isLacking && this.urls.every(url => this.lacking.has(url))
     if (this.connection && clock.now() - this.connectedMs > RETRY_MAX_MS) this.retryMs = RETRY_MS
     this.connection = this.attempt = null
     this.problem = error
     if (this.waiters.isClosed) return
     if (isAbsent) state.note(NO_HISTORY_KEY, true)
     else this.core.count('history_disconnects')
-    if (isAbsent || state.entries.has(NO_HISTORY_KEY)) this.hasHistory = false
+    // A service that is down counts as having history only if we know that it has.
+    const isUnlikely = !this.hasHistory && this.lacking.size && turn >= this.urls.length
+    if (isAbsent || isUnlikely || state.entries.has(NO_HISTORY_KEY)) this.hasHistory = false
     const waitMs = (isAbsent ? RECHECK_MS : this.retryMs) * (0.5 + Math.random())
     this.retryMs = Math.min(2 * this.retryMs, RETRY_MAX_MS)
     clock.after(waitMs, () => this.turn === turn && this.connect())

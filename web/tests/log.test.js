@@ -1,0 +1,159 @@
+/** The log client in virtual time, against a scripted service. tests/history has the real one. */
+
+import assert from 'node:assert/strict'
+import { readFileSync } from 'node:fs'
+import { mock, test } from 'node:test'
+import { concat, fromHex, toHex } from '../src/base/bytes.js'
+import * as wire from '../src/wire/logwire.js'
+import { Encryption } from '../src/wire/seal.js'
+import { Lab, numbers } from './rooms.js'
+
+const vectors = JSON.parse(readFileSync(new URL('../../tests/vectors/log.json', import.meta.url)))
+mock.method(console, 'warn', () => {})
+
+/** The log of one room. `override` can return another response, or null for none. */
+class Service {
+  records = []
+  override = () => undefined
+
+  constructor(lab, ...hosts) {
+    this.lab = lab
+    for (const { net } of hosts) net.log.use(['ws://one', 'ws://two'], url => this.dial(url))
+  }
+
+  dial(url) {
+    const socket = Object.assign(new EventTarget(), { close() {} })
+    const reply = (id, { body = new Uint8Array(), ...header }) => {
+      const data = wire.writeMessage({ id, header, body }).buffer
+      this.lab.after(10, () => socket.dispatchEvent(new MessageEvent('message', { data })))
+    }
+    socket.send = bytes => {
+      const { id, header, body } = wire.readMessage(bytes)
+      const given = this.override(header, url)
+      if (given === null) return
+      const response = given ?? this.respond(header, body)
+      if (response) reply(id, response)
+      else this.lab.after(100, () => socket.send(bytes))
+    }
+    reply(0, { nonce: '0'.repeat(64) })
+    return socket
+  }
+
+  respond({ op, after, wait }, body) {
+    if (op === 'append') return { cursor: `${this.records.push(body)}-0` }
+    if (op !== 'read') return { gossip: false }
+    const start = wire.positionOf(after)
+    const found = this.records.slice(start)
+    if (wait && !found.length) return null
+    const records = found.map((bytes, i) => [`${start + i + 1}-0`, 0, bytes.length])
+    return { records, cursor: `${this.records.length}-0`, body: concat(...found) }
+  }
+}
+
+async function start() {
+  const lab = new Lab()
+  const [a, b] = await lab.gather({}, {})
+  const service = new Service(lab, a, b)
+  await lab.expect(() => a.room.synced && b.room.synced)
+  return { lab, service, a, b }
+}
+
+test('messages, records and proofs match the shared vectors', async () => {
+  for (const { id, header, body, bytes } of vectors.messages) {
+    assert.equal(toHex(wire.writeMessage({ id, header, body: fromHex(body) })), bytes)
+    assert.deepEqual(wire.readMessage(fromHex(bytes)), { id, header, body: fromHex(body) })
+  }
+  for (const bytes of vectors.badMessages) assert.equal(wire.readMessage(fromHex(bytes)), null)
+  const { datagrams, bytes } = vectors.record
+  assert.equal(toHex(wire.writeRecord(datagrams.map(fromHex))), bytes)
+  assert.deepEqual(wire.readRecord(fromHex(bytes.slice(0, -2))), [])
+  const { sharedKey, nonce, cluster, host, proof } = vectors.proof
+  const keys = await Encryption.createKeyPair(fromHex(sharedKey))
+  assert.equal(wire.prove(keys, fromHex(nonce), fromHex(cluster), host), proof)
+})
+
+for (const [kind, response] of Object.entries({
+  silent: null,
+  failing: { error: 'unavailable' }
+})) {
+  test(`a ${kind} service is replaced, and members get events meanwhile`, async () => {
+    const { lab, service, a, b } = await start()
+    service.override = ({ op }, url) =>
+      url === 'ws://one' && op !== 'hello' ? response : undefined
+
+    for (const text of numbers(3)) await a.room.emit('news', text)
+    await lab.expect(() => b.heard.length === 3, 3000)
+    await lab.wait(a.room.flush(), 25_000)
+    await lab.pass(40_000)
+
+    assert.deepEqual([service.records.length, b.heard, b.room.synced], [3, numbers(3), true])
+  })
+}
+
+test('a service without history does not overrule one that has it', async () => {
+  const { lab, service, a } = await start()
+  service.override = (_, url) => (url === 'ws://one' ? { error: 'no_history' } : undefined)
+
+  await a.room.emit('news', 'committed')
+  await lab.wait(a.room.flush())
+
+  assert.equal(service.records.length, 1)
+})
+
+test('a refused connection is reported and keeps events queued', async () => {
+  const lab = new Lab()
+  const [a] = await lab.gather({})
+  const service = new Service(lab, a)
+  service.override = () => ({ error: 'denied' })
+
+  await a.room.emit('news', 'kept')
+  assert.equal((await lab.wait(a.room.once('#error'))).code, 'denied')
+  service.override = () => undefined
+  await lab.wait(a.room.flush())
+
+  assert.equal(service.records.length, 1)
+})
+
+test('a malformed page is reported and read again', async () => {
+  const { lab, service, a, b } = await start()
+  service.override = ({ op }) => (op === 'read' ? { records: [['1-0', 0, 5]] } : undefined)
+
+  await a.room.emit('news', 'later')
+  assert.equal((await lab.wait(b.room.once('#error'))).code, 'malformed')
+  assert.equal(b.room.synced, false)
+  service.override = () => undefined
+
+  await lab.expect(() => b.heard.includes('later'))
+})
+
+test('the timeout of older() covers a service that does not respond', async () => {
+  const { lab, service, a } = await start()
+  service.override = () => null
+
+  await assert.rejects(lab.wait(a.room.older(5, '1s'), 1100), { name: 'StalledError' })
+})
+
+test('a slow iterator pauses the log and gossip, and loses nothing', async () => {
+  const { lab, a, b } = await start()
+  const events = b.room.events('news')
+  a.net.log.wantsGossip = true
+  events.bytes += 15_999_997 // sealing that much would take seconds
+
+  for (const text of numbers(10)) await a.room.emit('news', text)
+  await lab.pass(60_000)
+
+  assert.equal(b.heard.length, 3)
+  for (const text of numbers(10)) assert.equal(String((await lab.wait(events.next())).value), text)
+})
+
+test('a replay is recognized after its ID is forgotten', async () => {
+  const { lab, service, a, b } = await start()
+  b.room.packer.heard.most = b.room.courier.feed.ledger.logged.most = 2 // instead of 32 768
+  for (const text of numbers(5)) await a.room.emit('news', text)
+
+  service.records.push(service.records[0])
+  await a.room.emit('news', '5')
+  await lab.pass(1000)
+
+  assert.deepEqual([b.heard, b.net.counters.drop_history_replay], [numbers(6), 1])
+})
