@@ -179,6 +179,9 @@ def _check_peers(validator: Validator, peers: list[Peer]) -> None:
 
 def _warn(validator: Validator, config: Config) -> None:
     """Points out valid settings that rarely do what the operator wants."""
+    if config.cache.ttl > schema.Cache().ttl:
+        reason = "events live six hours at most; use an application's history for longer"
+        validator.warn(("cache", "ttl"), reason)
     if len(config.listen) == 1 and not config.peer:
         reason = "clients need two identities to discover their NAT type; add a second [[listen]]"
         validator.warn(("listen",), reason)
