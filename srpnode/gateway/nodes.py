@@ -2,7 +2,6 @@
 
 import contextlib
 import ipaddress
-import secrets
 import selectors
 import socket
 from typing import NamedTuple
@@ -10,8 +9,7 @@ from typing import NamedTuple
 from srpnode.config.schema import Config, Listen, advertised_port
 from srpnode.core import codec
 from srpnode.gateway import gateway
-
-FILL = bytes(32)  # a node answers with at most three bytes for each of ours
+from srpnode.net.ping import encode_ping
 
 
 class Identity(NamedTuple):
@@ -40,8 +38,7 @@ class Nodes:
 
     def ask(self) -> None:
         """Asks all nodes."""
-        message = codec.write_message({"requesterPeerId": secrets.token_hex(32)})
-        ping = codec.encode(codec.PING, message=message, usr3=FILL, usr4=FILL)
+        ping = encode_ping()
         for listen in self._listen.values():
             with contextlib.suppress(OSError):  # it does not run
                 self._socket.sendto(ping, (_inside(listen), listen.port))
