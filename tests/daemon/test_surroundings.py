@@ -156,3 +156,19 @@ def test_a_server_without_ipv4_and_a_small_container_are_reported(node, monkeypa
     (tmp_path / "memory.max").write_text("60000000\n")
     found = health.Health(None).conditions(status, load(str(node.file)).config)
     assert [each["name"] for each in found] == ["no_ipv4", "memory_short"]
+
+
+def test_a_limit_is_reported_for_five_minutes_after_it_was_reached(node):
+    status, config, watch = node.ask("status"), load(str(node.file)).config, health.Health(None)
+    status["identities"][0]["counters"]["member_table_full"] = 1
+    assert "limits.peers was reached" in str(watch.conditions(status, config))
+    status["uptime"] += 299
+    assert "limit_reached" in str(watch.conditions(status, config))
+    status["uptime"] += 2
+    assert "limit_reached" not in str(watch.conditions(status, config))
+
+
+def test_a_cache_ttl_that_no_event_reaches_gets_a_warning(tmp_path):
+    (tmp_path / "srpnode.toml").write_text("[cache]\nttl = 21601\n")
+    (warning,) = load(str(tmp_path / "srpnode.toml")).warnings
+    assert "cache.ttl: events live six hours" in warning

@@ -1,0 +1,41 @@
+"""Notices when the node refuses work at a limit that an honest application can reach."""
+
+from collections.abc import Iterator
+from typing import Any
+
+HOLD_S = 300  # a limit stays reported so long after it was last reached
+
+# counter: what to raise
+SETTINGS = {
+    "drop_peers_full": "limits.peers",
+    "drop_peers_address": "limits.peers_per_address",
+    "drop_peers_prefix": "limits.peers_per_prefix",
+    "cluster_table_full": "limits.peers",
+    "member_table_full": "limits.peers",
+    "drop_rate_endpoint": "limits.replicated_per_minute",
+    "fan_outs_narrowed": "limits.fan_out_packets_per_second",
+    "drop_sync_jobs": "limits.sync_jobs",
+    "drop_queue_full": "limits.queue_datagrams",
+    "drop_bandwidth": "limits.bandwidth_out_bytes_per_second",
+    "drop_address_bandwidth": "limits.address_out_bytes_per_second",
+    "drop_application_peers": "application.peers",
+    "drop_application_bandwidth": "application.bytes_per_second",
+}
+
+
+class Ceilings:
+    """Remembers when each counter last grew."""
+
+    def __init__(self) -> None:
+        self._last: dict[str, tuple[int, float]] = {}
+
+    def observe(self, status: dict[str, Any]) -> Iterator[str]:
+        """Describes each limit that was reached lately."""
+        for counter, setting in SETTINGS.items():
+            total = sum(item["counters"].get(counter, 0) for item in status["identities"])
+            before, until_s = self._last.get(counter, (0, 0.0))
+            if total > before:
+                until_s = status["uptime"] + HOLD_S
+            self._last[counter] = total, until_s
+            if status["uptime"] < until_s:
+                yield f"{setting} was reached ({counter})"
