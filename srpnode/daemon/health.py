@@ -5,12 +5,13 @@
 
 import os
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, TypedDict
 
 from srpnode import parse
 from srpnode.config.schema import DEFAULT_HTTP_STATUS, DEFAULT_WEB_STATUS, Config
 from srpnode.daemon import history, identity, interfaces, journal, machine, own_names
+from srpnode.daemon.ceilings import Ceilings
 from srpnode.daemon.journal import Journal, Level
 from srpnode.daemon.units import amount
 
@@ -44,6 +45,7 @@ KINDS = {
     "source_rewritten": (WARNING, "use host networking, or externalTrafficPolicy: Local"),
     "state_unsaved": (WARNING, "make room on its disk, and check its owner"),
     "memory_short": (WARNING, "lower cache.max_bytes, or give the service more memory"),
+    "limit_reached": (WARNING, "raise that setting, unless the traffic is unwanted"),
     "single_identity": (WARNING, "add a second [[listen]] or a [[peer]]"),
     "restart_pending": (WARNING, "systemctl try-restart 'srpnode*'"),
     "reload_failed": (WARNING, "fix what `srpnode check` reports, then reload"),
@@ -72,12 +74,14 @@ class Health:
     reload_failed: bool = False
     is_unsaved: bool = False  # the last write of a state file failed
     client_addresses: Sequence[str] = ()  # a sample
+    _ceilings: Ceilings = field(default_factory=Ceilings)
     _logged: frozenset[str] = frozenset()
 
     def conditions(self, status: Status, config: Config) -> list[Condition]:
         """The active conditions, critical ones first."""
         found = [*_quota(status, config), *_peers(status), *_identities(status, config)]
         found += [*_addresses(status, config, self.client_addresses), *_memory(config)]
+        found += [("limit_reached", text) for text in self._ceilings.observe(status)]
         if self.is_unsaved or machine.is_full(config.state_dir):
             found.append(("state_unsaved", f"nothing can be saved in {config.state_dir}"))
         found += history.conditions(status)
