@@ -128,11 +128,16 @@ class Sealer:
         signature = bindings.crypto_sign(inner, self._keys.private_key)[:SIGNATURE_BYTES]
         return bytes(bindings.crypto_box_seal(signature + inner, self._public))
 
-    def open(self, sealed: bytes) -> bytes:
-        """The reverse of seal(). Raises SealError."""
+    def open(self, sealed: bytes, is_authentic: bool = False) -> bytes:
+        """The reverse of seal(). Raises SealError.
+
+        is_authentic    a member's code covers `sealed`, so the room's signature proves no more
+        """
         try:
             outer = bindings.crypto_box_seal_open(sealed, self._public, self._secret)
-            inner = bindings.crypto_sign_open(outer, self._keys.public_key)
+            if not is_authentic:
+                bindings.crypto_sign_open(outer, self._keys.public_key)
+            inner = outer[SIGNATURE_BYTES:]
             return bytes(bindings.crypto_box_seal_open(inner, self._public, self._secret))
         except (CryptoError, ValueError, TypeError) as error:
             raise SealError(

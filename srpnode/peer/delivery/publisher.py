@@ -34,6 +34,7 @@ from srpnode.peer.waiting import Alarm
 from srpnode.peer.wire.packing import Packer, has_old_tag
 
 TOO_LARGE_S = 15.0  # for the peer to find a path with a larger MTU
+BURST = 32  # unconfirmed events, after which further appends share a turn of the event loop
 LOG_PATIENCE_S = 2.0  # without a commit, after which members get events by gossip
 
 log = logging.getLogger("srpnode")
@@ -101,7 +102,8 @@ class Publisher:
         self.appender.add(entry)
         self._alarm.ring()
         if self._uses_log:
-            await asyncio.sleep(0)
+            if len(outbox.entries) < BURST or len(outbox.entries) % BURST == 0:
+                await asyncio.sleep(0)
             return
         await context.waiters.wait(
             lambda: (

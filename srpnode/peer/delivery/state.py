@@ -238,8 +238,9 @@ class State:
 
 
 def _dump(value: Any) -> bytes:
-    """zlib adds the checksum that SQLite lacks."""
-    return zlib.compress(json.dumps(value).encode(), 1)
+    """zlib adds the checksum that SQLite lacks. Its default tables take long to set up."""
+    compressor = zlib.compressobj(1, wbits=11, memLevel=4)
+    return compressor.compress(json.dumps(value).encode()) + compressor.flush()
 
 
 def _load(data: bytes) -> Any:

@@ -117,7 +117,7 @@ class Packer:
         """
         first, *fragments = map(codec.decode, datagrams)
         sealed = b"".join(each["message"] for each in fragments or [first])
-        message = self._decrypt(first, sealed, _tag_time_ms(first), plain)
+        message = self._decrypt(first, sealed, _tag_time_ms(first), own=plain)
         message.source, message.hops = SEVERAL, 0
         self._heard.add(message.digests, _sender_of(message), _tag_time_ms(first))
         return message
@@ -128,7 +128,7 @@ class Packer:
             first, *fragments = map(codec.decode, logwire.split_record(record))
             sealed = b"".join(each["message"] for each in fragments or [first])
             if self._vouched_digest(first) == sha256(sealed).digest():
-                return self._decrypt(first, sealed, _tag_time_ms(first))
+                return self._decrypt(first, sealed, _tag_time_ms(first), is_logged=True)
         return None
 
     def recall(self, record: bytes) -> Trace | None:
@@ -208,12 +208,22 @@ class Packer:
         return message
 
     def _decrypt(
-        self, first: Frame, sealed: bytes, tag_ms: int, own: bytes | None = None
+        self,
+        first: Frame,
+        sealed: bytes,
+        tag_ms: int,
+        *,
+        own: bytes | None = None,
+        is_logged: bool = False,
     ) -> Message:
-        """own: the payload, if the event is ours. Raises SealError."""
+        """Raises SealError.
+
+        own          the payload, if the event is ours
+        is_logged    the tag covers the payload, and the caller drops repeats by their trace
+        """
         digest = sha256(sealed).digest()
         try:
-            message = Message(self._sealer.open(sealed) if own is None else own)
+            message = Message(self._sealer.open(sealed, is_logged) if own is None else own)
         except SealError:
             self.unopened += 1
             raise
@@ -221,10 +231,12 @@ class Packer:
         message.packet_id = first["packet_id"]
         message.public_key = first["usr2"]
         message.peer_id = first["usr4"].hex() if first["type"] == codec.STREAM else ""
-        message.signed = own is not None or verify(message, first["sig"], first["usr2"])
         message.sent_s = tag_ms / 1000
         if first["type"] != codec.STREAM:
             _set_position(message, first, digest, tag_ms, is_own=own is not None)
+        # The author's proof covers more than `sig`. But another `sig` must not make a copy new.
+        is_proved = own is not None or (is_logged and message.author and digest not in self._heard)
+        message.signed = bool(is_proved) or verify(message, first["sig"], first["usr2"])
         message.verified = message.signed and bool(tag_ms)
         if not message.verified:
             message.author = None
