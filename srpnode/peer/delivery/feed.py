@@ -7,8 +7,10 @@ import math
 import time
 from collections import deque
 from collections.abc import Callable
+from contextlib import ExitStack
 from functools import partial
 from typing import TYPE_CHECKING
+from weakref import WeakValueDictionary
 
 from srpnode.core.logwire import Listed
 from srpnode.peer.delivery.inbox import Inbox
@@ -46,6 +48,9 @@ class Feed:
         self._pager = Pager(log, self._archive, bookmark.ledger)
         self._held: deque[Packet] = deque()
         self._hold_until_s = time.monotonic() + (0 if log.problem else HOLD_S)
+        self._unread: WeakValueDictionary[bytes, ExitStack] = (
+            WeakValueDictionary()
+        )  # gossip's holds
         self._alarm = Alarm()
         self._tasks: set[asyncio.Task[object]] = set()
         self._is_stopped = False
@@ -120,7 +125,10 @@ class Feed:
             room.packer.forget(message)  # the log decides whether it is delivered
             room.history.add(message, time.time())
         else:
-            self._inbox.deliver_published(message, bookmark.hold())
+            holds = self._unread[trace.key] = ExitStack()
+            holds.callback(self._unread.pop, trace.key, None)
+            holds.callback(bookmark.hold())
+            self._inbox.deliver_published(message, holds.close)
         return True
 
     # --- events from the log ---
@@ -146,6 +154,8 @@ class Feed:
             self._bookmark.note(trace)
             if message is not None and room.packer.remember(message):
                 self._inbox.deliver_published(message, release)
+            elif holds := self._unread.get(trace.key):
+                holds.callback(release)
             else:
                 release()
 
