@@ -9,10 +9,12 @@ import sys
 from typing import Any
 
 from srpnode.cli import pipe
-from srpnode.cli.client import Clock, command, describe, member
+from srpnode.cli.client import Clock, command, describe, opened
 from srpnode.errors import OperatorError
+from srpnode.peer.crypto import Encryption
 from srpnode.peer.events import Events, Message
 from srpnode.peer.network import Network
+from srpnode.peer.subcluster import Subcluster
 from srpnode.terminal import printable
 
 
@@ -20,19 +22,23 @@ from srpnode.terminal import printable
 async def listen(options: argparse.Namespace) -> int:
     """Prints events until --count have come. Raises OperatorError after --timeout without any."""
     clock = Clock(options.timeout or 30.0)
-    async with member(options, clock) as (net, sub):
+    cluster_id = Encryption.create_cluster_id(options.cluster)
+    async with opened(options.via, clock, cluster_id, lan=options.lan) as net:
+        key = Encryption.create_shared_key(options.subcluster)
+        sub = await net.subcluster(key, latest=options.latest)
         events = sub.events(options.event or "#message")
         info = await net.ready(clock.left_s())
         if options.raw:
-            return await _write_payloads(options, net, events)
+            return await _write_payloads(options, net, sub, events)
         place = {"address": info.address, "port": info.port, "natType": info.nat_type}
         line({"ready": True, "peerId": info.peer_id, **place})
         sub.on("#join", lambda peer: line({"join": peer.peer_id, "direct": peer.direct}))
         sub.on("#leave", lambda peer: line({"leave": peer.peer_id, "direct": peer.direct}))
+        sub.on("#gap", lambda _: line({"gap": True}))
         heard = 0
         while heard != options.count:
             message = await _next(events, options.timeout)
-            event = describe(message)
+            event = describe(message) | {"cursor": message.cursor}
             if part := pipe.read_part(message):
                 event |= {"train": part.pipe_id.hex(), "number": part.number, "last": part.is_last}
             line(event)
@@ -40,7 +46,9 @@ async def listen(options: argparse.Namespace) -> int:
     return 0
 
 
-async def _write_payloads(options: argparse.Namespace, net: Network, events: Events) -> int:
+async def _write_payloads(
+    options: argparse.Namespace, net: Network, sub: Subcluster, events: Events
+) -> int:
     """Writes payloads; a whole pipe counts as one event. Returns 1 if the output is damaged."""
     last_problem = ""
 
@@ -50,6 +58,7 @@ async def _write_payloads(options: argparse.Namespace, net: Network, events: Eve
             print(problem, file=sys.stderr)
         last_problem = problem
 
+    sub.on("#gap", lambda _: report("history lost events before they were read: publish again"))
     pipes, complete = pipe.Reorderer(report), 0
     try:
         while complete != options.count:

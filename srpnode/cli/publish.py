@@ -15,11 +15,13 @@ from srpnode.cli.formatting import progress, show
 from srpnode.daemon.units import amount
 from srpnode.errors import OperatorError
 from srpnode.peer.delivery.publisher import pace_log
-from srpnode.peer.errors import StalledError
+from srpnode.peer.errors import DeliveryError, StalledError, Undelivered
 from srpnode.peer.network import Network
+from srpnode.peer.subcluster import Subcluster
 from srpnode.peer.wire.packing import PACKET_BYTES
 
 PROGRESS_S = 0.2
+DATAGRAM_BYTES = 1_360  # roughly, of a full packet
 STDIN = 0
 
 
@@ -33,8 +35,12 @@ async def publish(options: argparse.Namespace) -> int:
     clock = Clock(options.timeout)
     async with member(options, clock, publish_per_minute=options.per_minute) as (net, sub):
         pace_log.disabled = True  # the progress bar shows the rate
+        failures: list[Undelivered] = []
+        sub.on("#undelivered", failures.append)
 
         async def send(payload: bytes, size: int) -> None:
+            if failures:  # the rest of the pipe is useless
+                raise DeliveryError(failures)
             timeout_s = options.timeout
             ids = await sub.emit(options.event, payload, ttl_s=options.ttl, timeout_s=timeout_s)
             result.setdefault("packetId", ids[0].hex())
@@ -47,16 +53,20 @@ async def publish(options: argparse.Namespace) -> int:
             await send(payload, size)
             async for payload, size in payloads:
                 await send(payload, size)
-            await _flush(net, options.timeout)
+            await _flush(net, sub, options.timeout)
+        except DeliveryError:
+            hide_warnings()
+            raise
         finally:
             shown.cancel()
     packets = f"{result['packets']} packet{'s' if result['packets'] != 1 else ''}"
-    text = f"published {result['bytes']:,} bytes in {packets}; the network holds them"
-    show(options, {**result, "held": True}, text)
+    outcome = "history has committed them" if sub.has_history else "the network holds them"
+    text = f"published {result['bytes']:,} bytes in {packets}; {outcome}"
+    show(options, {**result, "held": True, "committed": bool(sub.has_history)}, text)
     return 0
 
 
-async def _flush(net: Network, timeout_s: float) -> None:
+async def _flush(net: Network, sub: Subcluster, timeout_s: float) -> None:
     """Waits as long as confirmations keep coming: older nodes give only 17 a second."""
     while True:
         before = net.counters()["outbox_confirmed"]
@@ -65,6 +75,8 @@ async def _flush(net: Network, timeout_s: float) -> None:
         except StalledError:
             if net.counters()["outbox_confirmed"] == before:
                 hide_warnings()
+                if sub.has_history is not False:
+                    raise
                 raise OperatorError(
                     f"no peer confirmed all events within {timeout_s:g} s: check the network, "
                     "and the drops that `srpnode status` shows on the server"
@@ -99,6 +111,8 @@ async def _show_progress(net: Network, total: int | None) -> None:
     """Shows how much is sent, until it is cancelled."""
     with progress("publishing", total) as show_done:
         while True:
-            sent = PACKET_BYTES * net.counters()["published"]
+            counters = net.counters()
+            packets = counters["history_appended_bytes"] // DATAGRAM_BYTES or counters["published"]
+            sent = PACKET_BYTES * packets
             show_done(sent, f"publishing {amount(total or sent, 'B')}")
             await asyncio.sleep(PROGRESS_S)

@@ -32,8 +32,8 @@ async def trace(options: argparse.Namespace) -> int:
     """Traces a publish, queries and a stream. Returns 1 if a step failed."""
     clock, timeout_s = Clock(options.timeout), options.timeout
     async with (
-        member(options, clock) as (near, near_sub),
-        member(options, clock) as (far, far_sub),
+        member(options, clock, history=False) as (near, near_sub),
+        member(options, clock, history=False) as (far, far_sub),
     ):
         await asyncio.gather(near.ready(clock.left_s()), far.ready(clock.left_s()))
         name = f"srpnode-trace {os.urandom(8).hex()}"

@@ -1,7 +1,10 @@
 """The Python client with a real log service. tests/history has the cases for all clients."""
 
 import asyncio
+import json
 import os
+import subprocess
+import sys
 import time
 from contextlib import asynccontextmanager
 
@@ -46,8 +49,9 @@ def join(site):
 
     @asynccontextmanager
     async def join(name="quiet", latest=None, listens=True, **options):
-        peers = [site.url, *(f"127.0.0.1:{port}" for port in site.node.ports[:2])]
-        net = await network(cluster_id=Encryption.create_cluster_id(name), peers=peers, **options)
+        net = await network(
+            cluster_id=Encryption.create_cluster_id(name), peers=site.url, **options
+        )
         try:
             room = await net.subcluster(key, latest=latest)
             room.net, room.news = net, collect(room, "news") if listens else None
@@ -240,3 +244,28 @@ async def test_members_get_events_while_the_log_is_down(site, join):
         await write(writer, [b"after"])
         await eventually(lambda: room.synced and b"after" in room.news, "the log is back")
         assert room.news == await read(join) == [b"meanwhile", b"after"]
+
+
+def command(site, cluster, *words, data=b""):
+    member = f"--via={site.url}", f"--cluster={cluster}", "--subcluster=pipe", "--timeout=60"
+    argv = [sys.executable, "-m", "srpnode", *words, *member]
+    return subprocess.run(argv, input=data, capture_output=True, timeout=120)
+
+
+def test_a_pipe_waits_in_history_for_a_later_listener(site):
+    data = os.urandom(8_100_000)
+    published = command(site, "quiet", "publish", "file", "--json", data=data)
+    assert (json.loads(published.stdout)["committed"], published.stderr) == (True, b"")
+    raw = command(site, "quiet", "listen", "--raw", "-n1")
+    assert (raw.returncode, raw.stdout == data) == (0, True)
+    latest = json.loads(
+        command(site, "quiet", "listen", "--latest=1", "-n1").stdout.split(b"\n")[-2]
+    )
+    assert latest["cursor"].startswith("124-")
+
+
+def test_publish_reports_a_full_quota_in_one_line(site):
+    refused = command(site, "tiny", "publish", "file", data=bytes(200_000))
+    (line,) = refused.stderr.decode().splitlines()
+    assert refused.returncode == 1
+    assert "history_bytes" in line
