@@ -16,7 +16,7 @@ import { Siblings } from './delivery/siblings.js'
 import { Spool } from './delivery/spool.js'
 import { Packer } from './wire/packing.js'
 import { parseOptions, warnOfUnknown } from './options.js'
-import { bootstrap, milliseconds } from './base/parse.js'
+import { bootstrap, milliseconds, urls } from './base/parse.js'
 import { Encryption, checkLength, sodiumReady } from './wire/seal.js'
 import { isSessionFrame } from './wire/session.js'
 import { State, openState } from './delivery/state.js'
@@ -49,11 +49,11 @@ const closing = new Set() // networks that still hold their port and their state
 /**
  * @typedef {object} Options
  * @property {Uint8Array} clusterId  32 bytes: the application; Encryption.createClusterId()
- * @property {(Entry | string)[] | Entry | string} peers  bootstrap nodes, as `srpnode info --json`
- *   prints them; in Node.js also HOST or HOST:PORT
+ * @property {(Entry | URL | string)[] | Entry | URL | string} peers  the URL of a node, or entries
+ *   of `srpnode info --json`; in Node.js also HOST or HOST:PORT
  * @property {(name: string) => Promise<string[]>} [lookup]  pages: the IPv4 addresses of a host
  *   name in `peers`, for browsers that dial no names
- * @property {boolean} [tcpFallback]  use a gateway over TCP while UDP is blocked. true by default
+ * @property {boolean} [tcpFallback]  use TCP or a WebSocket while UDP is blocked. true by default
  * @property {boolean} [metered]  carry no packets of other applications
  * @property {boolean} [localAddresses]  Node.js: whether members learn our LAN and IPv6
  *   addresses, to connect directly. true by default
@@ -247,7 +247,7 @@ export class Network extends Emitter {
     return subcluster
   }
 
-  /** 'tcp' while the peer uses the TCP fallback of a gateway. */
+  /** 'tcp' or 'websocket' while UDP is unavailable. */
   get transport() {
     return this.link.transport ?? 'udp'
   }
@@ -385,7 +385,7 @@ export class Network extends Emitter {
 /** @param {Options['peers']} peers */
 function checkPeers(peers) {
   try {
-    if (bootstrap(peers).length) return
+    if (bootstrap(peers).length || urls(peers).length) return
   } catch (cause) {
     throw new NoPeersError(cause.message, { cause })
   }
