@@ -298,6 +298,7 @@ class Network(Emitter):
         try:
             await self._streams.close(timeout_s)  # first: our goodbye ends the members' streams
             self._rooms.wind_down()
+            self._publisher.wind_down(timeout_s)
             await self._context.waiters.drain(self._remaining, timeout_s)
             self._runner.stop()
             await asyncio.sleep(0)  # a callback that counts as called must at least start
