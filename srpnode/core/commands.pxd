@@ -34,6 +34,7 @@ cdef enum:
     HAND_OVER = 120             # a publish whose receipt is wanted; it may be repeated
     DEPART = 121                # none: tells the bootstrap nodes that we stop
     MEET = 122                  # lan.Neighbour
+    BURST = 129                 # stream packets of a session, end to end; as stream.carry()
     APPLICATIONS = 140          # an applications.Setting for each
     USAGE = 141                 # an applications.Usage for each slot
     EXPORT_CACHE = 142          # see cache_records.pxd
@@ -150,6 +151,25 @@ cdef inline int32_t send_own(State *s, uint32_t kind, const uint8_t *data,
         return publish.publish(s, &packet)
     return stream.stream(s, &packet) if kind == STREAM else query.ask(s, &packet)
 
+cdef inline int32_t send_burst(State *s, const uint8_t *data, uint32_t size) noexcept nogil:
+    """Sends datagrams that congestion control has paced. Returns the last failure, else 0."""
+    cdef srp.Frame frame
+    cdef srp.Datagram item
+    cdef int32_t result = 0
+    while size != 0:
+        if srp.decode(data, min(size, <uint32_t>srp.DATAGRAM_MAX), &frame) != srp.OK:
+            return -srp.EINVAL
+        item.data = output.reserve(s)
+        if item.data == NULL:
+            return -srp.ENOBUFS
+        item.len = frame.size
+        srp.memcpy(item.data, data, item.len)
+        output.keep(s, item.len)
+        result = stream.carry(s, &item, 1) or result
+        data += item.len
+        size -= item.len
+    return result
+
 cdef inline int32_t configure(State *s, uint32_t kind, BootstrapNode node) noexcept nogil:
     ipv6.adopt(s, &node.endpoint)
     if kind == ADD_BOOTSTRAP:
@@ -198,6 +218,8 @@ cdef inline int32_t execute(State *s, uint32_t kind, void *data, uint32_t size) 
         return cache_records.import_records(s, <uint8_t *>data, size)
     elif kind == MEET and size == sizeof(lan.Neighbour):
         return lan.meet(s, <lan.Neighbour *>data)
+    elif kind == BURST:
+        return send_burst(s, <uint8_t *>data, size)
     elif kind == DEPART:
         presence.send_leave(s, NULL, NULL)
     elif PUBLISH <= kind <= QUERY or kind == HAND_OVER:

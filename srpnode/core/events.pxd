@@ -157,14 +157,16 @@ cdef inline void tell_ready(State *s) noexcept nogil:
 
 cdef inline uint32_t take_events(State *s, uint8_t *out, uint32_t room) noexcept nogil:
     """Moves whole records to out, the oldest first. Returns the bytes moved."""
-    cdef uint32_t done = 0, size, i
+    cdef uint32_t done = 0, size, at, first
     while s.events.head != s.events.tail:
         size = 2 + (<uint32_t>s.events.data[s.events.head % s.events.size]
                     | <uint32_t>s.events.data[(s.events.head + 1) % s.events.size] << 8)
         if done + size > room:
             break
-        for i in range(size):
-            out[done + i] = s.events.data[(s.events.head + i) % s.events.size]
+        at = s.events.head % s.events.size
+        first = min(s.events.size - at, size)
+        srp.memcpy(out + done, s.events.data + at, first)
+        srp.memcpy(out + done + first, s.events.data, size - first)
         s.events.head += size
         done += size
     return done

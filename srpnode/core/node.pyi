@@ -13,6 +13,7 @@ JOIN: int
 LEAVE: int
 PUBLISH: int
 STREAM: int
+BURST: int
 QUERY: int
 ADD_BOOTSTRAP: int
 REMOVE_BOOTSTRAP: int

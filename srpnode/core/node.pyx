@@ -406,6 +406,7 @@ JOIN = commands.JOIN
 LEAVE = commands.LEAVE
 PUBLISH = commands.PUBLISH
 STREAM = commands.STREAM
+BURST = commands.BURST
 QUERY = commands.QUERY
 ADD_BOOTSTRAP = commands.ADD_BOOTSTRAP
 REMOVE_BOOTSTRAP = commands.REMOVE_BOOTSTRAP
@@ -643,7 +644,7 @@ def unpack_events(data):
     cdef Py_ssize_t at = 0, size
     result = []
     while at + 3 <= len(copy):
-        size = int.from_bytes(copy[at:at + 2], "little")
+        size = <uint8_t>copy[at] | <uint8_t>copy[at + 1] << 8
         result.append(unpack_event(copy[at + 2], copy[at + 3:at + 2 + size]))
         at += 2 + size
     return result

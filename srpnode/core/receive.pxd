@@ -74,6 +74,8 @@ cdef inline bint admit_validated(State *s, const Packet *packet, uint64_t endpoi
         return True
     if packet.frame.type == srp.PUBLISH or packet.frame.type == srp.JOIN:
         return admission.admit_packet(s, packet)
+    if stream.is_for_application(s, packet):
+        return True
     if not rate.take(s, &packet.sender.received, &s.limits.control_per_minute, 1, rate.ALL):
         state.drop(s, counters.DROP_RATE_ENDPOINT)
         return False

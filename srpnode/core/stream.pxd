@@ -31,6 +31,13 @@ cdef inline srp.Peer *find_named_sender(State *s, Packet *packet) noexcept nogil
         return paths.relay_of(s, r)
     return NULL
 
+cdef inline bint is_for_application(State *s, const Packet *packet) noexcept nogil:
+    """Whether a stream packet goes to the ring of events, which has a limit of its own."""
+    cdef srp.Span to = packet.frame.field[srp.USR3]
+    return s.events.for_program and packet.frame.type == srp.STREAM and to.len == 32 \
+        and srp.is_same_id(packet.data + to.at, s.me.peer_id) \
+        and not relay_probe.has_label(<Packet *>packet)
+
 cdef inline void on_stream(State *s, Packet *packet) noexcept nogil:
     """Forwards a stream to its receiver. The added hop ends loops between proxies."""
     cdef srp.Span to = packet.frame.field[srp.USR3]

@@ -147,6 +147,13 @@ class Core:
         except NetworkError:
             return -errno.EAGAIN
 
+    def offer_burst(self, datagrams: list[bytes]) -> int:
+        """Like offer(), in one command. Congestion control replaces the limit for each address."""
+        try:
+            return self._ask(node.BURST, b"".join(datagrams))[0]
+        except NetworkError:
+            return -errno.EAGAIN
+
     def hand_over(self, datagram: bytes) -> None:
         """Publishes a packet and asks for a receipt. The outbox repeats it until one comes."""
         with contextlib.suppress(NetworkError):
