@@ -3,6 +3,7 @@
 import asyncio
 import json
 import os
+import signal
 import subprocess
 import sys
 import time
@@ -10,17 +11,19 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from srpnode import ClosedError, DeliveryError, Encryption, StalledError, network
+from srpnode import ClosedError, DeliveryError, Encryption, HistoryError, StalledError, network
 from srpnode.core import codec, logwire
 from srpnode.peer import listeners
 from srpnode.peer.delivery import outbox
-from srpnode.peer.delivery.log import bookmark, ledger
+from srpnode.peer.delivery.log import bookmark, connection, ledger
 from srpnode.peer.wire.packing import Packer
 from tests.peer.conftest import aside, asynchronous, eventually
 from tests.peer.test_delivery import collect
 from tests.service.site import Site
 
 APPLICATIONS = """
+[history]
+hosts = ["127.0.0.1"]
 [[application]]
 name = "quiet"
 history = "7d"
@@ -48,10 +51,8 @@ def join(site):
     key = os.urandom(32)
 
     @asynccontextmanager
-    async def join(name="quiet", latest=None, listens=True, **options):
-        net = await network(
-            cluster_id=Encryption.create_cluster_id(name), peers=site.url, **options
-        )
+    async def join(name="quiet", latest=None, listens=True, url=site.url, **options):
+        net = await network(cluster_id=Encryption.create_cluster_id(name), peers=url, **options)
         try:
             room = await net.subcluster(key, latest=latest)
             room.net, room.news = net, collect(room, "news") if listens else None
@@ -230,7 +231,7 @@ async def test_slow_gossip_delays_no_commit_and_is_reported(join, monkeypatch, c
 async def test_members_get_events_while_the_log_is_down(site, join):
     async with join() as writer, join() as room, join() as leaving:
         await eventually(lambda: writer.synced and room.synced, "#synced")
-        await aside(site.service.end, 9)
+        await aside(site.service.end, signal.SIGKILL)
         try:
             await writer.emit("news", b"meanwhile")
             await eventually(lambda: room.news, "gossip")
@@ -244,6 +245,47 @@ async def test_members_get_events_while_the_log_is_down(site, join):
         await write(writer, [b"after"])
         await eventually(lambda: room.synced and b"after" in room.news, "the log is back")
         assert room.news == await read(join) == [b"meanwhile", b"after"]
+
+
+@asynchronous
+async def test_a_silent_service_is_noticed_and_commits_each_event_once(site, join, monkeypatch):
+    monkeypatch.setattr(connection, "TICK_S", 0.1)
+    async with join() as room:
+        await room.once("#synced")
+        site.service.process.send_signal(signal.SIGSTOP)
+        try:
+            await room.emit("news", b"once")
+            await room.once("#unsynced")
+        finally:
+            monkeypatch.undo()
+            site.service.process.send_signal(signal.SIGCONT)
+        await room.flush()
+    assert await read(join) == [b"once"]
+
+
+@asynchronous
+async def test_a_refused_client_is_told_why_and_keeps_its_events(site, join):
+    async with join(url=site.url.replace("127.0.0.1", "localhost")) as room:
+        assert (await room.once("#error")).code == "denied"
+        await room.emit("news", b"kept")
+        with pytest.raises(StalledError, match=r"history\.hosts"):
+            await room.flush(0.2)
+        with pytest.raises(HistoryError):
+            await room.older()
+
+
+@asynchronous
+async def test_one_connection_serves_all_256_rooms(join):
+    keys = [os.urandom(32) for _ in range(255)]
+    async with join() as writer:
+        for key in keys:
+            room = await writer.net.subcluster(key)
+            await room.emit("news", key)
+            room.leave()
+        await writer.net.flush()
+    async with join() as reader:
+        received = [collect(await reader.net.subcluster(key), "news") for key in keys]
+        await eventually(lambda: received == [[key] for key in keys], "each room's event")
 
 
 def command(site, cluster, *words, data=b""):

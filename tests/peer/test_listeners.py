@@ -10,6 +10,7 @@ from srpnode.peer import listeners
 from srpnode.peer.tasks import Tasks
 from tests.peer.conftest import asynchronous, eventually
 from tests.peer.test_delivery import collect, pair
+from tests.peer.test_network import member
 from tests.peer.test_streams import open_both_ends, two_members
 
 
@@ -106,3 +107,27 @@ async def test_a_byte_stream_takes_another_protocol(new_world):
         far_writer.close()
         assert await reader.read() == b"upgraded"
         writer.close()
+
+
+@asynchronous
+async def test_gossip_waits_for_an_iterator_that_is_behind(new_world, monkeypatch):
+    monkeypatch.setattr(listeners, "EVENTS_MAX", 2)
+    monkeypatch.setattr(listeners, "ABANDONED_S", 600)
+    async with AsyncExitStack() as stack:
+        room, other, _ = await pair(new_world(stack))
+        unread = other.events("news")
+        for number in range(10):
+            await room.emit("news", number)
+        await eventually(lambda: other.net.counters()["delivered"] >= 10, "all have arrived")
+        assert sorted([int(await anext(unread)) for _ in range(10)]) == list(range(10))
+
+
+@asynchronous
+async def test_a_small_publish_passes_a_large_one(new_world):
+    async with AsyncExitStack() as stack:
+        net, room = await member(new_world(stack), publish_per_minute=200)
+        large = asyncio.create_task(room.emit("news", bytes(1_000_000)))
+        await asyncio.sleep(0)
+        await room.emit("news", b"small")
+        assert not large.done()
+        await net.close(0)
