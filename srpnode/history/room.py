@@ -10,6 +10,7 @@ from srpnode.history.engine import Append, Bounds, Engine, Growth, Record, Room,
 SHARED_PAGE_BYTES = 4_096
 SHARED_PAGES = 16
 ATTEMPTS = 3
+LINGER_S, LINGER_RECORDS = 0.01, 16
 
 
 class Page(NamedTuple):
@@ -170,4 +171,6 @@ class RoomLog:
                     if not done.done():
                         done.set_result(result)
                 self.notify()
+                if 0 < len(self._queue) < LINGER_RECORDS:
+                    await asyncio.sleep(LINGER_S)  # a busy room is cheaper in larger batches
         self._writer = None
