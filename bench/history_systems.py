@@ -1,0 +1,140 @@
+"""What bench/history.py compares: our clients on either engine, and plain JetStream clients.
+
+connect() returns a function that joins a room. That one takes the room's name and a listener, and
+returns a function that sends a list of events and waits until they are confirmed.
+"""
+
+import asyncio
+import os
+import sqlite3
+import time
+from collections.abc import Awaitable, Callable
+from contextlib import AsyncExitStack, closing
+
+import nats
+
+from srpnode import Encryption, network
+from srpnode.config.load import load
+from srpnode.history import batches
+from srpnode.history.engine import START, Record, Room
+from srpnode.history.engines import database_path
+from srpnode.history.streams import subject_of
+from tests.history.cluster import Cluster
+from tests.history.stage import until
+from tests.service.site import Site
+
+NAME = "bench"
+CLUSTER_ID = Encryption.create_cluster_id(NAME)
+EVENT_BYTES, RECORD_BYTES = 200, 760  # before and after sealing
+WINDOW = 256
+
+Listener = Callable[[bytes], object]
+Send = Callable[[list[bytes]], Awaitable[None]]
+Join = Callable[[str, Listener | None], Awaitable[Send]]
+
+
+class Sqlite(AsyncExitStack):
+    title = "SQLite"
+
+    async def start(self, engine: str = "sqlite") -> None:
+        lines = f'[history]\nengine = "{engine}"', f'[[application]]\nname = "{NAME}"'
+        site = Site(*lines, 'history = "7d"', "gossip = false", gateway=False)
+        self.site = self.enter_context(site)
+        await until(lambda: site.status()["history"]["ready"])
+
+    async def connect(self, stack: AsyncExitStack) -> Join:
+        net = await network(cluster_id=CLUSTER_ID, peers=self.site.url)
+        await stack.enter_async_context(net)
+
+        async def join(name: str, listener: Listener | None) -> Send:
+            room = await net.subcluster(Encryption.create_shared_key(name))
+            if listener:
+                room.on("event", listener)
+
+            async def send(events: list[bytes]) -> None:
+                for event in events:
+                    await room.emit("event", event)
+                await room.flush()
+                assert room.has_history
+
+            return send
+
+        return join
+
+    async def add_rooms(self, count: int) -> None:
+        """Rooms of one record each, written directly because clients would take an hour."""
+        record = _filler()
+        with closing(sqlite3.connect(database_path(load(str(self.site.node.file)).config))) as db:
+            (last,) = db.execute("SELECT max(key) FROM rooms").fetchone()
+            db.executescript(f"""
+                PRAGMA cache_size = -200000;
+                WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT {count})
+                INSERT INTO rooms SELECT NULL, 1, randomblob(32), '{START}', '{record.cursor}',
+                    {record.size}, {record.time_ms} FROM n;
+                INSERT INTO records SELECT NULL, 1, key, 1, zeroblob(16), time_ms, size, x'',
+                    zeroblob(size) FROM rooms WHERE key > {last};
+            """)
+
+
+class Nats(Sqlite):
+    title = "NATS engine"
+
+    async def start(self, engine: str = "") -> None:
+        self.cluster = self.enter_context(Cluster())
+        await super().start(self.cluster.url)
+
+    async def add_rooms(self, count: int) -> None:
+        subjects = [subject_of(Room(CLUSTER_ID, os.urandom(32)), "batch") for _ in range(count)]
+        await _publish_all(self.cluster, subjects, batches.encode([batches.Link()], [_filler()]))
+
+
+class Plain(AsyncExitStack):
+    """No encryption and no signatures; one ordered consumer for each reader."""
+
+    title = "plain JetStream"
+
+    async def start(self) -> None:
+        self.cluster = self.enter_context(Cluster())
+        async with await nats.connect(self.cluster.urls) as client:
+            stream = client.jetstream(timeout=30)
+            await stream.add_stream(name=NAME, subjects=["room.*"], num_replicas=3)
+
+    async def connect(self, stack: AsyncExitStack) -> Join:
+        client = await stack.enter_async_context(await nats.connect(self.cluster.urls))
+        stream = client.jetstream(timeout=60)
+
+        async def join(name: str, listener: Listener | None) -> Send:
+            subject = f"room.{name}"
+
+            async def receive(message: nats.aio.msg.Msg) -> None:
+                listener(message.data)
+
+            async def send(events: list[bytes]) -> None:
+                for start in range(0, len(events), WINDOW):
+                    window = events[start : start + WINDOW]
+                    await asyncio.gather(*(stream.publish(subject, event) for event in window))
+
+            if listener:
+                reader = await stream.subscribe(
+                    subject, cb=receive, stream=NAME, ordered_consumer=True
+                )
+                stack.push_async_callback(reader.unsubscribe)
+            return send
+
+        return join
+
+    async def add_rooms(self, count: int) -> None:
+        subjects = [f"room.{os.urandom(32).hex()}" for _ in range(count)]
+        await _publish_all(self.cluster, subjects, bytes(EVENT_BYTES))
+
+
+def _filler() -> Record:
+    return Record(1, bytes(16), int(1000 * time.time()), RECORD_BYTES, b"", bytes(RECORD_BYTES))
+
+
+async def _publish_all(cluster: Cluster, subjects: list[str], data: bytes) -> None:
+    async with await nats.connect(cluster.urls) as client:
+        stream = client.jetstream(timeout=60)
+        for start in range(0, len(subjects), WINDOW):
+            window = subjects[start : start + WINDOW]
+            await asyncio.gather(*(stream.publish(subject, data) for subject in window))
