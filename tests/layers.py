@@ -52,7 +52,7 @@ CLIENT_BELOW = {
     },
 }
 PYTHON_BASE = {
-    *("errors", "crypto", "options", "compat"),
+    *("errors", "crypto", "frames", "options", "compat"),
     *("message", "listeners", "events", "waiting", "tasks"),
 }
 JAVASCRIPT_COMMENT = re.compile(r"/\*\*.*?\*/", re.DOTALL)
