@@ -83,15 +83,12 @@ $(STAMPS)/ngtcp2-source: packaging/fetch-ngtcp2 | $(STAMPS)/build-packages
 	packaging/fetch-ngtcp2 build/ngtcp2-source
 	@touch $@
 
-$(STAMPS)/ngtcp2: packaging/build-ngtcp2 $(STAMPS)/ngtcp2-source
+$(STAMPS)/ngtcp2: packaging/build-ngtcp2 packaging/ngtcp2.patch $(STAMPS)/ngtcp2-source
 	packaging/build-ngtcp2 build/ngtcp2-source build/ngtcp2
 	@touch $@
 
-# Byte streams use the system's ngtcp2 if it is recent enough, else one compiled from Debian's source.
-NGTCP2 := $(shell pkg-config --atleast-version=1.11 libngtcp2_crypto_gnutls 2>/dev/null || echo $(STAMPS)/ngtcp2)
-
 # Python prefers leftovers of a build for one version of Python.
-$(STAMPS)/extensions: $(EXTENSION_SOURCES) $(STAMPS)/venv $(NGTCP2)
+$(STAMPS)/extensions: $(EXTENSION_SOURCES) $(STAMPS)/venv $(STAMPS)/ngtcp2
 	@find srpnode -name '*.cpython-*.so' -delete
 	SRPNODE_STRICT=1 SRPNODE_WEB=1 PYTHONWARNINGS=ignore python setup.py --quiet build_ext --inplace
 	@touch $@
@@ -247,7 +244,7 @@ $(STAMPS)/deb-%: $(STAMPS)/sdist $(STAMPS)/ngtcp2-source $(STAMPS)/vendor | $(ST
 RELEASES        := bd12910 7aa20e3
 ABSENT_RELEASES := $(shell for commit in $(RELEASES); do git cat-file -e $$commit 2>/dev/null || echo $$commit; done)
 RELEASE_STAMP   := $(if $(IS_ROOT),packaged,compiled)
-RELEASE_TOOLS   := $(if $(IS_ROOT),build-root $(STAMPS)/docs-tools $(STAMPS)/ngtcp2-source,$(NGTCP2))
+RELEASE_TOOLS   := $(if $(IS_ROOT),build-root $(STAMPS)/docs-tools $(STAMPS)/ngtcp2-source,$(STAMPS)/ngtcp2)
 
 released: $(patsubst %,build/released/%/$(RELEASE_STAMP),$(filter-out $(ABSENT_RELEASES),$(RELEASES)))
 	@$(if $(ABSENT_RELEASES),echo "cannot build $(ABSENT_RELEASES): that needs a full git clone")
@@ -331,6 +328,8 @@ bench: build test-tools proxies
 ifeq ($(ARGS),)
 	python -m bench.rooms
 	python -m bench.transfers
+	$(call install,magic-wormhole python3-magic-wormhole-mailbox-server)
+	python -m bench.files
 	python -m bench.websocket
 	python -m bench.pages stream
 	python -m bench.pages yjs

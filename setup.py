@@ -51,6 +51,8 @@ WEB = Path("srpnode/gateway")
 QUIC = Path("srpnode/quic")
 OWN_NGTCP2 = Path("build/ngtcp2/libngtcp2.a")
 SYSTEM_NGTCP2 = ["libngtcp2_crypto_gnutls >= 1.11", "libngtcp2 >= 1.11", "gnutls"]
+# These versions end a connection when 1000 frames await retransmission, as after a short outage.
+FRAGILE_NGTCP2 = tuple(f"1.{minor}." for minor in range(14, 20))
 
 
 def write_if_new(path: Path, text: str) -> None:
@@ -173,12 +175,14 @@ def quic() -> list[Extension]:
         made.libraries.append("gnutls")
         return [made]
     try:
+        if ask_pkg_config("--modversion")[0].startswith(FRAGILE_NGTCP2):
+            raise OSError
         made.extra_compile_args = cflags + ask_pkg_config("--cflags")
         made.extra_link_args = ldflags + ask_pkg_config("--libs")
     except (OSError, subprocess.CalledProcessError):
         if STRICT:
             sys.exit("ngtcp2 is missing: `make build` compiles it")
-        print("ngtcp2 is missing, so byte streams are left out", file=sys.stderr)
+        print("QUIC is left out: it needs ngtcp2 1.11 to 1.13, or 1.20 or later", file=sys.stderr)
         return []
     return [made]
 

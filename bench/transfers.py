@@ -62,6 +62,12 @@ CASES = {
         link=SHORT_QUEUE,
         has_tcp=True,
     ),
+    "noisy": Case(
+        "20 MB, 20 Mbit/s, 40 ms, 5 % loss",
+        20 * MB,
+        ("kernel-bbr", "srpnode"),
+        Link(delay_ms=20, loss=0.05, mbit=20),
+    ),
     "memory": Case("10 GB, loopback", 10_000 * MB, ("srpnode",)),
 }
 
@@ -113,8 +119,8 @@ def bootstrap(program: str, namespace: Namespace) -> Iterator[None]:
 
 
 @contextlib.contextmanager
-def tcp_flow(source: Host, sink: Host) -> Iterator[Callable[[], int]]:
-    """Runs a bulk transfer with CUBIC. Yields a function that returns the bytes received so far."""
+def tcp_flow(source: Host, sink: Host, control: bytes = b"cubic") -> Iterator[Callable[[], int]]:
+    """Runs a bulk transfer over TCP. Yields a function that returns the bytes received so far."""
     received = 0
 
     def drain(connection: socket.socket) -> None:
@@ -131,15 +137,22 @@ def tcp_flow(source: Host, sink: Host) -> Iterator[Callable[[], int]]:
     stopped = threading.Event()
     with sink.namespace.call(socket.create_server, (sink.address, 0)) as listener:
         client = source.namespace.socket(socket.AF_INET, socket.SOCK_STREAM)
-        client.setsockopt(socket.IPPROTO_TCP, socket.TCP_CONGESTION, b"cubic")
+        client.setsockopt(socket.IPPROTO_TCP, socket.TCP_CONGESTION, control)
         client.connect(listener.getsockname())
         threading.Thread(target=drain, args=[listener.accept()[0]], daemon=True).start()
     threading.Thread(target=fill, daemon=True).start()
     try:
-        time.sleep(TCP_HEAD_START_S)
         yield lambda: received
     finally:
         stopped.set()
+
+
+def measure_kernel_bbr(case: Case, source: Host, sink: Host) -> tuple[float, ...]:
+    with tcp_flow(source, sink, b"bbr") as count:
+        start_s = time.monotonic()
+        while count() < case.size and time.monotonic() < start_s + TIMEOUT_S:
+            time.sleep(0.01)
+        return count() / MB / (time.monotonic() - start_s), 0, 0, 0, 0
 
 
 def measure(case: Case, program: str) -> tuple[float, ...]:
@@ -151,6 +164,8 @@ def measure(case: Case, program: str) -> tuple[float, ...]:
             hosts = [site.hosts[0] for site in sites]
             if program.endswith("relayed"):
                 world.part(*sites)
+        if program == "kernel-bbr":
+            return measure_kernel_bbr(case, *hosts)
         ends: list[Program] = []
         arguments = (HOST, str(case.size), os.urandom(32).hex())
         for host, role in zip(hosts, ("sender", "receiver"), strict=True):
@@ -160,6 +175,7 @@ def measure(case: Case, program: str) -> tuple[float, ...]:
             ends[-1].expect("ready")
         time.sleep(SETTLE_S)
         count_tcp = stack.enter_context(tcp_flow(*hosts)) if case.has_tcp else lambda: 0
+        time.sleep(TCP_HEAD_START_S * case.has_tcp)
 
         def read_meters() -> tuple[float, ...]:
             return time.monotonic(), sum(end.cpu_s() for end in ends), count_tcp()

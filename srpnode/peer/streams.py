@@ -51,12 +51,12 @@ ACCEPTED, NO_SERVER, BUSY = b"\0", b"\1", b"\2"
 OPEN_TIMEOUT_S = 30.0
 LINGER_S = 2.0
 INCOMING_PER_PEER = 4  # connections; a client uses one at a time
-HANDLERS_MAX = 1024
+HANDLERS_MAX = 8192
 COUNTERS = ("streams_opened", "streams_accepted", "streams_refused", "stream_packets_ignored")
 REMEDY = (
     "install the Debian package or the wheel of srpnode, with libgnutls30; or install "
-    "libgnutls28-dev, libngtcp2-dev and libngtcp2-crypto-gnutls-dev (1.11 or later) and reinstall "
-    "srpnode with pip --no-cache-dir"
+    "libgnutls28-dev, libngtcp2-dev and libngtcp2-crypto-gnutls-dev (1.11 to 1.13, or from 1.20) "
+    "and reinstall srpnode with pip --no-cache-dir"
 )
 
 
@@ -258,7 +258,7 @@ class Streams:
         """Ends the streams with a peer that is no longer listed."""
         self._narrow.discard(peer)
         for connection in filter(None, (*self._find(peer), self._sessions.pop(peer, None))):
-            connection.close("the peer left or stopped responding")
+            connection.lose_peer("the peer left or stopped responding")
 
     def end_room(self, room: Room) -> None:
         """Closes the servers and streams of a subcluster that was left."""

@@ -7,15 +7,13 @@
 #define NEVER UINT64_MAX
 #define INITIAL_RTT_NS (100 * NGTCP2_MILLISECONDS)
 #define HANDSHAKE_TIMEOUT_NS (30 * NGTCP2_SECONDS)
-#define IDLE_TIMEOUT_NS (90 * NGTCP2_SECONDS)
+#define IDLE_TIMEOUT_NS (300 * NGTCP2_SECONDS)
 #define KEEP_ALIVE_NS (30 * NGTCP2_SECONDS)
 #define LINGER_MAX_NS NGTCP2_SECONDS
 
 enum {
-    /* Flow control: the bytes that may wait for a reader. A window grows if it limits the speed. */
-    STREAM_WINDOW = 2 << 20,
-    STREAM_WINDOW_MAX = 16 << 20,
-    CONNECTION_WINDOW = 64 << 20,
+    /* Only the windows of streams hold a writer back. ngtcp2 renews this one when half is used. */
+    CONNECTION_WINDOW = 2 * (QUIC_STREAMS_MAX * QUIC_LEAST_WINDOW + QUIC_WINDOW_POOL),
     LINGER_PROBE_TIMEOUTS = 2,
     CLOSE_COPIES = 3 /* nothing retransmits CONNECTION_CLOSE */
 };
@@ -69,7 +67,6 @@ static ngtcp2_settings make_settings(uint64_t now_ns)
     settings.initial_rtt = INITIAL_RTT_NS;
     settings.handshake_timeout = HANDSHAKE_TIMEOUT_NS;
     settings.cc_algo = NGTCP2_CC_ALGO_BBR;
-    settings.max_stream_window = STREAM_WINDOW_MAX;
     settings.max_tx_udp_payload_size = QUIC_DATAGRAM_MAX;
     settings.no_tx_udp_payload_size_shaping = settings.no_pmtud = 1;
     return settings;
@@ -84,8 +81,8 @@ static int start_ngtcp2(quic_connection *c, const quic_setup *setup)
     ngtcp2_cid_init(&token, setup->token, sizeof setup->token);
     ngtcp2_transport_params_default(&params);
     params.initial_max_data = CONNECTION_WINDOW;
-    params.initial_max_stream_data_bidi_local = STREAM_WINDOW;
-    params.initial_max_stream_data_bidi_remote = STREAM_WINDOW;
+    params.initial_max_stream_data_bidi_local = QUIC_LEAST_WINDOW;
+    params.initial_max_stream_data_bidi_remote = QUIC_LEAST_WINDOW;
     params.max_idle_timeout = IDLE_TIMEOUT_NS;
     if (!setup->is_server)
         return ngtcp2_conn_client_new(&c->streams.conn, &token, &empty, &path, NGTCP2_PROTO_VER_V1,

@@ -39,6 +39,7 @@ class Connection:
         self.on_stream: Callable[[Stream], None] | None = None
         self.reason = ""
         self.has_ended = False
+        self.is_persistent = False
         self.binding = b""
         self.streams: dict[int, Stream] = {}
         self._changed = asyncio.Event()
@@ -69,6 +70,12 @@ class Connection:
             self.reason = reason
             self.quic.close()
             self._changed.set()
+
+    def lose_peer(self, reason: str) -> None:
+        """The peer is no longer listed. Persistent streams wait for it until QUIC times out."""
+        if not (self.is_persistent and self.streams) or self.extra.get("carrier") == "session":
+            self.close(reason)
+        self.is_persistent = False
 
     def fail_streams(self) -> None:
         """Aborts all streams now, rather than when a closing connection ends."""
@@ -109,6 +116,6 @@ class Connection:
     def _restart_unused_timer(self) -> None:
         if self._unused:
             self._unused.cancel()
-        if not self.streams and not self.on_stream:
+        if not self.streams and not self.on_stream and not self.is_persistent:
             loop = asyncio.get_running_loop()
             self._unused = loop.call_later(UNUSED_S, self.close, REASONS["timed out"])

@@ -20,6 +20,7 @@ class Status(NamedTuple):
     has_fin: bool
     is_over: bool
     has_lost_bytes: bool
+    in_flight: int
 
 class Engine:
     def __init__(self, peer_id: bytes, notify_fd: int) -> None: ...

@@ -25,7 +25,7 @@ cdef dict STATES = {
 }
 
 Setup = namedtuple("Setup", "connection_id token cluster_id peer_id public_key private_key")
-Status = namedtuple("Status", "readable unsent has_fin is_over has_lost_bytes")
+Status = namedtuple("Status", "readable unsent has_fin is_over has_lost_bytes in_flight")
 
 
 cdef int copy_exactly(void *out, bytes data, Py_ssize_t size) except -1:
@@ -170,7 +170,8 @@ cdef class Connection:
         cdef quic.Stream now = self.lock_stream(stream_id)[0]
         table.unlock(self.table)
         return Status(now.input.end - now.input.start, now.output.end - now.output.cursor,
-                      now.has_fin, now.is_over, now.has_lost_bytes)
+                      now.has_fin, now.is_over, now.has_lost_bytes,
+                      now.output.cursor - now.output.start)
 
     def read(self, int64_t stream_id, size_t size):
         """Takes at most `size` received bytes."""

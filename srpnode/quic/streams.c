@@ -8,6 +8,8 @@
 enum {
     ABORTED = 0,                         /* code of RESET_STREAM and STOP_SENDING */
     FULL_FRAME = QUIC_DATAGRAM_MAX - 64, /* stream bytes of a packet without room for more */
+    FIRST_LOAN = 2 << 20,                /* while few streams are open */
+    POOL_SHARES = 8,                     /* a stream borrows at most one of what others leave */
     UNACKNOWLEDGED_MAX = 16 << 20        /* of one stream, whatever the other end allows */
 };
 
@@ -28,6 +30,7 @@ static void remove_stream(quic_streams *all, quic_stream *stream)
     uint32_t i = 0;
     while (all->item[i] != stream) i++;
     all->item[i] = all->item[--all->count];
+    all->lent -= stream->borrowed;
     quic_queue_clear(&stream->in);
     quic_queue_clear(&stream->out);
     free(stream);
@@ -54,6 +57,20 @@ static int extend_windows(quic_streams *all, const quic_stream *stream, size_t s
 {
     ngtcp2_conn_extend_max_offset(all->conn, size);
     return ngtcp2_conn_extend_max_stream_offset(all->conn, stream->id, size);
+}
+
+/* A window grows while its reader keeps up, and shrinks when the pool runs low. Returns the credit
+ * for bytes that are about to be read. */
+static size_t resize_window(quic_streams *all, quic_stream *stream, size_t size)
+{
+    const uint64_t before = stream->borrowed, others = all->lent - before;
+    const bool keeps_up = stream->in.end - stream->in.start - size <= before / 4;
+    uint64_t wanted = keeps_up ? before + size : before;
+    if (others < QUIC_WINDOW_POOL / 4) wanted = MAX(wanted, FIRST_LOAN);
+    wanted = MIN(wanted, (QUIC_WINDOW_POOL - others) / POOL_SHARES);
+    stream->borrowed = MAX(wanted, before - MIN(before, size)); /* credit cannot be taken back */
+    all->lent = others + stream->borrowed;
+    return size + stream->borrowed - before;
 }
 
 /* Drops unread bytes. in.start remains the number of bytes that the application has read. */
@@ -230,7 +247,8 @@ bool quic_stream_write(quic_stream *stream, const uint8_t *data, size_t size)
 void quic_stream_read(quic_streams *all, quic_stream *stream, uint8_t *out, size_t size)
 {
     ngtcp2_vec parts[2];
-    extend_windows(all, stream, size);
+    ngtcp2_conn_extend_max_offset(all->conn, size);
+    ngtcp2_conn_extend_max_stream_offset(all->conn, stream->id, resize_window(all, stream, size));
     while (size > 0 && quic_queue_peek(&stream->in, parts) > 0) {
         size_t part = MIN(size, parts[0].len);
         out = mempcpy(out, parts[0].base, part);

@@ -9,13 +9,16 @@
 
 #include "queue.h"
 
-enum { QUIC_STREAMS_MAX = 256 };
+/* A window is the number of bytes that may wait for a reader. Each stream owns a small one, so no
+ * stream can stop another, and borrows more from the pool of its connection. */
+enum { QUIC_STREAMS_MAX = 2048, QUIC_LEAST_WINDOW = 64 << 10, QUIC_WINDOW_POOL = 128 << 20 };
 
 typedef struct quic_stream {
     int64_t id;
     quic_queue in;
     quic_queue out;      /* acknowledged up to start, sent up to cursor */
     uint64_t low_water;  /* the application gets news when the unsent bytes fall to this number */
+    uint64_t borrowed;   /* from the pool of windows */
     bool has_news;       /* for the application */
     bool wants_fin;      /* the application writes no more */
     bool is_write_shut;  /* FIN is sent, or the direction is reset */
@@ -33,6 +36,7 @@ typedef struct quic_streams {
     uint32_t turn;       /* the stream that sends next */
     bool has_news;       /* the application should look now */
     uint64_t bulk_bytes; /* arrived in full packets since it last looked: more will follow */
+    uint64_t lent;       /* from the pool of windows */
 } quic_streams;
 
 /* For the connection, whose ngtcp2 user data points to its quic_streams. */

@@ -13,17 +13,34 @@ PIECE_BYTES = 1 << 18  # copied at once; the loop's thread waits meanwhile
 
 
 class Reader(asyncio.StreamReader):
-    """A reader whose data stays readable if it is complete and only the other direction fails."""
+    """A reader that returns what has arrived before it raises an error.
+
+    It raises none if its data is complete and only the other direction fails.
+    """
 
     is_complete = False
+    _failure: Exception | None = None
+    _waiter: object
 
     def feed_eof(self) -> None:
-        self.is_complete = True
-        super().feed_eof()
+        if not self._failure:
+            self.is_complete = True
+            super().feed_eof()
 
     def set_exception(self, exc: Exception) -> None:
         if not self.is_complete:
-            super().set_exception(exc)
+            self._failure = exc
+            if self._waiter:
+                super().set_exception(exc)
+
+    def exception(self) -> Exception:
+        return cast(Exception, self._failure)
+
+    async def _wait_for_data(self, func_name: str) -> None:
+        """Every read of asyncio ends up here when the buffer does not satisfy it."""
+        if self._failure:
+            raise self._failure
+        await super()._wait_for_data(func_name)  # type: ignore[misc]
 
 
 class Stream(asyncio.Transport):
@@ -58,6 +75,10 @@ class Stream(asyncio.Transport):
             raise TypeError("a byte stream takes an asyncio.Protocol, not a BufferedProtocol")
         self._protocol = cast(asyncio.Protocol, protocol)
 
+    def persist(self) -> None:
+        """Keeps the connection ready for further streams, and lets QUIC outlast a #leave."""
+        self._connection.is_persistent = True
+
     # --- writing ---
 
     def write(self, data: bytes | bytearray | memoryview) -> None:
@@ -88,6 +109,13 @@ class Stream(asyncio.Transport):
 
     def get_write_buffer_size(self) -> int:
         return 0 if self._is_released else self._connection.quic.status(self._id).unsent
+
+    def count_undelivered(self) -> int:
+        """The written bytes that abort() could lose. A session resets after what it has sent."""
+        if self._is_released:
+            return 0
+        status = self._connection.quic.status(self._id)
+        return status.unsent + getattr(status, "in_flight", 0)
 
     def get_write_buffer_limits(self) -> tuple[int, int]:
         return self._low, self._high
@@ -121,7 +149,8 @@ class Stream(asyncio.Transport):
             return
         status = self._connection.quic.status(self._id)
         unread = status.readable
-        is_last_chance = status.has_lost_bytes or self._connection.has_ended
+        is_reset = status.is_over and not status.has_fin
+        is_last_chance = is_reset or status.has_lost_bytes or self._connection.has_ended
         while unread and (self._is_reading or is_last_chance):
             data = self._connection.quic.read(self._id, min(unread, PIECE_BYTES))
             unread -= len(data)
@@ -130,7 +159,7 @@ class Stream(asyncio.Transport):
             self._has_received_eof = True
             self._protocol.eof_received()
 
-        if status.is_over and not status.has_fin and not self._is_closing:
+        if is_reset and not self._is_closing:
             reason = self._connection.reason or "the peer aborted the stream"
             self.finish(ConnectionResetError(reason))
         elif status.has_lost_bytes:

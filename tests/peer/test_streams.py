@@ -16,6 +16,7 @@ from srpnode import (
     UnreachableError,
 )
 from srpnode.peer import streams
+from srpnode.peer.delivery import multiplex
 from srpnode.quic import connection, engine
 from tests.peer.conftest import asynchronous, eventually
 
@@ -82,9 +83,11 @@ async def test_streams_in_both_directions_arrive_intact_on_a_lossy_link(new_worl
 @asynchronous
 async def test_streams_above_the_limit_wait_for_their_turn(new_world, carrier):
     async with two_members(new_world) as pair:
-        sent = [b"%d" % number for number in range(2 * engine.STREAMS_MAX + 1)]
+        _, writer = await pair.peer.open_connection("echo")
+        carrier = engine if writer.get_extra_info("carrier") == "quic" else multiplex
+        sent = [b"%d" % number for number in range(carrier.STREAMS_MAX + 257)]
         assert await asyncio.gather(*(ask(pair.peer, data) for data in sent)) == sent
-        assert pair.server.counters()["streams_accepted"] == len(sent)
+        assert pair.server.counters()["streams_accepted"] == len(sent) + 1
 
 
 @asynchronous

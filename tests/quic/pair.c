@@ -6,7 +6,8 @@
 
 #include "connection.h"
 
-enum { CLIENT, SERVER, IN_TRANSIT_MAX = 8192, DELAY_MS = 20, PATIENCE_MS = 600000 };
+enum { CLIENT, SERVER, IN_TRANSIT_MAX = 8192, DELAY_MS = 20, PATIENCE_MS = 900000 };
+enum { PACING_NS = 20000 };
 
 /* Seeds and public keys of RFC 8032, section 7.1. */
 static const char *const key_pairs[] = {
@@ -24,6 +25,10 @@ static uint32_t in_transit_count;
 static quic_connection *ends[2];
 static uint64_t now_ms = 1;
 static int fault_percent; /* of each kind: loss, duplication, reordering, corruption */
+static struct bottleneck {
+    uint64_t bytes_per_ms, queue_ms, free_us[2];
+    int loss_percent;
+} line;
 
 #define NOW_NS (now_ms * NGTCP2_MILLISECONDS)
 #define STREAMS(end) (ends[end]->due_ns = 0, &ends[end]->streams)
@@ -32,11 +37,23 @@ static int fault_percent; /* of each kind: loss, duplication, reordering, corrup
 
 static bool is_faulty(void) { return rand() % 100 < fault_percent; }
 
+/* Returns when the carrier leaves the bottleneck, or 0 if it is dropped. */
+static uint64_t pass_line(uint32_t receiver, uint32_t size)
+{
+    enum { IP_AND_UDP = 28 };
+    if (line.bytes_per_ms == 0) return now_ms;
+    const uint64_t start_us = MAX(line.free_us[receiver], 1000 * now_ms);
+    if (rand() % 100 < line.loss_percent || start_us / 1000 > now_ms + line.queue_ms) return 0;
+    line.free_us[receiver] = start_us + 1000 * (size + IP_AND_UDP) / line.bytes_per_ms;
+    return line.free_us[receiver] / 1000;
+}
+
 static void transmit(uint32_t receiver, const srp_datagram *carrier)
 {
-    if (is_faulty() || in_transit_count == IN_TRANSIT_MAX) return;
+    const uint64_t departure_ms = pass_line(receiver, carrier->len);
+    if (departure_ms == 0 || is_faulty() || in_transit_count == IN_TRANSIT_MAX) return;
     struct flight *flight = in_transit[in_transit_count++] = malloc(sizeof *flight);
-    flight->arrival_ms = now_ms + DELAY_MS + (is_faulty() ? rand() % DELAY_MS : 0);
+    flight->arrival_ms = departure_ms + DELAY_MS + (is_faulty() ? rand() % DELAY_MS : 0);
     flight->receiver = receiver;
     flight->size = carrier->len;
     memcpy(flight->data, carrier->data, carrier->len);
@@ -62,9 +79,13 @@ static uint64_t step(void)
     }
     in_transit_count = left;
     for (int end = CLIENT; end <= SERVER; end++) {
-        if (ends[end]->due_ns > NOW_NS) continue;
-        quic_send(ends[end], &burst, NOW_NS);
-        for (uint32_t i = 0; i < burst.count; i++) transmit(!end, &burst.item[i]);
+        /* Pacing needs a finer clock than the link. */
+        for (uint64_t ns = NOW_NS; ns < NOW_NS + NGTCP2_MILLISECONDS; ns += PACING_NS) {
+            if (ends[end]->due_ns >= NOW_NS + NGTCP2_MILLISECONDS) break;
+            if (ends[end]->due_ns > ns) continue;
+            quic_send(ends[end], &burst, ns);
+            for (uint32_t i = 0; i < burst.count; i++) transmit(!end, &burst.item[i]);
+        }
     }
     return ++now_ms;
 }
@@ -133,9 +154,9 @@ static void open_stream(quic_stream *pair[2], size_t size)
 static void requests(void)
 {
     establish(2);
-    for (int i = 0; i < 2 * QUIC_STREAMS_MAX; i++) {
+    for (int i = 0; i < QUIC_STREAMS_MAX + 100; i++) {
         quic_stream *pair[2];
-        const size_t size = 1 + rand() % (i % 32 ? 3000 : 200000);
+        const size_t size = 1 + rand() % (i % 128 ? 2000 : 200000);
         open_stream(pair, size);
         if (i % 5 == 0) {
             quic_stream_release(STREAMS(i % 2), pair[i % 2]);
@@ -162,9 +183,13 @@ static void outage(void)
     quic_stream *pair[2];
     establish(1);
     open_stream(pair, 3000000);
+    RUN_UNTIL(read_pattern(SERVER, pair[SERVER]) > 100000);
     fault_percent = 100;
-    run_for(35000);
+    run_for(150000);
+    const uint64_t before = pair[SERVER]->in.end;
     fault_percent = 1;
+    run_for(5000);
+    assert(pair[SERVER]->in.end > before + 100000);
     RUN_UNTIL(read_pattern(SERVER, pair[SERVER]) == 3000000);
 }
 
@@ -178,6 +203,50 @@ static void stalled_reader(void)
     open_stream(other, 100000);
     RUN_UNTIL(read_pattern(SERVER, other[SERVER]) == 100000);
     RUN_UNTIL(read_pattern(SERVER, stalled[SERVER]) == 6000000);
+}
+
+/* One millisecond of an endless download. Returns the number of bytes read so far. */
+static uint64_t download(quic_stream *pair[2], bool reads)
+{
+    static uint8_t data[1 << 20];
+    quic_queue *in = &pair[SERVER]->in, *out = &pair[CLIENT]->out;
+    const size_t size = MIN(in->end - in->start, sizeof data);
+    if (out->end - out->cursor < sizeof data) {
+        assert(quic_stream_write(pair[CLIENT], data, sizeof data));
+        ends[CLIENT]->due_ns = 0;
+    }
+    if (reads && size > 0) quic_stream_read(STREAMS(SERVER), pair[SERVER], data, size);
+    return in->start;
+}
+
+static void paused_downloads(void)
+{
+    quic_stream *pair[2];
+    uint64_t unread = 0;
+    establish(0);
+    line = (struct bottleneck){.bytes_per_ms = 25000, .queue_ms = 40};
+    for (int i = 0; i < 40; i++) {
+        open_stream(pair, 1);
+        RUN_UNTIL(download(pair, true) > 1500000);
+        for (int ms = 0; ms < 500; ms++, step()) download(pair, false);
+        unread += pair[SERVER]->in.end - pair[SERVER]->in.start;
+    }
+    assert(unread > QUIC_WINDOW_POOL / 2 && unread <= QUIC_WINDOW_POOL + 40 * QUIC_LEAST_WINDOW);
+}
+
+/* At 20 Mbit/s, from second 4 to 16. */
+static void random_loss(void)
+{
+    quic_stream *pair[2];
+    establish(0);
+    line = (struct bottleneck){.bytes_per_ms = 2500, .queue_ms = 100, .loss_percent = 5};
+    open_stream(pair, 1);
+    while (step() < 4000) download(pair, true);
+    const uint64_t before = download(pair, true);
+    while (step() < 16000) download(pair, true);
+    const uint64_t bytes_per_ms = (download(pair, true) - before) / 12000;
+    fprintf(stderr, "%d kB/s\n", (int)bytes_per_ms);
+    assert(bytes_per_ms > line.bytes_per_ms / 2);
 }
 
 static void early_close(void)
@@ -196,7 +265,7 @@ static void dead_peer(void)
     establish(0);
     open_stream(pair, 1000000);
     fault_percent = 100;
-    run_for(100000);
+    run_for(340000);
     assert(ends[CLIENT]->state == QUIC_TIMED_OUT && ends[SERVER]->state == QUIC_TIMED_OUT);
     assert(pair[CLIENT]->has_lost_bytes && pair[SERVER]->is_over && !pair[SERVER]->has_fin);
 }
@@ -215,6 +284,8 @@ int main(int argc, char **argv)
     if (strcmp(argv[1], "requests") == 0) requests();
     if (strcmp(argv[1], "outage") == 0) outage();
     if (strcmp(argv[1], "stalled-reader") == 0) stalled_reader();
+    if (strcmp(argv[1], "paused-downloads") == 0) paused_downloads();
+    if (strcmp(argv[1], "random-loss") == 0) random_loss();
     if (strcmp(argv[1], "early-close") == 0) early_close();
     if (strcmp(argv[1], "dead-peer") == 0) dead_peer();
     if (strcmp(argv[1], "wrong-server-key") == 0) wrong_key(CLIENT);

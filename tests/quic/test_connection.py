@@ -36,6 +36,7 @@ def pair(tmp_path_factory):
         "requests",
         "outage",
         "stalled-reader",
+        "random-loss",
         "early-close",
         "dead-peer",
         "wrong-server-key",
@@ -45,3 +46,7 @@ def pair(tmp_path_factory):
 def test_data_arrives_intact_or_the_failure_is_reported(pair, scenario, seed):
     done = subprocess.run([pair, scenario, str(seed)], capture_output=True, text=True, timeout=120)
     assert done.returncode == 0, done.stderr[-4000:]
+
+
+def test_paused_downloads_stop_no_other_and_take_bounded_memory(pair):
+    subprocess.run([pair, "paused-downloads", "1"], check=True, timeout=120)
