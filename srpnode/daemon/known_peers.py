@@ -1,7 +1,7 @@
 """Saves endpoints and peerIds of known peers, so that a restarted node finds them again.
 
 After a restart the core pings each endpoint, and validates those that answer. The pings are spread
-over half a keep-alive, to avoid a burst. Peers that do not answer stay in state_dir/NAME.peers for
+over up to half a keep-alive, to avoid a burst. Silent peers stay in state_dir/NAME.peers for
 a day, because a node may start before its network does.
 """
 
@@ -20,6 +20,7 @@ from srpnode.daemon.journal import Journal
 from srpnode.daemon.state_files import StateFile
 
 KEPT_S = 86_400
+LEAST_PER_SECOND = 200  # pings; a peer cannot be found until it has had its own
 HEARD_STEP_S = 3_600  # rounds times, so that the file changes only when the peers do
 
 
@@ -65,7 +66,7 @@ class KnownPeers:
         self._known = {known.peerId: known for known in found}
         self._planned = heapq.nlargest(most, found, key=lambda known: known.heard)
         random.shuffle(self._planned)
-        self._each_second = math.ceil(len(self._planned) / max(span_s, 1))
+        self._each_second = max(math.ceil(len(self._planned) / max(span_s, 1)), LEAST_PER_SECOND)
         return len(self._planned)
 
     def take_due(self) -> list[Known]:

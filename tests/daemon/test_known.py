@@ -98,7 +98,8 @@ def test_silent_ones_are_remembered_for_a_day(
     assert kept(tmp_path) == []
 
 
-def test_greets_each_once_within_the_span(peers: KnownPeers) -> None:
+def test_greets_each_once_within_the_span(peers: KnownPeers, monkeypatch) -> None:
+    monkeypatch.setattr("srpnode.daemon.known_peers.LEAST_PER_SECOND", 1)
     peers.read(10, 0)
     peers.write([row(number) for number in range(1, 101)], 100)
     assert peers.read(40, 15) == 40
