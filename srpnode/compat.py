@@ -20,6 +20,7 @@ MOVED_MODULES = {
         for name in names.split()
     },
     "srpnode.cli.netcheck": "srpnode.peer.transport.netcheck",
+    "srpnode.cli.rendezvous": "srpnode.transfer.rendezvous",
     "srpnode.cli.staging": "srpnode.transfer.staging",
     "srpnode.cli.ticket": "srpnode.transfer.ticket",
     "srpnode.cli.transfer": "srpnode.transfer.protocol",

@@ -105,9 +105,13 @@ TICKET_HOST = (
     option("--via HOST", VIA, required=True, **NODES),
     option("--key-file FILE", "keep the same ticket across restarts; created if missing", Path),
 )
+GUEST_TIMEOUT = (
+    "how long to wait for the other machine (default: 1m; 10m if a transfer is interrupted; "
+    "no limit at the start of --listen)"
+)
 TICKET_GUEST = (
     option("ticket TICKET", "as the other machine printed it, or @FILE to read it from a file"),
-    option("--timeout TIME", "how long to wait for the other machine (default: 30s)", seconds, 30),
+    option("--timeout TIME", GUEST_TIMEOUT, seconds),
 )
 SEND_TIMEOUT = "how long to wait for a receiver (default: no limit, but 10m after a failed attempt)"
 LISTEN = "accept TCP connections on PORT of 127.0.0.1, or on ADDRESS:PORT"
@@ -207,22 +211,27 @@ COMMANDS: dict[str, tuple[str, tuple[Option, ...]]] = {
         ),
     ),
     "send": (
-        "offer a file or folder, and print a ticket for it",
+        "offer files and folders, and print a ticket for them",
         (
-            option("path PATH", "the file or folder", Path),
+            option("path PATH", "a file or folder, or - for standard input", nargs="+"),
             *TICKET_HOST,
             option("--timeout TIME", SEND_TIMEOUT, seconds),
         ),
     ),
     "receive": (
-        "fetch the file or folder of a ticket, or resume fetching it",
-        (*TICKET_GUEST, option("--into FOLDER", "where to save it (default: here)", Path, Path())),
+        "fetch the files of a ticket, or resume fetching them",
+        (
+            *TICKET_GUEST,
+            option("--into FOLDER", "where to save them (default: here)", Path, Path()),
+            option("--hidden", "accept top-level names that start with a dot, without asking"),
+        ),
     ),
     "expose": (
         "offer a local TCP port, and print a ticket for it",
         (
             option("port PORT", "a TCP port on the loopback interface", reader(parse.port)),
             *TICKET_HOST,
+            option("--timeout TIME", "how long to wait for the node (default: no limit)", seconds),
         ),
     ),
     "connect": (

@@ -1,161 +1,59 @@
-"""The command `srpnode send`: offers a file or folder until one receiver has all of it."""
+"""The command `srpnode send`: offers files and folders until a receiver has all of them."""
 
 from __future__ import annotations
 
 import argparse
-import asyncio
-import hashlib
-import os
-import stat
-from asyncio import StreamReader, StreamWriter
-from collections.abc import Callable
+from contextlib import ExitStack
 from pathlib import Path
 
+from srpnode.cli import stdio
 from srpnode.cli.client import command
-from srpnode.cli.formatting import progress
-from srpnode.cli.meter import Meter
-from srpnode.cli.rendezvous import explain, hosting, say
+from srpnode.cli.display import Display, say, show_ticket
 from srpnode.errors import OperatorError
-from srpnode.terminal import amount
-from srpnode.transfer.protocol import (
-    CHUNK_BYTES,
-    ENTRIES_MAX,
-    Entry,
-    TransferError,
-    hash_start,
-    read_message,
-    write_message,
-)
-from srpnode.transfer.ticket import Kind
+from srpnode.transfer.protocol import explain
+from srpnode.transfer.sender import offer
+from srpnode.transfer.ticket import format_peers
 
-RESUME_S = 600.0  # without --timeout: the wait for another attempt after one has failed
+LEAST_START_S = 5.0  # a shorter --timeout is meant for the receiver
 
 
 @command
 async def send(options: argparse.Namespace) -> int:
     """Raises OperatorError."""
-    sender = Sender(options.path)
-    total = sum(entry.size or 0 for entry in sender.entries)
-    async with hosting(Kind.RECEIVE, options, sender.serve):
-        with progress(f"sending {amount(total, 'B')}", total) as sender.show:
-            summary = await sender.wait(options.timeout)
-    say(f"sent {sender.entries[0].path}: {summary}")
-    return 0
+    with ExitStack() as stack:
+        names = dict.fromkeys(options.path)
+        paths = [await _save_input(stack) if name == "-" else name for name in names]
+        display = stack.enter_context(Display("waiting for the node"))
+        async with offer(
+            *paths,
+            peers=format_peers(options.via),
+            key_file=options.key_file,
+            timeout_s=options.timeout and max(options.timeout, LEAST_START_S),
+            observer=display,
+        ) as sender:
+            say(f"offering {sender.contents.describe()}")
+            display.report_left_out(sender.contents)
+            show_ticket(sender.ticket)
+            display.idle = "waiting for a receiver"
+            result = await sender.wait(options.timeout)
+            display.pause()
+    display.report_left_out(result)
+    say(f"sent {result.title}: {result.summarize()}")
+    return 0 if result.is_whole else 1
 
 
-def list_entries(root: Path) -> list[Entry]:
-    """Lists a file or a folder. Raises OperatorError, OSError."""
-    entries: list[Entry] = []
-    waiting = [root]
-    while waiting:
-        path = waiting.pop()
-        name = str(path.relative_to(root.parent))
-        status = os.stat(path, follow_symlinks=path is root)
-        if stat.S_ISDIR(status.st_mode):
-            entries.append(Entry(name, None))
-            waiting += sorted(path.iterdir(), reverse=True)
-        elif stat.S_ISREG(status.st_mode):
-            path.open("rb").close()  # fail now rather than halfway
-            entries.append(Entry(name, status.st_size, bool(status.st_mode & stat.S_IXUSR)))
-        elif path is root:
-            raise OperatorError(f"{path} is not a regular file or a folder")
-        else:
-            say(f"skipping {name}: symbolic links and special files are not sent")
-        if len(entries) > ENTRIES_MAX:
-            raise OperatorError(f"{root} has more than {ENTRIES_MAX} entries: send an archive")
-    return entries
+async def _save_input(stack: ExitStack) -> Path:
+    """Copies standard input to a temporary file, so that its transfer can resume."""
+    import tempfile  # slow to load
 
-
-class Sender:
-    """Serves attempts side by side: a restarted receiver does not wait for its old stream."""
-
-    def __init__(self, path: Path) -> None:
-        self._root = Path(os.path.abspath(path))
-        if not self._root.name:
-            raise OperatorError("cannot send the root folder: name a file or folder in it")
-        try:
-            self.entries = list_entries(self._root)
-        except OSError as error:
-            raise self._explain_unreadable(error) from None
-        self.show: Callable[[int], None] = lambda _: None
-        self._running = 0
-        self._outcomes: asyncio.Queue[str | Exception] = asyncio.Queue()
-
-    async def wait(self, timeout_s: float | None) -> str:
-        """Returns the summary of the first attempt that succeeds. Raises OperatorError."""
-        while True:
-            try:
-                outcome = await asyncio.wait_for(self._outcomes.get(), timeout_s)
-            except TimeoutError:
-                if self._running:
-                    continue
-                raise OperatorError(f"not sent: no receiver for {timeout_s:g} s") from None
-            if isinstance(outcome, str):
-                return outcome
-            if isinstance(outcome, OperatorError):
-                raise outcome
-            timeout_s = timeout_s or RESUME_S
-            if not self._running:
-                say(f"The transfer failed: {outcome}. Waiting {timeout_s:g} s for another attempt.")
-
-    async def serve(self, reader: StreamReader, writer: StreamWriter) -> None:
-        outcome: str | Exception
-        self._running += 1
-        try:
-            outcome = await self._send_all(reader, writer)
-        except (ConnectionError, TransferError, OperatorError) as error:
-            outcome = error
-        except OSError as error:
-            outcome = self._explain_unreadable(error)
-        finally:
-            self._running -= 1
-            writer.close()
-        self._outcomes.put_nowait(outcome)
-
-    async def _send_all(self, reader: StreamReader, writer: StreamWriter) -> str:
-        for message in (len(self.entries), *self.entries):
-            await write_message(writer, message)
-        files = [entry for entry in self.entries if entry.size is not None]
-        parts = [await _read_part(reader, entry) for entry in files]
-        meter = Meter(writer.get_extra_info("peer"), self.show)
-        try:
-            for entry, part in zip(files, parts, strict=True):
-                await self._send_file(writer, entry, part, meter)
-        except ConnectionError:
-            await read_message(reader)  # raises the receiver's reason, if it gave one
-            raise
-        if await read_message(reader) != "done":
-            raise TransferError("the receiver did not confirm the transfer")
-        return meter.summarize()
-
-    async def _send_file(
-        self, writer: StreamWriter, entry: Entry, part: tuple[int, str], meter: Meter
-    ) -> None:
-        with (self._root.parent / entry.path).open("rb") as file:
-            modified_ns = os.fstat(file.fileno()).st_mtime_ns
-            digest = await hash_start(file, part[0])
-            if digest.hexdigest() != part[1]:
-                digest = hashlib.sha256()
-                file.seek(0)
-            meter.resumed += file.tell()
-            await write_message(writer, file.tell())
-            while data := file.read(min(CHUNK_BYTES, (entry.size or 0) - file.tell())):
-                digest.update(data)
-                writer.write(data)
-                await writer.drain()
-                await asyncio.sleep(0)  # drain() never yields if the disk is the slower side
-                meter.add(len(data))
-            has_other_size = file.tell() != entry.size or file.read(1)
-            if has_other_size or os.fstat(file.fileno()).st_mtime_ns != modified_ns:
-                raise OperatorError(f"{entry.path} has changed: send it again")
-        await write_message(writer, digest.hexdigest())
-
-    def _explain_unreadable(self, error: OSError) -> OperatorError:
-        return OperatorError(f"cannot read {error.filename or self._root}: {explain(error)}")
-
-
-async def _read_part(reader: StreamReader, entry: Entry) -> tuple[int, str]:
-    match await read_message(reader):
-        case [int(size), str(digest)] if 0 <= size <= (entry.size or 0):
-            return size, digest[: 2 * hashlib.sha256().digest_size]
-    raise TransferError("the receiver sent an invalid request")
+    try:
+        path = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="srpnode-")), "stdin")
+        path.touch(0o600)
+        worker = stdio.Worker()
+        with path.open("wb") as file:
+            while data := await worker.call(stdio.read_input):
+                file.write(data)
+    except OSError as error:
+        text = f"cannot store standard input: {explain(error)}. Set TMPDIR to a folder with room"
+        raise OperatorError(text) from None
+    return path

@@ -67,7 +67,7 @@ async def splice(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> 
 async def _upload(writer: asyncio.StreamWriter) -> None:
     worker = Worker()
     try:
-        while data := await worker.call(_read):
+        while data := await worker.call(read_input):
             writer.write(data)
             with contextlib.suppress(ConnectionError):  # the reader or wait_closed() reports it
                 await writer.drain()
@@ -86,7 +86,7 @@ async def _download(reader: asyncio.StreamReader) -> None:
     _end_output()
 
 
-def _read() -> bytes:
+def read_input() -> bytes:
     select.select([STDIN], [], [])  # the parent may have made it non-blocking
     return os.read(STDIN, CHUNK_BYTES)
 

@@ -20,7 +20,11 @@ def wait_for(probe, what):
 
 def partial_bytes(folder):
     """What an unfinished `srpnode receive` has stored."""
-    return sum(path.stat().st_size for path in folder.glob(".srpnode-partial*/*"))
+    try:
+        files = folder.glob(".srpnode-partial*/**/*")
+        return sum(path.stat().st_size for path in files if path.is_file())
+    except FileNotFoundError:  # a new attempt is moving them
+        return 0
 
 
 class Running(subprocess.Popen):

@@ -8,25 +8,26 @@ import os
 import socket
 import subprocess
 import sys
-from unittest.mock import Mock, create_autospec
+from unittest.mock import AsyncMock, Mock, create_autospec
 
 import pytest
 
-from srpnode.cli.rendezvous import find_host
-from srpnode.cli.tunnel import _splice
+from srpnode.cli.splice import Splice
 from srpnode.peer.server import serve
+from srpnode.transfer.rendezvous import Guest
 from srpnode.transfer.ticket import Kind, issue_ticket
 from tests.cli.running import DEADLINE_S
 
 TUNNEL = """
 import asyncio, socket, sys
-from srpnode.cli.tunnel import _splice
+from srpnode.cli.splice import Splice
 
 async def main():
     near, far = socket.socketpair()
     far.send(b"x")
-    local = await asyncio.open_connection("127.0.0.1", sys.argv[1])
-    await _splice(await asyncio.open_connection(sock=near), local)
+    local = socket.create_connection(("127.0.0.1", sys.argv[1]))
+    local.setblocking(False)
+    await Splice(await asyncio.open_connection(sock=near), local).run()
 
 asyncio.run(main())
 """
@@ -52,22 +53,23 @@ def test_a_killed_tunnel_resets_its_tcp_connection():
                 connection.recv(1)
 
 
-def test_a_dead_peer_resets_a_service_that_writes_without_reading():
-    async def run():
-        remote, local = [(asyncio.StreamReader(), fake_writer()) for _ in range(2)]
+def test_a_dead_peer_resets_a_service_that_writes_without_reading(monkeypatch):
+    async def run(local):
+        reader, writer = asyncio.StreamReader(), fake_writer()
+        reader.feed_data(bytes(20_000_000))
+        writer.drain.side_effect = ConnectionResetError("the peer stopped responding")
+        with local:
+            local.setblocking(False)
+            await asyncio.wait_for(Splice((reader, writer), local).run(), DEADLINE_S)
 
-        def die():
-            remote[0].set_exception(ConnectionResetError("the peer stopped responding"))
-            raise remote[0].exception()
-
-        remote[0].feed_data(b"request")
-        local[0].feed_data(b"response")
-        local[1].drain = asyncio.Event().wait
-        remote[1].drain.side_effect = die
-        await asyncio.wait_for(_splice(remote, local), DEADLINE_S)
-        return local[1]
-
-    asyncio.run(run()).transport.abort.assert_called_once()
+    monkeypatch.setattr("srpnode.cli.splice.LAST_WORDS_S", 0.05)
+    with socket.create_server(("127.0.0.1", 0)) as service:
+        local = socket.create_connection(service.getsockname())
+        with service.accept()[0] as connection, connection.makefile("rb") as file:
+            connection.sendall(b"response")
+            asyncio.run(run(local))
+            with pytest.raises(ConnectionResetError):
+                file.read()
 
 
 @pytest.mark.parametrize("has_closed", [False, True])
@@ -84,7 +86,7 @@ def test_a_cancelled_handler_aborts_its_stream_unless_it_has_closed_it(has_close
 
 def test_a_closed_standard_error_does_not_change_the_outcome():
     """The command line takes a broken pipe for success, so a remark must not raise one."""
-    program = "from srpnode.cli.rendezvous import say; say('remark'); raise SystemExit(7)"
+    program = "from srpnode.cli.display import say; say('remark'); raise SystemExit(7)"
     read_end, write_end = os.pipe()
     os.close(read_end)
     with os.fdopen(write_end, "w") as closed:
@@ -98,12 +100,13 @@ def test_a_tunnel_that_ends_cleanly_still_delivers_its_unsent_bytes():
         remote = asyncio.StreamReader(), fake_writer()
         remote[0].feed_data(data)
         remote[0].feed_eof()
-        local = await asyncio.open_connection(*service.getsockname())
+        local = socket.create_connection(service.getsockname())
+        local.setblocking(False)
         with service.accept()[0] as connection, connection.makefile("rb") as file:
             connection.settimeout(DEADLINE_S)
             connection.shutdown(socket.SHUT_WR)
-            await _splice(remote, local)
-            await asyncio.sleep(0)  # lets the transport close its socket
+            with local:
+                await Splice(remote, local).run()
             return await asyncio.to_thread(file.read)
 
     with socket.create_server(("127.0.0.1", 0)) as service:
@@ -114,5 +117,9 @@ def test_a_tunnel_that_ends_cleanly_still_delivers_its_unsent_bytes():
 def test_a_peer_that_only_claims_the_key_of_the_host_is_not_dialled():
     ticket, keys = issue_ticket(Kind.CONNECT, [], None)
     host, other = (Mock(public_key=keys.public_key, reliable=each) for each in (True, False))
-    room = Mock(peers={"first": host, "newer": other})
-    assert asyncio.run(find_host(room, ticket)) is host
+    net = Mock(ready=AsyncMock())
+    guest = Guest(net, ticket)
+    on_join = dict(call.args for call in net.on.call_args_list)["#join"]
+    on_join(host)
+    on_join(other)
+    assert asyncio.run(guest.find_host(DEADLINE_S)) is host

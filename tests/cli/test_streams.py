@@ -1,8 +1,12 @@
 """The commands send, receive, expose and connect, and the program of the manual, with a node."""
 
+import contextlib
 import os
+import pty
 import re
+import signal
 import socket
+import subprocess
 import sys
 from contextlib import ExitStack
 from dataclasses import replace
@@ -11,6 +15,7 @@ from pathlib import Path
 import pytest
 
 from srpnode.transfer.ticket import Kind, read_ticket
+from tests import needs, used
 from tests.cli.running import DEADLINE_S, SRPNODE, Running, partial_bytes, wait_for
 from tests.daemon.node import Node
 
@@ -21,17 +26,16 @@ pytestmark = pytest.mark.xdist_group("stream commands")
 def via():
     node = Node()
     node.write()
-    node.start()
-    yield ",".join(f"{entry['address']}:{entry['port']}" for entry in node.ask("info"))
-    node.close()
+    with used.running(node) as entries:
+        yield ",".join(f"{entry['address']}:{entry['port']}" for entry in entries)
 
 
 @pytest.fixture
 def srpnode(tmp_path):
     """Starts a command in the test's folder."""
     with ExitStack() as stack:
-        yield lambda *words, under=(): stack.enter_context(
-            Running(*under, SRPNODE, *words, cwd=tmp_path)
+        yield lambda *words, under=(), **more: stack.enter_context(
+            Running(*under, SRPNODE, *words, cwd=tmp_path, **more)
         )
 
 
@@ -67,18 +71,19 @@ def test_a_folder_arrives_whole_and_overwrites_nothing(srpnode, via, tmp_path):
     for name, size in {"nothing": 0, "deep/größe\n": 700_000, "\udcff": 5, "run": 9}.items():
         (root / name).write_bytes(os.urandom(size))
     (root / "run").chmod(0o755)
-    (root / "link").symlink_to("run")
+    (root / "link").symlink_to("../outside")
     sender = srpnode("send", root, "--via", via)
     ticket = sender.line()
 
     refused = srpnode("receive", ticket)
     assert refused.finish() == 1
-    assert re.fullmatch(".* already exists: .*\n", refused.log)
+    assert re.fullmatch("receiving .*\nskipping .*\n.* already exists: .*\n", refused.log)
     receiver = srpnode("receive", ticket, "--into", "in")
     assert (receiver.finish(), sender.finish()) == (0, 0)
     assert os.listdir(tmp_path / "in") == [root.name]
     assert describe(tmp_path / "in" / root.name) == describe(root)
     assert re.search("skipping .*/link.*already exists", sender.log, re.DOTALL)
+    assert re.search("skipping .*/link", receiver.log)
     assert "\x1b" not in sender.log + refused.log + receiver.output.decode()
 
 
@@ -93,7 +98,7 @@ def test_a_transfer_resumes_after_each_end_was_killed(srpnode, via, tmp_path, li
     first.wait()
     stored = partial_bytes(target)
 
-    second = srpnode("receive", ticket, "--into", target)
+    second = srpnode("receive", ticket, "--into", target, "--timeout", 10)
     wait_for(lambda: partial_bytes(target) > stored, "a second part")
     sender.kill()
     assert second.finish() == 1
@@ -130,14 +135,50 @@ def test_a_disk_that_fills_up_fails_both_ends(srpnode, via, tmp_path):
     wait_for(lambda: "No space left on device" in sender.log, "the sender's report")
 
 
-def test_a_file_that_has_changed_fails_both_ends(srpnode, via, tmp_path):
+def test_the_receiver_learns_why_the_sender_gives_up(srpnode, via, tmp_path):
     (tmp_path / "file").write_text("first")
     sender = srpnode("send", "file", "--via", via)
     ticket = sender.line()
-    (tmp_path / "file").write_text("second")
-    assert (srpnode("receive", ticket, "--into", "in").finish(), sender.finish()) == (1, 1)
-    assert "file has changed" in sender.log
-    assert not (tmp_path / "in/file").exists()
+    (tmp_path / "file").unlink()
+    receiver = srpnode("receive", ticket, "--into", "in")
+    assert (receiver.finish(), sender.finish()) == (1, 1)
+    assert re.search("file: No such file.*given up", receiver.log)
+    assert not os.listdir(tmp_path / "in")
+
+
+@needs.program("git")
+def test_a_git_checkout_arrives_clean_with_its_modes_and_times(srpnode, via, tmp_path):
+    def list_details(root):
+        found = {path.relative_to(root): path.lstat() for path in (root, *root.rglob("*"))}
+        return {path: (each.st_mode, each.st_mtime_ns) for path, each in found.items()}
+
+    script = """git init -q repo; cd repo; mkdir -m 700 sub; echo a >a; echo k >sub/key
+        chmod 600 sub/key; chmod +x a; ln -s a b; ln -s ../a sub/up; touch -d 2001-02-03 a
+        git add .; git -c user.name=test -c user.email=test@example.org commit -qm first"""
+    subprocess.run(["sh", "-ec", script], cwd=tmp_path, check=True)
+    ticket = srpnode("send", "repo", "--via", via).line()
+    assert srpnode("receive", ticket, "--into", "in").finish() == 0
+    assert list_details(tmp_path / "in/repo") == list_details(tmp_path / "repo")
+    assert not subprocess.check_output(["git", "status", "--porcelain"], cwd=tmp_path / "in/repo")
+
+
+def test_several_paths_arrive_once_a_hidden_name_has_consent(srpnode, via, tmp_path):
+    (tmp_path / ".profile").write_text("settings")
+    sender = srpnode("send", "-", ".profile", "--via", via)
+    sender.stdin.write(b"piped")
+    sender.stdin.close()
+    ticket = sender.line()
+    refused = srpnode("receive", ticket, "--into", "in")
+    assert refused.finish() == 1
+    assert re.match(r"receiving stdin, .profile \(2 files, 13 B\)\n.*--hidden", refused.log)
+    assert not os.listdir(tmp_path / "in")
+
+    keyboard, terminal = pty.openpty()
+    with open(keyboard, "wb", buffering=0) as keys, open(terminal) as stdin:
+        keys.write(b"y\n")
+        assert srpnode("receive", ticket, "--into", "in", stdin=stdin).finish() == 0
+    received = {path.name: path.read_text() for path in (tmp_path / "in").iterdir()}
+    assert received == {"stdin": "piped", ".profile": "settings"}
 
 
 @pytest.mark.parametrize(
@@ -193,6 +234,55 @@ def test_a_listener_reaches_a_host_that_restarted_with_its_key_file(srpnode, via
             read_all(client)
     host.terminate()
     assert (guest.finish(), host.finish()) == (130, 130)
+
+
+@pytest.fixture
+def tunnel(srpnode, via, service):
+    """Returns a function that opens a connection through one tunnel, and returns both ends."""
+    host, local = srpnode("expose", service.getsockname()[1], "--via", via), free_port()
+    srpnode("connect", host.line(), "--listen", local).line()
+    with ExitStack() as stack:
+        yield lambda: (
+            stack.enter_context(socket.create_connection(("127.0.0.1", local), DEADLINE_S)),
+            stack.enter_context(service.accept()[0]),
+        )
+    assert re.fullmatch("On the other .*\nguest .* joined .*\n", host.log)
+
+
+def test_a_tunnel_holds_hundreds_of_connections(tunnel):
+    pairs = [tunnel() for _ in range(300)]
+    for number, (_, served) in enumerate(pairs):
+        served.sendall(b"%d" % number)
+    assert [int(client.recv(9)) for client, _ in pairs] == list(range(300))
+
+
+def test_last_words_arrive_before_the_reset(link, tunnel):
+    for attempt in range(6):
+        uploader, refuser = tunnel()[:: 1 if attempt % 2 else -1]
+        uploader.send(bytes(3_000_000))
+        refuser.recv(1)
+        refuser.sendall(b"bye\n" * 1250)
+        refuser.close()
+        with uploader.makefile("rb") as file:
+            assert file.read(5000) == b"bye\n" * 1250, attempt
+            with pytest.raises(ConnectionResetError):
+                file.read()
+
+
+def test_expose_waits_for_its_node(srpnode, service):
+    with contextlib.closing(Node()) as node:
+        node.write()
+        node.start()
+        via = ",".join(f"{entry['address']}:{entry['port']}" for entry in node.ask("info"))
+        node.process.send_signal(signal.SIGSTOP)
+        patient, hasty = (
+            srpnode("expose", service.getsockname()[1], "--via", via, *more)
+            for more in ((), ("--timeout", 1))
+        )
+        wait_for(lambda: "Waiting for the node" in patient.log, "a remark")
+        assert hasty.finish() == 1
+        node.process.send_signal(signal.SIGCONT)
+        assert patient.line().startswith("srp")
 
 
 def test_the_program_of_the_manual_talks_to_itself(via):

@@ -2,18 +2,20 @@
 
 import os
 import re
+import socket
 import subprocess
+import time
 from contextlib import ExitStack
 from types import SimpleNamespace
 
 import pytest
 
 from tests.c_files import ROOT
-from tests.cli.running import SRPNODE, Running, wait_for
+from tests.cli.running import DEADLINE_S, SRPNODE, Running, partial_bytes, wait_for
 from tests.peer.conftest import asynchronous
 
 from .introducers import ReferenceIntroducers
-from .link import REALISTIC
+from .link import OUTAGE, REALISTIC
 from .nat import NatKind
 from .world import INTRODUCERS, World
 
@@ -115,6 +117,26 @@ def test_send_says_when_a_relay_limits_its_speed(lab, tmp_path):
     assert (receiver.finish(), sender.finish()) == (0, 0)
     assert (tmp_path / "in/file").read_bytes() == data
     assert "the transfer is relayed" in sender.log
+
+
+def test_a_transfer_and_a_silent_connection_outlast_an_outage_of_a_minute(lab, tmp_path):
+    data = os.urandom(6_000_000)
+    (tmp_path / "file").write_bytes(data)
+    with lab.host.call(socket.create_server, ("127.0.0.1", 7000)) as service:
+        service.settimeout(DEADLINE_S)
+        host = lab.start(lab.host, SRPNODE, "expose", 7000, "--via", NODE)
+        sender = lab.start(lab.host, SRPNODE, "send", "file", "--via", NODE)
+        guest = lab.start(lab.guest, SRPNODE, "connect", host.line())
+        with service.accept()[0] as connection:
+            receiver = lab.start(lab.guest, SRPNODE, "receive", sender.line(), "--into", "in")
+            wait_for(lambda: partial_bytes(tmp_path / "in") > 300_000, "a first part")
+            with lab.sites[1].uplink.changed(OUTAGE):
+                time.sleep(60)
+            assert (receiver.finish(), sender.finish()) == (0, 0)
+            connection.sendall(b"still there\n")
+            assert guest.line() == "still there"
+    assert (tmp_path / "in/file").read_bytes() == data
+    assert b"from an earlier attempt" in receiver.output
 
 
 def start_small_transfer(lab, folder, node):

@@ -1,5 +1,7 @@
 """Tickets and their key files."""
 
+from dataclasses import replace
+
 import pytest
 
 from srpnode.errors import OperatorError
@@ -20,6 +22,14 @@ def test_a_ticket_survives_copying(text, tmp_path):
     (tmp_path / "ticket").write_text(text)
     assert read_ticket(text, Kind.RECEIVE) == TICKET
     assert read_ticket(f"@{tmp_path}/ticket", Kind.RECEIVE) == TICKET
+
+
+@pytest.mark.parametrize("token", ["", "shop:1800000000:User/1700000000." + "ab" * 32])
+@pytest.mark.parametrize("more", [[], ["http://[2001:db8::1]:81", *NODES]])
+def test_a_ticket_and_its_link_carry_urls_and_a_token(more, token):
+    ticket = replace(TICKET, nodes=["https://node.example/Prefix", *more], token=token)
+    assert ticket.link == f"https://node.example/Prefix/srp/examples/receive/#{ticket}"
+    assert read_ticket(ticket.link, Kind.RECEIVE) == ticket
 
 
 def test_every_truncation_and_typo_is_noticed():
