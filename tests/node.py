@@ -126,7 +126,7 @@ def web_dir() -> Path:
     """The directory of srpnode.js, with its npm packages and its one file for pages."""
     built = WEB / "dist" / "srpnode.js"
     with _prepared(WEB):
-        sources = [*WEB.glob("src/**/*.js"), *WEB.glob("examples/*.js")]
+        sources = [*WEB.glob("src/**/*.js"), *WEB.glob("examples/**/*.js")]
         changed_s = max(path.stat().st_mtime for path in sources)
         if not built.exists() or built.stat().st_mtime < changed_s:
             npm_run(WEB, "run", "build")

@@ -4,7 +4,13 @@ import { appendFileSync, copyFileSync, readFileSync } from 'node:fs'
 
 const CRYPTO = ['@noble/hashes', 'libsodium', 'libsodium-wrappers']
 const YJS = ['lib0', 'y-protocols', 'yjs']
-const BUNDLES = { srpnode: CRYPTO, hosted: CRYPTO, yjs: YJS, editor: YJS }
+const BUNDLES = {
+  srpnode: CRYPTO,
+  hosted: CRYPTO,
+  yjs: YJS,
+  editor: YJS,
+  receive: ['@noble/hashes']
+}
 
 for (const [bundle, libraries] of Object.entries(BUNDLES)) {
   const notices = libraries.map(

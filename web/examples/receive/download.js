@@ -1,0 +1,136 @@
+/** Fetches an offer into one file, verifies it, and resumes in a later attempt. */
+
+import { sha256 } from '@noble/hashes/sha2.js'
+import { bytesToHex } from '@noble/hashes/utils.js'
+
+import * as tar from './tar.js'
+import { Interrupted, INVALID, isSize } from './wire.js'
+
+/**
+ * @typedef {import('./wire.js').Entry} Entry
+ * @typedef {import('./wire.js').Wire} Wire
+ * @typedef {{at: number, size: number, stored: number, hash: any}} Part  a file in the output
+ */
+
+/** @param {Entry[]} entries */
+export const needsArchive = entries => entries.length > 1 || entries[0].kind !== 'file'
+
+/** @param {Part} part */
+const digestOf = part => bytesToHex(part.hash.clone().digest())
+
+export class Download {
+  /** Bytes of files. */
+  received = 0
+  /** @type {Entry[]} */
+  leftOut = []
+  /** @type {Map<string, Part>} */
+  #parts = new Map()
+  #listing = ''
+  #position = 0 // behind #length while an attempt passes over what is already there
+  #length = 0
+  #sink
+  #isArchive
+
+  /**
+   * @param {import('./storage.js').Sink} sink
+   * @param {boolean} isArchive
+   */
+  constructor(sink, isArchive) {
+    this.#sink = sink
+    this.#isArchive = isArchive
+  }
+
+  /** @param {Wire} wire */
+  async attempt(wire) {
+    const entries = await wire.readListing()
+    if (needsArchive(entries) && !this.#isArchive) throw new Error(INVALID)
+    this.#position = this.received = 0
+    const listing = JSON.stringify(entries.map(({ path, kind, text }) => [path, kind, text]))
+    if (listing !== this.#listing) await this.#truncate(0)
+    this.#listing = listing
+    this.leftOut = entries.filter(entry => entry.kind === 'omitted')
+    const parts = entries.filter(each => each.kind === 'file').map(it => this.#parts.get(it.path))
+    const requests = parts.map(part => (part ? [part.stored, digestOf(part)] : [0, '']))
+    await wire.write([['hello', { gateway: true }], ...requests])
+    for (const entry of entries) {
+      if (entry.kind === 'file') await this.#receiveFile(wire, entry)
+      else if (entry.kind !== 'omitted') await this.#write(tar.header(entry))
+    }
+    if (this.#isArchive) await this.#write(tar.END)
+  }
+
+  /**
+   * @param {Wire} wire
+   * @param {Entry} entry
+   */
+  async #receiveFile(wire, entry) {
+    const at = this.#position
+    let [part, message] = [null, await wire.read()]
+    for (; typeof message !== 'string'; message = await wire.read()) {
+      if (message?.[0] === 'start' && isSize(message[2])) {
+        const [, offset, size, modifiedNs] = message
+        part = await this.#start({ ...entry, size, modifiedNs }, at, offset)
+      } else if (message?.[0] === 'skip' && this.#isArchive) {
+        this.leftOut.push({ ...entry, kind: 'omitted', text: `${message[1]}` })
+        return this.#truncate(at)
+      } else if (part && isSize(message) && part.stored + message <= part.size) {
+        await this.#copy(wire, part, part.stored + message)
+      } else throw new Error(INVALID)
+    }
+    if (!part || part.stored !== part.size || message !== digestOf(part)) {
+      throw new Error(`${entry.path} has the wrong checksum, so nothing was saved.`)
+    }
+    if (this.#isArchive) await this.#write(tar.padding(part.size))
+  }
+
+  /**
+   * @param {Entry} entry
+   * @param {number} at  its position in the output
+   * @param {number} offset
+   */
+  async #start(entry, at, offset) {
+    let part = this.#parts.get(entry.path)
+    if (part?.at !== at || part.stored !== offset || part.size !== entry.size) {
+      await this.#truncate(at)
+      if (offset) throw new Interrupted('The files keep changing.')
+      part = { at, size: entry.size, stored: 0, hash: sha256.create() }
+      this.#parts.set(entry.path, part)
+    }
+    this.#position = at
+    if (this.#isArchive) await this.#write(tar.header(entry))
+    this.#position += part.stored
+    this.received += part.stored
+    return part
+  }
+
+  /**
+   * @param {Wire} wire
+   * @param {Part} part
+   * @param {number} end
+   */
+  async #copy(wire, part, end) {
+    while (part.stored < end) {
+      const bytes = await wire.readBytes(end - part.stored)
+      part.hash.update(bytes)
+      part.stored += bytes.length
+      this.received += bytes.length
+      await this.#write(bytes)
+    }
+  }
+
+  /** @param {Uint8Array} bytes */
+  async #write(bytes) {
+    this.#position += bytes.length
+    if (this.#position <= this.#length) return
+    this.#length = this.#position
+    await this.#sink.write(bytes)
+  }
+
+  /** @param {number} at */
+  async #truncate(at) {
+    if (at === this.#length) return
+    for (const [path, part] of this.#parts) if (part.at >= at) this.#parts.delete(path)
+    this.#position = this.#length = at
+    await this.#sink.truncate(at)
+  }
+}
