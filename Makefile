@@ -335,6 +335,7 @@ ifeq ($(ARGS),)
 	python -m bench.pages yjs
 	python -m bench.pages messages
 	python -m bench.pages megabyte
+	python -m bench.pages pairings
 endif
 
 # The pictures of the manual, from real runs. ARGS=--measure repeats the long measurements, too.

@@ -38,6 +38,7 @@ JOBS = len(os.sched_getaffinity(0))
 MODULES: dict[str, list[str]] = {
     "srpnode.core.codec": CODEC,
     "srpnode.core.node": [*CODEC, "peers", "store"],
+    "srpnode.peer.frames": ["wire", "digest"],
     "srpnode.sim.queue": [],
     "srpnode.sim.nat": [],
     "srpnode.sim.packets": [],
