@@ -15,6 +15,7 @@ from types import TracebackType
 from typing import Any
 from urllib.parse import urlencode
 
+from tests import used
 from tests.browser.pages import Browser, Page, WebServer
 from tests.interop.reference import Client, Driver, ReferenceProcess
 from tests.interop.sut import executable
@@ -38,7 +39,7 @@ class PageEntry(dict[str, Any]):
 
 
 class Server:
-    """A machine with a node and its gateway for pages. It may know another one."""
+    """A machine with a used node and its gateway for pages. It may know another one."""
 
     def __init__(self, namespace: Namespace, address: str, known: Server | None = None) -> None:
         self.namespace = namespace
@@ -63,6 +64,8 @@ class Server:
         )
         self._processes: list[subprocess.Popen[bytes]] = []
         self.entries: list[PageEntry] = []
+        self._restoring = used.restoring(self._directory / "cache", used.full_cache(CLUSTER))
+        self._traffic = None
         self.start()
 
     def start(self) -> None:
@@ -71,14 +74,16 @@ class Server:
         with (self._directory / "log").open("ab") as log:
             self._processes = [
                 subprocess.Popen(
-                    self.namespace.enter([executable(), command, "-c", str(self._config)]),
+                    self.namespace.enter([*first, executable(), command, "-c", str(self._config)]),
                     stdin=subprocess.DEVNULL,
                     stdout=log,
                     stderr=log,
                 )
-                for command in ("run", "web")
+                for first, command in ((self._restoring, "run"), ([], "web"))
             ]
         eventually(self._has_gateway, "node and gateway")
+        local = used.read_entry({**self.entries[0], "address": "127.0.0.1"})
+        self._traffic = used.Traffic(local, used.PUBLISHER, CLUSTER, self.namespace.socket)
 
     def _has_gateway(self) -> bool:
         if any(process.poll() is not None for process in self._processes):
@@ -112,6 +117,8 @@ class Server:
 
     def kill(self) -> None:
         """Ends both at once, without a farewell."""
+        if self._traffic:
+            self._traffic.close()
         for process in self._processes:
             process.kill()
             process.wait()

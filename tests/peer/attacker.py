@@ -52,7 +52,8 @@ class Attacker:
 
         def look() -> bool:
             arrivals = [a for peer in self.peers for a in peer.arrivals(datagram.PUBLISH)]
-            found.update((a.packet.packet_id, a.packet) for a in arrivals)
+            own = [a.packet for a in arrivals if a.packet.subcluster_id == SUBCLUSTER_ID]
+            found.update((packet.packet_id, packet) for packet in own)
             return len(found) == count
 
         waiting.eventually(look, f"{count} packets")

@@ -5,13 +5,14 @@ from __future__ import annotations
 import asyncio
 import os
 from collections.abc import Awaitable, Callable, Coroutine, Iterator
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, closing
 from functools import wraps
 from typing import Any, ParamSpec, TypeVar
 
 import pytest
 
 from srpnode import Encryption, Network, network
+from tests import used
 from tests.interop import sut, waiting
 from tests.interop.conftest import Clients, Net, NewRaw, StartNode, raw, start_node
 from tests.interop.reference import Client
@@ -67,12 +68,13 @@ def net(shared_net: Net) -> Net:
 
 @pytest.fixture(scope="module")
 def node(shared_net: Net) -> Iterator[Introducer]:
-    """A node that the tests of a module share; each test has its own cluster."""
-    started = sut.start(
-        shared_net.node(0), shared_net.pinger, Settings(replicated_per_minute=1_000_000)
-    )
-    yield started
-    started.close()
+    """A used node that the tests of a module share; each test has its own cluster."""
+    settings = Settings(replicated_per_minute=1_000_000, cached=used.full_cache())
+    with (
+        closing(sut.start(shared_net.node(0), shared_net.pinger, settings)) as started,
+        closing(used.Traffic(started.entries[0], used.PUBLISHER)) as started.traffic,
+    ):
+        yield started
 
 
 class World:
@@ -127,4 +129,9 @@ NewWorld = Callable[[AsyncExitStack], World]
 
 @pytest.fixture
 def new_world(net: Net, node: Introducer, reference_process: Callable[[], Clients]) -> NewWorld:
-    return lambda stack: World(net, node, reference_process, stack)
+    def make(stack: AsyncExitStack) -> World:
+        world = World(net, node, reference_process, stack)
+        node.traffic.move_to(world.cluster)
+        return world
+
+    return make
