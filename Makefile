@@ -311,6 +311,8 @@ fuzz: build test-tools
 	@mkdir -p build/fuzz/peer/corpus
 	python -m fuzz.peer build/fuzz/peer/corpus -max_total_time=$(or $(SECONDS),60) \
 	  -len_control=0 -max_len=1000 -artifact_prefix=build/fuzz/peer/
+	python -m fuzz.history build/fuzz/history/corpus -max_total_time=$(or $(SECONDS),60) \
+	  -artifact_prefix=build/fuzz/history/
 
 # One life of the node under valgrind.
 memcheck: build test-tools
@@ -323,13 +325,14 @@ lab: build test-tools web
 	$(if $(ARGS),,python -m tests.browser.recovery)
 
 # coturn and valgrind take part where they are installed. With ARGS, only the node is measured.
-bench: build test-tools proxies
+bench: build test-tools nats proxies
 	python bench/run.py $(ARGS)
 ifeq ($(ARGS),)
 	python -m bench.rooms
 	python -m bench.transfers
 	$(call install,magic-wormhole python3-magic-wormhole-mailbox-server)
 	python -m bench.files
+	python -m bench.history
 	python -m bench.websocket
 	python -m bench.pages stream
 	python -m bench.pages yjs
