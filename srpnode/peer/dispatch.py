@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
@@ -14,6 +14,7 @@ from srpnode.peer.delivery.repair import Repair
 from srpnode.peer.delivery.room import Place
 from srpnode.peer.delivery.rooms import Rooms
 from srpnode.peer.delivery.roster import Claim
+from srpnode.peer.frames import group
 from srpnode.peer.streams import Streams, is_carrier
 from srpnode.peer.transport.core import Core
 from srpnode.peer.transport.status import Reflector
@@ -36,7 +37,7 @@ class Dispatcher:
 
     async def run(self) -> None:
         while True:
-            for record in await self.core.take():
+            for record in group(await self.core.take()):
                 try:
                     await self._handle(record)
                 except Exception:  # no packet of another peer may cost the rest of the batch
@@ -48,6 +49,8 @@ class Dispatcher:
     async def _handle(self, record: tuple[Any, ...]) -> None:
         couriers = self.rooms.couriers
         match record:
+            case ("sealed", datagram, source, more):
+                self._on_session_frame(codec.decode(datagram), source, more)
             case ("ready", nat_type, endpoint, reflectors):
                 self.on_discovery(nat_type, endpoint, tuple(Reflector(*at) for at in reflectors))
             case ("node", peer_id, answers, max_datagram):
@@ -86,10 +89,12 @@ class Dispatcher:
         if asked or was_fetched or frame["usr2"] != self.me.signing_keys.public_key:
             await self._unpack(frame, source, asked)
 
-    def _on_session_frame(self, frame: Frame, source: tuple[str, int]) -> None:
+    def _on_session_frame(
+        self, frame: Frame, source: tuple[str, int], more: Sequence[tuple[bytes, bytes]] = ()
+    ) -> None:
         courier = self.rooms.by_label.get(frame["subcluster_id"])
         if courier and frame["cluster_id"] == self.me.cluster_id:
-            courier.receive_frame(frame, source)
+            courier.receive_frame(frame, source, more)
         elif refusal := refuse(frame):
             self.core.offer(refusal)
 

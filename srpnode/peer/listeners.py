@@ -45,7 +45,7 @@ class Runner:
         except (Exception, asyncio.CancelledError) as error:  # it may read a cancelled future
             _report(error)
             return None
-        if not inspect.iscoroutine(result):
+        if result is None or not inspect.iscoroutine(result):
             return None
         task = asyncio.get_running_loop().create_task(result)
         self.tasks.add(task)
@@ -103,22 +103,26 @@ class CallQueue(Queue):
         return self.has_reached(CALLS_MAX, BYTES_MAX)
 
     def put(self, value: Any, receipt: Receipt) -> None:
-        if isinstance(value, Message):
+        if not isinstance(value, Message):  # a callback for #join may run as long as its peer stays
+            self._runner.call(self.callback, value)
+        elif self.items or self._running >= TASKS_MAX or self._runner.is_stopped:
             self.push(value, receipt)
             self._runner.waiting += 1
             self._start_calls()
-        else:  # a callback for #join may run as long as its peer stays
-            self._runner.call(self.callback, value)
+        else:
+            self._start_call(value, receipt)
+
+    def _start_call(self, message: Message, receipt: Receipt) -> None:
+        if task := self._runner.call(self.callback, message):
+            self._running += 1
+            task.add_done_callback(self._on_done)
+        if receipt:
+            receipt()
 
     def _start_calls(self) -> None:
         while self.items and self._running < TASKS_MAX and not self._runner.is_stopped:
-            message, receipt = self.pop()
             self._runner.waiting -= 1
-            if task := self._runner.call(self.callback, message):
-                self._running += 1
-                task.add_done_callback(self._on_done)
-            if receipt:
-                receipt()
+            self._start_call(*self.pop())
         if self.items and not self._watchdog and not self._runner.is_stopped:
             self._watchdog = asyncio.get_running_loop().call_later(STUCK_S, self._warn)
 
@@ -236,7 +240,9 @@ class Listeners:
 
     def is_behind(self, event_id: bytes) -> bool:
         """Like is_busy(), but also for iterators that are still being read."""
-        return self.is_busy(event_id) or any(each.is_behind for each in self._readers(event_id))
+        if self._runner.waiting and self.is_busy(event_id):
+            return True
+        return bool(self._iterators) and any(each.is_behind for each in self._readers(event_id))
 
     def is_full(self, event_id: bytes) -> bool:
         """Like is_behind(), but in a lossless room no iterator counts as abandoned."""
@@ -255,10 +261,12 @@ class Listeners:
             self.hand_out(name, message, receipt)
 
     def hand_out(self, event: str, value: Any, receipt: Receipt = None) -> None:
-        for iterator in tuple(self._iterators.get(event, ())):
-            self._runner.count_dropped(event, iterator.put(value, receipt, self.is_lossless))
-        for calls in tuple(self._callbacks.get(event, ())):
-            calls.put(value, receipt)
+        if event in self._iterators:
+            for iterator in tuple(self._iterators[event]):
+                self._runner.count_dropped(event, iterator.put(value, receipt, self.is_lossless))
+        if event in self._callbacks:
+            for calls in tuple(self._callbacks[event]):
+                calls.put(value, receipt)
 
     def close(self) -> None:
         """Ends all iterators after their waiting events."""

@@ -82,6 +82,7 @@ async def test_a_small_mtu_is_named_and_the_next_session_fits_it(new_world, monk
         received, core = collect(other, "data"), room.net._core
         offer = core.offer
         core.offer = lambda datagram: offer(datagram) if len(datagram) <= 548 else -errno.EMSGSIZE
+        core.offer_burst = lambda datagrams: min(map(core.offer, datagrams))
         await peer.emit("data", bytes(5000))
         with pytest.raises(DeliveryError, match="MTU"):
             await peer.flush()

@@ -2,6 +2,7 @@
 
 import json
 import time
+from operator import itemgetter
 from pathlib import Path
 from unittest.mock import patch
 
@@ -44,10 +45,11 @@ def session_vectors():
     receiver = Session(b.derive_keys(B["ephemeralSecret"], to_a, from_a))
     sender.send(Record(codec.sha256(b"news"), TIME_MS, b"cursor"), reliable=False)
     sender.send(Record(codec.sha256(b"news"), TIME_MS, b"x" * 1000), reliable=True)
-    datagram, first, second = sender.transmit(0)
-    receiver.receive(second, 0)
+    datagram, first, second = sender.take_unreliable() + sender.transmit(0)
+    unwrap = itemgetter("message", "packet_id")
+    receiver.receive([unwrap(codec.decode(second))], 0)
     (gap,) = receiver.transmit(0)
-    receiver.receive(first, 0)
+    receiver.receive([unwrap(codec.decode(first))], 0)
     receiver.receiver.read()
     (complete,) = receiver.transmit(0)
     return {
@@ -57,11 +59,11 @@ def session_vectors():
         "refusal": refuse(codec.decode(hellos[0])).hex(),
         "unreliableText": "cursor",
         "reliableText": "x" * 1000,
-        "datagram": a.address(to_b, datagram).hex(),
-        "segments": [a.address(to_b, each).hex() for each in (first, second)],
-        "ackOfSecondSegment": b.address(to_a, gap).hex(),
-        "ackOfBoth": b.address(to_a, complete).hex(),
-        "close": b.address(to_a, receiver.close()[0]).hex(),
+        "datagram": datagram.hex(),
+        "segments": [each.hex() for each in (first, second)],
+        "ackOfSecondSegment": gap.hex(),
+        "ackOfBoth": complete.hex(),
+        "close": receiver.close()[0].hex(),
     }
 
 

@@ -36,7 +36,10 @@ class Member:
             self.changes.append(type(event).__name__)
             if isinstance(event, Left):
                 self.reported += [record.payload for record in event.undelivered]
-        return self.roster.transmit(now_s)
+        for _, receiver in self.roster.readable():
+            while self.is_reading and receiver.ready:
+                self.received.append(bytes(receiver.read()[1]))
+        return [datagram for each in self.roster.transmit(now_s) for datagram in each.datagrams]
 
 
 class VirtualNetwork:

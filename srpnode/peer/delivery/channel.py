@@ -17,6 +17,7 @@ from srpnode.peer.delivery.congestion import SPAN, Recovery
 from srpnode.peer.wire.packing import MESSAGE_BYTES_MAX
 
 RECORD = struct.Struct(">I32sQ")  # payload size, event ID, time in ms
+HEAD_BYTES = RECORD.size
 SEGMENT_BYTES = 930  # the datagram then fits one SCTP packet of a data channel
 SEGMENT_MIN_BYTES = 352  # the datagram then fits an MTU of 576
 SILENCE_S = 45.0
@@ -112,48 +113,54 @@ class Receiver:
 
     def __init__(self) -> None:
         self.owes_ack = False
+        self.ready: bytes | None = None  # the event ID of the next message, if that is complete
         self._segments: dict[int, bytes] = {}
-        self._next = 0
+        self._next = self._first = 0  # segments: the next for the stream, the lowest in the bitmap
+        self._bitmap = 0
         self._stream = bytearray()
+        self._end = self._sent_ms = 0  # of the next message
 
-    def add(self, segment: int, data: bytes) -> None:
+    def add(self, segments: dict[int, bytes]) -> None:
         self.owes_ack = True
-        if self._next <= segment < self._delivered() + SPAN:
-            self._segments[segment] = data
-            self._advance()
+        first = self._slide()
+        for segment, data in segments.items():
+            if self._next <= segment < first + SPAN:
+                self._segments[segment] = data
+                self._bitmap |= 1 << (segment - first)
+        self._advance()
 
-    def peek(self) -> bytes | None:
-        """The event ID of the next message, if the message is complete."""
-        if len(self._stream) < RECORD.size:
-            return None
-        size, event_id, _ = RECORD.unpack_from(self._stream)
-        is_complete = size <= min(len(self._stream) - RECORD.size, MESSAGE_BYTES_MAX)
-        return event_id if is_complete else None
-
-    def read(self) -> Record:
-        """Removes the message that peek() announced."""
-        size, event_id, sent_ms = RECORD.unpack_from(self._stream)
-        record = Record(event_id, sent_ms, bytes(self._stream[RECORD.size : RECORD.size + size]))
-        del self._stream[: RECORD.size + size]
+    def read(self) -> tuple[int, bytearray]:
+        """Removes the message that is ready. Returns its time in ms and its payload."""
+        message = self._sent_ms, self._stream[HEAD_BYTES : self._end]
+        del self._stream[: self._end]
         self.owes_ack = True
         self._advance()
-        return record
+        return message
 
     def take_ack(self) -> tuple[int, int]:
         """The first undelivered segment, and the bitmap of buffered segments from there on."""
         self.owes_ack = False
-        first = self._delivered()
-        buffered = (*range(first, self._next), *self._segments)
-        return first, sum(1 << (segment - first) for segment in buffered)
+        return self._slide(), self._bitmap
 
-    def _delivered(self) -> int:
-        return self._next - (self.peek() is not None)
+    def _slide(self) -> int:
+        """Moves the bitmap to the first undelivered segment, and returns that."""
+        first = self._next - (self.ready is not None)
+        self._bitmap >>= first - self._first
+        self._first = first
+        return first
 
     def _advance(self) -> None:
-        while (
-            self._next in self._segments
-            and self.peek() is None
-            and len(self._stream) < RECORD.size + MESSAGE_BYTES_MAX
-        ):
-            self._stream += self._segments.pop(self._next)
+        stream, self.ready = self._stream, None
+        if len(stream) >= HEAD_BYTES or self._fill(HEAD_BYTES):
+            size, event_id, self._sent_ms = RECORD.unpack_from(stream)
+            self._end = end = HEAD_BYTES + size
+            if len(stream) >= end or (size <= MESSAGE_BYTES_MAX and self._fill(end)):
+                self.ready = event_id
+
+    def _fill(self, size: int) -> bool:
+        """Appends segments until the stream has this size. Returns whether it has."""
+        stream, segments = self._stream, self._segments
+        while len(stream) < size and self._next in segments:
+            stream += segments.pop(self._next)
             self._next += 1
+        return len(stream) >= size

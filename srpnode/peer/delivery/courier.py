@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import errno
+import itertools
 import math
 import os
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
-from srpnode.core import codec
+from srpnode.peer.delivery.channel import Receiver
 from srpnode.peer.delivery.context import Context
 from srpnode.peer.delivery.direct import DirectSender
 from srpnode.peer.delivery.handshake import Handshake
@@ -17,14 +18,14 @@ from srpnode.peer.delivery.inbox import Inbox
 from srpnode.peer.delivery.multiplex import STREAM_EVENT
 from srpnode.peer.delivery.presence import Presence
 from srpnode.peer.delivery.room import Member, Place, Room
-from srpnode.peer.delivery.roster import Claim, Joined, Left, Received, Roster
+from srpnode.peer.delivery.roster import Claim, Contact, Joined, Left, Received, Roster
 from srpnode.peer.message import Message
 from srpnode.peer.waiting import Alarm
 
 if TYPE_CHECKING:
     from srpnode.core.codec import Frame
 
-BATCH = 128  # messages delivered before other tasks get a turn
+BATCH = 256  # messages delivered before other tasks get a turn
 RETRY_S = 0.02  # while the application has no room for messages
 LINGER_S = 30.0
 
@@ -44,10 +45,11 @@ class Courier:
         self.alarm = Alarm()
         self.inbox = Inbox(room, context.state)
         self.presence = Presence(context, room, self.roster)
-        self.sender = DirectSender(context, room, self.roster, self.alarm)
+        self.sender = DirectSender(context, room, self.alarm)
         self.on_stream_frame: Callable[[Room, Member, bytes], None] = lambda *_: None
         self._context, self._on_stop = context, on_stop
         self._is_blocked = False
+        self._ids = itertools.count(int.from_bytes(os.urandom(24) + bytes(8)))
         self._tasks = [context.tasks.start("delivery", self._run)]
 
     def queued_bytes(self) -> int:
@@ -77,8 +79,10 @@ class Courier:
             self.roster.lose(peer_id)
             self.alarm.ring()
 
-    def receive_frame(self, frame: Frame, source: tuple[str, int]) -> None:
-        self.roster.receive(frame, Place(0, frame["hops"] <= 1, *source), time.monotonic())
+    def receive_frame(
+        self, frame: Frame, source: tuple[str, int], more: Sequence[tuple[bytes, bytes]]
+    ) -> None:
+        self.roster.receive(frame, Place(0, frame["hops"] <= 1, *source), time.monotonic(), more)
         self.alarm.ring()
 
     async def receive(self, message: Message) -> None:
@@ -135,33 +139,61 @@ class Courier:
             await self.alarm.sleep_until(min(self.roster.due_s, time.monotonic() + pause_s))
 
     def _transmit(self) -> None:
-        for datagram in self.roster.transmit(time.monotonic()):
-            if self._context.core.offer(datagram) == -errno.EMSGSIZE:
-                self.roster.note_too_large(codec.decode(datagram)["usr3"], time.monotonic())
+        core = self._context.core
+        for peer_id, datagrams, is_paced in self.roster.transmit(time.monotonic()):
+            results = [core.offer_burst(datagrams)] if is_paced else [*map(core.offer, datagrams)]
+            if -errno.EMSGSIZE in results:
+                self.roster.note_too_large(peer_id, time.monotonic())
 
     def _deliver(self) -> bool:
         """Returns whether there may be more."""
         for _ in range(BATCH):
-            if event := self.roster.next_event(self._accepts):
-                self._handle(event)
-                if isinstance(event, Joined):
-                    return True  # a coroutine for #join gets to add its listeners first
-            elif not self.inbox.backlog or self.roster.is_leaving:
+            event = self.roster.next_event(self._accepts)
+            if event is None:
+                return self._deliver_sessions() | self._deliver_backlog()
+            self._handle(event)
+            if isinstance(event, Joined):
+                break  # a coroutine for #join gets to add its listeners first
+        return True
+
+    def _deliver_backlog(self) -> bool:
+        for _ in range(BATCH):
+            if not self.inbox.backlog or self.roster.is_leaving:
                 return False
-            elif not self.inbox.deliver_next():
+            if not self.inbox.deliver_next():
                 self._is_blocked = True
                 return False
         return True
+
+    def _deliver_sessions(self) -> bool:
+        left = BATCH
+        for contact, receiver in self.roster.readable():
+            left -= self._read(contact, receiver, left)
+            if not left:
+                return True
+        return False
+
+    def _read(self, contact: Contact, receiver: Receiver, most: int) -> int:
+        """Delivers the complete messages of one session. Returns their number."""
+        member = self.room.members[contact.peer_id.hex()]
+        for count in range(most):
+            event_id = receiver.ready
+            if event_id is None or not self._has_room_for(member, event_id):
+                return count
+            self._hand_out(member, contact.source, event_id, receiver.read())
+        return most
 
     def _has_room(self) -> bool:
         return self.roster.is_leaving or not self.inbox.is_full
 
     def _accepts(self, peer_id: bytes, event_id: bytes) -> bool:
+        return self._has_room_for(self.room.members[peer_id.hex()], event_id)
+
+    def _has_room_for(self, member: Member, event_id: bytes) -> bool:
         if event_id == STREAM_EVENT:  # streams have their own flow control
             return True
         if self.room.is_closed:
             return False
-        member = self.room.members[peer_id.hex()]
         is_behind = self.room.listeners.is_behind(event_id) or member.listeners.is_behind(event_id)
         self._is_blocked |= is_behind
         return not is_behind
@@ -174,17 +206,30 @@ class Courier:
         elif isinstance(event, Left):
             self.presence.remove(event)
         elif not self.room.is_closed:
-            peer = self.room.members[event.peer_id.hex()]
-            if event.record.event_id == STREAM_EVENT:
-                self.on_stream_frame(self.room, peer, event.record.payload)
-                return
-            message = Message(event.record.payload)
-            message.event_id = event.record.event_id
-            message.packet_id = os.urandom(32)
-            message.author = message.public_key = peer.public_key or b""
-            message.verified = message.signed = True
-            message.sent_s = event.record.sent_ms / 1000
-            message.peer_id = peer.peer_id
-            message.source = event.source.address, event.source.port
-            message.hops = 1 if event.source.direct else 2
-            self.inbox.deliver(message)
+            member = self.room.members[event.peer_id.hex()]
+            event_id, sent_ms, payload, _ = event.record
+            self._hand_out(member, event.source, event_id, (sent_ms, payload))
+
+    def _hand_out(
+        self, member: Member, source: Place, event_id: bytes, content: tuple[int, bytes | bytearray]
+    ) -> None:
+        sent_ms, payload = content
+        if event_id == STREAM_EVENT:
+            if not self.room.is_closed:
+                self.on_stream_frame(self.room, member, bytes(payload))
+            return
+        message = Message(payload)
+        message.__dict__ = {  # faster than one assignment for each
+            "event_id": event_id,
+            "packet_id": next(self._ids).to_bytes(32),
+            "author": member.public_key,
+            "public_key": member.public_key,
+            "verified": True,
+            "signed": True,
+            "sent_s": sent_ms / 1000,
+            "peer_id": member.peer_id,
+            "source": (source.address, source.port),
+            "hops": 1 if source.direct else 2,
+            "event": "",
+        }
+        self.inbox.deliver(message)

@@ -9,7 +9,6 @@ from contextlib import suppress
 from srpnode.peer.delivery.channel import Record
 from srpnode.peer.delivery.context import Context
 from srpnode.peer.delivery.room import Member, Room
-from srpnode.peer.delivery.roster import Roster
 from srpnode.peer.delivery.session import BACKLOG_BYTES, Session
 from srpnode.peer.errors import StalledError, Undelivered, UnreachableError
 from srpnode.peer.waiting import Alarm
@@ -17,15 +16,16 @@ from srpnode.peer.waiting import Alarm
 QUEUE_BYTES = 8_000_000  # unacknowledged, for one peer
 BURST = 16  # emits in quick succession, after which further ones share datagrams
 BURST_GAP_S = 0.005
+TURN_EMITS, TURN_S = 256, 0.002  # within a burst, other tasks get a turn after either
 
 
 class DirectSender:
-    """Writes to the roster's sessions, and rings the alarm of the task that transmits them."""
+    """Writes to the members' sessions, and rings the alarm of the task that transmits them."""
 
-    def __init__(self, context: Context, room: Room, roster: Roster, alarm: Alarm) -> None:
-        self._context, self._room, self._roster, self._alarm = context, room, roster, alarm
+    def __init__(self, context: Context, room: Room, alarm: Alarm) -> None:
+        self._context, self._room, self._alarm = context, room, alarm
         self._burst = 0
-        self._emitted_s = 0.0
+        self._emitted_s = self._turn_s = 0.0
 
     async def send(
         self, member: Member, record: Record, reliable: bool, timeout_s: float | None
@@ -34,10 +34,13 @@ class DirectSender:
         if not member.reliable:
             await self._send_best_effort(member, record, timeout_s)
             return
-        if reliable:
+        session = self._session_of(member)
+        if reliable and session and session.sender.queued_bytes >= QUEUE_BYTES:
             await self._wait_for_any([member], QUEUE_BYTES, timeout_s)
-        self._queue(member, record, reliable)
-        await self._give_turn()
+            session = self._session_of(member)
+        self._queue(member, session, record, reliable)
+        if self._count_emit():
+            await self._give_turn()
 
     async def send_to_all(self, record: Record, reliable: bool, timeout_s: float | None) -> int:
         """See Subcluster.stream()."""
@@ -46,7 +49,9 @@ class DirectSender:
         if reliable and with_session and not best_effort:
             with suppress(StalledError):  # _queue() reports the members that have no room
                 await self._wait_for_any(with_session, BACKLOG_BYTES, timeout_s)
-        reached = sum(self._queue(member, record, reliable) for member in with_session)
+        reached = sum(
+            self._queue(each, self._session_of(each), record, reliable) for each in with_session
+        )
         for member in best_effort:
             try:
                 await self._send_best_effort(member, record, timeout_s)
@@ -54,25 +59,27 @@ class DirectSender:
             except UnreachableError as error:
                 if reliable:
                     self._report(member, record, str(error))
-        await self._give_turn()
+        if self._count_emit():
+            await self._give_turn()
         return reached
 
     def _session_of(self, member: Member) -> Session | None:
-        session = self._roster.session(bytes.fromhex(member.peer_id))
-        return session if session is self._room.current(member).session else None
+        session = member.session or self._room.current(member).session
+        return None if session is None or session.is_closed else session
 
     def _queued_bytes(self, member: Member) -> int:
         session = self._session_of(member)
         return session.sender.queued_bytes if session else 0
 
-    def _queue(self, member: Member, record: Record, reliable: bool) -> bool:
+    def _queue(
+        self, member: Member, session: Session | None, record: Record, reliable: bool
+    ) -> bool:
         """Queues a message or reports it. Returns whether it is queued."""
         self._room.check_open()
-        session = self._session_of(member)
         if session and not (reliable and session.sender.queued_bytes >= QUEUE_BYTES):
             session.send(record, reliable)
-            if (current := self._room.current(member)) is not member:
-                current.predecessors.add(member)
+            if member.session is not session:
+                self._room.current(member).predecessors.add(member)
             self._alarm.ring()
             return True
         if reliable:
@@ -105,10 +112,14 @@ class DirectSender:
                 "send this message again later. Earlier messages stay queued"
             )
 
+    def _count_emit(self) -> bool:
+        """Returns whether to send now. Within a long burst that happens only now and then."""
+        now_s = time.monotonic()
+        self._burst = self._burst + 1 if now_s - self._emitted_s < BURST_GAP_S else 0
+        self._emitted_s = now_s
+        return self._burst < BURST or self._burst % TURN_EMITS == 0 or now_s > self._turn_s
+
     async def _give_turn(self) -> None:
-        """Sends what was just emitted. Within a long burst it does so only now and then."""
-        is_burst = time.monotonic() - self._emitted_s < BURST_GAP_S
-        self._burst = self._burst + 1 if is_burst else 0
-        if self._burst < BURST or self._burst % BURST == 0:
-            await asyncio.sleep(0)
+        await asyncio.sleep(0)
         self._emitted_s = time.monotonic()
+        self._turn_s = self._emitted_s + TURN_S

@@ -13,6 +13,7 @@ from nacl.exceptions import CryptoError
 from srpnode.core import codec
 from srpnode.peer.crypto import Encryption, KeyPair, Sealer, sign_whole, verify_whole
 from srpnode.peer.delivery.session import HELLO, REFUSE, Envelope, Keys
+from srpnode.peer.frames import Cipher
 
 if TYPE_CHECKING:
     from srpnode.core.codec import Frame
@@ -88,7 +89,8 @@ class Handshake:
                 context += self._sealer.authenticate(b"session", cluster_id, *ends)
             return blake2b(b"srpnode session" + context, digest_size=32, key=shared).digest()
 
-        return Keys(ours, theirs, derive(ours + theirs, us, them), derive(theirs + ours, them, us))
+        keys = derive(ours + theirs, us, them), derive(theirs + ours, them, us)
+        return Keys(ours, theirs, Cipher(*keys, self.address(peer_id, Envelope(b"", b""))))
 
     def address(self, to: bytes, envelope: Envelope) -> bytes:
         """The datagram that carries a frame to a peer."""

@@ -16,14 +16,14 @@ import math
 import os
 import struct
 from collections import OrderedDict, deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from enum import IntEnum
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from nacl.exceptions import CryptoError
 
-from srpnode.peer.delivery.channel import SEGMENT_BYTES, Record
+from srpnode.peer.delivery.channel import SEGMENT_BYTES, Receiver, Record
 from srpnode.peer.delivery.handshake import NO_ECHO, SALT_BYTES, Handshake, Hello, ephemeral_key
 from srpnode.peer.delivery.session import CLOSE_BYTES, HELLO, REFUSE, SEALED, Envelope, Session
 
@@ -90,8 +90,16 @@ class Received(NamedTuple):
     is_reliable: bool = True
 
 
+class Output(NamedTuple):
+    """Datagrams for one peer. is_paced: by congestion control."""
+
+    peer_id: bytes
+    datagrams: list[bytes]
+    is_paced: bool = False
+
+
 class Roster:
-    """The members of one subcluster. After any input, drain next_event() and call transmit()."""
+    """The members of one subcluster. After any input: next_event(), readable(), transmit()."""
 
     def __init__(
         self, handshake: Handshake, max_peers: int, random: Callable[[int], bytes] = os.urandom
@@ -108,7 +116,7 @@ class Roster:
         self._offering: dict[bytes, Contact] = {}
         self._readable: OrderedDict[bytes, Session] = OrderedDict()
         self._events: deque[Joined | Left | Received] = deque()
-        self._output: list[bytes] = []
+        self._output: list[Output] = []
 
     def session(self, peer_id: bytes) -> Session | None:
         member = self.members.get(peer_id)
@@ -155,8 +163,13 @@ class Roster:
         for member in tuple(self.members.values()):
             self._close(member, "the subcluster was left before the peer acknowledged it")
 
-    def receive(self, frame: Frame, place: Any, now_s: float) -> None:
-        """Handles a session frame. place: where it came from, which may be a relay."""
+    def receive(
+        self, frame: Frame, place: Any, now_s: float, more: Sequence[tuple[bytes, bytes]] = ()
+    ) -> None:
+        """Handles a session frame. place: where it came from, which may be a relay.
+
+        more: the envelopes of further sealed frames from the same sender and place.
+        """
         peer_id, envelope = frame["usr4"], Envelope(frame["message"], frame["packet_id"])
         kind, contact = envelope.message[:1], self.find(peer_id)
         try:
@@ -164,7 +177,7 @@ class Roster:
                 hello = self._handshake.read(peer_id, envelope)
                 self._on_hello(self._contact(peer_id), hello, place)
             elif kind == SEALED and contact:
-                self._on_sealed(contact, envelope, place, now_s)
+                self._on_sealed(contact, [envelope, *more], place, now_s)
             elif kind == REFUSE and contact:
                 self._on_refusal(contact, envelope.message[1:])
         except (CryptoError, struct.error):
@@ -185,16 +198,20 @@ class Roster:
             ):
                 return event
             self.refused += 1
-        for peer_id, session in tuple(self._readable.items()):
-            event_id = session.receiver.peek()
-            if event_id is None:
-                del self._readable[peer_id]
-            elif accepts(peer_id, event_id):
-                self._readable.move_to_end(peer_id)
-                return Received(peer_id, session.receiver.read(), self.members[peer_id].source)
         return None
 
-    def transmit(self, now_s: float) -> list[bytes]:
+    def readable(self) -> Iterator[tuple[Contact, Receiver]]:
+        """The members with a complete message, in turns. Events that are waiting come first."""
+        for peer_id, session in tuple(self._readable.items()):
+            if self._events:
+                return
+            if session.receiver.ready is None:
+                del self._readable[peer_id]
+            else:
+                self._readable.move_to_end(peer_id)
+                yield self.members[peer_id], session.receiver
+
+    def transmit(self, now_s: float) -> list[Output]:
         """Runs the timers. Returns the datagrams to send, and sets due_s."""
         self.due_s = math.inf
         for member in tuple(self.members.values()):
@@ -245,10 +262,14 @@ class Roster:
         if self.members.pop(contact.peer_id, None) is None:
             return
         session, contact.session = contact.session, None
+        if session:
+            session.is_closed = True
         self._readable.pop(contact.peer_id, None)
         self._keep_candidate(contact)
-        while session and session.receiver.peek():
-            self._events.append(Received(contact.peer_id, session.receiver.read(), contact.source))
+        while session and (event_id := session.receiver.ready):
+            sent_ms, payload = session.receiver.read()
+            record = Record(event_id, sent_ms, bytes(payload))
+            self._events.append(Received(contact.peer_id, record, contact.source))
         records = session.sender.unacknowledged() if session else []
         self._events.append(Left(contact.peer_id, reason, [r for r in records if r.event]))
 
@@ -295,7 +316,8 @@ class Roster:
 
     def _greet(self, contact: Contact, keys: tuple[bytes, bytes], is_done: bool) -> bytes:
         envelope = self._handshake.write(contact.peer_id, keys, is_done, self._random(SALT_BYTES))
-        self._output.append(self._handshake.address(contact.peer_id, envelope))
+        datagram = self._handshake.address(contact.peer_id, envelope)
+        self._output.append(Output(contact.peer_id, [datagram]))
         return envelope.packet_id
 
     def _on_hello(self, contact: Contact, hello: Hello, place: Any) -> None:
@@ -328,13 +350,19 @@ class Roster:
 
     # --- sessions ---
 
-    def _on_sealed(self, contact: Contact, envelope: Envelope, source: Any, now_s: float) -> None:
+    def _on_sealed(
+        self, contact: Contact, envelopes: list[tuple[bytes, bytes]], source: Any, now_s: float
+    ) -> None:
         session = contact.session
         if session is None:
-            if len(envelope.message) > CLOSE_BYTES:  # the peer still uses a session that we ended
+            if len(envelopes[-1][0]) > CLOSE_BYTES:  # the peer still uses a session that we ended
                 self._offer(contact, NO_ECHO)
             return
-        if record := session.receive(envelope, now_s):
+        records, invalid = session.receive(envelopes, now_s)
+        self.refused += invalid
+        if invalid == len(envelopes):
+            return
+        for record in records:
             self._events.append(Received(contact.peer_id, record, source, is_reliable=False))
         contact.source = source
         self._readable[contact.peer_id] = session
@@ -342,8 +370,10 @@ class Roster:
             self._remove(contact, "the peer left")
 
     def _serve(self, member: Contact, session: Session, now_s: float) -> None:
-        for envelope in session.transmit(now_s):
-            self._output.append(self._handshake.address(member.peer_id, envelope))
+        if datagrams := session.take_unreliable():
+            self._output.append(Output(member.peer_id, datagrams))
+        if datagrams := session.transmit(now_s):
+            self._output.append(Output(member.peer_id, datagrams, is_paced=True))
         self.due_s = min(self.due_s, session.sender.due_s)
         if session.sender.has_timed_out(now_s):
             self._close(member, "the peer stopped responding")
@@ -352,6 +382,6 @@ class Roster:
             self._close(member, "the subcluster was left")
 
     def _close(self, member: Contact, reason: str) -> None:
-        for envelope in member.session.close() if member.session else ():
-            self._output.append(self._handshake.address(member.peer_id, envelope))
+        if member.session:
+            self._output.append(Output(member.peer_id, member.session.close()))
         self._remove(member, reason)

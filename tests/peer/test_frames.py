@@ -1,0 +1,74 @@
+"""The compiled part of sessions, and the bursts in which their frames travel."""
+
+import os
+from contextlib import AsyncExitStack
+
+import pytest
+
+from srpnode.core import codec
+from srpnode.peer.frames import Cipher, group
+from tests.peer.conftest import asynchronous
+from tests.peer.test_delivery import collect, pair
+
+HERE, THERE = ("192.0.2.1", 1), ("192.0.2.2", 1)
+
+
+def cipher(**fields):
+    template = codec.encode(codec.STREAM, **{"subcluster_id": bytes(16), **fields})
+    return Cipher(bytes(32), bytes(32), template)
+
+
+def unwrap(datagram):
+    frame = codec.decode(datagram)
+    return frame["message"], frame["packet_id"]
+
+
+def test_a_frame_opens_once_and_only_within_the_replay_window():
+    ends = cipher()
+    frames = [unwrap(ends.seal(b"x")) for _ in range(1026)]
+    opened = [ends.open(*frames[index]) for index in (1025, 1025, 2, 2, 1, 0)]
+    assert opened == [b"x", b"", b"x", b"", b"", b""]
+
+
+@pytest.mark.parametrize("at", [1, 8, 9, 1023, 1024, 1039])
+def test_a_changed_frame_does_not_open_or_spoil_the_true_one(at):
+    ends, plain = cipher(), os.urandom(1015)
+    true = unwrap(ends.seal(plain))
+    changed = bytearray(b"".join(true))
+    changed[at] ^= 2
+    assert ends.open(bytes(changed[:1024]), bytes(changed[1024:])) == b""
+    assert ends.open(*true) == plain
+
+
+def test_oversized_frames_are_refused():
+    assert cipher().open(b"\3" * 1025, bytes(16)) == b""
+    with pytest.raises(ValueError, match="does not fit"):
+        cipher().seal(bytes(1016))
+
+
+@pytest.mark.parametrize(
+    ("fields", "source"),
+    [
+        ({"usr4": b"b"}, HERE),
+        ({"subcluster_id": b"r" * 16}, HERE),
+        ({"hops": 2}, HERE),
+        ({}, THERE),
+    ],
+)
+def test_a_run_ends_where_sender_room_or_path_changes(fields, source):
+    ends, other = cipher(), cipher(**fields).seal(b"3")
+    one, two = ends.seal(b"1"), ends.seal(b"2")
+    runs = group([("stream", one, HERE), ("stream", two, HERE), ("stream", other, source)])
+    assert runs == [("sealed", one, HERE, [unwrap(two)]), ("sealed", other, source, [])]
+
+
+@asynchronous
+async def test_a_client_does_not_apply_the_limit_of_a_relay_to_its_own_messages(new_world):
+    async with AsyncExitStack() as stack:
+        sender, receiver, peer = await pair(new_world(stack))
+        received, sent = collect(receiver, "data"), [os.urandom(4_000_000) for _ in range(3)]
+        for value in sent:
+            await peer.emit("data", value)
+        await peer.flush()
+        assert received == sent
+        assert sender.net.counters()["drop_address_bandwidth"] == 0
