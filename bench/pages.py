@@ -4,6 +4,7 @@ python -m bench.pages messages        small messages from page to page, beside P
 python -m bench.pages stream          20 MB from page to page, beside PeerJS
 python -m bench.pages yjs [SECONDS]   delay of Yjs updates, beside y-webrtc
 python -m bench.pages megabyte        1 MB by peer.emit between pages, Node.js and Python
+python -m bench.pages pairings        10 MB in a session stream between them, at 20 Mbit/s and 40 ms
 
 All programs run in network namespaces, with local signalling and STUN servers only.
 """
@@ -20,8 +21,8 @@ from pathlib import Path
 
 from tests.browser.internet import HOME_LINK, Internet
 from tests.browser.pages import Handler, Page
-from tests.browser.pairings import BROWSERS, gather
-from tests.lab.link import Link
+from tests.browser.pairings import BROWSERS, gather, set_links
+from tests.lab.link import LOSSLESS, Link
 from tests.node import installed, node, npm_run
 
 SOURCES = Path(__file__).parent / "web"
@@ -124,7 +125,27 @@ def megabyte() -> None:
                 member.close()
 
 
-BENCHMARKS = {"messages": messages, "stream": stream, "yjs": yjs, "megabyte": megabyte}
+def pairings() -> None:
+    """From opening the stream to the server's response. Pages use their gateway."""
+    route = ["python", "node", "node2", "python", "chromium", "node", "firefox", "python"]
+    size = 10_000_000
+    with Internet() as internet:
+        members = gather(internet, {each: internet.page(each) for each in BROWSERS}, True)
+        set_links(internet, LOSSLESS)
+        for source, target in itertools.pairwise(route):
+            start_s = time.monotonic()
+            assert members[source].act("upload", members[target], size=size) == size
+            share = 8e-6 * size / (time.monotonic() - start_s) / LOSSLESS.mbit
+            print(f"{source:>9} to {target:9}{share:5.2f} of the line", flush=True)
+
+
+BENCHMARKS = {
+    "messages": messages,
+    "stream": stream,
+    "yjs": yjs,
+    "megabyte": megabyte,
+    "pairings": pairings,
+}
 
 if __name__ == "__main__":
     name, *arguments = sys.argv[1:] or [""]

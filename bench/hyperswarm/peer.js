@@ -1,4 +1,4 @@
-/** hyperswarm's side of bench/transfers.py: peer.js bootstrap|sender|receiver HOST BYTES TOPIC. */
+/** For bench/transfers.py: peer.js bootstrap|sender|receiver HOST BYTES TOPIC [SIZE]. */
 
 import { once } from 'node:events'
 import createTestnet from 'hyperdht/testnet.js'
@@ -6,8 +6,8 @@ import Hyperswarm from 'hyperswarm'
 
 const BOOTSTRAP_PORT = 3600
 const DHT_NODES = 5
-const CHUNK_BYTES = 1 << 18
-const [role, host, size, topic] = process.argv.slice(2)
+const [role, host, size, topic, messageBytes] = process.argv.slice(2)
+const CHUNK_BYTES = Number(messageBytes ?? 1 << 18) // each write arrives as one message
 
 async function connect () {
   // Without `bootstrap`, hyperswarm would use its public servers.
