@@ -25,6 +25,7 @@ cdef enum:
     UNKNOWN_RTT_MS = 200
     REORDER_US = 5000           # beyond a quarter round trip: a listing may overtake its packets
     BUSY_US = 100000            # pause when the source or the application is at its limit
+    VISITS_AFTER_GAIN = 32      # at the shortest pause, because members keep different packets
     PAUSE_US = 2000000          # between two walks of a source; it doubles up to …
     FIRST_KEEP_ALIVES = 8       # … this for the first node …
     OTHER_KEEP_ALIVES = 20      # … and this for the others
@@ -117,6 +118,9 @@ cdef inline void end_walk(State *s, Subscription *own, bint reached_end) noexcep
     cdef Source *source = &own.catchup.source[walk.source]
     cdef int64_t keep_alives = FIRST_KEEP_ALIVES if walk.source == 0 else OTHER_KEEP_ALIVES
     if walk.has_gained:
+        source.eager = VISITS_AFTER_GAIN if walk.source == state.VISIT else 1
+    if source.eager != 0:
+        source.eager -= 1
         source.pause_us = PAUSE_US
     source.due_us = s.now.us + source.pause_us
     source.pause_us = min(2 * source.pause_us, keep_alives * s.keep_alive_us)

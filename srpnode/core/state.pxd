@@ -174,6 +174,7 @@ ctypedef struct Source:
     uint64_t cursor             # we have its packets up to here
     int64_t due_us              # the next walk
     int64_t pause_us            # after that walk
+    uint32_t eager              # walks before the pause grows
 
 # The stages of a walk.
 cdef enum:

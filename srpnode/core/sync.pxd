@@ -473,7 +473,8 @@ cdef inline bint read_summary(State *s, Packet *packet, Summary *theirs) noexcep
                         theirs.bucket) != 0:
         state.drop(s, counters.DROP_SUMMARY)
         return False
-    if not summary.allow_hashing(s, packet.sender, srp.store_summary_work(&s.cache, &theirs.prefix)):
+    if not summary.allow_hashing(s, packet.sender,
+                                 srp.store_summary_work(&s.cache, &theirs.prefix)):
         return False
     if theirs.prefix.len == 0 and summary.is_stale(s) and s.cache.count < SMALL \
             and summary.allow_hashing(s, packet.sender, s.cache.count):

@@ -25,12 +25,13 @@ const TIMEOUT_MS = 100 // beyond two round trips
 const UNKNOWN_RTT_MS = 200
 const REORDER_MS = 5 // beyond a quarter round trip: a listing may overtake its packets
 const BUSY_MS = 100 // pause when the source is at its limit
+const VISITS_AFTER_GAIN = 32 // at the shortest pause, because members keep different packets
 const PAUSE_MS = 2000 // between two walks of a source; it doubles up to …
 const PAUSE_KEEP_ALIVES = [8, 20, 20] // … this, by source
 const PLACES = Array.from({ length: PAGE_PACKETS }, (_, i) => i)
 
 /** @typedef {import('./peers.js').Known} Known */
-/** @typedef {{peer?: Known, cursor: string, dueMs: number, pauseMs: number}} Source */
+/** @typedef {{peer?: Known, cursor: string, dueMs: number, pauseMs: number, eager: number}} Source */
 
 /** @param {Known[]} peers */
 const anyOf = peers => peers[Math.floor(Math.random() * peers.length)]
@@ -146,7 +147,7 @@ class Walk {
 /** How far we have read a room. */
 class Progress {
   /** @type {Source[]} */
-  sources = PAUSE_KEEP_ALIVES.map(() => ({ cursor: START, dueMs: 0, pauseMs: 0 }))
+  sources = PAUSE_KEEP_ALIVES.map(() => ({ cursor: START, dueMs: 0, pauseMs: 0, eager: 0 }))
   /** @type {Walk | null} */
   walk = null
   hasTakenAll = false
@@ -346,7 +347,8 @@ export class Catchup {
     const { walk } = room
     const { source } = walk
     const longestMs = PAUSE_KEEP_ALIVES[room.sources.indexOf(source)] * this.core.keepAliveMs
-    if (walk.hasGained) source.pauseMs = PAUSE_MS
+    if (walk.hasGained) source.eager = walk.isVisit ? VISITS_AFTER_GAIN : 1
+    if (source.eager-- > 0) source.pauseMs = PAUSE_MS
     source.dueMs = now + source.pauseMs
     source.pauseMs = Math.min(2 * source.pauseMs, longestMs)
     if (walk.stage !== 'done') source.peer = undefined
