@@ -1,4 +1,4 @@
-"""Byte streams beside hyperswarm: python -m bench.transfers [CASE...]. Needs root.
+"""Streams and messages beside hyperswarm: python -m bench.transfers [CASE...]. Needs root.
 
 Both programs move the same bytes from memory to memory, encrypted, in turns, on the same link. Time
 counts from the request on an open connection to the last byte; CPU time is that of both ends. All
@@ -46,6 +46,7 @@ class Case:
     programs: tuple[str, ...] = ("hyperswarm", "srpnode")
     link: Link | None = None  # None: the loopback interface
     has_tcp: bool = False
+    message_bytes: int = 0  # 0: a byte stream
 
 
 CASES = {
@@ -68,6 +69,8 @@ CASES = {
         ("kernel-bbr", "srpnode"),
         Link(delay_ms=20, loss=0.05, mbit=20),
     ),
+    "bulk": Case("100 MB in messages of 100 kB, loopback", 100 * MB, message_bytes=100_000),
+    "small": Case("200 000 messages of 100 bytes, loopback", 20 * MB, message_bytes=100),
     "memory": Case("10 GB, loopback", 10_000 * MB, ("srpnode",)),
 }
 
@@ -96,10 +99,10 @@ class Program(subprocess.Popen[bytes]):
         return int(re.findall(r"VmHWM:\s*(\d+)", status)[0]) * 1024 / MB
 
 
-def command_of(program: str) -> list[str]:
+def command_of(program: str, has_messages: bool = False) -> list[str]:
     if program == "hyperswarm":
         return [node.node(), str(node.installed(HERE / "hyperswarm") / "peer.js")]
-    return [sys.executable, str(HERE / "stream_peer.py")]
+    return [sys.executable, str(HERE / ("message_peer.py" if has_messages else "stream_peer.py"))]
 
 
 @contextlib.contextmanager
@@ -167,11 +170,11 @@ def measure(case: Case, program: str) -> tuple[float, ...]:
         if program == "kernel-bbr":
             return measure_kernel_bbr(case, *hosts)
         ends: list[Program] = []
-        arguments = (HOST, str(case.size), os.urandom(32).hex())
+        command = command_of(program, case.message_bytes > 0)
+        arguments = [HOST, str(case.size), os.urandom(32).hex()]
+        arguments += [str(case.message_bytes)] if case.message_bytes else []
         for host, role in zip(hosts, ("sender", "receiver"), strict=True):
-            ends.append(
-                stack.enter_context(Program(host.namespace, *command_of(program), role, *arguments))
-            )
+            ends.append(stack.enter_context(Program(host.namespace, *command, role, *arguments)))
             ends[-1].expect("ready")
         time.sleep(SETTLE_S)
         count_tcp = stack.enter_context(tcp_flow(*hosts)) if case.has_tcp else lambda: 0
