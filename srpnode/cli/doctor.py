@@ -14,6 +14,7 @@ from typing import Any, NamedTuple
 from rich.table import Column, Table
 from rich.text import Text
 
+from srpnode import parse
 from srpnode.cli.formatting import show
 from srpnode.config import load as configuration
 from srpnode.config.schema import Config
@@ -22,7 +23,8 @@ from srpnode.daemon.units import amount
 from srpnode.errors import OperatorError
 from srpnode.parse import format_endpoint
 from srpnode.peer.errors import UnreachableError
-from srpnode.peer.transport import probe
+from srpnode.peer.transport import netcheck, probe
+from srpnode.peer.transport.service import Service
 
 FINE, WARNING, BAD = "fine", "warning", "bad"
 KNOCKS = 3  # unasked datagrams that another peer sends to test a port
@@ -48,6 +50,7 @@ CONNTRACK_REMEDY = (
     "prerouting and `udp sport 3511-3514 notrack` in output; or raise "
     "net.netfilter.nf_conntrack_max"
 )
+PROXY_REMEDY = "compare the reverse proxy with the snippets in /usr/share/doc/srpnode-web/examples"
 
 Endpoint = tuple[str, int]
 
@@ -77,8 +80,8 @@ def doctor(options: argparse.Namespace) -> int:
     return int(any(finding["state"] == BAD for finding in findings))
 
 
-def _examine(path: str | None, via: list[Endpoint]) -> Iterator[Finding]:
-    """`via`: peers that test us from outside, by default the configured ones."""
+def _examine(path: str | None, via: list[parse.Via]) -> Iterator[Finding]:
+    """`via`: peers that test us from outside, by default the configured ones, and URLs."""
     try:
         loaded = configuration.load(path)
     except OperatorError as error:
@@ -101,11 +104,47 @@ def _examine(path: str | None, via: list[Endpoint]) -> Iterator[Finding]:
             yield Finding(item["name"], state, item["text"], item["remedy"])
         for identity in status["identities"]:
             yield from _counters(identity)
-        remotes = [at for at in status.get("federation", ()) if at["state"] != "self"]
-        others = via or [(at["address"], at["port"]) for at in remotes if "." in at["address"]]
+        services = [Service(url) for url in via or () if isinstance(url, str)]
+        for service in services:
+            yield asyncio.run(_test_url(service))
+        if status.get("http") and not services:
+            yield asyncio.run(_test_own_service(status["http"]["url"]))
+        others = _choose_observers(status, via or [], services)
         yield from asyncio.run(_outside(config, status, others))
     except OperatorError as error:
         yield Finding("node", BAD, str(error), "systemctl start srpnode; journalctl -u srpnode")
+
+
+def _choose_observers(
+    status: dict[str, Any], via: list[parse.Via], services: list[Service]
+) -> list[Endpoint]:
+    own_ids = {identity["peerId"] for identity in status["identities"]}
+    listed = [at for service in services for at in service.entries if at.pinned not in own_ids]
+    given = [at for at in via if not isinstance(at, str)] + [
+        (at.hosts[0], at.port) for at in listed
+    ]
+    remotes = [at for at in status.get("federation", ()) if at["state"] != "self"]
+    return given or [(at["address"], at["port"]) for at in remotes if "." in at["address"]]
+
+
+async def _test_url(service: Service) -> Finding:
+    await service.fetch()
+    try:
+        await netcheck.ping_through_websocket(service)
+    except UnreachableError as error:
+        return Finding("URL", BAD, str(error), PROXY_REMEDY)
+    if netcheck.hides_clients(service):
+        return Finding("URL", WARNING, f"{service.url}: {netcheck.HIDDEN_CLIENTS}", PROXY_REMEDY)
+    return Finding("URL", FINE, f"{service.url} lists its nodes, and its WebSocket works")
+
+
+async def _test_own_service(url: str) -> Finding:
+    """A failure is only a warning, because access rules may exclude this machine."""
+    service = Service(parse.url(url))
+    finding = await _test_url(service)
+    if finding.state == BAD:
+        return Finding("HTTP service", WARNING, finding.text, "journalctl -u srpnode-http")
+    return Finding("HTTP service", FINE, f"{service.url} works; test the public URL with --via URL")
 
 
 def _judge(check: str, text: str, harm: str, remedy: str, state: str = WARNING) -> Finding:

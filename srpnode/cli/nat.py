@@ -2,6 +2,7 @@
 
 import argparse
 import asyncio
+from collections.abc import Sequence
 from typing import Any
 
 from rich.console import Group
@@ -11,9 +12,9 @@ from srpnode.cli.client import Clock, command, opened
 from srpnode.cli.formatting import fields, show, table
 from srpnode.config import load as configuration
 from srpnode.daemon.federation import endpoints_of
-from srpnode.parse import format_endpoint
+from srpnode.parse import Via, format_endpoint
 from srpnode.peer.crypto import Encryption
-from srpnode.peer.errors import NetworkError
+from srpnode.peer.errors import NetworkError, UnreachableError
 from srpnode.peer.network import Info
 from srpnode.peer.transport import netcheck
 from srpnode.peer.transport.probe import SIZES
@@ -53,6 +54,7 @@ TWO_ADDRESSES = (
 CHECKS = {
     "udp": ("UDP", "blocked: peers use the TCP fallback", "not tested"),
     "tcp": ("TCP", "no gateway answers", "not tested: the nodes have no default ports"),
+    "websocket": ("WebSocket", "fails", "not tested: pass the URL of a node with --via"),
     "ipv4": ("IPv4", "no answer", "not tested: no route, or no node has such an address"),
     "ipv6": ("IPv6", "no answer", "not tested: no node has such an address"),
 }
@@ -68,7 +70,10 @@ async def nat(options: argparse.Namespace) -> int:
     discovery = asyncio.create_task(_discover(via, clock))
     try:
         result = await netcheck.measure(via, clock.left_s())
-        if result["tcp"] and not result["udp"]:
+        if result["websocket"] is False and result["udp"] is None:  # no URL listed a node
+            raise UnreachableError("; ".join(row["problem"] for row in result["nodes"]))
+        warnings = result["warnings"]
+        if (result["tcp"] or result["websocket"] is not None) and not result["udp"]:
             result |= _unknown("NAT discovery needs UDP")
         else:
             try:
@@ -80,12 +85,14 @@ async def nat(options: argparse.Namespace) -> int:
     finally:
         discovery.cancel()
         await asyncio.gather(discovery, return_exceptions=True)
+    result["warnings"] += warnings
     show(options, result, text(result))
     return 0 if result["natType"] else 1
 
 
-async def _discover(via: list[tuple[str, int]], clock: Clock) -> dict[str, Any]:
-    async with opened(via, clock, Encryption.create_cluster_id(), tcp_fallback=False) as net:
+async def _discover(via: Sequence[Via], clock: Clock) -> dict[str, Any]:
+    cluster_id = Encryption.create_cluster_id()
+    async with opened(via, clock, cluster_id, tcp_fallback=False, history=False) as net:
         return describe(await net.ready(clock.left_s()))
 
 
@@ -141,15 +148,24 @@ def text(result: dict[str, Any]) -> Group:
         (
             Text(row["node"]),
             row["transport"].upper(),
-            Text(row["problem"], "warning") if row["problem"] else f"{row['latencyMs']:.1f} ms",
+            _latency(row),
             Text(seen.get(row["node"], "")),
         )
         for row in result["nodes"]
     ]
-    warnings = [Text(f"warning: {warning}", "warning") for warning in result["warnings"]]
+    problems = [row["problem"] for row in result["nodes"] if row["transport"] == "websocket"]
+    warnings = [
+        Text(f"warning: {each}", "warning") for each in problems + result["warnings"] if each
+    ]
     return Group(
         fields(about), "", table("node", "over", "latency", "sees us at", rows=nodes), *warnings
     )
+
+
+def _latency(row: netcheck.Row) -> Text:
+    if not row["problem"]:
+        return Text(f"{row['latencyMs']:.1f} ms")
+    return Text("see below" if row["transport"] == "websocket" else row["problem"], "warning")
 
 
 def _mtu(result: dict[str, Any]) -> str:
@@ -159,7 +175,7 @@ def _mtu(result: dict[str, Any]) -> str:
     if size == SIZES[0]:
         return "full-size datagrams arrive"
     family = next(row["family"] for row in result["nodes"] if row["maxDatagram"] == size)
-    effect = "peers use TCP" if result["tcp"] else "large events fail"
+    effect = "peers use TCP" if result["tcp"] or result["websocket"] else "large events fail"
     return f"about {size + netcheck.HEADER_BYTES[family]}, and IP fragments are dropped: {effect}"
 
 

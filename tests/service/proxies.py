@@ -48,7 +48,10 @@ KINDS = {"caddy": _caddy, "nginx": _nginx, "tinyproxy": _tinyproxy}
 
 @contextlib.contextmanager
 def running(kind, upstream=3516, *, without=(), host="127.0.0.1", namespace=None):
-    """Runs a proxy. `upstream` is the service's port; `without` drops lines of the snippet."""
+    """Runs a proxy. `without` drops lines of the snippet.
+
+    `upstream` is the service's port; for tinyproxy it may list the only ports that CONNECT reaches.
+    """
 
     def snippet(name):
         lines = (ROOT / "conf" / name).read_text().replace(":3516", f":{upstream}").split("\n")
@@ -61,6 +64,8 @@ def running(kind, upstream=3516, *, without=(), host="127.0.0.1", namespace=None
 
     (port,) = free_ports(1)
     text, arguments = KINDS[kind](host, port, snippet)
+    if isinstance(upstream, list):
+        text += "".join(f"ConnectPort {each}\n" for each in upstream)
     command = [shutil.which(kind, path=PATH), *arguments.split()]
     assert command[0], f"{kind} is missing: make proxies"
     with tempfile.TemporaryDirectory() as folder, Path(folder, "log").open("w") as log:

@@ -1,44 +1,76 @@
-"""Measures the paths to bootstrap nodes for `srpnode nat`: UDP, TCP, MTU, latency and clock."""
+"""Measures the paths to bootstrap nodes for `srpnode nat`: transports, MTU, latency and clock."""
 
 import asyncio
 import contextlib
 import statistics
+from collections.abc import Sequence
 from typing import Any
+from urllib.parse import urlsplit
 
-from srpnode.parse import format_endpoint
+from srpnode.parse import Via, format_endpoint
 from srpnode.peer.errors import UnreachableError
-from srpnode.peer.transport import find, probe, tunnel
+from srpnode.peer.transport import find, probe, tunnel, web
 from srpnode.peer.transport.probe import Pong
+from srpnode.peer.transport.service import Service
 
 TRIES = 3
 PING_S = 1.0
 HEADER_BYTES = {"ipv4": 28, "ipv6": 48}  # of IP and UDP
+TRANSPORTS = ("udp", "tcp", "websocket")
+HIDDEN_CLIENTS = (
+    "the service sees this client at a loopback address, so all clients may share one limit: "
+    "make the reverse proxy set X-Forwarded-For"
+)
 
 Row = dict[str, Any]
 
 
-async def measure(via: list[tuple[str, int]], timeout_s: float) -> dict[str, Any]:
+async def measure(via: Sequence[Via], timeout_s: float) -> dict[str, Any]:
     """The results as JSON. None stands for something that could not be tested."""
-    entries = find.read_entries(via)
     rows: list[Row] = []
-    tests = [_test_entry(entry, rows) for entry in entries]
-    targets = tunnel.targets_of(entries)
-    for host in dict.fromkeys(target.host for target in targets):
-        tests.append(_test_tcp([each for each in targets if each.host == host], rows))
+
+    async def test_url(service: Service) -> None:
+        row = _add_row(rows, service.url, "websocket")
+        await service.fetch()
+        await asyncio.gather(_test_websocket(service, row), _test_entries(service.entries, rows))
+
+    services = [Service(url) for url in via if isinstance(url, str)]
+    tests = [_test_entries(find.read_entries(via), rows), *map(test_url, services)]
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(timeout_s):
             await asyncio.gather(*tests)
-    rows.sort(key=lambda row: (row["transport"] == "tcp", row["family"] or "", row["node"]))
+    rows.sort(
+        key=lambda row: (TRANSPORTS.index(row["transport"]), row["family"] or "", row["node"])
+    )
     skews = [row["clockSkewMs"] for row in rows if row["clockSkewMs"] is not None]
     return {
-        **{name: _works(rows, "transport", name) for name in ("udp", "tcp")},
+        **{name: _works(rows, "transport", name) for name in TRANSPORTS},
         **{name: _works(rows, "family", name) for name in HEADER_BYTES},
         "maxDatagram": min(
             (row["maxDatagram"] for row in rows if row["maxDatagram"]), default=None
         ),
         "clockSkewMs": statistics.median_low(skews) if skews else None,
         "nodes": rows,
+        "warnings": [f"{each.url}: {HIDDEN_CLIENTS}" for each in services if hides_clients(each)],
     }
+
+
+def hides_clients(service: Service) -> bool:
+    """Whether the service seems to take its reverse proxy for the client."""
+    client = str((service.listing or {}).get("client"))
+    return web.is_loopback(client) and not web.is_loopback(urlsplit(service.url).hostname or "")
+
+
+async def ping_through_websocket(service: Service) -> Pong:
+    """Pings the node behind a fetched URL. Raises UnreachableError."""
+    if service.error:
+        raise service.error
+    try:
+        opened = await tunnel.dial(tunnel.targets_of([], [service]), {})
+    except UnreachableError as error:
+        raise service.tunnel_error or error from None
+    opened.socket.close()
+    return opened.pongs[0]
 
 
 def _works(rows: list[Row], key: str, value: str) -> bool | None:
@@ -59,6 +91,14 @@ def _note(row: Row, pong: Pong) -> None:
     """Keeps the fastest answer, whose clock reading is also the most exact."""
     if row["latencyMs"] is None or pong.took_ms < row["latencyMs"]:
         row.update(latencyMs=pong.took_ms, clockSkewMs=pong.skew_ms and -pong.skew_ms, problem=None)
+
+
+async def _test_entries(entries: list[find.Entry], rows: list[Row]) -> None:
+    tests = [_test_entry(entry, rows) for entry in entries]
+    targets = tunnel.targets_of(entries)
+    for host in dict.fromkeys(target.host for target in targets):
+        tests.append(_test_tcp([each for each in targets if each.host == host], rows))
+    await asyncio.gather(*tests)
 
 
 async def _test_entry(entry: find.Entry, rows: list[Row]) -> None:
@@ -102,3 +142,10 @@ async def _test_tcp(targets: list[tunnel.Target], rows: list[Row]) -> None:
         address, port = opened.socket.getpeername()[:2]
     row.update(node=format_endpoint(address, port), family=_family(address))
     _note(row, opened.pongs[0])
+
+
+async def _test_websocket(service: Service, row: Row) -> None:
+    try:
+        _note(row, await ping_through_websocket(service))
+    except UnreachableError as error:
+        row["problem"] = str(error)

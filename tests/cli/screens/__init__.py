@@ -111,6 +111,7 @@ PATH = {"transport": "udp", "family": "ipv4", "maxDatagram": 1252, "problem": No
 NAT = {
     "udp": True,
     "tcp": True,
+    "websocket": None,
     "ipv4": True,
     "ipv6": False,
     "maxDatagram": 1252,
