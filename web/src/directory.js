@@ -8,6 +8,7 @@ const KEY = 'listings'
 const CHECK_MS = 500
 const RETRY_MS = 2000
 const RETRY_MAX_MS = 15_000
+const STALE_BACKOFF = 3
 
 /** @typedef {import('./core/service.js').Web} Web */
 /** @typedef {import('./network.js').Network} Network */
@@ -15,8 +16,7 @@ const RETRY_MAX_MS = 15_000
 class Directory {
   /** @type {import('./core/core.js').Endpoint[]} */
   tunnelNodes = [] // behind a load balancer, the listing may name another server
-  /** @type {Set<Service>} */
-  stale = new Set()
+  tunnelledMs = 0
   isClosed = false
 
   /**
@@ -34,8 +34,7 @@ class Directory {
     for (const service of this.services) service.accept(state.entries.get(KEY)?.[service.url] ?? {})
     core.nodes.bootstrap.services = this.services
     core.link.tunnelled = nodes => {
-      // A WebSocket also works with an outdated address or fingerprint, but UDP does not.
-      if (core.nodes.wasReady) this.stale = new Set(this.services)
+      this.tunnelledMs = core.clock.now()
       for (const service of this.services) service.tunnelError = null
       this.tunnelNodes = nodes
       this.shareEntries()
@@ -53,21 +52,32 @@ class Directory {
     for (let waitMs = RETRY_MS; ; waitMs = Math.min(2 * waitMs, RETRY_MAX_MS)) {
       await this.fetch(service)
       const { changes } = nodes
-      const dueMs = clock.now() + waitMs * (0.5 + Math.random() / 2)
+      const fetchedMs = clock.now()
+      const dueMs = fetchedMs + waitMs * (0.5 + Math.random() / 2)
       do await sleep(CHECK_MS)
       while (clock.now() < dueMs && changes === nodes.changes)
-      while (!service.error && nodes.answering.length && !this.stale.has(service)) {
+      while (!service.error && nodes.answering.length && !this.mayBeStale(fetchedMs)) {
         waitMs = RETRY_MS / 2
         await sleep(CHECK_MS)
       }
     }
   }
 
+  /**
+   * A WebSocket also works with an outdated fingerprint, which would keep a page off WebRTC.
+   * The checks become rarer as the WebSocket gets older.
+   * @param {number} fetchedMs
+   */
+  mayBeStale(fetchedMs) {
+    const { clock, link } = this.core
+    const waitMs = RETRY_MS + STALE_BACKOFF * (fetchedMs - this.tunnelledMs)
+    return link.transport === 'websocket' && clock.now() - fetchedMs > waitMs
+  }
+
   /** @param {Service} service */
   async fetch(service) {
     const { core, services } = this
     const before = JSON.stringify(service.listing)
-    this.stale.delete(service)
     await service.fetch()
     if (this.isClosed) return
     if (service.error) {
