@@ -49,6 +49,7 @@ CLIENT_BELOW = {
         "delivery": {"base", "wire", "core"},
         "nodejs": {"base", "wire", "core"},
         "browser": {"base", "wire", "core"},
+        "yjs": {"base", "wire", "core"},
     },
 }
 PYTHON_BASE = {
