@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import errno
+import logging
 import os
 import socket
 import time
@@ -33,6 +34,7 @@ CLUSTERS = 32_768  # sizes the table of memberships for 80 members in each of 25
 TAKE_BYTES = 1 << 16  # packets that the program takes at once
 BURST_PACKETS = 32  # packets to send before a pause for other tasks
 BURST_PAUSE_S = 0.008
+WATCH_S = 10.0
 WAIT_S = 0.005  # between two attempts while the core or the send buffer is full
 
 
@@ -72,11 +74,13 @@ class Core:
             loop.start("srp-peer")
             self._loop = loop
             self._resources = stack.pop_all()
+        self._watch()
 
     async def stop(self) -> None:
         """Sends the queue, ends the thread and closes the sockets."""
         with contextlib.suppress(NetworkError):
             self._command(node.DEPART)
+        self._watchdog.cancel()
         loop, self._loop = self._loop, None
         if loop is None:
             return
@@ -190,6 +194,14 @@ class Core:
             asyncio.get_running_loop().call_later(COMMAND_TIMEOUT_S, self._news.set)
             return []
         return node.unpack_events(data[:filled]) if filled > 0 else []
+
+    def _watch(self) -> None:
+        """A thread that has failed sends no notification."""
+        self._watchdog = asyncio.get_running_loop().call_later(WATCH_S, self._watch)
+        if self._loop and not self._loop.alive():
+            self._watchdog.cancel()
+            text = "the peer's network thread has ended (%s): close the peer and start a new one"
+            logging.getLogger("srpnode").error(text, self._loop.failure)
 
     def _wake(self) -> None:
         with contextlib.suppress(BlockingIOError):
