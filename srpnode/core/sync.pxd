@@ -85,6 +85,16 @@ cdef inline void end_job(State *s, SyncJob *job) noexcept nogil:
     job.peer = 0
     s.sync.active -= 1
 
+cdef inline bint awaits_rooms(State *s, const SyncJob *job, const srp.Peer *p) noexcept nogil:
+    """Whether a job may still send packets of its peer's own rooms. Looks at a few of them."""
+    cdef uint32_t _, m = p.members if job.in_pass or job.has_reported else srp.NONE
+    for _ in range(SEARCH):
+        if m == srp.NONE \
+                or srp.store_room(&s.cache, s.peers.cluster[s.peers.member[m].cluster].key) != NULL:
+            break
+        m = s.peers.member[m].peer_next
+    return m != srp.NONE
+
 cdef inline bint gives_way(State *s, const SyncJob *job, const SyncJob *next_job,
                            const srp.Peer *newcomer) noexcept nogil:
     """Whether a job may end for a newcomer.
@@ -96,7 +106,7 @@ cdef inline bint gives_way(State *s, const SyncJob *job, const SyncJob *next_job
     cdef srp.Peer *other = srp.peer_of(&s.peers, next_job.peer)
     cdef uint32_t network
     if p == NULL or (not job.offers and job.compare.digits == 0
-                     and (not (job.in_pass or job.has_reported)
+                     and (not awaits_rooms(s, job, p)
                           or job.next_us - s.now.us > GATHER_US)):
         return True
     network = srp.network_of(p.endpoint.addr)
@@ -200,9 +210,11 @@ cdef inline void send_room(State *s, srp.Peer *p, uint64_t room) noexcept nogil:
     if p.traits & traits.FETCHES_ROOMS or srp.store_room(&s.cache, room) == NULL:
         return
     m = srp.membership(&s.peers, p, srp.find_cluster(&s.peers, room))
-    job = job_of(s, p) if m != NULL else NULL
+    if m == NULL:
+        return
+    m.owed = WHOLE  # without a job now, the peer's next one sends it
+    job = job_of(s, p)
     if job != NULL:
-        m.owed = WHOLE
         job.in_pass = True
         job.next_us = min(job.next_us, s.now.us + GATHER_US)
 
