@@ -65,6 +65,7 @@ class Server:
         self._processes: list[subprocess.Popen[bytes]] = []
         self.entries: list[PageEntry] = []
         self._restoring = used.restoring(self._directory / "cache", used.full_cache(CLUSTER))
+        self._commands = [(self._restoring, "run"), ([], "web")]
         self._traffic = None
         self.start()
 
@@ -79,7 +80,7 @@ class Server:
                     stdout=log,
                     stderr=log,
                 )
-                for first, command in ((self._restoring, "run"), ([], "web"))
+                for first, command in self._commands
             ]
         eventually(self._has_gateway, "node and gateway")
         local = used.read_entry({**self.entries[0], "address": "127.0.0.1"})
@@ -102,6 +103,18 @@ class Server:
         self.kill()
         self._config.write_text(f"{self._config.read_text()}{line}\n")
         self.start()
+
+    def serve_http(self) -> None:
+        """Restarts with the HTTP service, on its default port of loopback."""
+        self.kill()
+        self._commands.append(([], "http"))
+        self.start()
+
+    def forget_keys(self) -> None:
+        """Stops. The next start has new peer IDs and a new certificate."""
+        self.kill()
+        for name in ("state", "web"):
+            shutil.rmtree(self._directory / name)
 
     def move(self, address: str) -> None:
         """Restarts with the same identities at a new address of the interface `wan`."""

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import hashlib
 import http.server
 import json
 import shutil
 import signal
 import socket
+import ssl
 import subprocess
 import sys
 import tempfile
@@ -183,10 +185,37 @@ class WebServer(http.server.ThreadingHTTPServer):
         super().server_close()
 
 
-class Browser:
-    """A headless browser in a namespace that shows one page."""
+def _proxy_settings(https_proxy: str) -> dict[str, object]:
+    if not https_proxy:
+        return {}
+    host, port = https_proxy.split(":")
+    return {"network.proxy.type": 1, "network.proxy.ssl": host, "network.proxy.ssl_port": int(port)}
 
-    def __init__(self, kind: str, namespace: Namespace, url: str) -> None:
+
+def _list_exceptions(certificates: dict[str, Path]) -> str:
+    """Firefox's certificate exceptions. The OID stands for SHA-256."""
+    lines = []
+    for endpoint, file in certificates.items():
+        digest = hashlib.sha256(ssl.PEM_cert_to_DER_cert(file.read_text())).digest()
+        lines.append(f"{endpoint}:\tOID.2.16.840.1.101.3.4.2.1\t{digest.hex(':').upper()}\t\n")
+    return "".join(lines)
+
+
+class Browser:
+    """A headless browser in a namespace that shows one page.
+
+    https_proxy    HOST:PORT
+    trusted        self-signed certificates, by HOST:PORT
+    """
+
+    def __init__(
+        self,
+        kind: str,
+        namespace: Namespace,
+        url: str,
+        https_proxy: str = "",
+        trusted: dict[str, Path] | None = None,
+    ) -> None:
         self._profile = Path(tempfile.mkdtemp(prefix=f"{kind}-"))
         if kind == "chromium":
             command = [
@@ -201,14 +230,17 @@ class Browser:
                 "--no-first-run",
                 f"--disable-features={','.join(CHROMIUM_UNUSED)}",
                 f"--user-data-dir={self._profile}",
+                *([f"--proxy-server=https={https_proxy}"] if https_proxy else []),
+                *(["--ignore-certificate-errors"] if trusted else []),
                 url,
             ]
         else:
             lines = [
                 f"user_pref({json.dumps(name)}, {json.dumps(value)});"
-                for name, value in FIREFOX_SETTINGS.items()
+                for name, value in (FIREFOX_SETTINGS | _proxy_settings(https_proxy)).items()
             ]
             (self._profile / "user.js").write_text("\n".join(lines))
+            (self._profile / "cert_override.txt").write_text(_list_exceptions(trusted or {}))
             command = ["firefox-esr", "--headless", "--no-remote", "--profile", str(self._profile)]
             command.append(url)
         self._process = subprocess.Popen(

@@ -40,7 +40,9 @@ def _nginx(host, port, snippet):
 
 
 def _tinyproxy(host, port, _snippet):
-    return f"Listen {host}\nPort {port}\nTimeout 600\nMaxClients 100\n", "-d -c proxy.conf"
+    """With Bind, its connections survive the loss of another address of the machine."""
+    text = f"Listen {host}\nBind {host}\nPort {port}\nTimeout 600\nMaxClients 100\n"
+    return text, "-d -c proxy.conf"
 
 
 KINDS = {"caddy": _caddy, "nginx": _nginx, "tinyproxy": _tinyproxy}

@@ -10,6 +10,16 @@ const now = Date.now
 Date.now = () => now() + hours * 3_600_000
 
 class PageActor extends Actor {
+  /** Publishes from a Web Worker, and returns its transport. */
+  worker(request) {
+    const worker = new Worker('worker.js', { type: 'module' })
+    worker.postMessage(request)
+    return new Promise((resolve, reject) => {
+      worker.onmessage = ({ data }) => resolve(data)
+      worker.onerror = ({ message }) => reject(new Error(message))
+    })
+  }
+
   vectors() {
     return checkVectors(async name => (await fetch(`/vectors/${name}.json`)).json())
   }
