@@ -63,12 +63,15 @@ class Meter:
 
     def __init__(self, progress: Progress) -> None:
         self.progress = progress
-        self.direct_s = progress.moved_s
+        self.direct_s = self.moved_s = progress.moved_s
         self._samples = deque([(progress.moved_s, 0)], SPEED_SAMPLES)
 
     def sample(self, now_s: float) -> None:
-        self._samples.append((now_s, self.progress.moved))
-        if self.progress.is_direct or not self.progress.moved:
+        delivered = max(self.progress.delivered, self._samples[-1][1])
+        if delivered > self._samples[-1][1] or self.progress.state != "moving":
+            self.moved_s = now_s
+        self._samples.append((now_s, delivered))
+        if self.progress.is_direct or self.progress.state != "moving":
             self.direct_s = now_s
 
     def describe(self) -> str:
@@ -77,8 +80,12 @@ class Meter:
         done = min(progress.resumed + moved, progress.total)
         if progress.state in STATES:
             state = STATES[progress.state]
-        elif now_s - progress.moved_s > STALLED_S or moved == before:
-            state = f"stalled for {duration(now_s - progress.moved_s)}"
+        elif done == progress.total:
+            state = STATES["saving"]
+        elif now_s - self.moved_s > STALLED_S:
+            state = f"stalled for {duration(now_s - self.moved_s)}"
+        elif moved == before:
+            state = STATES["waiting"]
         else:
             speed = (moved - before) / (now_s - then_s)
             path = "direct" if progress.is_direct else "relayed"
@@ -128,7 +135,7 @@ class Display(Observer):
         self._meters = [meter for meter in self._meters if meter.progress.state != "ended"]
         for meter in self._meters:
             meter.sample(time.monotonic())
-            if meter.progress.moved_s - meter.direct_s > PUNCH_S and not self._has_warned:
+            if meter.moved_s - meter.direct_s > PUNCH_S and not self._has_warned:
                 self._has_warned = True
                 say(RELAYED)
         if _has_terminal():

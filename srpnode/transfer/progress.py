@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import time
+from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from srpnode.terminal import amount, printable
@@ -21,7 +22,7 @@ class Progress:
 
     names       the top-level files and folders
     files       the number of files
-    total       bytes of all files; `resumed` were there already, and `moved` have been transferred
+    total       bytes of all files; `resumed` were there already, and `moved` are from this attempt
     state       "waiting" for the other end, "checking" the disk, "moving", "saving" or "ended"
     left_out    the reason for each path that does not arrive
     is_whole    False if one of those paths is a regular file that still exists
@@ -37,7 +38,13 @@ class Progress:
         self.left_out = {entry.path: entry.text for entry in entries if entry.kind == "omitted"}
         self.is_whole = True
         self.has_gateway = False  # the other end uses one, which looks like a direct path from here
+        self.count_queued: Callable[[], int] = lambda: 0
         self._peer = peer
+
+    @property
+    def delivered(self) -> int:
+        """The bytes of `moved` that are no longer on their way."""
+        return max(self.moved - self.count_queued(), 0)
 
     @property
     def is_direct(self) -> bool:

@@ -8,13 +8,15 @@ import hashlib
 import json
 import os
 import stat
-from typing import TYPE_CHECKING, Any, BinaryIO
+from typing import TYPE_CHECKING, Any, BinaryIO, cast
 
 from srpnode.errors import OperatorError
 from srpnode.transfer.listing import ENTRIES_MAX, KINDS, PERMISSIONS, Entry, confine, extends_tree
 
 if TYPE_CHECKING:
     from hashlib import _Hash
+
+    from srpnode.quic.transport import Stream
 
 SERVERS = {2: "srpnode files 2", 1: "srpnode files 1"}  # by version
 CHUNK_BYTES = 1 << 18
@@ -59,6 +61,9 @@ class Wire:
         self._output, self._output_bytes = [], 0
         await self._writer.drain()
         await asyncio.sleep(0)  # drain() never yields if the disk is the slower side
+
+    def count_queued(self) -> int:
+        return self._output_bytes + cast("Stream", self._writer.transport).count_undelivered()
 
     async def read(self) -> Any:
         try:

@@ -31,6 +31,7 @@ class Upload:
 
     def __init__(self, wire: Wire, source: Source, progress: Progress) -> None:
         self._wire, self._source, self._progress = wire, source, progress
+        progress.count_queued = wire.count_queued
 
     async def run(self, files: list[Entry]) -> None:
         parts = [await self._read_part() for _ in files]
@@ -41,7 +42,6 @@ class Upload:
         except ConnectionError:
             await self._wire.read()  # raises the receiver's reason, if it gave one
             raise
-        self._progress.state = "waiting"
         if await self._wire.read() != "done":
             raise TransferError("the receiver did not confirm the transfer")
 

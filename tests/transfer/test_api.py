@@ -92,7 +92,7 @@ async def test_more_guests_than_a_node_introduces_all_reach_the_host(peers):
     async with AsyncExitStack() as stack:
         net = await stack.enter_async_context(started(ticket, None, print, keys))
         await host(net, ticket, {"name": lambda _, writer: writer.close()})
-        for number in range(int(os.environ.get("GUESTS", 40))):
+        for number in range(40):
             guest = Guest(await stack.enter_async_context(started(ticket, None, print)), ticket)
             assert (await guest.find_host(20)).peer_id == net.peer_id, number
         reader, _ = await guest.dial("name", 20)
@@ -104,8 +104,9 @@ def test_the_status_line_shows_speed_only_while_data_moves():
     meter = Meter(progress)
     assert meter.describe() == "film: 0 B of 12.0 MB, waiting for the other end"
     start_s = progress.moved_s
-    progress.add(3_300_000)
+    progress.add(4_300_000)
+    progress.count_queued = lambda: 1_000_000
     meter.sample(start_s + 1)
     assert meter.describe() == "film: 3.3 MB of 12.0 MB, 3.3 MB/s, relayed, 2 s left"
-    meter.sample(progress.moved_s + 15.5)
+    meter.sample(start_s + 16.5)
     assert meter.describe() == "film: 3.3 MB of 12.0 MB, stalled for 15 s"
