@@ -7,7 +7,7 @@ from libc.string cimport memmove
 
 from srpnode.core cimport counters, dedup, events, ipv6, membership, mtu, output, paths, peers
 from srpnode.core cimport pong_form, punch, rate, reflection, routes, srp, state, subscriptions
-from srpnode.core cimport summary, sync, traits, validation
+from srpnode.core cimport bootstrap, summary, sync, traits, validation
 from srpnode.core.state cimport Packet, Route, State
 
 cdef enum:
@@ -142,7 +142,11 @@ cdef inline void on_ping(State *s, Packet *packet) noexcept nogil:
             and srp.has(&packet.message, srp.PROBE_EXTERNAL_PORT) and s.me.probe_port != 0:
         send_probe_pong(s, packet, &pong)
     if packet.sender != NULL:
-        packet.sender.has_pinged |= validation.check_cookie(s, packet)
+        if validation.check_cookie(s, packet):
+            packet.sender.has_pinged = True
+        elif s.subscriptions.count != 0 and packet.sender.flags & srp.PEER_INDEXED \
+                and packet.sender.cookie != srp.NO_COOKIE:
+            bootstrap.check(s, packet.sender)  # it has lost our cookie, so it may have restarted
     if srp.has(&packet.message, srp.NAT_TYPE):
         if packet.sender != NULL:
             accept_connection(s, packet)
@@ -211,6 +215,8 @@ cdef inline void note_introducer(State *s, Packet *packet) noexcept nogil:
     cdef srp.Peer *p = packet.sender
     cdef const srp.Message *m = &packet.message
     cdef bint was_restarted = srp.has(m, srp.UPTIME) and m.uptime < 1000 * <double>p.uptime_s
+    if srp.has(m, srp.UPTIME) and p.last_proof_us >= 0 and p.cookie != packet.frame.clock:
+        was_restarted |= 1000 * m.uptime < <double>(s.now.us - p.last_proof_us)
     if s.subscriptions.count != 0 \
             and (was_restarted
                  or s.now.us - p.last_proof_us > FORGOTTEN_KEEP_ALIVES * s.keep_alive_us):
