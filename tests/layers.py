@@ -13,7 +13,7 @@ from pathlib import Path
 PACKAGE = Path(__file__).parents[1] / "srpnode"
 SUFFIXES = {".py", ".pyi", ".pyx", ".pxd"}  # one module may have several
 BELOW = {
-    "cli": {"service", "history", "transfer", "gateway", "daemon", "peer", "config", "sim"},
+    "cli": {"service", "history", "transfer", "gateway", "daemon", "peer", "config", "sim", "core"},
     "service": {"history", "gateway", "daemon", "config", "net", "core"},
     "history": {"config", "core"},
     "transfer": {"peer"},
