@@ -217,6 +217,8 @@ class Browser:
         trusted: dict[str, Path] | None = None,
     ) -> None:
         self._profile = Path(tempfile.mkdtemp(prefix=f"{kind}-"))
+        self.downloads = self._profile / "Downloads"
+        self.downloads.mkdir()
         if kind == "chromium":
             command = [
                 "chromium",
