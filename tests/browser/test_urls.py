@@ -47,6 +47,9 @@ def start(office):
 @pytest.mark.parametrize("front", ["caddy", "nginx"])
 def test_all_peers_reach_a_reference_peer_through_only_a_proxy(office, reference, start, front):
     peers = start(f"{office.urls[front]}/missing", office.urls[front])
+    for peer in peers:
+        peer.wait_join(reference)
+        reference.wait_join(peer)
 
     exchange([*peers, reference])
 
