@@ -26,7 +26,7 @@ def start(node, tmp_path):
     processes = []
 
     def run(page, word):
-        (source,) = re.findall(r"```js\n(.*?)```", (DOCS / page).read_text(), re.DOTALL)
+        source, *_ = re.findall(r"```js\n(.*?)```", (DOCS / page).read_text(), re.DOTALL)
         (tmp_path / f"{word}.mjs").write_text(source)
         with (tmp_path / word).open("w") as output:
             command = [nodejs(), f"{word}.mjs", peers, word]

@@ -155,6 +155,7 @@ export class Network extends Emitter {
       joined: (peerId, place, id) => subclusters.get(id)?.courier.roster.reach(peerId, place),
       claimed: (peerId, claim, id) => subclusters.get(id)?.courier.roster.noteClaim(peerId, claim),
       left: peerId => this.rooms.lose(peerId),
+      synced: id => subclusters.get(id)?.handOut('#cached', undefined),
       connected: () => this.outbox.work(),
       confirmed: packetId => this.outbox.confirm(packetId),
       moved: (peerId, kind, before) => this.#changePath(peerId, kind, before),

@@ -144,9 +144,13 @@ export class Peer extends Emitter {
 }
 
 /**
+ * @typedef {Record<'#synced' | '#gap', Subcluster> & {'#history': boolean, '#error': Error}}
+ *   LogEvents
+ */
+
+/**
  * A partition of the cluster: all who hold its shared key. Made by Network.subcluster().
- * @extends {Emitter<MemberEvents & {'#message': Message, '#history': boolean,
- *   '#synced': Subcluster, '#gap': Subcluster, '#error': Error}>}
+ * @extends {Emitter<MemberEvents & LogEvents & {'#message': Message}>}
  */
 export class Subcluster extends Emitter {
   /** @internal @type {import('./wire/packing.js').Packer} */
@@ -367,6 +371,7 @@ export class Subcluster extends Emitter {
 
   /** @internal */
   end() {
+    if (!this.isClosed) this.handOut('#closed', undefined)
     super.end()
     this.courier.feed.close()
     this.streams.close()

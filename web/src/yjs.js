@@ -1,27 +1,22 @@
-/**
- * A Yjs provider with the interface of y-webrtc's.
- *
- * Live updates and awareness go directly to the members that are present. Updates are also
- * published in batches, so that nodes retain the document when everybody has left. Published events
- * expire, so members regularly publish whatever the recent ones do not cover.
- */
+/** A Yjs provider with the interface of y-webrtc's, whose server also keeps the document. */
 
-import { ClosedError, Encryption, network } from 'srpnode'
+import { ClosedError, Encryption, StalledError, network } from 'srpnode'
 import * as presence from 'y-protocols/awareness'
-import * as Y from 'yjs'
+import { startTimer } from './base/clock.js'
+import { milliseconds } from './base/parse.js'
+import { Binding } from './yjs/binding.js'
+import { Neighbours } from './yjs/neighbours.js'
+import { disconnected } from './yjs/tasks.js'
 
-const STATE = 'yjs state' // a state vector, answered by DIFFERENCE
-const DIFFERENCE = 'yjs difference'
-const UPDATE = 'yjs update'
-const AWARENESS = 'yjs awareness'
-const BATCH = 'yjs batch'
+const FLUSH_MS = 60_000
+const STATUS_EVENTS = /** @type {const} */ ({
+  connected: 'status',
+  saved: 'saved',
+  synced: 'synced'
+})
 
-const BATCH_MS = 5000
-const BATCH_BYTES_MAX = 16_000 // more is probably a stored document, which nodes may have already
-const RENEW_MS = 600_000
-const FRESH_MS = 3 * 3_600_000 // half of the retention
-
-/** @typedef {import('srpnode').Peer} Peer */
+const closed = () =>
+  new ClosedError("the provider's network or room was closed: destroy the provider first")
 
 /**
  * @typedef {object} OwnOptions
@@ -36,14 +31,20 @@ const FRESH_MS = 3 * 3_600_000 // half of the retention
  * @typedef {object} ProviderEvents
  * @property {{connected: boolean}} status
  * @property {{synced: boolean}} synced
+ * @property {{saved: boolean}} saved
  * @property {{added: string[], removed: string[], peers: string[]}} peers
  * @property {Error} error
  */
 
 export class SrpProvider {
+  /** @internal @type {Binding | null} */
+  binding = null
+  /** @internal @type {string[]} */
+  lastErrors = []
+
   /**
    * @param {string} roomName
-   * @param {Y.Doc} doc
+   * @param {import('yjs').Doc} doc
    * @param {ProviderOptions} options  the rest goes to network()
    */
   constructor(roomName, doc, options) {
@@ -53,14 +54,15 @@ export class SrpProvider {
     this.awareness = this.options.awareness ?? new presence.Awareness(doc)
     this.connected = false
     this.synced = false
+    /** Whether the server has our changes, and all that they build on. */
+    this.saved = !doc.store.clients.size
     /** @type {{name: string, callback: (value: any) => unknown, isOnce: boolean}[]} */
     this.listeners = []
-    /** @type {Binding | null} */
-    this.binding = null
     /** @type {Promise<unknown>} */
     this.changing = Promise.resolve()
     this.destroy = this.destroy.bind(this)
     doc.on('destroy', this.destroy)
+    doc.on('update', this.noteUpdate)
     this.connect()
   }
 
@@ -77,39 +79,102 @@ export class SrpProvider {
       const clusterId = await Encryption.createClusterId('srpnode yjs')
       const sharedKey = await Encryption.createSharedKey(JSON.stringify([this.roomName, password]))
       const net = given ?? (await network({ clusterId, peers: [], ...options }))
-      this.binding = new Binding(this, await net.subcluster({ sharedKey, replay: true }))
+      const latest = net.log ? 0 : undefined // we read the log from its newest snapshot
+      let room
+      do {
+        if (net.isClosed) throw closed()
+        room = await net.subcluster({ sharedKey, replay: true, latest })
+      } while (room.isClosed) // another provider has just left it
+      this.bind(room, new Neighbours(room, sharedKey))
     })
+  }
+
+  /**
+   * @param {import('srpnode').Subcluster} room
+   * @param {Neighbours} neighbours
+   * @internal
+   */
+  bind(room, neighbours) {
+    const { doc, awareness } = this
+    this.binding = new Binding({ doc, awareness, origin: this }, room, neighbours, {
+      status: status => this.setStatus(status),
+      listed: (added, removed) =>
+        this.emit('peers', { added, removed, peers: [...room.peers.keys()] }),
+      failed: error => this.report(error)
+    })
+    this.binding.tasks.listen(room, '#closed', () => {
+      if (!this.saved) this.report(closed())
+      return this.disconnect()
+    })
+    this.binding.start()
   }
 
   /** Publishes the remaining changes and leaves the room. */
   disconnect() {
+    this.binding?.saver.publishBatch() // the caller may close a shared network next
     return this.inTurn(async () => {
       const { binding, room } = this
       if (!binding) return
-      this.binding = null
       await binding.end()
-      if (this.options.network) room.leave()
-      else await room.network.close()
+      this.binding = null
+      const isLast = binding.neighbours.leave()
+      if (!this.options.network) await room.network.close()
+      else if (isLast) room.leave()
     })
   }
 
   async destroy() {
     this.doc.off('destroy', this.destroy)
     await this.disconnect()
+    this.doc.off('update', this.noteUpdate)
     if (!this.options.awareness) this.awareness.destroy()
     this.listeners = []
   }
 
   /**
-   * Publishes the remaining changes, and waits until another peer has them.
+   * Waits until the server has the document as it is now. Throws DeliveryError, StalledError.
    * @param {number | string} [timeoutMs]
+   * @returns {Promise<void>}
    */
-  async flush(timeoutMs) {
-    await this.changing
-    const { binding } = this
-    if (!binding) throw new ClosedError('the provider is disconnected: call connect() first')
-    await binding.publishMissing()
-    await binding.room.flush(timeoutMs)
+  flush(timeoutMs) {
+    return new Promise((resolve, reject) => {
+      const waitMs = milliseconds(timeoutMs ?? FLUSH_MS, 'timeoutMs')
+      const problem = `changes are unsaved after ${waitMs} ms: keep the document open, and flush again`
+      const cancel = startTimer(waitMs, () => reject(new StalledError(problem)))
+      this.changing
+        .then(() => this.binding?.saver.flush() ?? Promise.reject(disconnected()))
+        .then(resolve, reject)
+        .finally(cancel)
+    })
+  }
+
+  /** @internal */
+  noteUpdate = () => {
+    if (!this.binding?.isActive) this.setStatus({ saved: false })
+  }
+
+  /**
+   * @param {Partial<import('./yjs/binding.js').Status>} status
+   * @internal
+   */
+  setStatus(status) {
+    const changed = Object.keys(status).filter(name => this[name] !== status[name])
+    Object.assign(this, status)
+    for (const name of changed) {
+      if (status[name]) this.lastErrors = []
+      if (this[name] === status[name]) this.emit(STATUS_EVENTS[name], { [name]: status[name] })
+    }
+  }
+
+  /**
+   * Reports an error, but not again at each retry.
+   * @param {Error} error
+   * @internal
+   */
+  report(error) {
+    if (this.lastErrors.includes(error.message)) return
+    this.lastErrors = [error.message, this.lastErrors[0]] // node and log fail in turns
+    this.emit('error', error)
   }
 
   /** @param {() => Promise<void>} work */
@@ -155,205 +220,12 @@ export class SrpProvider {
     if (name === 'error' && !listeners.length) console.error('srpnode/yjs:', value)
     for (const { callback, isOnce } of listeners) {
       if (isOnce) this.off(name, callback)
-      callback(value)
+      try {
+        callback(value)
+      } catch (error) {
+        if (name === 'error') console.error('srpnode/yjs:', error)
+        else this.emit('error', error)
+      }
     }
-  }
-}
-
-/** Connects a document to a room, from connect() to disconnect(). */
-class Binding {
-  /** @type {Uint8Array[]} */
-  batch = []
-  /** @type {Map<Peer, Set<number>>} */
-  clients = new Map() // the awareness IDs of each member
-  /** @type {Set<Peer>} */
-  unsynced = new Set()
-  /** @type {Map<string, ReturnType<typeof setTimeout>>} */
-  timers = new Map()
-  /** @type {(() => void)[]} */
-  cleanups = []
-
-  /**
-   * @param {SrpProvider} provider
-   * @param {import('srpnode').Subcluster} room
-   */
-  constructor(provider, room) {
-    const { awareness, doc } = provider
-    this.provider = provider
-    this.room = room
-    this.doc = doc
-    this.awareness = awareness
-    this.listen(doc, 'update', (update, origin) => origin !== provider && this.onChange(update))
-    this.listen(awareness, 'update', (changes, origin) => this.onAwareness(changes, origin))
-    this.listen(room.network, '#ready', () => this.setConnected(true))
-    this.listen(room.network, '#offline', () => this.setConnected(false))
-    this.listen(room, '#join', peer => this.onJoin(peer))
-    this.listen(room, '#leave', peer => this.onLeave(peer))
-    this.listen(room, '#undelivered', ({ peerId }) => this.onUndelivered(room.peers.get(peerId)))
-    for (const event of [STATE, DIFFERENCE, UPDATE, AWARENESS, BATCH]) {
-      this.listen(room, event, message => message.verified && this.onMessage(event, message))
-    }
-    for (const type of ['pagehide', 'visibilitychange']) {
-      const publish = () => this.attempt(() => this.publishBatch())
-      globalThis.addEventListener?.(type, publish, true) // before the network says goodbye
-      this.cleanups.push(() => globalThis.removeEventListener?.(type, publish, true))
-    }
-    for (const batch of room.history(BATCH)) {
-      if (batch.verified) this.attempt(() => this.onMessage(BATCH, batch))
-    }
-    for (const peer of room.peers.values()) this.attempt(() => this.onJoin(peer))
-    this.setConnected(room.network.isReady)
-    this.renewAfter(BATCH_MS)
-  }
-
-  /** @param {() => unknown} work */
-  async attempt(work) {
-    try {
-      await work()
-    } catch (error) {
-      this.provider.emit('error', error)
-    }
-  }
-
-  /**
-   * @param {{on: Function, off: Function}} source
-   * @param {string} event
-   * @param {(...values: any[]) => unknown} callback
-   */
-  listen(source, event, callback) {
-    /** @param {unknown[]} values */
-    const listener = (...values) => this.attempt(() => callback(...values))
-    source.on(event, listener)
-    this.cleanups.push(() => source.off(event, listener))
-  }
-
-  /**
-   * Runs work later, unless work of this name is already scheduled.
-   * @param {string} name
-   * @param {number} ms
-   * @param {() => unknown} work
-   */
-  schedule(name, ms, work) {
-    const run = () => this.timers.delete(name) && this.attempt(work)
-    if (!this.timers.has(name)) this.timers.set(name, setTimeout(run, ms))
-  }
-
-  /** @param {boolean} connected */
-  setConnected(connected) {
-    if (connected === this.provider.connected) return
-    this.provider.connected = connected
-    this.provider.emit('status', { connected })
-  }
-
-  /** @param {boolean} synced */
-  setSynced(synced) {
-    if (synced === this.provider.synced) return
-    this.provider.synced = synced
-    this.provider.emit('synced', { synced })
-  }
-
-  // --- members ---
-
-  /** @param {Peer} peer */
-  async onJoin(peer) {
-    const peers = [...this.room.peers.keys()]
-    this.clients.set(peer, new Set())
-    this.unsynced.add(peer)
-    this.provider.emit('peers', { added: [peer.peerId], removed: [], peers })
-    this.setSynced(false)
-    // A member that has seen us leave accepts only a newer state.
-    this.awareness.setLocalState(this.awareness.getLocalState())
-    await peer.emit(STATE, Y.encodeStateVector(this.doc))
-  }
-
-  /** @param {Peer} peer */
-  onLeave(peer) {
-    const peers = [...this.room.peers.keys()]
-    presence.removeAwarenessStates(this.awareness, [...(this.clients.get(peer) ?? [])], peer)
-    this.clients.delete(peer)
-    this.provider.emit('peers', { added: [], removed: [peer.peerId], peers })
-    if (this.unsynced.delete(peer) && peers.length) this.setSynced(!this.unsynced.size)
-    // If it crashed, only some members may have its last changes.
-    this.schedule('inherit', BATCH_MS * Math.random(), () => this.publishMissing())
-  }
-
-  /** @param {Peer | undefined} peer  a member that was too slow for an update */
-  onUndelivered(peer) {
-    const resend = () => peer.emit(DIFFERENCE, Y.encodeStateAsUpdate(this.doc))
-    if (peer) this.schedule(peer.peerId, BATCH_MS, resend)
-  }
-
-  /**
-   * @param {string} event
-   * @param {import('srpnode').Message} message
-   */
-  async onMessage(event, message) {
-    const peer = this.room.peers.get(message.peerId)
-    if (event === STATE) return peer?.emit(DIFFERENCE, Y.encodeStateAsUpdate(this.doc, message))
-    if (event === AWARENESS)
-      return peer && presence.applyAwarenessUpdate(this.awareness, message, peer)
-    Y.applyUpdate(this.doc, message, this.provider)
-    if (event === DIFFERENCE && this.unsynced.delete(peer)) this.setSynced(!this.unsynced.size)
-  }
-
-  /**
-   * @param {Record<'added' | 'updated' | 'removed', number[]>} changes
-   * @param {any} origin
-   */
-  async onAwareness({ added, updated, removed }, origin) {
-    const { awareness } = this
-    for (const client of [...added, ...updated]) this.clients.get(origin)?.add(client)
-    if (![...added, ...updated, ...removed].includes(awareness.clientID)) return
-    await this.room.stream(
-      AWARENESS,
-      presence.encodeAwarenessUpdate(awareness, [awareness.clientID])
-    )
-  }
-
-  /** @param {Uint8Array} update */
-  onChange(update) {
-    this.batch.push(update)
-    this.schedule('batch', BATCH_MS, () => this.publishBatch())
-    return this.room.stream(UPDATE, update)
-  }
-
-  // --- retention ---
-
-  async publishBatch() {
-    if (!this.batch.length) return
-    const update = Y.mergeUpdates(this.batch.splice(0))
-    await (update.length > BATCH_BYTES_MAX ? this.publishMissing() : this.room.emit(BATCH, update))
-  }
-
-  /** Publishes the part of the document that recent batches do not cover. */
-  async publishMissing() {
-    const { doc, room } = this
-    const retained = new Y.Doc()
-    const timeMs = room.network.clock?.time() ?? Date.now() // a hosted network has no clock
-    for (const batch of room.history(BATCH)) {
-      if (!batch.verified || Math.abs(timeMs - batch.sentMs) > FRESH_MS) continue
-      this.attempt(() => Y.applyUpdate(retained, batch))
-    }
-    this.batch = []
-    if (Y.equalSnapshots(Y.snapshot(retained), Y.snapshot(doc))) return
-    await room.emit(BATCH, Y.encodeStateAsUpdate(doc, Y.encodeStateVector(retained)))
-  }
-
-  /** @param {number} ms  at least; the jitter keeps members from publishing the same part */
-  renewAfter(ms) {
-    this.schedule('renew', ms * (1 + Math.random()), () => {
-      this.renewAfter(RENEW_MS)
-      return this.publishMissing()
-    })
-  }
-
-  async end() {
-    for (const cleanup of this.cleanups) cleanup()
-    for (const timer of this.timers.values()) clearTimeout(timer)
-    const others = [...this.clients.values()].flatMap(clients => [...clients])
-    presence.removeAwarenessStates(this.awareness, others, this.provider)
-    this.setConnected(false)
-    this.setSynced(false)
-    await this.attempt(() => this.publishMissing())
   }
 }

@@ -4,10 +4,13 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { SrpProvider } from 'srpnode/yjs'
 import * as Y from 'yjs'
-import { Lab } from './rooms.js'
+import { LogService } from './logservice.js'
+import { Lab, memoryDisk, numbers } from './rooms.js'
 
-function startLab(t) {
-  const lab = Object.assign(new Lab(), { loss: 0.05 })
+function startLab(t, { history, seed } = {}) {
+  const lab = Object.assign(new Lab(seed), { loss: 0.05 })
+  if (history) lab.log = new LogService(lab, history)
+  t.mock.method(console, 'warn', () => {})
   t.mock.method(globalThis, 'setInterval', () => {})
   t.mock.method(globalThis, 'clearTimeout', timer => timer && (timer.isCleared = true))
   t.mock.method(globalThis, 'setTimeout', (callback, ms) => {
@@ -18,10 +21,29 @@ function startLab(t) {
   return lab
 }
 
-async function open(lab, { password, skewMs = 0 } = {}) {
-  const host = await lab.join({ skewMs })
-  const provider = new SrpProvider('draft', new Y.Doc(), { network: host.net, password })
-  return { host, provider, text: provider.doc.getText() }
+async function open(lab, { password, host, disk, doc = new Y.Doc() } = {}) {
+  if (!host) {
+    host = await lab.join({ disk }, { state: disk && 'disk' })
+    host.room.leave()
+    lab.log?.serve(host)
+  }
+  const provider = new SrpProvider('draft', doc, { network: host.net, password })
+  const errors = []
+  provider.on('error', error => errors.push(error))
+  return { host, provider, errors, text: doc.getText() }
+}
+
+async function load(lab, options) {
+  const editor = await open(lab, options)
+  await lab.expect(() => editor.provider.synced)
+  return editor
+}
+
+/** What a latecomer has at the moment of `synced`. */
+async function readLate(lab) {
+  const { host, text } = await load(lab)
+  host.crash()
+  return `${text}`
 }
 
 test('live edits and awareness reach those with the password', async t => {
@@ -83,3 +105,221 @@ test('a document is published again only when its batches grow old', async t => 
 
   assert.equal(provider.room.history().length, 2)
 })
+
+for (const [kind, history] of Object.entries({ 'with history': Infinity, 'in caches': 0 })) {
+  test(`an edit survives a crash one second later, ${kind}`, async t => {
+    const lab = startLab(t, { history })
+    const { host, provider, text } = await load(lab)
+    for (const letter of 'word') {
+      await lab.pass(100)
+      text.insert(text.length, letter)
+      assert.equal(provider.saved, false)
+    }
+    await lab.pass(1000)
+    host.crash()
+
+    assert.equal(await readLate(lab), 'word')
+  })
+
+  test(`providers of one room are independent, ${kind}`, async t => {
+    const lab = startLab(t, { history })
+    const remote = await load(lab)
+    const { host, provider } = await open(lab)
+    provider.destroy()
+    const [first, second] = [await load(lab, { host }), await load(lab, { host })]
+    const states = remote.provider.awareness.getStates()
+    first.text.insert(0, 'a')
+    await lab.expect(() => `${second.text}` === 'a' && states.size === 3, 2000)
+
+    await lab.wait(first.provider.destroy())
+    second.text.insert(1, 'b')
+
+    await lab.expect(() => `${remote.text}` === 'ab' && states.size === 2, 2000)
+    assert.deepEqual([...first.errors, ...second.errors], [])
+  })
+
+  test(`opening with a local copy stores nothing, ${kind}`, async t => {
+    const lab = startLab(t, { history })
+    const { provider, text } = await load(lab)
+    text.insert(0, 'x'.repeat(12_000))
+    text.delete(5, 5)
+    await lab.wait(provider.destroy())
+
+    const again = await open(lab)
+    await again.provider.connect()
+    Y.applyUpdate(again.provider.doc, Y.encodeStateAsUpdate(provider.doc), 'y-indexeddb')
+    await lab.pass(20_000)
+
+    assert.equal(again.provider.saved, true)
+    assert.equal((lab.log?.records ?? again.provider.room.history()).length, 1)
+  })
+
+  test(`an outage and a closed network show in the status, ${kind}`, async t => {
+    const lab = startLab(t, { history })
+    const { errors, host, provider, text } = await load(lab)
+    lab.isolate(host)
+    text.insert(0, 'offline')
+    await lab.expect(() => !provider.connected && !provider.synced && errors.length)
+    assert.equal(provider.saved, false)
+
+    lab.mend()
+    await lab.expect(() => provider.connected && provider.synced && provider.saved)
+    host.net.close()
+    await lab.expect(() => !provider.connected, 0)
+  })
+
+  test(`state keeps offline edits, also those from before connecting, ${kind}`, async t => {
+    const [lab, disk] = [startLab(t, { history }), memoryDisk()]
+    const { host, text } = await open(lab, { disk })
+    lab.isolate(host)
+    text.insert(0, 'early')
+    await lab.pass(100)
+    text.insert(5, ' late')
+    await lab.pass(1000)
+    host.crash()
+
+    const again = await load(lab, { disk })
+    await lab.expect(() => again.provider.saved)
+    again.host.crash()
+
+    assert.equal(await readLate(lab), 'early late')
+  })
+}
+
+test('a slow paste shows as unsaved, and holds up neither typing nor a timeout', async t => {
+  const lab = startLab(t)
+  const { host, provider, text } = await load(lab)
+  provider.doc.getArray('images').push([new Uint8Array(600_000)])
+  await assert.rejects(lab.wait(provider.flush('7s'), 7010), { name: 'StalledError' })
+  text.insert(0, 'word')
+  await lab.pass(1000)
+  host.crash()
+
+  assert.equal(provider.saved, false)
+  assert.equal(provider.doc.clientID, provider.awareness.clientID)
+  assert.equal(await readLate(lab), 'word')
+})
+
+test('an edit is saved only with the edits that it builds on', async t => {
+  const lab = startLab(t, { history: Infinity })
+  const [a, b] = [await load(lab), await load(lab)]
+  lab.log.isReachable = host => host !== a.host
+  a.text.insert(0, 'ac')
+  await lab.expect(() => b.text.length)
+
+  b.text.insert(1, 'b')
+  await lab.expect(() => b.provider.saved)
+  for (const { host } of [a, b]) host.crash()
+
+  assert.equal(await readLate(lab), 'abc')
+})
+
+test('a refused edit is reported, and saved once there is space', async t => {
+  const lab = startLab(t, { history: Infinity })
+  const { errors, host, provider, text } = await load(lab)
+  lab.log.isFull = true
+  text.insert(0, 'word')
+  await assert.rejects(lab.wait(provider.flush()), /the room is full/)
+  await lab.pass(30_000)
+  assert.deepEqual([provider.saved, errors.map(({ cause }) => cause.code)], [false, ['quota']])
+
+  lab.log.isFull = false
+  await lab.expect(() => provider.saved)
+  host.crash()
+
+  assert.equal(await readLate(lab), 'word')
+})
+
+test('opening costs the size of a document, not its number of edits', async t => {
+  const lab = startLab(t, { history: Infinity })
+  const { host, text } = await load(lab)
+  for (let i = 0; i < 400; i++) {
+    text.insert(i, 'x')
+    await lab.pass(400)
+  }
+  host.crash()
+  lab.log.sentBytes = 0
+
+  assert.equal((await readLate(lab)).length, 400)
+  assert.ok(lab.log.sentBytes < 80_000, `${lab.log.sentBytes} bytes`)
+})
+
+test('a document outlasts its first records, and then expires as a whole', async t => {
+  const lab = startLab(t, { history: 200_000 })
+  const write = async (word, at) => {
+    const { provider, text } = await load(lab)
+    text.insert(at, word)
+    await lab.wait(provider.destroy())
+  }
+  await write('one', 0)
+  await lab.pass(60_000)
+  await write(' two', 3)
+  await lab.pass(2000)
+  const doc = new Y.Doc()
+  doc.getMap('notes').set('independent', true)
+  await lab.wait((await open(lab, { doc })).provider.destroy())
+
+  await lab.expect(() => lab.log.retained.length === 3, 200_000)
+  lab.log.isFull = true // or the reader would renew the document
+  assert.equal(await readLate(lab), 'one two')
+  lab.log.isFull = false
+  await lab.expect(() => lab.log.retained.length === 1)
+  const late = await load(lab)
+  assert.equal(late.provider.doc.store.clients.size, 0)
+
+  late.text.insert(0, 'anew')
+  await lab.expect(() => late.provider.saved)
+  late.host.crash()
+  assert.equal(await readLate(lab), 'anew')
+})
+
+test('cursors reach a member that their owner does not list', async t => {
+  const lab = startLab(t)
+  const editors = []
+  while (editors.length < 6) editors.push(await open(lab))
+  const [a, b] = editors.map(({ provider }) => provider)
+  await lab.expect(() => editors.every(({ provider }) => provider.room.peers.size === 5))
+  a.room.lose(b.room.network.peerId)
+
+  a.awareness.setLocalState({ line: 7 })
+
+  await lab.expect(() => b.awareness.getStates().get(a.doc.clientID)?.line === 7, 1000)
+})
+
+for (const seed of numbers(Number(process.env.SEEDS ?? 1))) {
+  test(`a latecomer has all that was shown as saved, seed ${seed}`, async t => {
+    const lab = startLab(t, { history: 100_000, seed: Number(seed) + 1 })
+    const draw = count => Math.floor(lab.random() * count)
+    const saved = []
+    const start = async () => {
+      const editor = { ...(await open(lab)), typed: [] }
+      editor.provider.on('saved', now => now.saved && saved.push(...editor.typed.splice(0)))
+      return editor
+    }
+    const editors = [await start(), await start(), await start()]
+    const faults = [
+      async i => (editors[i].host.crash(), (editors[i] = await start())),
+      async i => (editors[i].provider.destroy(), (editors[i] = await start())),
+      i => lab.isolate(editors[i].host),
+      () => lab.mend(),
+      () => ((lab.log.isDown = true), lab.after(draw(3000), () => (lab.log.isDown = false)))
+    ]
+
+    for (let step = 0; step < 150; step++) {
+      const { text, typed } = editors[draw(3)]
+      typed.push(String.fromCodePoint(0x4e00 + step))
+      text.insert(draw(text.length + 1), typed.at(-1))
+      await lab.pass(draw(200))
+      await faults[draw(30)]?.(draw(3))
+      await lab.pass(draw(1500))
+    }
+    for (const host of lab.hosts) if (host.net) host.crash()
+
+    const text = await readLate(lab)
+    assert.ok(saved.length > 30, `${saved.length} edits were saved`)
+    assert.deepEqual(
+      saved.filter(letter => !text.includes(letter)),
+      []
+    )
+  })
+}

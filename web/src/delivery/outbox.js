@@ -189,6 +189,7 @@ export class Outbox {
   gossipIfDue(entry) {
     const { hasHistory, problem, wantsGossip } = this.log
     if (entry.queuedMs === undefined || (entry.wasGossiped && hasHistory !== false)) return
+    if (entry.mark && hasHistory !== false) return // a snapshot serves only readers of the log
     const isWanted = hasHistory === false || (hasHistory && wantsGossip)
     const isStuck = problem || this.appender.paused.has(entry.packer.roomId)
     if (!isWanted && !isStuck && this.idleMs(entry.queuedMs) < LOG_PATIENCE_MS) return

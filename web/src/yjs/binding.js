@@ -1,0 +1,127 @@
+/** Connects a document to a room, from connect() to disconnect(), and derives its status. */
+
+import * as Y from 'yjs'
+import { Cursors } from './cursors.js'
+import { Members } from './members.js'
+import { applyRecords } from './records.js'
+import { Saver } from './saver.js'
+import { Server } from './server.js'
+import { Tasks } from './tasks.js'
+
+const INTRODUCTIONS_MS = 300 // after our join
+const HANDSHAKES_MS = 3000 // an introduced member may have crashed
+const LAST_SAVE_MS = 5000
+
+/** @typedef {{connected: boolean, synced: boolean, saved: boolean}} Status */
+
+/**
+ * @typedef {object} Handlers
+ * @property {(status: Status) => void} status
+ * @property {(added: string[], removed: string[]) => void} listed
+ * @property {(error: Error) => void} failed
+ */
+
+export class Binding {
+  knowsMembers = false
+  isActive = false
+  updates = 0
+
+  /**
+   * @param {{doc: Y.Doc, awareness: import('y-protocols/awareness').Awareness, origin: unknown}} what
+   * @param {import('srpnode').Subcluster} room
+   * @param {import('./neighbours.js').Neighbours} neighbours
+   * @param {Handlers} handlers
+   */
+  constructor({ doc, awareness, origin }, room, neighbours, handlers) {
+    const tasks = new Tasks(handlers.failed)
+    const reach = { room, neighbours, tasks }
+    const changed = () => this.review()
+    this.doc = doc
+    this.origin = origin
+    this.room = room
+    this.neighbours = neighbours
+    this.handlers = handlers
+    this.tasks = tasks
+    this.server = new Server(room, tasks, {
+      apply: (records, isStored) =>
+        this.merge(() => applyRecords(doc, records, origin).forEach(tasks.report), isStored),
+      loaded: () => this.onLoaded(),
+      changed
+    })
+    this.saver = new Saver(doc, this.server, tasks, changed)
+    this.cursors = new Cursors(awareness, reach)
+    this.members = new Members(doc, this.cursors, reach, {
+      apply: update => this.merge(() => Y.applyUpdate(doc, update, origin), false),
+      listed: handlers.listed,
+      changed
+    })
+  }
+
+  start() {
+    const { doc, members, room, saver, server, tasks } = this
+    tasks.listen(doc, 'update', (update, origin, _, transaction) => {
+      this.updates++
+      if (origin === this.origin) return
+      tasks.attempt(() => members.broadcast(update))
+      saver.addEdit(update, transaction)
+    })
+    saver.start()
+    server.start()
+    members.start()
+    if (room.courier.feed.isPending?.(Infinity)) saver.doubt() // edits of an earlier visit
+    this.isActive = true
+    this.review()
+  }
+
+  /**
+   * @param {() => void} apply
+   * @param {boolean} isStored  the server is known to have the change
+   */
+  merge(apply, isStored) {
+    const { doc, updates } = this
+    this.tasks.attempt(apply)
+    const isNew = this.updates > updates || doc.store.pendingStructs || doc.store.pendingDs
+    if (isNew && !isStored) this.saver.noteBorrowed()
+  }
+
+  onLoaded() {
+    const { members, saver, server, tasks } = this
+    saver.planAudit()
+    tasks.attempt(async () => {
+      await tasks.until(() => server.isOnline, HANDSHAKES_MS)
+      await tasks.until(() => server.catchup.isComplete, INTRODUCTIONS_MS)
+      await tasks.until(() => !members.isExpecting, HANDSHAKES_MS)
+      this.knowsMembers = true
+      this.review()
+    })
+  }
+
+  review() {
+    const { members, saver, server } = this
+    this.tasks.notify()
+    if (!this.isActive) return
+    this.handlers.status({
+      connected: server.isConnected,
+      synced: server.isLoaded && this.knowsMembers && !members.unsynced.size,
+      saved: saver.isSaved
+    })
+  }
+
+  /** Saves what it can. */
+  async end() {
+    const { room, saver, server, tasks } = this
+    if (!room.isClosed && (server.isConnected || !room.network.problem)) {
+      let isOver = false
+      Promise.allSettled([saver.flush()]).then(() => {
+        isOver = true
+        tasks.notify()
+      })
+      await tasks.until(() => isOver, LAST_SAVE_MS)
+    }
+    if (!room.isClosed) tasks.attempt(() => saver.handOver())
+    this.isActive = false
+    this.cursors.end()
+    tasks.end()
+    this.handlers.status({ connected: false, synced: false, saved: saver.isSaved })
+  }
+}

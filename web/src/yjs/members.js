@@ -1,0 +1,126 @@
+/** Exchanges a document's state and live updates with present members and neighbours. */
+
+import * as Y from 'yjs'
+import { NOT_MEMBER } from '../core/membership.js'
+import { AWARENESS } from './cursors.js'
+import { Forwarder } from './forwarder.js'
+
+const STATE = 'yjs state' // a state vector, answered by DIFFERENCE
+const HELLO = 'yjs hello' // the state vector of a new neighbour, which also asks for ours
+const DIFFERENCE = 'yjs difference'
+const UPDATE = 'yjs update'
+const RESEND_MS = 5000
+
+/** @typedef {import('srpnode').Peer} Peer */
+
+/**
+ * @typedef {object} Reach
+ * @property {import('srpnode').Subcluster} room
+ * @property {import('./neighbours.js').Neighbours} neighbours
+ * @property {import('./tasks.js').Tasks} tasks
+ */
+
+export class Members {
+  /** @type {Set<Peer>} */
+  unsynced = new Set()
+
+  /**
+   * @param {Y.Doc} doc
+   * @param {import('./cursors.js').Cursors} cursors
+   * @param {Reach} reach
+   * @param {object} handlers
+   * @param {(update: Uint8Array) => void} handlers.apply
+   * @param {(added: string[], removed: string[]) => void} handlers.listed
+   * @param {() => void} handlers.changed
+   */
+  constructor(doc, cursors, { room, neighbours, tasks }, handlers) {
+    this.doc = doc
+    this.cursors = cursors
+    this.room = room
+    this.neighbours = neighbours
+    this.tasks = tasks
+    this.handlers = handlers
+    this.forwarder = new Forwarder(room, tasks, UPDATE)
+  }
+
+  start() {
+    const { doc, neighbours, room, tasks } = this
+    tasks.listen(room, '#join', peer => this.onJoin(peer))
+    tasks.listen(room, '#leave', peer => this.onLeave(peer))
+    tasks.listen(room, '#undelivered', ({ peerId }) => this.resendLater(room.peers.get(peerId)))
+    for (const event of [STATE, DIFFERENCE, UPDATE]) {
+      tasks.listen(room, event, message => message.verified && this.onMessage(event, message))
+    }
+    neighbours.receive = (event, value) => tasks.attempt(() => this.onNeighbour(event, value))
+    neighbours.post(HELLO, Y.encodeStateVector(doc))
+    for (const peer of room.peers.values()) {
+      tasks.attempt(() => this.onJoin(peer))
+      tasks.attempt(() => this.cursors.greet(peer))
+    }
+  }
+
+  /** Whether a node has introduced a member with which we have no session yet. */
+  get isExpecting() {
+    const { courier, peers } = this.room
+    const { claims = new Map(), candidates } = courier.roster ?? {}
+    return [...claims].some(
+      ([id, claim]) => claim > NOT_MEMBER && !peers.has(id) && !candidates.get(id)?.hasLeft
+    )
+  }
+
+  /** @param {Uint8Array} update */
+  async broadcast(update) {
+    this.neighbours.post(UPDATE, update)
+    if (!this.room.synced) this.forwarder.spread(update) // the log reaches everybody
+    if (this.room.peers.size) await this.room.stream(UPDATE, update)
+  }
+
+  /** @param {Peer} peer */
+  async onJoin(peer) {
+    this.unsynced.add(peer)
+    this.handlers.listed([peer.peerId], [])
+    this.handlers.changed()
+    await peer.emit(STATE, Y.encodeStateVector(this.doc))
+  }
+
+  /** @param {Peer} peer */
+  onLeave(peer) {
+    this.unsynced.delete(peer)
+    this.handlers.listed([], [peer.peerId])
+    this.handlers.changed()
+  }
+
+  /** @param {Peer | undefined} peer  a member that was too slow for an update */
+  resendLater(peer) {
+    const resend = () => peer.emit(DIFFERENCE, Y.encodeStateAsUpdate(this.doc))
+    if (peer) this.tasks.schedule(peer.peerId, RESEND_MS, resend)
+  }
+
+  /**
+   * @param {string} event
+   * @param {import('srpnode').Message} message
+   */
+  async onMessage(event, message) {
+    const peer = this.room.peers.get(message.peerId)
+    if (event !== STATE) {
+      this.handlers.apply(message)
+      if (event === DIFFERENCE && this.unsynced.delete(peer)) this.handlers.changed()
+    } else if (peer) {
+      await this.cursors.greet(peer)
+      await peer.emit(DIFFERENCE, Y.encodeStateAsUpdate(this.doc, message))
+    }
+  }
+
+  /**
+   * @param {string} event
+   * @param {Uint8Array} value
+   */
+  onNeighbour(event, value) {
+    const { cursors, doc, neighbours } = this
+    if (event === AWARENESS) return cursors.apply(value)
+    if (event === UPDATE) return this.handlers.apply(value)
+    neighbours.post(UPDATE, Y.encodeStateAsUpdate(doc, value))
+    if (event === HELLO) neighbours.post(STATE, Y.encodeStateVector(doc))
+    cursors.greetNeighbours()
+  }
+}

@@ -1,0 +1,95 @@
+/** The two published events that store a document, and the document that some of them add up to. */
+
+import * as Y from 'yjs'
+import { concat, toBytes, toText } from '../base/bytes.js'
+
+export const BATCH = 'yjs batch' // an update
+export const SNAPSHOT = 'yjs snapshot' // cursor length (1 byte), cursor, the document as V2 update
+
+const RECORD_OVERHEAD_BYTES = 600
+
+/** @typedef {import('srpnode').Message} Message */
+
+/**
+ * @param {Y.Doc} doc
+ * @param {string} cursor  the document contains all records up to here
+ */
+export const writeSnapshot = (doc, cursor) =>
+  concat(Uint8Array.of(cursor.length), toBytes(cursor), Y.encodeStateAsUpdateV2(doc))
+
+/** @param {Uint8Array} snapshot */
+export const cursorOf = snapshot => toText(snapshot.subarray(1, 1 + snapshot[0]))
+
+/** @param {Message | null} message */
+export const isRecord = message => message?.verified && [BATCH, SNAPSHOT].includes(message.event)
+
+/**
+ * Applies records in one transaction. A malformed record does not stop the others.
+ * @param {Y.Doc} doc
+ * @param {Message[]} records
+ * @param {unknown} [origin]
+ * @returns {Error[]}
+ */
+export function applyRecords(doc, records, origin) {
+  const errors = []
+  const applyAll = () => {
+    for (const record of records) {
+      try {
+        if (record.event === SNAPSHOT) Y.applyUpdateV2(doc, record.subarray(1 + record[0]))
+        else Y.applyUpdate(doc, record)
+      } catch (error) {
+        errors.push(error)
+      }
+    }
+  }
+  if (records.length) Y.transact(doc, applyAll, origin, false)
+  return errors
+}
+
+/** What a latecomer would get. It is built on demand, so opening a document does not pay for it. */
+export class Replica {
+  #doc = new Y.Doc()
+  /** @type {Message[]} */
+  #unapplied = []
+  bytes = 0 // that the latecomer downloads
+
+  /** @param {Message} record */
+  add(record) {
+    this.#unapplied.push(record)
+    this.bytes += RECORD_OVERHEAD_BYTES + record.length
+  }
+
+  get doc() {
+    applyRecords(this.#doc, this.#unapplied.splice(0))
+    return this.#doc
+  }
+
+  /**
+   * Whether it has all insertions and deletions of a version.
+   * @param {Y.Snapshot} version
+   */
+  covers(version) {
+    const { sv, ds } = Y.snapshot(this.doc)
+    return (
+      [...version.sv].every(([client, clock]) => sv.get(client) >= clock) &&
+      [...version.ds.clients].every(([client, ranges]) => includes(ds.clients.get(client), ranges))
+    )
+  }
+
+  /** @param {Y.Doc} doc */
+  findMissing(doc) {
+    return Y.encodeStateAsUpdate(doc, Y.encodeStateVector(this.doc))
+  }
+}
+
+/**
+ * @param {{clock: number, len: number}[] | undefined} outer  sorted and merged
+ * @param {{clock: number, len: number}[]} inner  sorted
+ */
+function includes(outer, inner) {
+  let i = 0
+  return inner.every(({ clock, len }) => {
+    while (outer?.[i] && outer[i].clock + outer[i].len < clock + len) i++
+    return outer?.[i]?.clock <= clock
+  })
+}

@@ -1,0 +1,260 @@
+/**
+ * Gets a document onto the server, and knows whether it is there.
+ *
+ * Our edits are published in batches. An audit compares the document with the server's, and
+ * publishes what is missing: content from before the connection, a refused batch, or the edits of
+ * a member that crashed or has no history. It also writes the snapshots.
+ */
+
+import { DeliveryError } from 'srpnode'
+import * as Y from 'yjs'
+import { isEqual } from '../base/bytes.js'
+import { useAliasDuring } from './alias.js'
+import { BATCH, SNAPSHOT } from './records.js'
+
+const BATCH_MS = 350 // leaves time for a retransmission within a second
+const MERGED_MAX = 100 // updates; beyond it, encoding from the document is faster and smaller
+const LARGE_BYTES = 64_000
+const AUDIT_MS = 5000
+const AUDIT_MAX_MS = 600_000
+const RETRY_MAX_MS = 60_000
+const SPREAD_MS = 100 // for each member, so that they do not all publish the same
+const GRACE_MS = 2000 // for a member to save its own edits
+const POLL_MS = 500
+
+export class Saver {
+  /** @type {Uint8Array[]} */
+  batch = []
+  /** @type {Map<number, number>} */
+  beforeBatch = new Map() // a state vector
+  unconfirmed = 0
+  /**
+   * Reasons for an audit. `doubts` make the document unsaved. `borrowed` changes came from members,
+   * and become a doubt when we edit, because our edit may be unreadable without them.
+   */
+  noted = { edits: 0, borrowed: 0, doubts: 0 }
+  audited = { ...this.noted }
+  /** @type {Promise<void> | null} */
+  auditing = null
+  flushes = 0
+  /** @type {{error: Error} | null} */
+  failure = null // the latest
+  retryMs = 0
+
+  /**
+   * @param {Y.Doc} doc
+   * @param {import('./server.js').Server} server
+   * @param {import('./tasks.js').Tasks} tasks
+   * @param {() => void} changed
+   */
+  constructor(doc, server, tasks, changed) {
+    this.doc = doc
+    this.server = server
+    this.tasks = tasks
+    this.changed = changed
+  }
+
+  start() {
+    const { server, tasks } = this
+    tasks.listen(server.room, '#undelivered', undelivered => this.onUndelivered(undelivered))
+    tasks.listen(server.room, '#gap', () => this.doubt())
+    for (const type of ['pagehide', 'visibilitychange']) {
+      tasks.listenToPage(type, () => this.publishBatch())
+    }
+    tasks.listen(server.net, '#offline', () => {
+      // Without history, a member may have confirmed our last edits in place of the node.
+      if (!server.usesLog && this.noted.edits && server.room.peers.size) this.doubt()
+    })
+    if (this.doc.store.clients.has(this.doc.clientID)) {
+      tasks.schedule('earlier', 2 * BATCH_MS, () => this.keepEarlierEdits())
+    }
+    this.doubt()
+  }
+
+  get isSaved() {
+    return !this.batch.length && !this.unconfirmed && !this.hasNew('doubts')
+  }
+
+  /** @param {(keyof Saver['noted'])[]} reasons */
+  hasNew(...reasons) {
+    return reasons.some(reason => this.noted[reason] > this.audited[reason])
+  }
+
+  // --- batches ---
+
+  /**
+   * @param {Uint8Array} update
+   * @param {Y.Transaction} transaction
+   */
+  addEdit(update, { local, beforeState }) {
+    const { batch, server, tasks } = this
+    if (!local && !server.isLoaded) return this.doubt() // a local copy, which the server may have
+    this.noted.edits++
+    if (update.length > LARGE_BYTES) {
+      this.publishBatch()
+      this.publish(BATCH, update)
+    } else if (!batch.length) {
+      batch.push(update)
+      this.beforeBatch = beforeState
+      if (!tasks.scheduled.has('batch')) queueMicrotask(() => this.publishBatch())
+    } else if (batch.length <= MERGED_MAX) batch.push(update)
+    if (!server.isLoaded || this.hasNew('borrowed') || server.store.needsRenewal(true)) this.doubt()
+    this.planAudit()
+    this.changed()
+  }
+
+  publishBatch() {
+    const updates = this.batch.splice(0)
+    if (!updates.length) return
+    const update =
+      updates.length > MERGED_MAX
+        ? Y.encodeStateAsUpdate(this.doc, Y.encodeStateVector(this.beforeBatch))
+        : Y.mergeUpdates(updates)
+    this.tasks.schedule('batch', BATCH_MS, () => this.publishBatch())
+    this.publish(BATCH, update)
+  }
+
+  /** Offline there is no audit, so `state` would lack the edits from before the connection. */
+  keepEarlierEdits() {
+    const { doc, server } = this
+    if (server.isConnected || !server.net.options?.state) return
+    const others = Y.snapshot(doc).sv
+    others.delete(doc.clientID)
+    this.publish(BATCH, Y.encodeStateAsUpdate(doc, Y.encodeStateVector(others)))
+  }
+
+  /**
+   * @param {string} event
+   * @param {Uint8Array} value
+   */
+  async publish(event, value) {
+    this.unconfirmed++
+    const upload = this.server.publish(event, value).catch(error => this.fail(error))
+    const isLarge = event === BATCH && value.length > LARGE_BYTES
+    await (isLarge ? useAliasDuring(this.doc, upload) : upload)
+    this.unconfirmed--
+    this.changed()
+  }
+
+  /** @param {import('srpnode').Undelivered} undelivered */
+  onUndelivered(undelivered) {
+    const { event, value, reason, error: cause } = undelivered
+    if (event !== BATCH && event !== SNAPSHOT) return
+    const error = new DeliveryError(`the document was not saved: ${reason}`, [undelivered])
+    this.server.cache.discard(value)
+    this.fail(Object.assign(error, { cause }))
+  }
+
+  /** @param {Error} error */
+  fail(error) {
+    this.failure = { error }
+    this.retryMs ||= AUDIT_MS
+    this.doubt()
+    this.tasks.attempt(() => this.tasks.report(error))
+  }
+
+  // --- audits ---
+
+  doubt() {
+    if (!this.doc.store.clients.size) return
+    this.noted.doubts++
+    this.planAudit()
+    this.changed()
+  }
+
+  noteBorrowed() {
+    this.noted.borrowed++
+    this.planAudit()
+  }
+
+  planAudit() {
+    const { isLoaded, room, store } = this.server
+    if (this.auditing || !isLoaded) return
+    /** @type {(name: string, ms: number) => void} */
+    const plan = (name, ms) =>
+      this.tasks.schedule(name, ms + SPREAD_MS * room.peers.size * Math.random(), () => {
+        if (!this.auditing) return this.audit()
+      })
+    const isExpiring = this.doc.store.clients.size && store.needsRenewal(false)
+    if (this.retryMs) plan('retry', this.retryMs)
+    else if (this.hasNew('doubts') || isExpiring) plan('audit now', 0)
+    else if (this.hasNew('edits', 'borrowed')) plan('audit', AUDIT_MS)
+    if (store.retentionMs < Infinity) plan('renew', Math.min(AUDIT_MAX_MS, store.retentionMs / 8))
+  }
+
+  async audit() {
+    while (this.auditing) await this.auditing
+    const { failure, retryMs } = this
+    this.auditing = this.compareAndRepair().catch(error => this.fail(error))
+    await this.auditing
+    this.auditing = null
+    this.retryMs = this.failure === failure ? 0 : Math.min(retryMs + AUDIT_MS, RETRY_MAX_MS)
+    this.planAudit()
+    this.changed()
+  }
+
+  async compareAndRepair() {
+    const { doc, server } = this
+    await this.tasks.until(() => server.isLoaded)
+    const [noted, version, isEdited] = [{ ...this.noted }, Y.snapshot(doc), this.hasNew('edits')]
+    if (version.sv.size) {
+      this.publishBatch()
+      await server.settle()
+      const { store } = server
+      const isStored = await this.waitUntilStored(store, version)
+      const snapshot = store.snapshotIfDue(doc, isEdited || !isStored)
+      if (snapshot) {
+        await this.publish(SNAPSHOT, snapshot)
+        await store.refresh()
+      } else if (!isStored) await this.publish(BATCH, store.replica.findMissing(doc))
+    }
+    this.audited = noted
+  }
+
+  /**
+   * Gives present members the time to save their own edits. Returns whether the version is stored.
+   * @param {import('./server.js').Server['store']} store
+   * @param {Y.Snapshot} version
+   */
+  async waitUntilStored(store, version) {
+    const isUrgent = () => this.flushes || !this.server.room.peers.size || store.needsRenewal(false)
+    for (let leftMs; ; leftMs -= POLL_MS) {
+      await store.refresh()
+      if (store.replica.covers(version)) return true
+      if (leftMs <= 0 || isUrgent() || !this.hasNew('borrowed')) return false
+      leftMs ??= GRACE_MS + store.replica.findMissing(this.doc).length / store.bytesPerMs
+      await this.tasks.until(isUrgent, POLL_MS)
+    }
+  }
+
+  // --- on request ---
+
+  /** Waits until the server has the document as it is now. */
+  async flush() {
+    const { failure, server } = this
+    this.flushes++
+    try {
+      this.publishBatch()
+      this.tasks.notify()
+      if (this.hasNew('edits', 'borrowed', 'doubts')) await this.audit()
+      else await server.settle()
+    } finally {
+      this.flushes--
+    }
+    if (this.failure !== failure) throw this.failure.error
+  }
+
+  /** Leaves whatever the server may lack to the network's outbox. */
+  handOver() {
+    const { cache, store } = this.server
+    this.publishBatch()
+    if (!this.hasNew('borrowed', 'doubts')) return
+    cache.refresh()
+    const { replica } = store
+    for (const record of store === cache ? [] : cache.records) {
+      const isOurs = isEqual(record.publicKey, this.server.net.publicKey) // so it is in the outbox
+      if (isOurs || record.cursor) replica.add(record)
+    }
+    if (!replica.covers(Y.snapshot(this.doc))) this.publish(BATCH, replica.findMissing(this.doc))
+  }
+}

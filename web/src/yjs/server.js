@@ -1,0 +1,150 @@
+/** The server's side of a document: whether it is reachable, loading from it, and publishing. */
+
+import { CacheStore } from './cachestore.js'
+import { LogStore } from './logstore.js'
+import { BATCH, SNAPSHOT, isRecord } from './records.js'
+import { disconnected } from './tasks.js'
+
+const UNREPORTED_MS = 3000 // older nodes and host pages do not report the end of their cache
+const RETRY_MS = 5000
+
+/** @typedef {import('srpnode').Message} Message */
+
+export class Server {
+  isConnected = false
+  isLoaded = false
+  epoch = 0 // counts the events after which the server may hold something else
+
+  /**
+   * @param {import('srpnode').Subcluster} room
+   * @param {import('./tasks.js').Tasks} tasks
+   * @param {object} handlers
+   * @param {(records: Message[], isStored: boolean) => void} handlers.apply
+   * @param {() => void} handlers.loaded
+   * @param {() => void} handlers.changed
+   */
+  constructor(room, tasks, handlers) {
+    this.room = room
+    this.net = room.network
+    this.tasks = tasks
+    this.handlers = handlers
+    this.isOnline = this.net.online ?? this.net.isReady
+    this.cache = new CacheStore(room)
+    this.log = new LogStore(room, records => handlers.apply(records, true))
+  }
+
+  start() {
+    const { net, room, tasks } = this
+    for (const event of [BATCH, SNAPSHOT, '#kept']) {
+      tasks.listen(room, event, message => this.receive(message))
+    }
+    tasks.listen(net, '#ready', () => this.setProblem(null))
+    tasks.listen(net, '#offline', error => this.setProblem(error))
+    tasks.listen(room, '#error', tasks.report)
+    for (const event of ['#gap', '#history']) tasks.listen(room, event, () => this.reload())
+    for (const event of ['#synced', '#cached']) tasks.listen(room, event, () => tasks.notify())
+    const watch = () => tasks.attempt(() => this.review())
+    net.log?.watchers.add(watch)
+    tasks.cleanups.push(() => net.log?.watchers.delete(watch))
+    this.handlers.apply(room.history().filter(isRecord), false)
+    if (net.problem) tasks.report(net.problem)
+    this.review()
+  }
+
+  /** A hosted application cannot search the log, so its room replays all of it. */
+  get usesLog() {
+    return Boolean(this.net.log) && this.room.hasHistory !== false
+  }
+
+  get store() {
+    return this.usesLog ? this.log : this.cache
+  }
+
+  /** How far the room has been read from the caches of nodes. */
+  get catchup() {
+    return this.net.core?.catchup.rooms.get(this.room.id) ?? { isTold: true, isComplete: false }
+  }
+
+  /** @param {Message} message */
+  receive(message) {
+    message.event ||= this.room.names.get(message.eventId) ?? ''
+    if (isRecord(message)) this.handlers.apply([message], !this.usesLog || Boolean(message.cursor))
+  }
+
+  /** @param {Error | null} problem */
+  setProblem(problem) {
+    this.isOnline = !problem
+    this.review()
+    if (problem) this.tasks.report(problem)
+  }
+
+  review() {
+    const { log } = this.net
+    const wasConnected = this.isConnected
+    this.isConnected = this.usesLog ? Boolean(log.connection) : this.isOnline
+    if (this.isConnected !== wasConnected) this.reload()
+    const problem = this.usesLog && log.problem
+    if (problem && problem.code !== 'no_history') this.tasks.report(problem)
+    this.tasks.notify()
+  }
+
+  async reload() {
+    const epoch = ++this.epoch
+    this.isLoaded = false
+    this.handlers.changed()
+    await this.tasks.attempt(async () => {
+      if (!this.isConnected) return
+      await (this.usesLog ? this.loadLog(epoch) : this.loadCache(epoch))
+      if (epoch !== this.epoch) return
+      this.isLoaded = true
+      this.handlers.loaded()
+      this.handlers.changed()
+    })
+    if (epoch === this.epoch && this.isConnected && !this.isLoaded) {
+      this.tasks.schedule('load', RETRY_MS, () => this.isLoaded || this.reload())
+    }
+  }
+
+  /** @param {number} epoch */
+  async loadLog(epoch) {
+    const { log, room, tasks } = this
+    await null // a connection and '#history' come together
+    if (epoch !== this.epoch) return
+    await log.refresh()
+    await tasks.until(() => room.synced || epoch !== this.epoch)
+    if (log.isBehind) await log.refresh()
+    if (log.replica.bytes || !this.net.log.wantsGossip) return
+    // Clients without history may have left the document in the cache.
+    await tasks.until(() => this.isOnline, UNREPORTED_MS)
+    await tasks.until(() => this.catchup.isTold || !this.isOnline)
+  }
+
+  /** @param {number} epoch */
+  async loadCache(epoch) {
+    const { room, tasks } = this
+    const isRead = () => (room.hasHistory === false ? this.catchup.isTold : room.synced)
+    await tasks.until(() => isRead() || epoch !== this.epoch)
+    for (let before; !room.synced && before !== room.kept.bytes;) {
+      before = room.kept.bytes
+      if (await tasks.until(() => this.catchup.isComplete, UNREPORTED_MS)) return
+    }
+  }
+
+  /**
+   * Resolves once the record is confirmed, or reported as '#undelivered'.
+   * @param {string} event
+   * @param {Uint8Array} value
+   */
+  async publish(event, value) {
+    const how = event === SNAPSHOT ? { mark: true } : {}
+    await this.room.courier.feed.publish(event, value, how)
+    await this.settle()
+  }
+
+  /** Waits for the room's published events so far, but not for a slow member's direct messages. */
+  async settle() {
+    const { courier } = this.room
+    const settling = this.net.progress?.settle(ticket => courier.feed.isPending(ticket), Infinity)
+    if (!(await (settling ?? courier.settle(Infinity)))) throw disconnected()
+  }
+}
