@@ -4,11 +4,16 @@ import { appendFileSync, copyFileSync, readFileSync } from 'node:fs'
 
 const CRYPTO = ['@noble/hashes', 'libsodium', 'libsodium-wrappers']
 const YJS = ['lib0', 'y-protocols', 'yjs']
+const CODEMIRROR = [
+  ...['commands', 'language', 'state', 'streamparser', 'view'].map(name => `@codemirror/${name}`),
+  ...['@lezer/common', '@lezer/highlight', '@marijn/find-cluster-break'],
+  ...['crelt', 'style-mod', 'w3c-keyname', 'y-codemirror.next']
+]
 const BUNDLES = {
   srpnode: CRYPTO,
   hosted: CRYPTO,
   yjs: YJS,
-  editor: YJS,
+  editor: [...YJS, ...CODEMIRROR],
   receive: ['@noble/hashes']
 }
 

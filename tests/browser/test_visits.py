@@ -109,22 +109,21 @@ def test_tabs_share_a_state_and_send_what_a_closed_tab_left(internet, pages):
 
 def test_the_editor_merges_edits_and_keeps_the_text_for_a_latecomer(pages):
     def reads(page, text):
-        eventually(
-            lambda: page.request("value", selector="#text") == text, f"{text} in {page.name}"
-        )
+        eventually(lambda: page.request("edited")["text"] == text, f"{text} in {page.name}")
 
     alice, bob = pages
     visit(alice, "/examples/editor.html#draft", "alice")
     visit(bob, "/examples/editor.html#draft", "bob")
-    sees(alice, "bob is in line 1")
-    sees(bob, "alice is in line 1")
-    alice.request("insert", selector="#text", text="😀", at=0)
+    sees(alice, "with bob")
+    sees(bob, "with alice")
+    alice.request("paste", text="😀", key="Home")
     reads(bob, "😀")
-    bob.request("insert", selector="#text", text=" world", at=2)
-    alice.request("insert", selector="#text", text="😁 hello ", at=0)
+    bob.request("paste", text=" world", key="End")
+    alice.request("paste", text="😁 hello ", key="Home")
     for page in pages:
         reads(page, "😁 hello 😀 world")
         sees(page, "saved")
+    eventually(lambda: bob.request("edited")["names"] == ["alice"], "a named cursor")
 
     leave(alice)
     assert "alice" not in sees(bob, "nobody else")

@@ -1,12 +1,19 @@
 /** A chat room for pages, and for examples/chat.py in a terminal. */
 
+import { compareMessages } from '../dist/srpnode.js'
 import { enter } from './room.js'
 
+const PAGE_MESSAGES = 50
+const NEAR_PX = 100
+const RETRY_MS = 5000
+
 const talk = document.getElementById('talk')
+const scroller = talk.parentElement
 const say = /** @type {HTMLFormElement} */ (document.getElementById('say'))
-const { room, name } = await enter('srpnode chat')
+const { room, name } = await enter('srpnode chat', PAGE_MESSAGES)
 const names = new Map() // by peer
-const lines = new WeakMap() // by message
+const shown = [] // {message, line}, in the order that every member sees
+let mayLoadOlder = true
 
 const nameOf = peer => names.get(peer) ?? peer.peerId.slice(0, 8)
 
@@ -19,27 +26,46 @@ function show(kind, who, text, ms = Date.now(), before = null) {
   author.textContent = who
   if (kind === 'news') line.append(text)
   else line.append(author, text, time)
+  const belowPx = scroller.scrollHeight - scroller.scrollTop
+  const isAtEnd = belowPx < scroller.clientHeight + NEAR_PX
   talk.insertBefore(line, before)
-  talk.lastChild.scrollIntoView()
+  if (before || isAtEnd) scroller.scrollTop = scroller.scrollHeight - belowPx
   return line
 }
 
-/** Events arrive in any order. The history has them in the order that every member sees. */
-function showHistory() {
-  let next = null
-  for (const message of room.history('said').reverse()) {
-    if (message.verified && !lines.has(message)) {
-      lines.set(message, null) // a malformed event is tried only once
-      const said = message.json()
-      const kind = said.name === name ? 'mine' : ''
-      lines.set(message, show(kind, said.name, said.text, message.sentMs, next))
-    }
-    next = lines.get(message) ?? next
+/** Events arrive in any order, and some of them twice: live, and on a page of older ones. */
+function showSaid(message) {
+  const at = shown.findLastIndex(each => compareMessages(each.message, message) <= 0)
+  if (!message.verified || (at >= 0 && !compareMessages(shown[at].message, message))) return
+  try {
+    const said = message.json()
+    const kind = said.name === name ? 'mine' : ''
+    const line = show(kind, said.name, said.text, message.sentMs, shown[at + 1]?.line)
+    shown.splice(at + 1, 0, { message, line })
+  } catch (error) {
+    console.warn('ignoring a malformed message:', error)
   }
 }
 
-room.on('said', showHistory)
-showHistory()
+async function loadOlder() {
+  while (mayLoadOlder && room.synced && scroller.scrollTop < NEAR_PX) {
+    mayLoadOlder = false
+    try {
+      const older = await room.older(PAGE_MESSAGES)
+      older.filter(({ event }) => event === 'said').forEach(showSaid)
+      mayLoadOlder = older.length > 0
+      if (!mayLoadOlder) room.history('said').forEach(showSaid) // of clients without history
+    } catch (error) {
+      show('news', '', `older messages did not load: ${error.message}`)
+      setTimeout(() => (mayLoadOlder = true), RETRY_MS)
+    }
+  }
+}
+
+room.on('said', showSaid)
+room.history('said').forEach(showSaid)
+room.on('#synced', loadOlder)
+scroller.onscroll = loadOlder
 
 room.on('#join', peer => {
   peer.on('whisper', message => show('', `${nameOf(peer)}, to you alone`, String(message)))
@@ -64,11 +90,16 @@ say.onsubmit = async () => {
   const line = say.line.value.trim()
   say.reset()
   if (!line) return
+  scroller.scrollTop = scroller.scrollHeight
   const [, to, whispered] = line.match(/^\/(\S+)\s+(.*)/s) ?? []
   const peer = [...names.keys()].findLast(each => names.get(each) === to)
   if (!to) {
-    await room.emit('said', { name, text: line }).catch(error => show('news', '', error.message))
-    showHistory()
+    try {
+      const [id] = await room.emit('said', { name, text: line })
+      showSaid(room.history('said').findLast(({ packetId }) => `${packetId}` === `${id}`))
+    } catch (error) {
+      show('news', '', error.message)
+    }
   } else if (peer) {
     show('mine', name, `${whispered} (to ${to} alone)`)
     await peer.emit('whisper', whispered)

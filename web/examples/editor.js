@@ -1,79 +1,54 @@
-/** A shared text editor on Yjs. `make web` bundles it with Yjs as dist/editor.js. */
+/** A shared text editor. `make web` bundles it with Yjs and CodeMirror as dist/editor.js. */
 
+import { standardKeymap } from '@codemirror/commands'
+import { EditorView, keymap, placeholder } from '@codemirror/view'
 import { SrpProvider } from 'srpnode/yjs'
+import { yCollab, yUndoManagerKeymap } from 'y-codemirror.next'
 import * as Y from 'yjs'
 import { askForRoom, showError, showState } from './room.js'
 
-const PAUSE_MS = 2000
-
-const area = /** @type {HTMLTextAreaElement} */ (document.getElementById('text'))
 const { title, name, peers } = await askForRoom()
 const doc = new Y.Doc()
-const text = doc.getText()
-const provider = new SrpProvider(title, doc, { peers })
-provider.on('error', showError)
+const provider = new SrpProvider(title, doc, { peers, state: 'srpnode editor' })
 const { awareness } = provider
-/** @type {Y.RelativePosition[]} */
-let selection = []
-let saveTimer
+const hue = doc.clientID % 360
 
-/** Shows whether the text would outlast this page. */
-function saveAfterPause() {
-  const show = status => {
-    if (timer === saveTimer) document.getElementById('saving').textContent = status
-  }
-  const save = () =>
-    provider.flush(Infinity).then(
-      () => show('saved'),
-      error => show(error.message)
-    )
-  const timer = setTimeout(save, PAUSE_MS)
-  clearTimeout(saveTimer)
-  saveTimer = timer
-  show('saving …')
-}
-
-// Comparing code points keeps an edit from splitting a surrogate pair.
-area.oninput = () => {
-  const [before, after] = [[...text.toString()], [...area.value]]
-  const shorter = Math.min(before.length, after.length)
-  const behindCaret = [...area.value.slice(area.selectionEnd)].length
-  let [head, tail] = [0, 0]
-  while (tail < Math.min(shorter, behindCaret) && before.at(-1 - tail) === after.at(-1 - tail))
-    tail++
-  while (head < shorter - tail && before[head] === after[head]) head++
-  const at = before.slice(0, head).join('').length
-  doc.transact(() => {
-    text.delete(at, before.slice(head, before.length - tail).join('').length)
-    text.insert(at, after.slice(head, after.length - tail).join(''))
-  })
-  saveAfterPause()
-}
-
-doc.on('beforeTransaction', () => {
-  const ends = [area.selectionStart, area.selectionEnd]
-  selection = ends.map(index => Y.createRelativePositionFromTypeIndex(text, index, -1))
+awareness.setLocalStateField('user', {
+  name,
+  color: `hsl(${hue} 70% 36%)`,
+  colorLight: `hsl(${hue} 70% 50% / 25%)`
 })
 
-text.observe(({ transaction }) => {
-  if (transaction.local) return
-  const [start, end] = selection.map(at => Y.createAbsolutePositionFromRelativePosition(at, doc))
-  area.value = text.toString()
-  area.setSelectionRange(start.index, end.index)
-})
+new EditorView({
+  parent: document.getElementById('text'),
+  extensions: [
+    yCollab(doc.getText(), awareness),
+    keymap.of([...yUndoManagerKeymap, ...standardKeymap]),
+    placeholder('Write together'),
+    EditorView.lineWrapping,
+    EditorView.contentAttributes.of({ 'aria-label': 'Shared text' })
+  ]
+}).focus()
 
-function sharePosition() {
-  const line = area.value.slice(0, area.selectionEnd).split('\n').length
-  if (line !== awareness.getLocalState().line) awareness.setLocalState({ name, line })
+function describeSaving() {
+  if (!provider.saved) return provider.connected ? 'saving …' : 'waiting to save …'
+  if (!provider.connected) return 'offline'
+  return provider.synced ? 'saved' : 'loading …'
 }
+
+for (const event of ['status', 'synced', 'saved']) {
+  provider.on(event, () => (document.getElementById('saving').textContent = describeSaving()))
+}
+provider.on('error', showError)
+addEventListener('beforeunload', event => provider.saved || event.preventDefault())
 
 awareness.on('change', () => {
   const others = [...awareness.getStates()].filter(([client]) => client !== doc.clientID)
-  const places = others.map(([, state]) => `${state.name} is in line ${state.line}`)
-  document.getElementById('people').textContent = places.join(' · ')
+  const names = others.map(([, state]) => state.user?.name ?? state.name).join(', ')
+  document.getElementById('people').textContent = names && `with ${names}`
 })
 
-document.addEventListener('selectionchange', sharePosition)
-sharePosition()
 await provider.connect()
-showState(provider.room.network, provider.room)
+const clearError = showState(provider.room.network, provider.room)
+provider.on('status', ({ connected }) => connected && clearError())
+provider.on('saved', ({ saved }) => saved && clearError())

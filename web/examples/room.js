@@ -8,12 +8,14 @@ const $ = id => document.getElementById(id)
  * Lets the visitor in, and returns the room. Its name is its key, and stands in the page's address:
  * who gets the link gets in.
  * @param {string} cluster  the application
+ * @param {number} [latest]  how many events of the room's history to start with
  */
-export async function enter(cluster) {
+export async function enter(cluster, latest) {
   const { title, name, peers } = await askForRoom()
   try {
     const net = await network({ clusterId: await Encryption.createClusterId(cluster), peers })
-    const room = await net.subcluster({ sharedKey: await Encryption.createSharedKey(title) })
+    const sharedKey = await Encryption.createSharedKey(title)
+    const room = await net.subcluster({ sharedKey, latest })
     showState(net, room)
     return { room, name }
   } catch (error) {
@@ -70,6 +72,7 @@ function keepInAddress(title, name) {
     navigator.share?.({ url: location.href }) ?? prompt('Link', location.href)
 }
 
+/** Keeps the status line up to date. Returns the function that redraws it. */
 export function showState(net, room) {
   const show = () => {
     const people = [...room.peers.values()]
@@ -89,4 +92,5 @@ export function showState(net, room) {
     peer.on('#direct', show)
     show()
   })
+  return show
 }

@@ -11,10 +11,26 @@ export function makeActions(findPage) {
       find(selector).value = text
       find(selector).dispatchEvent(new Event('change'))
     },
-    value: ({ selector }) => find(selector).value,
-    insert({ selector, text, at }) {
-      find(selector).setRangeText(text, at, at, 'end')
-      find(selector).dispatchEvent(new Event('input'))
+    /** Pastes at the start (Home) or the end (End) of a CodeMirror editor, as if it had the focus. */
+    paste({ text, key }) {
+      const content = find('.cm-content')
+      const clipboardData = { getData: () => text }
+      findPage().hasFocus = () => true
+      content.focus()
+      content.dispatchEvent(new KeyboardEvent('keydown', { key, ctrlKey: true }))
+      content.dispatchEvent(Object.assign(new Event('paste'), { clipboardData }))
+    },
+    /** The text of a CodeMirror editor, and the names at its cursors. */
+    edited() {
+      const content = find('.cm-content').cloneNode(true)
+      const names = [...content.querySelectorAll('.cm-ySelectionInfo')].map(
+        each => each.textContent
+      )
+      for (const cursor of content.querySelectorAll('.cm-ySelectionCaret')) cursor.remove()
+      return { text: content.textContent, names }
+    },
+    scrollToTop({ selector }) {
+      find(selector).scrollTop = 0
     },
     click({ selector }) {
       find(selector).click()
