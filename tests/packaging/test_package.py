@@ -249,6 +249,18 @@ def test_reference_peers_meet_through_it(machine: Machine) -> None:
     check_introduction(machine)
 
 
+def test_the_example_unit_exposes_a_port(machine: Machine) -> None:
+    unit = (ROOT / "packaging/debian/examples/srpnode-expose@.service").read_text()
+    machine.path("/etc/systemd/system/srpnode-expose@.service").write_text(
+        unit.replace("node.example.org", "127.0.0.1")
+    )
+    script = """systemctl start srpnode-expose@9; trap 'systemctl stop srpnode-expose@9' EXIT
+        ticket=/var/lib/srpnode-expose-9/ticket
+        timeout 60 sh -c "until test -s $ticket; do sleep 0.1; done"
+        srpnode connect @$ticket 2>&1 || true"""
+    assert "exposed port 9: Connection refused" in machine.run("sh", "-ec", script).stdout
+
+
 def check_introduction(machine):
     with reference_peers(machine, 2) as (one, other):
         for client in (one, other):
