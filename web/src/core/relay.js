@@ -130,7 +130,7 @@ export class Relay {
     addRandom(chosen, members, fanout)
     const mayCross = !sender || this.foreign.take(core.clock.now())
     if (chosen.size < FANOUT && mayCross) {
-      const unwanted = indexed.length || sender ? METERED | SERVED : METERED
+      const unwanted = indexed.length ? METERED | SERVED : METERED
       addRandom(
         chosen,
         others.filter(peer => !peer.isIndexed && !(peer.traits & unwanted)),
