@@ -126,6 +126,8 @@ class Handler(http.server.SimpleHTTPRequestHandler):
         if self.path == "/examples/peers.json":
             self._answer(json.dumps(self.server.entries()).encode())
             return
+        if self.path == "/released/tests/driven.js":  # it must match this server
+            self.path = "/tests/driven.js"
         if not self.path.startswith("/requests?"):
             super().do_GET()
             return

@@ -184,11 +184,12 @@ class RawPeer:
         )
         self.ping(to)  # our answer to its ping was before this one
 
-    def join_cluster(self, to: Entry, cluster_id: bytes) -> None:
-        """Joins a cluster, without a subcluster."""
+    def join_cluster(self, to: Entry, cluster_id: bytes, room: bytes = datagram.UNSET) -> None:
+        """Joins a cluster, by default without a subcluster."""
         place = {"natType": self.nat_type, "address": self.address, "port": self.port}
         join = {"requesterPeerId": self.peer_id, **place}
-        self.send(Packet(datagram.JOIN, cluster_id=cluster_id, hops=1, json=join), to)
+        ids = {"cluster_id": cluster_id, "subcluster_id": room}
+        self.send(Packet(datagram.JOIN, hops=1, json=join, **ids), to)
         self.ping(to)
 
     def _connects(self, to: Entry, cluster_id: bytes) -> bool:

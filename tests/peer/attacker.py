@@ -21,14 +21,14 @@ SUBCLUSTER_ID = Encryption.create_key_pair(KEY).public_key
 
 
 class Attacker:
-    """A peer of the cluster that has no key of any subcluster."""
+    """A peer that joins a subcluster by its public ID, without the key."""
 
     def __init__(self, world: World, new_raw: NewRaw) -> None:
         self.entry = world.node.entries[0]
         self.cluster_id = Encryption.create_cluster_id(world.cluster)
         self.peers: list[RawPeer] = [new_raw(), new_raw()]
         self.peers[0].connect(self.entry, cluster_id=self.cluster_id)
-        self.peers[0].join_cluster(self.entry, self.cluster_id)
+        self.peers[0].join_cluster(self.entry, self.cluster_id, SUBCLUSTER_ID)
 
     def entries(self) -> list[dict[str, Any]]:
         """For the `peers` of a program that starts from him: he is its only way to the others."""
