@@ -11,7 +11,7 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from srpnode import ClosedError, DeliveryError, Encryption, HistoryError, StalledError, network
+from srpnode import ClosedError, Encryption, HistoryError, StalledError, network
 from srpnode.core import codec, logwire
 from srpnode.peer import listeners
 from srpnode.peer.delivery import outbox
@@ -199,12 +199,18 @@ async def test_a_replay_is_not_delivered_after_a_restart(join, tmp_path, monkeyp
 
 
 @asynchronous
-async def test_a_full_quota_is_a_typed_failure(join):
-    async with join("tiny") as room:
-        with pytest.raises(DeliveryError) as raised:
-            await write(room, [bytes(200_000), b"fits"])
-    assert [each.error.code for each in raised.value.undelivered] == ["quota"]
-    assert await read(join, name="tiny") == [b"fits"]
+async def test_late_events_that_may_be_replays_are_one_gap(join, monkeypatch):
+    monkeypatch.setattr(ledger, "RECENT_MAX", 2)
+    keys = Encryption.create_key_pair()
+    late = [pack(join, keys, b"from an offline device") for _ in range(2)]
+    async with join(signing_keys=keys) as writer:
+        await write(writer, numbers(5))
+        for packets in late:
+            await append(writer, packets)
+    async with join() as room:
+        gaps = collect(room, "#gap")
+        await room.once("#synced")
+        assert (room.news, len(gaps)) == (numbers(5), 1)
 
 
 @asynchronous

@@ -146,14 +146,17 @@ test('a slow iterator pauses the log and gossip, and loses nothing', async () =>
   for (const text of numbers(10)) assert.equal(String((await lab.wait(events.next())).value), text)
 })
 
-test('a replay is recognized after its ID is forgotten', async () => {
+test('records that may be replays of forgotten IDs are skipped as one gap', async () => {
   const { lab, service, a, b } = await start()
   b.room.packer.heard.most = b.room.courier.feed.ledger.logged.most = 2 // instead of 32 768
   for (const text of numbers(5)) await a.room.emit('news', text)
+  const onGap = mock.fn()
+  b.room.on('#gap', onGap)
 
-  service.records.push(service.records[0])
+  service.records.push(...service.records.slice(0, 2))
   await a.room.emit('news', '5')
   await lab.pass(1000)
 
-  assert.deepEqual([b.heard, b.net.counters.drop_history_replay], [numbers(6), 1])
+  assert.deepEqual([b.heard, b.net.counters.drop_history_replay], [numbers(6), 2])
+  assert.equal(onGap.mock.callCount(), 1)
 })

@@ -54,6 +54,7 @@ class Feed:
         self._alarm = Alarm()
         self._tasks: set[asyncio.Task[object]] = set()
         self._is_stopped = False
+        self._is_in_gap = False  # consecutive skipped records cause one #gap
 
     def start(self, tasks: Tasks, latest: int | None) -> None:
         reader = Reader(self._archive, self._bookmark, self)
@@ -146,11 +147,12 @@ class Feed:
             release()
         elif ledger.is_below_floor(trace):
             self._log.counters["drop_history_replay"] += 1
-            self._log.warn_once(
-                "history repeats events older than delivered ones: they are skipped"
-            )
+            # It may also be a late event from another device with the same signing key.
+            if message is not None and not self._is_in_gap:
+                self.report_gap()
             release()
         else:
+            self._is_in_gap = False
             self._bookmark.note(trace)
             if message is not None and room.packer.remember(message):
                 self._inbox.deliver_published(message, release)
@@ -175,6 +177,7 @@ class Feed:
             self._hold_gossip(HOLD_S)
 
     def note_synced(self, is_synced: bool) -> None:
+        self._is_in_gap = False
         if is_synced != self.is_synced and not self._is_stopped:
             self.is_synced = is_synced
             self._room.listeners.hand_out(
@@ -183,6 +186,7 @@ class Feed:
         self._hold_gossip(0)
 
     def report_gap(self) -> None:
+        self._is_in_gap = True
         self._log.counters["history_gaps"] += 1
         self._report("#gap", self._room.handle, "history has lost unread events: listen for #gap")
 

@@ -30,6 +30,7 @@ export class Feed {
   own = new BoundedMap(OWN_MAX) // our fragmented events, by cursor
   /** @type {Map<string, true>} */
   paged = new BoundedMap(PAGED_MAX) // IDs of the events that the log has brought since we joined
+  isInGap = false // consecutive skipped records cause one #gap
 
   /**
    * @param {Audience} room
@@ -203,9 +204,11 @@ export class Feed {
     if (!message) return done()
     if (this.ledger.isBelowLogFloor(message.trace)) {
       this.core.count('drop_history_replay')
-      warnOnce('history repeats events that are older than delivered ones: they are skipped')
+      // It may also be a late event from another device with the same signing key.
+      if (!this.isInGap) this.reportGap()
       return done()
     }
+    this.isInGap = false
     this.paged.set(message.trace.id, true)
     this.deliver(message, done)
   }
@@ -243,11 +246,13 @@ export class Feed {
 
   /** @param {boolean} isSynced */
   noteSynced(isSynced) {
+    this.isInGap = false
     this.releaseGossip()
     this.room.noteSynced(isSynced)
   }
 
   reportGap() {
+    this.isInGap = true
     this.core.count('history_gaps')
     this.room.handOut('#gap', this.room)
     if (!this.room.hasListener('#gap'))
