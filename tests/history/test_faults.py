@@ -16,6 +16,7 @@ from srpnode.errors import OperatorError
 from srpnode.history import broker, connection, service, store
 from srpnode.history.quota import DAY_S, Quota, source_of
 from srpnode.peer.crypto import Encryption
+from tests import needs
 from tests.history.cluster import Cluster
 from tests.history.stage import Stage, refusal, staged, until
 
@@ -129,17 +130,28 @@ def test_a_source_is_an_address_or_a_64_and_recovers_in_a_day(sqlite):
     assert not quota.find_exceeded(source_of("2001:db8::1"), 1000, DAY_S)
 
 
+@needs.root("a small file system")
+@pytest.mark.parametrize("reserve", [1_000_000, 0], ids=["foreseen", "during_the_commit"])
 @staged
-async def test_a_full_disk_refuses_appends_until_there_is_space(sqlite, monkeypatch):
-    room, full = await sqlite.room(), shutil.disk_usage("/")._replace(free=1_000_000)
+async def test_a_full_disk_refuses_appends_until_there_is_space(sqlite, monkeypatch, reserve):
+    monkeypatch.setattr("srpnode.history.sqlite.RESERVE_BYTES", reserve)
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=4m", "none", sqlite.directory], check=True)
+    sqlite.callback(subprocess.run, ["umount", "--lazy", sqlite.directory], check=True)
+    sqlite.configure()
+    room, filler = await sqlite.room(), sqlite.directory / "filler"
     records, _ = await room.fill(2)
-    with monkeypatch.context() as patch:
-        patch.setattr(shutil, "disk_usage", lambda _: full)
-        assert await refusal(room.fill(1)) == "unavailable"
-        assert "is full" in sqlite.service.status()["error"]
-        assert await room.read_all() == records
-    await room.fill(1)
+    filler.write_bytes(bytes(shutil.disk_usage(sqlite.directory).free))
+
+    assert await refusal(room.fill(1)) == "unavailable"
+    assert await refusal(room.append(room.make(200_000))) == "unavailable"
+    assert "is full" in sqlite.service.status()["error"]
+    assert "is full" in await sqlite.command("purge", "--application=chat")
+    assert await room.read_all() == records
+
+    filler.unlink()
+    later, _ = await room.fill(1)
     assert not sqlite.service.status()["error"]
+    assert await (await sqlite.room()).read_all() == records + later
 
 
 @pytest.mark.parametrize(
