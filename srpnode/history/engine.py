@@ -108,7 +108,7 @@ class Engine(Protocol):
         """The position of the newest record with this mark, or 0."""
 
     async def watch(self, room: Room, notify: Notify | None) -> None:
-        """Reports appends by other processes, with best effort. None ends that."""
+        """Reports our appends, and with best effort those of other processes. None ends that."""
 
     async def trim(self, cluster: bytes, before_ms: int) -> None:
         """Removes old records, oldest first."""

@@ -8,6 +8,9 @@ import os
 import time
 from collections import OrderedDict
 from collections.abc import AsyncIterator
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
 
 from srpnode.config.schema import History
 from srpnode.core.logwire import PAGE_BYTES, PART_BYTES, LogError, position
@@ -34,6 +37,15 @@ REPEAT_MS, REPEAT_BATCHES, REPEAT_RECORDS = 120_000, 256, 16_384
 RECENT_IDS = 100_000
 
 
+@dataclass(slots=True)
+class Watch:
+    """An open room. Its floor and its last batch may be outdated."""
+
+    notify: Notify
+    floor: Link | None = None
+    head: Link | None = None
+
+
 class JetStreamEngine:
     """Implements Engine."""
 
@@ -47,6 +59,7 @@ class JetStreamEngine:
         self._cache: OrderedDict[tuple[Room, str], tuple[Batch, int]] = OrderedDict()
         self._cache_bytes = 0
         self._recent: OrderedDict[bytes, int] = OrderedDict()  # positions by record ID
+        self._watches: dict[Room, Watch] = {}
 
     async def prepare(self, clusters: list[bytes]) -> None:
         await self._broker.connect()
@@ -60,9 +73,13 @@ class JetStreamEngine:
     async def append(self, room: Room, appends: list[Append]) -> list[Stored | None]:
         tokens: dict[bytes, bytes] = {}
         deadline_s = time.monotonic() + PATIENCE_S
+        guess = await self._recall(room)
         while time.monotonic() < deadline_s:
-            floor, head = await self._load(room)
+            floor, head = guess or await self._load(room)
             results, new = await self._plan(room, floor, head, appends)
+            is_guess, guess = bool(guess), None
+            if is_guess and len(new) < len(appends):
+                continue  # JetStream checks the head, but a repeat or a refusal rests on the floor
             if large := [each for each in new if each.is_large and each.id not in tokens]:
                 tokens |= {each.id: await self._upload(room, each) for each in large}
                 deadline_s = time.monotonic() + PATIENCE_S
@@ -70,7 +87,9 @@ class JetStreamEngine:
             new = [each._replace(data=tokens[each.id]) if each.is_large else each for each in new]
             earlier = head.links_for_next() if head else [floor._replace(number=0, sequence=0)]
             subject, data = subject_of(room, "batch"), batches.encode(earlier, new)
-            if not new or await self._broker.publish(subject, data, earlier[-1].sequence):
+            sequence = await self._broker.publish(subject, data, earlier[-1].sequence) if new else 0
+            if sequence or not new:
+                self._take_notice(room, Message(subject, sequence, "", data) if new else None)
                 for (record, _), stored in zip(appends, results, strict=True):
                     if record.mark and stored:
                         await self._mark(room, record.mark, position(stored.cursor))
@@ -107,10 +126,12 @@ class JetStreamEngine:
         return int(message.data) if message else 0
 
     async def watch(self, room: Room, notify: Notify | None) -> None:
-        await self._broker.watch(
-            NOTICES + subject_of(room, "batch"),
-            (lambda notice: notify(self._read_notice(room, notice))) if notify else None,
-        )
+        if notify:
+            self._watches[room] = Watch(notify)
+        else:
+            self._watches.pop(room, None)
+        subject = NOTICES + subject_of(room, "batch")
+        await self._broker.watch(subject, partial(self._take_notice, room) if notify else None)
 
     async def trim(self, cluster: bytes, before_ms: int) -> None:
         await self._streams.trim(cluster, before_ms)
@@ -193,16 +214,25 @@ class JetStreamEngine:
             if await self._broker.publish(subject_of(room, kind), b"%d" % at, after):
                 return
 
+    async def _recall(self, room: Room) -> tuple[Link, Batch] | None:
+        """What _load() is likely to return, usually without a request."""
+        watch = self._watches.get(room)
+        if watch and (floor := watch.floor) and watch.head:
+            head = await self._follow(room, watch.head)
+            return (floor, head) if head else None
+        return None
+
     async def _load(self, room: Room) -> tuple[Link, Batch | None]:
         """The floor and the last batch. Trimming writes the floor first, so we read it last."""
         message = await self._get_last(room, "batch")
         floor, _ = await self._streams.read_floor(room)
-        if not message:
-            return floor, None
-        head = self._decode(room, message)
+        head = self._decode(room, message) if message else None
         # A floor without a batch is from an import, which a first append may have overtaken.
-        origin = head.earlier[0]
-        return floor if floor.sequence and floor.position > origin.position else origin, head
+        if head and not (floor.sequence and floor.position > head.earlier[0].position):
+            floor = head.earlier[0]
+        if watch := self._watches.get(room):
+            watch.floor, watch.head = floor, head.link if head else None
+        return floor, head
 
     async def _find_floor(self, room: Room, floor: Link, head: Batch) -> Link:
         """Finds the true floor, in case its message has expired or batches were deleted in NATS."""
@@ -241,16 +271,18 @@ class JetStreamEngine:
     async def _get_last(self, room: Room, kind: str) -> Message | None:
         return await self._broker.get(stream_of(room), last_by_subj=subject_of(room, kind))
 
-    def _read_notice(self, room: Room, notice: Message | None) -> Growth | None:
+    def _take_notice(self, room: Room, notice: Message | None) -> None:
         """A notice is a copy of the batch, so live readers cost no request."""
-        if not notice:
-            return None
-        try:
-            link, earlier, records = self._decode(room, notice)
-        except EngineError:
-            return None  # reading the room reports it
-        size = sum(record.size for record in records)
-        return Growth(earlier[-1].cursor, link.cursor, size, link.sequence)
+        if not (watch := self._watches.get(room)):
+            return
+        watch.head = growth = None
+        if notice:
+            with suppress(EngineError):  # reading the room reports it
+                link, earlier, records = self._decode(room, notice)
+                size = sum(record.size for record in records)
+                growth = Growth(earlier[-1].cursor, link.cursor, size, link.sequence)
+                watch.head = link
+        watch.notify(growth)
 
     def _decode(self, room: Room, message: Message) -> Batch:
         """Decodes a batch and caches it."""

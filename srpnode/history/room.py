@@ -65,7 +65,6 @@ class RoomLog:
     async def append(self, append: Append) -> Stored | None:
         if append.record.is_large:  # it must not hold up the queue
             (stored,) = await self._engine.append(self.room, [append])
-            self.notify()
             return stored
         done: asyncio.Future[Stored | None] = asyncio.Future()
         self._queue.append((append, done))
@@ -170,7 +169,6 @@ class RoomLog:
                 for (_, done), result in zip(group, results, strict=True):
                     if not done.done():
                         done.set_result(result)
-                self.notify()
                 if 0 < len(self._queue) < LINGER_RECORDS:
                     await asyncio.sleep(LINGER_S)  # a busy room is cheaper in larger batches
         self._writer = None

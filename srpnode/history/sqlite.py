@@ -38,6 +38,7 @@ class SqliteEngine:
         self.warning = ""
         self._database = Database(path)
         self._select = self._database.select
+        self._watchers: dict[Room, Notify] = {}
 
     async def prepare(self, clusters: list[bytes]) -> None:
         await self._database.open()
@@ -51,7 +52,10 @@ class SqliteEngine:
     async def append(self, room: Room, appends: list[Append]) -> list[Stored | None]:
         if self._free_bytes() < RESERVE_BYTES:
             raise EngineError(f"the disk of {self._database.path} is full")
-        return await self._database.write(lambda db: _append(db, room, appends))
+        results = await self._database.write(lambda db: _append(db, room, appends))
+        if notify := self._watchers.get(room):
+            notify(None)
+        return results
 
     async def bounds(self, room: Room, certain: bool = False) -> Bounds:
         rows = self._select(f"SELECT floor, head, size, key FROM rooms WHERE {IS_ROOM}", *room)
@@ -80,6 +84,10 @@ class SqliteEngine:
 
     async def watch(self, room: Room, notify: Notify | None) -> None:
         """SQLite has no notices. The log's polling finds what another process appends."""
+        if notify:
+            self._watchers[room] = notify
+        else:
+            self._watchers.pop(room, None)
 
     async def trim(self, cluster: bytes, before_ms: int) -> None:
         is_old = f"cluster = {CLUSTER} AND time_ms < ?"

@@ -74,6 +74,18 @@ async def test_a_notice_wakes_the_reader_of_another_service(jetstream, monkeypat
 
 
 @staged
+async def test_a_writer_continues_after_a_trim_that_it_has_not_noticed(stage):
+    room = await stage.room()
+    records, cursors = await room.fill(1)
+    await stage.trim(room, await next_ms())
+    assert position(await room.append(records[0])) == 2
+    assert await room.read_all(cursors[0]) == records
+    await stage.trim(room, await next_ms())
+    later, _ = await room.fill(1)
+    assert await (await stage.room()).read_all() == later
+
+
+@staged
 async def test_a_repeat_with_a_renewed_tag_is_recognised_by_another_service(stage):
     room, other = await stage.room(), await stage.room()
     key = Encryption.create_shared_key(stage.room_name)
