@@ -14,6 +14,7 @@ from srpnode.daemon import http_server, metrics
 from srpnode.errors import OperatorError
 from tests import needs
 from tests.daemon.node import DEADLINE_S, Node
+from tests.service.site import Site
 
 EXAMPLES = Path(__file__).parents[2] / "packaging/debian/examples"
 
@@ -63,8 +64,9 @@ def test_every_figure_of_the_status_is_a_metric(node: Node) -> None:
 
 
 @needs.program("promtool")
-def test_the_dashboard_and_the_alerts_use_metrics_that_exist(node: Node) -> None:
-    page = node.http("/metrics")[1]
+def test_the_dashboard_and_the_alerts_use_metrics_that_exist() -> None:
+    with Site("[[application]]", 'name = "chat"', 'history = "7d"', gateway=False) as site:
+        page = site.node.http("/metrics")[1]
     for name in ("grafana-dashboard.json", "prometheus-alerts.yml"):
         used = set(re.findall(r"\b(?:srpnode|process)_\w+", (EXAMPLES / name).read_text()))
         assert used, name

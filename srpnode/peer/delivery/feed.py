@@ -97,7 +97,7 @@ class Feed:
     def take_gossip(self, packet: Packet) -> None:
         if len(self._held) >= HELD_MAX and not self._deliver_gossip():
             self._held.popleft()
-            self._log.counters["drop_held_gossip"] += 1
+            self._log.counters["drop_gossip_held"] += 1
             self._log.warn_once("a slow listener may miss events of clients without history")
         self._held.append(packet)
         if len(self._held) == 1 and time.monotonic() >= self._hold_until_s:

@@ -25,7 +25,7 @@ DOWNLOADS_MAX = 2  # large records in memory
 NO_HISTORY = "no history"  # in the state folder
 COUNTERS = (
     *("history_disconnects", "history_gaps", "history_appended_bytes", "gossip_skipped"),
-    *("drop_history_record", "drop_history_replay", "drop_held_gossip"),
+    *("drop_history_record", "drop_history_replay", "drop_gossip_held"),
 )
 
 
