@@ -16,9 +16,7 @@ TURN_PAIRS = 100
 ROOM_BYTES = 1_000_000_000  # more than four seconds of publishing fill
 FILL_16_MB = 16_000  # full packets: more than 16 MB hold
 FILL_1_GB = 900_000
-INTRODUCTIONS = (
-    32  # datagrams that a join leads to: 16 members of its cluster by default, both sides of each
-)
+INTRODUCTIONS = 6  # datagrams: the first in a room is introduced to three peers of its cluster
 
 
 @dataclass(frozen=True)
