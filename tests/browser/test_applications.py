@@ -92,7 +92,6 @@ def guests(internet: Internet, publish: Publish) -> list[Guest]:
         publish("files.html", "File drop", 1),
         publish("intruder.html", "One", 1),
         publish("intruder.html", "Two", 1),
-        publish("hello.html", "Hello", 2),
         publish("notebook.html", "Notebook", 1),
     ]
     made = [Guest(internet, "chromium", "alice"), Guest(internet, "firefox", "bob")]
@@ -176,7 +175,10 @@ def test_pages_install_and_talk_without_any_server(internet: Internet, guests: l
 
 def test_only_the_author_can_publish_an_update(publish: Publish, guests: list[Guest]) -> None:
     alice, _ = guests
-    alice.presses("Install", "Hello")
+    # Published here, because a crash of the only node loses files that no page has fetched.
+    assert publish("hello.html", "Hello", 2).wait(DEADLINE_S) == 0
+    alice.starts("Hello")
+    alice.goes_back()
     commands = [
         publish("hello.html", "Hello", 9, key="stranger.key"),
         publish("hello.html", "Hello", 3),
