@@ -3,7 +3,7 @@
 #include <openssl/sha.h>
 
 enum { DIRTY = 0, EMPTY = 1, FULL = 2 };
-enum { NEWEST_PART = 4, DISTANT_LOOKS = 96 }; /* see distant_packet() */
+enum { NEWEST_PART = 4, DISTANT_LOOKS = 384 }; /* see distant_packet() */
 
 _Static_assert(sizeof(SHA_CTX) <= sizeof(((srp_store *)0)->refresh_sha), "room for the hash state");
 
@@ -323,8 +323,11 @@ static void write_blocks(srp_store *s, uint32_t *link, const uint8_t *data, uint
         else
             s->block_free = s->block_next[b];
         s->blocks_used++;
-        memcpy(s->block + (size_t)b * SRP_BLOCK, data + done,
-               size - done < SRP_BLOCK ? size - done : SRP_BLOCK);
+        uint8_t *block = s->block + (size_t)b * SRP_BLOCK;
+        if (size - done >= SRP_BLOCK)
+            memcpy(block, data + done, SRP_BLOCK); /* a constant size compiles to vector moves */
+        else
+            memcpy(block, data + done, size - done);
         *link = b;
         link = &s->block_next[b];
     }

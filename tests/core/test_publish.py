@@ -262,7 +262,7 @@ def test_the_full_cache_of_a_client_holds_the_newest_and_the_nearest() -> None:
     newest = order[-len(held) // 4 + 2 :]
     assert held.issuperset(newest)
     near = sorted(order[: -len(newest)], key=distance)[: len(held) - len(newest)]
-    assert len(held.intersection(near)) >= 0.85 * len(near)
+    assert len(held.intersection(near)) >= 0.95 * len(near)
     assert set(inside.ids(world.node)) == set(order)
     inside.check(world.node)
 
