@@ -47,7 +47,7 @@
     X(sync_jobs)          /* above `sync_jobs` */                                                  \
     X(sync_summaries)     /* above `sync_summaries_per_minute` */                                  \
     X(sync_share)         /* above `sync_per_minute`; the packet stays cached */                   \
-    X(foreign_share)      /* above a peer's limit for packets of other clusters */                 \
+    X(foreign_share)      /* above a peer's limit for packets of other rooms */                    \
     X(queue_full)         /* the output queue is full */                                           \
     X(bandwidth)          /* above `bandwidth_out_bytes_per_second` */                             \
     X(address_bandwidth)  /* above `address_out_bytes_per_second` */                               \
@@ -85,6 +85,7 @@
     X(introductions)      /* pairs of peers introduced */                                          \
     X(rendezvous)         /* pairs introduced through a rendezvous request */                      \
     X(introductions_full) /* introductions skipped: above `introductions_per_minute` */            \
+    X(members_postponed)  /* skipped introductions between members of one room */                  \
     X(joins_relayed)      /* joins relayed to other peers */                                       \
     X(joins_known)        /* relayed joins whose origin is already connected */                    \
     X(joins_echoed)       /* joins echoed to announce a further subcluster */                      \
@@ -100,8 +101,8 @@
     X(member_table_full)  /* memberships not recorded because their table is full */               \
     X(dedup_evicted)      /* IDs evicted early from duplicate detection */                         \
     X(fan_outs_narrowed)  /* reduced fan-outs: above `fan_out_packets_per_second` */               \
-    X(crossings)          /* packets relayed to peers outside their cluster */                     \
-    X(crossings_refused)  /* packets kept in their cluster by `cross_cluster_per_minute` */        \
+    X(crossings)          /* packets relayed to peers outside their room */                        \
+    X(crossings_refused)  /* packets kept in their room by `cross_cluster_per_minute` */           \
     X(queries_answered)   /* queries served from the cache, including receipts */                  \
     X(answers_routed)     /* query responses relayed to the requester */                           \
     X(syncs_started)      /* cache synchronisations started */                                     \

@@ -161,9 +161,10 @@ class Limits:
     sync_jobs: int = size(256, 1, 65_535)
     """Concurrent cache synchronisations."""
     sync_per_minute: int = rate(511)
-    """Cached packets synchronised to one peer, at most half of them from other clusters. A peer can
+    """Cached packets synchronised to one peer, at most half of them from other rooms. A peer can
     receive twice as many in its first minute; if that exceeds its replicated_per_minute, it drops
-    live packets. A [[peer]] may receive the whole cache in ten minutes.
+    live packets. A [[peer]] may receive the whole cache in ten minutes. A client from 0.2.0 on gets
+    the rooms that it joins without this limit.
     """
     sync_summaries_per_minute: int = rate(2_048)
     """Cache summaries sent to one peer."""
@@ -205,7 +206,7 @@ class Limits:
     fan_out_packets_per_second: int = rate(5_000)
     """Published packets relayed with the full fan-out. The rest go to three members."""
     cross_cluster_per_minute: int = rate(120)
-    """Packets sent to peers of other clusters, which relay them to all their peers. Joins and
+    """Packets sent to peers of other rooms, which relay them to all their peers. Joins and
     queries have separate limits of this size. Half of each is reserved for low-traffic networks.
     """
     privileged_ports: bool = key(False)

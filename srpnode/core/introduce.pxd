@@ -156,6 +156,7 @@ cdef inline bint allow_introduction(State *s, srp.Peer *joiner, srp.Peer *other,
             and rate.take(s, &other.introductions, limit, 1, part):
         return True
     s.counter[counters.INTRODUCTIONS_FULL] += 1
+    s.counter[counters.MEMBERS_POSTPONED] += part == rate.ALL
     return False
 
 cdef inline uint32_t enough_introductions(State *s, const Packet *join) noexcept nogil:

@@ -12,6 +12,7 @@ SETTINGS = {
     "drop_peers_prefix": "limits.peers_per_prefix",
     "cluster_table_full": "limits.peers",
     "member_table_full": "limits.peers",
+    "members_postponed": "limits.introductions_per_minute",
     "drop_rate_endpoint": "limits.replicated_per_minute",
     "fan_outs_narrowed": "limits.fan_out_packets_per_second",
     "drop_sync_jobs": "limits.sync_jobs",

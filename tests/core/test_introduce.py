@@ -200,7 +200,7 @@ def test_a_peer_takes_part_in_so_many_introductions(world: World, by_rendezvous:
         )
         world.send(other, other.join(**wanted))
     assert len(only(victim.received, codec.INTRO)) == 30
-    assert world.count("introductions_full") > 0
+    assert world.count("introductions_full") >= world.count("members_postponed") > 0
 
 
 def test_peers_of_other_clusters_take_a_sixteenth_of_them(world: World) -> None:
@@ -211,6 +211,7 @@ def test_peers_of_other_clusters_take_a_sixteenth_of_them(world: World) -> None:
         liar = world.connect(Peer(f"198.51.100.{i + 1}", cluster=named(f"random {i}")))
         world.send(liar, liar.join())
     assert len(only(victim.received, codec.INTRO)) <= 10
+    assert world.count("members_postponed") == 0
     assert victim.endpoint in join(world, world.connect(Peer("198.51.101.1")))
 
 
