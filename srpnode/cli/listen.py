@@ -58,7 +58,7 @@ async def _write_payloads(
             print(problem, file=sys.stderr)
         last_problem = problem
 
-    sub.on("#gap", lambda _: report("history lost events before they were read: publish again"))
+    sub.on("#gap", lambda _: report("events were lost before they were read: publish again"))
     pipes, complete = pipe.Reorderer(report), 0
     try:
         while complete != options.count:

@@ -25,9 +25,10 @@ cdef enum:
     UNKNOWN_RTT_MS = 200
     REORDER_US = 5000           # beyond a quarter round trip: a listing may overtake its packets
     BUSY_US = 100000            # pause when the source or the application is at its limit
+    GAP_US = 15000000           # a wider path, such as TCP, may still bring skipped packets
     VISITS_AFTER_GAIN = 32      # at the shortest pause, because members keep different packets
     PAUSE_US = 2000000          # between two walks of a source; it doubles up to …
-    FIRST_KEEP_ALIVES = 8       # … this for the first node …
+    FIRST_KEEP_ALIVES = 8       # … this for the first node, or two for each room …
     OTHER_KEEP_ALIVES = 20      # … and this for the others
 
 # --- sources ---
@@ -74,9 +75,13 @@ cdef inline void restart(State *s, Subscription *own) noexcept nogil:
     for i in range(state.SOURCES):
         c.source[i].due_us = s.now.us + (PAUSE_US if i == state.VISIT else 0)
         c.source[i].pause_us = PAUSE_US
+        if c.has_skipped:  # the new path may carry what the old one did not
+            c.source[i].cursor = 0
+            c.walk.stage = state.RESTING
     c.is_started = True
     c.is_told = c.is_complete = c.has_skipped = False
     c.tried = 0
+    c.gap_us = 0
     state.wake(s, state.CATCH_UP, s.now.us)
 
 cdef inline void begin_page(Walk *walk) noexcept nogil:
@@ -116,7 +121,9 @@ cdef inline void report(State *s, Subscription *own, bint is_complete) noexcept 
 cdef inline void end_walk(State *s, Subscription *own, bint reached_end) noexcept nogil:
     cdef Walk *walk = &own.catchup.walk
     cdef Source *source = &own.catchup.source[walk.source]
-    cdef int64_t keep_alives = FIRST_KEEP_ALIVES if walk.source == 0 else OTHER_KEEP_ALIVES
+    cdef int64_t keep_alives = OTHER_KEEP_ALIVES
+    if walk.source == 0:  # this pause bounds the delay of a lost packet in a quiet room
+        keep_alives = min(2 * s.subscriptions.count, <uint32_t>FIRST_KEEP_ALIVES)
     if walk.has_gained:
         source.eager = VISITS_AFTER_GAIN if walk.source == state.VISIT else 1
     if source.eager != 0:
@@ -222,7 +229,9 @@ cdef inline void review_page(State *s, Subscription *own) noexcept nogil:
     if walk.tries == TRIES:
         s.counter[counters.SYNC_SKIPPED] += srp.bits_of(walk.sent)
         walk.skipped |= walk.sent
-        own.catchup.has_skipped |= walk.source != state.VISIT
+        if walk.source != state.VISIT:
+            own.catchup.has_skipped = True
+            own.catchup.gap_us = own.catchup.gap_us or s.now.us + GAP_US
         walk.tries = 0
     if (missing | walk.unasked) & ~walk.skipped == 0:
         own.catchup.source[walk.source].cursor = walk.next
@@ -272,6 +281,13 @@ cdef inline int64_t advance(State *s, Subscription *own, uint32_t *requests) noe
     s.subscriptions.turn = <uint32_t>(own - s.subscriptions.item) + 1
     return walk.due_us
 
+cdef inline int64_t report_gap(State *s, Subscription *own) noexcept nogil:
+    """Tells the application of skipped packets when that is due. Returns the next time."""
+    cdef Catchup *c = &own.catchup
+    if 0 != c.gap_us <= s.now.us:
+        c.gap_us = 0 if events.tell_skipped(s, own.subcluster_id) else s.now.us + BUSY_US
+    return c.gap_us or s.now.us + 10 * state.MINUTE_US
+
 cdef inline int64_t work_on_rooms(State *s) noexcept nogil:
     """Rooms take turns, so a large one holds up no other."""
     cdef uint32_t i, requests = 0, first = s.subscriptions.turn
@@ -284,4 +300,5 @@ cdef inline int64_t work_on_rooms(State *s) noexcept nogil:
         own = &s.subscriptions.item[(first + i) % s.subscriptions.high]
         if own.used and own.catchup.is_started:
             next_us = min(next_us, advance(s, own, &requests))
+            next_us = min(next_us, report_gap(s, own))
     return next_us

@@ -30,6 +30,7 @@ cdef enum:
     ANSWERED = 21               # the same
     PATH = 22                   # direct u8, Endpoint, peerId
     NODE = 23                   # u8 (1: this bootstrap node answers), max_datagram u16, peerId
+    SKIPPED = 24                # subcluster, whose cached packets did not all reach us
     CLAIMED = 30                # claim u8 (presence.pxd), peerId, subcluster
     SYNCED = 31                 # u8 (1: we have all that a node holds), subcluster
 
@@ -95,6 +96,10 @@ cdef inline void tell_joined(State *s, srp.Endpoint at, uint8_t nat_type, bint d
     add(&r, &is_direct, 1)
     add(&r, &at, sizeof(srp.Endpoint))
     put(s, &r, names, sizeof(Names))
+
+cdef inline bint tell_skipped(State *s, const uint8_t *subcluster_id) noexcept nogil:
+    cdef Record r = begin(SKIPPED)
+    return put(s, &r, subcluster_id, 32)
 
 cdef inline void tell_left(State *s, const uint8_t *peer_id) noexcept nogil:
     cdef Record r = begin(LEFT)

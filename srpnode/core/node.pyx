@@ -603,6 +603,8 @@ cdef tuple unpack_event(int kind, bytes body):
     cdef int size = sizeof(srp.Endpoint), i
     if kind in LOG_EVENTS:
         return unpack_log_event(kind, body)
+    if kind == events.SKIPPED:
+        return "skipped", body
     if kind == events.LEFT:
         return "leave", body
     if kind == events.SYNCED:
@@ -635,6 +637,7 @@ def unpack_events(data):
     ("ready", nat_type, endpoint, reflectors), each reflector: (its endpoint, where it sees us,
     whether it reached our probe socket);
     ("join", peer_id, cluster, subcluster, nat_type, direct, endpoint); ("leave", peer_id);
+    ("skipped", subcluster), if a node holds packets that do not reach us;
     ("claim", peer_id, subcluster, claim), see presence.pxd;
     ("synced", subcluster, complete), after the packets that nodes hold for it;
     ("path", peer_id, direct, endpoint); ("node", peer_id, answers, max_datagram or 0);

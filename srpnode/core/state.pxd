@@ -210,6 +210,7 @@ ctypedef struct Catchup:
     bint is_complete            # a node was read to its end since the last restart
     bint is_told
     bint has_skipped
+    int64_t gap_us              # when the application is told of skipped packets; 0: never
     uint32_t tried              # walks of nodes since the last restart
     Source source[SOURCES]
     Walk walk

@@ -1,4 +1,4 @@
-"""Carries the datagrams of a client over a TCP connection to a gateway (peer/transport/fallback.py).
+"""Carries the datagrams of a client over a TCP connection to a gateway (transport/fallback.py).
 
 A frame is a length of two bytes, an IPv4 address, a port and the datagram.
 """

@@ -61,6 +61,8 @@ class Dispatcher:
             case ("join", peer_id, cluster_id, subcluster_id, nat_type, direct, endpoint):
                 if subcluster_id in couriers and cluster_id == self.me.cluster_id:
                     couriers[subcluster_id].reach(peer_id, Place(nat_type, direct, *endpoint))
+            case ("skipped", subcluster_id) if subcluster_id in couriers:
+                self.rooms.feeds[subcluster_id].report_skipped()
             case ("claim", peer_id, subcluster_id, claim):
                 if subcluster_id in couriers:
                     couriers[subcluster_id].claim(peer_id, Claim(claim))

@@ -32,6 +32,16 @@ def test_every_kind_of_network_reaches_every_other_and_a_reference_peer():
             assert path(clients[NetworkKind.UDP_BLOCKED], reference) == "relay"
 
 
+def test_a_latecomer_with_a_small_mtu_gets_stored_events_over_tcp():
+    data = os.urandom(800)
+    with AnyNetwork() as internet:
+        writer = internet.join("python", NatKind.PORT_RESTRICTED)
+        writer.emit(SUBCLUSTER, EVENT, data)
+        writer.close()
+        for program in ("python", "nodejs"):
+            internet.join(program, NetworkKind.SMALL_MTU).wait_message(data)
+
+
 def test_clients_fall_back_to_port_443_and_return_to_udp():
     with AnyNetwork() as internet:
         internet.server.set_web("tcp_port = 443")

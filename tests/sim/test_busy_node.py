@@ -107,6 +107,46 @@ def test_packets_that_the_path_cannot_carry_are_reported_and_block_no_others():
     assert len(reader.take("packet")) == 100
     assert reader.take("synced") == [("synced", SUB, False)]
     assert reader.count("sync_skipped") > 0
+    assert reader.take("skipped") == []
+    internet.wait(10)
+    assert reader.take("skipped") == [("skipped", SUB)]
+
+    internet.world.lift_restrictions()
+    internet.world.move(reader.host, internet.world.add_box(SYMMETRIC))
+    internet.wait(60)
+
+    assert len(reader.take("packet")) == 1
+    assert reader.take("synced")[-1] == ("synced", SUB, True)
+
+
+@pytest.mark.parametrize("quiet_s", [600, 720])
+def test_a_packet_that_is_lost_in_a_quiet_room_arrives_within_a_minute(quiet_s):
+    internet = holding([])
+    reader = internet.peer()
+    internet.wait(quiet_s)
+
+    store(internet, internet.nodes, events(1))
+    internet.wait(61)
+
+    assert len(reader.take("packet")) == 1
+
+
+def test_a_client_of_another_room_carries_an_event_across_a_crash_of_the_nodes():
+    internet = holding(events(3000, rooms(300)))
+    internet.peer(rooms=rooms(1))
+    writer = internet.peer()
+    internet.wait(100)
+    writer.publish()
+    internet.wait(1)
+    for host in (writer.host, *internet.nodes):
+        internet.world.stop(host)
+    for host in internet.nodes:
+        internet.start(host, nat_type=31, address=internet.world.endpoint(host)[0])
+
+    reader = internet.peer()
+    internet.wait(90)
+
+    assert len(reader.take("packet")) == 1
 
 
 def test_clients_refill_nodes_that_have_crashed():

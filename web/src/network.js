@@ -156,6 +156,7 @@ export class Network extends Emitter {
       claimed: (peerId, claim, id) => subclusters.get(id)?.courier.roster.noteClaim(peerId, claim),
       left: peerId => this.rooms.lose(peerId),
       synced: id => subclusters.get(id)?.handOut('#cached', undefined),
+      skipped: id => subclusters.get(id)?.courier.feed.reportSkipped(),
       connected: () => this.outbox.work(),
       confirmed: packetId => this.outbox.confirm(packetId),
       moved: (peerId, kind, before) => this.#changePath(peerId, kind, before),

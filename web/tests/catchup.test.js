@@ -78,6 +78,26 @@ for (const [count, loss, limitMs] of [
   })
 }
 
+test('an event that the path cannot carry causes #gap, and arrives on the next path', async () => {
+  const lab = new Lab()
+  const [writer] = await lab.gather({})
+  await lab.wait(writer.room.emit('news', 'large'.padEnd(800)))
+  await lab.pass(1000)
+  lab.isDropped = (_, __, datagram) => datagram.length > 1000
+  const reader = await lab.join()
+  let gaps = 0
+  reader.room.on('#gap', () => gaps++)
+  await lab.pass(20_000)
+  assert.equal(gaps, 1)
+  assert.deepEqual(reader.heard, [])
+
+  lab.isolate(writer)
+  reader.net.core.joins.joinAll()
+  await lab.pass(1000)
+
+  assert.deepEqual(reader.heard, ['large'])
+})
+
 test('a new room does not repeat the joins of the others', async () => {
   const lab = new Lab()
   const host = await lab.join()

@@ -190,6 +190,12 @@ class Feed:
         self._log.counters["history_gaps"] += 1
         self._report("#gap", self._room.handle, "history has lost unread events: listen for #gap")
 
+    def report_skipped(self) -> None:
+        """Cached events do not reach us. With history, the log delivers them."""
+        if not self.has_history:
+            warning = "cached events do not arrive: check the path's MTU"
+            self._report("#gap", self._room.handle, warning)
+
     def report_error(self, error: HistoryError) -> None:
         self._report("#error", error, "history cannot be read; the peer keeps trying: %s", error)
 

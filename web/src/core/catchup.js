@@ -25,9 +25,10 @@ const TIMEOUT_MS = 100 // beyond two round trips
 const UNKNOWN_RTT_MS = 200
 const REORDER_MS = 5 // beyond a quarter round trip: a listing may overtake its packets
 const BUSY_MS = 100 // pause when the source is at its limit
+const GAP_MS = 15_000 // a wider path, such as TCP, may still bring skipped packets
 const VISITS_AFTER_GAIN = 32 // at the shortest pause, because members keep different packets
 const PAUSE_MS = 2000 // between two walks of a source; it doubles up to …
-const PAUSE_KEEP_ALIVES = [8, 20, 20] // … this, by source
+const PAUSE_KEEP_ALIVES = [8, 20, 20] // … this, by source; for the first, two for each room
 const PLACES = Array.from({ length: PAGE_PACKETS }, (_, i) => i)
 
 /** @typedef {import('./peers.js').Known} Known */
@@ -158,8 +159,14 @@ class Progress {
       source.dueMs = now + (i < NODES ? 0 : PAUSE_MS)
       source.pauseMs = PAUSE_MS
     })
+    if (this.hasSkipped || this.walk?.skippedCount) {
+      // The new path may carry what the old one did not.
+      for (const source of this.sources) source.cursor = START
+      this.walk = null
+    }
     this.isTold = this.isComplete = this.hasSkipped = false
     this.tried = 0
+    this.gapMs = Infinity // when the application is told of skipped packets
   }
 
   /**
@@ -273,6 +280,10 @@ export class Catchup {
    * @param {number} now
    */
   advance(id, room, now) {
+    if (room.gapMs <= now) {
+      room.gapMs = Infinity
+      this.core.program.skipped?.(id)
+    }
     if (!room.walk) {
       const source = room.sources.reduce((a, b) => (b.dueMs < a.dueMs ? b : a))
       if (source.dueMs > now) return this.wake(source.dueMs)
@@ -346,14 +357,16 @@ export class Catchup {
   end(id, room, now) {
     const { walk } = room
     const { source } = walk
-    const longestMs = PAUSE_KEEP_ALIVES[room.sources.indexOf(source)] * this.core.keepAliveMs
+    const index = room.sources.indexOf(source)
+    const keepAlives = Math.min(PAUSE_KEEP_ALIVES[index], index ? Infinity : 2 * this.rooms.size)
     if (walk.hasGained) source.eager = walk.isVisit ? VISITS_AFTER_GAIN : 1
     if (source.eager-- > 0) source.pauseMs = PAUSE_MS
     source.dueMs = now + source.pauseMs
-    source.pauseMs = Math.min(2 * source.pauseMs, longestMs)
+    source.pauseMs = Math.min(2 * source.pauseMs, keepAlives * this.core.keepAliveMs)
     if (walk.stage !== 'done') source.peer = undefined
     room.walk = null
     for (let i = 0; i < walk.skippedCount; i++) this.core.count('sync_skipped')
+    if (!walk.isVisit && walk.skippedCount) room.gapMs = Math.min(room.gapMs, now + GAP_MS)
     if (!walk.isVisit && room.record(walk)) this.core.program.synced?.(id, room.isComplete)
   }
 }

@@ -86,6 +86,7 @@ const REPLY_FACTOR = 3 // bytes sent back for each byte received (RFC 9000, sect
  * @property {(packetId: string) => void} [confirmed]  another peer has a packet of ours
  * @property {(subcluster: string, isComplete: boolean) => void} [synced]  after the packets that
  *   the nodes hold for a room; isComplete is false if no node could send them all
+ * @property {(subcluster: string) => void} [skipped]  a node holds packets that do not reach us
  * @property {() => void} [connected]  one more peer takes our packets
  * @property {(packet: Received) => void} received  a packet of a subcluster of ours
  * @property {(packet: Received) => void} answered  the same, as an answer to a question of ours

@@ -254,8 +254,17 @@ export class Feed {
   reportGap() {
     this.isInGap = true
     this.core.count('history_gaps')
+    this.#tellGap("history has lost unread events: listen for '#gap'")
+  }
+
+  /** Cached events do not reach us. With history, the log delivers them. */
+  reportSkipped() {
+    if (!this.log.hasHistory) this.#tellGap("cached events do not arrive: check the path's MTU")
+  }
+
+  /** @param {string} warning */
+  #tellGap(warning) {
     this.room.handOut('#gap', this.room)
-    if (!this.room.hasListener('#gap'))
-      warnOnce("history has lost unread events: listen for '#gap'")
+    if (!this.room.hasListener('#gap')) warnOnce(warning)
   }
 }
