@@ -51,6 +51,12 @@
     X(queue_full)         /* the output queue is full */                                           \
     X(bandwidth)          /* above `bandwidth_out_bytes_per_second` */                             \
     X(address_bandwidth)  /* above `address_out_bytes_per_second` */                               \
+    X(token_missing)      /* pong without the required access token */                             \
+    X(token_invalid)      /* malformed token, unknown issuer, or wrong or replayed proof */        \
+    X(token_expired)      /* the peer's token has expired */                                       \
+    X(token_revoked)      /* the subject of the peer's token is revoked or blocked */              \
+    X(subject_peers)      /* above an issuer's `peers_per_subject` */                              \
+    X(federation_secret)  /* a `[[peer]]` did not prove the federation secret */                   \
     X(application_peers)  /* join above an application's `peers` */                                \
     X(application_bandwidth) /* above an application's `bytes_per_second` */                       \
     X(events_full)        /* the queue of events for the application or the log is full */
@@ -59,6 +65,7 @@
     X(in_datagrams)       /* datagrams passed to the core */                                       \
     X(in_bytes)           /* UDP payload bytes passed to the core */                               \
     X(out_datagrams)      /* datagrams queued for sending */                                       \
+    X(exempt_bytes)       /* bytes with headers that the monthly quota leaves out */               \
     X(out_bytes)          /* UDP payload bytes queued for sending */                               \
     X(in_ping)            /* ping packets received */                                              \
     X(in_pong)            /* pong packets received */                                              \

@@ -13,6 +13,7 @@ HEADERS = (
     "wire",
     "message",
     "digest",
+    "tokens",
     "table",
     "peers",
     "applications",

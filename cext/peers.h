@@ -75,11 +75,16 @@ typedef struct srp_peer {
     uint16_t max_datagram; /* that its path carries; 0: unknown */
     uint16_t mtu_best;     /* largest probe that it has answered */
     uint8_t mtu_round;
-    uint8_t has_traits; /* its pongs tell its clock */
-    uint8_t has_pinged; /* with our cookie, since our last heartbeat was due */
-    uint8_t traits;     /* of its last pong (traits.pxd) */
-    uint8_t is_synced;  /* a node whose cache we have received since our start */
-    uint8_t padding[19];
+    uint8_t has_traits;    /* its pongs tell its clock */
+    uint8_t has_pinged;    /* with our cookie, since our last heartbeat was due */
+    uint8_t traits;        /* of its last pong (traits.pxd) */
+    uint8_t is_synced;     /* a node whose cache we have received since our start */
+    uint8_t verdict;       /* of or about an indexed peer (verdicts.pxd) */
+    uint8_t is_rendezvous; /* may ask for our token (proofs.pxd) */
+    uint8_t issuer;        /* of its token: position + 1; 0: it has none (access.pxd) */
+    uint64_t subject;      /* hash */
+    uint32_t expires_s;    /* wall clock */
+    uint8_t padding[4];
 } srp_peer;
 
 typedef struct srp_member {
@@ -116,6 +121,7 @@ typedef struct srp_peers {
     srp_cluster *cluster;
     uint32_t cluster_capacity, cluster_free, cluster_count;
     srp_tally addresses, prefixes;
+    srp_tally subjects; /* of peers with an issuer; a node that checks tokens initializes it */
 } srp_peers;
 
 /* Bytes of zeroed memory for srp_peers_init. `indexed` is the number of indexed peers. */

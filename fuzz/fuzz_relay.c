@@ -1,5 +1,7 @@
 /* Whatever a page, a node or a peer outside says, only its bytes are read, and the page reaches
  * nobody who was not introduced. First byte: who speaks. */
+#include "admission.c"
+#include "meter.c"
 #include "relay.c"
 
 #include <stdlib.h>

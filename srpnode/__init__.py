@@ -27,7 +27,7 @@ _PARTS = {
             "UnreachableError",
         ),
         *("DeliveryError", "OutboxFullError", "StateError", "Undelivered"),
-        *("HistoryError", "StreamRefusedError", "StreamsUnsupportedError"),
+        *("AccessError", "HistoryError", "StreamRefusedError", "StreamsUnsupportedError"),
     ),
     "events": ("Events", "Message"),
     "options": ("Options",),

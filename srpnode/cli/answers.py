@@ -193,6 +193,9 @@ def status(figures: Figures) -> Group:
 def peers(rows: list[Figures]) -> Table:
     """The text of `srpnode peers`."""
     heads = ("identity", "address", "peer", "NAT", "state", "path", ">distance", ">seen")
+    if any("subject" in row for row in rows):
+        cells = ((*_peer(row), row.get("subject", "-")) for row in rows)
+        return table(*heads, "clusters", "subject", rows=cells)
     return table(*heads, "clusters", rows=map(_peer, rows))
 
 

@@ -7,22 +7,25 @@ import asyncio
 import functools
 import json
 import logging
+import os
 import signal
 import time
 from collections.abc import AsyncIterator, Callable, Coroutine, Sequence
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager, nullcontext, suppress
 from typing import Any, ParamSpec
 
+from srpnode.core import tokens
 from srpnode.errors import OperatorError
 from srpnode.parse import Via, format_endpoint
 from srpnode.peer.crypto import Encryption
-from srpnode.peer.errors import NetworkError
+from srpnode.peer.errors import AccessError, NetworkError
 from srpnode.peer.events import Message
 from srpnode.peer.network import Network, network
 from srpnode.peer.options import RANGES
 from srpnode.peer.subcluster import Subcluster
 
 SECOND_ADDRESS_S = 1.0
+TOKEN_BYTES_MAX = 1024
 
 Given = ParamSpec("Given")
 
@@ -57,10 +60,52 @@ def command(work: Callable[Given, Coroutine[Any, Any, int]]) -> Callable[Given, 
     def run_to_end(*args: Given.args, **kwargs: Given.kwargs) -> int:
         try:
             return asyncio.run(run(work(*args, **kwargs)))
+        except AccessError as error:
+            hint = "; pass it with --token @FILE or SRPNODE_TOKEN" * (error.code == "token_missing")
+            raise OperatorError(f"{error}{hint}") from None
         except (NetworkError, ValueError) as error:
             raise OperatorError(str(error)) from None
 
     return run_to_end
+
+
+def token_of(options: argparse.Namespace) -> str | Callable[[], str] | None:
+    """The option `token` of a peer. A file is read again for renewal. Raises ValueError."""
+    given: str = options.token or os.environ.get("SRPNODE_TOKEN", "")
+    if not given.startswith("@"):
+        return given or None
+
+    def read() -> str:
+        try:
+            with open(os.path.expanduser(given[1:]), errors="replace") as file:
+                return tokens.read(file.read(TOKEN_BYTES_MAX)).text
+        except OSError as error:  # the name may be a token with a stray @
+            raise ValueError(f"cannot read the token's file: {error.strerror}") from None
+
+    read()
+    return read
+
+
+@asynccontextmanager
+async def _until_refused(net: Network) -> AsyncIterator[None]:
+    """Ends the block with an AccessError when the nodes refuse the peer."""
+    errors: list[AccessError] = []
+    scope = asyncio.timeout(None)
+
+    def end(error: AccessError) -> None:
+        hide_warnings()
+        errors.append(error)
+        with suppress(RuntimeError):  # the block has ended
+            scope.reschedule(0)
+
+    try:
+        async with scope:
+            net.on("#error", end)
+            yield
+    except TimeoutError:
+        if not errors:
+            raise
+        raise errors[0] from None
 
 
 @asynccontextmanager
@@ -86,12 +131,16 @@ async def opened(
 
 @asynccontextmanager
 async def member(
-    options: argparse.Namespace, clock: Clock, **more: Any
+    options: argparse.Namespace, clock: Clock, latest: int | None = None, **more: Any
 ) -> AsyncIterator[tuple[Network, Subcluster]]:
     """Starts a peer that joins the cluster and the subcluster of the options."""
     cluster_id = Encryption.create_cluster_id(options.cluster)
-    async with opened(options.via, clock, cluster_id, lan=options.lan, **more) as net:
-        yield net, await net.subcluster(Encryption.create_shared_key(options.subcluster))
+    key, token = Encryption.create_shared_key(options.subcluster), token_of(options)
+    async with (
+        opened(options.via, clock, cluster_id, lan=options.lan, token=token, **more) as net,
+        nullcontext() if options.lan else _until_refused(net),
+    ):
+        yield net, await net.subcluster(key, latest=latest)
 
 
 def hide_warnings() -> None:

@@ -84,6 +84,7 @@ def option(words: str, text: str, kind: Any = str, default: Any = None, **more: 
 
 COUNT = integer(1, 1_000_000)
 PER_MINUTE = integer(0, 1_000_000, lambda text: parse.rate(text, 60))
+TOKEN_TIME = duration(50 * 366 * 86_400)
 BLOCK_TIME = duration(366 * 86_400)
 DEFAULT = f"{DEFAULT_FILE}, or embedded defaults if that does not exist"
 CONFIG = option("-c --config FILE", f"configuration file (default: {DEFAULT})")
@@ -94,14 +95,17 @@ SET = option("--set KEY=VALUE", "override a key of the configuration", dest="ove
 NODES: dict[str, Any] = {"kind": endpoints, "action": "extend", "default": []}
 VIA = "bootstrap node: its URL, HOST (both default ports) or HOST:PORT; repeat it or use commas"
 SUBCLUSTER = "subcluster name, also the shared secret: anyone who knows it can read and publish"
+TOKEN = option("--token @FILE", "file with an access token for the node (default: $SRPNODE_TOKEN)")
 MEMBER = (
     JSON,
+    TOKEN,
     option("--via HOST", VIA, **NODES),
     option("--lan", "find members on the local network by mDNS; --via is then optional"),
     option("--cluster NAME", "cluster name, which identifies the application", required=True),
     option("--subcluster NAME", SUBCLUSTER, required=True),
 )
 TICKET_HOST = (
+    TOKEN,
     option("--via HOST", VIA, required=True, **NODES),
     option("--key-file FILE", "keep the same ticket across restarts; created if missing", Path),
 )
@@ -160,18 +164,27 @@ COMMANDS: dict[str, tuple[str, tuple[Option, ...]]] = {
             ),
         ),
     ),
-    "reload": ("apply configuration changes to the running node", NODE),
-    "block": (
-        "temporarily block an address, a prefix or a cluster",
+    "token": (
+        "mint an access token for a client of a private node",
         (
             *NODE,
-            option("what WHAT", "an IP address, a prefix, a cluster ID or a peer ID"),
+            option("subject NAME", "whom it is for; visible on the wire"),
+            option("--for TIME", "validity (default: 30d)", TOKEN_TIME, "30d", dest="seconds"),
+            option("--issuer NAME", "the issuer, if there are several"),
+        ),
+    ),
+    "reload": ("apply configuration changes to the running node", NODE),
+    "block": (
+        "temporarily block an address, a prefix, a cluster or the subject of a token",
+        (
+            *NODE,
+            option("what WHAT", "an IP address, prefix, cluster ID, peer ID or ISSUER:SUBJECT"),
             option("--for TIME", "duration (default: 1h)", BLOCK_TIME, 3600, dest="seconds"),
         ),
     ),
     "unblock": (
         "remove a block",
-        (*NODE, option("what WHAT", "the blocked address, prefix or cluster ID")),
+        (*NODE, option("what WHAT", "the blocked address, prefix, cluster ID or subject")),
     ),
     "blocks": ("list the active blocks", NODE),
     "ping": (

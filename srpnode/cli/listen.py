@@ -9,9 +9,8 @@ import sys
 from typing import Any
 
 from srpnode.cli import pipe
-from srpnode.cli.client import Clock, command, describe, opened
+from srpnode.cli.client import Clock, command, describe, member
 from srpnode.errors import OperatorError
-from srpnode.peer.crypto import Encryption
 from srpnode.peer.events import Events, Message
 from srpnode.peer.network import Network
 from srpnode.peer.subcluster import Subcluster
@@ -22,10 +21,7 @@ from srpnode.terminal import printable
 async def listen(options: argparse.Namespace) -> int:
     """Prints events until --count have come. Raises OperatorError after --timeout without any."""
     clock = Clock(options.timeout or 30.0)
-    cluster_id = Encryption.create_cluster_id(options.cluster)
-    async with opened(options.via, clock, cluster_id, lan=options.lan) as net:
-        key = Encryption.create_shared_key(options.subcluster)
-        sub = await net.subcluster(key, latest=options.latest)
+    async with member(options, clock, options.latest) as (net, sub):
         events = sub.events(options.event or "#message")
         info = await net.ready(clock.left_s())
         if options.raw:

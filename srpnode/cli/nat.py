@@ -93,7 +93,8 @@ async def nat(options: argparse.Namespace) -> int:
 async def _discover(via: Sequence[Via], clock: Clock) -> dict[str, Any]:
     cluster_id = Encryption.create_cluster_id()
     async with opened(via, clock, cluster_id, tcp_fallback=False, history=False) as net:
-        return describe(await net.ready(clock.left_s()))
+        net.on("#error", lambda _: None)  # NAT discovery needs no token
+        return describe(await net.discover(clock.left_s()))
 
 
 def _unknown(reason: str) -> dict[str, Any]:

@@ -7,7 +7,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from srpnode.cli import stdio
-from srpnode.cli.client import command
+from srpnode.cli.client import command, token_of
 from srpnode.cli.display import Display, say, show_ticket
 from srpnode.errors import OperatorError
 from srpnode.transfer.protocol import explain
@@ -27,6 +27,7 @@ async def send(options: argparse.Namespace) -> int:
         async with offer(
             *paths,
             peers=format_peers(options.via),
+            token=token_of(options),
             key_file=options.key_file,
             timeout_s=options.timeout and max(options.timeout, LEAST_START_S),
             observer=display,

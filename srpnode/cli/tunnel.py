@@ -16,16 +16,16 @@ from typing import TYPE_CHECKING, cast
 
 from srpnode import parse
 from srpnode.cli import stdio
-from srpnode.cli.client import command
+from srpnode.cli.client import command, token_of
 from srpnode.cli.display import say, show_ticket
 from srpnode.cli.splice import Splice, reset_on_close
 from srpnode.errors import OperatorError
-from srpnode.peer.errors import NetworkError
+from srpnode.peer.errors import AccessError, NetworkError
 from srpnode.peer.network import Network
 from srpnode.peer.streams import Pair
 from srpnode.peer.subcluster import Peer
 from srpnode.transfer.protocol import explain
-from srpnode.transfer.rendezvous import HOST_S, NOTICE_S, Guest, host, started
+from srpnode.transfer.rendezvous import HOST_S, NOTICE_S, Guest, host, invite, started
 from srpnode.transfer.ticket import Kind, issue_ticket, read_ticket
 
 if TYPE_CHECKING:
@@ -55,10 +55,10 @@ async def expose(options: argparse.Namespace) -> int:
 
     _raise_file_limit()
     ticket, keys = issue_ticket(Kind.CONNECT, options.via, options.key_file)
-    async with started(ticket, options.timeout, say, keys) as net:
+    async with started(ticket, options.timeout, say, keys, token_of(options)) as net:
         _report_guests(net)
         await host(net, ticket, {SERVER: serve})
-        show_ticket(ticket)
+        show_ticket(await invite(net, ticket, is_lasting=bool(options.key_file)))
         return await _report_outages(net)
 
 
@@ -106,8 +106,9 @@ def _report_guests(net: Network) -> None:
 
 
 async def _report_outages(net: Network) -> int:
-    async for _ in net.events("#offline"):
-        say("The node does not respond. Waiting for it.")
+    async for reason in net.events("#offline"):
+        if not isinstance(reason, AccessError):  # that is reported as #error
+            say("The node does not respond. Waiting for it.")
         while not net.online:
             await asyncio.sleep(1)
         say("The node responds again.")

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from srpnode import parse
-from srpnode.config import applications, compat, locations, schema
+from srpnode.config import applications, compat, issuers, locations, schema
 from srpnode.config.document import Document
 from srpnode.config.keys import Entry, entries
 from srpnode.config.schema import Access, Config, Listen, Peer
@@ -59,6 +59,7 @@ def load(path: str | None) -> Loaded:
     _check_peers(validator, config.peer)
     _check_access(validator, config.access)
     applications.check(validator, config)
+    issuers.check(validator, config)
     validator.finish()
     _warn(validator, config)
     locations.follow_state_dir(config, path)
@@ -182,6 +183,10 @@ def _warn(validator: Validator, config: Config) -> None:
     if config.cache.ttl > schema.Cache().ttl:
         reason = "events live six hours at most; use an application's history for longer"
         validator.warn(("cache", "ttl"), reason)
+    has_history = any(application.history != "off" for application in config.application)
+    if has_history and config.peer and config.history.engine == "sqlite":
+        reason = "servers do not share a SQLite history; use NATS, or give clients only one URL"
+        validator.warn(("peer",), reason)
     if len(config.listen) == 1 and not config.peer:
         reason = "clients need two identities to discover their NAT type; add a second [[listen]]"
         validator.warn(("listen",), reason)
@@ -230,12 +235,10 @@ def take_over(running: Config, new: Config) -> tuple[list[str], list[str]]:
     """
     taken: list[str] = []
     restart: list[str] = []
-    if running.peer != new.peer:
-        running.peer = new.peer
-        taken.append("peer")
-    if running.application != new.application:
-        running.application = new.application
-        taken.append("application")
+    for tables in ("peer", "application", "issuer"):
+        if getattr(running, tables) != getattr(new, tables):
+            setattr(running, tables, getattr(new, tables))
+            taken.append(tables)
     old = {name: table for name, table, _ in _all_keys(running)}
     for name, source, entry in _all_keys(new):
         table = old.pop(name, None)

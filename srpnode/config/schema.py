@@ -103,6 +103,26 @@ class Application:
 
 
 @dataclass(slots=True)
+class Issuer:
+    """A secret from which access tokens are minted. Without any [[issuer]], access.require_token
+    implies one with the name "node".
+    """
+
+    name: str = key("", form="name", required=True, example='"shop"')
+    """First part of its tokens. Letters, digits, - and _."""
+    secret_file: str = key(
+        "", form="path", derived="state_dir/NAME.secret, generated", example='"/etc/shop.secret"'
+    )
+    """File with 64 hexadecimal digits. All servers of a federation need the same."""
+    applications: list[str] = field(default_factory=list, metadata=about(form="name"))
+    """Its tokens are valid only for these [[application]] names; if empty, for every cluster."""
+    revoked: list[str] = field(default_factory=list, metadata=about(form="name"))
+    """Subjects whose tokens are refused."""
+    peers_per_subject: int = rate(0, 1_000_000)
+    """Peers with tokens of one subject, guests included."""
+
+
+@dataclass(slots=True)
 class History:
     """Where the HTTP service stores the history of applications."""
 
@@ -223,10 +243,20 @@ class Limits:
 class Access:
     """Access control. An empty allow list allows everything; deny rules take precedence."""
 
+    require_token: bool = key(False)
+    """Serve only clients with an access token. `srpnode token NAME` mints one."""
+    open_prefixes: list[str] = field(default_factory=list, metadata=about(form="prefix"))
+    """Source addresses or prefixes that need no token, except through the gateway."""
+    federation_secret_file: str = key("")
+    """File with a secret of 64 hexadecimal digits, which each [[peer]] must prove. While you change
+    the secret, the file has both on a line each.
+    """
+    federation_secret_optional: bool = key(False)
+    """Also accept a [[peer]] without the secret, while you introduce it."""
     only_applications: bool = key(False)
-    """Serve only the clusters listed as [[application]]."""
+    """Serve only the clusters listed as [[application]], to clients without a token."""
     allow_clusters: list[str] = field(default_factory=list, metadata=about(form="short_id"))
-    """Serve only these cluster IDs."""
+    """Serve only these cluster IDs, to clients without a token."""
     deny_clusters: list[str] = field(default_factory=list, metadata=about(form="short_id"))
     """Refuse these cluster IDs."""
     allow_prefixes: list[str] = field(default_factory=list, metadata=about(form="prefix"))
@@ -337,6 +367,7 @@ class Config:
     listen: list[Listen] = field(default_factory=list)
     peer: list[Peer] = field(default_factory=list)
     application: list[Application] = field(default_factory=list)
+    issuer: list[Issuer] = field(default_factory=list)
     history: History = field(default_factory=History)
     cache: Cache = field(default_factory=Cache)
     limits: Limits = field(default_factory=Limits)

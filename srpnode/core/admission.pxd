@@ -8,10 +8,10 @@ Pings and joins of unvalidated sources share a budget, `unvalidated_per_second`:
 
 While the driver is overloaded the budget is halved each quarter of a second. It grows back slowly.
 """
-from libc.stdint cimport int64_t, uint32_t, uint64_t
+from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t
 
 from srpnode.core cimport counters, ipv6, membership, rate, srp, state
-from srpnode.core.state cimport Packet, Refused, State
+from srpnode.core.state cimport Packet, Refused, Rules, State
 
 cdef enum:
     SHORT_ID_BYTES = 8
@@ -33,16 +33,16 @@ cdef enum:
 
 # --- access rules ---
 
-cdef inline bint is_prefix_allowed(const State *s, const srp.Endpoint *at) noexcept nogil:
+cdef inline bint is_prefix_allowed(const Rules *rules, const srp.Endpoint *at) noexcept nogil:
     """Applies the first rule that matches the address."""
     cdef uint32_t i
-    for i in range(s.rules.prefixes):
-        if s.rules.is_ipv6[i] != srp.is_ipv6(at.addr):
+    for i in range(rules.prefixes):
+        if rules.is_ipv6[i] != srp.is_ipv6(at.addr):
             continue
-        if ipv6.is_in_prefix(at.addr6, s.rules.addr6[i], s.rules.mask[i]) if s.rules.is_ipv6[i] \
-                else (at.addr & s.rules.mask[i]) == s.rules.addr[i]:
-            return s.rules.allow[i]
-    return s.rules.default_allow
+        if ipv6.is_in_prefix(at.addr6, rules.addr6[i], rules.mask[i]) if rules.is_ipv6[i] \
+                else (at.addr & rules.mask[i]) == rules.addr[i]:
+            return rules.allow[i]
+    return rules.default_allow
 
 cdef inline bint matches_cluster_rule(const State *s, const Packet *packet,
                                       uint32_t i) noexcept nogil:
@@ -52,6 +52,30 @@ cdef inline bint matches_cluster_rule(const State *s, const Packet *packet,
         return srp.is_same_id(s.rules.cluster[i], packet.data + c.at)
     return srp.memcmp(s.rules.cluster[i], packet.data + c.at, SHORT_ID_BYTES) == 0 \
         or (u.len == 32 and srp.memcmp(s.rules.cluster[i], packet.data + u.at, SHORT_ID_BYTES) == 0)
+
+cdef inline bint is_allowed_unless_listed(const State *s, const Packet *packet) noexcept nogil:
+    """A token passes the list of allowed clusters, and so do the servers that relay its packets.
+
+    The join of an unvalidated source is checked again when its token is known.
+    """
+    cdef const srp.Peer *p = packet.sender
+    return not s.rules.clusters_allow \
+        or (s.access.checks_tokens and (p == NULL or p.issuer != 0 or p.flags & srp.PEER_INDEXED))
+
+cdef inline bint is_outside_issuer(const State *s, const Packet *packet) noexcept nogil:
+    """Whether the sender's token is confined to other clusters."""
+    cdef const uint8_t *cluster = packet.data + packet.frame.field[srp.CLUSTER_ID].at
+    cdef uint64_t left
+    cdef uint32_t i = 0
+    if packet.sender == NULL or packet.sender.issuer == 0:
+        return False
+    left = s.access.gate.issuer[packet.sender.issuer - 1].clusters
+    while left != 0:
+        if left & 1 and packet.cluster != 0 and srp.is_same_id(s.access.gate.cluster[i], cluster):
+            return False
+        left >>= 1
+        i += 1
+    return i != 0
 
 cdef inline bint check_cluster(State *s, Packet *packet) noexcept nogil:
     """Sets the cluster hashes of a packet. Returns False (counted) if a rule refuses the cluster.
@@ -65,13 +89,15 @@ cdef inline bint check_cluster(State *s, Packet *packet) noexcept nogil:
             or (packet.frame.type == srp.STREAM and s.rules.clusters == 0):
         return True
     membership.find_clusters(s, packet)
-    if s.rules.clusters == 0 or (packet.cluster == 0 and packet.frame.type != srp.PUBLISH):
+    if (s.rules.clusters == 0 and not s.access.confines) \
+            or (packet.cluster == 0 and packet.frame.type != srp.PUBLISH):
         return True
-    allowed = not s.rules.clusters_allow
+    allowed = is_allowed_unless_listed(s, packet)
     for i in range(s.rules.clusters):
         if packet.cluster != 0 and matches_cluster_rule(s, packet, i):
             allowed = s.rules.cluster_allow[i]
             break
+    allowed = allowed and not (s.access.confines and is_outside_issuer(s, packet))
     if not allowed:
         state.drop(s, counters.DROP_DENIED_CLUSTER)
     return allowed

@@ -4,12 +4,11 @@ The driver runs them between two batches.
 """
 from libc.stdint cimport int32_t, uint8_t, uint16_t, uint32_t, uint64_t
 
-from srpnode.core cimport admission, applications, bootstrap, cache_records, custody, events, ipv6
-from srpnode.core cimport lan, membership, output, paths, presence, publish, query, reflection, srp
-from srpnode.core cimport state, stream, subscriptions, validation
+from srpnode.core cimport access, admission, applications, bootstrap, cache_records, custody
+from srpnode.core cimport events, ipv6, lan, membership, output, paths, presence, publish, query
+from srpnode.core cimport reflection, srp, state, stream, subscriptions, validation
 from srpnode.core.applications cimport Setting, Usage
-from srpnode.core cimport reflection
-from srpnode.core.state cimport Interfaces, Limits, Packet, Rules, State
+from srpnode.core.state cimport Gate, Interfaces, Limits, Packet, Rules, State, Token
 
 # Each command has its data, and a result: 0, the named number, or a negative errno.
 cdef enum:
@@ -39,6 +38,8 @@ cdef enum:
     USAGE = 141                 # an applications.Usage for each slot
     EXPORT_CACHE = 142          # see cache_records.pxd
     IMPORT_CACHE = 143
+    GATE = 144                  # Gate
+    TOKEN = 145                 # Token
 
 cdef enum:
     PEERS_AT_ONCE = 64
@@ -62,6 +63,7 @@ ctypedef struct PeerView:
     uint8_t validated
     uint8_t is_browser
     uint16_t max_datagram       # 0: unknown
+    state.Holder holder         # empty without a token
 
 ctypedef struct PeersQuestion:
     uint32_t next               # 0 at first
@@ -92,6 +94,9 @@ cdef inline void view_peer(const State *s, const srp.Peer *p, PeerView *view) no
     view.is_browser = state.is_browser(s, p.endpoint.addr)
     view.max_datagram = p.max_datagram
     view.validated = validation.is_validated(<State *>s, p)
+    view.holder.claims[0] = 0
+    if p.issuer != 0:
+        view.holder = s.access.holder[p - s.peers.peer]
     view.clusters = 0
     while m != srp.NONE:
         if view.clusters < CLUSTERS_SHOWN:
@@ -189,6 +194,10 @@ cdef inline int32_t execute(State *s, uint32_t kind, void *data, uint32_t size) 
         s.me.port = (<srp.Endpoint *>data).port
     elif kind == RULES and size == sizeof(Rules):
         s.rules = (<Rules *>data)[0]
+    elif kind == GATE and size == sizeof(Gate):
+        return access.configure(s, <Gate *>data)
+    elif kind == TOKEN and size == sizeof(Token):
+        return access.use_token(s, <Token *>data)
     elif kind == EVENTS:
         return <int32_t>events.take_events(s, <uint8_t *>data, size)
     elif kind == GAUGES and size == sizeof(Gauges):

@@ -33,6 +33,7 @@ cdef enum:
     SKIPPED = 24                # subcluster, whose cached packets did not all reach us
     CLAIMED = 30                # claim u8 (presence.pxd), peerId, subcluster
     SYNCED = 31                 # u8 (1: we have all that a node holds), subcluster
+    VERDICT = 32                # u8 (verdicts.pxd), peerId of a node, subcluster if of a join
 
 ctypedef struct Record:
     uint16_t size               # of the rest
@@ -110,6 +111,13 @@ cdef inline bint tell_synced(State *s, const uint8_t *subcluster_id,
     cdef Record r = begin(SYNCED)
     add(&r, &is_complete, 1)
     return put(s, &r, subcluster_id, 32)
+
+cdef inline bint tell_verdict(State *s, const srp.Peer *node, uint8_t code,
+                              const uint8_t *subcluster_id) noexcept nogil:
+    cdef Record r = begin(VERDICT)
+    add(&r, &code, 1)
+    add(&r, node.id, 32)
+    return put(s, &r, subcluster_id, 32 if subcluster_id != NULL else 0)
 
 cdef inline void tell_path(State *s, const uint8_t *peer_id, uint8_t is_direct,
                            srp.Endpoint at) noexcept nogil:

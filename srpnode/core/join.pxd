@@ -9,7 +9,7 @@ from libc.stdint cimport int64_t, uint16_t, uint32_t, uint64_t
 
 from srpnode.core cimport applications, counters, dedup, introduce, ipv6, membership, output, peers
 from srpnode.core cimport presence, publish, punch, rate, renewal, selection, srp, state
-from srpnode.core cimport subscriptions, sync, traits, validation
+from srpnode.core cimport subscriptions, sync, traits, validation, verdicts
 from srpnode.core.state cimport Choice, Deferred, Packet, State, Subscription
 
 cdef enum:
@@ -332,3 +332,5 @@ cdef inline void on_join(State *s, Packet *packet) noexcept nogil:
         on_relayed_join(s, packet)
     elif applications.admit_member(s, packet):
         on_direct_join(s, packet)
+    else:
+        verdicts.refuse_join(s, packet, verdicts.APPLICATION_FULL)

@@ -18,7 +18,7 @@ from srpnode.core cimport state, stream, subscriptions, summary, sync
 from srpnode.core.state cimport Attempt, Deferred, Interfaces, Limits, Packet, Parked, Prefetch
 from srpnode.core.state cimport Route, Rules, State, Subscription, SyncJob
 
-from srpnode.core import addresses
+from srpnode.core import addresses, tokens
 
 include "limits.pxi"
 
@@ -44,6 +44,7 @@ cdef struct Sizes:
     uint32_t attempts
     uint32_t subclusters
     uint32_t unsent
+    uint32_t has_gate           # 1: takes the command GATE
 
 # (default, least, most). 0: derived from Limits.
 cdef dict SIZES = {
@@ -56,6 +57,7 @@ cdef dict SIZES = {
     "attempts": (0, 0, 65536),
     "subclusters": (0, 0, state.ROOMS_MAX),
     "unsent": (0, 0, 65536),
+    "has_gate": (0, 0, 1),
 }
 
 
@@ -81,6 +83,14 @@ cdef void take_recent(srp.Recent *t, uint8_t **at, uint32_t entries, bint place)
     cdef void *memory = take(at, sizeof(srp.RecentCell) * <size_t>cells)
     if place:
         srp.recent_init(t, <srp.RecentCell *>memory, cells)
+
+
+cdef void take_gate(State *s, uint8_t **at, uint32_t peers) noexcept nogil:
+    cdef uint32_t cells = srp.index_cells(peers)
+    s.access.gate = <state.Gate *>take(at, sizeof(state.Gate))
+    s.access.holder = <state.Holder *>take(at, sizeof(state.Holder) * <size_t>peers)
+    srp.tally_init(&s.peers.subjects, <srp.TallyCell *>take(at, sizeof(srp.TallyCell) * cells),
+                   cells, <uint32_t>s.key.k0)
 
 
 cdef size_t lay_out(State *s, const Sizes *n, uint8_t *memory, bint place) noexcept nogil:
@@ -130,6 +140,8 @@ cdef size_t lay_out(State *s, const Sizes *n, uint8_t *memory, bint place) noexc
     s.subscriptions.item = <Subscription *>take(&at, sizeof(Subscription) * <size_t>n.subclusters)
     s.publish.unsent_capacity = n.unsent
     s.publish.unsent = <uint8_t *>take(&at, 32 * <size_t>n.unsent)
+    if n.has_gate:
+        take_gate(s, &at, capacity + n.spare_peers)
     return at - memory
 
 
@@ -418,6 +430,8 @@ APPLICATIONS = commands.APPLICATIONS
 USAGE = commands.USAGE
 EXPORT_CACHE = commands.EXPORT_CACHE
 IMPORT_CACHE = commands.IMPORT_CACHE
+GATE = commands.GATE
+TOKEN = commands.TOKEN
 ROOMS_MAX = state.ROOMS_MAX
 PEERS_BYTES = sizeof(commands.PeersQuestion)
 GAUGES_BYTES = sizeof(commands.Gauges)
@@ -573,6 +587,9 @@ def unpack_peers(data):
             "clusters": [(<const char *>v.cluster[j])[:8].hex()
                          for j in range(min(v.clusters, commands.CLUSTERS_SHOWN))],
         })
+        if v.holder.claims[0] != 0:
+            claims = tokens.read_claims((<const char *>v.holder.claims).decode())
+            result[i].update(subject=f"{claims.issuer}:{claims.subject}", expires=claims.expires_s)
     return result
 
 
@@ -609,6 +626,8 @@ cdef tuple unpack_event(int kind, bytes body):
         return "leave", body
     if kind == events.SYNCED:
         return "synced", body[1:], bool(body[0])
+    if kind == events.VERDICT:
+        return "verdict", body[1:33], tokens.VERDICTS[body[0]], body[33:]
     if kind == events.CLAIMED:
         return "claim", body[1:33], body[33:], body[0]
     if kind == events.PATH:
@@ -640,6 +659,7 @@ def unpack_events(data):
     ("skipped", subcluster), if a node holds packets that do not reach us;
     ("claim", peer_id, subcluster, claim), see presence.pxd;
     ("synced", subcluster, complete), after the packets that nodes hold for it;
+    ("verdict", peer_id, name, subcluster or b""), see verdicts.pxd;
     ("path", peer_id, direct, endpoint); ("node", peer_id, answers, max_datagram or 0);
     ("packet", datagram, endpoint) with where it came from, likewise "stream" and "answer".
     """

@@ -8,7 +8,7 @@ Payloads are in the slab or in the receive buffers. Several datagrams may share 
 """
 from libc.stdint cimport int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 
-from srpnode.core cimport applications, counters, ipv6, rate, srp, state
+from srpnode.core cimport applications, counters, ipv6, rate, srp, state, volume
 from srpnode.core.state cimport Packet, State
 
 # --- writing ---
@@ -159,12 +159,26 @@ cdef inline bint queue(State *s, srp.Endpoint to, uint8_t *data, uint32_t size) 
         s.counter[counters.OUT_PING - 1 + data[srp.TYPE_OFFSET]] += 1
     return True
 
+cdef inline bint queue_for_outsider(State *s, srp.Endpoint to, uint8_t *data,
+                                    uint32_t size) noexcept nogil:
+    """All outsiders together get a quarter of the bandwidth."""
+    if not rate.take(s, &s.out.outsiders, &s.limits.bandwidth_out_bytes_per_second, 4 * size,
+                     rate.ALL):
+        state.drop(s, counters.DROP_BANDWIDTH)
+        return False
+    if not queue(s, to, data, size):
+        return False
+    volume.exempt(s, size)
+    return True
+
 cdef inline bint reply(State *s, Packet *packet, uint8_t *data, uint32_t size) noexcept nogil:
     """Sends to the source of the packet in hand."""
     if <int64_t>size > packet.reply_bytes:
         state.drop(s, counters.DROP_REPLY_BUDGET)
         return False
     packet.reply_bytes -= size
+    if volume.is_outsider(s, packet.sender):
+        return queue_for_outsider(s, packet.source, data, size)
     return queue(s, packet.source, data, size)
 
 cdef enum:

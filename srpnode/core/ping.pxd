@@ -5,9 +5,9 @@ Peers learn their endpoint as we see it. We learn which peers are alive.
 from libc.stdint cimport int64_t, uint8_t, uint16_t, uint32_t
 from libc.string cimport memmove
 
-from srpnode.core cimport counters, dedup, events, ipv6, membership, mtu, output, paths, peers
-from srpnode.core cimport pong_form, punch, rate, reflection, routes, srp, state, subscriptions
-from srpnode.core cimport bootstrap, summary, sync, traits, validation
+from srpnode.core cimport access, bootstrap, counters, dedup, events, ipv6, membership, mtu, output
+from srpnode.core cimport paths, peers, pong_form, proofs, punch, rate, reflection, routes, srp
+from srpnode.core cimport state, subscriptions, summary, sync, traits, validation, verdicts
 from srpnode.core.state cimport Packet, Route, State
 
 cdef enum:
@@ -102,8 +102,11 @@ cdef inline bint send_pong(State *s, Packet *packet, const srp.Message *pong) no
     if at == NULL:
         return False
     size = pong_form.write_pong(s, pong, at)
+    at[s.pong.packet_id_at + verdicts.MARK_AT] = verdicts.mark_for(s, packet.sender)
     if srp.is_ipv6(packet.source.addr) and srp.has(pong, srp.ADDRESS):
         size = add_observed_ipv6(at, size, packet.source)
+    if proofs.is_challenge(packet) and packet.source.socket != srp.SOCKET_PROBE:
+        size = proofs.add_to_pong(s, packet, at, size)
     srp.put32(at + srp.CLOCK_OFFSET, validation.cookie_for(s, packet.source))
     return output.reply(s, packet, at, mtu.pad_pong(packet, at, size))
 
@@ -130,12 +133,28 @@ cdef inline bint allow_asking(State *s, const Packet *packet) noexcept nogil:
         return False
     return peers.has_place(s, packet.source) or allow_asking_again(s, packet)
 
+cdef inline void challenge_back(State *s, Packet *packet) noexcept nogil:
+    """Pings an unvalidated server that has challenged us, but rarely: each may refuse the other.
+
+    Our proof has used up the reply budget, which a configured peer does not need.
+    """
+    cdef srp.Peer *p = srp.peer_at(&s.peers, srp.endpoint_hash(&s.peers, packet.source),
+                                   packet.source)
+    if not allow_asking_again(s, packet):
+        return
+    if p != NULL and p.flags & srp.PEER_INDEXED:
+        validation.ask_peer(s, p, True)
+    else:
+        validation.ask_source(s, packet)
+
 cdef inline void on_ping(State *s, Packet *packet) noexcept nogil:
     """Answers with a pong, or two if the source also gives a probe port. Pings unvalidated sources.
     """
     cdef srp.Message pong
     if srp.is_same_id(packet.message.requester_peer_id, s.me.peer_id):
         state.drop(s, counters.DROP_SELF_NAMED)
+        return
+    if s.access.token.is_awaited and proofs.is_challenge(packet):
         return
     set_pong(s, packet, &pong)
     if send_pong(s, packet, &pong) \
@@ -153,7 +172,9 @@ cdef inline void on_ping(State *s, Packet *packet) noexcept nogil:
         else:
             validation.park(s, packet)
             punch.use_opened_port(s, packet)
-    if packet.sender == NULL and allow_asking(s, packet):
+    if packet.sender == NULL and s.access.challenges and proofs.is_challenge(packet):
+        challenge_back(s, packet)
+    elif packet.sender == NULL and allow_asking(s, packet):
         validation.ask_source(s, packet)
 
 # --- pong ---
@@ -167,11 +188,13 @@ cdef inline srp.Peer *find_responder(State *s, Packet *packet) noexcept nogil:
         state.drop(s, counters.DROP_PONG_UNASKED)
     elif srp.is_same_id(m.responder_peer_id, s.me.peer_id):
         state.drop(s, counters.DROP_SELF_NAMED)
-    elif p == NULL:
-        return peers.admit(s, packet.source)
-    elif p.flags & srp.PEER_INDEXED and not srp.is_same_id(p.id, m.responder_peer_id):
+    elif p == NULL or not p.flags & srp.PEER_INDEXED:
+        if s.access.checks_tokens:
+            return access.admit_client(s, p, packet)
+        return p if p != NULL else peers.admit(s, packet.source)
+    elif not srp.is_same_id(p.id, m.responder_peer_id):
         state.drop(s, counters.DROP_NAME_TAKEN)
-    else:
+    elif access.admit_server(s, p, packet):
         return p
     return NULL
 
@@ -223,6 +246,8 @@ cdef inline void note_introducer(State *s, Packet *packet) noexcept nogil:
         subscriptions.join_again(s)
     if was_restarted:
         rate.of_endpoint(s, p.endpoint, rate.REFILLS)[0] = 0  # its cache is empty
+    if s.events.for_program:
+        verdicts.note_mark(s, p, packet)
     if not p.flags & srp.PEER_LIVE:
         peers.set_connected(s, p)
     if srp.has(m, srp.ADDRESS | srp.PORT):
@@ -232,6 +257,11 @@ cdef inline void on_pong(State *s, Packet *packet) noexcept nogil:
     """A pong with our pingId validates its source."""
     cdef srp.Message *m = &packet.message
     cdef srp.Peer *p
+    cdef bint is_new
+    if verdicts.is_verdict(packet):
+        packet.sender = NULL
+        verdicts.on_verdict(s, packet)
+        return
     if reflection.take_pong(s, packet):
         return
     p = packet.sender = find_responder(s, packet)
@@ -239,7 +269,10 @@ cdef inline void on_pong(State *s, Packet *packet) noexcept nogil:
         return
     if p.flags & srp.PEER_INDEXED:
         note_introducer(s, packet)
+    is_new = not validation.is_validated(s, p)
     note_proof(s, packet)
+    if is_new and s.access.checks_tokens and not p.flags & srp.PEER_INDEXED:
+        verdicts.tell_admitted(s, packet)
     if not peers.claim_name(s, p, m.responder_peer_id, True):
         return
     if p.flags & srp.PEER_INDEXED:
@@ -273,7 +306,7 @@ cdef inline bint needs_heartbeat(State *s, const srp.Peer *p, int64_t every_us) 
     An endpoint that has lost its peer ID to a better path of the same peer may expire.
     """
     cdef const Route *r
-    if p.flags & srp.PEER_INDEXED:
+    if p.flags & srp.PEER_INDEXED or access.has_expired(s, p):
         return True
     if not p.flags & srp.PEER_NAMED:
         r = routes.find(s, p.id)
@@ -322,6 +355,9 @@ cdef inline int64_t send_heartbeats(State *s) noexcept nogil:
         p = &s.peers.peer[s.peers.due_first]
         if p.due_us > s.now.us:
             return p.due_us
+        if access.has_expired(s, p) and validation.is_silent(s, p):  # else it may show a new token
+            access.expel(s, p, verdicts.TOKEN_EXPIRED)
+            continue
         if is_gone(s, p, every_us):
             if not p.flags & srp.PEER_INDEXED:
                 s.counter[counters.DEPARTURES] += 1

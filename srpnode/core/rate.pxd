@@ -15,6 +15,7 @@ cdef enum:
     REFILLS = 7                 # packets from the cache to a configured peer
     NAMES = 8                   # further names that an endpoint takes
     QUESTIONS = 9               # questions of an endpoint
+    FAILURES = 10               # refused tokens of an endpoint
 
 # The part of a bucket that a caller may use. The value is the number of sixteenths that remain for
 # other callers.

@@ -12,7 +12,7 @@ from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t
 
 from srpnode.core cimport admission, applications, catchup, counters, ipv6, join, membership, pages
 from srpnode.core cimport paths, ping, presence, publish, query, rate, reflection, routes
-from srpnode.core cimport selection, srp, state, stream, sync, validation
+from srpnode.core cimport selection, srp, state, stream, sync, validation, verdicts, volume
 from srpnode.core.state cimport Packet, Parked, Prefetch, State
 
 cdef enum:
@@ -34,8 +34,10 @@ cdef inline bint is_refused_unread(State *s, const Packet *packet) noexcept nogi
             s.counter[counters.SELF_TESTS] += 1
         else:
             state.drop(s, counters.DROP_OWN_SOURCE)
-    elif not admission.is_prefix_allowed(s, source):
+    elif not admission.is_prefix_allowed(&s.rules, source):
         state.drop(s, counters.DROP_DENIED_PREFIX)
+        if s.access.gate != NULL and s.access.gate.is_exhausted:
+            verdicts.report_quota(s, packet, REPLY_FACTOR * <int64_t>packet.size)
     else:
         return False
     return True
@@ -54,7 +56,7 @@ cdef inline bint admit_unvalidated(State *s, const Packet *packet,
 
     All pongs are handled, and pings and direct joins within a budget.
     """
-    if packet.frame.type == srp.PONG:  # its pingId is checked, and it causes no answer
+    if packet.frame.type == srp.PONG:  # it causes no response without our pingId
         return True
     if packet.frame.type != srp.PING and (packet.frame.type != srp.JOIN or packet.frame.hops > 1):
         state.drop(s, counters.DROP_UNVALIDATED)
@@ -97,8 +99,16 @@ cdef inline void note_life(State *s, const Packet *packet) noexcept nogil:
     if s.now.us - s.heartbeat.heard_us > SILENCE_KEEP_ALIVES * s.keep_alive_us:
         sync.begin_rounds(s)
     s.heartbeat.heard_us = s.now.us
+    volume.exempt_sibling(s, packet)
     if srp.is_at(packet.sender, packet.source):
         packet.sender.last_update_us = s.now.us
+
+cdef inline bint admit_cluster(State *s, Packet *packet) noexcept nogil:
+    if admission.check_cluster(s, packet):
+        return True
+    if packet.frame.type == srp.JOIN:
+        verdicts.refuse_join(s, packet, verdicts.CLUSTER)
+    return False
 
 # --- handling ---
 
@@ -113,10 +123,10 @@ cdef inline void handle_parked(State *s, srp.Peer *p) noexcept nogil:
         return
     if not srp.is_named(p, packet.message.requester_peer_id):
         state.drop(s, counters.DROP_NAME_UNVALIDATED)
-    elif packet.frame.type == srp.JOIN:
-        join.on_join(s, &packet)
-    else:
+    elif packet.frame.type != srp.JOIN:
         ping.accept_connection(s, &packet)
+    elif admit_cluster(s, &packet):
+        join.on_join(s, &packet)
 
 cdef inline void handle_sync(State *s, Packet *packet) noexcept nogil:
     cdef uint8_t label = pages.label_of(packet)
@@ -131,6 +141,7 @@ cdef inline void handle_sync(State *s, Packet *packet) noexcept nogil:
 
 cdef inline void handle_validated(State *s, Packet *packet) noexcept nogil:
     if packet.frame.type == srp.PING:
+        volume.exempt_outsider(s, packet.sender, packet.size)
         ping.on_ping(s, packet)
     elif packet.frame.type == srp.JOIN:
         join.on_join(s, packet)
@@ -156,6 +167,7 @@ cdef inline void handle_unvalidated(State *s, Packet *packet) noexcept nogil:
 cdef inline void handle(State *s, Packet *packet) noexcept nogil:
     if packet.frame.type == srp.PONG:
         ping.on_pong(s, packet)
+        volume.exempt_outsider(s, packet.sender, packet.size)
         if packet.sender != NULL:
             note_life(s, packet)
             handle_parked(s, packet.sender)
@@ -163,6 +175,7 @@ cdef inline void handle(State *s, Packet *packet) noexcept nogil:
         note_life(s, packet)
         handle_validated(s, packet)
     else:
+        volume.exempt_outsider(s, NULL, packet.size)
         handle_unvalidated(s, packet)
 
 # --- receiving ---
@@ -203,6 +216,8 @@ cdef inline void receive_repeated(State *s, Packet *packet, const Prefetch *know
     find_sender(s, packet, known)
     if packet.sender != NULL:
         note_life(s, packet)
+    else:
+        volume.exempt_outsider(s, NULL, packet.size)
 
 cdef inline void receive(State *s, Packet *packet, const Prefetch *known) noexcept nogil:
     """Handles one datagram."""
@@ -210,13 +225,16 @@ cdef inline void receive(State *s, Packet *packet, const Prefetch *known) noexce
     s.counter[counters.IN_BYTES] += packet.size
     applications.count_received(s, packet)
     if is_refused_unread(s, packet):
+        volume.exempt(s, packet.size)
         return
     if publish.is_repeated(s, packet.data, known.content):
         receive_repeated(s, packet, known)
         return
     if not read_frame(s, packet):
+        volume.exempt_outsider(s, NULL, packet.size)
         return
     if packet.source.socket == srp.SOCKET_PROBE:
+        volume.exempt_outsider(s, NULL, packet.size)
         receive_probe_pong(s, packet)
         return
     # The address of an ordinary peer may change, so the kernel chooses the source of answers.
@@ -224,8 +242,9 @@ cdef inline void receive(State *s, Packet *packet, const Prefetch *known) noexce
         packet.source.local = 0
     find_sender(s, packet, known)
     if not admit_sender(s, packet, known.endpoint) \
-            or not admission.check_cluster(s, packet) \
+            or not admit_cluster(s, packet) \
             or not read_message(s, packet):
+        volume.exempt_outsider(s, packet.sender, packet.size)
         return
     s.counter[counters.IN_PING - 1 + packet.frame.type] += 1
     packet.content = known.content

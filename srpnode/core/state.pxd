@@ -90,6 +90,7 @@ ctypedef struct Output:
     uint32_t slab_used
     uint32_t slab_size
     srp.Bucket bytes
+    srp.Bucket outsiders
     uint64_t drawn_id           # the last random packetId
 
 ctypedef struct Events:
@@ -468,6 +469,49 @@ ctypedef struct Rules:
     uint8_t cluster_is_short[RULES_MAX]
     uint8_t cluster_allow[RULES_MAX]
 
+# Issuer, Gate and Token are as gate.py packs them.
+ctypedef struct Issuer:
+    uint64_t stamp              # hash of name, secret and clusters
+    uint64_t clusters           # a bit for each of Gate.cluster; 0: it is not confined
+    uint8_t secret[32]
+    uint8_t name[srp.CLAIMS_MAX]
+    uint32_t peers              # of one subject; 0: unlimited
+
+ctypedef struct Gate:
+    uint32_t requires_token
+    uint32_t requires_secret
+    uint32_t is_exhausted       # the quota is why the prefix rules refuse everyone
+    uint32_t port               # the bound one
+    uint32_t secrets
+    uint32_t addresses
+    uint32_t issuers
+    uint32_t revocations
+    uint8_t digest[8]           # the same on servers that accept the same tokens
+    uint8_t secret[2][32]       # of the federation
+    uint8_t address[64][16]     # our own
+    uint8_t cluster[64][32]
+    Issuer issuer[16]
+    uint64_t revoked[16384]     # hashes of subjects, sorted
+    Rules open                  # prefixes that need no token
+
+ctypedef struct Token:
+    uint32_t size               # of the claims; 0: we have no token
+    uint32_t is_awaited
+    uint8_t key[32]
+    uint8_t claims[64]
+
+ctypedef struct Holder:
+    char claims[64]
+
+ctypedef struct Access:
+    bint checks_tokens
+    bint confines               # some issuer is confined to clusters
+    bint challenges             # for tokens or for the federation secret
+    Gate *gate                  # NULL in a client
+    Holder *holder              # for each peer, to show to the operator
+    Token token
+    srp.Bucket quota_verdicts
+
 ctypedef struct State:
     Identity me
     Limits limits
@@ -500,6 +544,7 @@ ctypedef struct State:
     Reflection reflection
     PongForm pong
     Heartbeat heartbeat
+    Access access
     Rules rules
     uint64_t counter[256]
     srp.Applications applications

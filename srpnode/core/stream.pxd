@@ -14,6 +14,7 @@ cdef inline srp.Peer *find_named_sender(State *s, Packet *packet) noexcept nogil
     Reference peers behind a hard NAT send streams from another port than pongs. So a stream counts
     if it comes from the sender's validated address. It also counts if it comes from an address that
     was introduced to us; then this returns the introducer.
+    A token admits one endpoint, not the others behind the same NAT.
     """
     cdef srp.Span id = packet.frame.field[srp.USR4]
     cdef srp.Peer *p
@@ -21,6 +22,9 @@ cdef inline srp.Peer *find_named_sender(State *s, Packet *packet) noexcept nogil
     if id.len != 32 or (s.events.for_program and relay_probe.has_label(packet)):
         return NULL
     p = srp.peer_named(&s.peers, packet.data + id.at)
+    if p != NULL and s.access.challenges \
+            and (p.issuer != 0 or p.flags & srp.PEER_INDEXED):
+        return NULL
     if p != NULL and validation.is_validated(s, p) \
             and srp.is_same_address(&p.endpoint, &packet.source):
         return p

@@ -1,8 +1,8 @@
 """The subclusters that our application joined, and the joins that we send for them."""
 from libc.stdint cimport int64_t, uint8_t, uint32_t
 
-from srpnode.core cimport catchup, counters, ipv6, membership, output, presence, renewal, routes
-from srpnode.core cimport selection, srp, state, sync, validation
+from srpnode.core cimport catchup, counters, ipv6, membership, output, presence, proofs, renewal
+from srpnode.core cimport routes, selection, srp, state, sync, validation
 from srpnode.core.state cimport Choice, Packet, State, Subscription
 
 cdef enum:
@@ -198,6 +198,7 @@ cdef inline void answer_rendezvous(State *s, Packet *packet,
     to.port = m.rendezvous_port
     to.socket = srp.SOCKET_MAIN
     if packet.sender.flags & srp.PEER_INDEXED:
+        proofs.expect_rendezvous(s, to)
         validate_rendezvous(s, to)
     start_join(s, &w, own)
     w.draft.clock = validation.cookie_of(s, to)

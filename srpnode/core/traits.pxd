@@ -1,7 +1,7 @@
 """What a pong says about its sender: its wall clock, and which foreign packets it accepts.
 
 Both travel in the last 12 bytes of the packetId, which other implementations do not interpret:
-"srp1", the traits, a zero byte, and milliseconds since 1970 in six bytes.
+"srp1", the traits, the mark of verdicts.pxd, and milliseconds since 1970 in six bytes.
 
 A timestamp is judged on the clock of the peer that sent it. Wall clocks therefore need not agree,
 and a replayed packet still expires.
@@ -18,6 +18,7 @@ cdef enum:
     SERVED = 2
     SERVES_ROOMS = 4            # responds to requests for pages (pages.pxd)
     FETCHES_ROOMS = 8           # requests the packets of its rooms itself (catchup.pxd)
+    READS_VERDICTS = 16
     AGREE_MS = 1000             # clocks that differ by less count as equal
 
 cdef inline void write(const State *s, uint8_t *packet_id) noexcept nogil:
@@ -27,7 +28,12 @@ cdef inline void write(const State *s, uint8_t *packet_id) noexcept nogil:
     srp.put32(at + 8, <uint32_t>s.now.wall_ms)
     at[4] = (METERED if s.me.is_metered else 0) | (SERVED if s.bootstrap.up != 0 else 0)
     if not s.selection.as_reference:
-        at[4] |= SERVES_ROOMS | (FETCHES_ROOMS if s.events.for_program else 0)
+        at[4] |= SERVES_ROOMS | READS_VERDICTS | (FETCHES_ROOMS if s.events.for_program else 0)
+
+cdef inline uint8_t shown_in(const Packet *pong) noexcept nogil:
+    cdef srp.Span id = pong.frame.field[srp.PACKET_ID]
+    cdef const uint8_t *at = pong.data + id.at + TRAILER_AT
+    return at[4] if id.len == 32 and srp.get32(at) == MARK else 0
 
 cdef inline void read(const State *s, const Packet *pong) noexcept nogil:
     """Takes the trailer of a pong that has validated its sender."""

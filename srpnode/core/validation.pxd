@@ -17,6 +17,7 @@ cdef enum:
     RETRIES_MAX = 255
     PARKED_MS = 4000
     PRIVILEGED_PORTS = 1024
+    CHALLENGE = 0x41            # "A" in usr1: the pong should prove access (proofs.pxd)
     COOKIES = 1000000000        # number of cookies: reference peers write no clock above 2e9
     COOKIE_US = 3600000000      # a cookie is valid for one to two hours
 
@@ -155,6 +156,8 @@ cdef inline void start_ping(State *s, output.Writer *w, uint32_t truths) noexcep
     output.set_new_id(s, w)
     w.message.has = srp.REQUESTER_PEER_ID | truths
     w.message.truth = truths
+    if s.access.challenges:  # one byte, as an unset field: the reply budget has no more room
+        output.set_field(w, srp.USR1, <const uint8_t *><const char *>b"A", 1)
     srp.copy_id(w.message.requester_peer_id, s.me.peer_id)
 
 cdef inline void start_question(State *s, output.Writer *w, srp.Endpoint to,

@@ -1,4 +1,4 @@
-"""Prefixes and clusters that `srpnode block` refuses for a while, in addition to [access]."""
+"""Prefixes, clusters and subjects that `srpnode block` refuses for a while, besides [access]."""
 
 import dataclasses
 import os
@@ -10,6 +10,7 @@ from typing import Any
 from srpnode import parse
 from srpnode.config.schema import RULES_MAX, Access
 from srpnode.config.values import ID_PATTERN
+from srpnode.core import tokens
 from srpnode.daemon.journal import Journal
 from srpnode.daemon.state_files import StateFile
 from srpnode.errors import OperatorError
@@ -80,17 +81,27 @@ class Blocks:
         """[access] with the blocks. Raises OperatorError if the core has no room for all rules."""
         return merge(access, self._blocks)
 
+    def subjects(self) -> frozenset[str]:
+        return frozenset(filter(is_subject, self._blocks))
+
+
+def is_subject(what: str) -> bool:
+    """Whether this is the ISSUER:SUBJECT of access tokens."""
+    return bool(re.fullmatch(f"{tokens.NAME}:{tokens.NAME}", what))
+
 
 def merge(access: Access, blocked: Collection[str]) -> Access:
     """[access] with blocked prefixes and clusters. Raises OperatorError if they conflict."""
+    blocked = [what for what in blocked if not is_subject(what)]
     prefixes = [what for what in blocked if "/" in what]
     denied = {*access.deny_clusters, *(what for what in blocked if "/" not in what)}
     allowed = [name for name in access.allow_clusters if not name.startswith(tuple(denied))]
     if access.allow_clusters and not allowed:
         remedy = "block prefixes instead, or stop the node"
         raise OperatorError(f"every allowed cluster would be blocked; {remedy}")
-    if allowed and all(len(name) == 64 for name in (*allowed, *denied)):
-        denied.clear()  # the allow list already excludes them
+    is_crowded = len(allowed) + len(denied) > RULES_MAX
+    if is_crowded and allowed and all(len(name) == 64 for name in (*allowed, *denied)):
+        denied = {*sorted(denied)[: RULES_MAX - len(allowed)]}  # the allow list excludes the rest
     merged = dataclasses.replace(
         access,
         allow_clusters=allowed,
@@ -104,13 +115,18 @@ def merge(access: Access, blocked: Collection[str]) -> Access:
 
 
 def canonical(what: str) -> str:
-    """An IP prefix without host bits, or a cluster ID. Raises OperatorError."""
+    """An IP prefix without host bits, a cluster ID or a subject. Raises OperatorError."""
+    if claims := tokens.CLAIMS.match(what.strip()) if re.search(r"\.\w{16}", what) else None:
+        return f"{claims[1]}:{claims[3]}"  # of a pasted token
+    if is_subject(what.strip()):
+        return what.strip()
     if re.fullmatch(ID_PATTERN, what.strip().lower()):
         return what.strip().lower()
     try:
         return parse.prefix(what if "/" in what else parse.endpoint(what)[0])
     except ValueError:
         wanted = "an IP address or prefix, or an ID of 16 or 64 hexadecimal digits"
+        wanted += ", or ISSUER:SUBJECT"
         raise OperatorError(f"{what!r}: must be {wanted}") from None
 
 
@@ -118,7 +134,7 @@ def find_target(what: str, peers: Iterable[dict[str, Any]]) -> str:
     """The prefix or cluster to block: a peer ID stands for its address. Raises OperatorError."""
     what = canonical(what)
     addresses = set()
-    for peer in () if "/" in what else peers:
+    for peer in () if "/" in what or is_subject(what) else peers:
         if what[:16] in peer["clusters"]:  # wins, because a peer can choose any ID
             return what
         if (peer["peerId"] or "").startswith(what):

@@ -19,8 +19,13 @@ SETTINGS = {
     "drop_queue_full": "limits.queue_datagrams",
     "drop_bandwidth": "limits.bandwidth_out_bytes_per_second",
     "drop_address_bandwidth": "limits.address_out_bytes_per_second",
+    "drop_subject_peers": "issuer.peers_per_subject",
     "drop_application_peers": "application.peers",
     "drop_application_bandwidth": "application.bytes_per_second",
+}
+IN_GATEWAY = {
+    "drop_bandwidth": "drop_bandwidth_out",
+    "drop_application_bandwidth": "drop_application",
 }
 
 
@@ -34,6 +39,8 @@ class Ceilings:
         """Describes each limit that was reached lately."""
         for counter, setting in SETTINGS.items():
             total = sum(item["counters"].get(counter, 0) for item in status["identities"])
+            if web := status.get("web"):
+                total += web["counters"].get(IN_GATEWAY.get(counter), 0)
             before, until_s = self._last.get(counter, (0, 0.0))
             if total > before:
                 until_s = status["uptime"] + HOLD_S

@@ -12,10 +12,11 @@ from typing import Any
 from srpnode import __version__
 from srpnode.compat import OLD_PEER_KEYS, add_aliases
 from srpnode.config import load as configuration
-from srpnode.daemon import gateway, journal
+from srpnode.daemon import gateway, issuers, journal
 from srpnode.daemon import systemd as service
 from srpnode.daemon.addresses import Addresses
-from srpnode.daemon.blocks import find_target
+from srpnode.daemon.blocks import find_target, is_subject
+from srpnode.daemon.carried import GatewayUsage
 from srpnode.daemon.compat import add_old_status
 from srpnode.daemon.control import Command
 from srpnode.daemon.health import Health
@@ -46,6 +47,7 @@ class Commands:
 
     def __post_init__(self) -> None:
         self.health = Health(self.log)
+        self._gateway_usage = GatewayUsage()
 
     def table(self) -> dict[str, Command]:
         """The commands by name."""
@@ -63,7 +65,7 @@ class Commands:
     def status(self) -> dict[str, Any]:
         """Everything counted so far."""
         volume = self.policy.volume
-        status = {
+        status: dict[str, Any] = {
             "version": __version__,
             "pid": os.getpid(),
             "uptime": round(time.monotonic() - self._started_s, 3),
@@ -83,7 +85,9 @@ class Commands:
             "http": read_http_status(self.identities.config.http),
             "federation": list(self.identities.each_remote()),
         }
+        self._gateway_usage.add_to(status["identities"][0]["applications"], self.identities.config)
         self.health.is_unsaved = volume.is_unsaved or self.policy.blocks.is_unsaved
+        self.health.is_refilling = self.identities.refill.is_running
         if not self.health.stalled:
             with contextlib.suppress(OperatorError):  # the watchdog reports it
                 self.health.client_addresses = self._sample_clients()
@@ -113,8 +117,12 @@ class Commands:
         return self._overview
 
     def block(self, request: dict[str, Any]) -> dict[str, Any]:
-        """Refuses a prefix or cluster for a while."""
+        """Refuses a prefix, cluster or subject for a while."""
         what = find_target(str(request["what"]), self.identities.each_peer())
+        known = [issuer.name for issuer in self.identities.gate.issuers]
+        if is_subject(what) and what.partition(":")[0] not in known:
+            issuers_text = f"issuers: {', '.join(known) or 'none'}"
+            raise OperatorError(f"{what}: must be an IP address or ISSUER:SUBJECT ({issuers_text})")
         row = self.policy.blocks.add(what, request["seconds"])
         try:
             self.identities.apply_policy(self.identities.config)
@@ -167,7 +175,11 @@ class Commands:
         for warning in loaded.warnings:
             self.log.write(journal.CONFIGURATION, warning)
         changed = configuration.take_over(config, loaded.config)
-        self.identities.apply_policy(config)
+        gate, before = issuers.load_gate(config), self.identities.gate
+        self.identities.apply_policy(config, gate)
+        has_new_issuers = gate.issuers != before.issuers and not changed[0]
+        if has_new_issuers or gate.secrets != before.secrets:
+            changed[0].append("secrets")
         self.identities.config = config
         for worker, listen in zip(self.identities.workers, config.listen, strict=True):
             worker.listen = listen

@@ -23,7 +23,7 @@ TIMEOUT_S = 30.0
 Command = Callable[[dict[str, Any]], Any]
 
 
-def listen(path: str) -> socket.socket:
+def listen(path: str, mode: int = 0o660) -> socket.socket:
     """Binds the control socket in the place of one that nobody serves. Raises OperatorError."""
     remedy = "move it away, stop its owner, or set another control.socket"
     try:
@@ -35,7 +35,7 @@ def listen(path: str) -> socket.socket:
                 raise OperatorError(f"{path}: another srpnode serves it; {remedy}")
             os.unlink(path)
         server = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
-        before = os.umask(0o117)
+        before = os.umask(0o777 & ~mode)
         try:
             server.bind(path)
         finally:

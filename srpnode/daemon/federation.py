@@ -19,6 +19,7 @@ from srpnode import parse
 from srpnode.config.schema import Config, Listen, Peer
 from srpnode.core import codec
 from srpnode.net import dns
+from srpnode.net.clock import now_ns
 from srpnode.net.ping import encode_ping
 
 Endpoint = tuple[str, int]
@@ -42,6 +43,11 @@ class Remote(NamedTuple):
     state: str
     peer_id: str = ""
     reported_id: str = ""
+
+
+class Responder(NamedTuple):
+    peer_id: str
+    started_s: float
 
 
 @dataclass(frozen=True)
@@ -140,6 +146,7 @@ class Federation:
         self._stopped = False
         self.remotes = self._survey.remotes(self._plan)
         self.has_surveyed = False
+        self.starts_s: dict[Endpoint, float] = {}  # when each responder started, on our clock
 
     def start(self) -> None:
         """Starts the thread."""
@@ -170,7 +177,9 @@ class Federation:
         survey = self._survey
         self._resolve({peer.address for peer in plan.peers if not _literal(peer.address)})
         endpoints = {at for peer in plan.peers for at in survey.endpoints(peer)}
-        reported = _identify(endpoints, self._listen)
+        responders = _identify(endpoints, self._listen)
+        reported = {at: responder.peer_id for at, responder in responders.items()}
+        self.starts_s = {at: responder.started_s for at, responder in responders.items()}
         survey.ids = {at: known for at, known in survey.ids.items() if at in endpoints} | reported
         survey.responding = set(reported)
         self.remotes = survey.remotes(plan)
@@ -187,8 +196,8 @@ class Federation:
         }
 
 
-def _identify(endpoints: set[Endpoint], listen: Listen) -> dict[Endpoint, str]:
-    """Pings all endpoints from the node's address. Returns the peer IDs of those that respond."""
+def _identify(endpoints: set[Endpoint], listen: Listen) -> dict[Endpoint, Responder]:
+    """Pings all endpoints from the node's address. Returns those that respond."""
     pending = {secrets.token_hex(6): at for at in endpoints}  # by pingId
     found = {}
     with contextlib.ExitStack() as stack:
@@ -208,14 +217,16 @@ def _identify(endpoints: set[Endpoint], listen: Listen) -> dict[Endpoint, str]:
                     sockets[":" in at[0]].sendto(encode_ping(pingId=ping_id, isProbe=True), at)
             deadline = time.monotonic() + wait_s
             while pending and (left_s := deadline - time.monotonic()) > 0:
-                for ping_id, peer_id in _pongs(selector, left_s):
+                for ping_id, responder in _pongs(selector, left_s):
                     if ping_id in pending:
-                        found[pending.pop(ping_id)] = peer_id
+                        found[pending.pop(ping_id)] = responder
     return found
 
 
-def _pongs(selector: selectors.BaseSelector, timeout_s: float) -> Iterator[tuple[str, str]]:
+def _pongs(selector: selectors.BaseSelector, timeout_s: float) -> Iterator[tuple[str, Responder]]:
     for key, _ in selector.select(timeout_s):
         with contextlib.suppress(OSError, KeyError, ValueError, codec.Malformed):
             message = dict(codec.read_message(key.data.recv(2048)))
-            yield str(message["pingId"]), parse.hex_id(message["responderPeerId"])
+            started_s = now_ns() / 1e9 - message.get("uptime", 0) / 1000
+            peer_id = parse.hex_id(message["responderPeerId"])
+            yield str(message["pingId"]), Responder(peer_id, started_s)

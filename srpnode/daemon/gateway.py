@@ -53,10 +53,19 @@ def access_path(config: Config) -> str:
     return config.control.socket + ".access"
 
 
-def write_access(config: Config, access: Access) -> None:
-    """Publishes the prefix rules. Raises OSError."""
+def check_path(config: Config) -> str:
+    """The Unix socket at which the node checks access tokens for the HTTP service."""
+    return config.control.socket + ".check"
+
+
+def write_access(config: Config, access: Access, terms: Figures) -> None:
+    """Publishes the prefix rules, and the keys of terms.py.
+
+    A new stamp means that tokens need another check. Raises OSError.
+    """
     rules = {"allow": access.allow_prefixes, "deny": access.deny_prefixes}
-    publish(access_path(config), {"version": ACCESS_VERSION, **rules})
+    checks = {**terms, "stamp": str(time.time_ns())}
+    publish(access_path(config), {"version": ACCESS_VERSION, **rules, **checks})
 
 
 def read_access(config: Config) -> Access:

@@ -38,6 +38,12 @@ KINDS = {
     "history_low": (WARNING, HISTORY_REMEDY),
     "peer_silent": (WARNING, "check its [[peer]] entry, that it runs, and both firewalls"),
     "peer_wrong_id": (WARNING, "compare peer_id with `srpnode info` on that server"),
+    "peer_unlisted": (WARNING, "give all servers the same [[peer]] list and federation secret"),
+    "peer_wrong_secret": (WARNING, "copy federation_secret_file to all servers, and reload each"),
+    "peer_wrong_address": (WARNING, "set advertise to the address in that server's [[peer]]"),
+    "peer_access_differs": (WARNING, "use the same require_token, [[issuer]] and secrets on all"),
+    "peer_cloned": (WARNING, "delete the copied .key files on one server, and restart it"),
+    "cache_syncing": (WARNING, "wait before you stop another server"),
     "too_many_peers": (WARNING, "list fewer servers in [[peer]]"),
     "private_address": (WARNING, "set advertise to the public address, unless clients are local"),
     "no_ipv4": (WARNING, "give the server a public IPv4 address, unless all clients have IPv6"),
@@ -49,6 +55,14 @@ KINDS = {
     "single_identity": (WARNING, "add a second [[listen]] or a [[peer]]"),
     "restart_pending": (WARNING, "systemctl try-restart 'srpnode*'"),
     "reload_failed": (WARNING, "fix what `srpnode check` reports, then reload"),
+}
+
+MISTAKES = {
+    "unlisted": "does not accept this server as a [[peer]]",
+    "wrong_secret": "does not prove the federation secret",
+    "wrong_address": "reaches this server at an address that is not its own",
+    "access_differs": "does not admit the same clients as this server",
+    "cloned": "is another server with the key of this one",
 }
 
 Status = dict[str, Any]
@@ -73,6 +87,7 @@ class Health:
     awaiting_restart: Sequence[str] = ()  # keys, as of the last reload
     reload_failed: bool = False
     is_unsaved: bool = False  # the last write of a state file failed
+    is_refilling: bool = False
     client_addresses: Sequence[str] = ()  # a sample
     _ceilings: Ceilings = field(default_factory=Ceilings)
     _logged: frozenset[str] = frozenset()
@@ -85,6 +100,8 @@ class Health:
         if self.is_unsaved or machine.is_full(config.state_dir):
             found.append(("state_unsaved", f"nothing can be saved in {config.state_dir}"))
         found += history.conditions(status)
+        if self.is_refilling:
+            found.append(("cache_syncing", "the cache of another server is still being received"))
         if self.stalled:
             found.append(("loop_stalled", self.stalled))
         if not status["web"] and _expects_gateway(config, status["uptime"]):
@@ -150,6 +167,9 @@ def _peers(status: Status) -> Found:
     for row in status["federation"]:
         who = parse.format_endpoint(row["host"], row["port"])
         who += f" ({row['address']})" if row["address"] != row["host"] else ""
+        if mistake := row.get("mistake"):
+            yield f"peer_{mistake}", f"{who} {MISTAKES[mistake]}"
+            continue
         match row["state"]:
             case "unresolved":
                 yield "peer_silent", f"{row['host']} does not resolve"

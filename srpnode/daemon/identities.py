@@ -3,22 +3,28 @@
 import time
 from collections import Counter
 from collections.abc import Iterator
+from dataclasses import replace
 from typing import Any
 
 from srpnode.config.applications import check_reload
-from srpnode.config.schema import Access, Config
-from srpnode.daemon import gateway, journal
-from srpnode.daemon.federation import Endpoint, Federation
+from srpnode.config.schema import Config
+from srpnode.core.gate import Gate
+from srpnode.daemon import gateway, issuers, journal
+from srpnode.daemon.access import check
+from srpnode.daemon.federation import Endpoint, Federation, Remote
 from srpnode.daemon.handover import Handover
 from srpnode.daemon.identity import Identity
 from srpnode.daemon.interfaces import Snapshot
 from srpnode.daemon.journal import Journal
 from srpnode.daemon.policy import Policy
+from srpnode.daemon.refill import Refill
+from srpnode.daemon.volume import volume_of
 from srpnode.daemon.worker import Start, Worker
 from srpnode.net.sockets import Inherited
 
 CHECK_TIMEOUT_S = 2.0
 OWN_HOSTNAME = "127.0.1.1"  # Debian's /etc/hosts gives the machine's own name this address
+SAME_START_S = 3.0  # more than any round trip of the survey
 STOP_S = 0.8  # all loops have ended by then
 
 
@@ -32,12 +38,16 @@ class Identities:
         self.handover = Handover(log)
         self._policy = policy
         self._log = log
+        self.gate = Gate(requires_token=True)
+        self._rules = config.access
+        self.refill = Refill(config.keep_alive)
 
     def start(self, keys: list[Identity], addresses: Snapshot, inherited: Inherited) -> None:
         """Makes and starts all workers. Raises OperatorError."""
         policy = self._policy.effective(self.config)
-        self._tell_gateway(policy[1])
-        start = Start(self.config, keys, addresses, inherited, policy)
+        self.gate = self._complete(issuers.load_gate(self.config), self.config)
+        self._tell_gateway(self.config)
+        start = Start(self.config, keys, addresses, inherited, policy, self.gate)
         for position in range(len(keys)):
             self.workers.append(Worker(start, position))
         self.handover.restore({worker.name: worker.node for worker in self.workers})
@@ -71,6 +81,13 @@ class Identities:
         remotes = self._federation.remotes
         for worker in self.workers:
             worker.set_remotes({at.peer_id: (at.address, at.port) for at in remotes if at.peer_id})
+        if not self.refill.has_ended:
+            self.refill.observe(
+                time.monotonic(),
+                sum(worker.node.counters()["cache_inserted"] for worker in self.workers),
+                has_source=any(row["state"] in ("up", "connecting") for row in self.each_remote()),
+                is_synced=all(worker.is_synced for worker in self.workers),
+            )
 
     def each_remote(self) -> Iterator[dict[str, Any]]:
         """The identities that [[peer]] stands for, each with its state."""
@@ -83,7 +100,19 @@ class Identities:
             elif state == "found":
                 state = "silent" if "silent" in contact else "connecting"
             where = {"host": remote.host, "address": remote.address, "port": remote.port}
-            yield {**where, "peerId": remote.reported_id or remote.peer_id, "state": state}
+            row = {**where, "peerId": remote.reported_id or remote.peer_id, "state": state}
+            yield {**row, "mistake": mistake} if (mistake := self._find_mistake(remote)) else row
+
+    def _find_mistake(self, remote: Remote) -> str:
+        """A responder with our peer ID but another uptime has a copy of our key."""
+        assert self._federation
+        started_s = self._federation.starts_s.get((remote.address, remote.port))
+        if started_s is None:
+            return ""
+        for worker in self.workers:
+            if worker.key.peer_id.hex() == remote.reported_id:
+                return "cloned" if abs(started_s - worker.started_s) > SAME_START_S else ""
+        return max(worker.finding(remote.peer_id) for worker in self.workers)
 
     def close(self) -> None:
         """Ends all loops, and hands their caches to the next process."""
@@ -99,18 +128,29 @@ class Identities:
             else:
                 self.handover.save(worker.name, worker.node)
 
-    def apply_policy(self, config: Config) -> None:
+    def apply_policy(self, config: Config, gate: Gate | None = None) -> None:
         """Gives all cores the present limits and rules. Raises OperatorError."""
         check_reload(self.config, config)
         policy = self._policy.effective(config)
+        self.gate = self._complete(gate or self.gate, config)
         for worker in self.workers:
+            worker.set_gate(self.gate)
             worker.apply(policy)
             worker.set_applications(config.application)
-        self._tell_gateway(policy[1])
+        self._tell_gateway(config)
 
-    def _tell_gateway(self, access: Access) -> None:
+    def _complete(self, gate: Gate, config: Config) -> Gate:
+        is_exhausted = self._policy.volume.exceeded and config.limits.volume_action == "refuse"
+        return replace(gate, blocked=self._policy.blocks.subjects(), is_exhausted=is_exhausted)
+
+    def check_access(self, request: dict[str, Any]) -> dict[str, Any]:
+        """Judges a client of the HTTP service. Raises OperatorError."""
+        return check(self.gate, self._rules, request)
+
+    def _tell_gateway(self, config: Config) -> None:
+        self._rules, terms = self._policy.published(config)
         try:
-            gateway.write_access(self.config, access)
+            gateway.write_access(self.config, self._rules, terms._asdict())
         except OSError as error:
             problem = f"cannot be written ({error.strerror}), so the gateway keeps its old rules"
             path = gateway.access_path(self.config)
@@ -147,8 +187,8 @@ class Identities:
             yield from worker.each_peer()
 
     def traffic(self) -> int:
-        """Bytes of UDP payload so far, both ways."""
-        return sum(worker.traffic() for worker in self.workers)
+        """The bytes that all identities have added to the volume."""
+        return sum(volume_of(worker.node.counters()) for worker in self.workers)
 
     def summary(self) -> str:
         """One line for `systemctl status`."""

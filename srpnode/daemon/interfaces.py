@@ -91,6 +91,14 @@ def public_ipv6() -> str:
     return ""
 
 
+def all_ipv6() -> list[str]:
+    """The IPv6 addresses of this machine, without link-local ones."""
+    with contextlib.suppress(OSError), open("/proc/self/net/if_inet6") as file:
+        found = [ipaddress.IPv6Address(int(line.split()[0], 16)) for line in file]
+        return [str(address) for address in found if not address.is_link_local]
+    return []
+
+
 def is_private(address: str) -> bool:
     """Whether the Internet has no route to that address."""
     return any(ipaddress.ip_address(address) in network for network in PRIVATE)

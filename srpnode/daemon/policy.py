@@ -6,7 +6,9 @@ from ipaddress import IPv4Network, IPv6Network, ip_network
 from srpnode.config.applications import effective_access
 from srpnode.config.schema import Access, Config, Limits
 from srpnode.daemon.blocks import Blocks
+from srpnode.daemon.carried import read_volumes
 from srpnode.daemon.journal import Journal
+from srpnode.daemon.terms import Terms, configured_terms
 from srpnode.daemon.volume import THROTTLED_BYTES_PER_SECOND, Volume
 
 EVERYBODY = ("0.0.0.0/0", "::/0")
@@ -40,10 +42,21 @@ class Policy:
             access.allow_prefixes = []
         return limits, access
 
+    def published(self, config: Config) -> tuple[Access, Terms]:
+        """For gateway and HTTP service. At the quota, clients still connect to learn the reason."""
+        access = self.blocks.merged(effective_access(config))
+        return access, configured_terms(config)._replace(
+            bytes_per_second=self.effective(config)[0].bandwidth_out_bytes_per_second,
+            deny_clusters=access.deny_clusters,
+            is_exhausted=self.volume.exceeded and config.limits.volume_action == "refuse",
+        )
+
     def update(self, config: Config, total_bytes: int) -> bool:
         """Ends old blocks and counts the traffic. Returns whether effective() has changed."""
         self.blocks.save_again()
         if self.volume.is_unsaved:
             self.volume.save()
+        for process, reading in read_volumes(config).items():
+            self.volume.add_reading(process, reading)
         expired = self.blocks.expire()
         return self.volume.update(total_bytes, config.limits) or expired

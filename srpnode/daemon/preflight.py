@@ -16,7 +16,7 @@ from srpnode import parse
 from srpnode.config.applications import effective_access
 from srpnode.config.load import Loaded
 from srpnode.config.schema import DEFAULT_FILE, Config
-from srpnode.daemon import blocks, gateway, identity, own_names, state_dir
+from srpnode.daemon import blocks, gateway, identity, issuers, own_names, state_dir
 from srpnode.errors import OperatorError
 
 SERVICE_USER = "srpnode"
@@ -31,7 +31,8 @@ def find_problems(loaded: Loaded) -> list[str]:
         *names,
         *_foreign_addresses(config),
         *_unusable_state(config),
-        *_unreadable(loaded.files),
+        *issuers.find_problems(config),
+        *_unreadable(loaded.files, [*issuers.named_files(config)]),
     ]
 
 
@@ -93,7 +94,7 @@ def _saved_blocks(directory: str) -> list[str]:
         return []
 
 
-def _unreadable(files: tuple[str, ...]) -> Iterator[str]:
+def _unreadable(files: tuple[str, ...], secret_files: list[str]) -> Iterator[str]:
     """Files that root can read but the service cannot."""
     try:
         user = pwd.getpwnam(SERVICE_USER)
@@ -102,12 +103,14 @@ def _unreadable(files: tuple[str, ...]) -> Iterator[str]:
     if os.geteuid() != 0 or files[:1] != (DEFAULT_FILE,):
         return
     groups = os.getgrouplist(SERVICE_USER, user.pw_gid)
-    for path in filter(os.path.exists, (f"{DEFAULT_FILE}.d", *files)):
+    for path in filter(os.path.exists, (f"{DEFAULT_FILE}.d", *files, *secret_files)):
         try:
             subprocess.check_call(
                 ["test", "-r", path], user=user.pw_uid, group=user.pw_gid, extra_groups=groups
             )
         except subprocess.CalledProcessError:
-            yield f"{path}:1: file: the user {SERVICE_USER} cannot read it; chmod a+rX {path}"
+            for_group = f"chgrp {SERVICE_USER} {path} && chmod 640"
+            remedy = for_group if path in secret_files else "chmod a+rX"
+            yield f"{path}:1: file: the user {SERVICE_USER} cannot read it; {remedy} {path}"
         except OSError:  # a container that forbids changing the user
             return

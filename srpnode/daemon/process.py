@@ -14,7 +14,16 @@ from collections.abc import Iterator
 from srpnode import __version__
 from srpnode.config.load import Loaded
 from srpnode.config.schema import Config
-from srpnode.daemon import control, http_server, identity, info, journal, signals, state_dir
+from srpnode.daemon import (
+    control,
+    gateway,
+    http_server,
+    identity,
+    info,
+    journal,
+    signals,
+    state_dir,
+)
 from srpnode.daemon import systemd as service
 from srpnode.daemon.addresses import Addresses
 from srpnode.daemon.commands import Commands
@@ -116,6 +125,13 @@ class Daemon:
         commands = self._commands.table()
         listener, handler = control.listen(config.control.socket), control.handler(commands)
         yield StreamServer(self._selector, listener, handler, self._report)
+        try:
+            listener = control.listen(gateway.check_path(config), 0o666)
+        except OperatorError as error:
+            self._log.write(journal.STATE, f"history cannot check access tokens: {error}")
+        else:
+            handler = control.handler({"check": self._identities.check_access})
+            yield StreamServer(self._selector, listener, handler, self._report)
         if config.metrics.listen:
             listener = http_server.listen(config.metrics.listen)
             handler = http_server.handler(commands, lambda: self._commands.health.stalled)

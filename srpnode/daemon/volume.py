@@ -1,19 +1,22 @@
 """Counts the traffic of the calendar month (UTC) over restarts, and compares it with the quota."""
 
+import contextlib
 import os
 import time
 
 from srpnode.config.schema import Limits
 from srpnode.daemon import journal
+from srpnode.daemon.carried import Reading
 from srpnode.daemon.journal import Journal
 from srpnode.daemon.state_files import StateFile
 
 # For each identity. This is enough to answer pings, so that peers find other nodes.
 THROTTLED_BYTES_PER_SECOND = 16_384
+HEADER_BYTES = 28  # IPv4 and UDP, as in core/volume.pxd
 
 
 class Volume:
-    """Bytes of UDP payload that all identities received and sent this month."""
+    """Bytes that node, gateway and HTTP service received and sent this month."""
 
     def __init__(self, state_dir: str, log: Journal) -> None:
         self._file = StateFile(os.path.join(state_dir, "volume.json"), "volume", log)
@@ -21,15 +24,27 @@ class Volume:
         self.month = _month()
         self.used = 0
         self._seen = 0
+        self._readings: dict[str, Reading] = {}  # saved, because those processes may outlive us
         self._warned = False
         self.exceeded = False
         match self._file.read():
-            case {"month": str(month), "used": int(used)} if used >= 0:
+            case {"month": str(month), "used": int(used), **rest} if used >= 0:
                 self.used = used if month == self.month else 0
+                with contextlib.suppress(TypeError, ValueError, AttributeError):
+                    for name, (started_s, total) in rest.get("readings", {}).items():
+                        self._readings[name] = Reading(float(started_s), int(total))
             case None:
                 pass
             case _:
                 self._file.put_aside()
+
+    def add_reading(self, process: str, reading: Reading) -> None:
+        """Adds what another process has carried since its last reading."""
+        last = self._readings.get(process)
+        counted = last.total_bytes if last and last.started_s == reading.started_s else 0
+        if reading.total_bytes > counted:
+            self.used += reading.total_bytes - counted
+            self._readings[process] = reading
 
     def update(self, total: int, limits: Limits) -> bool:
         """Adds the traffic since the last call. `total` is that since the start of this process.
@@ -40,7 +55,7 @@ class Volume:
         if month != self.month:
             self.month, self.used, self._warned = month, 0, False
         self.used += max(total - self._seen, 0)
-        self._seen = total
+        self._seen = max(total, self._seen)
         quota = limits.volume_bytes_per_month
         percent = 100 * self.used / quota if quota else 0.0
         if not quota or percent < limits.volume_warn_percent:
@@ -65,7 +80,13 @@ class Volume:
 
     def save(self) -> None:
         """Writes the sum to the state directory."""
-        self._file.write({"month": self.month, "used": self.used})
+        self._file.write({"month": self.month, "used": self.used, "readings": self._readings})
+
+
+def volume_of(counters: dict[str, int]) -> int:
+    """The bytes that a core has added to the volume."""
+    headers = HEADER_BYTES * (counters["in_datagrams"] + counters["out_datagrams"])
+    return counters["in_bytes"] + counters["out_bytes"] + headers - counters["exempt_bytes"]
 
 
 def _month() -> str:

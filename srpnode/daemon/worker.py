@@ -12,12 +12,13 @@ from typing import Any
 from srpnode.config.keys import entries
 from srpnode.config.schema import Access, Application, Config, Limits, advertised_port
 from srpnode.core import node
+from srpnode.core.gate import Gate
 from srpnode.core.node import Node
 from srpnode.daemon import federation, info
 from srpnode.daemon import systemd as service
 from srpnode.daemon.applications import pack_settings, unpack_usage, usage_bytes
 from srpnode.daemon.identity import Identity
-from srpnode.daemon.interfaces import Snapshot, bound_ipv6
+from srpnode.daemon.interfaces import Snapshot, advertised_ipv6, all_ipv6, bound_ipv6
 from srpnode.daemon.kernel_filter import Counts, KernelFilter
 from srpnode.daemon.policy import prefix_rules
 from srpnode.errors import OperatorError
@@ -41,6 +42,7 @@ class Start:
     addresses: Snapshot
     inherited: Inherited
     policy: tuple[Limits, Access]
+    gate: Gate
 
 
 class Worker:
@@ -60,6 +62,9 @@ class Worker:
         # Only these peers can see our public address. Other identities of this process cannot.
         self._remotes: dict[str, federation.Endpoint] = {}  # by peer ID
         self._contact: dict[str, tuple[str, float]] = {}  # by peer ID: state, and as of when
+        self._findings: dict[str, tuple[str, float]] = {}  # by peer ID: verdict, and since when
+        self.is_synced = False  # has received the cache of another server
+        self.started_s = now_ns() / 1e9
         self._keep_alive_s = start.config.keep_alive
         self._next_question_s = 0.0
         self._views: dict[str, tuple[str, float]] = {}  # peerId: our address, when it was told
@@ -74,6 +79,9 @@ class Worker:
             raise OperatorError(f"listen {self.name}: {problem}") from None
         self._applications = start.config.application
         self.node.run_command(node.APPLICATIONS, bytearray(pack_settings(self._applications)))
+        self._addresses = start.addresses
+        self._gate, self._own = start.gate, self._own_addresses(start.gate)
+        self.node.run_command(node.GATE, bytearray(self._gate.pack(self._own, self.listen.port)))
         self.filter = KernelFilter(main, probe, *self._twins)
         self.loop = Driver(self.node, main, probe, ipv6=self._twins)
         for sock in (main, probe, *self._twins):
@@ -112,6 +120,7 @@ class Worker:
             indexed_peers=[(address, port, bytes.fromhex(name)) for address, port, name in known],
             cache_max_bytes=config.cache.max_bytes,
             spare_peers=federation.capacity(config),
+            has_gate=1,
             cache_ttl=config.cache.ttl,
             rules=_pack_rules(access, self._browsers),
             browsers=(int(self._browsers.network_address), int(self._browsers.netmask)),
@@ -146,12 +155,36 @@ class Worker:
         self._ask(node.LIMITS, node.pack_limits(**_core_limits(limits, restart=False)))
         self._ask(node.RULES, _pack_rules(access, self._browsers))
 
+    def set_gate(self, gate: Gate) -> None:
+        """Applies access settings; a change visits every peer. Raises OperatorError."""
+        own = self._own_addresses(gate)
+        if (gate, own) != (self._gate, self._own):
+            self._ask(node.GATE, gate.pack(own, self.listen.port))
+            self._gate, self._own, self._next_question_s = gate, own, 0.0
+
+    def _own_addresses(self, gate: Gate) -> list[str]:
+        """Where others may reach this identity. A proof for any other address was passed on."""
+        if not gate.issuers and not gate.secrets:
+            return []
+        chosen = self.advertised, self.listen.address, advertised_ipv6(self.listen)
+        local = (item.address for item in self._addresses.addresses)
+        return [*filter(None, dict.fromkeys((*chosen, *local, *all_ipv6())))]
+
+    def finding(self, peer_id: str) -> str:
+        """The mistake that the pongs of a remote identity reveal, or ""."""
+        verdict, since_s = self._findings.get(peer_id, ("", 0.0))
+        if verdict == "unlisted":  # normal until it has validated us, and for a node behind a NAT
+            is_confirmed = self._contact[peer_id][1] - since_s > RETRY_S
+            return verdict if is_confirmed and self.listen.nat == "static" else ""
+        return "" if verdict == "admitted" else verdict
+
     def set_remotes(self, wanted: dict[str, federation.Endpoint]) -> None:
         """Makes these identities of other nodes the core's indexed peers. Raises OperatorError."""
         for peer_id, at in self._remotes.items() - wanted.items():
             self._ask(node.REMOVE_BOOTSTRAP, node.pack_bootstrap(*at, bytes.fromhex(peer_id)))
             del self._remotes[peer_id], self._contact[peer_id]
             self._views.pop(peer_id, None)
+            self._findings.pop(peer_id, None)
         for peer_id, at in wanted.items() - self._remotes.items():
             self._ask(node.ADD_BOOTSTRAP, node.pack_bootstrap(*at, bytes.fromhex(peer_id)))
             self._remotes[peer_id] = at
@@ -182,6 +215,8 @@ class Worker:
 
         Raises OperatorError.
         """
+        self._addresses = addresses
+        self.set_gate(self._gate)
         seen = set(self.views().values())
         address = addresses.advertised(self.listen, min(seen) if len(seen) == 1 else "")
         only = addresses.only(address)
@@ -194,7 +229,9 @@ class Worker:
                 ) from None
             self._only_address = only
         if time.monotonic() >= self._next_question_s:
-            self._next_question_s = time.monotonic() + (self._keep_alive_s if seen else RETRY_S)
+            is_settled = seen and all(name == "admitted" for name, _ in self._findings.values())
+            pause_s = self._keep_alive_s if is_settled else RETRY_S
+            self._next_question_s = time.monotonic() + pause_s
             for endpoint in self._remotes.values():
                 self.greet(*endpoint)
         if (port := advertised_port(self.listen)) != self.advertised_port:
@@ -222,12 +259,23 @@ class Worker:
                 yield {"event": "nat", "natType": self.nat_type}
             elif kind == "node":  # for applications; contact() covers nodes of any NAT setting
                 continue
+            elif kind == "verdict":
+                self._note_finding(record[0].hex(), record[1])
             elif record[0]["event"] != "seen":
+                if record[0]["event"] == "synced" and record[0]["peerId"] in self._remotes:
+                    self.is_synced = True
                 yield record[0]
             elif record[0]["peerId"] in self._remotes:
                 self._contact[record[0]["peerId"]] = "up", time.monotonic()
                 if ":" not in record[0]["address"]:
                     self._views[record[0]["peerId"]] = record[0]["address"], time.monotonic()
+
+    def _note_finding(self, peer_id: str, verdict: str) -> None:
+        if peer_id in self._remotes:
+            self._findings[peer_id] = verdict, time.monotonic()
+            self._next_question_s = min(self._next_question_s, time.monotonic() + RETRY_S)
+            if verdict in ("wrong_secret", "wrong_address") and self._gate.requires_secret:
+                self._contact[peer_id] = "silent", time.monotonic()
 
     def greet(self, address: str, port: int) -> None:
         """Has the core ping an endpoint, which validates it. Raises OperatorError."""
@@ -248,11 +296,6 @@ class Worker:
     def _is_browser(self, address: str) -> bool:
         """Whether the gateway for browsers has a session at this address."""
         return address.startswith("127.") and ipaddress.IPv4Address(address) in self._browsers
-
-    def traffic(self) -> int:
-        """Bytes of UDP payload so far, both ways."""
-        counters = self.loop.counters()
-        return int(counters["in_bytes"] + counters["out_bytes"])
 
     def entry(self) -> dict[str, Any]:
         """This identity as an application lists it."""

@@ -20,6 +20,8 @@
     X(FROM_PAGES_BYTES, from_pages_bytes) /* payload bytes received from clients */                \
     X(TO_PAGES, to_pages)               /* datagrams sent to clients */                            \
     X(TO_PAGES_BYTES, to_pages_bytes)   /* payload bytes sent to clients */                        \
+    X(CARRIED_BYTES, carried_bytes)     /* bytes with headers, of sessions that reach peers */     \
+    X(NODE_BYTES, node_bytes)           /* the part of `carried_bytes` that the node counts */     \
     X(TUNNELS, tunnels)                 /* TCP sessions opened by Python and Node.js clients */    \
     X(TCP_ACCEPTED, tcp_accepted)       /* TCP connections accepted */                             \
     X(TCP_CLOSED, tcp_closed)           /* TCP connections closed */                               \
@@ -40,6 +42,10 @@
     X(DROP_UNANSWERED, drop_unanswered) /* the destination has never responded */                  \
     X(DROP_UNWANTED, drop_unwanted)     /* the source is unknown to the session */                 \
     X(DROP_BANDWIDTH, drop_bandwidth)   /* datagrams above `bytes_per_second` */                   \
+    X(DROP_BANDWIDTH_OUT, drop_bandwidth_out) /* above `bandwidth_out_bytes_per_second` */         \
+    X(DROP_APPLICATION, drop_application) /* above an application's `bytes_per_second` */          \
+    X(DROP_NOT_ADMITTED, drop_not_admitted) /* the session has no valid access token */            \
+    X(DROP_QUOTA, drop_quota)           /* the monthly quota is exhausted */                       \
     X(DROP_SLOW, drop_slow)             /* the client's send queue is full */                      \
     X(DROP_SEND, drop_send)             /* datagrams that the kernel refused */
 /* clang-format on */

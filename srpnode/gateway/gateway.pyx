@@ -3,7 +3,7 @@
 import os
 import socket
 
-from libc.stdint cimport uint8_t, uint16_t, uint32_t, uint64_t
+from libc.stdint cimport int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 from libc.string cimport memcpy
 
 cdef extern from "counts.h" nogil:
@@ -35,6 +35,21 @@ cdef extern from "access.h" nogil:
         uint8_t prefix_bits
         bint allow
     void web_access_set(const web_rule *rules, uint32_t count, bint allow_others)
+
+cdef extern from "admission.h" nogil:
+    void web_admission_set(bint requires_token, bint is_exhausted, int64_t mark_ms)
+
+cdef extern from "meter.h" nogil:
+    ctypedef struct srp_application:
+        uint64_t in_bytes
+        uint64_t out_bytes
+        uint64_t dropped
+    ctypedef struct srp_applications:
+        uint32_t count
+        srp_application *slot
+    srp_applications web_applications
+    void web_meter_reset(uint64_t bytes_per_second)
+    void web_meter_add_application(const uint8_t *cluster_id, uint64_t bytes_per_second)
 
 cdef extern from "relay.h" nogil:
     enum:
@@ -104,6 +119,27 @@ def set_rules(rules, bint allow_others):
         count += 1
     web_access_set(known, count, allow_others)
     web_sessions_end_denied()
+
+
+def set_admission(bint requires_token, bint is_exhausted, int64_t mark_ms):
+    """Sets which sessions reach other peers; see admission.h."""
+    web_admission_set(requires_token, is_exhausted, mark_ms)
+
+
+def set_bandwidth(uint64_t bytes_per_second, applications):
+    """Sets the total limit, and (cluster ID, limit) of each application. Resets usage()."""
+    cdef bytes cluster_id
+    web_meter_reset(bytes_per_second)
+    for cluster_id, limit in applications:
+        if len(cluster_id) != 32:
+            raise ValueError("a cluster ID has 32 bytes")
+        web_meter_add_application(cluster_id, limit)
+
+
+def usage():
+    """The counters of all unnamed clusters, then those of each application."""
+    cdef uint32_t i
+    return [web_applications.slot[i] for i in range(web_applications.count + 1)]
 
 
 def set_nodes(nodes):

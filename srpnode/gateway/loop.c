@@ -6,6 +6,7 @@
 #include "clock.h"
 #include "counts.h"
 #include "ice.h"
+#include "meter.h"
 #include "stun.h"
 #include "tcp.h"
 #include "tunnel.h"
@@ -51,7 +52,9 @@ static void read_clock(void)
 static void on_packet(uint32_t id, const void *packet, uint32_t size)
 {
     web_session *session = web_session_of(id);
-    if (session != NULL) SSL_write(session->dtls, packet, (int)size);
+    if (session == NULL) return;
+    web_meter_count(session, WEB_CARRIED_BYTES, size + WEB_DTLS_HEADERS);
+    SSL_write(session->dtls, packet, (int)size);
 }
 
 static void on_channel(uint32_t id, uint16_t stream, const uint8_t *label, uint32_t size)

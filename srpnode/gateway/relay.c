@@ -6,10 +6,12 @@
 #include <sys/epoll.h>
 #include <time.h>
 #include <unistd.h>
+#include "admission.h"
 #include "clock.h"
 #include "counts.h"
 #include "endpoint.h"
 #include "message.h"
+#include "meter.h"
 #include "table.h"
 #include "tcp.h"
 #include "wire.h"
@@ -76,6 +78,8 @@ static void send_to_page(web_session *session, place from, const void *data, uin
             : web_sctp_send(&session->channel, message, HEAD + size, is_greeting)) {
         web_count[WEB_TO_PAGES]++;
         web_count[WEB_TO_PAGES_BYTES] += size;
+        if (session->dtls == NULL)
+            web_meter_count(session, WEB_CARRIED_BYTES, HEAD + size + WEB_TUNNEL_HEADERS);
     } else {
         web_count[WEB_DROP_SLOW]++;
     }
@@ -363,8 +367,11 @@ static void receive_from_peer(web_session *session, place from, const uint8_t *d
         web_count[WEB_DROP_UNWANTED]++;
         return;
     }
-    if (!web_session_allow_bytes(session, size)) return;
+    if (!web_admission_allow(&session->endpoint)) return;
     const bool is_page = find_session(from) != NULL; /* all pages share our address */
+    session->endpoint.is_charged = true;
+    if (!is_page) web_meter_count(session, WEB_CARRIED_BYTES, size + WEB_UDP_HEADERS);
+    if (!web_session_allow_bytes(session, size) || !web_meter_allow(data, size)) return;
     web_contact *contact = add_contact(session, from, is_page ? WEB_CONTACTS : PORTS_MAX);
     contact->has_answered = true;
     if (contact->is_introducer) learn_contact(session, data, size);
@@ -380,6 +387,19 @@ static const web_node *find_sending_node(place from)
             (from.port == n->port || from.port == n->probe_port))
             return n;
     return NULL;
+}
+
+static void receive_from_node(web_session *session, const web_node *node, uint16_t port,
+                              const uint8_t *data, uint32_t size)
+{
+    if (size >= SRP_FIELDS_OFFSET && data[SRP_TYPE_OFFSET] == SRP_PONG && port == node->port) {
+        session->endpoint.cookies[node - relay.nodes] = srp_get32(data + SRP_CLOCK_OFFSET);
+        web_admission_read_pong(&session->endpoint, (size_t)(node - relay.nodes), data, size);
+    }
+    learn_contact(session, data, size);
+    web_meter_count(session, WEB_NODE_BYTES, size + WEB_UDP_HEADERS);
+    const uint16_t shown = port == node->port ? node->advertised_port : port;
+    send_to_page(session, (place){node->address, shown}, data, size);
 }
 
 void web_relay_from_port(uint16_t port)
@@ -400,16 +420,10 @@ void web_relay_from_port(uint16_t port)
         }
         const place from = {ntohl(source.sin_addr.s_addr), ntohs(source.sin_port)};
         const web_node *node = find_sending_node(from);
-        if (node == NULL) {
+        if (node == NULL)
             receive_from_peer(session, from, data, (uint32_t)size);
-        } else {
-            if (size >= SRP_FIELDS_OFFSET && data[SRP_TYPE_OFFSET] == SRP_PONG &&
-                from.port == node->port)
-                session->endpoint.cookies[node - relay.nodes] = srp_get32(data + SRP_CLOCK_OFFSET);
-            learn_contact(session, data, (uint32_t)size);
-            const uint16_t shown = from.port == node->port ? node->advertised_port : from.port;
-            send_to_page(session, (place){node->address, shown}, data, (uint32_t)size);
-        }
+        else
+            receive_from_node(session, node, from.port, data, (uint32_t)size);
     }
 }
 
@@ -467,14 +481,19 @@ void web_relay_from_page(web_session *session, const uint8_t *message, uint32_t 
     const web_node *node = find_node(to);
     if (node != NULL) {
         const uint16_t bound = to.port == node->advertised_port ? node->port : to.port;
+        web_meter_count(session, WEB_NODE_BYTES, size + WEB_UDP_HEADERS);
         send_from(session, session->endpoint.inside, (place){node->inside, bound}, data, size);
         return;
     }
-    if (!allow_send(session, to) || !web_session_allow_bytes(session, size)) return;
+    if (!web_admission_allow(&session->endpoint) || !allow_send(session, to)) return;
+    session->endpoint.is_charged = true;
+    if (!web_session_allow_bytes(session, size)) return;
     web_session *other = find_session(to);
     if (other != NULL) {
         receive_from_peer(other, (place){to.address, session->endpoint.port}, data, size);
         return;
     }
+    if (!web_meter_allow(data, size)) return;
+    web_meter_count(session, WEB_CARRIED_BYTES, size + WEB_UDP_HEADERS);
     send_from(session, relay.nodes[0].is_local ? relay.nodes[0].address : 0, to, data, size);
 }

@@ -49,6 +49,7 @@ class Service:
         self._log = log
         self._stopping = ""
         self._ask_s = 0.0
+        self._started_s = time.time()
         self._selector = stack.enter_context(selectors.EpollSelector())
         signals.register(self._selector, stack, self._on_signal)
         state_dir.prepare(config.web.state_dir)
@@ -125,13 +126,16 @@ class Service:
 
     def _write_status(self) -> None:
         """Tells the node how the gateway does. Everybody may read it."""
+        counters = gateway.counters()
         status = {
             "time": time.time(),
             "pid": os.getpid(),
             "entry": self._entry,
             "problems": self._problems,
             "sessions": gateway.session_count(),
-            "counters": gateway.counters(),
+            "counters": counters,
+            "volume": [self._started_s, counters["carried_bytes"] - counters["node_bytes"]],
+            "applications": self._rules.usage(),
         }
         report(self._config.web.status_file, status, self._log)
 

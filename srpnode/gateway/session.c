@@ -3,9 +3,11 @@
 #include <openssl/rand.h>
 #include <stdlib.h>
 #include "access.h"
+#include "admission.h"
 #include "clock.h"
 #include "counts.h"
 #include "ice.h"
+#include "meter.h"
 #include "relay.h"
 #include "table.h"
 #include "tcp.h"
@@ -225,6 +227,7 @@ static void read_records(web_session *session)
     while ((session->link.received_size != 0 || SSL_has_pending(session->dtls)) &&
            (size = SSL_read(session->dtls, packet, sizeof packet)) > 0) {
         session->heard_ms = web_now_ms;
+        web_meter_count(session, WEB_CARRIED_BYTES, (uint32_t)size + WEB_DTLS_HEADERS);
         web_sctp_receive(session->id, packet, (uint32_t)size);
     }
     if (SSL_get_shutdown(session->dtls) & SSL_RECEIVED_SHUTDOWN) web_session_end(session);
@@ -313,6 +316,7 @@ void web_sessions_tick(void)
     web_session *session;
     for (uint32_t place = 0; (session = web_session_next(&place)) != NULL;) {
         const bool is_open = session->endpoint.fd >= 0;
+        web_admission_expire(&session->endpoint);
         web_sctp_shrink(&session->channel);
         if (web_now_ms - session->heard_ms > SILENCE_MS ||
             (!is_open && web_now_ms - session->started_ms > WEB_HANDSHAKE_MS))

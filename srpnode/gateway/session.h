@@ -27,6 +27,9 @@ typedef struct web_endpoint {
     uint32_t inside;                 /* its address towards the node */
     uint64_t ticket;                 /* who knows it gets the same port again */
     uint32_t cookies[WEB_NODES_MAX]; /* from the latest pong of each node; 0: none */
+    int64_t admitted_until_ms[WEB_NODES_MAX];
+    bool is_checked; /* the latest pong says that the node checks tokens */
+    bool is_charged; /* its traffic counts towards the quota */
     web_contact contacts[WEB_CONTACTS];
 } web_endpoint;
 

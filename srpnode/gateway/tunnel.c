@@ -1,6 +1,7 @@
 #include "tunnel.h"
 #include "clock.h"
 #include "counts.h"
+#include "meter.h"
 #include "relay.h"
 #include "tcp.h"
 
@@ -33,6 +34,7 @@ bool web_tunnel_receive(const web_datagram *frame)
     if (session->dtls != NULL) return false;
     if (session->has_ended) return true;
     session->heard_ms = web_now_ms;
+    web_meter_count(session, WEB_CARRIED_BYTES, frame->size + WEB_TUNNEL_HEADERS);
     if (frame->size == 0) /* a keep-alive */
         web_tcp_send(frame->path.connection, "", 0);
     else

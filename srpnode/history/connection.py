@@ -10,9 +10,11 @@ from dataclasses import dataclass
 from nacl.bindings import crypto_sign_open
 from nacl.exceptions import CryptoError
 
-from srpnode.core import logwire
+from srpnode.core import logwire, tokens
 from srpnode.core.logwire import PART_BYTES, LogError
+from srpnode.history.admission import Admission, Applicant, Grant
 from srpnode.history.engine import EngineError, Room
+from srpnode.history.quota import source_of
 from srpnode.history.requests import Request, parse
 from srpnode.history.room import Page, RoomLog
 from srpnode.history.store import Store
@@ -20,6 +22,8 @@ from srpnode.history.store import Store
 HELLO_S, IDLE_S, PART_S = 10, 120, 30
 REQUEST_OVERHEAD_BYTES = 2_000  # of its task
 EMPTY = Page({})
+
+Send = Callable[[bytes], Awaitable[None]]
 
 
 @dataclass(slots=True)
@@ -33,10 +37,12 @@ class Upload:
 class Connection:
     """Handles messages in order. What needs the engine continues in a task."""
 
-    def __init__(self, store: Store, source: bytes, send: Callable[[bytes], Awaitable[None]]):
+    def __init__(self, store: Store, admission: Admission, address: str, send: Send) -> None:
+        self.grant: Grant | None = None
         self.cluster = b""
         self.deadline_s = time.monotonic() + HELLO_S
-        self._store, self._source, self._send = store, source, send
+        self._store, self._source, self._send = store, source_of(address), send
+        self._admission, self._address = admission, address
         self._nonce = os.urandom(32)
         self._host = ""
         self._rooms: dict[bytes, RoomLog] = {}
@@ -44,6 +50,7 @@ class Connection:
         self._waiting: dict[bytes, tuple[int, asyncio.Task[None]]] = {}  # by room
         self._upload: Upload | None = None
         self._sending = asyncio.Lock()
+        self._is_closed = False
 
     async def greet(self) -> None:
         await self._respond(0, Page({"version": 1, "nonce": self._nonce.hex()}))
@@ -51,6 +58,8 @@ class Connection:
     async def receive(self, message: bytes) -> bool:
         """Returns False if the connection must end."""
         request_id = 0
+        if self.grant:
+            self._admission.count(len(message))
         try:
             frame = logwire.decode(message)
             request_id = frame.request_id
@@ -64,6 +73,18 @@ class Connection:
                 self.deadline_s = time.monotonic() + IDLE_S
         return True
 
+    async def review(self) -> bool:
+        """Checks the admission again. Returns False if the connection must end."""
+        if grant := self.grant:
+            try:
+                renewed = await self._admission.admit(grant.applicant)
+            except LogError as error:
+                self._store.refusals[error.code] += 1
+                return self.grant is not grant  # a new hello came meanwhile
+            if self.grant is grant:
+                self.grant = renewed
+        return True
+
     def expire_upload(self, now_s: float) -> None:
         if self._upload and now_s > self._upload.deadline_s:
             self._end_upload()
@@ -71,6 +92,7 @@ class Connection:
     async def close(self) -> None:
         """Appends in progress finish, so that they are counted and their readers are woken."""
         self._end_upload()
+        self._is_closed = True
         for _, task in self._waiting.values():
             task.cancel()
         try:
@@ -83,7 +105,7 @@ class Connection:
     async def _handle(self, request: Request) -> Page | None:
         """Returns None if a task will respond."""
         if request.op == "hello":
-            return self._hello(request)
+            return await self._hello(request)
         if request.op == "open":
             await self._open(request)
         elif request.op == "close":
@@ -98,12 +120,15 @@ class Connection:
                 return None
         return EMPTY
 
-    def _hello(self, request: Request) -> Page:
+    async def _hello(self, request: Request) -> Page:
         if self.cluster not in (b"", request.cluster):
             raise LogError("malformed", "a connection serves one cluster")
         if self._store.hosts and request.host not in self._store.hosts:
             raise LogError("denied", "the URL's host is not in history.hosts of this server")
         terms = self._store.quota_of(request.cluster).terms()
+        context = tokens.log_context(self._nonce, request.cluster, request.host)
+        applicant = Applicant(self._address, request.cluster, *request.access, context)
+        self.grant = await self._admission.admit(applicant)
         self.cluster, self._host = request.cluster, request.host
         return Page(terms)
 
@@ -212,5 +237,11 @@ class Connection:
 
     async def _respond(self, request_id: int, response: Page) -> None:
         async with self._sending:
+            if self._is_closed and response.body:
+                return
+            message = logwire.encode(request_id, *response)
+            if self.grant:
+                await self._admission.pace(self._source, len(message))
+                self._admission.count(len(message))
             with suppress(ConnectionError):
-                await self._send(logwire.encode(request_id, *response))
+                await self._send(message)

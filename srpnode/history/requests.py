@@ -19,6 +19,7 @@ REQUIRED = {
 }
 HEX_BYTES = {"cluster": 32, "room": 32, "event": 32, "proof": 64}
 HOST_MAX = 253
+ACCESS_MAX = 64
 
 
 @dataclass(slots=True)
@@ -30,6 +31,7 @@ class Request:
     body: bytes
     cluster: bytes = b""
     host: str = ""
+    access: tuple[str, bytes] = ("", b"")  # claims and proof
     room: bytes = b""
     proof: bytes = b""
     event: bytes = b""
@@ -56,7 +58,7 @@ def parse(frame: Frame) -> Request:
         try:
             if value is not None and (converted := _convert(key, value)) is not None:
                 setattr(request, key, converted)
-        except (ValueError, TypeError):
+        except (ValueError, TypeError, KeyError):
             raise LogError("malformed", f"{key} has an invalid value") from None
     if request.size > logwire.RECORD_BYTES_MAX or len(request.body) > logwire.PART_BYTES:
         limits = f"{logwire.RECORD_BYTES_MAX} bytes, in parts of {logwire.PART_BYTES}"
@@ -79,6 +81,9 @@ def _convert(key: str, value: Any) -> object:
         is_valid = isinstance(value, bool)
     elif key in ("limit", "size", "offset"):
         is_valid = type(value) is int and value >= 0
+    elif key == "access":
+        value = value["claims"], bytes.fromhex(value["proof"])
+        is_valid = isinstance(value[0], str) and max(map(len, value)) <= ACCESS_MAX
     elif key == "host":
         is_valid = isinstance(value, str) and len(value.encode()) <= HOST_MAX
     else:

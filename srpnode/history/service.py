@@ -11,13 +11,15 @@ from srpnode import parse
 from srpnode.config.applications import cluster_id
 from srpnode.config.schema import Config
 from srpnode.core import logwire
+from srpnode.history.admission import Admission
 from srpnode.history.connection import Connection
 from srpnode.history.engine import Engine, EngineError
 from srpnode.history.engines import create_engine
-from srpnode.history.quota import Quota, source_of
+from srpnode.history.quota import Quota
 from srpnode.history.store import Store
 
 CHECK_S = 2.0
+REVIEW_S = 0.5
 TRIM_S = 60.0
 START_S = 3.0  # the other routes wait no longer for the engine
 WRITE_ERROR_S = 60.0  # how long a failed append shows in the status
@@ -29,8 +31,9 @@ class History:
     PROTOCOL = logwire.SUBPROTOCOL
     MESSAGE_MAX = logwire.REQUEST_BYTES_MAX
 
-    def __init__(self, config: Config) -> None:
+    def __init__(self, config: Config, admission: Admission | None = None) -> None:
         self._config = config
+        self._admission = admission or Admission()
         self._store = Store()
         self._engine: Engine | None = None
         self._error = self._trim_error = ""
@@ -41,7 +44,7 @@ class History:
     async def start(self) -> None:
         await self.reload(self._config)
         jobs = self._tick_forever(), self._trim_forever(), self._store.poll_forever()
-        self._tasks = [*map(asyncio.create_task, jobs)]
+        self._tasks = [*map(asyncio.create_task, (*jobs, self._review_forever()))]
 
     async def close(self) -> None:
         tasks = [task for task in (*self._tasks, self._checker) if task]
@@ -98,7 +101,7 @@ class History:
 
     async def serve(self, socket: web.WebSocketResponse, address: str) -> None:
         """Serves a prepared WebSocket. The caller closes it afterwards."""
-        connection = Connection(self._store, source_of(address), socket.send_bytes)
+        connection = Connection(self._store, self._admission, address, socket.send_bytes)
         try:
             async with asyncio.timeout(None) as self._connections[connection]:
                 await connection.greet()
@@ -147,6 +150,16 @@ class History:
             for connection in self._connections:
                 connection.expire_upload(now_s)
                 if now_s > connection.deadline_s:
+                    self._end(connection)
+
+    async def _review_forever(self) -> None:
+        while True:
+            await asyncio.sleep(REVIEW_S)
+            now_s, revision = time.time(), self._admission.revision
+            for connection in list(self._connections):
+                grant = connection.grant
+                is_due = grant and (grant.revision != revision or now_s >= grant.expires_s)
+                if is_due and not await connection.review() and connection in self._connections:
                     self._end(connection)
 
     async def _trim_forever(self) -> None:

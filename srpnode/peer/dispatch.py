@@ -16,6 +16,7 @@ from srpnode.peer.delivery.rooms import Rooms
 from srpnode.peer.delivery.roster import Claim
 from srpnode.peer.frames import group
 from srpnode.peer.streams import Streams, is_carrier
+from srpnode.peer.transport.access import Access
 from srpnode.peer.transport.core import Core
 from srpnode.peer.transport.status import Reflector
 
@@ -27,6 +28,7 @@ if TYPE_CHECKING:
 class Dispatcher:
     me: Identity
     core: Core
+    access: Access
     rooms: Rooms
     publisher: Publisher
     repair: Repair
@@ -69,8 +71,12 @@ class Dispatcher:
             case ("leave", peer_id):
                 for courier in couriers.values():
                     courier.lose(peer_id)
-            case ("synced", *_):
-                pass  # a cache may have holes, so only the log causes #synced
+            case ("verdict", peer_id, verdict, subcluster_id):
+                if not subcluster_id or subcluster_id in couriers:
+                    self.access.note_verdict(peer_id, verdict, subcluster_id)
+            case ("synced", subcluster_id, is_complete):  # only the log causes #synced
+                if is_complete and subcluster_id in couriers:
+                    self.access.note_served(subcluster_id)
             case ("answer", datagram, source):
                 await self._on_answer(codec.decode(datagram), source)
             case (_, datagram, source):

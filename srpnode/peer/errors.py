@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
+from srpnode.core.tokens import EXPLANATIONS
+
 
 class KeyLengthError(ValueError):
     """A key or an id has the wrong length."""
@@ -35,6 +37,23 @@ class ServiceError(UnreachableError):
     def __init__(self, message: str, code: str = "") -> None:
         super().__init__(message)
         self.code = code
+
+
+class AccessError(NetworkError):
+    """The bootstrap nodes refuse this peer, which keeps trying.
+
+    `code` is "token_missing", "token_invalid", "token_expired", "token_revoked", "subject_full",
+    "node_full", "quota", "cluster" or "application_full".
+    """
+
+    def __init__(self, message: str, code: str = "") -> None:
+        super().__init__(message)
+        self.code = code
+
+    @classmethod
+    def of(cls, code: str) -> AccessError:
+        """:meta private:"""
+        return cls(EXPLANATIONS[code], code)
 
 
 class StreamsUnsupportedError(NetworkError):

@@ -42,6 +42,7 @@ from srpnode.peer.options import Options, complete
 from srpnode.peer.streams import Streams, own_capabilities
 from srpnode.peer.subcluster import EMIT_TIMEOUT_S, Services, Subcluster, check_count
 from srpnode.peer.tasks import cancel
+from srpnode.peer.transport.access import Access
 from srpnode.peer.transport.bootstrap import Bootstrap
 from srpnode.peer.transport.connectivity import Connectivity
 from srpnode.peer.transport.core import Core
@@ -76,6 +77,7 @@ class Network(Emitter):
         private_key = getattr(signing_keys, "private_key", b"")
         check_length(private_key, 64, "signing_keys.private_key")
         self._bootstrap = Bootstrap(options["peers"])
+        self.access = Access(options, self._bootstrap)
         nodes = len(self._bootstrap.entries) or 2  # a URL or a LAN leads to a server later
         self._fallback = Fallback(self._bootstrap, options, self._on_transport)
         per_minute = options["publish_per_minute"]
@@ -101,7 +103,7 @@ class Network(Emitter):
             self.public_key = signing_keys.public_key
             peer_id = bytes.fromhex(self.peer_id)
             self._me = Identity(self.cluster_id, peer_id, signing_keys, self.capabilities)
-            self._status = Status(self.peer_id, self._listeners)
+            self._status = Status(self.peer_id, self._listeners, self.access)
             if compat.has_event_loop():
                 self._start()
             undo.pop_all()
@@ -114,17 +116,18 @@ class Network(Emitter):
         self._context = context = Context(me, core, self._state, self._runner, self._listeners)
         self._connectivity = Connectivity(core, self._bootstrap, self._options)
         urls = [each.url for each in self._bootstrap.services] if self._options["history"] else []
-        self._log = LogClient(me.cluster_id, self._state, urls)
+        self._log = LogClient(me.cluster_id, self._state, urls, self.access)
         self._bootstrap.on_listing.append(self._on_listing)
         self._rooms = rooms = Rooms(context, self._log, self.max_peers)
         channels = Channels(self._log, self._gossip, self._connectivity, self._fallback)
         self._publisher = Publisher(context, self._outbox, channels)
-        self._flusher = Flusher(context, self._publisher)
+        self._flusher = Flusher(context, self._publisher, self.access)
         self._repair = Repair(core, me.cluster_id, self._gossip.pace, rooms.joined)
         self._streams = Streams(me, core, rooms.joined)
         self._dispatcher = Dispatcher(
             me=me,
             core=core,
+            access=self.access,
             rooms=rooms,
             publisher=self._publisher,
             repair=self._repair,
@@ -144,6 +147,7 @@ class Network(Emitter):
     def _start_tasks(self) -> None:
         start = self._context.tasks.start
         start("receive", self._dispatcher.run).add_done_callback(self._warn_if_abandoned)
+        start("access", partial(self.access.run, self._core))
         start("repair", self._repair.run)
         start("publish", self._publisher.run)
         start("history connection", self._log.run)
@@ -211,9 +215,19 @@ class Network(Emitter):
         return self
 
     async def ready(self, timeout_s: float | str | None = 30.0) -> Info:
-        """Waits until we know our address and NAT type. Raises NotReadyError, ClosedError."""
+        """Waits until we know our address and NAT type, and a node admits us.
+
+        Raises NotReadyError, AccessError, ClosedError.
+        """
         timeout_s = parse.seconds(timeout_s, "timeout_s")
         return await self._status.wait(timeout_s)
+
+    async def discover(self, timeout_s: float) -> Info:
+        """Like ready(), even if the nodes refuse us.
+
+        :meta private:
+        """
+        return await self._status.wait(timeout_s, needs_admission=False)
 
     async def subcluster(self, shared_key: bytes, *, latest: int | None = None) -> Subcluster:
         """Joins the subcluster of this key (32 bytes). A peer can be in 256 subclusters.
@@ -272,8 +286,8 @@ class Network(Emitter):
     async def flush(self, timeout_s: float | str | None = EMIT_TIMEOUT_S) -> None:
         """Waits until all publishes and reliable messages emitted so far are confirmed.
 
-        Raises DeliveryError for failures since the last flush, StalledError after the timeout, and
-        StateError if the state folder could not be written meanwhile.
+        Raises DeliveryError for failures since the last flush, StalledError after the timeout,
+        AccessError if the nodes refuse us, and StateError if the state folder could not be written.
         """
         if self._is_started:
             members, entries = self._rooms.members(), self._publisher.pending()
@@ -359,6 +373,7 @@ class Network(Emitter):
             del self.subclusters[room.subcluster_id]
             self._streams.end_room(room)
             self._rooms.leave(room)
+            self.access.forget(room.subcluster_id)
 
     def _on_discovery(
         self, nat_type: int, endpoint: tuple[str, int], reflectors: tuple[Reflector, ...]

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import Any, Required, TypedDict, cast
 
 from srpnode import parse
@@ -11,12 +11,15 @@ from srpnode.peer.crypto import KeyPair
 
 TIMEOUT_S = 15.0  # glibc waits five seconds for each dead name server
 
+TokenOption = str | Callable[[], str | Awaitable[str]] | None
+
 
 class Options(TypedDict, total=False):
     """The settings of a peer. Quantities may have a unit: "30s", "16MB", "10/s".
 
     cluster_id          32 bytes: the application; Encryption.create_cluster_id()
     peers               bootstrap nodes: "https://HOST", "HOST[:PORT]", or `srpnode info --json`
+    token               for a private node: its text, or a function that returns a fresh one
     signing_keys        sign this peer's events; new ones by default
     peer_id             64 hex digits; a new one by default. Keep both to be the same peer next time
     address, port       to listen on; by default all addresses and a free port
@@ -36,6 +39,7 @@ class Options(TypedDict, total=False):
 
     cluster_id: Required[bytes]
     peers: Iterable[str | Mapping[str, Any]]
+    token: TokenOption
     signing_keys: KeyPair | None
     peer_id: str | None
     address: str
@@ -56,6 +60,7 @@ class Options(TypedDict, total=False):
 
 DEFAULTS: dict[str, Any] = {
     "peers": None,
+    "token": None,
     "signing_keys": None,
     "peer_id": None,
     "address": "0.0.0.0",

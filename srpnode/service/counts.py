@@ -26,6 +26,7 @@ REFUSALS = {
         503,
         "the server is full; try again later, or have the operator raise http.connections",
     ),
+    "quota": (503, "the server has used up its monthly traffic quota; ask its operator"),
     "node_down": (503, "the node is not running; its operator should check `srpnode status`"),
     "gateway_down": (503, "the gateway is not running; its operator should check `srpnode status`"),
 }
@@ -36,6 +37,8 @@ COUNTERS = {
     "in_bytes": "TCP payload received",
     "out_bytes": "TCP payload sent",
     "tunnel_bytes": "payload passed to or from the gateway",
+    "carried_bytes": "bytes of history and files that count towards the monthly quota",
+    "delayed": "responses that waited for `bandwidth_out_bytes_per_second`",
     "forwarded_ignored": "requests with X-Forwarded-For addresses that were not believed",
     "errors": "failures of the service itself; see its journal",
     "drop_malformed": "invalid requests and WebSocket messages",

@@ -57,6 +57,7 @@ class Process:
         self._server = Server(config)
         self._signals: asyncio.Queue[signal.Signals] = asyncio.Queue()
         self._configured_s = 0.0
+        self._started_s = time.time()
         host, port = parse.endpoint(config.http.listen)
         host = {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(host, host)
         self._url = f"http://{parse.format_endpoint(host, port or 0)}"
@@ -111,6 +112,7 @@ class Process:
             "url": self._url,
             "connections": len(server.connections.open),
             "counters": server.counts,
+            "volume": [self._started_s, server.counts["carried_bytes"]],
             "history": server.history.status(),
         }
         gateway.report(server.config.http.status_file, status, self._log)

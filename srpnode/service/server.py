@@ -10,6 +10,7 @@ from srpnode.config.schema import Config
 from srpnode.daemon import gateway, service
 from srpnode.history.service import History
 from srpnode.service import peers
+from srpnode.service.admission import NodeAdmission
 from srpnode.service.clients import Clients
 from srpnode.service.connections import Connections, client_of, connection_of
 from srpnode.service.counts import ANY_ORIGIN, RefusedError, new_counts
@@ -28,7 +29,8 @@ class Server:
     def __init__(self, config: Config) -> None:
         self.config = config
         self.counts = new_counts()
-        self.history = History(config)
+        self._admission = NodeAdmission(config, self.counts)
+        self.history = History(config, self._admission)
         self.files = Files()
         self.listing: service.Listing | None = None
         self._web: gateway.Figures | None = None
@@ -56,6 +58,7 @@ class Server:
                 self._clients.configure(self.config.http, access)
                 self._access = access
                 self.connections.end_denied()
+        self._admission.follow(self.config)
         self.connections.expire(time.monotonic())
 
     def _read_entries(self) -> None:
@@ -100,4 +103,7 @@ class Server:
         return socket
 
     async def _serve_file(self, request: web.BaseRequest) -> web.Response:
-        return self.files.respond(request, pages=self.config.http.pages)
+        response = self.files.respond(request, pages=self.config.http.pages)
+        if request.method == "GET" and response.content_length:
+            await self._admission.charge_file(request, response.content_length)
+        return response

@@ -12,12 +12,13 @@ import secrets
 import time
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager, suppress
+from dataclasses import replace
 
 from srpnode.errors import OperatorError
 from srpnode.peer.crypto import KeyPair
-from srpnode.peer.errors import NetworkError, UnreachableError
+from srpnode.peer.errors import NetworkError, NotReadyError, UnreachableError
 from srpnode.peer.network import Network
-from srpnode.peer.options import complete
+from srpnode.peer.options import TokenOption, complete
 from srpnode.peer.server import Handler
 from srpnode.peer.streams import Pair
 from srpnode.peer.subcluster import Peer, Subcluster
@@ -30,6 +31,7 @@ SIDE_ROOMS = 12  # a node of version 0.2.0 keeps 15 rooms of a peer
 SIDE_ROOM_GUESTS = 3  # even in a crowded room, a restarted host is introduced to this many
 SIDE_ROOM_S = 0.5
 REDIAL_S = 0.5
+GUEST_S = 86_400
 HOSTS = {Kind.RECEIVE: "srpnode send", Kind.CONNECT: "srpnode expose"}
 
 Note = Callable[[str], None]
@@ -37,7 +39,11 @@ Note = Callable[[str], None]
 
 @asynccontextmanager
 async def started(
-    ticket: Ticket, timeout_s: float | None, note: Note, keys: KeyPair | None = None
+    ticket: Ticket,
+    timeout_s: float | None,
+    note: Note,
+    keys: KeyPair | None = None,
+    token: TokenOption = None,
 ) -> AsyncIterator[Network]:
     """Starts a peer in the ticket's cluster. Raises OperatorError, NetworkError."""
     options = complete(
@@ -46,9 +52,11 @@ async def started(
             "peers": format_peers(ticket.nodes),
             "signing_keys": keys,
             "metered": True,
+            "token": token or ticket.token or None,
         }
     )
     async with Network(options) as net:
+        net.on("#error", lambda error: note(f"Refused: {error}") if net.info else None)
         await _wait_for_nodes(net, timeout_s or math.inf, note)
         try:  # a single name may have several addresses
             await net.wait_for_nodes(SECOND_ADDRESS_S, nodes=2)
@@ -90,6 +98,20 @@ async def host(net: Network, ticket: Ticket, servers: Mapping[str, Handler]) -> 
     main.on("#join", open_side_rooms)
 
 
+async def invite(net: Network, ticket: Ticket, *, is_lasting: bool) -> Ticket:
+    """The ticket to hand out, once the nodes serve its host. Raises AccessError.
+
+    is_lasting  its guest token is valid as long as the host's, instead of for a day
+    """
+    with suppress(NotReadyError):
+        await net.ready(NOTICE_S)
+        await net.access.confirm_join(next(iter(net.subclusters)))
+    if not (token := await net.access.current_token()):
+        return ticket
+    expires_s = token.expires_s if is_lasting else int(time.time()) + GUEST_S
+    return replace(ticket, token=token.for_guest(expires_s).text)
+
+
 class Guest:
     """Finds the host of a ticket, also after either of them was offline or restarted."""
 
@@ -117,6 +139,7 @@ class Guest:
                     await asyncio.wait([opening, restart], return_when=asyncio.FIRST_COMPLETED)
                     if opening.done():
                         return opening.result()
+                    restart.result()
                 except UnreachableError:
                     await asyncio.sleep(REDIAL_S)
                     if peer in self._members and self._net.online:
@@ -145,9 +168,12 @@ class Guest:
     async def _find(self, other_than: str = "") -> Peer:
         if not self._net.subclusters:
             await self._net.subcluster(derive("room", self._ticket.secret))
-        await self._net.ready(None)
+        if not self._net.info:
+            await self._net.ready(None)
         side_s = time.monotonic() + SIDE_ROOM_S
         while not (peer := self._newest_host()) or peer.peer_id == other_than:
+            if not peer and (refusal := self._net.access.any_refusal()):
+                raise refusal
             self._has_changed.clear()
             if time.monotonic() >= side_s and len(self._net.subclusters) == 1:
                 await self._net.subcluster(derive(self._side_room, self._ticket.secret))

@@ -12,10 +12,11 @@ from pathlib import Path
 from typing import Any
 
 from srpnode.errors import OperatorError
+from srpnode.peer.options import TokenOption
 from srpnode.transfer.listing import Entry, Source
 from srpnode.transfer.progress import Observer, Progress
 from srpnode.transfer.protocol import RESUME_S, SERVERS, TransferError, Wire, explain
-from srpnode.transfer.rendezvous import host, started
+from srpnode.transfer.rendezvous import host, invite, started
 from srpnode.transfer.ticket import Kind, Ticket, issue_ticket, read_nodes
 from srpnode.transfer.upload import Upload
 
@@ -27,6 +28,7 @@ OLD_RECEIVER = "srpnode 0.2.0 receives no links, permissions or times"
 async def offer(
     *paths: str | os.PathLike[str],
     peers: Any,
+    token: TokenOption = None,
     key_file: Path | None = None,
     timeout_s: float | None = None,
     observer: Observer | None = None,
@@ -34,16 +36,18 @@ async def offer(
     """Serves files and folders until the block ends. Raises OperatorError, NetworkError.
 
     peers       the bootstrap nodes, as for network()
+    token       as for network(); the ticket carries a guest token derived from it
     key_file    keeps the ticket the same across restarts; created if missing
     timeout_s   how long to wait for the nodes; by default without limit
     """
     source, observer = Source(paths), observer or Observer()
     contents = Progress(await _list(source))
     ticket, keys = issue_ticket(Kind.RECEIVE, read_nodes(peers), key_file and Path(key_file))
-    async with started(ticket, timeout_s, observer.note, keys) as net:
+    async with started(ticket, timeout_s, observer.note, keys, token) as net:
         sender = Sender(ticket, source, contents, observer, lambda: net.transport != "udp")
         servers = {name: partial(sender.serve, version) for version, name in SERVERS.items()}
         await host(net, ticket, servers)
+        sender.ticket = await invite(net, ticket, is_lasting=bool(key_file))
         yield sender
 
 

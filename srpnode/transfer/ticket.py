@@ -7,12 +7,12 @@ the ticket, so no holder of the ticket can impersonate the host.
 from __future__ import annotations
 
 import base64
+import dataclasses
 import json
 import os
 import secrets
 import struct
 import zlib
-from dataclasses import dataclass
 from enum import IntEnum
 from hashlib import blake2b
 from pathlib import Path
@@ -49,13 +49,13 @@ def fingerprint_of(public_key: bytes) -> bytes:
     return derive("fingerprint", public_key, SECRET_BYTES)
 
 
-@dataclass(frozen=True)
+@dataclasses.dataclass(frozen=True)
 class Ticket:
     kind: Kind
     secret: bytes
     fingerprint: bytes
     nodes: Nodes
-    token: str = ""  # admits the guest to a private node
+    token: str = dataclasses.field(default="", repr=False)  # admits the guest to a private node
 
     @property
     def urls(self) -> list[str]:

@@ -38,3 +38,15 @@ def inputs(tmp_path_factory: pytest.TempPathFactory) -> Path:
 @pytest.mark.parametrize("target", TARGETS)
 def test_clean_under_sanitizers(target: str, inputs: Path, tmp_path: Path) -> None:
     assert replay(target, TARGETS[target], inputs, tmp_path) > 3 * GENERATED
+
+
+def test_the_token_parser_is_clean_under_sanitizers(tmp_path: Path) -> None:
+    longest = b"shop:1800000000:" + 36 * b"a" + b"/9999999999"
+    changed = (
+        longest[:at] + bytes([byte]) + rest
+        for at in range(len(longest) + 1)
+        for byte in b"\0:/.9z\xff"
+        for rest in (b"", longest[at:], longest[at + 1 :])
+    )
+    count = write_inputs(tmp_path / "inputs", changed)
+    assert replay("tokens", ["digest"], tmp_path / "inputs", tmp_path) == count

@@ -11,6 +11,7 @@ import pytest
 from srpnode.core import codec
 from tests import summaries
 from tests.core import inside
+from tests.core.test_access import REFUSED, intercepted, refusing
 from tests.core.test_applications import crowded, saturated
 from tests.core.world import (
     KEEP_ALIVE,
@@ -311,6 +312,10 @@ def application_peers() -> World:
 @drop
 def application_bandwidth() -> World:
     return saturated()
+
+
+SCENARIOS |= {name: partial(refusing, name) for name in REFUSED}
+SCENARIOS["federation_secret"] = intercepted
 
 
 @pytest.mark.parametrize("name", SCENARIOS)

@@ -4,7 +4,7 @@ import asyncio
 import itertools
 import os
 
-from srpnode.core import codec, logwire
+from srpnode.core import codec, logwire, tokens
 from srpnode.core.logwire import PART_BYTES, LogError
 from srpnode.peer.crypto import Encryption, sign_whole
 
@@ -14,7 +14,7 @@ EVENT = bytes(range(32))
 class Client:
     @classmethod
     async def connect(cls, session, url, application, host="127.0.0.1", **options):
-        self = cls()
+        self, token = cls(), options.pop("token", None)
         self.cluster, self.host = Encryption.create_cluster_id(application), host
         self.socket = await session.ws_connect(
             f"{url}/srp/log", protocols=[logwire.SUBPROTOCOL], **options
@@ -23,7 +23,10 @@ class Client:
         self.nonce = bytes.fromhex(greeting.header["nonce"])
         self._ids, self._pending = itertools.count(1), {}
         self.reader = asyncio.create_task(self._read())
-        self.terms = (await self.ask("hello", cluster=self.cluster.hex(), host=host)).header
+        context = tokens.log_context(self.nonce, self.cluster, host)
+        access = token and {"claims": token.claims, "proof": token.prove(context).hex()}
+        hello = await self.ask("hello", cluster=self.cluster.hex(), host=host, access=access)
+        self.terms = hello.header
         return self
 
     async def ask(self, op, body=b"", **keys):

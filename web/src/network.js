@@ -3,7 +3,8 @@
 import { toHex } from './base/bytes.js'
 import { Clock } from './base/clock.js'
 import { Core } from './core/core.js'
-import { ClosedError, NetworkError, NoPeersError, NotReadyError } from './base/errors.js'
+import { AccessError, ClosedError, NetworkError, NoPeersError, NotReadyError } from './base/errors.js'
+import { warnOnce } from './base/warn.js'
 import { Emitter } from './base/events.js'
 import { Failures, report } from './delivery/failures.js'
 import { sendLeave } from './core/membership.js'
@@ -53,6 +54,8 @@ const closing = new Set() // networks that still hold their port and their state
  *   of `srpnode info --json`; in Node.js also HOST or HOST:PORT
  * @property {(name: string) => Promise<string[]>} [lookup]  pages: the IPv4 addresses of a host
  *   name in `peers`, for browsers that dial no names
+ * @property {string | (() => string | Promise<string>)} [token]  the access token for a private
+ *   node; a function is called again before the token expires, and after a refusal
  * @property {boolean} [tcpFallback]  use TCP or a WebSocket while UDP is blocked. true by default
  * @property {boolean} [metered]  carry no packets of other applications
  * @property {boolean} [localAddresses]  Node.js: whether members learn our LAN and IPv6
@@ -82,7 +85,8 @@ export const DEFAULTS = {
 
 /**
  * One peer of one cluster.
- * @extends {Emitter<import('./subcluster.js').MemberEvents & {'#ready': Info, '#offline': Error}>}
+ * @extends {Emitter<import('./subcluster.js').MemberEvents & {'#ready': Info, '#offline': Error,
+ *   '#error': Error}>}
  */
 export class Network extends Emitter {
   /** @internal @type {Options & import('./options.js').Quantities} */ options
@@ -101,6 +105,7 @@ export class Network extends Emitter {
   /** @internal @type {Promise<void>} */ closed
   /** @internal */ capabilities = 0 // bits that our sessions announce
   /** @internal */ failures = new Failures()
+  /** @type {Set<(error: Error) => void>} */ #interruptions = new Set()
 
   /**
    * @param {Options & import('./options.js').Quantities} options
@@ -152,6 +157,7 @@ export class Network extends Emitter {
     const settings = { ...options, indexed: bootstrap(options.peers), link, clock }
     return new Core(settings, {
       ready: () => this.#becomeReady(),
+      refused: (error, isShutOut) => this.#reportRefusal(error, isShutOut),
       joined: (peerId, place, id) => subclusters.get(id)?.courier.roster.reach(peerId, place),
       claimed: (peerId, claim, id) => subclusters.get(id)?.courier.roster.noteClaim(peerId, claim),
       left: peerId => this.rooms.lose(peerId),
@@ -197,8 +203,8 @@ export class Network extends Emitter {
   async ready(timeoutMs = 30_000) {
     timeoutMs = milliseconds(timeoutMs, 'timeoutMs')
     if (!this.isReady) {
-      await this.once('#ready', timeoutMs).catch(error => {
-        if (error instanceof ClosedError) throw error
+      await this.unlessRefused(this.once('#ready', timeoutMs)).catch(error => {
+        if (error instanceof ClosedError || error instanceof AccessError) throw error
         throw (
           this.problem ??
           new NotReadyError(
@@ -260,12 +266,13 @@ export class Network extends Emitter {
   }
 
   /**
-   * Waits until all events so far are confirmed. Throws DeliveryError, StalledError.
+   * Waits until all events so far are confirmed. Throws AccessError, DeliveryError, StalledError.
    * @param {number | string} [timeoutMs]
    */
   async flush(timeoutMs = TIMEOUT_MS) {
     const waitMs = milliseconds(timeoutMs, 'timeoutMs')
-    await this.failures.check(this.progress.settle(ticket => this.rooms.isPending(ticket), waitMs))
+    const settling = this.progress.settle(ticket => this.rooms.isPending(ticket), waitMs)
+    await this.failures.check(this.unlessRefused(settling))
   }
 
   /**
@@ -337,6 +344,21 @@ export class Network extends Emitter {
   // --- for subclusters and peers ---
 
   /**
+   * Ends a wait with AccessError when all nodes refuse us.
+   * @template T
+   * @param {Promise<T>} waiting
+   * @returns {Promise<T>}
+   * @internal
+   */
+  unlessRefused(waiting) {
+    return new Promise((resolve, reject) => {
+      this.#interruptions.add(reject)
+      waiting.then(resolve, reject).finally(() => this.#interruptions.delete(reject))
+      if (this.core.access.refusal) reject(this.core.access.refusal)
+    })
+  }
+
+  /**
    * @param {import('./subcluster.js').Peer} peer
    * @internal
    */
@@ -366,6 +388,19 @@ export class Network extends Emitter {
       room.courier.roster.changePath(peerId)
       room.announcePath(peerId, kind, before)
     }
+  }
+
+  /**
+   * @param {Error} error
+   * @param {boolean} isShutOut
+   */
+  #reportRefusal(error, isShutOut) {
+    const scopes = [this, ...this.subclusters.values()]
+    if (isShutOut) this.link.failed(error)
+    for (const scope of scopes) scope.handOut('#error', error)
+    for (const interrupt of this.#interruptions) interrupt(error)
+    const isHeard = this.#interruptions.size || scopes.some(scope => scope.hasListener('#error'))
+    if (!isHeard) warnOnce(error.message)
   }
 
   #becomeReady() {

@@ -2,6 +2,7 @@
 
 import { count, hexId, milliseconds, perMinute, size } from './base/parse.js'
 import { warnOnce } from './base/warn.js'
+import { Token } from './wire/token.js'
 
 /**
  * @typedef {Record<'keepAliveMs' | 'cacheBytes' | 'maxPeers' | 'publishPerMinute', number>}
@@ -19,7 +20,7 @@ const PARSERS = {
 
 const NAMES = [
   ...Object.keys(PARSERS),
-  ...['clusterId', 'peers', 'signingKeys', 'state', 'metered', 'tcpFallback'],
+  ...['clusterId', 'peers', 'signingKeys', 'state', 'metered', 'tcpFallback', 'token'],
   ...['direct', 'lookup', 'stun'], // pages
   ...['address', 'localAddresses'] // Node.js
 ]
@@ -46,5 +47,7 @@ export function parseOptions(options) {
   for (const [name, parse] of Object.entries(PARSERS)) {
     if (typeof options[name] === 'string') parsed[name] = parse(options[name], name)
   }
+  const { token = null } = options
+  if (token !== null && typeof token !== 'function') parsed.token = new Token(token)
   return parsed
 }

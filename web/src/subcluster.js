@@ -219,7 +219,8 @@ export class Subcluster extends Emitter {
    * @param {number | string} [timeoutMs]
    */
   async flush(timeoutMs = TIMEOUT_MS) {
-    await this.failures.check(this.courier.settle(milliseconds(timeoutMs, 'timeoutMs')))
+    const settling = this.courier.settle(milliseconds(timeoutMs, 'timeoutMs'))
+    await this.failures.check(this.network.unlessRefused?.(settling) ?? settling) // not in a frame
   }
 
   /**

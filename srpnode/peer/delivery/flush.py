@@ -1,6 +1,8 @@
 """Waits until the events of a peer, a room or the whole network are confirmed."""
 
-from collections.abc import Iterable
+import asyncio
+import contextlib
+from collections.abc import Callable, Iterable
 
 from srpnode import parse
 from srpnode.peer.delivery.context import Context
@@ -9,11 +11,15 @@ from srpnode.peer.delivery.publisher import Publisher
 from srpnode.peer.delivery.room import Member
 from srpnode.peer.errors import ClosedError, StalledError
 from srpnode.peer.listeners import Listeners
+from srpnode.peer.transport.access import Access
+
+REFUSED_S = 1.0  # without a confirmation; members may confirm what the nodes refuse
 
 
 class Flusher:
-    def __init__(self, context: Context, publisher: Publisher) -> None:
-        self._context, self._publisher = context, publisher
+    def __init__(self, context: Context, publisher: Publisher, access: Access) -> None:
+        self._context, self._publisher, self._access = context, publisher, access
+        access.watchers.append(context.waiters.check)
 
     async def flush(
         self,
@@ -34,15 +40,29 @@ class Flusher:
                 for peer, mark in marks.items()
             )
 
-        with context.failures.flushing(scope):
-            await context.waiters.wait(
-                lambda: context.listeners.is_closed or is_settled(), timeout_s
-            )
+        with context.failures.flushing(scope), contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(timeout_s):
+                await self._wait(lambda: context.listeners.is_closed or is_settled(), entries)
         if context.state and (failure := context.state.failure):
             context.state.failure = None
             raise failure
         if context.listeners.is_closed and not is_settled():
             raise ClosedError("this peer is closed; its state folder keeps the unconfirmed events")
         if not is_settled():
+            if entries and (refusal := self._access.any_refusal()):
+                raise refusal
             reason = self._publisher.explain_stall()
             raise StalledError(f"no peer confirmed all events within {timeout_s:g} s: {reason}")
+
+    async def _wait(self, is_done: Callable[[], bool], entries: list[Entry]) -> None:
+        """Gives up early on publishes that the nodes refuse."""
+        waiters, outbox = self._context.waiters, self._publisher.outbox
+
+        def is_over() -> bool:
+            return is_done() or bool(entries and self._access.any_refusal())
+
+        while True:
+            await waiters.wait(is_over, None)
+            await waiters.wait(is_done, REFUSED_S, lambda: outbox.confirmations)
+            if is_over():
+                return

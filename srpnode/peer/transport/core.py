@@ -13,7 +13,9 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from srpnode.core import codec, node
+from srpnode.core.gate import pack_token
 from srpnode.core.node import Node
+from srpnode.core.tokens import Token
 from srpnode.errors import OperatorError
 from srpnode.net.clock import now_ns
 from srpnode.net.driver import Driver
@@ -68,6 +70,8 @@ class Core:
             self._node = _make_node(
                 peer_id, known, options, ports=(self.port, probe.getsockname()[1])
             )
+            awaited = pack_token(None, is_awaited=options["token"] is not None)
+            self._node.run_command(node.TOKEN, bytearray(awaited))
             loop = Driver(self._node, main, probe, notify_fd=self._notify_fd, ipv6=twins)
             asyncio.get_running_loop().add_reader(self._notify_fd, self._wake)
             stack.callback(asyncio.get_running_loop().remove_reader, self._notify_fd)
@@ -119,6 +123,10 @@ class Core:
 
     def leave(self, cluster_id: bytes, subcluster_id: bytes) -> None:
         self._command(node.LEAVE, cluster_id + subcluster_id)
+
+    def use_token(self, token: Token | None) -> None:
+        """Also greets the nodes that have not admitted us."""
+        self._command(node.TOKEN, pack_token(token))
 
     def reflect(self) -> None:
         """The network has changed: tests all paths, and discovers address and NAT type anew."""

@@ -139,6 +139,8 @@ async def _ping_until_answered(address: str, port: int, seconds: float) -> probe
             while True:
                 try:
                     return await peer.ping(wait_s)
+                except probe.QuotaError as error:  # the core reports it, and waits for its end
+                    return error.pong
                 except UnreachableError:  # perhaps it is about to start
                     await asyncio.sleep(min(wait_s / 4, 1.0))
                     wait_s = min(2 * wait_s, seconds)

@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from typing import Any
 
-from srpnode.core import addresses, codec
+from srpnode.core import addresses, codec, tokens
 from srpnode.net.ping import encode_ping
 from srpnode.parse import format_endpoint
 from srpnode.peer.errors import UnreachableError
@@ -32,6 +32,15 @@ class Pong:
     seen_as: str | None  # ADDRESS:PORT
     took_ms: float
     skew_ms: int | None = None  # how far its clock is ahead of ours; None: it does not tell
+    is_at_quota: bool = False
+
+
+class QuotaError(UnreachableError):
+    """The node has responded only to say that its quota is used up."""
+
+    def __init__(self, pong: Pong) -> None:
+        super().__init__(tokens.EXPLANATIONS["quota"])
+        self.pong = pong
 
 
 class Ping:
@@ -53,7 +62,8 @@ class Ping:
             pong: dict[str, Any] = dict(codec.read_message(datagram))
         except codec.Malformed:
             return None
-        if pong.get("pingId") != self._id:
+        is_at_quota = pong.get("rejected") is True and frame["usr3"] == self._id.encode()
+        if pong.get("pingId") != self._id and not is_at_quota:
             return None
         clock_ms = read_clock_ms(frame["packet_id"])
         halfway_ms = round(1000 * (time.time() - took_s / 2))
@@ -65,6 +75,7 @@ class Ping:
             _seen_as(frame["usr2"], pong),
             round(1000 * took_s, 3),
             None if clock_ms is None else clock_ms - halfway_ms,
+            is_at_quota,
         )
 
 
@@ -96,11 +107,14 @@ class Probe(asyncio.DatagramProtocol):
         self._transport.sendto(self._ping.datagram)
         try:
             async with asyncio.timeout(timeout_s):
-                return await self._answer
+                pong = await self._answer
         except TimeoutError:
             raise UnreachableError(f"no answer in {timeout_s:g} s") from None
         except OSError as error:
             raise UnreachableError(f"{self.address}:{self.port}: {error.strerror}") from None
+        if pong.is_at_quota:
+            raise QuotaError(pong)
+        return pong
 
     async def carries(self, size: int, timeout_s: float, tries: int = 1) -> bool:
         """Whether a ping of this size is answered."""

@@ -1,13 +1,15 @@
-"""Whether a peer is online and how others see it. Reports #ready and #offline."""
+"""Whether a peer is online and how others see it. Reports #ready, #offline and #error."""
 
 from __future__ import annotations
 
-import asyncio
+import logging
 from dataclasses import dataclass
 from typing import NamedTuple
 
 from srpnode.peer.errors import ClosedError, NotReadyError, UnreachableError
 from srpnode.peer.listeners import Listeners
+from srpnode.peer.transport.access import Access
+from srpnode.peer.waiting import Waiters
 
 
 class Reflector(NamedTuple):
@@ -37,51 +39,85 @@ class Info:
 class Status:
     """See Network.info and Network.online."""
 
-    def __init__(self, peer_id: str, listeners: Listeners) -> None:
+    def __init__(self, peer_id: str, listeners: Listeners, access: Access) -> None:
         self.info: Info | None = None
         self.online = False
-        self._peer_id, self._listeners = peer_id, listeners
-        self._ready = asyncio.Event()
+        self._peer_id, self._listeners, self._access = peer_id, listeners, access
+        self._discovered: Info | None = None  # becomes `info` once a node admits us
+        self._any_answers = self._has_lan = False
+        self._reported = ""  # code of the current refusal
+        self._waiters = Waiters()
+        access.watchers.append(self._on_access)
 
-    async def wait(self, timeout_s: float | None) -> Info:
+    async def wait(self, timeout_s: float | None, *, needs_admission: bool = True) -> Info:
         """See Network.ready()."""
-        try:
-            async with asyncio.timeout(timeout_s):
-                await self._ready.wait()
-        except TimeoutError:
-            raise NotReadyError(
-                f"not ready after {timeout_s:g} s: two of the given peers must answer; "
-                "try `srpnode ping HOST:PORT`"
-            ) from None
-        if self._listeners.is_closed or self.info is None:
-            raise ClosedError("this peer is closed")
-        return self.info
+
+        def outcome() -> Info | Exception | None:
+            if self._listeners.is_closed:
+                return ClosedError("this peer is closed")
+            if not needs_admission:
+                return self._discovered
+            return self.info if self._has_lan else self._access.refusal or self.info
+
+        await self._waiters.wait(outcome, timeout_s)
+        if isinstance(result := outcome(), Info):
+            return result
+        reason = "two of the given peers must answer; try `srpnode ping HOST:PORT`"
+        if self._access.is_awaited:
+            reason = "the token function has not returned"
+        raise result or NotReadyError(f"not ready after {timeout_s:g} s: {reason}")
 
     def on_discovery(
         self, nat_type: int, endpoint: tuple[str, int], reflectors: tuple[Reflector, ...]
     ) -> None:
-        self.online = True
-        self._report_ready(Info(self._peer_id, *endpoint, nat_type, reflectors))
+        self._discovered = Info(self._peer_id, *endpoint, nat_type, reflectors)
+        self.online = self._access.is_admitted
+        if self.online:
+            self._report_ready(self._discovered)
+        self._waiters.check()
 
     def on_lan(self, address: str, port: int) -> None:
         """LAN discovery runs, so the peer is usable even if no node has told it its address."""
+        self._has_lan = True
         if self.info is None or not self.info.reflectors:
             self._report_ready(Info(self._peer_id, address, port, 0))
 
     def on_nodes(self, any_answers: bool) -> None:
-        if not (self.info and self.info.reflectors) or self.online == any_answers:
-            return
-        self.online = any_answers
-        if self.online:  # NAT discovery follows, but it needs two nodes
-            self._report_ready(self.info)
-        else:
+        self._any_answers = any_answers
+        if self.online and not any_answers:
+            self.online = False
             text = "no bootstrap node answers: check the network; the peer keeps trying"
             self._listeners.hand_out("#offline", UnreachableError(text))
+        self._access.announce()
 
     def close(self) -> None:
-        self._ready.set()
+        self._waiters.check()
+
+    def _on_access(self) -> None:
+        self._report_refusal()
+        if self.online and (refusal := self._access.refusal):
+            self.online = False
+            self._listeners.hand_out("#offline", refusal)
+        elif (
+            not self.online and self._discovered and self._any_answers and self._access.is_admitted
+        ):
+            self.online = True  # NAT discovery follows an outage, but it needs two nodes
+            self._report_ready(self._discovered)
+        self._waiters.check()
+
+    def _report_refusal(self) -> None:
+        refusal = self._access.any_refusal()
+        before, self._reported = self._reported, refusal.code if refusal else ""
+        self._listeners.retained.pop("#error", None)
+        if not refusal:
+            return
+        self._listeners.retained["#error"] = refusal
+        if refusal.code != before:
+            if not self._listeners.has_listener("#error"):
+                logging.getLogger("srpnode").warning("%s; the peer keeps trying", refusal)
+            self._listeners.hand_out("#error", refusal)
 
     def _report_ready(self, info: Info) -> None:
         self.info = self._listeners.retained["#ready"] = info
-        self._ready.set()
+        self._waiters.check()
         self._listeners.hand_out("#ready", info)

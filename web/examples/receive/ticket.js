@@ -4,7 +4,7 @@ import { blake2b } from '@noble/hashes/blake2.js'
 import { network } from 'srpnode'
 
 const BASE32 = 'abcdefghijklmnopqrstuvwxyz234567'
-const [VERSION, RECEIVE, NODES] = [2, 1, 1]
+const [VERSION, RECEIVE, NODES, TOKEN] = [2, 1, 1, 2]
 const [SECRET_AT, FINGERPRINT_AT, FIELDS_AT, FIELD_HEAD, CRC_BYTES] = [2, 18, 34, 3, 4]
 const CRC_POLYNOMIAL = 0xedb88320
 const [SIDE_ROOMS, SIDE_ROOM_MS, POLL_MS] = [12, 2000, 100]
@@ -46,6 +46,7 @@ export function readTicket(text) {
   return {
     secret: bytes.slice(SECRET_AT, FINGERPRINT_AT),
     fingerprint: bytes.slice(FINGERPRINT_AT, FIELDS_AT),
+    token: fields.get(TOKEN) || undefined,
     urls: (fields.get(NODES) ?? '').split(',').filter(node => node.includes('://'))
   }
 }
@@ -54,18 +55,21 @@ export function readTicket(text) {
  * Joins the ticket's room. Returns a function that opens a byte stream to the host.
  * @param {ReturnType<typeof readTicket>} ticket
  */
-export async function join({ secret, fingerprint, urls }) {
+export async function join({ secret, fingerprint, urls, token }) {
   const clusterId = derive('cluster', secret)
-  const net = await network({ clusterId, peers: urls, metered: true, direct: false })
+  const net = await network({ clusterId, peers: urls, token, metered: true, direct: false })
   const enter = purpose => net.subcluster({ sharedKey: derive(purpose, secret) })
   const rooms = [await enter('room')]
   const isHost = ({ reliable, publicKey }) =>
     reliable && `${derive('fingerprint', publicKey, fingerprint.length)}` === `${fingerprint}`
   let offline = 'The node does not respond.'
   net.on('#offline', error => (offline = error.message))
+  let refusal = null
+  net.on('#error', error => (refusal = error)).on('#ready', () => (refusal = null))
 
   return async (/** @type {number} */ timeoutMs) => {
     for (const startMs = Date.now(); Date.now() < startMs + timeoutMs;) {
+      if (refusal) throw refusal
       const host = rooms.flatMap(room => [...room.peers.values()]).findLast(isHost)
       const connection = await host?.openConnection(SERVER).catch(() => null)
       if (connection) return connection
@@ -75,6 +79,6 @@ export async function join({ secret, fingerprint, urls }) {
       await new Promise(resolve => setTimeout(resolve, POLL_MS))
     }
     const absent = 'The sender does not respond: check that `srpnode send` is still running.'
-    throw new Error(net.isReady ? absent : offline)
+    throw new Error(net.online ? absent : offline)
   }
 }

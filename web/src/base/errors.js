@@ -41,6 +41,21 @@ export class ServiceError extends UnreachableError {
   }
 }
 
+/** The nodes refuse this peer or its cluster. The peer keeps trying. */
+export class AccessError extends NetworkError {
+  name = 'AccessError'
+
+  /**
+   * @param {string} message
+   * @param {string} [code]  'token_missing', 'token_invalid', 'token_expired', 'token_revoked',
+   *   'subject_full', 'node_full', 'quota', 'cluster' or 'application_full'
+   */
+  constructor(message, code = '') {
+    super(message)
+    this.code = code
+  }
+}
+
 /** A server has another certificate than its entry says. */
 export class FingerprintError extends NetworkError {
   name = 'FingerprintError'

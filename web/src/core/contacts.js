@@ -10,6 +10,7 @@ import { JOIN, PING, PONG, encode } from '../wire/packet.js'
 import { METERED, SERVED, describe, readTrailer, writeTrailer } from '../wire/pathwire.js'
 import { FETCHES_ROOMS, SERVES_ROOMS } from './pages.js'
 import { keyOf } from './peers.js'
+import { READS_VERDICTS, isChallenge } from '../wire/token.js'
 
 const EPOCH_MS = 64_000 // a pingId is good for one to two of them
 const ANSWER_MS = 1500 // a ping without an answer is repeated
@@ -20,6 +21,7 @@ const PARKED_MS = 4000
 const COOKIE_MS = 3_600_000 // a cookie is good for one to two of them
 export const NO_COOKIE = 1
 const COOKIES = 1e9
+const CONSTANT_TRAITS = SERVES_ROOMS | FETCHES_ROOMS | READS_VERDICTS
 
 /** @typedef {import('./core.js').Received} Received */
 /** @typedef {import('./core.js').Endpoint} Endpoint */
@@ -46,6 +48,16 @@ export class Contacts {
   pingId(endpoint, epoch = Math.floor(this.core.clock.now() / EPOCH_MS)) {
     const text = toBytes(`${keyOf(endpoint)} ${epoch}`)
     return toHex(sha256(concat(this.secret, text)).subarray(0, 6))
+  }
+
+  /**
+   * @param {string} pingId
+   * @param {Endpoint} endpoint
+   */
+  isOwnPingId(pingId, endpoint) {
+    const epoch = Math.floor(this.core.clock.now() / EPOCH_MS)
+    const digits = pingId.slice(0, PING_ID_DIGITS)
+    return [epoch, epoch - 1].some(each => digits === this.pingId(endpoint, each))
   }
 
   /**
@@ -130,6 +142,7 @@ export class Contacts {
   onPing(packet) {
     const { json, sender, source } = packet
     if (json.requesterPeerId === this.core.id) return
+    if (isChallenge(packet) && this.core.credential.isAwaited) return
     if (sender && this.checkCookie(packet)) sender.pingedMs = this.core.clock.now()
     if (json.natType && sender) this.welcome(packet)
     else if (json.natType) this.park(packet)
@@ -139,7 +152,11 @@ export class Contacts {
       this.core.reply(packet, this.question(source))
     }
     const size = testedSize(packet) === packet.size ? packet.size : 0
-    this.core.reply(packet, pad(encode(this.pong(packet)), size))
+    const proof = isChallenge(packet) && this.core.access.prove(packet)
+    const pong = pad(encode({ ...this.pong(packet), ...proof }), size)
+    // A proof can exceed the reply budget, and goes only to nodes.
+    if (proof) this.core.send(source, pong)
+    else this.core.reply(packet, pong)
   }
 
   /**
@@ -169,7 +186,7 @@ export class Contacts {
     if (json.isReflection) answer.isReflection = true
     else Object.assign(answer, this.natType)
     const traits = (core.isMetered ? METERED : 0) | (core.nodes.isReady ? SERVED : 0)
-    const packetId = writeTrailer(traits | SERVES_ROOMS | FETCHES_ROOMS, core.clock.time())
+    const packetId = writeTrailer(traits | CONSTANT_TRAITS, core.clock.time())
     const pong = { type: PONG, clock: this.cookieFor(source), packetId }
     if (json.isConnection && json.natType)
       return { ...pong, json: { ...answer, isConnection: true } }
@@ -228,11 +245,8 @@ export class Contacts {
     const { core } = this
     const { json, source } = packet
     const now = core.clock.now()
-    const epoch = Math.floor(now / EPOCH_MS)
     const { pingId = '', responderPeerId: id } = json
-    const isProof = [epoch, epoch - 1].some(
-      each => pingId.slice(0, PING_ID_DIGITS) === this.pingId(source, each)
-    )
+    const isProof = this.isOwnPingId(pingId, source)
     if (!isProof || id === core.id) return core.count('drop_pong_unasked')
     if (!core.nodes.bootstrap.adopt(source, id)) return
     const peer = core.peers.at(source) ?? this.admit(source)

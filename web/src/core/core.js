@@ -5,10 +5,12 @@
  * queries. sync.js compares caches. nodes.js watches the bootstrap nodes, paths.js all other peers.
  */
 
+import { Access } from './access.js'
 import { Cache, roomOf } from './cache.js'
 import { Catchup } from './catchup.js'
 import { fromHex, isEqual, toHex } from '../base/bytes.js'
 import { Contacts } from './contacts.js'
+import { Credential } from './credential.js'
 import { Joins } from './joins.js'
 import { Liveness } from './liveness.js'
 import { Mtu } from './mtu.js'
@@ -31,6 +33,7 @@ import { Peers } from './peers.js'
 import { Punch } from './punch.js'
 import { Relay } from './relay.js'
 import { Sync } from './sync.js'
+import { isVerdict } from '../wire/token.js'
 
 const VALID_KEEP_ALIVES = 4
 const REPLY_FACTOR = 3 // bytes sent back for each byte received (RFC 9000, section 8)
@@ -81,6 +84,8 @@ const REPLY_FACTOR = 3 // bytes sent back for each byte received (RFC 9000, sect
  * @property {() => void} ready  a well-known peer answers
  * @property {(id: string, place: Place, subcluster: string) => void} joined
  * @property {(id: string) => void} left
+ * @property {(error: Error, isShutOut: boolean) => void} [refused]  by all nodes; unless we are
+ *   shut out, they refuse only our joins
  * @property {(id: string, kind: PathKind, before: PathKind) => void} [moved]  to another path
  * @property {(id: string, claim: number, subcluster: string) => void} [claimed]  membership.js
  * @property {(packetId: string) => void} [confirmed]  another peer has a packet of ours
@@ -104,6 +109,7 @@ export class Core {
    * @param {number} [options.cacheBytes]
    * @param {number} [options.maxPeers]
    * @param {boolean} [options.metered]
+   * @param {import('./credential.js').TokenOption} [options.token]
    * @param {Program} program
    */
   constructor(options, program) {
@@ -120,6 +126,8 @@ export class Core {
     this.cache = new Cache(options.cacheBytes)
     /** @type {Record<string, number>} */
     this.counters = {}
+    this.credential = new Credential(options.token, options.clock)
+    this.access = new Access(this)
     this.contacts = new Contacts(this)
     this.liveness = new Liveness(this)
     this.mtu = new Mtu(this)
@@ -221,7 +229,7 @@ export class Core {
       case PING:
         return this.contacts.onPing(packet)
       case PONG:
-        return this.contacts.onPong(packet)
+        return isVerdict(packet) ? this.access.onVerdict(packet) : this.contacts.onPong(packet)
       case INTRO:
         return this.joins.onIntro(packet)
       case JOIN:

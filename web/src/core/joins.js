@@ -160,6 +160,7 @@ export class Joins {
     if (core.paths.isSettled(json.requesterPeerId, subcluster)) return
     if (!core.contacts.requireFresh(sender, json.rendezvousDeadline)) return
     if (!core.punch.allowEndpoint(to, to.address === source.address)) return
+    if (sender.isIndexed) core.access.expectChallenge(to)
     core.send(
       core.peers.at(to) ?? to,
       this.write(subcluster, {

@@ -110,7 +110,8 @@ export class Nodes {
    * @param {boolean} isStranger  the node is new, has restarted or may have forgotten us
    */
   onPong(node, pong, isStranger) {
-    const { clock, contacts, joins, link, mtu, program } = this.core
+    const { access, clock, contacts, joins, link, mtu, program } = this.core
+    access.readMark(node, pong)
     const seen = describedIn(pong)
     const hasMoved = seen && node.seesUsAt && node.seesUsAt !== keyOf(seen)
     const isOnlyNode = this.wasReady && isStranger && this.answering.length === 1
@@ -127,6 +128,7 @@ export class Nodes {
       clock.after(this.answering.length > 1 ? 0 : SECOND_NODE_MS, () => this.discover())
     }
     if (!link.natType || pong.json.isProbe) return // the node has not validated us yet
+    if (!access.isAdmittedBy(node)) return
     node.natType = STATIC
     mtu.measure(node, IDLE_MTU_MS)
     program.connected?.()
@@ -166,7 +168,7 @@ export class Nodes {
 
   reportOffline() {
     if (this.bootstrap.isFetching) return
-    const error = this.explainSilence()
+    const error = this.core.access.refusal ?? this.explainSilence()
     this.isReady = false
     if (error.message === this.problem) return
     this.problem = error.message

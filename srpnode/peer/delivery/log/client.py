@@ -16,6 +16,7 @@ from srpnode.peer.delivery.state import State
 from srpnode.peer.errors import HistoryError, NetworkError
 from srpnode.peer.tasks import cancel
 from srpnode.peer.transport import web
+from srpnode.peer.transport.access import Access
 from srpnode.peer.waiting import Alarm, Waiters
 
 RETRY_S, RETRY_MAX_S = 0.25, 5.0
@@ -38,7 +39,9 @@ class LogClient:
     problem         why there is no connection
     """
 
-    def __init__(self, cluster_id: bytes, state: State | None, urls: Sequence[str]) -> None:
+    def __init__(
+        self, cluster_id: bytes, state: State | None, urls: Sequence[str], access: Access
+    ) -> None:
         self.has_history: bool | None = None if urls else False
         self.wants_gossip = False
         self.connection: Connection | None = None
@@ -54,6 +57,7 @@ class LogClient:
         self._failures = 0  # since the last connection that lasted
         self._warnings: set[str] = set()
         self._alarm = Alarm()
+        self._access = access
 
     @property
     def refusal(self) -> HistoryError | None:
@@ -101,6 +105,7 @@ class LogClient:
 
     async def _use(self, url: str) -> None:
         """Raises the reason why the connection has ended."""
+        await self._access.current_token()
         parts = urlsplit(url)
         self.endpoint = parts.hostname or "", parts.port or (443 if parts.scheme == "https" else 80)
         dial = web.websocket(url, "/srp/log", logwire.SUBPROTOCOL, logwire.RESPONSE_BYTES_MAX)
@@ -116,15 +121,19 @@ class LogClient:
                 await cancel(tasks)
 
     async def _greet(self, url: str, connection: Connection) -> None:
-        terms = await connection.greet()
+        token = self._access.token
+        terms = await connection.greet(token)
         self.connection, self.problem, self.has_history = connection, None, True
         self.wants_gossip = terms.get("gossip") is not False
         self._without_history.discard(url)
         if self._state:
             self._state.note(NO_HISTORY, False)
         self._announce()
-        await asyncio.sleep(RETRY_MAX_S)
-        self._failures = 0
+        while True:
+            if await self._access.wait_for_renewal(token, RETRY_MAX_S if self._failures else None):
+                token = self._access.token
+                await connection.greet(token)
+            self._failures = 0
 
     def _lose(self, url: str, error: HistoryError) -> None:
         self.problem = error

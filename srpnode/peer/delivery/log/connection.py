@@ -9,7 +9,7 @@ from collections import deque
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Protocol
 
-from srpnode.core import logwire
+from srpnode.core import logwire, tokens
 from srpnode.core.logwire import Frame, LogError
 from srpnode.peer.crypto import Encryption, sign_whole
 from srpnode.peer.errors import HistoryError
@@ -74,6 +74,7 @@ class Connection:
         self._has_engine_failed = False
         self._socket, self._cluster_id, self._host = socket, cluster_id, host
         self._nonce = b""
+        self._has_nonce = asyncio.Event()
         self._queue: deque[Request] = deque()
         self._sent: dict[int, Request] = {}
         self._rooms: dict[str, OpenRoom] = {}
@@ -81,9 +82,13 @@ class Connection:
         self._alarm = Alarm()
         self._is_closed = False
 
-    async def greet(self) -> Header:
+    async def greet(self, token: tokens.Token | None) -> Header:
         """Returns the application's terms."""
-        hello = {"op": "hello", "cluster": self._cluster_id.hex(), "host": self._host}
+        hello: Header = {"op": "hello", "cluster": self._cluster_id.hex(), "host": self._host}
+        if token:
+            await asyncio.wait_for(self._has_nonce.wait(), TICK_S * PATIENCE_TICKS)
+            proof = token.prove(tokens.log_context(self._nonce, self._cluster_id, self._host))
+            hello["access"] = {"claims": token.claims, "proof": proof.hex()}
         return (await self._enqueue(Request(hello))).header
 
     def request(self, key: RoomKey, header: Header, body: bytes = b"") -> asyncio.Future[Frame]:
@@ -173,6 +178,7 @@ class Connection:
             raise error
         if frame.request_id == 0:
             self._nonce = self._nonce or bytes.fromhex(str(frame.header.get("nonce")))
+            self._has_nonce.set()
         elif request := self._sent.pop(frame.request_id, None):
             self._in_flight -= not request.header.get("wait")
             self._settle(request, frame, error)

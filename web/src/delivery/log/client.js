@@ -1,6 +1,7 @@
 /** Keeps a connection to one of the log services, and knows whether the application has history. */
 
 import { Waiters } from '../../base/waiters.js'
+import { EXPLANATIONS } from '../../wire/token.js'
 import { Connection, isTransient, unavailable } from './connection.js'
 
 const RETRY_MS = 250
@@ -33,7 +34,8 @@ export class LogClient {
   connectedMs = Infinity
 
   /**
-   * @param {Pick<import('../../core/core.js').Core, 'clock' | 'clusterId' | 'count'>} core
+   * @param {Pick<import('../../core/core.js').Core,
+   *   'clock' | 'clusterId' | 'count' | 'credential'>} core
    * @param {import('../state.js').State} state
    */
   constructor(core, state) {
@@ -41,6 +43,13 @@ export class LogClient {
     this.clock = core.clock
     this.state = state
     this.waiters = new Waiters(core.clock)
+    core.credential.watchers.add(() => this.showToken())
+  }
+
+  /** If the new token is refused, the connection lasts as long as the old one. */
+  showToken() {
+    this.attempt?.sayHello().catch(() => {})
+    if (this.hasHistory !== false) this.connect()
   }
 
   /**
@@ -65,10 +74,11 @@ export class LogClient {
 
   async connect() {
     if (this.attempt || !this.urls.length || this.waiters.isClosed) return
+    if (this.core.credential.isAwaited) return
     const url = this.urls[this.turn++ % this.urls.length]
     const attempt = new Connection(url, this.core.clusterId, this.clock, error => this.lose(error))
     this.attempt = attempt
-    const terms = await attempt.start(this.dial)
+    const terms = await attempt.start(this.dial, this.core.credential)
     if (!terms || attempt.error) return
     this.connection = attempt
     this.connectedMs = this.clock.now()
@@ -89,7 +99,9 @@ export class LogClient {
     const isAbsent = isLacking && this.urls.every(url => this.lacking.has(url))
     if (this.connection && clock.now() - this.connectedMs > RETRY_MAX_MS) this.retryMs = RETRY_MS
     this.connection = this.attempt = null
-    this.problem = error
+    // An expired token must not fail the waiting events while its successor is on the way.
+    const mayRenew = error.message === EXPLANATIONS.token_expired && this.core.credential.reject()
+    this.problem = mayRenew ? unavailable(error.message) : error
     if (this.waiters.isClosed) return
     if (isAbsent) state.note(NO_HISTORY_KEY, true)
     else this.core.count('history_disconnects')

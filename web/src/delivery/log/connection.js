@@ -64,8 +64,10 @@ export class Connection {
   /**
    * Returns the response to `hello`, or null if the connection has ended.
    * @param {Dial} dial
+   * @param {import('../../core/credential.js').Credential} credential
    */
-  async start(dial) {
+  async start(dial, credential) {
+    this.credential = credential
     try {
       const socket = (this.socket = dial(this.url, PROTOCOL))
       const lose = () => this.end(unavailable(`no connection to ${this.url}; check the network`))
@@ -74,13 +76,17 @@ export class Connection {
       socket.addEventListener('error', lose)
       socket.addEventListener('close', lose)
       this.tick()
-      const hello = { op: 'hello', cluster: toHex(this.clusterId), host: this.host }
-      const { header } = await this.send(hello)
+      const { header } = await this.sayHello()
       return this.error ? null : header
     } catch (error) {
       this.end(error instanceof HistoryError ? error : unavailable(error.message))
       return null
     }
+  }
+
+  /** Also shows a renewed token. transmit() adds its proof, which needs the service's nonce. */
+  sayHello() {
+    return this.send({ op: 'hello', cluster: toHex(this.clusterId), host: this.host })
   }
 
   /**
@@ -143,6 +149,10 @@ export class Connection {
     while (this.nonce && this.queue.length && this.inFlight < IN_FLIGHT_MAX) {
       const request = this.queue.shift()
       if (!request.header.wait) this.inFlight++
+      if (request.header.op === 'hello' && this.credential.token) {
+        const { token } = this.credential
+        request.header.access = token.proveToLog(this.nonce, this.clusterId, this.host)
+      }
       this.sent.set(request.id, request)
       this.socket.send(writeMessage(request))
     }

@@ -1,0 +1,42 @@
+"""Checks [[issuer]] and the keys of [access] that concern tokens."""
+
+from srpnode.config.schema import RULES_MAX, Config, Issuer
+from srpnode.config.validate import Validator
+
+ISSUERS_MAX = 16  # core/gate.py
+REVOKED_MAX = 16_000  # the core has room for blocks besides
+NAME_MAX = 32
+
+
+def effective(config: Config) -> list[Issuer]:
+    """require_token alone implies one issuer."""
+    return config.issuer or ([Issuer("node")] if config.access.require_token else [])
+
+
+def check(validator: Validator, config: Config) -> None:
+    applications = {application.name for application in config.application}
+    revoked = 0
+    for position, issuer in enumerate(config.issuer):
+        where = "issuer", position
+        revoked += len(issuer.revoked)
+        if position == ISSUERS_MAX:
+            validator.report(where, f"more than {ISSUERS_MAX}")
+            return
+        if len(issuer.name) > NAME_MAX:
+            validator.report((*where, "name"), f"longer than {NAME_MAX} characters")
+        if any(other.name == issuer.name for other in config.issuer[:position]):
+            validator.report((*where, "name"), "also the name of an earlier [[issuer]]")
+        for name in sorted({*issuer.applications} - applications):
+            validator.report((*where, "applications"), f"no [[application]] is named {name}")
+        if issuer.revoked and revoked > REVOKED_MAX:
+            reason = f"more than {REVOKED_MAX} in all; remove those whose tokens have expired"
+            validator.report((*where, "revoked"), reason)
+    access = config.access
+    if len(access.open_prefixes) > RULES_MAX:
+        validator.report(("access", "open_prefixes"), f"more than {RULES_MAX}")
+    is_restricted = access.require_token or access.only_applications or access.allow_clusters
+    if config.issuer and not is_restricted:
+        validator.warn(("issuer",), "the node still serves everyone; set access.require_token")
+    if access.require_token and config.peer and not access.federation_secret_file:
+        reason = "each [[peer]] is trusted by its address alone; set federation_secret_file"
+        validator.warn(("access", "require_token"), reason)

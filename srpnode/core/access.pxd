@@ -1,0 +1,252 @@
+"""Checks access tokens and the federation secret, in the pong that validates an endpoint.
+
+A refused endpoint stays unvalidated, so no other datagram needs a check. proofs.pxd is the other
+end, and gate.py packs the settings.
+"""
+from libc.stdint cimport int32_t, int64_t, uint8_t, uint32_t, uint64_t
+
+from srpnode.core cimport admission, counters, events, ipv6, peers, proofs, rate, srp, state
+from srpnode.core cimport traits, validation, verdicts
+from srpnode.core.state cimport Gate, Packet, State, Token
+
+cdef enum:
+    FAILURES_PER_SECOND = 16    # of one endpoint; further pongs are dropped unchecked
+
+# What a valid token grants.
+ctypedef struct Grant:
+    uint8_t issuer              # position + 1; 0: the peer needs no token
+    uint64_t subject
+    srp.Claims claims
+
+# --- proofs ---
+
+cdef inline void read_context(State *s, const Packet *pong, proofs.Context *c) noexcept nogil:
+    cdef srp.Span to = pong.frame.field[srp.USR3]
+    proofs.start_context(c, pong.message.ping_id, s.me.peer_id, pong.message.responder_peer_id)
+    if to.len == ipv6.WIRE_BYTES:
+        proofs.append(c, pong.data + to.at, to.len)
+
+cdef inline bint has_proof(State *s, const Packet *pong, int field,
+                           const uint8_t *key) noexcept nogil:
+    cdef srp.Span proof = pong.frame.field[field]
+    cdef proofs.Context c
+    read_context(s, pong, &c)
+    return proof.len == 32 and srp.is_hmac(key, c.data, c.size, pong.data + proof.at)
+
+cdef inline bint is_addressed_to_us(State *s, const Packet *pong) noexcept nogil:
+    cdef const Gate *gate = s.access.gate
+    cdef const uint8_t *to = pong.data + pong.frame.field[srp.USR3].at
+    cdef uint32_t i, port
+    if pong.frame.field[srp.USR3].len != ipv6.WIRE_BYTES:
+        return False
+    port = <uint32_t>to[16] << 8 | to[17]
+    for i in range(gate.addresses):
+        if srp.memcmp(gate.address[i], to, 16) == 0:
+            return port == gate.port or port == s.me.port
+    return False
+
+# --- servers ---
+
+cdef inline uint8_t judge_secret(State *s, const Packet *pong) noexcept nogil:
+    """Each side has one or two secrets, and one in common is enough."""
+    cdef const Gate *gate = s.access.gate
+    cdef uint32_t i
+    for i in range(gate.secrets):
+        if has_proof(s, pong, srp.USR1, gate.secret[i]) \
+                or has_proof(s, pong, srp.USR4, gate.secret[i]):
+            return verdicts.ADMITTED if is_addressed_to_us(s, pong) else verdicts.WRONG_ADDRESS
+    return verdicts.ADMITTED if gate.secrets == 0 else verdicts.WRONG_SECRET
+
+cdef inline uint8_t find_mistake(State *s, const Packet *pong) noexcept nogil:
+    cdef srp.Span digest = pong.frame.field[srp.NEXT_ID]
+    if traits.shown_in(pong) & traits.READS_VERDICTS \
+            and not verdicts.mark_of(pong) & verdicts.MARK_LISTED:
+        return verdicts.UNLISTED
+    if s.access.checks_tokens \
+            and (digest.len != sizeof(s.access.gate.digest)
+                 or srp.memcmp(pong.data + digest.at, s.access.gate.digest, digest.len) != 0):
+        return verdicts.ACCESS_DIFFERS
+    return verdicts.ADMITTED
+
+cdef inline bint admit_server(State *s, srp.Peer *p, const Packet *pong) noexcept nogil:
+    """Whether a pong validates an indexed peer (counted if not)."""
+    cdef uint8_t code
+    if s.access.gate == NULL:
+        return True
+    code = judge_secret(s, pong)
+    verdicts.note(s, p, code or find_mistake(s, pong))
+    if code == verdicts.ADMITTED or not s.access.gate.requires_secret:
+        return True
+    state.drop(s, counters.DROP_FEDERATION_SECRET)
+    p.last_proof_us = -1
+    srp.set_live(&s.peers, p, False)
+    return False
+
+# --- clients ---
+
+cdef inline bint needs_token(State *s, const Gate *gate, const srp.Endpoint *at) noexcept nogil:
+    return gate.requires_token \
+        and (state.is_browser(s, at.addr) or not admission.is_prefix_allowed(&gate.open, at))
+
+cdef inline bint is_revoked(const Gate *gate, uint64_t subject) noexcept nogil:
+    cdef uint32_t low = 0, high = gate.revocations, middle
+    while low < high:
+        middle = (low + high) // 2
+        if gate.revoked[middle] < subject:
+            low = middle + 1
+        else:
+            high = middle
+    return low < gate.revocations and gate.revoked[low] == subject
+
+cdef inline bint is_past(const State *s, uint32_t expires_s) noexcept nogil:
+    return s.now.wall_ms >= 1000 * <int64_t>expires_s
+
+cdef inline uint8_t find_issuer(const Gate *gate, const void *name, uint32_t size) noexcept nogil:
+    cdef uint32_t i
+    for i in range(gate.issuers):
+        if srp.memcmp(gate.issuer[i].name, name, size) == 0 and gate.issuer[i].name[size] == 0:
+            return <uint8_t>(i + 1)
+    return 0
+
+cdef inline uint8_t judge_token(State *s, const Packet *pong, Grant *grant) noexcept nogil:
+    """Only the holder of a token learns whether it has expired or is revoked."""
+    cdef const Gate *gate = s.access.gate
+    cdef srp.Span claims = pong.frame.field[srp.SIG]
+    cdef const uint8_t *text = pong.data + claims.at
+    cdef uint8_t key[32]
+    srp.memset(grant, 0, sizeof(Grant))
+    if srp.is_unset(pong.data, claims):
+        return verdicts.TOKEN_MISSING if needs_token(s, gate, &pong.source) else verdicts.ADMITTED
+    if srp.read_claims(text, claims.len, &grant.claims):
+        grant.issuer = find_issuer(gate, text, grant.claims.issuer_len)
+    if grant.issuer == 0 \
+            or (pong.frame.field[srp.USR3].len > 1 and not is_addressed_to_us(s, pong)):
+        return verdicts.TOKEN_INVALID
+    srp.token_key(gate.issuer[grant.issuer - 1].secret, text, claims.len, &grant.claims, key)
+    if not has_proof(s, pong, srp.USR1, key):
+        return verdicts.TOKEN_INVALID
+    grant.subject = srp.subject_hash(text, &grant.claims)
+    if is_revoked(gate, grant.subject):
+        return verdicts.TOKEN_REVOKED
+    return verdicts.TOKEN_EXPIRED if is_past(s, grant.claims.expires_s) else verdicts.ADMITTED
+
+cdef inline bint is_subject_full(State *s, const Grant *grant) noexcept nogil:
+    cdef uint32_t most = s.access.gate.issuer[grant.issuer - 1].peers if grant.issuer != 0 else 0
+    return most != 0 and srp.tally_get(&s.peers.subjects, <uint32_t>grant.subject) >= most
+
+cdef inline void count_refusal(State *s, uint8_t code, srp.Endpoint at) noexcept nogil:
+    """These verdicts and their counters have the same order."""
+    cdef uint32_t reason = counters.DROP_TOKEN_MISSING + code - verdicts.TOKEN_MISSING
+    state.drop(s, reason)
+    events.log(s, events.REFUSED, <uint8_t>reason, at, NULL)
+
+cdef inline void expel(State *s, srp.Peer *p, uint8_t code) noexcept nogil:
+    count_refusal(s, code, p.endpoint)
+    verdicts.tell_peer(s, p, code)
+    peers.forget(s, p)
+
+cdef inline void record(State *s, srp.Peer *p, const Packet *pong,
+                        const Grant *grant) noexcept nogil:
+    cdef char *claims = s.access.holder[p - s.peers.peer].claims
+    cdef srp.Span shown = pong.frame.field[srp.SIG]
+    if grant.issuer == 0:
+        return
+    if p.issuer == 0:
+        srp.tally_add(&s.peers.subjects, <uint32_t>grant.subject)
+    p.issuer = grant.issuer
+    p.subject = grant.subject
+    p.expires_s = grant.claims.expires_s
+    srp.memcpy(claims, pong.data + shown.at, shown.len)
+    claims[shown.len] = 0
+
+cdef inline srp.Peer *admit_newcomer(State *s, Packet *pong, const Grant *grant) noexcept nogil:
+    cdef srp.Peer *p = peers.admit(s, pong.source)
+    if p == NULL:
+        verdicts.refuse_pong(s, pong, verdicts.NODE_FULL)
+        return NULL
+    p.leaves = <uint8_t>state.draw(s)  # its joins are no duplicates of those before a refusal
+    record(s, p, pong, grant)
+    return p
+
+cdef inline srp.Peer *admit_client(State *s, srp.Peer *p, Packet *pong) noexcept nogil:
+    """The peer whose pong has an acceptable token, or NULL (counted). p: its record, if any"""
+    cdef srp.Rate limit = srp.rate_of(FAILURES_PER_SECOND, 1000 * <int64_t>state.SECOND_US)
+    cdef srp.Bucket failures = rate.of_endpoint(s, pong.source, rate.FAILURES)[0]
+    cdef Grant grant
+    cdef uint8_t code
+    if not rate.take(s, &failures, &limit, 1, rate.ALL):
+        state.drop(s, counters.DROP_RATE_UNVALIDATED)
+        return NULL
+    code = judge_token(s, pong, &grant)
+    if code == verdicts.ADMITTED and (p == NULL or p.subject != grant.subject) \
+            and is_subject_full(s, &grant):
+        code = verdicts.SUBJECT_FULL
+    if code == verdicts.ADMITTED:
+        if p != NULL and p.subject == grant.subject:
+            record(s, p, pong, &grant)
+            return p
+        if p != NULL:  # its memberships may depend on the other token, so it has to join again
+            verdicts.tell_peer(s, p, verdicts.PENDING)
+            peers.forget(s, p)
+        return admit_newcomer(s, pong, &grant)
+    rate.of_endpoint(s, pong.source, rate.FAILURES)[0] = failures
+    if p != NULL:
+        p.cookie = pong.frame.clock
+        expel(s, p, code)
+    elif admission.admit_source(s, pong.source, srp.endpoint_hash(&s.peers, pong.source)):
+        count_refusal(s, code, pong.source)
+        verdicts.refuse_pong(s, pong, code)
+    return NULL
+
+cdef inline bint has_expired(const State *s, const srp.Peer *p) noexcept nogil:
+    return p.issuer != 0 and is_past(s, p.expires_s)
+
+# --- settings ---
+
+cdef inline uint8_t judge_again(State *s, const Gate *gate, srp.Peer *p) noexcept nogil:
+    """Moves a peer to new settings. A client that is told TOKEN_MISSING shows its token again."""
+    cdef uint32_t i
+    if p.issuer == 0:
+        return verdicts.TOKEN_MISSING if needs_token(s, gate, &p.endpoint) else verdicts.ADMITTED
+    if is_revoked(gate, p.subject):
+        return verdicts.TOKEN_REVOKED
+    for i in range(gate.issuers):
+        if gate.issuer[i].stamp == s.access.gate.issuer[p.issuer - 1].stamp:
+            p.issuer = <uint8_t>(i + 1)
+            return verdicts.ADMITTED
+    return verdicts.TOKEN_MISSING
+
+cdef inline int32_t configure(State *s, const Gate *gate) noexcept nogil:
+    """Replaces the settings, and removes the peers that they do not admit."""
+    cdef uint32_t i, at = s.peers.due_first
+    cdef uint8_t code
+    cdef srp.Peer *p
+    if s.access.gate == NULL:
+        return -srp.EINVAL
+    s.access.checks_tokens = gate.issuers != 0 or gate.requires_token
+    s.access.challenges = s.access.checks_tokens or gate.secrets != 0
+    s.access.confines = False
+    for i in range(gate.issuers):
+        s.access.confines |= gate.issuer[i].clusters != 0
+    while at != srp.NONE:
+        p = &s.peers.peer[at]
+        at = p.due_next
+        code = verdicts.ADMITTED if p.flags & srp.PEER_INDEXED else judge_again(s, gate, p)
+        if code != verdicts.ADMITTED:
+            expel(s, p, code)
+    srp.memcpy(s.access.gate, gate, sizeof(Gate))
+    return 0
+
+cdef inline int32_t use_token(State *s, const Token *token) noexcept nogil:
+    """Sets a client's token, and greets the nodes that have not admitted it."""
+    cdef srp.Peer *node
+    cdef uint32_t i
+    if token.size > sizeof(token.claims):
+        return -srp.EINVAL
+    s.access.token = token[0]
+    for i in range(s.bootstrap.count):
+        node = s.bootstrap.node[i].peer
+        if node.verdict != verdicts.ADMITTED:
+            node.verdict = verdicts.PENDING  # so that another refusal is reported
+            validation.greet(s, node, NULL, NULL)
+    return 0

@@ -1,0 +1,61 @@
+"""Checks access tokens for the HTTP service, which therefore needs no secret.
+
+The rules are those of core/access.pxd. A response reveals no more than the node's UDP port does,
+so any local user may ask.
+"""
+
+import hmac
+import ipaddress
+import time
+from typing import Any
+
+from srpnode.config.schema import Access
+from srpnode.core import tokens
+from srpnode.core.gate import Gate, Issuer
+from srpnode.errors import OperatorError
+
+
+def check(gate: Gate, rules: Access, request: dict[str, Any]) -> dict[str, Any]:
+    """Returns the verdict, and the token's expiry or 0. Raises OperatorError.
+
+    request: address, cluster, and with a token its claims, proof and the context of the proof
+    """
+    try:
+        address = ipaddress.ip_address(request["address"])
+        cluster = bytes.fromhex(request["cluster"])
+    except (KeyError, TypeError, ValueError):
+        raise OperatorError("a check needs an address and a cluster ID") from None
+    verdict, expires_s = "admitted", 0
+    if gate.issuers and request.get("claims"):
+        verdict, expires_s = _judge_token(gate, request, cluster)
+    elif gate.requires_token and not any(address in prefix for prefix in gate.open_prefixes):
+        verdict = "token_missing"
+    elif rules.allow_clusters and not cluster.hex().startswith(tuple(rules.allow_clusters)):
+        verdict = "cluster"
+    if verdict == "admitted" and cluster.hex().startswith(tuple(rules.deny_clusters)):
+        verdict = "cluster"
+    return {"verdict": verdict, "expires_s": expires_s}
+
+
+def _judge_token(gate: Gate, request: dict[str, Any], cluster: bytes) -> tuple[str, int]:
+    try:
+        issuer, claims = _verify(gate, request)
+    except (KeyError, TypeError, ValueError):
+        return "token_invalid", 0
+    subject = f"{claims.issuer}:{claims.subject}"
+    if subject in gate.revoked or subject in gate.blocked:
+        return "token_revoked", 0
+    if time.time() >= claims.expires_s:
+        return "token_expired", 0
+    if issuer.clusters and cluster not in issuer.clusters:
+        return "cluster", 0
+    return "admitted", claims.expires_s
+
+
+def _verify(gate: Gate, request: dict[str, Any]) -> tuple[Issuer, tokens.Claims]:
+    claims = tokens.read_claims(request["claims"])
+    issuer = {each.name: each for each in gate.issuers}[claims.issuer]
+    proof = tokens.derive(issuer.secret, request["claims"]).prove(bytes.fromhex(request["context"]))
+    if not hmac.compare_digest(proof, bytes.fromhex(request["proof"])):
+        raise ValueError("wrong proof")
+    return issuer, claims

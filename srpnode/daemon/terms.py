@@ -1,0 +1,40 @@
+"""What gateway and HTTP service enforce for the node. The access file (gateway.py) carries it."""
+
+import json
+from typing import NamedTuple
+
+from srpnode.config.applications import cluster_id
+from srpnode.config.schema import Config
+from srpnode.daemon.gateway import FILE_MAX, access_path
+
+
+class Terms(NamedTuple):
+    """The keys of the access file besides its prefix rules."""
+
+    tokens: str  # off, optional or required
+    bytes_per_second: int  # 0: unlimited
+    applications: dict[str, tuple[str, int]]  # cluster ID and bytes per second, by name
+    deny_clusters: list[str]
+    is_exhausted: bool = False  # the quota refuses everybody
+    stamp: object = None  # changes with issuers and revocations
+
+
+def configured_terms(config: Config) -> Terms:
+    """The terms without blocks and quota."""
+    return Terms(
+        "required" if config.access.require_token else "optional" if config.issuer else "off",
+        config.limits.bandwidth_out_bytes_per_second,
+        {each.name: (cluster_id(each), each.bytes_per_second) for each in config.application},
+        config.access.deny_clusters,
+    )
+
+
+def read_terms(config: Config) -> Terms:
+    """The published terms; the configuration supplies what an earlier release does not publish.
+
+    Raises OSError, ValueError or TypeError.
+    """
+    with open(access_path(config), "rb") as file:
+        content = json.loads(file.read(FILE_MAX))
+    published = {key: content[key] for key in Terms._fields if key in content}
+    return configured_terms(config)._replace(**published)

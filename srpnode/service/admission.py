@@ -1,0 +1,94 @@
+"""Applies the node's access tokens, cluster blocks, quota and bandwidth limit to log and files.
+
+The service has no secret, so the node checks each token. Tunnels are left to the gateway.
+"""
+
+import asyncio
+import contextlib
+import json
+import math
+from collections import Counter
+
+from aiohttp import web
+
+from srpnode.config.applications import effective_access
+from srpnode.config.schema import Config
+from srpnode.core.logwire import LogError
+from srpnode.core.tokens import EXPLANATIONS
+from srpnode.daemon.gateway import check_path
+from srpnode.daemon.terms import configured_terms, read_terms
+from srpnode.history.admission import Admission, Applicant, Grant
+from srpnode.service.clients import networks_of
+from srpnode.service.connections import client_of, connection_of
+from srpnode.service.counts import RefusedError
+from srpnode.service.pacer import Pacer
+
+CHECKS_MAX = 4  # at once
+CHECK_S = 5.0
+SEGMENT_BYTES, HEADER_BYTES = 1448, 52  # of TCP over IPv4 and Ethernet
+
+
+class NodeAdmission(Admission):
+    """The configured terms apply until the node has published its own."""
+
+    def __init__(self, config: Config, counts: Counter[str]) -> None:
+        self._config = config
+        self._counts = counts
+        self._terms = configured_terms(config)
+        self._checks = asyncio.Semaphore(CHECKS_MAX)
+        self._log_pacer = Pacer()
+        self._file_pacer = Pacer()  # files need no token, so they must not delay the log
+
+    def follow(self, config: Config) -> None:
+        """While the node is stopped, its last terms stay."""
+        terms = self._terms
+        with contextlib.suppress(OSError, ValueError, TypeError):  # the gateway logs it
+            terms = read_terms(config)
+        if config.access.require_token:  # the file may be that of an earlier, open node
+            terms = terms._replace(tokens="required")
+        self.revision += terms != self._terms
+        self._config, self._terms = config, terms
+        self._log_pacer.set_limit(terms.bytes_per_second)
+        self._file_pacer.set_limit(terms.bytes_per_second)
+
+    async def admit(self, applicant: Applicant) -> Grant:
+        terms, revision = self._terms, self.revision
+        if terms.is_exhausted:
+            raise LogError("quota", EXPLANATIONS["quota"])
+        verdict, expires_s = "admitted", 0
+        if applicant.cluster.hex().startswith(tuple(terms.deny_clusters)):
+            verdict = "cluster"
+        elif terms.tokens == "required" or (terms.tokens == "optional" and applicant.claims):
+            verdict, expires_s = await self._ask_node(applicant)
+        if verdict != "admitted":
+            raise LogError("denied", EXPLANATIONS[verdict])
+        return Grant(applicant, revision, expires_s or math.inf)
+
+    async def _ask_node(self, applicant: Applicant) -> tuple[str, int]:
+        request = json.dumps({"command": "check", **applicant._asdict()}, default=bytes.hex)
+        try:
+            async with self._checks, asyncio.timeout(CHECK_S):
+                reader, writer = await asyncio.open_unix_connection(check_path(self._config))
+                with contextlib.closing(writer):
+                    writer.write(f"{request}\n".encode())
+                    result = json.loads(await reader.readline())["result"]
+            return result["verdict"], result["expires_s"]
+        except (OSError, ValueError, KeyError):
+            raise LogError("unavailable", "the node cannot check tokens now; try again") from None
+
+    def count(self, size: int) -> None:
+        self._counts["carried_bytes"] += size + HEADER_BYTES * math.ceil(size / SEGMENT_BYTES)
+
+    async def pace(self, source: bytes, size: int) -> None:
+        if await self._log_pacer.wait(source, size):
+            self._counts["delayed"] += 1
+
+    async def charge_file(self, request: web.BaseRequest, size: int) -> None:
+        """Only a node that serves everybody adds files to its volume. Raises RefusedError."""
+        if self._terms.is_exhausted:
+            raise RefusedError("quota")
+        source, has_left = networks_of(client_of(request))[0], connection_of(request).is_closing
+        if await self._file_pacer.wait(source, size, has_left):
+            self._counts["delayed"] += 1
+        if self._terms.tokens != "required" and not effective_access(self._config).allow_clusters:
+            self.count(size)

@@ -1,0 +1,323 @@
+"""Access tokens, the federation secret and verdicts, in virtual time."""
+
+import ipaddress
+import json
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+import pytest
+
+from srpnode.core import codec, node, tokens
+from srpnode.core.gate import Gate, Issuer, pack_token
+from tests.core.world import (
+    CLUSTER,
+    KEEP_ALIVE,
+    NODE_ADDRESS,
+    NODE_ID,
+    NODE_PORT,
+    START_MS,
+    SUB,
+    Peer,
+    World,
+    client,
+    named,
+    number,
+    only,
+    with_cookie,
+)
+
+VECTORS = json.loads((Path(__file__).parents[1] / "vectors/access.json").read_text())
+SECRET, NOW_S = bytes.fromhex(VECTORS["secret"]), START_MS // 1000
+SHOP = Issuer("shop", SECRET)
+PRIVATE = Gate(requires_token=True, issuers=(SHOP,))
+OLD, NEW = named("old"), named("new")
+
+
+def mint(subject="ann", seconds=3600, secret=SECRET):
+    return tokens.derive(secret, f"shop:{NOW_S + seconds}:{subject}")
+
+
+@dataclass
+class Holder(Peer):
+    """A client that reads verdicts, and proves its token if it has one."""
+
+    token: tokens.Token | None = None
+    cookie: int = 77_777
+    subcluster: bytes = SUB
+
+    def pong(self, ping, **fields):
+        if self.token:
+            context = b"srp-access1" + ping.message["pingId"].encode() + NODE_ID + self.peer_id
+            proof = self.token.prove(context + fields.get("usr3", b""))
+            fields = {"sig": self.token.claims.encode(), "usr1": proof} | fields
+        return codec.encode(
+            codec.PONG,
+            clock=self.cookie,
+            packet_id=bytes(20) + b"srp1\x10\0" + START_MS.to_bytes(6),
+            message=codec.decode(super().pong(ping))["message"],
+            **fields,
+        )
+
+
+def configure(world, gate):
+    world.node.run_command(node.GATE, bytearray(gate.pack([world.address], NODE_PORT)))
+    return world.take()
+
+
+def private(gate=PRIVATE, **settings):
+    configure(world := World(has_gate=1, **settings), gate)
+    return world
+
+
+def verdicts(sent):
+    pongs = [item for item in only(sent, codec.PONG) if "rejected" in item.message]
+    return [tokens.VERDICTS[item.frame["usr1"][0]] for item in pongs]
+
+
+def reported(world):
+    return [event[2] for event in world.node.app_events() if event[0] == "verdict"]
+
+
+def knock(world, token, address="198.51.100.1"):
+    peer = Holder(address, token=token)
+    return verdicts(world.send(peer, peer.ping(), follow=True))
+
+
+def challenge(world, peer):
+    return only(world.send(peer, peer.ping()), codec.PING)[0]
+
+
+def join(world, peer):
+    (pong,) = only(world.send(world.prove(peer), peer.ping()), codec.PONG)
+    return verdicts(world.send(peer, with_cookie(peer.join(), pong)))
+
+
+STRICT = replace(PRIVATE, issuers=(replace(SHOP, peers_per_subject=1),), revoked={"shop:eve"})
+REFUSED = {
+    "token_missing": None,
+    "token_invalid": mint(secret=bytes(32)),
+    "token_expired": mint(seconds=0),
+    "token_revoked": mint("eve"),
+    "subject_peers": mint("bob"),
+}
+
+
+def refusing(counter):
+    world = private(STRICT)
+    knock(world, mint("bob"), "198.51.100.9")
+    world.told = knock(world, REFUSED[counter])
+    return world
+
+
+@pytest.mark.parametrize("counter", REFUSED)
+def test_a_refused_client_learns_why_and_gets_no_service(counter):
+    world, peer = refusing(counter), Holder("198.51.100.1", token=REFUSED[counter])
+    member = world.connect(Holder("198.51.100.2", token=mint("cat")))
+    packets = peer.join(), peer.publish(b"x"), peer.stream(member.peer_id, b"x")
+    sent = [item for packet in packets for item in world.send(peer, packet, follow=True)]
+    assert world.told == [counter.replace("peers", "full")]
+    assert (sent, world.cached()) == (only(sent, codec.PING, codec.PONG), 0)
+
+
+@pytest.mark.parametrize("row", VECTORS["tokens"])
+def test_both_ends_agree_with_the_vectors(row):
+    token = tokens.read(row["text"])
+    server = Peer("203.0.113.9", peer_id=bytes.fromhex(VECTORS["nodeId"]))
+    world = client(siblings=(server,), peer_id=bytes.fromhex(VECTORS["peerId"]))
+    assert respond(world, token, server)[0].frame["usr1"].hex() == row["proof"]
+    assert knock(private(), token) == ["admitted"]
+
+
+def respond(world, token, asker, **keys):
+    world.node.run_command(node.TOKEN, bytearray(pack_token(token)))
+    message = codec.decode(asker.ping(pingId=VECTORS["pingId"], **keys))["message"]
+    ping = codec.encode(codec.PING, usr1=b"A", message=message).ljust(400, b"\0")
+    return only(world.send(asker, ping), codec.PONG)
+
+
+def test_only_the_endpoint_of_a_bootstrap_node_gets_a_proof():
+    server = Peer("203.0.113.9")
+    world = client(siblings=(server,))
+    (to_member,) = respond(world, mint(), world.connect(Peer("198.51.100.1")))
+    to_node, to_other_port = respond(world, mint(), server, probeExternalPort=20_000)
+    assert to_node.frame["sig"] == mint().claims.encode()
+    assert to_member.frame["usr1"] == to_other_port.frame["usr1"] == codec.UNSET
+
+
+@pytest.mark.parametrize("text", VECTORS["malformed"])
+def test_a_malformed_token_is_refused_without_being_quoted(text):
+    with pytest.raises(ValueError, match="token") as caught:
+        tokens.read(text)
+    assert "1800000000" not in str(caught.value)
+
+
+@pytest.mark.parametrize("text", VECTORS["malformed"][5:])
+def test_malformed_claims_are_refused_even_with_the_right_key(text):
+    claims = text.rpartition(".")[0]
+    key = tokens.Token("", SECRET).prove(claims.encode())
+    assert knock(private(), tokens.Token(claims, key)) == ["token_invalid"]
+
+
+@pytest.mark.parametrize("change", ["truncated", "replayed", "passed on"])
+def test_a_proof_is_good_only_whole_and_for_its_own_challenge(change):
+    world, owner = private(), Holder("198.51.100.1", token=mint())
+    other = replace(owner, port=9001)
+    seen = codec.decode(owner.pong(challenge(world, owner)))["usr1"]
+    ping = challenge(world, other)
+    fields = {
+        "truncated": {"usr1": codec.decode(other.pong(ping))["usr1"][:31]},
+        "replayed": {"usr1": seen},
+        "passed on": {"usr3": bytes.fromhex(VECTORS["endpoint"]["bytes"])},
+    }
+    pong = other.pong(ping, **fields[change])
+    sent = world.send(other, pong)
+    assert (verdicts(sent), world.drops({})) == (["token_invalid"], {"token_invalid": 1})
+    assert len(sent[0].data) < len(pong)
+
+
+def test_a_guest_cannot_outlive_its_host():
+    late = tokens.derive(SECRET, f"{mint(seconds=-1).claims}/{NOW_S + 99}")
+    assert knock(private(), late) == knock(private(), mint().for_guest(NOW_S)) == ["token_expired"]
+
+
+def test_revocation_ends_the_relay_for_a_subject_and_its_guests():
+    world = private()
+    given = mint(), mint().for_guest(NOW_S + 60), mint("bob")
+    ann, _, bob = (world.connect(Holder(f"198.51.100.{i}", token=t)) for i, t in enumerate(given))
+    assert only(world.send(ann, ann.stream(bob.peer_id, b"1")), codec.STREAM)
+    many = {"shop:ann", *(f"shop:user{i}" for i in range(16_000))}
+    assert verdicts(configure(world, replace(PRIVATE, revoked=many))) == 2 * ["token_revoked"]
+    assert not world.send(ann, ann.stream(bob.peer_id, b"2"))
+    assert not world.send(bob, bob.stream(ann.peer_id, b"3"))
+    assert world.known(bob)["subject"] == "shop:bob"
+
+
+def test_only_a_peer_that_renews_stays_after_its_expiry():
+    world = private()
+    peers = [world.connect(Holder(f"198.51.100.{i}", token=mint(seconds=10))) for i in (1, 2, 3)]
+    peers[0].token, peers[2].alive = mint(), False
+    assert verdicts(world.advance(2 * KEEP_ALIVE + 1)) == 2 * ["token_expired"]
+    assert [bool(world.view(peer)) for peer in peers] == [True, False, False]
+
+
+def test_new_settings_keep_only_the_peers_of_unchanged_issuers():
+    world = private(Gate(issuers=(SHOP,)))
+    ann, nobody = Holder("198.51.100.1", token=mint()), Holder("198.51.100.2")
+    world.connect(ann), world.connect(nobody)
+    configure(world, replace(PRIVATE, issuers=(Issuer("first", NEW), SHOP)))
+    assert (bool(world.view(ann)), world.view(nobody)) == (True, None)
+    configure(world, replace(PRIVATE, issuers=(Issuer("first", NEW), Issuer("shop", NEW))))
+    assert not world.view(ann)
+
+
+def test_a_peer_that_leaves_frees_the_place_of_its_subject():
+    world = refusing("subject_peers")
+    world.advance(5 * KEEP_ALIVE)
+    assert knock(world, mint("bob")) == ["admitted"]
+
+
+def test_a_token_does_not_admit_other_ports_of_its_address():
+    world = private()
+    ann, bob = (world.connect(Holder(f"198.51.100.{i}", token=mint())) for i in (1, 2))
+    assert not world.send((ann.address, 9001), ann.stream(bob.peer_id, b"x"))
+
+
+def test_an_open_prefix_needs_no_token():
+    world = private(replace(PRIVATE, open_prefixes=(ipaddress.ip_network("192.0.2.0/24"),)))
+    assert knock(world, None, "192.0.2.1") + knock(world, None) == ["admitted", "token_missing"]
+
+
+@pytest.mark.parametrize(
+    ("token", "confined", "rules", "told"),
+    [
+        (None, (), {"clusters": [OLD], "clusters_allow": True}, ["cluster"]),
+        (mint(), (), {"clusters": [OLD], "clusters_allow": True}, []),
+        (mint(), (), {"denied": [CLUSTER]}, ["cluster"]),
+        (mint(), (OLD,), {}, ["cluster"]),
+        (mint(), (OLD, CLUSTER), {}, []),
+    ],
+)
+def test_the_clusters_of_a_token(token, confined, rules, told):
+    gate = Gate(issuers=(replace(SHOP, clusters=frozenset(confined)),))
+    world, peer = private(gate, rules=node.pack_rules(**rules)), Holder("192.0.2.1", token=token)
+    world.send(peer, peer.join(), follow=True)  # waits for the validation
+    world.send(world.prove(peer), peer.publish(b"x"))
+    assert bool(world.known(peer)["clusters"]) == bool(world.cached()) == (not told)
+    assert join(world, peer) == told
+
+
+def test_a_valid_client_is_admitted_during_a_flood_of_wrong_tokens():
+    world = private(unvalidated_per_second=40_000)
+    wrong = Holder("192.0.2.1", token=REFUSED["token_invalid"])
+    pong = wrong.pong(challenge(world, wrong))
+    assert sum(len(world.send(wrong, pong)) for _ in range(2000)) <= 17
+    assert knock(world, mint()) == ["admitted"]
+
+
+def test_a_verdict_without_our_cookie_is_ignored():
+    server = Peer("203.0.113.9")
+    world = client(siblings=(server,))
+    cookie = respond(world, mint(), server)[0].frame["clock"]
+    ids = {"requesterPeerId": NODE_ID.hex(), "responderPeerId": server.peer_id.hex()}
+    fields = {"usr1": b"\5", "message": codec.write_message({**ids, "rejected": True})}
+    for guess in (b"", (cookie + 1).to_bytes(4), VECTORS["pingId"].encode()):
+        world.send(server, codec.encode(codec.PONG, usr3=guess, **fields))
+    assert not reported(world)
+    world.send(server, codec.encode(codec.PONG, usr3=cookie.to_bytes(4), **fields))
+    assert reported(world) == ["token_revoked"]
+
+
+def test_an_exhausted_quota_is_reported_sparingly():
+    world = private(Gate(is_exhausted=True), rules=node.pack_rules(default_allow=False))
+    ping = Peer("192.0.2.1").ping(bare=True, pingId=VECTORS["pingId"])
+    sent = [item for i in range(1000) for item in world.send(("192.0.2.1", 2000 + i // 2), ping)]
+    assert verdicts(sent) == 64 * ["quota"]
+    assert len({item.to for item in sent}) == 64
+    assert len(sent[0].data) < 2 * len(ping)
+
+
+def federate(first, second, middle=None):
+    """Lets two servers talk until they stop. middle: an address that both take for the other."""
+    ends = [Peer(NODE_ADDRESS, NODE_PORT, NODE_ID), Peer("203.0.113.6", NODE_PORT)]
+    seen = [replace(end, address=middle or end.address) for end in reversed(ends)]
+    worlds = [
+        private(gate, siblings=(other,), address=number(end.address), peer_id=end.peer_id)
+        for gate, end, other in zip((first, second), ends, seen, strict=True)
+    ]
+    for _ in range(2):
+        flight = [(1 - i, item) for i in (0, 1) for item in worlds[i].tick()]
+        for to, item in flight:
+            flight += [(1 - to, each) for each in worlds[to].send(seen[to], item.data)]
+            assert len(flight) < 50
+        for world in worlds:
+            world.pass_time(KEEP_ALIVE)
+    return worlds[0]
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "finding", "is_trusted"),
+    [
+        (Gate(secrets=(OLD,), requires_secret=False), Gate(), "wrong_secret", True),
+        (Gate(secrets=(OLD,)), Gate(secrets=(OLD,), requires_secret=False), "admitted", True),
+        (Gate(secrets=(OLD,)), Gate(secrets=(NEW, OLD)), "admitted", True),
+        (Gate(secrets=(OLD, NEW)), Gate(secrets=(NEW,)), "admitted", True),
+        (Gate(secrets=(OLD,)), Gate(secrets=(NEW,)), "wrong_secret", False),
+        (Gate(secrets=(OLD,)), Gate(), "wrong_secret", False),
+        (PRIVATE, PRIVATE, "admitted", True),
+        (PRIVATE, Gate(), "access_differs", True),
+        (PRIVATE, replace(PRIVATE, issuers=(Issuer("shop", NEW),)), "access_differs", True),
+    ],
+)
+def test_servers_need_one_secret_in_common(first, second, finding, is_trusted):
+    world = federate(first, second)
+    assert ["admitted", *reported(world)][-1] == finding
+    assert world.node.peers()[0]["validated"] == is_trusted
+
+
+def intercepted():
+    return federate(Gate(secrets=(OLD,)), Gate(secrets=(OLD,)), middle="192.0.2.66")
+
+
+def test_challenges_that_are_passed_between_servers_prove_nothing():
+    world = intercepted()
+    assert (reported(world), world.node.peers()[0]["validated"]) == (["wrong_address"], False)

@@ -1,0 +1,191 @@
+"""A private node, as its operator and its Python clients see it."""
+
+import asyncio
+import json
+import re
+import socket
+import subprocess
+import time
+from pathlib import Path
+
+import pytest
+
+from srpnode import AccessError, Encryption, network
+from srpnode.config.load import load
+from srpnode.core import tokens
+from srpnode.daemon import control, gateway
+from srpnode.errors import OperatorError
+from srpnode.transfer import offer, receive
+from tests.daemon.command import srpnode
+from tests.interop.waiting import DEADLINE_S, eventually
+from tests.peer.conftest import asynchronous
+
+PRIVATE = "[access]", "require_token = true"
+CHAT = "[[application]]", 'name = "chat"'
+CLUSTER, KEY = Encryption.create_cluster_id("chat"), Encryption.create_shared_key("room")
+
+
+def start(make_node, *lines):
+    node = make_node()
+    node.write(*lines, top="keep_alive = 1")
+    node.start()
+    node.config = load(str(node.file)).config
+    node.via = [f"127.0.0.1:{port}" for port in node.ports[:2]]
+    return node
+
+
+def secret_of(node):
+    return (node.directory / "state/node.secret").read_text().strip()
+
+
+def mint(node, subject="ann", seconds=600):
+    claims = f"node:{int(time.time()) + seconds}:{subject}"
+    return tokens.derive(bytes.fromhex(secret_of(node)), claims).text
+
+
+def connect(node, token=None, cluster=CLUSTER, **more):
+    return network(cluster_id=cluster, peers=node.via, token=token, keep_alive_s=1, **more)
+
+
+async def first(events):
+    return await asyncio.wait_for(anext(events), DEADLINE_S)
+
+
+async def refusal(node, token=None):
+    async with await connect(node, token) as net:
+        with pytest.raises(AccessError) as caught:
+            await net.ready()
+        assert not net.online
+    return caught.value.code
+
+
+def test_going_private_takes_one_key_and_one_command(make_node, tmp_path):
+    node = start(make_node, *PRIVATE, "[log]", 'level = "debug"')
+    token = srpnode("token", "ann", "-c", str(node.file)).stdout.strip()
+    (tmp_path / "token").write_text(token)
+    publish = "publish", "--via", ",".join(node.via), "--cluster=c", "--subcluster=s", "event", "x"
+
+    refused, accepted = srpnode(*publish), srpnode(*publish, "--token", f"@{tmp_path}/token")
+    blocked = control.ask(node.config, "block", what=token, seconds=60)
+
+    assert (refused.returncode, accepted.returncode, blocked["what"]) == (1, 0, "node:ann")
+    assert re.fullmatch("the node requires an access token.*SRPNODE_TOKEN\n", refused.stderr)
+    shown = srpnode("check", "--print", "-c", str(node.file)).stdout + node.http("/metrics")[1]
+    node.end()
+    assert not re.search(f"{token[-64:]}|{secret_of(node)}", shown + "".join(node.lines))
+
+
+@asynchronous
+async def test_each_refusal_of_a_token_is_a_typed_error(make_node):
+    node = start(make_node, *PRIVATE, "[[issuer]]", 'name = "node"', 'revoked = ["eve"]')
+    given = None, mint(node).replace("ann", "bob"), lambda: mint(node, "ann", -1), mint(node, "eve")
+    codes = await asyncio.gather(*(refusal(node, token) for token in given))
+    assert codes == ["token_missing", "token_invalid", "token_expired", "token_revoked"]
+
+
+@asynchronous
+async def test_a_client_renews_its_token_and_returns_after_a_block(make_node):
+    node, lifetimes_s = start(make_node, *PRIVATE), [600, 3]
+
+    async def fetch():
+        await asyncio.sleep(0.2)
+        return mint(node, seconds=lifetimes_s.pop() if lifetimes_s else 600)
+
+    def has_renewed():
+        rows = control.ask(node.config, "peers")
+        return sum(row.get("expires", 0) > time.time() + 60 for row in rows) == 2
+
+    async with await connect(node, fetch) as net:
+        errors, room = net.events("#error"), await net.subcluster(KEY)
+        await asyncio.to_thread(eventually, has_renewed, "renewal")
+        control.ask(node.config, "block", what="node:ann", seconds=60)
+        assert (await first(errors)).code == "token_revoked"
+        await room.emit("note", b"kept")
+        with pytest.raises(AccessError):
+            await room.flush()
+        returns = net.events("#ready")
+        control.ask(node.config, "unblock", what="node:ann")
+        await first(returns)
+        async with await connect(node, mint(node, "bob")) as bob:
+            assert await first((await bob.subcluster(KEY)).events("note")) == b"kept"
+
+
+@asynchronous
+async def test_an_open_node_says_why_it_refuses(make_node, tmp_path):
+    lines = *CHAT, "peers = 1", "[access]", "only_applications = true"
+    node = start(make_node, *lines)
+    with pytest.raises(AccessError, match="cluster"):
+        async with offer(tmp_path, peers=node.via):
+            pass
+    async with await connect(node) as member, await connect(node) as extra:
+        await member.ready()
+        await member.subcluster(KEY)
+        await asyncio.to_thread(
+            eventually, lambda: sum(bool(at["clusters"]) for at in node.ask("peers")) == 2, "joins"
+        )
+        errors = extra.events("#error")
+        await extra.subcluster(KEY)
+        assert (await first(errors)).code == "application_full"
+        node.write(*lines, "[limits]", "volume_bytes_per_month = 1", 'volume_action = "refuse"')
+        errors = member.events("#error")
+        control.ask(node.config, "reload")
+        assert (await first(errors)).code == await refusal(node) == "quota"
+
+
+@asynchronous
+async def test_a_ticket_admits_its_guest_until_the_host_is_revoked(make_node, tmp_path):
+    node = start(make_node, *PRIVATE)
+    (tmp_path / "file").write_text("text")
+    token = mint(node, seconds=10**6)
+    async with offer(tmp_path / "file", peers=node.via, token=token) as sender:
+        await receive(sender.ticket, tmp_path / "in")
+        control.ask(node.config, "block", what="node:ann", seconds=60)
+        with pytest.raises(AccessError, match="revoked"):
+            await receive(sender.ticket, tmp_path / "again")
+    assert (tmp_path / "in/file").read_text() == "text"
+    assert tokens.read(sender.ticket.token).expires_s <= time.time() + 86_400
+
+
+@asynchronous
+async def test_an_unusable_secret_never_opens_the_node(make_node):
+    node = start(make_node, *PRIVATE)
+    (node.directory / "state/node.secret").write_text(secret_of(node)[:-1])
+    with pytest.raises(OperatorError, match="64 hexadecimal digits"):
+        control.ask(node.config, "reload")
+    assert await refusal(node) == "token_missing"
+    node.end()
+    node.write(*PRIVATE, "[[issuer]]", 'name = "shop"', f'secret_file = "{node.directory}/none"')
+    for command in ("check", "run"):
+        done = srpnode(command, "-c", str(node.file))
+        assert (done.returncode, "the secret cannot be read" in done.stderr) == (1, True), command
+
+
+def test_the_node_checks_the_documented_tokens_for_the_http_service(make_node):
+    issuer = "[[issuer]]", 'name = "node"', 'applications = ["chat"]'
+    node = start(make_node, *PRIVATE, *CHAT, *issuer)
+    manual = (Path(__file__).parents[2] / "docs/access.md").read_text()
+    python, script = (
+        re.search(f"```{at}\n(import.*?)```", manual, re.S)[1] for at in ("python", "js")
+    )
+    exec(python, names := {})
+    script += f"console.log(mint('{secret_of(node)}', 'ann'))"
+    from_node = subprocess.check_output(["node", "--input-type=module"], input=script, text=True)
+
+    def check(text, cluster=CLUSTER, context=b"nonce"):
+        request = {"command": "check", "address": "192.0.2.1", "cluster": cluster.hex()}
+        if text:
+            token = tokens.read(text)
+            proof = token.prove(b"nonce").hex()
+            request |= {"claims": token.claims, "proof": proof, "context": context.hex()}
+        with socket.socket(socket.AF_UNIX) as sock:
+            sock.connect(gateway.check_path(node.config))
+            sock.sendall(json.dumps(request).encode() + b"\n")
+            return json.loads(sock.recv(4096))["result"]["verdict"]
+
+    assert check(from_node) == check(names["mint"](secret_of(node), "ann")) == "admitted"
+    assert check(None) == "token_missing"
+    assert check(from_node, context=b"other") == "token_invalid"
+    assert check(from_node, cluster=bytes(32)) == "cluster"
+    assert check(mint(node, seconds=-1)) == "token_expired"
+    control.ask(node.config, "block", what="node:ann", seconds=60)
+    assert check(from_node) == "token_revoked"

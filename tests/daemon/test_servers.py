@@ -1,0 +1,102 @@
+"""Several servers: their secret, readiness after a reboot, and mistakes in setting them up."""
+
+import os
+import shutil
+import time
+
+import pytest
+
+from srpnode.config.load import load
+from srpnode.core import tokens
+from srpnode.daemon import control
+from srpnode.daemon.identities import SAME_START_S
+from srpnode.daemon.refill import Refill
+from tests.daemon.test_access import KEY, PRIVATE, connect, first
+from tests.interop.waiting import eventually
+from tests.peer.conftest import asynchronous
+
+OLD, NEW = "0a" * 32, "0b" * 32
+
+
+def start(node, others, *lines):
+    ports = [port for other in others for port in other.ports[:2]]
+    peers = (f'[[peer]]\naddress = "127.0.0.1:{port}"' for port in ports)
+    node.write(*lines, *peers, top="keep_alive = 1")
+    node.start()
+    node.config = load(str(node.file)).config
+    node.via = [f"127.0.0.1:{port}" for port in node.ports[:2]]
+
+
+def conditions(node):
+    found = control.ask(node.config, "status")["conditions"]
+    return {item["name"] for item in found} - {"private_address"}
+
+
+def write_secret(path, *lines):
+    path.touch(0o600)
+    path.write_text("\n".join(lines))
+    return f'secret_file = "{path}"'
+
+
+@asynchronous
+async def test_private_servers_change_their_secret_and_introduce_each_others_clients(make_node):
+    a, b = nodes = make_node(), make_node()
+    issuer = "[[issuer]]", 'name = "shop"', write_secret(a.directory / "shop", "0c" * 32)
+    for node in nodes:
+        secret = "federation_" + write_secret(node.directory / "secret", OLD)
+        start(node, nodes, *PRIVATE, secret, *issuer)
+    eventually(lambda: not conditions(a) | conditions(b), "conditions")
+    for node, *secrets in ((a, OLD, NEW), (b, OLD, NEW), (a, NEW), (b, NEW)):
+        write_secret(node.directory / "secret", *secrets)
+        assert control.ask(node.config, "reload")["applied"] == ["secrets"]
+
+    token = tokens.derive(b"\x0c" * 32, "shop:4000000000:ann").text
+    async with await connect(a, token) as one, await connect(b, token) as other:
+        joins = (await one.subcluster(KEY)).events("#join")
+        await other.subcluster(KEY)
+        assert (await first(joins)).peer_id == other.peer_id
+
+    identities = [at for node in nodes for at in control.ask(node.config, "status")["identities"]]
+    assert not any(at["counters"]["drop_federation_secret"] for at in identities)
+    write_secret(b.directory / "secret", OLD)
+    control.ask(b.config, "reload")
+    eventually(lambda: conditions(a) == conditions(b) == {"peer_wrong_secret"}, "conditions")
+
+
+@asynchronous
+async def test_a_server_is_not_ready_until_it_has_the_cache(make_node):
+    def cached(node):
+        identities = control.ask(node.config, "status")["identities"]
+        return min(each["gauges"]["cache_packets"] for each in identities)
+
+    a, b = nodes = make_node(), make_node()
+    start(a, nodes)
+    async with await connect(a, publish_per_minute=0) as net:
+        room = await net.subcluster(KEY)
+        for _ in range(600):
+            await room.emit("note", os.urandom(500))
+        await room.flush()
+    start(b, nodes)
+    assert "cache_syncing" in b.http("/readyz?strict")[1]
+    eventually(lambda: not conditions(b), "conditions")
+    assert cached(b) == 600
+
+
+def test_a_one_sided_list_and_a_copied_key_are_conditions(make_node):
+    a, b, clone = make_node(), make_node(), make_node()
+    start(a, [])
+    start(b, [a])
+    shutil.copytree(a.directory / "state", clone.directory / "state")
+    time.sleep(SAME_START_S)
+    start(clone, [a, clone])
+    eventually(lambda: "peer_unlisted" in conditions(b), "conditions")
+    eventually(lambda: conditions(clone) == {"peer_cloned"}, "conditions")
+
+
+@pytest.mark.parametrize(("per_second", "end_s"), [(0, 45), (5, 45), (400, 900)])
+def test_a_refill_whose_end_is_not_reported_ends_too(per_second, end_s):
+    refill, running = Refill(30), []
+    for now_s in range(1000):
+        refill.observe(now_s, per_second * now_s, has_source=True, is_synced=False)
+        running.append(refill.is_running)
+    assert running == [now_s < end_s for now_s in range(1000)]

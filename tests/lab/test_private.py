@@ -1,0 +1,103 @@
+"""A private server relays transfers between two homes, over UDP, TCP and WebSocket."""
+
+import os
+import re
+import time
+from contextlib import ExitStack
+
+import pytest
+
+from srpnode.config.load import load
+from srpnode.core import tokens
+from srpnode.daemon import control
+from tests.cli.running import SRPNODE, Running, partial_bytes, wait_for
+
+from .nat import NatKind
+from .networks import block_udp
+from .world import INTRODUCERS, World
+
+pytestmark = pytest.mark.xdist_group("private")
+
+NODE = INTRODUCERS[0]
+URL = f"http://{NODE}:3516"
+NO_TUNNEL = "table inet office { chain forward {\ntype filter hook forward priority 0; tcp dport 3515 reject\n}\n}"
+TRANSPORTS = ["udp", "tcp", "websocket"]
+REPORT_S = 2  # until the node has read the status of the other processes
+
+
+class Server(ExitStack):
+    def __init__(self, folder):
+        super().__init__()
+        self.folder = folder
+
+    def boot(self):
+        self.world = self.enter_context(World())
+        self.homes = {n: self.world.site(n, NatKind.SYMMETRIC) for n in ("host", *TRANSPORTS)}
+        block_udp(self.homes["tcp"])
+        block_udp(self.homes["websocket"])
+        self.homes["websocket"].edge.run("nft", "-f", "-", stdin=NO_TUNNEL)
+        self.world.part(self.homes["host"], self.homes["udp"])
+        self.configure()
+        for command in ("run", "web", "http"):
+            words = self.world.introducers.enter([SRPNODE, command, "-c", "node.toml"])
+            process = self.enter_context(Running(*words, cwd=self.folder))
+            wait_for(lambda process=process: " serves " in process.log, command)
+
+    def configure(self, revoked=()):
+        (self.folder / "node.toml").write_text(f"""
+            state_dir = "{self.folder}/state"
+            listen = [
+                {{name = "a", advertise = "{NODE}", port = 3511, probe_port = 3513}},
+                {{name = "b", advertise = "{NODE}", port = 3512, probe_port = 3514}},
+            ]
+            control.socket = "{self.folder}/socket"
+            web = {{state_dir = "{self.folder}/web", status_file = "{self.folder}/web.json"}}
+            http.listen = "{NODE}:3516"
+            access.require_token = true
+            issuer = [{{name = "node", revoked = {list(revoked)}}}]
+            """)
+
+    def ask(self, command):
+        return control.ask(load(str(self.folder / "node.toml")).config, command)
+
+    def run(self, home, *words):
+        return Running(*self.homes[home].hosts[0].namespace.enter([SRPNODE, *words]))
+
+    def mint(self, subject):
+        secret = bytes.fromhex((self.folder / "state/node.secret").read_text())
+        return tokens.derive(secret, f"node:{int(time.time()) + 3600}:{subject}").text
+
+    def volumes(self):
+        """Bytes by the node's count, and by that of its interface."""
+        time.sleep(REPORT_S)
+        row = re.search("wan:(.*)", self.world.introducers.run("cat", "/proc/net/dev"))[1].split()
+        return self.ask("status")["volume"]["used"], int(row[0]) + int(row[8])
+
+
+@pytest.fixture(scope="module")
+def server(laboratory, tmp_path_factory):
+    with Server(tmp_path_factory.mktemp("private")) as made:
+        made.boot()
+        yield made
+
+
+@pytest.mark.parametrize("transport", TRANSPORTS)
+def test_a_guests_transfer_is_counted_and_ends_at_revocation(server, transport, tmp_path):
+    (tmp_path / "file").write_bytes(os.urandom(1_000_000) * 100)
+    access = "--via", URL, "--token", server.mint(transport)
+    before = server.volumes()
+    with (
+        server.run("host", "send", tmp_path / "file", *access) as sender,
+        server.run(transport, "receive", sender.line(), "--into", tmp_path / "in"),
+    ):
+        wait_for(lambda: partial_bytes(tmp_path / "in") > 3_000_000, "a first part")
+        server.configure(revoked=[transport])
+        server.ask("reload")
+        after = server.volumes()
+        received = partial_bytes(tmp_path / "in")
+        time.sleep(1)
+
+        assert 0 < partial_bytes(tmp_path / "in") == received
+    counted, moved = after[0] - before[0], after[1] - before[1]
+    print(f"{transport}: counted {counted} of {moved} bytes")
+    assert counted == pytest.approx(moved, rel=0.1)

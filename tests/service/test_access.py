@@ -1,0 +1,270 @@
+"""Access tokens, quota and bandwidth limits in the gateway, its WebSocket and the log."""
+
+import asyncio
+import contextlib
+import json
+import subprocess
+import time
+
+import aiohttp
+import pytest
+
+from srpnode.core import codec, tokens
+from srpnode.core.logwire import LogError
+from srpnode.peer.crypto import Encryption
+from tests.core.world import Sent
+from tests.daemon.command import srpnode
+from tests.daemon.node import DEADLINE_S
+from tests.gateway.server import Outside, Page
+from tests.gateway.test_tcp import TcpPage, Tunnel
+from tests.history.client import Client as LogClient
+from tests.interop.waiting import eventually
+from tests.node import node, web_dir
+from tests.peer.conftest import asynchronous
+from tests.service.client import Client
+from tests.service.site import Site
+
+pytestmark = pytest.mark.xdist_group("private-site")
+
+CHAT = Encryption.create_cluster_id("chat")
+PAYLOAD = codec.encode(codec.STREAM, cluster_id=CHAT, message=bytes(1000))
+REPORT_S = 2  # until the node has read the status of the other processes
+TRANSPORTS = {
+    "webrtc": lambda site: Page(site.gateway.at),
+    "ice-tcp": lambda site: TcpPage(site.gateway.at),
+    "tcp": lambda site: Tunnel(site.gateway.at),
+    "websocket": Client,
+}
+each_transport = pytest.mark.parametrize("transport", TRANSPORTS)
+
+
+def settings(issuer="", application="", limits=""):
+    return (
+        f'[access]\nrequire_token = true\n[[issuer]]\nname = "node"\n{issuer}',
+        f'[[application]]\nname = "chat"\nhistory = "7d"\ngossip = false\n{application}',
+        f"[limits]\n{limits}",
+    )
+
+
+def reload(site, **lines):
+    """Returns when all processes follow the new settings."""
+    site.configure(*settings(**lines))
+    site.node.ask("reload")
+    for _ in range(2):
+        site.gateway.count("opened")
+    site.status()
+
+
+@pytest.fixture(scope="module")
+def running():
+    with Site(*settings()) as site:
+        yield site
+
+
+@pytest.fixture
+def site(running):
+    before = running.node.file.read_text()
+    yield running
+    if running.node.file.read_text() != before:
+        reload(running)
+
+
+def secret_of(site):
+    return (site.node.directory / "state/node.secret").read_text().strip()
+
+
+def mint(site, subject="user", seconds=3600):
+    claims = f"node:{int(time.time()) + seconds}:{subject}"
+    return tokens.derive(bytes.fromhex(secret_of(site)), claims)
+
+
+def volume(site):
+    time.sleep(REPORT_S)
+    return site.node.ask("status")["volume"]["used"]
+
+
+def join(member, token, room):
+    def join_at(at):
+        member.send(at, member.peer.connection_ping())
+        ping = Sent(member.await_type(codec.PING)[1], at, "", 0)
+        ids = bytes.fromhex(ping.message["requesterPeerId"]) + member.peer.peer_id
+        proof = token.prove(b"srp-access1" + ping.message["pingId"].encode() + ids)
+        message = codec.decode(member.peer.pong(ping))["message"]
+        claims = token.claims.encode()
+        member.send(at, codec.encode(codec.PONG, message=message, sig=claims, usr1=proof))
+        member.send(at, member.peer.join())
+
+    if token:
+        member.join_at = join_at
+    member.join(cluster=room, subcluster=room)
+
+
+@contextlib.contextmanager
+def pair(site, token, transport="tcp"):
+    """A client of the gateway, and an admitted UDP peer in the same new room."""
+    room = Encryption.create_cluster_id(str(time.time()))
+    with TRANSPORTS[transport](site) as client, Outside(("127.0.0.1", site.node.ports[0])) as peer:
+        join(peer, mint(site, "outside"), room)
+        join(client, token, room)
+        if token:
+            client.send(client.await_intro(), b"hello")
+            peer.send(peer.await_data(b"hello"), b"welcome")
+            client.await_data(b"welcome")
+        yield client, peer
+
+
+def passing(sender, receiver, count=1):
+    for _ in range(count):
+        sender.send(receiver.peer.endpoint, PAYLOAD)
+    return receiver.received().count(PAYLOAD)
+
+
+@contextlib.asynccontextmanager
+async def log_of(site, token):
+    async with aiohttp.ClientSession() as session:
+        yield await LogClient.connect(session, site.url, "chat", token=token)
+
+
+async def refusal_of(site, token):
+    with pytest.raises(LogError) as caught:
+        async with log_of(site, token):
+            pass
+    return str(caught.value)
+
+
+def nodejs(site, *words):
+    command = node(), web_dir() / "tests/private.js", site.url, *words
+    done = subprocess.run(command, capture_output=True, timeout=4 * DEADLINE_S, check=False)
+    assert done.stdout, done.stderr
+    return json.loads(done.stdout)
+
+
+def test_a_refused_client_uses_up_no_quota(site):
+    before = volume(site)
+    with Client(site) as client, Outside(("127.0.0.1", site.node.ports[0])) as stranger:
+        for member in (client, stranger):
+            member.join()
+            for _ in range(100):
+                member.send(stranger.node, PAYLOAD)
+                member.send(stranger.node, member.peer.connection_ping())
+        site.get("/srp/srpnode.js")
+
+        assert volume(site) - before < 5_000
+
+
+@each_transport
+def test_a_client_without_a_token_gets_no_introduction_or_relay(site, transport):
+    with pair(site, None, transport) as (client, peer):
+        assert {data[4] for data in client.received()} <= {codec.PING, codec.PONG}
+        assert (passing(client, peer), passing(peer, client)) == (0, 0)
+
+
+@each_transport
+def test_revocation_cuts_off_a_client_that_ignores_its_verdict(site, transport):
+    with pair(site, mint(site, "gone"), transport) as (client, peer):
+        reload(site, issuer='revoked = ["gone"]')
+
+        assert (passing(client, peer), passing(peer, client)) == (0, 0)
+
+
+@pytest.mark.parametrize(
+    ("lines", "counter"),
+    [
+        ({"limits": "bandwidth_out_bytes_per_second = 16000"}, "drop_bandwidth_out"),
+        ({"limits": 'volume_bytes_per_month = 1\nvolume_action = "throttle"'}, "drop_bandwidth_out"),
+        ({"limits": 'volume_bytes_per_month = 1\nvolume_action = "refuse"'}, "drop_quota"),
+        ({"application": "bytes_per_second = 16000"}, "drop_application"),
+    ],
+)
+def test_a_limit_of_the_node_holds_in_the_gateway(site, lines, counter):
+    before = site.gateway.count(counter)
+    with pair(site, mint(site)) as (client, peer):
+        volume(site)
+        reload(site, **lines)
+
+        assert passing(client, peer, 80) + passing(peer, client, 80) < 80
+        assert site.gateway.count(counter) - before > 80
+
+
+def test_relayed_bytes_count_once_for_volume_and_application_across_a_restart(site):
+    def usage():
+        return site.node.ask("status")["identities"][0]["applications"]["chat"]["out_bytes"]
+
+    with pair(site, mint(site), "websocket") as (client, peer):
+        volume_before, usage_before = volume(site), usage()
+        passing(client, peer, 200)
+        site.gateway.count("opened")
+        eventually(lambda: usage() - usage_before == 200 * len(PAYLOAD), "the usage")
+        site.node.end()
+        site.node.start()
+
+        assert volume(site) - volume_before == pytest.approx(400 * len(PAYLOAD), rel=0.1)
+
+
+@asynchronous
+async def test_the_log_says_why_it_refuses_a_token(site):
+    forged = tokens.Token(mint(site).claims, bytes(32))
+
+    reasons = [await refusal_of(site, each) for each in (None, forged, mint(site, seconds=-1))]
+
+    assert reasons == [tokens.EXPLANATIONS[f"token_{x}"] for x in ("missing", "invalid", "expired")]
+
+
+@asynchronous
+async def test_the_log_ends_only_the_expired_and_the_revoked(site):
+    async with (
+        log_of(site, mint(site, seconds=4)) as expiring,
+        log_of(site, mint(site, "gone")) as revoked,
+        log_of(site, mint(site)) as staying,
+    ):
+        reload(site, issuer='revoked = ["gone"]')
+        await asyncio.wait_for(asyncio.gather(expiring.reader, revoked.reader), DEADLINE_S)
+
+        assert await staying.open()
+
+
+@asynchronous
+async def test_a_blocked_cluster_loses_the_log(site):
+    async with log_of(site, mint(site)) as client:
+        srpnode("block", CHAT.hex(), "-c", str(site.node.file), check=True)
+        await asyncio.wait_for(client.reader, DEADLINE_S)
+
+    assert await refusal_of(site, mint(site)) == tokens.EXPLANATIONS["cluster"]
+    srpnode("unblock", CHAT.hex(), "-c", str(site.node.file), check=True)
+
+
+@asynchronous
+async def test_history_is_paced_and_counted(site):
+    reload(site, limits="bandwidth_out_bytes_per_second = 150_000")
+    before = volume(site)
+    async with log_of(site, mint(site)) as client:
+        room = await client.open()
+        await room.append(record := room.make(400_000))
+
+        assert await room.read_all() == [record]
+    assert site.count("delayed") > 0
+    assert volume(site) - before == pytest.approx(2 * len(record), rel=0.1)
+
+
+@asynchronous
+async def test_an_exhausted_quota_refuses_log_and_files_and_tells_clients(site):
+    reload(site, limits='volume_bytes_per_month = 1\nvolume_action = "refuse"')
+
+    assert await refusal_of(site, mint(site)) == tokens.EXPLANATIONS["quota"]
+    assert site.get("/srp/srpnode.js").status == 503
+    assert nodejs(site, "refused", mint(site).text) == ["AccessError quota"]
+
+
+def test_srpnode_js_reports_each_refusal(site):
+    reload(site, issuer='revoked = ["gone"]\napplications = ["chat"]')
+    forged = tokens.Token(mint(site).claims, bytes(32))
+    given = forged, mint(site, seconds=-1), mint(site, "gone"), mint(site)
+
+    errors = nodejs(site, "refused", "", *(token.text for token in given))
+
+    codes = "token_missing", "token_invalid", "token_expired", "token_revoked", "cluster"
+    assert errors == [f"AccessError {code}" for code in codes]
+
+
+def test_srpnode_js_renews_its_token_for_node_and_log(site):
+    assert nodejs(site, "renew", secret_of(site)) == {"errors": [], "read": "late", "direct": "hi"}

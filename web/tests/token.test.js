@@ -1,0 +1,60 @@
+/** Access tokens against the shared vectors. tests/service/test_access.py has a real node. */
+
+import assert from 'node:assert/strict'
+import { readFileSync } from 'node:fs'
+import { after, test } from 'node:test'
+import { fromHex, toHex, toUint } from '../src/base/bytes.js'
+import { Clock } from '../src/base/clock.js'
+import { Core } from '../src/core/core.js'
+import { PING, PONG, decode, encode } from '../src/wire/packet.js'
+import { EXPLANATIONS, Token, VERDICTS } from '../src/wire/token.js'
+
+const v = JSON.parse(readFileSync(new URL('../../tests/vectors/access.json', import.meta.url)))
+const NODE = { address: '192.0.2.1', port: 3511, peerId: v.nodeId }
+const ping = { pingId: v.pingId, requesterPeerId: v.nodeId }
+
+function start() {
+  const [clock, sent] = [new Clock(), []]
+  after(() => clock.stop())
+  const link = { address: '', port: 0, natType: 31, send: (_, data) => sent.push(decode(data)) }
+  const sizes = { keepAliveMs: 30_000, maxPeers: 8, cacheBytes: 1e6 }
+  const own = { peerId: v.peerId, clusterId: fromHex(v.cluster), token: v.tokens[0].text }
+  return { core: new Core({ ...sizes, ...own, clock, link, indexed: [NODE] }, {}), sent }
+}
+
+for (const { text, ...expected } of v.tokens) {
+  test(`the proofs of ${text.split('.')[0]} match`, () => {
+    const token = new Token(text)
+    assert.deepEqual(expected, {
+      expires_s: token.expiresMs / 1000,
+      proof: toHex(token.proveToNode(ping, v.peerId).usr1),
+      endpointProof: toHex(token.proveToNode(ping, v.peerId, v.endpoint).usr1),
+      logProof: token.proveToLog(fromHex(v.nonce), fromHex(v.cluster), v.host).proof
+    })
+  })
+}
+
+test('malformed tokens and verdicts match', () => {
+  for (const text of v.malformed) assert.throws(() => new Token(text), RangeError, text)
+  assert.deepEqual([VERDICTS, EXPLANATIONS], [v.verdicts, v.explanations])
+})
+
+test('only a node gets a proof', () => {
+  const { core, sent } = start()
+  const challenge = encode({ type: PING, json: ping, usr1: Uint8Array.of(0x41) })
+  core.receive(v.endpoint, challenge)
+  core.receive(NODE, challenge)
+  const proofs = sent.filter(({ sig }) => sig.length > 1).map(({ usr1 }) => toHex(usr1))
+  assert.deepEqual(proofs, [v.tokens[0].proof])
+})
+
+test('a verdict needs our cookie', () => {
+  const { core } = start()
+  core.peers.at(NODE).provenMs = core.clock.now()
+  const json = { requesterPeerId: v.peerId, responderPeerId: v.nodeId, rejected: true }
+  const verdict = { type: PONG, json, usr1: Uint8Array.of(VERDICTS.indexOf('token_revoked')) }
+  core.receive(NODE, encode({ ...verdict, usr3: toUint(1, 4) }))
+  assert.equal(core.access.refusal, null)
+  core.receive(NODE, encode({ ...verdict, usr3: toUint(core.contacts.cookieFor(NODE), 4) }))
+  assert.equal(core.access.refusal.code, 'token_revoked')
+})
