@@ -159,7 +159,7 @@ class Limits:
     """The monthly traffic quota, and the table sizes and rate limits of each identity."""
 
     volume_bytes_per_month: int = key(0, low=0, high=10**15, unit="bytes", core=False)
-    """Quota of UDP payload per calendar month (UTC), both directions, such as "1TB"."""
+    """Quota of the whole server per calendar month (UTC), both directions, such as "1TB"."""
     volume_warn_percent: int = key(80, low=1, high=100, core=False)
     """Percentage of the quota at which the node warns."""
     volume_action: str = key("warn", choices=("warn", "throttle", "refuse"), core=False)
