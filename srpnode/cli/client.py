@@ -58,6 +58,7 @@ def command(work: Callable[Given, Coroutine[Any, Any, int]]) -> Callable[Given, 
 
     @functools.wraps(work)
     def run_to_end(*args: Given.args, **kwargs: Given.kwargs) -> int:
+        logging.getLogger("srpnode").addFilter(_is_no_refusal)
         try:
             return asyncio.run(run(work(*args, **kwargs)))
         except AccessError as error:
@@ -141,6 +142,11 @@ async def member(
         nullcontext() if options.lan else _until_refused(net),
     ):
         yield net, await net.subcluster(key, latest=latest)
+
+
+def _is_no_refusal(record: logging.LogRecord) -> bool:
+    """Commands report a refusal themselves, but it can arrive before they listen for it."""
+    return not any(isinstance(value, AccessError) for value in record.args or ())
 
 
 def hide_warnings() -> None:

@@ -181,6 +181,8 @@ class Commands:
         if has_new_issuers or gate.secrets != before.secrets:
             changed[0].append("secrets")
         self.identities.config = config
+        if self.policy.update(config, self.identities.traffic()):  # the quota may have changed
+            self.identities.apply_policy(config)
         for worker, listen in zip(self.identities.workers, config.listen, strict=True):
             worker.listen = listen
         if "limits.kernel_filter" in changed[0]:

@@ -27,11 +27,12 @@ class Volume:
         self._readings: dict[str, Reading] = {}  # saved, because those processes may outlive us
         self._warned = False
         self.exceeded = False
-        match self._file.read():
-            case {"month": str(month), "used": int(used), **rest} if used >= 0:
+        saved = self._file.read()
+        match saved:
+            case {"month": str(month), "used": int(used)} if used >= 0:
                 self.used = used if month == self.month else 0
                 with contextlib.suppress(TypeError, ValueError, AttributeError):
-                    for name, (started_s, total) in rest.get("readings", {}).items():
+                    for name, (started_s, total) in saved.get("readings", {}).items():
                         self._readings[name] = Reading(float(started_s), int(total))
             case None:
                 pass

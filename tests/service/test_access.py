@@ -171,7 +171,10 @@ def test_revocation_cuts_off_a_client_that_ignores_its_verdict(site, transport):
     ("lines", "counter"),
     [
         ({"limits": "bandwidth_out_bytes_per_second = 16000"}, "drop_bandwidth_out"),
-        ({"limits": 'volume_bytes_per_month = 1\nvolume_action = "throttle"'}, "drop_bandwidth_out"),
+        (
+            {"limits": 'volume_bytes_per_month = 1\nvolume_action = "throttle"'},
+            "drop_bandwidth_out",
+        ),
         ({"limits": 'volume_bytes_per_month = 1\nvolume_action = "refuse"'}, "drop_quota"),
         ({"application": "bytes_per_second = 16000"}, "drop_application"),
     ],

@@ -3,7 +3,13 @@
 import { toHex } from './base/bytes.js'
 import { Clock } from './base/clock.js'
 import { Core } from './core/core.js'
-import { AccessError, ClosedError, NetworkError, NoPeersError, NotReadyError } from './base/errors.js'
+import {
+  AccessError,
+  ClosedError,
+  NetworkError,
+  NoPeersError,
+  NotReadyError
+} from './base/errors.js'
 import { warnOnce } from './base/warn.js'
 import { Emitter } from './base/events.js'
 import { Failures, report } from './delivery/failures.js'
@@ -83,10 +89,11 @@ export const DEFAULTS = {
 
 /** @typedef {{peerId: string, address: string, port: number, natType: number}} Info */
 
+/** @typedef {{'#ready': Info, '#offline': Error, '#error': Error}} StatusEvents */
+
 /**
  * One peer of one cluster.
- * @extends {Emitter<import('./subcluster.js').MemberEvents & {'#ready': Info, '#offline': Error,
- *   '#error': Error}>}
+ * @extends {Emitter<import('./subcluster.js').MemberEvents & StatusEvents>}
  */
 export class Network extends Emitter {
   /** @internal @type {Options & import('./options.js').Quantities} */ options
