@@ -4,6 +4,7 @@
  */
 export function makeActions(findPage) {
   const find = selector => findPage().querySelector(selector)
+  let picked
   return {
     text: () => findPage()?.body?.innerText ?? '',
     has: ({ selector }) => find(selector) !== null,
@@ -47,6 +48,13 @@ export function makeActions(findPage) {
       find(selector).value = text
       find(selector).form.requestSubmit()
     },
+    /** A headless browser shows no dialogue for saving, so this supplies a real file handle. */
+    async answerPicker() {
+      const folder = await navigator.storage.getDirectory()
+      picked = await folder.getFileHandle('picked', { create: true })
+      findPage().defaultView.showSaveFilePicker = async () => picked
+    },
+    readPicked: async () => (await picked.getFile()).text(),
     /** Chooses a file, as with the browser's dialogue. */
     choose({ selector, file, size }) {
       const files = new DataTransfer()
