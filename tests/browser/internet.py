@@ -116,6 +116,17 @@ class Server:
         for name in ("state", "web"):
             shutil.rmtree(self._directory / name)
 
+    def keep_history(self, *clusters: str) -> str:
+        """Restarts with a public HTTP service that has history, and returns its URL."""
+        listen = f"{self.address}:3516"
+        with self._config.open("a") as config:
+            config.write(f'[http]\nlisten = "{listen}"\n')
+            for i, name in enumerate(clusters):
+                config.write(f'[[application]]\nname = "a{i}"\ncluster = "{name}"\n')
+                config.write('history = "7d"\n')
+        self.serve_http()
+        return f"http://{listen}"
+
     def move(self, address: str) -> None:
         """Restarts with the same identities at a new address of the interface `wan`."""
         self.kill()

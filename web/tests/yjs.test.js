@@ -214,6 +214,17 @@ test('an edit is saved only with the edits that it builds on', async t => {
   assert.equal(await readLate(lab), 'abc')
 })
 
+test('flushing saved changes needs no connection', async t => {
+  const lab = startLab(t, { history: Infinity })
+  const { provider, text } = await load(lab)
+  text.insert(0, 'word')
+  await lab.expect(() => provider.saved)
+  lab.log.isDown = true
+  lab.log.cut()
+
+  await assert.doesNotReject(lab.wait(provider.flush('1s')))
+})
+
 test('a refused edit is reported, and saved once there is space', async t => {
   const lab = startLab(t, { history: Infinity })
   const { errors, host, provider, text } = await load(lab)

@@ -16,15 +16,15 @@ export const READS_VERDICTS = 16 // a trait
 
 /** @type {Record<string, string>} */
 export const EXPLANATIONS = {
-  "token_missing": "the node requires an access token: ask its operator for one",
-  "token_invalid": "the node does not accept this access token: check that it is for this node",
-  "token_expired": "the access token has expired: get a new one",
-  "token_revoked": "the access token was revoked: ask the node's operator",
-  "subject_full": "too many peers use this access token: close one, or ask the node's operator",
-  "node_full": "the node has no room for another peer: try later, or ask its operator",
-  "quota": "the node has used up its monthly traffic quota: ask its operator, or use another",
-  "cluster": "the node does not serve this cluster: check the cluster ID, or ask its operator",
-  "application_full": "the application is at its peer limit on the node: try later"
+  token_missing: 'the node requires an access token: ask its operator for one',
+  token_invalid: 'the node does not accept this access token: check that it is for this node',
+  token_expired: 'the access token has expired: get a new one',
+  token_revoked: "the access token was revoked: ask the node's operator",
+  subject_full: "too many peers use this access token: close one, or ask the node's operator",
+  node_full: 'the node has no room for another peer: try later, or ask its operator',
+  quota: 'the node has used up its monthly traffic quota: ask its operator, or use another',
+  cluster: 'the node does not serve this cluster: check the cluster ID, or ask its operator',
+  application_full: 'the application is at its peer limit on the node: try later'
 }
 
 /** By their number on the wire. */

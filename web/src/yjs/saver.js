@@ -232,6 +232,7 @@ export class Saver {
   /** Waits until the server has the document as it is now. */
   async flush() {
     const { failure, server } = this
+    if (!server.isConnected && this.isSaved && !this.hasNew('borrowed')) return
     this.flushes++
     try {
       this.publishBatch()

@@ -1,0 +1,41 @@
+"""Yjs documents with history, beside y-websocket, in Node.js on a used node. Needs root.
+
+python -m bench.documents [open] [paste] [crowd]
+"""
+
+import subprocess
+import sys
+
+from bench.pages import PORT, SOURCES
+from tests.browser.internet import CLUSTER, Internet
+from tests.lab.link import REALISTIC
+from tests.node import installed, node, web_dir
+
+TIMEOUT_S = 300
+
+
+def main(names: list[str]) -> None:
+    web_dir()
+    with Internet(link=REALISTIC) as internet:
+        server = internet.server
+        urls = [server.keep_history(CLUSTER), f"ws://{server.address}:{PORT}"]
+        settings = ["env", f"HOST={server.address}", f"PORT={PORT}"]
+        rival = subprocess.Popen(
+            server.namespace.enter([*settings, node(), "node_modules/y-websocket/bin/server.cjs"]),
+            cwd=installed(SOURCES),
+            stdout=subprocess.PIPE,
+        )
+        try:
+            assert rival.stdout is not None
+            rival.stdout.readline()
+            for name in names:
+                home = internet.home(name).namespace
+                command = home.enter([node(), "documents.js", name, CLUSTER, *urls])
+                subprocess.run(command, cwd=SOURCES, check=True, timeout=TIMEOUT_S)
+        finally:
+            rival.kill()
+            rival.communicate()
+
+
+if __name__ == "__main__":
+    main(sys.argv[1:] or ["open", "paste", "crowd"])

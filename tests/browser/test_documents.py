@@ -1,0 +1,167 @@
+"""Yjs documents in Chromium and Firefox, on a used node and a lossy link."""
+
+import os
+import random
+import re
+
+import pytest
+
+from tests.browser.internet import CLUSTER, Internet
+from tests.browser.test_visits import leave, sees, visit
+from tests.compat.release import LATEST
+from tests.interop.waiting import eventually
+from tests.lab.conftest import laboratory
+from tests.node import node, web_dir
+
+__all__ = ["laboratory"]
+
+pytestmark = pytest.mark.xdist_group("documents")  # they share two browsers
+
+
+@pytest.fixture(scope="module")
+def internet(laboratory):
+    with Internet() as made:
+        made.url = made.server.keep_history(CLUSTER, "srpnode chat")
+        yield made
+
+
+@pytest.fixture(scope="module")
+def browsers(internet):
+    return [internet.page(browser, "/tests/visitor.html") for browser in ("chromium", "firefox")]
+
+
+@pytest.fixture
+def pages(browsers):
+    return [renew(page) for page in browsers]
+
+
+@pytest.fixture(params=["history", "caches"])
+def peers(request, internet):
+    return internet.url if request.param == "history" else internet.server.entries
+
+
+@pytest.fixture
+def title():
+    return os.urandom(8).hex()
+
+
+def renew(page):
+    """Unloads the page without closing its providers, and loads it again."""
+    visit(page, "/tests/desk.html")
+    sees(page, "desk")
+    return page
+
+
+class Editor:
+    def __init__(self, driver, title, peers, **options):
+        self.driver, self.tab = driver, os.urandom(8).hex()
+        self.do("open", title=title, peers=peers, **options)
+
+    def do(self, action, **details):
+        return self.driver.request("desk", action=action, tab=self.tab, **details)
+
+    def wait(self, **facts):
+        eventually(lambda: facts.items() <= self.do("look").items(), str(facts), nap_s=0.1)
+        return self
+
+    def load(self):
+        """The text at the moment of `synced`."""
+        return self.wait(synced=True).do("look")["loaded"]
+
+
+def start_terminal(internet, web):
+    return internet.terminal([node(), str(web_dir() / "tests/desk-driver.js"), str(web)])
+
+
+def test_a_lone_writer_saves_without_flushing_or_closing(pages, peers, title):
+    text = ""
+    for page in pages:
+        editor = Editor(page, title, peers)
+        assert editor.load() == text
+        editor.do("type", text=page.name)
+        editor.wait(saved=True)
+        text += page.name
+        renew(page)
+
+    assert Editor(pages[0], title, peers).load() == text
+
+
+def test_tabs_work_together_offline_and_say_why_they_are_offline(internet, pages, title):
+    entries = internet.server.entries
+    wrong = [{**each, "web": {**each["web"], "fingerprint": "0" * 64}} for each in entries]
+    for page in pages:
+        first = Editor(page, title + page.name, wrong, state=title)
+        first.do("type", text="one")
+        second = Editor(page, title + page.name, wrong, state=title).wait(text="one", cursors=2)
+        second.do("type", text=" two")
+        first.wait(text="one two", connected=False, saved=False, error="FingerprintError")
+
+
+def test_fifty_documents_on_one_network_work_like_one(pages, peers, title):
+    titles = [f"{title}-{i}" for i in range(50)]
+    pages[0].request("desk", action="openAll", titles=titles, peers=peers, isShared=True)
+    for each in titles[::16]:
+        pages[0].request("desk", action="type", tab=each, text=each)
+        Editor(pages[1], each, peers, isShared=True).wait(text=each, cursors=2, synced=True)
+
+
+def test_a_released_provider_edits_along_and_its_document_enters_history(internet, pages, title):
+    LATEST.require()
+    terminal = start_terminal(internet, LATEST.web)
+    old = Editor(terminal, title, internet.server.entries)
+    old.do("type", text="stored")
+    old.do("flush")
+    old.do("close")
+
+    new = Editor(pages[0], title, internet.url)
+    assert new.load() == "stored"
+    old = Editor(terminal, title, internet.server.entries)
+    new.do("type", text=" new")
+    old.wait(text="stored new", cursors=2, synced=True).do("type", text=" old")
+    new.wait(text="stored new old", cursors=2).do("flush")
+    terminal.close()
+    leave(pages[0])
+    internet.server.kill()
+    internet.server.start()
+
+    assert Editor(pages[1], title, internet.url).load() == "stored new old"
+
+
+def test_a_latecomer_has_all_that_was_shown_as_saved(internet, pages, title):
+    draw = random.Random(int(os.environ.get("SEED", "1")))
+    editors = [Editor(page, title, internet.url).wait(synced=True) for page in pages]
+    faults = ["close", "wait", "none", "none"] * 3 + ["server"] * 2
+    typed, saved, is_down = [[], []], set(), False
+    for step, fault in enumerate(draw.sample(faults, len(faults))):
+        i = draw.randrange(2)
+        typed[i].append(f"<{step}>")
+        editors[i].do("type", text=typed[i][-1])
+        if fault == "wait" and not is_down:
+            editors[i].wait(saved=True)
+        for editor, words in zip(editors, typed, strict=True):
+            saved.update(words if editor.do("look")["saved"] else [])
+        if fault == "close":
+            editors[i], typed[i] = Editor(renew(pages[i]), title, internet.url), []
+        elif fault == "server":
+            (internet.server.start if is_down else internet.server.kill)()
+            is_down = not is_down
+    editors[0].wait(saved=True)
+    saved.update(typed[0])
+    leave(pages[1])
+
+    text = Editor(renew(pages[0]), title, internet.url).load()
+
+    assert saved
+    assert saved <= set(re.findall(r"<\d+>", text))
+
+
+def test_the_chat_loads_older_messages_on_scrolling(internet, pages, title, monkeypatch):
+    monkeypatch.setattr(internet.web, "entries", lambda: internet.url)
+    pages[0].request("desk", action="chat", title=title, peers=internet.url, count=120)
+    for page in pages:
+        visit(page, f"/examples/chat.html#{title}", "alice")
+        assert "line 0." not in sees(page, "line 119.")
+        for oldest in (20, 0):
+            page.request("scrollToTop", selector="main")
+            text = sees(page, f"line {oldest}.")
+        assert re.findall(r"line (\d+)", text) == [str(i) for i in range(120)]

@@ -1,0 +1,37 @@
+/** What a test does with Yjs documents, in a page or in Node.js. */
+
+export function makeDesk({ Doc, Encryption, SrpProvider, network }) {
+  const providers = new Map()
+  let shared
+  const actions = {
+    async open(_, { title, tab = title, isShared, peers, state }) {
+      const options = { clusterId: await Encryption.createClusterId('cluster'), peers, state }
+      const given = isShared ? { network: await (shared ??= network(options)) } : options
+      const provider = new SrpProvider(title, new Doc(), given)
+      provider.on('error', error => (provider.error = error.name))
+      provider.once('synced', () => (provider.loaded = `${provider.doc.getText()}`))
+      providers.set(tab, provider)
+    },
+    async openAll(_, { titles, ...how }) {
+      for (const title of titles) await actions.open(null, { title, ...how })
+    },
+    type: ({ doc }, { text }) => doc.getText().insert(doc.getText().length, text),
+    flush: provider => provider.flush(),
+    close: provider => provider.destroy(),
+    look({ awareness, connected, doc, error = '', loaded = null, saved, synced }) {
+      const cursors = awareness.getStates().size
+      return { connected, cursors, error, loaded, saved, synced, text: `${doc.getText()}` }
+    },
+    async chat(_, { title, peers, count }) {
+      const net = await network({
+        clusterId: await Encryption.createClusterId('srpnode chat'),
+        peers
+      })
+      const room = await net.subcluster({ sharedKey: await Encryption.createSharedKey(title) })
+      for (let i = 0; i < count; i++) await room.emit('said', { name: 'bob', text: `line ${i}.` })
+      await net.flush()
+      await net.close()
+    }
+  }
+  return async ({ action, ...how }) => (await actions[action](providers.get(how.tab), how)) ?? {}
+}
