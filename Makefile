@@ -333,6 +333,7 @@ ifeq ($(ARGS),)
 	$(call install,magic-wormhole python3-magic-wormhole-mailbox-server)
 	python -m bench.files
 	python -m bench.history
+	python -m bench.documents
 	python -m bench.websocket
 	python -m bench.pages stream
 	python -m bench.pages yjs
