@@ -177,8 +177,9 @@ def test_only_the_author_can_publish_an_update(publish: Publish, guests: list[Gu
     alice, _ = guests
     # Published here, because a crash of the only node loses files that no page has fetched.
     assert publish("hello.html", "Hello", 2).wait(DEADLINE_S) == 0
-    alice.starts("Hello")
-    alice.goes_back()
+    before = alice.page.request("text").count("Remove")
+    alice.presses("Install", "Hello")
+    eventually(lambda: alice.page.request("text").count("Remove") > before, "the installation")
     commands = [
         publish("hello.html", "Hello", 9, key="stranger.key"),
         publish("hello.html", "Hello", 3),
