@@ -49,6 +49,7 @@ class Guest:
             self.presses("Install", name)
             self.installed.add(name)
         self.presses("Open", name)
+        self.sees("All applications")  # the back button appears once the application has opened
 
     def goes_back(self) -> None:
         self.does("click", selector="#back")
