@@ -13,7 +13,7 @@ import pytest
 from srpnode import NetworkError
 from srpnode.testing import private_node
 from tests.interop import waiting
-from tests.peer.conftest import asynchronous
+from tests.peer.conftest import asynchronous, eventually
 
 pytestmark = pytest.mark.end_to_end
 
@@ -62,3 +62,13 @@ def test_the_node_ends_when_its_test_is_killed(tmp_path_factory):
     assert done.returncode == -signal.SIGKILL
     (log,) = folder.glob("*/log")
     waiting.eventually(lambda: "SIGTERM" in log.read_text(), "the end of the node")
+
+
+@asynchronous
+async def test_a_client_warns_once_when_it_cannot_list_all_members(caplog):
+    async with private_node() as node:
+        small = await (await node.network(max_peers=1)).subcluster(KEY)
+        for _ in range(3):
+            await (await node.network()).subcluster(KEY)
+        await eventually(lambda: "raise max_peers" in caplog.text, "a warning")
+        assert (len(small.peers), caplog.text.count("raise max_peers")) == (1, 1)

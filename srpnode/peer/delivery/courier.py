@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import itertools
+import logging
 import math
 import os
 import time
@@ -42,6 +43,7 @@ class Courier:
         """on_stop gets the roster's label."""
         self.room = room
         self.roster = Roster(Handshake(context.me, room.shared_key), max_peers)
+        self._has_warned = False
         self.alarm = Alarm()
         self.inbox = Inbox(room, context.state)
         self.presence = Presence(context, room, self.roster)
@@ -136,7 +138,13 @@ class Courier:
             self._transmit()
             self._context.waiters.check()
             pause_s = 0 if has_more else RETRY_S if self._is_blocked else math.inf
+            self._warn_if_full()
             await self.alarm.sleep_until(min(self.roster.due_s, time.monotonic() + pause_s))
+
+    def _warn_if_full(self) -> None:
+        if self.roster.has_overflowed and not self._has_warned:
+            self._has_warned = True
+            logging.getLogger("srpnode").warning("some members are not listed: raise max_peers")
 
     def _transmit(self) -> None:
         core = self._context.core

@@ -107,6 +107,7 @@ class Roster:
         self.label = handshake.label
         self.members: dict[bytes, Contact] = {}
         self.refused = 0  # invalid frames; peers and unreliable messages without room
+        self.has_overflowed = False  # a member found the list full
         self.due_s = math.inf  # of the next transmit()
         self.is_leaving = False  # each session closes as soon as its messages are acknowledged
         self._handshake = handshake
@@ -249,6 +250,7 @@ class Roster:
         """Lists a member. Anybody can send a join, so in a full room a proof evicts a claim."""
         if contact.peer_id not in self.members and len(self.members) >= self._max_peers:
             self.refused += 1
+            self.has_overflowed = True
             unproven = next((each for each in self.members.values() if not each.session), None)
             if hello is None or unproven is None:
                 return

@@ -203,6 +203,8 @@ async def _first_answer(entry: Entry, timeout_s: float) -> probe.Pong | None:
     try:
         return await asyncio.wait_for(answers.get(), timeout_s)
     except TimeoutError:
+        if task.done():
+            task.result()  # a failed search is no timeout
         return None
     finally:
         task.cancel()

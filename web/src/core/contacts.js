@@ -2,6 +2,7 @@
  * Who is there. A peer is validated once it answers a ping whose pingId only its endpoint can know.
  */
 
+import { warnOnce } from '../base/warn.js'
 import { sha256 } from '@noble/hashes/sha2.js'
 import { concat, randomBytes, toBytes, toHex } from '../base/bytes.js'
 import { BoundedMap } from '../base/limits.js'
@@ -312,6 +313,7 @@ export class Contacts {
     const victim = others.find(each => each.missed > 0) ?? others.find(each => !each.isIntroduced)
     if (!victim) {
       core.count('drop_peers_full')
+      warnOnce('the peer table is full, so some members may not be listed: raise maxPeers')
       return null
     }
     this.forget(victim)
