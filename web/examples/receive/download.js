@@ -15,6 +15,10 @@ import { Interrupted, INVALID, isSize } from './wire.js'
 /** @param {Entry[]} entries */
 export const needsArchive = entries => entries.length > 1 || entries[0].kind !== 'file'
 
+/** @param {Entry[]} entries */
+const rootsOf = entries =>
+  JSON.stringify(entries.filter(it => !it.path.includes('/')).map(it => [it.path, it.kind]))
+
 /** @param {Part} part */
 const digestOf = part => bytesToHex(part.hash.clone().digest())
 
@@ -30,20 +34,24 @@ export class Download {
   #length = 0
   #sink
   #isArchive
+  #roots
 
   /**
    * @param {import('./storage.js').Sink} sink
-   * @param {boolean} isArchive
+   * @param {Entry[]} shown  the listing that the user has accepted
    */
-  constructor(sink, isArchive) {
+  constructor(sink, shown) {
     this.#sink = sink
-    this.#isArchive = isArchive
+    this.#isArchive = needsArchive(shown)
+    this.#roots = rootsOf(shown)
   }
 
   /** @param {Wire} wire */
   async attempt(wire) {
     const entries = await wire.readListing()
-    if (needsArchive(entries) && !this.#isArchive) throw new Error(INVALID)
+    if (rootsOf(entries) !== this.#roots) {
+      throw new Error('The sender now offers other files: reload this page to see them.')
+    }
     this.#position = this.received = 0
     const listing = JSON.stringify(entries.map(({ path, kind, text }) => [path, kind, text]))
     if (listing !== this.#listing) await this.#truncate(0)

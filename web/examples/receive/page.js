@@ -87,14 +87,14 @@ async function fetchAll(dial, download, sink) {
 /**
  * @param {Dial} dial
  * @param {import('./storage.js').Storage} storage
- * @param {{name: string, total: number, isArchive: boolean}} offer
+ * @param {{name: string, total: number, entries: Entry[]}} offer
  */
-async function save(dial, storage, { name, total, isArchive }) {
+async function save(dial, storage, { name, total, entries }) {
   let sink, timer
   $('save').hidden = true
   try {
     sink = await storage.open(name)
-    const download = new Download(sink, isArchive)
+    const download = new Download(sink, entries)
     timer = followProgress(download, total)
     await fetchAll(dial, download, sink)
     const leftOut = download.leftOut.length
@@ -129,7 +129,7 @@ async function main() {
     throw new Error(`${amount(total)} is too much here: pass this link to \`srpnode receive\`.`)
   }
   show(`${name}: ${files.length} file${files.length === 1 ? '' : 's'}, ${amount(total)}`)
-  $('save').onclick = () => save(dial, storage, { name, total, isArchive })
+  $('save').onclick = () => save(dial, storage, { name, total, entries })
   $('save').hidden = false
 }
 

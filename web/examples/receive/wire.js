@@ -87,6 +87,7 @@ export class Wire {
       if (kind === 'link' && !staysInside(entry)) {
         Object.assign(entry, { kind: 'omitted', text: 'the link may lead out of the folder' })
       }
+      if (count > 1 && entry.kind !== 'omitted') requireUtf8(entry)
       entries.set(entry.path, entry)
     }
     return [...entries.values()]
@@ -103,6 +104,17 @@ function extendsTree({ path, kind }, entries) {
   if (!isPlain || entries.has(path)) return false
   if (!path.includes('/')) return kind === 'file' || kind === 'folder'
   return entries.get(path.slice(0, path.lastIndexOf('/')))?.kind === 'folder'
+}
+
+/**
+ * Other bytes arrive as lone surrogates. In an archive they would all become U+FFFD, so one entry
+ * could replace another.
+ * @param {Entry} entry
+ */
+function requireUtf8({ path, text }) {
+  if (/\p{Cs}/u.test(`${path}/${text}`)) {
+    throw new Error(`A name is not UTF-8 (${path}): pass this link to \`srpnode receive\`.`)
+  }
 }
 
 /** @param {Entry} link */

@@ -1,0 +1,36 @@
+/** What the page that receives files makes of a listing. */
+
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { Download } from '../examples/receive/download.js'
+import { Wire } from '../examples/receive/wire.js'
+
+const entry = (path, kind = 'folder', text = '') => [path, kind, 0, 0o755, 0, text]
+
+function offer(...entries) {
+  const lines = [['hello', {}], entries.length, ...entries].map(it => `${JSON.stringify(it)}\n`)
+  return new Wire({ readable: new Blob(lines).stream(), writable: new WritableStream() })
+}
+
+async function save(shown, wire) {
+  const parts = []
+  await new Download({ write: bytes => parts.push(bytes) }, await shown.readListing()).attempt(wire)
+  return new Blob(parts).text()
+}
+
+test('a folder may change after it was shown', async () => {
+  const archive = await save(offer(entry('a')), offer(entry('a'), entry('a/new 😀')))
+  assert.match(archive, /path=a\/new 😀\n/)
+})
+
+test('a top-level name that was not shown is refused', async () => {
+  await assert.rejects(save(offer(entry('a')), offer(entry('a'), entry('.ssh'))), /reload/)
+  await assert.rejects(save(offer(entry('a', 'file')), offer(entry('a'))), /reload/)
+})
+
+test('names that an archive would merge or alter are refused', async () => {
+  for (const odd of [entry('a/\udce9'), entry('a/b', 'link', '\udce9')]) {
+    await assert.rejects(offer(entry('a'), odd).readListing(), /not UTF-8/)
+  }
+  assert.equal((await offer(entry('\udce9', 'file')).readListing()).length, 1)
+})
