@@ -9,6 +9,8 @@ from collections.abc import Awaitable, Callable, Iterable
 from typing import Any
 
 RESTART_S, RESTART_MAX_S = 0.1, 30.0
+CANCEL_AGAIN_S = 2.0
+NAME_PREFIX = "srpnode "
 
 log = logging.getLogger("srpnode")
 
@@ -22,7 +24,7 @@ class Tasks:
 
     def start(self, name: str, work: Callable[[], Awaitable[object]]) -> asyncio.Task[None]:
         # An eager task factory would run the work before its owner is fully constructed.
-        task = asyncio.Task(self._supervise(name, work), name=f"srpnode {name}")
+        task = asyncio.Task(self._supervise(name, work), name=NAME_PREFIX + name)
         self.running.add(task)
         task.add_done_callback(self.running.discard)
         return task
@@ -56,4 +58,10 @@ async def cancel(tasks: Iterable[asyncio.Task[Any]]) -> None:
     others = set(tasks) - {asyncio.current_task()}
     for task in others:
         task.cancel()
-    await asyncio.gather(*others, return_exceptions=True)
+    ended = asyncio.gather(*others, return_exceptions=True)
+    while not ended.done():
+        await asyncio.wait([ended], timeout=CANCEL_AGAIN_S)
+        # A library may swallow a cancellation. An application's callback may take its time.
+        for task in others:
+            if task.get_name().startswith(NAME_PREFIX):
+                task.cancel()

@@ -114,7 +114,9 @@ class LogClient:
             work = connection.receive(), connection.transmit(), connection.watch()
             tasks = [asyncio.create_task(each) for each in (self._greet(url, connection), *work)]
             try:
-                await asyncio.gather(*tasks)
+                # gather() would replace our cancellation with a simultaneous failure.
+                done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_EXCEPTION)
+                next(task for task in tasks if task in done).result()
             finally:
                 self.connection = None
                 connection.close()
