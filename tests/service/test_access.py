@@ -251,6 +251,8 @@ async def test_history_is_paced_and_counted(site):
 
 @asynchronous
 async def test_an_exhausted_quota_refuses_log_and_files_and_tells_clients(site):
+    async with log_of(site, mint(site)):
+        assert volume(site) > 0
     reload(site, limits='volume_bytes_per_month = 1\nvolume_action = "refuse"')
 
     assert await refusal_of(site, mint(site)) == tokens.EXPLANATIONS["quota"]
