@@ -67,7 +67,7 @@ class NodeAdmission(Admission):
     async def _ask_node(self, applicant: Applicant) -> tuple[str, int]:
         request = json.dumps({"command": "check", **applicant._asdict()}, default=bytes.hex)
         try:
-            async with self._checks, asyncio.timeout(CHECK_S):
+            async with asyncio.timeout(CHECK_S), self._checks:
                 reader, writer = await asyncio.open_unix_connection(check_path(self._config))
                 with contextlib.closing(writer):
                     writer.write(f"{request}\n".encode())

@@ -71,5 +71,6 @@ def _read_folder(folder: Path) -> dict[str, File]:
         for path in (*folder.glob("dist/*.js"), *folder.glob("examples/**/*"))
         if path.suffix in TYPES
     }
-    files[START] = files.pop(f"{START}examples/start.html")
+    if page := files.pop(f"{START}examples/start.html", None):
+        files[START] = page
     return files

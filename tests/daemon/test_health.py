@@ -83,3 +83,8 @@ def test_doctor_tests_reachability_over_ipv6(make_node):
 def test_an_idle_node_drops_nothing(node):
     eventually(lambda: 'srpnode_indexed_peers{identity="b"} 1' in node.http("/metrics")[1], "link")
     assert re.findall(r"srpnode_packets_dropped_total\S+ [1-9]", node.http("/metrics")[1]) == []
+
+
+def test_a_dead_http_service_is_reported(node):
+    (node.directory / "state/http.json").write_text('{"time": 0}')
+    assert (active(node), node.http("/readyz")[0]) == ({"http_down"}, 503)

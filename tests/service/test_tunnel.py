@@ -117,3 +117,12 @@ def test_a_client_above_a_limit_is_told_and_gets_in_later():
         counters = site.status()["counters"]
     reasons = ("address_limit", "connection_limit", "gateway_down")
     assert [counters[f"drop_{reason}"] for reason in reasons] == [2, 1, 1]
+
+
+@pytest.mark.parametrize("kind", [PING, PING + 1, BINARY])
+def test_a_flood_of_empty_frames_ends_its_connection(site, kind):
+    before = site.count("drop_malformed")
+    with Client(site, f"127.0.77.{kind}") as client:
+        client.dial()
+        client.socket.tcp.sendall(bytes([0x80 | kind, 0x80, 0, 0, 0, 0]) * 5000)
+        eventually(lambda: site.count("drop_malformed") == before + 1, "the drop")
