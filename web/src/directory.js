@@ -9,6 +9,7 @@ const CHECK_MS = 500
 const RETRY_MS = 2000
 const RETRY_MAX_MS = 15_000
 const STALE_BACKOFF = 3
+const NO_HISTORY_MS = 600_000 // the operator may turn history on
 
 /** @typedef {import('./core/service.js').Web} Web */
 /** @typedef {import('./network.js').Network} Network */
@@ -40,7 +41,7 @@ class Directory {
       this.shareEntries()
     }
     this.shareEntries()
-    this.shareLogs()
+    if (this.services.some(service => service.listing?.log)) this.shareLogs()
     for (const service of this.services) this.follow(service)
   }
 
@@ -57,6 +58,7 @@ class Directory {
       do await sleep(CHECK_MS)
       while (clock.now() < dueMs && changes === nodes.changes)
       while (!service.error && nodes.answering.length && !this.mayBeStale(fetchedMs)) {
+        if (!service.listing?.log && clock.now() - fetchedMs > NO_HISTORY_MS) break
         waitMs = RETRY_MS / 2
         await sleep(CHECK_MS)
       }

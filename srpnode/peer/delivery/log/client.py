@@ -127,7 +127,7 @@ class LogClient:
         terms = await connection.greet(token)
         self.connection, self.problem, self.has_history = connection, None, True
         self.wants_gossip = terms.get("gossip") is not False
-        self._without_history.discard(url)
+        self._without_history.clear()
         if self._state:
             self._state.note(NO_HISTORY, False)
         self._announce()
