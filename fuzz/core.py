@@ -368,6 +368,8 @@ class Sequence:
         drops = {name[5:]: count for name, count in changed.items() if name.startswith("drop_")}
         early = sum(count for name, count in drops.items() if name in EARLY)
         early += changed.get("self_tests", 0)
+        # A pong releases a parked join, whose cluster is checked then: it may depend on the token.
+        early -= min(drops.get("denied_cluster", 0), changed.get("unparked", 0))
         if received == 1:
             assert typed + early <= 1, (changed, "counted twice")
             assert typed == 1 or sum(drops.values()) == 1, (

@@ -23,6 +23,9 @@ def test_sequences_reach_everything() -> None:
     for seed in range(110, 150):
         for name, value in core.run(seed, 400).items():
             total[name] = total.get(name, 0) + value
+    # The sequences drive an open node; test_access.py covers the refusals of a private one.
+    private = ("drop_token_", "drop_subject_peers", "drop_federation_secret")
+    total = {name: value for name, value in total.items() if not name.startswith(private)}
     idle = {name for name, value in total.items() if value == 0}
     assert len(idle) < 0.25 * len(total), idle
     for name in core.TYPES:
