@@ -100,7 +100,8 @@ def repacked(directory: Path, field: str, value: str, *, comment: str = "") -> P
     )
     with (tree / CONF.lstrip("/")).open("a") as conf:
         conf.write(comment)
-    subprocess.run(["dpkg-deb", "-b", tree, made], check=True, timeout=60, capture_output=True)
+    command = ["dpkg-deb", "-Znone", "-b", tree, made]
+    subprocess.run(command, check=True, timeout=60, capture_output=True)
     return made
 
 
