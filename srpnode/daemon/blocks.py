@@ -77,9 +77,9 @@ class Blocks:
             for what, until_s in sorted(self._blocks.items(), key=lambda item: item[1])
         ]
 
-    def merged(self, access: Access) -> Access:
+    def merged(self, access: Access, has_issuers: bool = False) -> Access:
         """[access] with the blocks. Raises OperatorError if the core has no room for all rules."""
-        return merge(access, self._blocks)
+        return merge(access, self._blocks, has_issuers)
 
     def subjects(self) -> frozenset[str]:
         return frozenset(filter(is_subject, self._blocks))
@@ -90,7 +90,7 @@ def is_subject(what: str) -> bool:
     return bool(re.fullmatch(f"{tokens.NAME}:{tokens.NAME}", what))
 
 
-def merge(access: Access, blocked: Collection[str]) -> Access:
+def merge(access: Access, blocked: Collection[str], has_issuers: bool = False) -> Access:
     """[access] with blocked prefixes and clusters. Raises OperatorError if they conflict."""
     blocked = [what for what in blocked if not is_subject(what)]
     prefixes = [what for what in blocked if "/" in what]
@@ -100,8 +100,9 @@ def merge(access: Access, blocked: Collection[str]) -> Access:
         remedy = "block prefixes instead, or stop the node"
         raise OperatorError(f"every allowed cluster would be blocked; {remedy}")
     is_crowded = len(allowed) + len(denied) > RULES_MAX
-    if is_crowded and allowed and all(len(name) == 64 for name in (*allowed, *denied)):
-        denied = {*sorted(denied)[: RULES_MAX - len(allowed)]}  # the allow list excludes the rest
+    excludes_rest = allowed and not (has_issuers or access.require_token)  # tokens pass the list
+    if is_crowded and excludes_rest and all(len(name) == 64 for name in (*allowed, *denied)):
+        denied = {*sorted(denied)[: RULES_MAX - len(allowed)]}
     merged = dataclasses.replace(
         access,
         allow_clusters=allowed,

@@ -33,7 +33,8 @@ class Policy:
 
         Raises OperatorError when configuration and blocks together do not fit.
         """
-        limits, access = copy.copy(config.limits), self.blocks.merged(effective_access(config))
+        limits = copy.copy(config.limits)
+        access = self.blocks.merged(effective_access(config), bool(config.issuer))
         if self.volume.exceeded and config.limits.volume_action == "throttle":
             wanted = config.limits.bandwidth_out_bytes_per_second or THROTTLED_BYTES_PER_SECOND
             limits.bandwidth_out_bytes_per_second = min(wanted, THROTTLED_BYTES_PER_SECOND)
@@ -44,7 +45,7 @@ class Policy:
 
     def published(self, config: Config) -> tuple[Access, Terms]:
         """For gateway and HTTP service. At the quota, clients still connect to learn the reason."""
-        access = self.blocks.merged(effective_access(config))
+        access = self.blocks.merged(effective_access(config), bool(config.issuer))
         return access, configured_terms(config)._replace(
             bytes_per_second=self.effective(config)[0].bandwidth_out_bytes_per_second,
             deny_clusters=access.deny_clusters,

@@ -80,7 +80,7 @@ def _unusable_state(config: Config) -> Iterator[str]:
         for listen in config.listen:
             if os.access(identity.path_of(config.state_dir, listen.name), os.R_OK):
                 identity.load_or_make(config.state_dir, listen.name)
-        blocks.merge(effective_access(config), _saved_blocks(config.state_dir))
+        blocks.merge(effective_access(config), _saved_blocks(config.state_dir), bool(config.issuer))
     except OperatorError as error:
         yield str(error)
 

@@ -172,3 +172,11 @@ def test_a_cache_ttl_that_no_event_reaches_gets_a_warning(tmp_path):
     (tmp_path / "srpnode.toml").write_text("[cache]\nttl = 21601\n")
     (warning,) = load(str(tmp_path / "srpnode.toml")).warnings
     assert "cache.ttl: events live six hours" in warning
+
+
+@pytest.mark.parametrize(("issuer", "is_refused"), [("", False), ('[[issuer]]\nname = "a"', True)])
+def test_no_deny_rule_is_dropped_where_tokens_pass_the_allow_list(make_node, issuer, is_refused):
+    node, denied = make_node(), [f"{number:064x}" for number in range(256)]
+    rules = f"[access]\nonly_applications = true\ndeny_clusters = {denied}"
+    node.write(rules, '[[application]]\nname = "chat"', issuer)
+    assert ("more than 256 rules" in srpnode("check", "-c", str(node.file)).stderr) == is_refused
