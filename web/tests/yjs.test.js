@@ -334,3 +334,57 @@ for (const seed of numbers(Number(process.env.SEEDS ?? 1))) {
     )
   })
 }
+
+test('state keeps the first edits while loading stalls', async t => {
+  const [lab, disk] = [startLab(t, { history: Infinity }), memoryDisk()]
+  const first = await open(lab, { disk })
+  const { find } = lab.log.operations
+  lab.log.operations.find = (_header, _body, socket) => {
+    socket.send = () => {}
+    return lab.log.page([])
+  }
+  first.text.insert(0, 'early')
+  await lab.pass(100)
+  first.text.insert(5, ' late')
+  await lab.pass(3000)
+  first.host.crash()
+  lab.log.operations.find = find
+
+  const second = await load(lab, { disk })
+
+  await lab.expect(() => `${second.text}` === 'early late')
+})
+
+test('a reload shows edits in the outbox as unsaved', async t => {
+  const [lab, disk] = [startLab(t, { history: Infinity }), memoryDisk()]
+  const first = await load(lab, { disk })
+  first.text.insert(0, 'stored')
+  await lab.wait(first.provider.flush())
+  lab.log.isReachable = () => false
+  first.text.insert(6, ' queued')
+  await lab.pass(2000)
+  first.host.crash()
+
+  const second = await open(lab, { disk })
+  await lab.pass(2000)
+
+  assert.equal(second.provider.saved, false)
+  lab.log.isReachable = () => true
+  await lab.expect(() => second.provider.saved)
+  assert.equal(await readLate(lab), 'stored queued')
+})
+
+test('disconnect() takes effect before the last save has ended', async t => {
+  const lab = startLab(t, { history: Infinity })
+  const [a, b] = [await load(lab), await load(lab)]
+  a.text.insert(0, 'shared')
+  const ended = a.provider.disconnect()
+  await lab.pass(1)
+  assert.equal(a.provider.connected, false)
+
+  a.text.insert(0, 'private ')
+  await lab.wait(ended)
+  await lab.pass(3000)
+
+  assert.deepEqual([`${b.text}`, a.provider.saved], ['shared', false])
+})

@@ -24,6 +24,8 @@ const LAST_SAVE_MS = 5000
 export class Binding {
   knowsMembers = false
   isActive = false
+  isEnding = false
+  hasLateEdits = false // made after disconnect(), so they wait for the next connection
   updates = 0
 
   /**
@@ -62,13 +64,17 @@ export class Binding {
     tasks.listen(doc, 'update', (update, origin, _, transaction) => {
       this.updates++
       if (origin === this.origin) return
+      if (this.isEnding) {
+        this.hasLateEdits = true
+        return
+      }
       tasks.attempt(() => members.broadcast(update))
       saver.addEdit(update, transaction)
     })
     saver.start()
     server.start()
     members.start()
-    if (room.courier.feed.isPending?.(Infinity)) saver.doubt() // edits of an earlier visit
+    if (room.courier.feed.isPending?.(Infinity)) tasks.attempt(() => saver.awaitEarlierVisit())
     this.isActive = true
     this.review()
   }
@@ -110,6 +116,13 @@ export class Binding {
   /** Saves what it can. */
   async end() {
     const { room, saver, server, tasks } = this
+    const report = () => {
+      const saved = saver.isSaved && !this.hasLateEdits
+      this.handlers.status({ connected: false, synced: false, saved })
+    }
+    this.isActive = false
+    this.isEnding = true
+    report()
     if (!room.isClosed && (server.isConnected || !room.network.problem)) {
       let isOver = false
       Promise.allSettled([saver.flush()]).then(() => {
@@ -119,9 +132,8 @@ export class Binding {
       await tasks.until(() => isOver, LAST_SAVE_MS)
     }
     if (!room.isClosed) tasks.attempt(() => saver.handOver())
-    this.isActive = false
     this.cursors.end()
     tasks.end()
-    this.handlers.status({ connected: false, synced: false, saved: saver.isSaved })
+    report()
   }
 }

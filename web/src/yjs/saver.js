@@ -114,10 +114,19 @@ export class Saver {
     this.publish(BATCH, update)
   }
 
-  /** Offline there is no audit, so `state` would lack the edits from before the connection. */
+  /** The outbox holds edits of an earlier visit, which the document may not show yet. */
+  async awaitEarlierVisit() {
+    this.unconfirmed++
+    this.doubt()
+    await this.server.settle()
+    this.unconfirmed--
+    this.changed()
+  }
+
+  /** No audit runs before loading ends, so `state` would lack the edits made before we began. */
   keepEarlierEdits() {
     const { doc, server } = this
-    if (server.isConnected || !server.net.options?.state) return
+    if ((server.isConnected && server.isLoaded) || !server.net.options?.state) return
     const others = Y.snapshot(doc).sv
     others.delete(doc.clientID)
     this.publish(BATCH, Y.encodeStateAsUpdate(doc, Y.encodeStateVector(others)))
