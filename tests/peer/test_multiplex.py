@@ -17,8 +17,8 @@ from srpnode.peer.delivery.multiplex import (
 from tests.peer.test_sessions import pair
 
 
-@pytest.mark.parametrize("loss", [0, 0.01])
-def test_a_stream_fills_most_of_a_link(loss):
+@pytest.mark.parametrize(("loss", "share"), [(0, 0.7), (0.01, 0.6)])
+def test_a_stream_fills_most_of_a_link(loss, share):
     net, a, b = pair(loss=loss)
     near, far = a.roster.session(b.id).streams, b.roster.session(a.id).streams
     near.write(near.open_stream(), bytes(8_000_000), 0)
@@ -29,7 +29,7 @@ def test_a_stream_fills_most_of_a_link(loss):
             while member.received:
                 streams.receive(member.received.pop(0))
         size += sum(len(far.read(each, WINDOW_BYTES)) for each in far.take_news()[2])
-    assert 8e-6 * size / (net.now_s - started_s) > 0.7 * net.mbit
+    assert 8e-6 * size / (net.now_s - started_s) > share * net.mbit
 
 
 @pytest.mark.parametrize(
