@@ -17,7 +17,7 @@ GATEWAY = {
     "sctp": ["sctp", "budget"],
     "relay": test_sanitized.TARGETS["message"] + ["wire"],
 }
-TARGETS = {**test_sanitized.TARGETS, **test_tables.TARGETS, **GATEWAY}
+TARGETS = {**test_sanitized.TARGETS, **test_tables.TARGETS, **GATEWAY, "tokens": ["digest"]}
 CORPORA = ROOT / "fuzz" / "corpus"
 LARGEST_BYTES = 400_000  # of all together
 
