@@ -185,6 +185,7 @@ def test_nat_warns_when_both_peers_have_one_address(shared_net: Net) -> None:
         node.close()
 
 
+@pytest.mark.lossless("a node refuses each join once, and the third join comes after 30 s")
 def test_a_refused_publish_is_explained_in_one_line(shared_net):
     address = shared_net.host()
     settings = Settings(limits=("[access]", f'allow_clusters = ["{64 * "1"}"]'))
@@ -195,7 +196,7 @@ def test_a_refused_publish_is_explained_in_one_line(shared_net):
 
     [line] = done.stderr.decode().splitlines()
     assert done.returncode == 1
-    assert "`srpnode status`" in line
+    assert line.startswith("the node does not serve this cluster: ")
 
 
 def test_progress_is_shown_on_a_terminal(via: list[str]) -> None:
