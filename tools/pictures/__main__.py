@@ -8,7 +8,7 @@ import argparse
 import subprocess
 
 from tests.daemon.command import EXECUTABLE
-from tools.pictures import FOLDER, figures, meeting, mesh, terminal
+from tools.pictures import FOLDER, figures, meeting, mesh, speeds, terminal
 from tools.pictures.town import town
 
 FRAMES = 40  # of `srpnode top`, one a second
@@ -22,7 +22,6 @@ def draw_commands() -> None:
         frames = terminal.capture("top", "-n", str(FRAMES), *config)
         last = frames[frames.rindex("\x1b[1msrpnode ") :]
         terminal.draw(FOLDER / "top.svg", "srpnode top", last)
-        terminal.draw(FOLDER / "status.svg", "srpnode status", terminal.capture("status", *config))
         words = ("doctor", "--via", other)
         findings = terminal.capture(*words, *config, through=inside.enter([]))
         terminal.draw(FOLDER / "doctor.svg", f"srpnode {' '.join(words)}", findings)
@@ -42,7 +41,8 @@ def main() -> None:
     draw_commands()
     meeting.draw(FOLDER / "meeting.svg", meeting.read_steps(meeting.meet()))
     figures.draw_meetings()
-    figures.draw_speeds()
+    speeds.draw(figures.load("speed"))
+    speeds.write_table(figures.load("speed"))
     subprocess.run([EXECUTABLE, *SIMULATION, "--svg", FOLDER / "reach.svg"], check=True)
 
 

@@ -2,24 +2,19 @@
 
 import itertools
 import json
-import statistics
 import subprocess
 import sys
 from pathlib import Path
 from typing import Any
 
-from srpnode.daemon.units import amount
 from srpnode.sim.chart import COLOURS, drawing
 from tests.lab.nat import NatKind
-from tools.pictures import FOLDER
+from tools.pictures import FOLDER, speeds
 
 COMMANDS = {
     "nat": "-m tests.lab --clients srpnode,srpnode --tries 4 --worlds 2",
-    "speed": "bench/run.py --workload ping publish-room stream join stun"
-    " --repetitions 3 --seconds 0.4",
+    "speed": speeds.COMMAND,
 }
-PROGRAMS = {"bare": "#7d8590", "srpnode": COLOURS[0], "coturn": COLOURS[3], "reference": COLOURS[1]}
-WORKLOADS = {"ping": "ping", "publish-room": "publish", "stream": "stream", "join": "join"}
 
 
 def measure(name: str) -> None:
@@ -31,7 +26,7 @@ def measure(name: str) -> None:
 
 def keep(name: str, measured: Any) -> None:
     """Writes the figures of a picture."""
-    read = {"nat": read_meetings, "speed": read_speeds}[name]
+    read = {"nat": read_meetings, "speed": speeds.read}[name]
     told = {"command": f"python {COMMANDS[name]}", "figures": read(measured)}
     (FOLDER / f"{name}.json").write_text(json.dumps(told, indent=1) + "\n")
 
@@ -46,19 +41,6 @@ def read_meetings(measured: Any) -> dict[str, Any]:
         }
         for pair in measured["pairs"]
     }
-
-
-def read_speeds(measured: Any) -> dict[str, Any]:
-    """For each workload and program: datagrams a second, the median of all runs."""
-    speeds: dict[str, Any] = {}
-    for row in measured["rows"]:
-        for program, samples in row["capacity"].items():
-            median = statistics.median(sample["handled_per_s"] for sample in samples)
-            if row["name"] != "stun" and program in PROGRAMS:
-                speeds.setdefault(row["name"], {})[program] = round(median)
-            elif program == "coturn":
-                speeds["ping"][program] = round(median)
-    return speeds
 
 
 def load(name: str) -> Any:
@@ -91,23 +73,3 @@ def draw_meetings() -> None:
             axes.text(row, column, str(found["ms"]), ha="center", va="center")
         for way, colour in ways.items():
             axes.bar(0, 0, color=colour, alpha=0.45, label=way)
-
-
-def draw_speeds() -> None:
-    """How fast each program is, for each workload."""
-    figures = load("speed")
-    with drawing(FOLDER / "speed.svg", inches=(8, 4)) as (axes,):
-        axes.set(title="datagrams a second on one core", xscale="log")
-        row, names = 0, []
-        for workload, speeds in figures.items():
-            names.append((row + (len(speeds) - 1) / 2, WORKLOADS[workload]))
-            for program in sorted(speeds, key=[*PROGRAMS].index):
-                speed = speeds[program]
-                axes.barh(row, speed, color=PROGRAMS[program])
-                axes.text(1.05 * speed, row, amount(speed), va="center", size=9)
-                row += 1
-            row += 1
-        axes.set_yticks([at for at, _ in names], [name for _, name in names])
-        axes.invert_yaxis()
-        for program, colour in PROGRAMS.items():
-            axes.barh(0, 0, color=colour, label=program)
