@@ -2,8 +2,10 @@
 
     python -m tests.hostile.soak [--minutes M] [--rate N] [--endpoints N] [--json FILE] [--svg FILE]
 
-One `srpnode run` on loopback. Each generation is a run of bench/load with endpoints of its own: they prove themselves,
-publish at the rate (datagrams a second) for their life, and fall silent. Prints samples; exit status 1 when memory or
+A node, its gateway and its HTTP service in a network namespace of their own, which needs root.
+Each generation is a run of bench/load with endpoints of its own: they prove themselves,
+publish at the rate (datagrams a second) for their life, and fall silent. Meanwhile the clients of visitors.py use history.
+Prints samples; exit status 1 when a confirmed event was lost or doubled, or when memory or
 descriptors grew in the second half, or the CPU time for a datagram; the tables had their chance to fill in the first. A machine that was suspended or a program
 that was stopped meanwhile shows in the samples as time that passed twice.
 """
@@ -22,9 +24,12 @@ from typing import Any, Final
 
 from bench import programs
 from srpnode.sim.chart import drawing
-from tests.hostile import machine
+from tests import parallel
+from tests.daemon.node import Node
+from tests.hostile import machine, visitors
 from tests.hostile.pinger import Pinger, quantile
-from tests.interop import sut
+from tests.interop.reference import Entry
+from tests.service.site import Site
 
 LIFE_S: Final = 24.0
 SPREAD_S: Final = 12.0
@@ -33,6 +38,7 @@ PORTS_FROM: Final = 20_000
 GROWTH: Final = 1.05  # of memory in the second half
 COST_GROWTH: Final = 1.25  # of the CPU time for a datagram, median of one half to the other
 SPARE_DESCRIPTORS: Final = 2
+RETENTION: Final = "2min"  # short, so that history is trimmed throughout
 SAMPLE_S: Final = LIFE_S / 2  # two generations live at a time
 COUNTED: Final = (
     "in_datagrams",
@@ -47,10 +53,10 @@ COUNTED: Final = (
 
 
 def generation(
-    load: Path, node: sut.SrpNode, number: int, rate: int, endpoints: int, life_s: float
+    load: Path, node: Node, number: int, rate: int, endpoints: int, life_s: float
 ) -> subprocess.Popen[str]:
     """So many peers on ports that nobody had before."""
-    targets = ",".join(f"{entry.address}:{entry.port}" for entry in node.entries)
+    targets = ",".join(f"127.0.0.1:{port}" for port in node.ports[:2])
     command = [
         str(load),
         "publish",
@@ -67,9 +73,9 @@ def generation(
     return subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
 
 
-def counted(node: sut.SrpNode) -> dict[str, int]:
+def counted(node: Node) -> dict[str, int]:
     """What both loops have done so far, and what the cores refused as too much."""
-    status = node.status()["identities"]
+    status = node.ask("status")["identities"]
     did = {name: sum(identity["udp"][name] for identity in status) for name in COUNTED}
     did["refused"] = sum(
         count
@@ -80,11 +86,47 @@ def counted(node: sut.SrpNode) -> dict[str, int]:
     return did
 
 
-def soak(minutes: float, rate: int, endpoints: int) -> list[dict[str, Any]]:
+def start_visitors(site: Site) -> subprocess.Popen[str]:
+    """Real clients behind a firewall that forces some onto TCP, and some onto a WebSocket."""
+    tcp, websocket = (f"{visitors.NETWORKS[name]}.0.0/16" for name in ("tcp", "websocket"))
+    rules = f"""table ip soak {{
+        chain input {{
+            type filter hook input priority 0
+            ip saddr {{ {tcp}, {websocket} }} meta l4proto udp drop
+            ip saddr {websocket} tcp dport != {site.port} reject with tcp reset
+        }}
+    }}"""
+    subprocess.run(["nft", "--file", "-"], input=rules, text=True, check=True)
+    command = [sys.executable, "-m", visitors.__name__, site.url]
+    return subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+
+
+def footprints(site: Site) -> dict[str, int]:
+    """Memory and descriptors of each process."""
+    found = {}
+    for prefix, part in (("", site.node), ("gateway_", site.gateway), ("service_", site.service)):
+        found[f"{prefix}memory_kb"] = machine.memory_kb(part.process.pid)
+        found[f"{prefix}descriptors"] = machine.descriptors(part.process.pid)
+    return found
+
+
+def has_levelled_off(half: list[dict[str, Any]], prefix: str) -> bool:
+    """Compares the two halves of these samples, because connections come and go."""
+    parts = half[: len(half) // 2] or half, half[len(half) // 2 :]
+    memory, descriptors = (
+        [statistics.median(row[prefix + key] for row in part) for part in parts]
+        for key in ("memory_kb", "descriptors")
+    )
+    print(
+        f"{prefix[:-1] or 'node'}, third and last quarter: {memory} kB, {descriptors} descriptors"
+    )
+    return memory[1] <= GROWTH * memory[0] and descriptors[1] <= descriptors[0] + SPARE_DESCRIPTORS
+
+
+def soak(site: Site, minutes: float, rate: int, endpoints: int) -> list[dict[str, Any]]:
     rng = random.Random(24)
-    net = f"127.{random.SystemRandom().randrange(128, 190)}"
     load = programs.build()["load"]
-    node = sut.SrpNode((f"{net}.0.2", f"{net}.0.3"), f"{net}.0.4", sut.Settings())
+    node, pid = site.node, site.node.process.pid
     samples: list[dict[str, Any]] = []
     running: list[subprocess.Popen[str]] = []
     started = time.monotonic()
@@ -102,8 +144,10 @@ def soak(minutes: float, rate: int, endpoints: int) -> list[dict[str, Any]]:
                 )
             )
             number += 1
-            pinger = Pinger(f"{net}.0.5", node.entries[0])
-            at, cpu, before = time.monotonic(), machine.cpu_s(node.pid), counted(node)
+            pinger = Pinger(
+                "127.199.0.1", Entry("a", "127.0.0.1", node.ports[0], node.ports[2], "")
+            )
+            at, cpu, before = time.monotonic(), machine.cpu_s(pid), counted(node)
             time.sleep(SAMPLE_S)
             _, times_ms = pinger.close()
             for process in [process for process in running if process.poll() is not None]:
@@ -111,8 +155,8 @@ def soak(minutes: float, rate: int, endpoints: int) -> list[dict[str, Any]]:
                 failed += process.returncode != 0  # its peers did not become known in time
                 sent += json.loads(output)["sent"] if process.returncode == 0 else 0
                 running.remove(process)
-            used_s, passed = machine.cpu_s(node.pid) - cpu, time.monotonic() - at
-            status = node.status()["identities"]
+            used_s, passed = machine.cpu_s(pid) - cpu, time.monotonic() - at
+            status = node.ask("status")["identities"]
             did = {name: count - before[name] for name, count in counted(node).items()}
             handled = did["in_datagrams"] + did["out_datagrams"]
             samples.append(
@@ -122,8 +166,7 @@ def soak(minutes: float, rate: int, endpoints: int) -> list[dict[str, Any]]:
                     "generations": number,
                     "failed": failed,
                     "published": sent,
-                    "memory_kb": machine.memory_kb(node.pid),
-                    "descriptors": machine.descriptors(node.pid),
+                    **footprints(site),
                     "peers": sum(identity["gauges"]["peers"] for identity in status),
                     "packets": sum(identity["gauges"]["cache_packets"] for identity in status),
                     "cpu_percent": round(100 * used_s / passed, 1),
@@ -145,14 +188,18 @@ def soak(minutes: float, rate: int, endpoints: int) -> list[dict[str, Any]]:
         for process in running:
             process.kill()
             process.wait()
-        node.close()
     return samples
 
 
 def plot(samples: list[dict[str, Any]], title: str, file: Path) -> None:
     """Draws memory, peers, CPU time and latency over time."""
+    memories = {
+        "memory_kb": "node",
+        "gateway_memory_kb": "gateway",
+        "service_memory_kb": "HTTP service",
+    }
     panels: tuple[tuple[str, dict[str, str], float], ...] = (
-        ("resident memory, MB", {"memory_kb": "resident memory"}, 1 / 1024),
+        ("resident memory, MB", memories, 1 / 1024),
         ("number", {"peers": "peers known", "descriptors": "open descriptors"}, 1),
         ("CPU time, us", {"us_each": "for each datagram"}, 1),
         ("round trip, ms", {"ping_p50_ms": "p50 of 12 s", "ping_p99_ms": "p99 of 12 s"}, 1),
@@ -190,32 +237,32 @@ def main() -> int:
     options = parser.parse_args()
     if not 0.5 <= options.minutes <= 24 * 60:
         parser.error("--minutes: 0.5 to 1440")
-    samples = soak(options.minutes, options.rate, options.endpoints)
+    parallel.enter_own_network()
+    if not parallel.has_own_network():
+        parser.error("the soak sets firewall rules in a network namespace: run it as root")
+    application = f'name = "{visitors.APPLICATION}"', f'history = "{RETENTION}"'
+    with Site("[[application]]", *application) as site, start_visitors(site) as clients:
+        samples = soak(site, options.minutes, options.rate, options.endpoints)
+        totals = json.loads(clients.communicate()[0])
+    print(f"clients: {totals}")
     if options.json:
         options.json.write_text(json.dumps(samples))
     if options.svg:
         title = f"{options.minutes:g} minutes, {2 * options.rate} publishes/s"
         plot(samples, title, options.svg)
     half = samples[len(samples) // 2 :]
-    grown = half[-1]["memory_kb"] / half[0]["memory_kb"]
-    more = half[-1]["descriptors"] - half[0]["descriptors"]
+    levelled = [has_levelled_off(half, prefix) for prefix in ("", "gateway_", "service_")]
+    has_faults = any(totals.get(name) for name in ("lost", "doubled", "gaps", "failed_visits"))
     first = samples[: len(samples) // 2] or samples
     median = [statistics.median(row["ping_p50_ms"] for row in part) for part in (first, half)]
     cost = [statistics.median(row["us_each"] for row in part) for part in (first, half)]
     lost = sum(row["lost"] for row in samples)
-    print(
-        f"second half: memory x {grown:.3f}, descriptors {more:+d}; median of p50, first and "
-        f"second half: {median} ms"
-    )
+    print(f"median of p50, first and second half: {median} ms")
     print(
         f"CPU for each datagram, median of the first and second half: {cost} us; lost in the "
         f"kernel: {lost}"
     )
-    return (
-        0
-        if grown <= GROWTH and more <= SPARE_DESCRIPTORS and cost[1] <= COST_GROWTH * cost[0]
-        else 1
-    )
+    return 0 if all(levelled) and not has_faults and cost[1] <= COST_GROWTH * cost[0] else 1
 
 
 if __name__ == "__main__":
