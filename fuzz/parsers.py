@@ -1,0 +1,151 @@
+"""Whatever their input, these parsers return valid values or raise their documented error.
+
+    python -m fuzz.parsers TARGET DIRECTORY [-max_total_time=SECONDS]
+
+The options are libFuzzer's. DIRECTORY keeps the inputs that reach new code.
+"""
+
+import asyncio
+import base64
+import json
+import os
+import sys
+import zlib
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+from unittest.mock import Mock
+
+from fuzz import history
+from srpnode.core import logwire
+from srpnode.errors import OperatorError
+from srpnode.history import archive
+from srpnode.history.engine import START
+from srpnode.peer.delivery import multiplex
+from srpnode.peer.delivery.channel import Sender
+from srpnode.peer.errors import ServiceError
+from srpnode.peer.transport.service import ENTRIES_MAX, Service
+from srpnode.transfer import ticket
+from srpnode.transfer.protocol import TransferError, Wire
+
+SEPARATOR = b"\xff\xfe"  # between the messages of one input
+ID = history.ID.hex()
+LOOP = asyncio.new_event_loop()
+WRITER = Mock(get_extra_info=lambda _: None)
+
+
+def read_ticket(data: bytes) -> None:
+    """The fuzzer cannot guess a checksum, so it is added here."""
+    text = base64.b32encode(data + zlib.crc32(data).to_bytes(4)).decode().rstrip("=")
+    with suppress(OperatorError):
+        read = ticket.read_ticket(ticket.PREFIX + text, ticket.Kind.RECEIVE)
+        again = ticket.read_ticket(str(read), ticket.Kind.RECEIVE)
+        assert (again.secret, set(again.nodes)) == (read.secret, set(read.nodes))
+
+
+def read_files(data: bytes) -> None:
+    """No path and no link of an accepted listing leaves its top-level name."""
+    reader = asyncio.StreamReader(loop=LOOP)
+    reader.feed_data(data)
+    reader.feed_eof()
+    with suppress(TransferError, ConnectionError):
+        for entry in LOOP.run_until_complete(Wire(reader, WRITER, 2).read_listing()):
+            assert os.path.normpath(f"/target/{entry.path}") == f"/target/{entry.path}"
+            if entry.kind == "link":
+                folder = os.path.dirname(f"/target/{entry.path}")
+                reached = Path(os.path.normpath(os.path.join(folder, entry.text)))
+                assert reached.is_relative_to(f"/target/{entry.path.partition('/')[0]}")
+
+
+def read_peers(data: bytes) -> None:
+    try:
+        listing = json.loads(data)
+    except (ValueError, RecursionError):
+        return
+    service = Service("https://node.example.org")
+    with suppress(ServiceError):
+        service.accept(listing)
+        assert 1 <= len(service.entries) <= ENTRIES_MAX
+        assert all(entry.hosts and 0 < entry.port < 1 << 16 for entry in service.entries)
+
+
+def read_export(data: bytes) -> None:
+    """Calls the check that precedes an import, because the import itself needs an engine."""
+    with open(os.memfd_create("export"), "wb", buffering=0) as file:
+        file.write(archive.FIRST_LINE)
+        for message in data.split(SEPARATOR):
+            file.write(archive.PREFIX.pack(len(message), zlib.crc32(message)) + message)
+        with suppress(logwire.LogError):
+            offsets, clusters = archive._check(file)
+            assert len(clusters) <= len(offsets)
+
+
+def read_streams(data: bytes) -> None:
+    """An application echoes whatever the frames carry."""
+    streams = multiplex.Multiplexer(Sender())
+    streams.open_stream()
+    for frame in data.split(SEPARATOR):
+        streams.receive(frame)
+        for stream_id in streams.take_news()[2]:
+            status = streams.status(stream_id)
+            assert status.readable <= multiplex.WINDOW_BYTES
+            streams.write(stream_id, streams.read(stream_id, status.readable), 0)
+            if status.is_over:
+                streams.release(stream_id)
+            elif status.has_fin:
+                streams.close_stream(stream_id)
+        streams.pump()
+
+
+def lines(*values: Any) -> bytes:
+    return b"".join(json.dumps(value).encode() + b"\n" for value in values)
+
+
+def ticket_seed(version: int, body: bytes) -> bytes:
+    return ticket.HEAD.pack(version, ticket.Kind.RECEIVE, bytes(16), bytes(16)) + body
+
+
+NODES = b"https://node.example.org/a,192.0.2.1,[2001:db8::1]:4000"
+ENTRY = {"address": "192.0.2.1", "port": 3511, "peerId": ID, "web": {"tcpPort": 3515}}
+TREE = [
+    ["a", "folder", 0, 0o755, 1, ""],
+    ["a/b", "folder", 0, 0o755, None, ""],
+    ["a/b/c", "link", 0, 0o777, 1, "../d"],
+    ["a/d", "file", 5, 0o600, 1, ""],
+]
+EXPORT = [
+    logwire.encode(archive.ROOM, {"cluster": ID, "room": ID, "floor": START}),
+    logwire.encode(archive.RECORD, {"time_ms": 1, "mark": True}, history.RECORD),
+    logwire.encode(archive.END, {"records": 1}),
+]
+FRAMES = [multiplex.HEAD.pack(kind, 0) + bytes(7) + b"\1" for kind in range(multiplex.RESET + 1)]
+TARGETS: dict[str, tuple[Callable[[bytes], None], list[bytes]]] = {
+    "ticket": (
+        read_ticket,
+        [
+            ticket_seed(1, b"node.example.org,192.0.2.1:4000"),
+            ticket_seed(2, ticket.FIELD.pack(ticket.NODES, len(NODES)) + NODES),
+        ],
+    ),
+    "files": (read_files, [lines(4, *TREE), lines(2, ["a", None, False], ["a/b", 5, True])]),
+    "peers": (read_peers, [lines({"version": 1, "peers": [ENTRY, "node.example.org:3512"]})]),
+    "export": (read_export, [SEPARATOR.join(EXPORT)]),
+    "streams": (read_streams, [SEPARATOR.join(FRAMES)]),
+}
+
+
+def main(name: str, directory: str, *options: str) -> None:
+    import atheris
+
+    run, seeds = TARGETS[name]
+    Path(directory).mkdir(parents=True, exist_ok=True)
+    for number, seed in enumerate(seeds):
+        Path(directory, f"seed-{number}").write_bytes(seed)
+    atheris.instrument_all()
+    atheris.Setup([sys.argv[0], directory, f"-artifact_prefix={directory}-", *options], run)
+    atheris.Fuzz()
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])
