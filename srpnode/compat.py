@@ -19,6 +19,7 @@ MOVED_MODULES = {
         for package, names in _REGROUPED.items()
         for name in names.split()
     },
+    "srpnode.cli.gateway": "srpnode.cli.supervisor",
     "srpnode.cli.netcheck": "srpnode.peer.transport.netcheck",
     "srpnode.cli.rendezvous": "srpnode.transfer.rendezvous",
     "srpnode.cli.staging": "srpnode.transfer.staging",
