@@ -11,6 +11,8 @@ from contextlib import closing, suppress
 from http.client import HTTPConnection
 from pathlib import Path
 
+import pytest
+
 from tests.daemon.node import free_ports
 
 BUILT = Path(__file__).parents[2] / "build/nats/usr/sbin"
@@ -58,7 +60,8 @@ class Cluster:
     def start(self, index):
         name = os.environ.get("SRPNODE_NATS", "nats-server")
         program = shutil.which(name, path=f"{BUILT}:/usr/sbin")
-        assert program, "nats-server is missing: make nats"
+        if not program:
+            pytest.skip("nats-server is missing: make nats")
         base = self.directory / str(index)
         command = [program, "-c", f"{base}.conf", "-l", f"{base}.log"]
         self.processes[index] = subprocess.Popen(command)

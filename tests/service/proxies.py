@@ -8,6 +8,8 @@ import tempfile
 from pathlib import Path
 from typing import NamedTuple
 
+import pytest
+
 from tests.daemon.node import free_ports
 from tests.interop.waiting import eventually
 
@@ -69,7 +71,8 @@ def running(kind, upstream=3516, *, without=(), host="127.0.0.1", namespace=None
     if isinstance(upstream, list):
         text += "".join(f"ConnectPort {each}\n" for each in upstream)
     command = [shutil.which(kind, path=PATH), *arguments.split()]
-    assert command[0], f"{kind} is missing: make proxies"
+    if not command[0]:
+        pytest.skip(f"{kind} is missing: make proxies")
     with tempfile.TemporaryDirectory() as folder, Path(folder, "log").open("w") as log:
         Path(folder, "proxy.conf").write_text(text)
         _make_certificate(folder, host)
