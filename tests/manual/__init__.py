@@ -1,0 +1,1 @@
+"""The code of the tutorial and the guides runs as it is printed."""

@@ -1,0 +1,35 @@
+"""Reads the code of a page, and runs its shell commands against a server on loopback."""
+
+import re
+import subprocess
+from pathlib import Path
+
+from tests.daemon.command import EXECUTABLE, TIMEOUT_S, clean_environment
+
+ROOT = Path(__file__).parents[2]
+# The commands of the manual use the default configuration file and systemd.
+PRELUDE = """
+srpnode() {{ case $1 in publish | listen) {0} "$@" ;; *) {0} "$@" -c {1} ;; esac; }}
+systemctl() {{ :; }}
+"""
+
+
+def blocks(page, language):
+    return re.findall(rf"```{language}\n(.*?)```", (ROOT / page).read_text(), re.S)
+
+
+def define(page):
+    """The names that the first Python block of a page defines."""
+    exec(blocks(page, "python")[0], names := {})
+    return names
+
+
+def substitute(text, replacements):
+    """Replaces all keys in one pass; an earlier key wins."""
+    return re.sub("|".join(map(re.escape, replacements)), lambda at: replacements[at[0]], text)
+
+
+def shell(script, node):
+    """Returns the output of a script in which `srpnode` addresses this node."""
+    command = ["sh", "-ec", PRELUDE.format(EXECUTABLE, node.file) + script]
+    return subprocess.check_output(command, text=True, timeout=TIMEOUT_S, env=clean_environment())

@@ -1,0 +1,120 @@
+"""The guides to members, requests and several servers."""
+
+import asyncio
+import json
+import re
+import shutil
+from pathlib import Path
+
+import pytest
+
+from srpnode import Encryption, StreamRefusedError, network
+from srpnode.testing import private_node
+from tests.manual.pages import blocks, define, shell
+from tests.node import node as nodejs
+from tests.node import web_dir
+from tests.peer.conftest import asynchronous, eventually
+
+pytestmark = pytest.mark.end_to_end
+
+KEY = Encryption.create_shared_key("room")
+CALLER = """
+import { network, Encryption } from 'srpnode'
+const peers = JSON.parse(process.argv[1])
+const net = await network({ clusterId: await Encryption.createClusterId('test'), peers })
+const room = await net.subcluster({ sharedKey: await Encryption.createSharedKey('room') })
+console.log(await call(await room.once('#join'), 'sum', [20, 22]))
+await net.close()
+"""
+
+
+async def add(_peer, numbers):
+    return sum(numbers)
+
+
+@asynchronous
+async def test_a_removed_member_does_not_get_the_new_key():
+    guide = define("docs/members.md")
+    async with private_node() as node:
+        net, alice, bob = await asyncio.gather(*(node.network() for _ in range(3)))
+        owner = guide["Owner"](await net.subcluster(guide["LOBBY"]))
+        await owner.invite(alice.public_key)
+        await owner.invite(bob.public_key)
+        rooms = [guide["follow"](member, net.public_key) for member in (alice, bob)]
+        first = await asyncio.gather(*map(anext, rooms))
+        assert {room.subcluster_id for room in first} == {identify(owner.key)}
+
+        await owner.remove(bob.public_key)
+        await net.flush()
+
+        assert (await anext(rooms[0])).subcluster_id == identify(owner.key)
+        assert identify(owner.key) != first[0].subcluster_id
+        await bob.close()
+        assert [room async for room in rooms[1]] == []
+
+
+def identify(key):
+    return Encryption.create_key_pair(key).public_key
+
+
+@asynchronous
+async def test_a_request_gets_its_response_or_the_documented_error():
+    guide = define("docs/requests.md")
+    async with private_node() as node:
+        guide["serve"](await (await node.network()).subcluster(KEY), "sum", add)
+        server = await (await (await node.network()).subcluster(KEY)).once("#join")
+
+        calls = (guide["call"](server, "sum", [number, 1]) for number in range(20))
+        assert await asyncio.gather(*calls) == list(range(1, 21))
+        with pytest.raises(ConnectionResetError):
+            await guide["call"](server, "sum", ["no number"])
+        with pytest.raises(StreamRefusedError):
+            await guide["call"](server, "product", [])
+
+
+@asynchronous
+async def test_node_js_calls_the_python_server():
+    (call,) = blocks("docs/requests.md", "js")
+    async with private_node() as node:
+        define("docs/requests.md")["serve"](
+            await (await node.network()).subcluster(KEY), "sum", add
+        )
+        words = ("--input-type=module", "-e", CALLER + call, json.dumps(node.peers))
+        caller = await asyncio.create_subprocess_exec(
+            nodejs(), *words, cwd=web_dir(), stdout=asyncio.subprocess.PIPE
+        )
+        assert (await caller.communicate())[0] == b"42\n"
+
+
+def federate(nodes, secret):
+    """Steps 2 and 3 of the guide. Returns a token of the first server."""
+    secret.touch(0o600)
+    secret.write_text("5e" * 32)
+    ports = iter(node.ports[0] for node in nodes)
+    (text,) = blocks("docs/growing.md", "toml")
+    text = re.sub(r'"node\d?\.example\.org"', lambda _: f'"127.0.0.1"\nport = {next(ports)}', text)
+    for node in nodes:
+        node.write("[access]", "require_token = true")
+        Path(f"{node.file}.d").mkdir()
+        Path(f"{node.file}.d/peers.toml").write_text(re.sub(r'/etc/[^"]+', str(secret), text))
+        if node is not nodes[0]:
+            (node.directory / "state").mkdir(0o700)
+            shutil.copy(nodes[0].directory / "state/node.secret", node.directory / "state")
+        node.start()
+    return shell("srpnode token alice", nodes[0]).strip()
+
+
+@asynchronous
+async def test_one_token_and_one_room_span_three_servers(make_node, tmp_path):
+    nodes = [make_node() for _ in range(3)]
+    options = {"cluster_id": bytes(32), "token": federate(nodes, tmp_path / "secret")}
+    _, second, third = ([f"127.0.0.1:{port}" for port in node.ports[:2]] for node in nodes)
+    await eventually(lambda: all("peer_" not in at.http("/readyz")[1] for at in nodes), "servers")
+
+    async with (
+        await network(peers=second, **options) as alice,
+        await network(peers=third, **options) as bob,
+    ):
+        news = (await bob.subcluster(KEY)).events("news")
+        await (await alice.subcluster(KEY)).emit("news", "hello")
+        assert await anext(news) == b"hello"

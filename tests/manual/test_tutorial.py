@@ -1,0 +1,94 @@
+"""The tutorial's server with Caddy and Chromium, and its backup."""
+
+import asyncio
+import contextlib
+import shutil
+import subprocess
+from pathlib import Path
+from types import SimpleNamespace
+from urllib.parse import parse_qsl
+
+import pytest
+
+from srpnode import AccessError, Encryption, network
+from tests import needs
+from tests.browser.pages import Browser
+from tests.daemon.node import DEADLINE_S, free_ports
+from tests.interop.waiting import eventually
+from tests.manual.pages import blocks, shell, substitute
+from tests.node import web_dir
+from tests.service.proxies import PATH
+from tests.service.site import Site
+
+TUTORIAL = "docs/tutorial.md"
+CLUSTER = Encryption.create_cluster_id("hello")
+CADDY = shutil.which("caddy", path=PATH)
+# A visitor who responds to the stored note, and then reports what the page said of its response.
+VISITOR = """<script type="module">
+const until = async test => { while (!test()) await new Promise(go => setTimeout(go, 50)) }
+const type = text => { line.value = text; line.onchange() }
+await until(() => notes.textContent === 'welcome\\n')
+type('thanks')
+await until(() => report.textContent === 'Saved')
+type('saved')
+</script>"""
+# Without automatic HTTPS, Caddy contacts no certificate authority.
+CADDY_OPTIONS = "{\nadmin off\nauto_https off\ndefault_bind 127.0.0.1\n}\n"
+
+
+@contextlib.contextmanager
+def deployed(folder):
+    """Follows steps 4 to 6. Yields the site, its URL and the invitation link."""
+    url = f"http://127.0.0.1:{free_ports(1)[0]}"
+    (page,) = blocks(TUTORIAL, "html")
+    (folder / "index.html").write_text(page + VISITOR)
+    web_dir()
+    with Site() as site:
+        Path(f"{site.node.file}.d").mkdir()
+        own = {
+            "/etc/srpnode.toml": str(site.node.file),
+            "/etc/caddy": str(folder),
+            "/var/www": str(folder),
+            "/tmp/index.html": f"{folder}/index.html",
+            "https://node.example.org": url,
+            "node.example.org {": f"{CADDY_OPTIONS}{url} {{",
+            "node.example.org": "127.0.0.1",
+            ":3516": f":{site.port}",
+        }
+        configure, serve, invite = (substitute(each, own) for each in blocks(TUTORIAL, "sh"))
+        shell(configure + serve, site.node)
+        eventually(lambda: b'"log"' in site.get("/srp/peers").body, "the service's reload")
+        with subprocess.Popen([CADDY, "run"], cwd=folder, env={"HOME": str(folder)}) as caddy:
+            try:
+                yield site, url, shell(invite, site.node).splitlines()[0]
+            finally:
+                caddy.kill()
+
+
+async def read_notes(url, room, token, count):
+    options = {"cluster_id": CLUSTER, "peers": url, "token": token}
+    async with asyncio.timeout(DEADLINE_S), await network(**options) as net:
+        notes = (await net.subcluster(Encryption.create_shared_key(room))).events("note")
+        await net.ready()
+        return {(await anext(notes)).decode() for _ in range(count)}
+
+
+@needs.program("chromium")
+@pytest.mark.skipif(not CADDY, reason="caddy is missing: make proxies")
+@pytest.mark.usefixtures("link")  # its namespace also keeps the browser off the Internet
+def test_the_invited_visitor_saves_notes_that_a_backup_restores(tmp_path):
+    _, export, _, restore = (
+        each.replace("/root", str(tmp_path)) for each in blocks("docs/backup.md", "sh")
+    )
+    written = {"welcome", "thanks", "saved"}
+    with deployed(tmp_path) as (site, url, link):
+        room, token = dict(parse_qsl(link.partition("#")[2])).values()
+        with contextlib.closing(Browser("chromium", SimpleNamespace(enter=list), link)):
+            assert asyncio.run(read_notes(url, room, token, 3)) == written
+        with pytest.raises(AccessError, match="requires an access token"):
+            asyncio.run(read_notes(url, room, None, 1))
+        shell(export, site.node)
+
+    with Site("[[application]]", 'name = "hello"', 'history = "30d"', gateway=False) as fresh:
+        shell(restore, fresh.node)
+        assert asyncio.run(read_notes(fresh.url, room, None, 2)) == {"welcome", "thanks"}
