@@ -17,7 +17,8 @@ from pathlib import Path
 from typing import Any
 
 from srpnode import parse
-from srpnode.config import write
+from srpnode.config import load, write
+from srpnode.errors import OperatorError
 from srpnode.peer.crypto import Encryption
 from srpnode.peer.errors import NetworkError
 from srpnode.peer.network import Network, network
@@ -26,10 +27,13 @@ LOOPBACK = "127.0.0.1"
 CLUSTER = "test"
 POLL_S = 0.02
 CLOSE_S = 1.0  # for a client to flush at the end of a test
+READY_LINES = {"run": " ready: ", "http": " serves HTTP at "}  # by command
 
 
 class PrivateNode:
     """A node in a process of its own. Made by private_node().
+
+    If an application has history, the HTTP service runs too.
 
     peers        the value for the `peers` option of a client
     config_file  for commands such as `srpnode status -c FILE`
@@ -39,13 +43,21 @@ class PrivateNode:
         self.config_file = folder / "srpnode.toml"
         self._log_file = folder / "log"
         self._timeout_s = timeout_s
-        self._process: asyncio.subprocess.Process | None = None
+        self._processes: list[asyncio.subprocess.Process] = []
         self._clients: list[Network] = []
         settings = _make_settings(folder)
-        self.peers = [f"{LOOPBACK}:{listen['port']}" for listen in settings["listen"]]
         self.config_file.write_text(write.text(settings), "utf-8")
         (folder / "srpnode.toml.d").mkdir()
         (folder / "srpnode.toml.d/config.toml").write_text(config, "utf-8")
+        try:
+            loaded = load.load(str(self.config_file)).config
+        except OperatorError as error:
+            raise NetworkError(f"the private node did not start: {error}") from None
+        self._commands = ["run"]
+        self.peers = [f"{LOOPBACK}:{listen.port}" for listen in loaded.listen]
+        if any(application.history != "off" for application in loaded.application):
+            self._commands.append("http")
+            self.peers = [f"http://{loaded.http.listen}"]
 
     @property
     def log(self) -> str:
@@ -71,31 +83,37 @@ class PrivateNode:
 
     async def start(self) -> None:
         """Starts a stopped node with the same keys and ports. Raises NetworkError."""
-        if self._process:
+        if self._processes:
             return
-        command = [sys.executable, "-m", __name__, "run", "-c", str(self.config_file)]
+        self._log_file.write_bytes(b"")
+        for command in self._commands:
+            if not await self._launch(command):
+                await self.stop()
+                reason = self.log.strip() or "raise timeout_s"
+                raise NetworkError(f"the private node did not start: {reason}")
+
+    async def _launch(self, command: str) -> bool:
+        """Starts a process. Returns whether it has become ready."""
+        words = [sys.executable, "-m", __name__, command, "-c", str(self.config_file)]
         # Under systemd, these would send the node's log and notifications to the test's service.
         environment = os.environ | {"JOURNAL_STREAM": "", "NOTIFY_SOCKET": ""}
-        with self._log_file.open("wb") as log:
-            self._process = await asyncio.create_subprocess_exec(
-                *command, stdin=asyncio.subprocess.PIPE, stdout=log, stderr=log, env=environment
+        with self._log_file.open("ab") as log:
+            process = await asyncio.create_subprocess_exec(
+                *words, stdin=asyncio.subprocess.PIPE, stdout=log, stderr=log, env=environment
             )
+        self._processes.append(process)
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(self._timeout_s):
-                while self._process.returncode is None:
-                    if " ready: " in self.log:
-                        return
+                while process.returncode is None:
+                    if READY_LINES[command] in self.log:
+                        return True
                     await asyncio.sleep(POLL_S)
-        await self.stop()
-        reason = self.log.strip() or "raise timeout_s"
-        raise NetworkError(f"the private node did not start: {reason}")
+        return False
 
     async def stop(self) -> None:
-        """Stops the node, to test an outage. Its cache is lost; the clients keep running."""
-        process, self._process = self._process, None
-        if process and process.stdin:
-            process.stdin.close()
-            await process.wait()
+        """Stops the node, to test an outage. It loses its cache, but keeps its history."""
+        processes, self._processes = self._processes, []
+        await asyncio.gather(*map(_end, processes))
 
     async def aclose(self) -> None:
         """Closes the clients, then stops the node.
@@ -123,11 +141,17 @@ async def private_node(
             yield node
 
 
+async def _end(process: asyncio.subprocess.Process) -> None:
+    assert process.stdin is not None
+    process.stdin.close()
+    await process.wait()
+
+
 def _make_settings(folder: Path) -> dict[str, Any]:
     with contextlib.ExitStack() as reserved:
 
-        def find_port() -> int:
-            probe = reserved.enter_context(socket.socket(type=socket.SOCK_DGRAM))
+        def find_port(kind: int = socket.SOCK_DGRAM) -> int:
+            probe = reserved.enter_context(socket.socket(type=kind))
             probe.bind((LOOPBACK, 0))
             return int(probe.getsockname()[1])
 
@@ -136,6 +160,7 @@ def _make_settings(folder: Path) -> dict[str, Any]:
             "listen": [
                 {"address": LOOPBACK, "port": find_port(), "probe_port": find_port()} for _ in "ab"
             ],
+            "http": {"listen": f"{LOOPBACK}:{find_port(socket.SOCK_STREAM)}"},
             "metrics": {"listen": ""},
             "control": {"socket": str(folder / "control.sock")},
         }

@@ -50,6 +50,17 @@ async def test_an_event_from_an_outage_arrives_and_no_file_is_left():
 
 
 @asynchronous
+async def test_history_outlasts_a_restart():
+    async with private_node('[[application]]\nname = "test"\nhistory = "1d"') as node:
+        async with await node.network() as writer:
+            await (await writer.subcluster(KEY)).emit("news", "kept")
+        await node.stop()
+        await node.start()
+        room = await (await node.network()).subcluster(KEY)
+        assert (await anext(room.events("news")), room.has_history) == (b"kept", True)
+
+
+@asynchronous
 async def test_a_wrong_configuration_is_named():
     with pytest.raises(NetworkError, match=r"config\.toml:2: cache\.tll"):
         async with private_node("[cache]\ntll = 5"):
