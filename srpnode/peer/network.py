@@ -157,7 +157,7 @@ class Network(Emitter):
         start("TCP fallback", partial(self._fallback.run, self._core))
         if self._lan:
             start("LAN discovery", partial(self._lan.run, self._status.on_lan))
-        elif self._state:
+        if self._state and (self._bootstrap.entries or self._bootstrap.services):
             start("offline warning", self._warn_if_offline)
 
     async def _warn_if_offline(self) -> None:

@@ -72,10 +72,13 @@ async def test_a_pending_lookup_is_not_blamed_on_the_firewall(new_world, monkeyp
             await new_world(stack).peer(peers="slow.test", timeout_s=0.1)
 
 
+@pytest.mark.parametrize("lan", [False, True])
 @asynchronous
-async def test_a_peer_with_state_says_once_why_it_is_offline(new_world, named, tmp_path, caplog):
+async def test_a_peer_with_state_says_once_why_it_is_offline(
+    new_world, named, tmp_path, caplog, lan
+):
     async with AsyncExitStack() as stack:
-        await new_world(stack).peer(peers="gone.test", state=tmp_path, timeout_s=0.2)
+        await new_world(stack).peer(peers="gone.test", state=tmp_path, timeout_s=0.2, lan=lan)
         await eventually(lambda: caplog.records, "a warning")
         await asyncio.sleep(0.5)
     (warning,) = caplog.messages
