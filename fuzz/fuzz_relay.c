@@ -37,6 +37,11 @@ bool web_session_allow_bytes(const web_session *session, uint32_t bytes)
 {
     return session != NULL && bytes != 0;
 }
+web_session *web_session_next(uint32_t *at)
+{
+    CHECK(at != NULL);
+    return NULL;
+}
 void web_session_end(web_session *session) { CHECK(session != NULL); }
 
 /* Nobody leads the page into a private network. */
@@ -48,13 +53,14 @@ static void check_contacts(const web_session *page)
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
 {
-    static web_session page = {.endpoint.fd = -1}; /* nothing leaves */
+    static web_session page = {.endpoint.fd = -1, .endpoint.is_checked = true}; /* nothing leaves */
     const place friend = {0xc6336409, 4000};
     const web_node node = {0xc6336401, LOOPBACK, 3511, 3513, 3511, false};
     uint16_t port;
     uint64_t ticket;
     if (len < 2 || len > 1500) return 0;
     memset(page.endpoint.contacts, 0, sizeof page.endpoint.contacts);
+    page.endpoint.admitted_until_ms[0] = INT64_MAX;
     web_relay_set_nodes(&node, 1);
     const uint32_t size = (uint32_t)len - 1;
     switch (data[0] % SPEAKERS) {

@@ -216,6 +216,10 @@ cdef inline uint8_t judge_again(State *s, const Gate *gate, srp.Peer *p) noexcep
             return verdicts.ADMITTED
     return verdicts.TOKEN_MISSING
 
+cdef inline void update_stream_checks(State *s) noexcept nogil:
+    """Keeps the cost for each relayed datagram at one test."""
+    s.access.checks_streams = s.access.confines or s.rules.clusters != 0
+
 cdef inline int32_t configure(State *s, const Gate *gate) noexcept nogil:
     """Replaces the settings, and removes the peers that they do not admit."""
     cdef uint32_t i, at = s.peers.due_first
@@ -228,6 +232,7 @@ cdef inline int32_t configure(State *s, const Gate *gate) noexcept nogil:
     s.access.confines = False
     for i in range(gate.issuers):
         s.access.confines |= gate.issuer[i].clusters != 0
+    update_stream_checks(s)
     while at != srp.NONE:
         p = &s.peers.peer[at]
         at = p.due_next

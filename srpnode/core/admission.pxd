@@ -62,20 +62,41 @@ cdef inline bint is_allowed_unless_listed(const State *s, const Packet *packet) 
     return not s.rules.clusters_allow \
         or (s.access.checks_tokens and (p == NULL or p.issuer != 0 or p.flags & srp.PEER_INDEXED))
 
-cdef inline bint is_outside_issuer(const State *s, const Packet *packet) noexcept nogil:
-    """Whether the sender's token is confined to other clusters."""
-    cdef const uint8_t *cluster = packet.data + packet.frame.field[srp.CLUSTER_ID].at
-    cdef uint64_t left
+cdef inline uint64_t confinement_of(const State *s, const srp.Peer *p) noexcept nogil:
+    """Issuer.clusters of a peer's token. 0: it is not confined."""
+    return s.access.gate.issuer[p.issuer - 1].clusters if p != NULL and p.issuer != 0 else 0
+
+cdef inline bint is_outside_issuer(const State *s, const srp.Peer *p,
+                                   const Packet *packet) noexcept nogil:
+    """Whether a peer's token is confined to other clusters than the packet's."""
+    cdef srp.Span id = packet.frame.field[srp.CLUSTER_ID]
+    cdef uint64_t left = confinement_of(s, p)
     cdef uint32_t i = 0
-    if packet.sender == NULL or packet.sender.issuer == 0:
-        return False
-    left = s.access.gate.issuer[packet.sender.issuer - 1].clusters
     while left != 0:
-        if left & 1 and packet.cluster != 0 and srp.is_same_id(s.access.gate.cluster[i], cluster):
+        if left & 1 and id.len == 32 \
+                and srp.is_same_id(s.access.gate.cluster[i], packet.data + id.at):
             return False
         left >>= 1
         i += 1
     return i != 0
+
+cdef inline bint is_receiver_outside(State *s, const Packet *stream) noexcept nogil:
+    """Whether a confined peer sends a stream to a peer that is in none of its applications."""
+    cdef srp.Span to = stream.frame.field[srp.USR3]
+    cdef uint64_t left = confinement_of(s, stream.sender)
+    cdef uint32_t i = 0
+    cdef const srp.Peer *p = NULL
+    if left != 0 and to.len == 32:
+        p = srp.peer_named(&s.peers, stream.data + to.at)
+    if p == NULL or left & confinement_of(s, p):
+        return False
+    while left != 0:
+        if left & 1 and membership.is_member(
+                s, p, srp.cluster_key(&s.peers, s.access.gate.cluster[i], 32, NULL, 0)):
+            return False
+        left >>= 1
+        i += 1
+    return True
 
 cdef inline bint check_cluster(State *s, Packet *packet) noexcept nogil:
     """Sets the cluster hashes of a packet. Returns False (counted) if a rule refuses the cluster.
@@ -85,9 +106,14 @@ cdef inline bint check_cluster(State *s, Packet *packet) noexcept nogil:
     """
     cdef uint32_t i
     cdef bint allowed
-    if packet.frame.type == srp.PING or packet.frame.type == srp.PONG \
-            or (packet.frame.type == srp.STREAM and s.rules.clusters == 0):
+    if packet.frame.type == srp.PING or packet.frame.type == srp.PONG:
         return True
+    if packet.frame.type == srp.STREAM:
+        if not s.access.checks_streams:
+            return True
+        if is_receiver_outside(s, packet):
+            state.drop(s, counters.DROP_DENIED_CLUSTER)
+            return False
     membership.find_clusters(s, packet)
     if (s.rules.clusters == 0 and not s.access.confines) \
             or (packet.cluster == 0 and packet.frame.type != srp.PUBLISH):
@@ -97,7 +123,7 @@ cdef inline bint check_cluster(State *s, Packet *packet) noexcept nogil:
         if packet.cluster != 0 and matches_cluster_rule(s, packet, i):
             allowed = s.rules.cluster_allow[i]
             break
-    allowed = allowed and not (s.access.confines and is_outside_issuer(s, packet))
+    allowed = allowed and not (s.access.confines and is_outside_issuer(s, packet.sender, packet))
     if not allowed:
         state.drop(s, counters.DROP_DENIED_CLUSTER)
     return allowed

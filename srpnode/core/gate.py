@@ -51,12 +51,17 @@ class Gate:
         revoked = " ".join(sorted(self.revoked)).encode()
         return _digest([bytes([self.requires_token]), *stamps, revoked])
 
+    def pack_revoked(self) -> bytes:
+        """The hashes of all refused subjects, as sorted 64-bit numbers."""
+        subjects = (_digest([name.encode()]) for name in self.revoked | self.blocked)
+        hashes = sorted(int.from_bytes(subject, "little") for subject in subjects)
+        return struct.pack(f"={len(hashes)}Q", *hashes)
+
     def pack(self, own_addresses: Iterable[str] = (), port: int = 0) -> bytes:
         """Proofs that name their destination must name one of these addresses, and this port."""
         addresses = [*map(_map_to_ipv6, own_addresses)][:ADDRESSES_MAX]
         clusters = sorted({cluster for issuer in self.issuers for cluster in issuer.clusters})
-        subjects = (_digest([name.encode()]) for name in self.revoked | self.blocked)
-        revoked = sorted(int.from_bytes(subject, "little") for subject in subjects)
+        revoked = self.revoked | self.blocked
         if len(revoked) > REVOKED_MAX or len(self.issuers) > ISSUERS_MAX or len(self.secrets) > 2:
             raise ValueError("too many revocations, issuers or secrets")
         prefixes = [(str(net.network_address), net.prefixlen, True) for net in self.open_prefixes]
@@ -66,7 +71,7 @@ class Gate:
             self.digest,
             *map(b"".join, (self.secrets, addresses, clusters)),
             b"".join(_pack_issuer(issuer, clusters) for issuer in self.issuers),
-            struct.pack(f"={len(revoked)}Q", *revoked),
+            self.pack_revoked(),
         ) + node.pack_rules(prefixes, default_allow=False)
 
 

@@ -2,7 +2,7 @@
 from libc.stdint cimport int64_t, uint8_t, uint16_t, uint32_t
 
 from srpnode.core cimport counters, membership, output, presence, rate, renewal, selection, srp
-from srpnode.core cimport state, traits, validation
+from srpnode.core cimport state, traits, validation, verdicts
 from srpnode.core.state cimport Choice, Deferred, Packet, State
 
 cdef enum:
@@ -118,6 +118,13 @@ cdef inline bint write_intro(State *s, Introduction *x, output.Writer *w,
     w.draft.hops = x.join.frame.hops + 1
     return output.write(s, w)
 
+cdef inline void send_intro(State *s, srp.Peer *to, const srp.Peer *about, const uint8_t *data,
+                            uint32_t size) noexcept nogil:
+    cdef uint8_t *at = output.add_cookie(s, to, data, size)
+    if at != NULL:
+        verdicts.mark_intro(s, to, about, at, size)
+        output.send(s, to, at, size, output.COMMON)
+
 cdef inline void introduce(State *s, Introduction *x, srp.Peer *joiner,
                            srp.Peer *other) noexcept nogil:
     """Tells each of two peers about the other, with two datagrams that are sent together.
@@ -136,9 +143,9 @@ cdef inline void introduce(State *s, Introduction *x, srp.Peer *joiner,
         x.about = w.data
         x.size = w.size
         output.keep(s, w.size)  # for the next introductions
-    output.send_with_cookie(s, other, x.about, x.size, output.COMMON)
+    send_intro(s, other, joiner, x.about, x.size)
     if write_intro(s, x, &w, other):
-        output.send_with_cookie(s, joiner, w.data, w.size, output.COMMON)
+        send_intro(s, joiner, other, w.data, w.size)
         s.counter[counters.INTRODUCTIONS] += 1
         s.counter[counters.RENDEZVOUS] += x.is_rendezvous
 

@@ -5,9 +5,10 @@ Peers learn their endpoint as we see it. We learn which peers are alive.
 from libc.stdint cimport int64_t, uint8_t, uint16_t, uint32_t
 from libc.string cimport memmove
 
-from srpnode.core cimport access, bootstrap, counters, dedup, events, ipv6, membership, mtu, output
-from srpnode.core cimport paths, peers, pong_form, proofs, punch, rate, reflection, routes, srp
-from srpnode.core cimport state, subscriptions, summary, sync, traits, validation, verdicts
+from srpnode.core cimport access, admission, bootstrap, counters, dedup, events, ipv6, membership
+from srpnode.core cimport mtu, output, paths, peers, pong_form, proofs, punch, rate, reflection
+from srpnode.core cimport routes, srp, state, subscriptions, summary, sync, traits, validation
+from srpnode.core cimport verdicts
 from srpnode.core.state cimport Packet, Route, State
 
 cdef enum:
@@ -102,7 +103,7 @@ cdef inline bint send_pong(State *s, Packet *packet, const srp.Message *pong) no
     if at == NULL:
         return False
     size = pong_form.write_pong(s, pong, at)
-    at[s.pong.packet_id_at + verdicts.MARK_AT] = verdicts.mark_for(s, packet.sender)
+    verdicts.mark_pong(s, packet.sender, at + s.pong.packet_id_at)
     if srp.is_ipv6(packet.source.addr) and srp.has(pong, srp.ADDRESS):
         size = add_observed_ipv6(at, size, packet.source)
     if proofs.is_challenge(packet) and packet.source.socket != srp.SOCKET_PROBE:
@@ -215,6 +216,8 @@ cdef inline void note_proof(State *s, Packet *packet) noexcept nogil:
         p.cookie = packet.frame.clock
         p.flags &= ~srp.PEER_SENDS_COOKIE
     traits.read(s, packet)
+    if admission.confinement_of(s, p) != 0:
+        p.flags |= srp.PEER_METERED  # so it gets no packets or introductions of other rooms
     mtu.note_pong(packet)
     note_summary(p, m)
     if srp.has(m, srp.UPTIME):

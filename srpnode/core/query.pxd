@@ -70,7 +70,8 @@ cdef inline bint answer(State *s, Packet *question) noexcept nogil:
             break
         found.data = copy
         if srp.store_copy(&s.cache, entry, copy) != 0 \
-                and srp.decode(copy, s.cache.entry[entry].size, &found.frame) == srp.OK:
+                and srp.decode(copy, s.cache.entry[entry].size, &found.frame) == srp.OK \
+                and not admission.is_outside_issuer(s, question.sender, &found):
             output.copy_packet(&w, &found)
             output.copy_field(&w, srp.USR3, question)
             output.set_field(&w, srp.USR4, &mark, 1)
@@ -145,6 +146,9 @@ cdef inline void on_answer(State *s, Packet *packet) noexcept nogil:
             or (route.value != OURS
                 and (to == NULL or to == packet.sender or not validation.is_validated(s, to))):
         state.drop(s, counters.DROP_NO_ROUTE)
+        return
+    if admission.is_outside_issuer(s, to, packet):
+        state.drop(s, counters.DROP_DENIED_CLUSTER)
         return
     if packet.frame.hops >= srp.HOPS_MAX:
         state.drop(s, counters.DROP_HOPS)

@@ -506,7 +506,9 @@ ctypedef struct Holder:
 ctypedef struct Access:
     bint checks_tokens
     bint confines               # some issuer is confined to clusters
+    bint checks_streams         # for that reason, or because there are cluster rules
     bint challenges             # for tokens or for the federation secret
+    bint is_checked             # one of a client's bootstrap nodes checks tokens
     Gate *gate                  # NULL in a client
     Holder *holder              # for each peer, to show to the operator
     Token token

@@ -14,11 +14,11 @@ CLAIMS_MAX = 52  # bytes; with a guest's expiry they fit the field `sig`
 NAME = "[A-Za-z0-9_-]+"
 CLAIMS = re.compile(f"({NAME}):([0-9]{{1,10}}):({NAME})(?:/([0-9]{{1,10}}))?")
 
-# By their number on the wire, as in verdicts.pxd. The last four are findings about other servers.
+# By their number on the wire, as in verdicts.pxd. The last five are findings about nodes.
 VERDICTS = (
     *("admitted", "pending", "token_missing", "token_invalid", "token_expired", "token_revoked"),
     *("subject_full", "node_full", "quota", "cluster", "application_full"),
-    *("unlisted", "wrong_secret", "wrong_address", "access_differs"),
+    *("unlisted", "wrong_secret", "wrong_address", "access_differs", "checks_tokens"),
 )
 EXPLANATIONS = {
     "token_missing": "the node requires an access token: ask its operator for one",

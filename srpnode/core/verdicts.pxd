@@ -30,8 +30,11 @@ cdef enum:
     WRONG_SECRET
     WRONG_ADDRESS
     ACCESS_DIFFERS
+    # A finding about a bootstrap node, for the application.
+    CHECKS_TOKENS
 
 cdef enum:
+    SUBJECT_AT = 8              # in the packetId, for the gateway (gateway/admission.h)
     MARK_AT = 25                # in the packetId
     MARK_CHECKS = 1             # the sender checks tokens
     MARK_ADMITTED = 2
@@ -49,14 +52,32 @@ ctypedef struct Verdict:
 
 # --- sending ---
 
-cdef inline uint8_t mark_for(const State *s, const srp.Peer *p) noexcept nogil:
+cdef inline void mark_pong(const State *s, const srp.Peer *p, uint8_t *packet_id) noexcept nogil:
     """p: the validated receiver, or NULL"""
     cdef uint8_t mark = 0
     if s.access.checks_tokens:
         mark = MARK_CHECKS if p == NULL else MARK_CHECKS | MARK_ADMITTED
+        if p != NULL:
+            srp.memcpy(packet_id + SUBJECT_AT, &p.subject, sizeof(p.subject))
     if p != NULL and p.flags & srp.PEER_INDEXED and not s.events.for_program:
         mark |= MARK_LISTED
-    return mark
+    packet_id[MARK_AT] = mark
+
+cdef inline bint is_at_gateway(const State *s, const srp.Peer *p) noexcept nogil:
+    """Whether the gateway of this server, or of a federated one, carries a peer's datagrams."""
+    cdef uint32_t i
+    for i in range(s.peers.indexed_count if p.endpoint.addr != s.me.address else 0):
+        if srp.is_same_address(&s.peers.peer[s.peers.indexed[i]].endpoint, &p.endpoint):
+            return True
+    return state.is_browser(s, p.endpoint.addr)
+
+cdef inline void mark_intro(const State *s, const srp.Peer *to, const srp.Peer *about,
+                            uint8_t *data, uint32_t size) noexcept nogil:
+    """Tells a gateway whose revocation ends the path that this introduction opens."""
+    cdef srp.Frame frame
+    if s.access.checks_tokens and is_at_gateway(s, to) and srp.decode(data, size, &frame) == srp.OK:
+        srp.memcpy(data + frame.field[srp.PACKET_ID].at + SUBJECT_AT, &about.subject,
+                   sizeof(about.subject))
 
 cdef inline void start(State *s, Verdict *v, uint8_t code, const uint8_t *peer_id,
                        uint32_t cookie) noexcept nogil:
@@ -82,6 +103,7 @@ cdef inline void reply(State *s, Verdict *v, Packet *cause) noexcept nogil:
 
 cdef inline void send(State *s, Verdict *v, srp.Peer *p) noexcept nogil:
     v.w.draft.clock = validation.cookie_for(s, p.endpoint)
+    srp.memcpy(<uint8_t *>v.w.id + SUBJECT_AT, &p.subject, sizeof(p.subject))
     if (p.traits & traits.READS_VERDICTS or p.issuer != 0
             or (s.access.checks_tokens and state.is_browser(s, p.endpoint.addr))) \
             and output.write(s, &v.w):
@@ -170,6 +192,8 @@ cdef inline void note(State *s, srp.Peer *node, uint8_t code) noexcept nogil:
 
 cdef inline void note_mark(State *s, srp.Peer *node, const Packet *pong) noexcept nogil:
     """Reads the mark in a valid pong of a client's bootstrap node."""
+    if mark_of(pong) & MARK_CHECKS and not s.access.is_checked:
+        s.access.is_checked = events.tell_verdict(s, node, CHECKS_TOKENS, NULL)
     if mark_of(pong) & (MARK_CHECKS | MARK_ADMITTED) != MARK_CHECKS:
         note(s, node, ADMITTED)
     elif node.verdict == ADMITTED or node.verdict == QUOTA:

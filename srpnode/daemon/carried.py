@@ -5,8 +5,8 @@ import json
 from typing import Any, NamedTuple
 
 from srpnode.config.schema import Config
+from srpnode.daemon.gateway import FILE_MAX
 
-FILE_MAX = 1_000_000  # bytes
 DAMAGE = (OSError, ValueError, KeyError, TypeError, AttributeError, OverflowError, RecursionError)
 
 

@@ -23,6 +23,7 @@ SETTINGS = {
     "drop_bandwidth": "limits.bandwidth_out_bytes_per_second",
     "drop_address_bandwidth": "limits.address_out_bytes_per_second",
     "drop_subject_peers": "issuer.peers_per_subject",
+    "drop_file_quota": "the files' share of limits.volume_bytes_per_month",
     "drop_application_peers": "application.peers",
     "drop_application_bandwidth": "application.bytes_per_second",
 }
@@ -44,6 +45,8 @@ class Ceilings:
             total = sum(item["counters"].get(counter, 0) for item in status["identities"])
             if web := status.get("web"):
                 total += web["counters"].get(IN_GATEWAY.get(counter), 0)
+            if http := status.get("http"):
+                total += http["counters"].get(counter, 0)
             before, until_s = self._last.get(counter, (0, 0.0))
             if total > before:
                 until_s = status["uptime"] + HOLD_S

@@ -16,7 +16,7 @@ from srpnode.daemon import journal
 from srpnode.daemon.journal import Journal
 
 OLDEST_S = 5.0  # the gateway writes its status twice a second
-FILE_MAX = 65_536  # bytes
+FILE_MAX = 1_000_000  # bytes
 ACCESS_VERSION = 1
 IPV4_MAPPED = bytes(10) + b"\xff\xff"  # the gateway takes every address as 16 bytes
 

@@ -149,6 +149,7 @@ class Identities:
 
     def _tell_gateway(self, config: Config) -> None:
         self._rules, terms = self._policy.published(config)
+        terms = terms._replace(revoked=self.gate.pack_revoked().hex())
         try:
             gateway.write_access(self.config, self._rules, terms._asdict())
         except OSError as error:

@@ -3,7 +3,7 @@
 import json
 from typing import NamedTuple
 
-from srpnode.config.applications import cluster_id
+from srpnode.config.applications import cluster_id, effective_access
 from srpnode.config.schema import Config
 from srpnode.daemon.gateway import FILE_MAX, access_path
 
@@ -15,17 +15,22 @@ class Terms(NamedTuple):
     bytes_per_second: int  # 0: unlimited
     applications: dict[str, tuple[str, int]]  # cluster ID and bytes per second, by name
     deny_clusters: list[str]
+    guarded_quota_bytes: int  # the quota, if refused clients must not use it up; else 0
     is_exhausted: bool = False  # the quota refuses everybody
+    revoked: str = ""  # Gate.pack_revoked(), in hexadecimal
     stamp: object = None  # changes with issuers and revocations
 
 
 def configured_terms(config: Config) -> Terms:
-    """The terms without blocks and quota."""
+    """The terms without blocks, revocations and the volume used."""
+    refuses = config.access.require_token or effective_access(config).allow_clusters
+    is_guarded = refuses and config.limits.volume_action != "warn"
     return Terms(
         "required" if config.access.require_token else "optional" if config.issuer else "off",
         config.limits.bandwidth_out_bytes_per_second,
         {each.name: (cluster_id(each), each.bytes_per_second) for each in config.application},
         config.access.deny_clusters,
+        config.limits.volume_bytes_per_month if is_guarded else 0,
     )
 
 

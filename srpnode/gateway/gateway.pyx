@@ -38,6 +38,7 @@ cdef extern from "access.h" nogil:
 
 cdef extern from "admission.h" nogil:
     void web_admission_set(bint requires_token, bint is_exhausted, int64_t mark_ms)
+    void web_admission_revoke(const char *hashes, size_t size)
 
 cdef extern from "meter.h" nogil:
     ctypedef struct srp_application:
@@ -124,6 +125,11 @@ def set_rules(rules, bint allow_others):
 def set_admission(bint requires_token, bint is_exhausted, int64_t mark_ms):
     """Sets which sessions reach other peers; see admission.h."""
     web_admission_set(requires_token, is_exhausted, mark_ms)
+
+
+def set_revoked(bytes hashes):
+    """Ends the paths of these subjects, as Gate.pack_revoked() packs them."""
+    web_admission_revoke(hashes, <size_t>len(hashes))
 
 
 def set_bandwidth(uint64_t bytes_per_second, applications):

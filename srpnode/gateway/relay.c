@@ -286,12 +286,17 @@ static web_contact *find_contact(web_session *session, place at)
     return NULL;
 }
 
-static bool knows_address(web_session *session, uint32_t address)
+/* A contact at this address, if possible one that is not revoked. */
+static const web_contact *find_neighbour(web_session *session, uint32_t address)
 {
+    const web_contact *revoked = NULL;
     for (web_contact *c = session->endpoint.contacts; c < session->endpoint.contacts + WEB_CONTACTS;
-         c++)
-        if (c->address == address && c->until_ms > web_now_ms) return true;
-    return false;
+         c++) {
+        if (c->address != address || c->until_ms <= web_now_ms) continue;
+        if (!c->is_revoked) return c;
+        revoked = c;
+    }
+    return revoked;
 }
 
 /* The contact with the lowest rank gives way: who has never answered, or is silent for longest. */
@@ -322,18 +327,19 @@ static web_contact *add_contact(web_session *session, place at, uint32_t most)
 }
 
 /* Adds whom somebody introduces, but no service inside the server's network. */
-static void introduce(web_session *session, place at, bool is_introducer)
+static web_contact *introduce(web_session *session, place at)
 {
     const int scope = srp_scope_of(at.address);
     const bool is_reachable =
         scope == SRP_SCOPE_PUBLIC ||
         (relay.node_count != 0 && scope == srp_scope_of(relay.nodes[0].address));
-    if (is_reachable && at.port >= PRIVILEGED_PORTS)
-        add_contact(session, at, WEB_CONTACTS)->is_introducer |= is_introducer;
+    if (!is_reachable || at.port < PRIVILEGED_PORTS) return NULL;
+    return add_contact(session, at, WEB_CONTACTS);
 }
 
-/* Notes whom an introduction, or the stamp of a relayed join, names. */
-static void learn_contact(web_session *session, const uint8_t *data, uint32_t size)
+/* Notes whom an introduction, or the stamp of a relayed join, names. Returns the offset of that
+ * peer's subject, or 0. */
+static uint32_t learn_contact(web_session *session, const uint8_t *data, uint32_t size)
 {
     srp_frame frame;
     srp_message message;
@@ -341,11 +347,30 @@ static void learn_contact(web_session *session, const uint8_t *data, uint32_t si
         (data[SRP_TYPE_OFFSET] != SRP_INTRO && data[SRP_TYPE_OFFSET] != SRP_JOIN) ||
         srp_decode(data, size, &frame) != SRP_OK ||
         srp_read_message(data, &frame, &message) != SRP_OK)
-        return;
-    if (frame.type == SRP_INTRO && srp_has(&message, SRP_ADDRESS | SRP_PORT))
-        introduce(session, (place){message.address, message.port}, false);
-    if (frame.type == SRP_JOIN && srp_has(&message, SRP_RENDEZVOUS_ADDRESS | SRP_RENDEZVOUS_PORT))
-        introduce(session, (place){message.rendezvous_address, message.rendezvous_port}, true);
+        return 0;
+    if (frame.type == SRP_INTRO && srp_has(&message, SRP_ADDRESS | SRP_PORT)) {
+        web_contact *contact = introduce(session, (place){message.address, message.port});
+        return web_admission_read_intro(&session->endpoint, contact, data, &frame);
+    }
+    if (frame.type == SRP_JOIN && srp_has(&message, SRP_RENDEZVOUS_ADDRESS | SRP_RENDEZVOUS_PORT)) {
+        web_contact *contact =
+            introduce(session, (place){message.rendezvous_address, message.rendezvous_port});
+        if (contact != NULL) contact->is_introducer = true;
+    }
+    return 0;
+}
+
+/* Passes on a datagram of a node or rendezvous peer. The page learns no subject of another peer. */
+static void receive_from_introducer(web_session *session, place from, const uint8_t *data,
+                                    uint32_t size)
+{
+    uint8_t copy[WEB_DATAGRAM_ROOM];
+    const uint32_t subject_at = learn_contact(session, data, size);
+    if (subject_at != 0) {
+        data = memcpy(copy, data, size);
+        memset(copy + subject_at, 0, sizeof session->endpoint.subject);
+    }
+    send_to_page(session, from, data, size);
 }
 
 /* --- datagrams --- */
@@ -363,19 +388,28 @@ static web_session *find_session(place at)
 /* A datagram from an endpoint that is no node of this server. */
 static void receive_from_peer(web_session *session, place from, const uint8_t *data, uint32_t size)
 {
-    if (!knows_address(session, from.address)) {
+    web_contact *contact = find_contact(session, from);
+    const web_contact *known = contact != NULL ? contact : find_neighbour(session, from.address);
+    if (known == NULL) {
         web_count[WEB_DROP_UNWANTED]++;
         return;
     }
-    if (!web_admission_allow(&session->endpoint)) return;
     const bool is_page = find_session(from) != NULL; /* all pages share our address */
+    if (!web_admission_allow(&session->endpoint, is_page ? NULL : known)) return;
     session->endpoint.is_charged = true;
     if (!is_page) web_meter_count(session, WEB_CARRIED_BYTES, size + WEB_UDP_HEADERS);
     if (!web_session_allow_bytes(session, size) || !web_meter_allow(data, size)) return;
-    web_contact *contact = add_contact(session, from, is_page ? WEB_CONTACTS : PORTS_MAX);
+    if (contact == NULL) { /* a symmetric NAT has another port for us than for the node */
+        const uint32_t subject = is_page ? 0 : known->subject;
+        contact = add_contact(session, from, is_page ? WEB_CONTACTS : PORTS_MAX);
+        contact->subject = subject;
+    }
+    contact->until_ms = web_now_ms + CONTACT_MS;
     contact->has_answered = true;
-    if (contact->is_introducer) learn_contact(session, data, size);
-    send_to_page(session, from, data, size);
+    if (contact->is_introducer)
+        receive_from_introducer(session, from, data, size);
+    else
+        send_to_page(session, from, data, size);
 }
 
 /* The node that a datagram came from; NULL: another peer. A node that listens on all addresses
@@ -396,10 +430,9 @@ static void receive_from_node(web_session *session, const web_node *node, uint16
         session->endpoint.cookies[node - relay.nodes] = srp_get32(data + SRP_CLOCK_OFFSET);
         web_admission_read_pong(&session->endpoint, (size_t)(node - relay.nodes), data, size);
     }
-    learn_contact(session, data, size);
     web_meter_count(session, WEB_NODE_BYTES, size + WEB_UDP_HEADERS);
     const uint16_t shown = port == node->port ? node->advertised_port : port;
-    send_to_page(session, (place){node->address, shown}, data, size);
+    receive_from_introducer(session, (place){node->address, shown}, data, size);
 }
 
 void web_relay_from_port(uint16_t port)
@@ -450,6 +483,7 @@ static bool allow_knock(web_contact *contact)
 static bool allow_send(web_session *session, place to)
 {
     web_contact *contact = find_contact(session, to);
+    if (!web_admission_allow(&session->endpoint, contact)) return false;
     if (contact == NULL)
         web_count[WEB_DROP_NOT_INTRODUCED]++;
     else if (!contact->has_answered && !allow_knock(contact))
@@ -485,7 +519,7 @@ void web_relay_from_page(web_session *session, const uint8_t *message, uint32_t 
         send_from(session, session->endpoint.inside, (place){node->inside, bound}, data, size);
         return;
     }
-    if (!web_admission_allow(&session->endpoint) || !allow_send(session, to)) return;
+    if (!allow_send(session, to)) return;
     session->endpoint.is_charged = true;
     if (!web_session_allow_bytes(session, size)) return;
     web_session *other = find_session(to);

@@ -50,6 +50,8 @@ class Rules:
     def _apply_terms(self, terms: Terms) -> None:
         mark_s = max(MARK_KEEP_ALIVES * self._config.keep_alive, MARK_MIN_S)
         gateway.set_admission(terms.tokens == "required", terms.is_exhausted, int(1000 * mark_s))
+        if terms.revoked != self._terms.revoked:
+            gateway.set_revoked(bytes.fromhex(terms.revoked))
         limits = [(bytes.fromhex(cluster), limit) for cluster, limit in terms.applications.values()]
         self._earlier_usage = self.usage()
         gateway.set_bandwidth(terms.bytes_per_second, limits)

@@ -17,6 +17,8 @@ typedef struct web_contact {
     uint8_t unanswered; /* datagrams sent to it before its first one */
     bool has_answered;
     bool is_introducer; /* a node named it as rendezvous peer */
+    bool is_revoked;
+    uint32_t subject; /* of its token: the upper half of the hash, which fits the padding */
     int64_t until_ms;
 } web_contact;
 
@@ -28,6 +30,8 @@ typedef struct web_endpoint {
     uint64_t ticket;                 /* who knows it gets the same port again */
     uint32_t cookies[WEB_NODES_MAX]; /* from the latest pong of each node; 0: none */
     int64_t admitted_until_ms[WEB_NODES_MAX];
+    uint64_t subject; /* of its token: the hash; 0: none */
+    bool is_revoked;
     bool is_checked; /* the latest pong says that the node checks tokens */
     bool is_charged; /* its traffic counts towards the quota */
     web_contact contacts[WEB_CONTACTS];

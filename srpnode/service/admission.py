@@ -11,13 +11,13 @@ from collections import Counter
 
 from aiohttp import web
 
-from srpnode.config.applications import effective_access
 from srpnode.config.schema import Config
 from srpnode.core.logwire import LogError
 from srpnode.core.tokens import EXPLANATIONS
 from srpnode.daemon.gateway import check_path
 from srpnode.daemon.terms import configured_terms, read_terms
 from srpnode.history.admission import Admission, Applicant, Grant
+from srpnode.service.allowance import Allowance
 from srpnode.service.clients import networks_of
 from srpnode.service.connections import client_of, connection_of
 from srpnode.service.counts import RefusedError
@@ -38,6 +38,7 @@ class NodeAdmission(Admission):
         self._checks = asyncio.Semaphore(CHECKS_MAX)
         self._log_pacer = Pacer()
         self._file_pacer = Pacer()  # files need no token, so they must not delay the log
+        self._allowance = Allowance()
 
     def follow(self, config: Config) -> None:
         """While the node is stopped, its last terms stay."""
@@ -84,11 +85,14 @@ class NodeAdmission(Admission):
             self._counts["delayed"] += 1
 
     async def charge_file(self, request: web.BaseRequest, size: int) -> None:
-        """Only a node that serves everybody adds files to its volume. Raises RefusedError."""
+        """Adds a file to the volume. Raises RefusedError."""
         if self._terms.is_exhausted:
             raise RefusedError("quota")
-        source, has_left = networks_of(client_of(request))[0], connection_of(request).is_closing
+        source, network = networks_of(client_of(request))
+        quota_bytes = self._terms.guarded_quota_bytes
+        if quota_bytes and not self._allowance.take(network, size, quota_bytes):
+            raise RefusedError("file_quota")
+        has_left = connection_of(request).is_closing
         if await self._file_pacer.wait(source, size, has_left):
             self._counts["delayed"] += 1
-        if self._terms.tokens != "required" and not effective_access(self._config).allow_clusters:
-            self.count(size)
+        self.count(size)

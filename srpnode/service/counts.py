@@ -27,6 +27,11 @@ REFUSALS = {
         "the server is full; try again later, or have the operator raise http.connections",
     ),
     "quota": (503, "the server has used up its monthly traffic quota; ask its operator"),
+    "file_quota": (
+        503,
+        "files have used up their share of the server's traffic quota; have its operator raise "
+        "limits.volume_bytes_per_month, or host the page elsewhere",
+    ),
     "node_down": (503, "the node is not running; its operator should check `srpnode status`"),
     "gateway_down": (503, "the gateway is not running; its operator should check `srpnode status`"),
 }

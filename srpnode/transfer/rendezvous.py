@@ -106,7 +106,7 @@ async def invite(net: Network, ticket: Ticket, *, is_lasting: bool) -> Ticket:
     with suppress(NotReadyError):
         await net.ready(NOTICE_S)
         await net.access.confirm_join(next(iter(net.subclusters)))
-    if not (token := await net.access.current_token()):
+    if not (token := await net.access.token_for_guests()):
         return ticket
     expires_s = token.expires_s if is_lasting else int(time.time()) + GUEST_S
     return replace(ticket, token=token.for_guest(expires_s).text)

@@ -246,6 +246,56 @@ def test_the_clusters_of_a_token(token, confined, rules, told):
     assert join(world, peer) == told
 
 
+def confining():
+    """A peer that is confined to CLUSTER, and one of another cluster that has published."""
+    issuers = replace(SHOP, clusters=frozenset([CLUSTER])), Issuer("free", NEW)
+    world = private(replace(PRIVATE, issuers=issuers))
+    free = tokens.derive(NEW, f"free:{NOW_S + 3600}:bob")
+    ann, bob = Holder("192.0.2.1", token=mint()), Holder("198.51.100.1", token=free, cluster=OLD)
+    world.connect(ann), world.connect(bob)
+    world.told = world.send(ann, ann.join()) + world.send(bob, bob.join())
+    world.told += world.send(bob, bob.publish(b"foreign"))
+    return world, ann, bob
+
+
+def test_a_confined_token_gets_no_packet_or_peer_of_another_cluster():
+    world, ann, _ = confining()
+    sent = world.told + world.send(ann, ann.summary([])) + world.advance(1)
+    sent += world.send(ann, ann.query(codec.sha256(b"foreign"), NEW, START_MS + 1000))
+    assert world.cached() == 1
+    assert not only([at for at in sent if at.to == ann.endpoint], codec.INTRO, codec.JOIN)
+    assert not [at for at in sent if b"foreign" in at.data]
+
+
+def test_a_confined_token_still_gets_the_packets_of_its_cluster():
+    world, ann, bob = confining()
+    assert only(world.send(bob, bob.publish(b"own", cluster_id=CLUSTER)), codec.PUBLISH)
+    (answer,) = world.send(ann, ann.query(codec.sha256(b"own"), NEW, START_MS))
+    assert answer.frame["message"] == b"own"
+
+
+def test_a_confined_token_relays_only_to_peers_of_its_applications():
+    world, ann, bob = confining()
+    cat = world.connect(Holder("192.0.2.2", token=mint("cat")))
+    assert not world.send(ann, ann.stream(bob.peer_id, b"1"))
+    assert world.send(ann, ann.stream(cat.peer_id, b"2"))
+    world.send(bob, replace(bob, cluster=CLUSTER).join())
+    assert world.send(ann, ann.stream(bob.peer_id, b"3"))
+
+
+def test_only_a_federated_gateway_learns_the_subject_of_an_introduced_peer():
+    server = Peer("203.0.113.9")
+    world = private(siblings=(server,))
+    world.advance(1)
+    ann, page = Holder("192.0.2.1", token=mint()), Holder(server.address, 20_000, token=mint("bob"))
+    world.send(world.connect(ann), ann.join())
+    intros = {
+        at.to: at.data for at in only(world.send(world.connect(page), page.join()), codec.INTRO)
+    }
+    assert codec.sha256(b"shop:ann")[:8] in intros[page.endpoint]
+    assert codec.sha256(b"shop:bob")[:8] not in intros[ann.endpoint]
+
+
 def test_a_valid_client_is_admitted_during_a_flood_of_wrong_tokens():
     world = private(unvalidated_per_second=40_000)
     wrong = Holder("192.0.2.1", token=REFUSED["token_invalid"])

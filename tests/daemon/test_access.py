@@ -147,6 +147,13 @@ async def test_a_ticket_admits_its_guest_until_the_host_is_revoked(make_node, tm
 
 
 @asynchronous
+async def test_a_ticket_for_an_open_node_carries_no_token_of_another(make_node, tmp_path):
+    node, token = start(make_node), tokens.derive(bytes(32), "other:4000000000:ann").text
+    async with offer(tmp_path, peers=node.via, token=token) as sender:
+        assert not sender.ticket.token
+
+
+@asynchronous
 async def test_an_unusable_secret_never_opens_the_node(make_node):
     node = start(make_node, *PRIVATE)
     (node.directory / "state/node.secret").write_text(secret_of(node)[:-1])

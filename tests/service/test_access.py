@@ -12,7 +12,8 @@ import pytest
 from srpnode.core import codec, tokens
 from srpnode.core.logwire import LogError
 from srpnode.peer.crypto import Encryption
-from tests.core.world import Sent
+from srpnode.service.allowance import Allowance
+from tests.core.world import Peer, Sent
 from tests.daemon.command import srpnode
 from tests.daemon.node import DEADLINE_S
 from tests.gateway.server import Outside, Page
@@ -100,17 +101,25 @@ def join(member, token, room):
 
 
 @contextlib.contextmanager
-def pair(site, token, transport="tcp"):
+def pair(site, token, transport="tcp", outside="outside"):
     """A client of the gateway, and an admitted UDP peer in the same new room."""
     room = Encryption.create_cluster_id(str(time.time()))
     with TRANSPORTS[transport](site) as client, Outside(("127.0.0.1", site.node.ports[0])) as peer:
-        join(peer, mint(site, "outside"), room)
+        join(peer, mint(site, outside), room)
         join(client, token, room)
         if token:
             client.send(client.await_intro(), b"hello")
             peer.send(peer.await_data(b"hello"), b"welcome")
             client.await_data(b"welcome")
         yield client, peer
+
+
+def leave(member, at):
+    member.received(0.1)
+    member.send(at, member.peer.ping())
+    cookie = codec.decode(member.await_type(codec.PONG)[1])["clock"]
+    member.send(at, codec.encode(codec.STREAM, clock=cookie, usr1=b"leave"))
+    member.received(0.1)
 
 
 def passing(sender, receiver, count=1):
@@ -147,9 +156,29 @@ def test_a_refused_client_uses_up_no_quota(site):
             for _ in range(100):
                 member.send(stranger.node, PAYLOAD)
                 member.send(stranger.node, member.peer.connection_ping())
-        site.get("/srp/srpnode.js")
 
         assert volume(site) - before < 5_000
+
+
+def test_files_count_but_a_refused_network_gets_only_its_share_of_the_quota(site):
+    before = volume(site)
+    size = len(site.get("/srp/srpnode.js").body)
+    reload(site, limits=f'volume_bytes_per_month = {800 * size}\nvolume_action = "refuse"')
+
+    statuses = [site.get("/srp/srpnode.js", source=f"127.1.1.{i}").status for i in range(1, 6)]
+
+    assert statuses == [200, 200, 200, 503, 503]
+    assert site.get("/srp/srpnode.js", source="127.1.2.1").status == 200
+    assert volume(site) - before == pytest.approx(5 * size, rel=0.1)
+    assert "drop_file_quota" in str(site.node.ask("status")["conditions"])
+
+
+def test_all_networks_together_get_a_tenth_of_the_quota_for_files(monkeypatch):
+    allowance, taken = Allowance(), 0
+    for hour in range(31 * 24):
+        monkeypatch.setattr(time, "monotonic", lambda hour=hour: 3600 * hour)
+        taken += sum(allowance.take(bytes([i]), 1, 100_000) for i in range(200))
+    assert taken == pytest.approx(10_000, rel=0.01)
 
 
 @each_transport
@@ -165,6 +194,38 @@ def test_revocation_cuts_off_a_client_that_ignores_its_verdict(site, transport):
         reload(site, issuer='revoked = ["gone"]')
 
         assert (passing(client, peer), passing(peer, client)) == (0, 0)
+
+
+@pytest.mark.parametrize("has_left", [False, True])
+def test_revocation_cuts_a_udp_client_off_from_the_gateway(site, has_left):
+    with pair(site, mint(site), outside="gone") as (client, peer), Outside(peer.node) as twin:
+        twin.peer = Peer(*twin.socket.getsockname())  # another port of its symmetric NAT
+        if has_left:
+            leave(peer, peer.node)
+        assert (passing(peer, client), passing(twin, client)) == (1, 1)
+        reload(site, issuer='revoked = ["gone"]')
+
+        assert (passing(peer, client), passing(twin, client), passing(client, peer)) == (0, 0, 0)
+
+
+def test_revocation_cuts_off_a_session_that_has_left_the_node(site):
+    with pair(site, mint(site, "gone")) as (client, peer):
+        leave(client, tuple(client.greeting["nodes"][0]))
+        assert "node:gone" not in str(site.node.ask("peers"))
+        assert passing(client, peer) == 1
+        reload(site, issuer='revoked = ["gone"]')
+
+        assert (passing(client, peer), passing(peer, client)) == (0, 0)
+
+
+def test_a_page_learns_no_subject_of_another_peer(site):
+    room = Encryption.create_cluster_id("two members")
+    with Tunnel(site.gateway.at) as client, Outside(("127.0.0.1", site.node.ports[0])) as peer:
+        join(peer, mint(site, "ann"), room)
+        join(client, mint(site, "bob"), room)
+
+        assert codec.sha256(b"node:ann")[:8] not in client.await_type(codec.INTRO)[1]
+        assert codec.sha256(b"node:bob")[:8] not in peer.await_type(codec.INTRO)[1]
 
 
 @pytest.mark.parametrize(

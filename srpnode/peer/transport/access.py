@@ -46,6 +46,7 @@ class Access:
         self._joins: dict[bytes, dict[bytes, tuple[str, float]]] = {}  # refusals by room and node
         self._served: set[bytes] = set()  # rooms
         self._may_renew = False  # a new token may still undo a refusal unnoticed
+        self._is_checked = False  # a node has said that it checks tokens
         self._renew_s = 0.0  # wall clock, which also runs during a suspend
         self._alarm, self._waiters = Alarm(), Waiters()
 
@@ -79,6 +80,11 @@ class Access:
         await self._waiters.wait(lambda: not self.is_awaited, None)
         return self.token
 
+    async def token_for_guests(self) -> Token | None:
+        """None if the nodes check no tokens: ours is then for another node."""
+        token = await self.current_token()
+        return token if self._is_checked or not self._bootstrap.answering else None
+
     async def wait_for_renewal(self, old: Token | None, timeout_s: float | None) -> bool:
         return await self._waiters.wait(lambda: self.token != old, timeout_s)
 
@@ -91,6 +97,8 @@ class Access:
     def note_verdict(self, node: bytes, verdict: str, room: bytes) -> None:
         if room:
             self._joins.setdefault(room, {})[node] = verdict, time.monotonic() + self._refusal_s
+        elif verdict == "checks_tokens":
+            self._is_checked = True
         elif verdict == "admitted":
             self._verdicts.pop(node, None)
             self._may_renew = self._source is not None
