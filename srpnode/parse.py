@@ -47,9 +47,16 @@ class InputError(ValueError):
 
 
 def show(value: object) -> str:
-    """A value on one short line, for an error message."""
+    """A value on one short line, for an error message. Hides the key of an access token."""
     text = repr(value) if isinstance(value, str) else str(value)
+    text = re.sub(r"(:\d+:[\w/-]+\.)[0-9a-fA-F]{16,}", r"\1…", text)
     return text if len(text) <= 80 else text[:79] + "…"
+
+
+def file_text(data: bytes, errors: str = "strict") -> str:
+    """Decodes UTF-8, or the UTF-16 that PowerShell writes. Raises UnicodeDecodeError."""
+    is_utf16 = data.startswith((b"\xff\xfe", b"\xfe\xff"))
+    return data.decode("utf-16" if is_utf16 else "utf-8-sig", errors)
 
 
 def _terms(value: object) -> list[tuple[float, str]]:

@@ -16,7 +16,7 @@ from typing import Any, ParamSpec
 
 from srpnode.core import tokens
 from srpnode.errors import OperatorError
-from srpnode.parse import Via, format_endpoint
+from srpnode.parse import Via, file_text, format_endpoint
 from srpnode.peer.crypto import Encryption
 from srpnode.peer.errors import AccessError, NetworkError
 from srpnode.peer.events import Message
@@ -74,12 +74,14 @@ def token_of(options: argparse.Namespace) -> str | Callable[[], str] | None:
     """The option `token` of a peer. A file is read again for renewal. Raises ValueError."""
     given: str = options.token or os.environ.get("SRPNODE_TOKEN", "")
     if not given.startswith("@"):
+        if os.path.isfile(given):
+            raise ValueError(f"to read the token from that file, write @{given}")
         return given or None
 
     def read() -> str:
         try:
-            with open(os.path.expanduser(given[1:]), errors="replace") as file:
-                return tokens.read(file.read(TOKEN_BYTES_MAX)).text
+            with open(os.path.expanduser(given[1:]), "rb") as file:
+                return tokens.read(file_text(file.read(TOKEN_BYTES_MAX), "replace")).text
         except OSError as error:  # the name may be a token with a stray @
             raise ValueError(f"cannot read the token's file: {error.strerror}") from None
 

@@ -1,10 +1,10 @@
 """Reads TOML files, and remembers the file and line of each key."""
 
-import codecs
 import json
 from collections.abc import Mapping
 from typing import Any
 
+from srpnode import parse
 from srpnode.config import syntax
 from srpnode.config.syntax import Where
 from srpnode.errors import OperatorError
@@ -107,8 +107,7 @@ def _text(path: str) -> str:
     if len(data) > FILE_MAX:
         raise OperatorError(f"{path}:1: file: longer than {FILE_MAX} bytes")
     try:
-        is_utf16 = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))  # from PowerShell
-        return data.decode("utf-16" if is_utf16 else "utf-8-sig")
+        return parse.file_text(data)
     except UnicodeDecodeError as error:
         line = data.count(b"\n", 0, error.start) + 1
         raise OperatorError(f"{path}:{line}: file: not UTF-8 text") from None

@@ -1,11 +1,15 @@
 """Checks [[issuer]] and the keys of [access] that concern tokens."""
 
+import re
+
 from srpnode.config.schema import RULES_MAX, Config, Issuer
 from srpnode.config.validate import Validator
 
 ISSUERS_MAX = 16  # core/gate.py
 REVOKED_MAX = 16_000  # the core has room for blocks besides
 NAME_MAX = 32
+SECRET = re.compile("[0-9a-fA-F]{64}")
+PASTED = "must name a file, not hold the secret itself; move the secret to a file with mode 640"
 
 
 def effective(config: Config) -> list[Issuer]:
@@ -26,12 +30,16 @@ def check(validator: Validator, config: Config) -> None:
             validator.report((*where, "name"), f"longer than {NAME_MAX} characters")
         if any(other.name == issuer.name for other in config.issuer[:position]):
             validator.report((*where, "name"), "also the name of an earlier [[issuer]]")
+        if SECRET.fullmatch(issuer.secret_file.strip()):
+            validator.report((*where, "secret_file"), PASTED)
         for name in sorted({*issuer.applications} - applications):
             validator.report((*where, "applications"), f"no [[application]] is named {name}")
         if issuer.revoked and revoked > REVOKED_MAX:
             reason = f"more than {REVOKED_MAX} in all; remove those whose tokens have expired"
             validator.report((*where, "revoked"), reason)
     access = config.access
+    if SECRET.fullmatch(access.federation_secret_file.strip()):
+        validator.report(("access", "federation_secret_file"), PASTED)
     if len(access.open_prefixes) > RULES_MAX:
         validator.report(("access", "open_prefixes"), f"more than {RULES_MAX}")
     is_restricted = access.require_token or access.only_applications or access.allow_clusters

@@ -138,4 +138,5 @@ def _explain(statement: str) -> str:
     if not value:
         return f"must be KEY = VALUE or [TABLE], not {parse.show(statement)}"
     remedy = next(text for pattern, text in _REMEDIES if re.search(pattern, value, re.DOTALL))
-    return f"not a TOML value: {parse.show(value)}; {remedy}"
+    shown = "…" if key and "secret" in key[0] else parse.show(value)
+    return f"not a TOML value: {shown}; {remedy}"

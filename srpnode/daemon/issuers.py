@@ -2,11 +2,11 @@
 
 import ipaddress
 import os
-import re
 import secrets
 import stat
 from collections.abc import Iterator
 
+from srpnode import parse
 from srpnode.config import issuers
 from srpnode.config.applications import cluster_id
 from srpnode.config.schema import Config, Issuer
@@ -85,8 +85,8 @@ def _read(path: str, most: int) -> tuple[bytes, ...]:
 
 
 def _parse(path: str, data: bytes, most: int) -> tuple[bytes, ...]:
-    lines = data.split()
-    if not 0 < len(lines) <= most or not all(re.fullmatch(b"[0-9a-fA-F]{64}", at) for at in lines):
+    lines = parse.file_text(data, "replace").split()
+    if not 0 < len(lines) <= most or not all(map(issuers.SECRET.fullmatch, lines)):
         wanted = "one line" if most == 1 else "one or two lines"
         raise OperatorError(f"{path}: must have {wanted} of 64 hexadecimal digits; {GENERATE}")
-    return tuple(bytes.fromhex(line.decode()) for line in lines)
+    return tuple(map(bytes.fromhex, lines))

@@ -6,14 +6,18 @@ import re
 import socket
 import subprocess
 import time
+from argparse import Namespace
 from pathlib import Path
 
 import pytest
 
 from srpnode import AccessError, Encryption, network
+from srpnode.cli.client import token_of
 from srpnode.config.load import load
+from srpnode.config.schema import Config, Issuer
 from srpnode.core import tokens
 from srpnode.daemon import control, gateway
+from srpnode.daemon.issuers import load_secret
 from srpnode.errors import OperatorError
 from srpnode.transfer import offer, receive
 from tests.daemon.command import srpnode
@@ -165,6 +169,34 @@ async def test_an_unusable_secret_never_opens_the_node(make_node):
     for command in ("check", "run"):
         done = srpnode(command, "-c", str(node.file))
         assert (done.returncode, "the secret cannot be read" in done.stderr) == (1, True), command
+
+
+@pytest.mark.parametrize(
+    "lines",
+    [
+        'revoked = ["shop:1800000000:ann.{key}"]',
+        'secret_file = "{key}"',
+        "secret_file = {key}",
+        '[access]\nfederation_secret_file = "{key}"',
+    ],
+)
+def test_a_secret_that_is_pasted_into_the_configuration_is_not_quoted(tmp_path, lines):
+    (tmp_path / "node.toml").write_text('[[issuer]]\nname = "shop"\n' + lines.format(key="ab" * 32))
+    with pytest.raises(OperatorError, match=r"revoked|secret_file") as caught:
+        load(str(tmp_path / "node.toml"))
+    assert "abab" not in str(caught.value)
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+def test_secrets_and_tokens_may_be_saved_on_windows(tmp_path, encoding):
+    file, token = tmp_path / "file", tokens.derive(bytes(32), "shop:1800000000:ann").text
+    file.touch(0o600)
+    file.write_text("ab" * 32 + "\r\n", encoding)
+    assert load_secret(Config(), Issuer("shop", str(file))) == b"\xab" * 32
+    file.write_text(token + "\r\n", encoding)
+    assert token_of(Namespace(token=f"@{file}"))() == token
+    with pytest.raises(ValueError, match=f"write @{file}"):
+        token_of(Namespace(token=str(file)))
 
 
 def test_the_node_checks_the_documented_tokens_for_the_http_service(make_node):
