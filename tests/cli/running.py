@@ -3,19 +3,15 @@
 import subprocess
 import sys
 import tempfile
-import time
+from functools import partial
 from pathlib import Path
+
+from tests.interop.waiting import eventually
 
 SRPNODE = str(Path(sys.executable).with_name("srpnode"))
 DEADLINE_S = 90
 
-
-def wait_for(probe, what):
-    end_s = time.monotonic() + DEADLINE_S
-    while not (value := probe()):
-        assert time.monotonic() < end_s, f"timed out waiting for {what}"
-        time.sleep(0.02)
-    return value
+wait_for = partial(eventually, deadline_s=DEADLINE_S, nap_s=0.02)
 
 
 def partial_bytes(folder):

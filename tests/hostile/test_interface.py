@@ -16,6 +16,7 @@ import pytest
 
 from tests.daemon.node import Node
 from tests.daemon.test_addresses import Net, run, wait_advertised, write
+from tests.interop.waiting import eventually
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="network namespaces need root")
 
@@ -70,7 +71,7 @@ class Load:
     def answered(self, more: int = 500) -> None:
         """Waits until it has got so many more pongs."""
         wanted = self.pongs + more
-        until(lambda: self.pongs >= wanted, "nothing is answered")
+        eventually(lambda: self.pongs >= wanted, "nothing is answered", DEADLINE_S)
 
     def silent(self) -> None:
         """Waits until it gets none for half a second."""
@@ -85,13 +86,6 @@ class Load:
     def close(self) -> None:
         self.process.kill()
         self.process.wait()
-
-
-def until(holds: Callable[[], bool], what: str) -> None:
-    deadline = time.monotonic() + DEADLINE_S
-    while not holds():
-        assert time.monotonic() < deadline, what
-        time.sleep(0.05)
 
 
 @pytest.fixture

@@ -19,6 +19,7 @@ from srpnode.net import sockets
 from srpnode.net.clock import now_ns
 from srpnode.net.driver import Driver
 from tests import summaries
+from tests.interop.waiting import eventually
 
 DEADLINE_S = 30.0
 CAPSULE_NAME = b"srp_udp_calls"
@@ -56,10 +57,7 @@ def ponged(data: bytes) -> int | None:
 
 def until(done: Any, what: str) -> None:
     """Waits until done() is true; the deadline is only for a test that fails."""
-    deadline = time.monotonic() + DEADLINE_S
-    while not done():
-        assert time.monotonic() < deadline, what
-        time.sleep(0.002)
+    eventually(done, what, DEADLINE_S, nap_s=0.002)
 
 
 class Client:
