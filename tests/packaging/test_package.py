@@ -500,6 +500,27 @@ asyncio.run(main())"""
     assert machine.run("ss", "-Htln", "sport = :3516").stdout.split()[3::5] == ["127.0.0.1:3516"]
 
 
+def check_going_private(machine):
+    """Follows docs/access.md. The HTTP service reaches the node's check as another user."""
+    drop_in = machine.path(f"{CONF}.d/private.toml")
+    drop_in.write_text(
+        '[access]\nrequire_token = true\n[[application]]\nname = "kept"\nhistory = "1d"\n'
+    )
+    token = machine.run("srpnode", "token", "laptop").stdout.strip()  # root makes the secret
+    machine.run("systemctl", "reload", "srpnode")
+    where = "--cluster=kept", "--subcluster=room", "--via=http://127.0.0.1:3516"
+    publish = "srpnode", "publish", "news", "private", *where
+    assert "requires an access token" in machine.run(*publish, check=False).stderr
+    eventually(lambda: "committed" in machine.run(*publish, "--token", token).stdout, "history")
+    machine.run("srpnode", "block", "node:laptop")
+    assert "revoked" in machine.run(*publish, "--token", token, check=False).stderr
+    secret = machine.path("/var/lib/srpnode/node.secret").read_text().strip()
+    assert not re.search(f"{secret}|{token[-64:]}", machine.run("journalctl", "-o", "json").stdout)
+    machine.run("srpnode", "unblock", "node:laptop")
+    drop_in.unlink()
+    machine.run("systemctl", "reload", "srpnode")
+
+
 def check_container_command(machine):
     """Runs what the image runs, as its user, with only its volume writable."""
     machine.run("systemctl", "stop", "srpnode-http", "srpnode-web", "srpnode")
@@ -533,6 +554,7 @@ def test_a_gateway_for_browsers_comes_and_goes_with_its_package(machine: Machine
     assert exposure(machine, "srpnode-web") <= 1.3
     assert exposure(machine, "srpnode-http") <= 1.3
     check_http_service(machine)
+    check_going_private(machine)
     machine.run("PYTHONPATH=/usr/share/srpnode/python", "python3", "-B", "-c", "import nats")
     machine.run("systemctl", "stop", "srpnode-web")
     is_down = "the browser gateway is not running"
