@@ -1,6 +1,8 @@
 """The grammar of the command line: every command with its options."""
 
 import argparse
+import shutil
+import textwrap
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -94,7 +96,7 @@ MANY: dict[str, Any] = {"action": "append", "default": []}
 SET = option("--set KEY=VALUE", "override a key of the configuration", dest="overrides", **MANY)
 NODES: dict[str, Any] = {"kind": endpoints, "action": "extend", "default": []}
 VIA = "bootstrap node: its URL, HOST (both default ports) or HOST:PORT; repeat it or use commas"
-SUBCLUSTER = "subcluster name, also the shared secret: anyone who knows it can read and publish"
+SUBCLUSTER = "room name, also its secret: anyone who knows it can read and publish"
 TOKEN = option("--token @FILE", "file with an access token for the node (default: $SRPNODE_TOKEN)")
 MEMBER = (
     JSON,
@@ -159,9 +161,7 @@ COMMANDS: dict[str, tuple[str, tuple[Option, ...]]] = {
             option("action ACTION", "usage (the default), purge, export or import", **ACTIONS),
             option("file FILE", "the file to export to or import from", Path, nargs="?"),
             option("--application NAME", "name or cluster ID; usage then lists its largest rooms"),
-            option(
-                "--room ID", "purge only the room with this subcluster ID", reader(parse.hex_id)
-            ),
+            option("--room ID", "purge only the room with this ID", reader(parse.hex_id)),
         ),
     ),
     "token": (
@@ -188,7 +188,7 @@ COMMANDS: dict[str, tuple[str, tuple[Option, ...]]] = {
     ),
     "blocks": ("list the active blocks", NODE),
     "ping": (
-        "measure the round-trip time to a peer, and show our public endpoint",
+        "measure the round-trip time to a peer, and show your public endpoint",
         (
             JSON,
             option("peer HOST", "a node or peer: HOST for port 3511, or HOST:PORT", endpoint),
@@ -197,7 +197,7 @@ COMMANDS: dict[str, tuple[str, tuple[Option, ...]]] = {
         ),
     ),
     "publish": (
-        "publish an event to a subcluster",
+        "publish an event to a room",
         (
             *MEMBER,
             option("event EVENT", "event name"),
@@ -278,15 +278,69 @@ COMMANDS: dict[str, tuple[str, tuple[Option, ...]]] = {
     "bench": ("run the benchmarks of a source tree, like `make bench`", ()),
 }
 
+GROUPS = {
+    "Run a server": ("run", "web", "http", "check", "reload", "info", "history"),
+    "Watch it": ("status", "top", "peers", "doctor"),
+    "Control access": ("token", "block", "unblock", "blocks"),
+    "Send files and forward ports": ("send", "receive", "expose", "connect"),
+    "Exchange events": ("publish", "listen"),
+    "Test a network": ("ping", "nat", "trace", "sim", "bench"),
+}
+ROOM = "--cluster demo --subcluster room --via HOST"
+EXAMPLES = {
+    "run": ("--web", "--set advertise=203.0.113.9"),
+    "history": ("export backup.srph", "purge --application chat"),
+    "doctor": ("--via https://node.example.org",),
+    "token": ("alice --for 90d",),
+    "block": ("198.51.100.0/24 --for 1h", "node:alice --for 90d"),
+    "send": ("photos notes.txt --via HOST",),
+    "receive": ("TICKET --into Downloads",),
+    "expose": ("22 --via HOST --key-file ssh.key",),
+    "connect": ("TICKET --listen 2222",),
+    "publish": (f"news hello {ROOM}",),
+    "listen": (f"news {ROOM}",),
+    "sim": ("draft --seeds 4 --set duration_s=300",),
+}
+FIRST_EXAMPLES = ("run", "token", "send", "listen")
+SUMMARY = "A server for peer-to-peer applications: rendezvous, relaying and history."
+UNITS = "TIME is a number of seconds, or has a unit: 500ms, 30s, 5min, 2h, 7d."
+
+
+def list_examples(command: str) -> list[str]:
+    """Complete command lines."""
+    return [f"srpnode {command} {words}" for words in EXAMPLES.get(command, ())]
+
+
+def _format_examples(lines: list[str]) -> str:
+    return "\n  ".join(["\nExamples:", *lines]) + "\n" if lines else ""
+
+
+class _Root(argparse.ArgumentParser):
+    """argparse can neither group subcommands nor keep examples on their own lines."""
+
+    def format_help(self) -> str:
+        width = max(shutil.get_terminal_size().columns - 2, 40)
+        lines = [self.format_usage(), textwrap.fill(SUMMARY, width)]
+        for title, names in GROUPS.items():
+            lines += ["", f"{title}:"]
+            for name in names:
+                entry = f"  {name:<10}{COMMANDS[name][0]}"
+                lines += textwrap.wrap(entry, width, subsequent_indent=12 * " ")
+        examples = _format_examples([list_examples(name)[0] for name in FIRST_EXAMPLES])
+        return "\n".join([*lines, examples, "srpnode COMMAND --help lists its options.", UNITS, ""])
+
+
+class _Command(argparse.ArgumentParser):
+    def format_help(self) -> str:
+        return super().format_help() + _format_examples(list_examples(self.prog.split()[-1]))
+
 
 def parser() -> argparse.ArgumentParser:
     """The parser. Help texts, manual and shell completions are made from it."""
-    text = "Node of the Stream Relay Protocol: introduces peers, stores, forwards and relays."
-    units = "TIME is a number of seconds, or has a unit: 500ms, 30s, 5min, 2h, 7d."
-    root = argparse.ArgumentParser(prog="srpnode", description=text, epilog=units)
+    root = _Root(prog="srpnode", description=SUMMARY)
     root.add_argument("--version", action="version", version=f"srpnode {__version__}")
     commands = root.add_subparsers(
-        title="commands", metavar="COMMAND", required=True, dest="command"
+        title="commands", metavar="COMMAND", required=True, dest="command", parser_class=_Command
     )
     for name, (text, options) in COMMANDS.items():
         command = commands.add_parser(name, help=text, description=text)
