@@ -27,7 +27,7 @@ EXTENSION_SOURCES := setup.py pyproject.toml srpnode/config/keys.py srpnode/conf
 PACKAGE_SOURCES   := $(EXTENSION_SOURCES) MANIFEST.in $(wildcard *.md) \
                      $(shell find conf docs packaging srpnode systemd web/examples web/src -type f ! -name '*.so' ! -name '*.pyc')
 
-.PHONY: all build run conf docs layers lint quick test prepared inside build-root test-tools reference sshd nats proxies web sdist deb emulate-arm64 repo image release released wheel wheelhouse machines hostile soak fuzz memcheck lab bench pictures clean
+.PHONY: all build run conf generated docs layers lint quick test prepared inside build-root test-tools reference sshd nats proxies web sdist deb emulate-arm64 repo image release released wheel wheelhouse machines hostile soak fuzz memcheck lab bench pictures clean
 .DELETE_ON_ERROR:
 
 all: build
@@ -106,6 +106,10 @@ run: $(STAMPS)/venv
 conf: $(STAMPS)/venv
 	python docs/configuration.py conf/srpnode.toml
 
+# Also writes docs/reference/: commands, configuration, metrics and the Python API.
+generated: conf build
+	python -m docs.generate
+
 # The tools of the manual live apart, because they need other versions of packages that the node uses.
 $(STAMPS)/docs-tools: requirements/docs.txt | $(STAMPS)/venv
 	@rm -rf build/docs-tools
@@ -136,7 +140,7 @@ $(STAMPS)/nodejs: requirements/test.txt $(STAMPS)/venv
 
 test-tools: $(STAMPS)/test-packages $(STAMPS)/test-tools
 
-# Installs the unmodified JavaScript peer: README.md shows how to use it.
+# Installs the unmodified JavaScript peer: docs/javascript.md shows how to use it.
 reference: $(STAMPS)/test-tools
 	@python -c 'from tests.node import reference_dir; print(reference_dir())'
 

@@ -44,11 +44,54 @@ def describe_deprecated() -> str:
     return f"{table('deprecated | use', rows)}\n\nOn a node, these are always 0: {retired}."
 
 
-TEXTS = {
-    "metrics": describe_metrics,
-    "core counters": describe_core,
-    "loop counters": lambda: describe_header("cext/udp.h"),
-    "gateway counters": lambda: describe_header("srpnode/gateway/counts.h"),
-    "http counters": lambda: table("counter | meaning", COUNTERS.items()),
-    "deprecated counters": describe_deprecated,
-}
+def describe() -> str:
+    """The whole page."""
+    return f"""# Metrics
+
+[Monitoring](../watching.md) shows how to read these.
+Clients have [further counters](../counters.md).
+
+## Prometheus metrics
+
+Names that end in `_total` are counters, which restart at 0 with the process.
+`srpnode_handling_seconds` is a histogram; the rest are gauges.
+Application metrics appear once an [application is named](../hosting.md), and browser metrics while
+the gateway runs.
+
+{describe_metrics()}
+
+The labels `event`, `reason` and `type` take their values from the counters below.
+`reason` and `type` omit the prefix: `drop_forged` is `reason="forged"`, and `in_ping` is
+`type="ping"`.
+
+## Core
+
+`srpnode status --json` has these under `counters` of each identity.
+
+{describe_core()}
+
+## I/O loop
+
+These are under `udp` of each identity. In addition, `in_kernel_drops` counts datagrams that the
+kernel dropped at a full receive buffer or in the socket filter.
+
+{describe_header("cext/udp.h")}
+
+## Gateway
+
+These are under `web.counters`.
+
+{describe_header("srpnode/gateway/counts.h")}
+
+## HTTP service
+
+These are under `http.counters`.
+
+{table("counter | meaning", COUNTERS.items())}
+
+## Deprecated names
+
+The names of 0.1.0 are still reported. Old and new names count the same events, so do not add them.
+
+{describe_deprecated()}
+"""

@@ -5,13 +5,12 @@ import re
 
 from prometheus_client.parser import text_string_to_metric_families
 
-from docs.counters import ROOT, TEXTS
+from docs.counters import ROOT, describe
 from srpnode import network
 from srpnode.daemon.metrics import METRICS
 from tests.service.site import Site
 
-SOURCE = (ROOT / "docs/counters.md").read_text()
-PAGE = re.sub(r"<!-- (.*?) -->", lambda found: TEXTS[found[1]](), SOURCE)
+PAGE = describe() + (ROOT / "docs/counters.md").read_text()
 SECTIONS = dict(part.split("\n", 1) for part in PAGE.split("\n## "))
 
 

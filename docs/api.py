@@ -1,0 +1,117 @@
+"""Writes the reference of the Python API from signatures and docstrings."""
+
+import ast
+import inspect
+import re
+import textwrap
+from collections.abc import Iterator
+from typing import Any
+
+import srpnode
+from srpnode import testing, transfer
+from srpnode.peer.options import DEFAULTS, Options
+
+INTRODUCTION = """# Python API
+
+[Python](../python.md) shows how the parts fit together.
+[Events](../events.md) lists the built-in events.
+A duration is a number of seconds or a text such as `"30s"`."""
+FIRST = ("network", "Options", "Network", "Subcluster", "Peer", "Message")
+FIELD = re.compile(r"^(\w+(?:, \w+)*)  +(.+)", re.M)
+
+
+def describe() -> str:
+    """The whole page."""
+    names = dict.fromkeys([*FIRST, *srpnode.__all__[1:]])
+    exports = [getattr(srpnode, name) for name in names]
+    errors = [each for each in exports if inspect.isclass(each) and issubclass(each, Exception)]
+    modules = {
+        "srpnode": [each for each in exports if each not in errors],
+        "srpnode.transfer": [getattr(transfer, name) for name in reversed(transfer.__all__)],
+        "srpnode.testing": [testing.private_node, testing.PrivateNode],
+        "Errors of srpnode": errors,
+    }
+    parts = [INTRODUCTION]
+    for title, members in modules.items():
+        parts.append(f"## {title}")
+        for member in members:
+            parts += [f"### {member.__name__}", *describe_export(member)]
+    return "\n\n".join(filter(None, parts)) + "\n"
+
+
+def describe_export(export: Any) -> Iterator[str]:
+    if not inspect.isclass(export):
+        yield from (f"```python\n{format_signature(export)}\n```", format_docstring(export))
+        return
+    if issubclass(export, Exception):
+        yield "Extends " + " and ".join(f"`{base.__name__}`" for base in export.__bases__) + "."
+    yield format_docstring(export)
+    if fields := list(list_fields(export)):
+        yield "\n".join(["```python", *fields, "```"])
+    for name, member in find_members(export).items():
+        yield f"#### {export.__name__}.{name}"
+        yield from describe_export(member)
+
+
+def find_members(kind: type) -> dict[str, Any]:
+    """The documented methods and properties, including inherited ones."""
+    members = {
+        name: getattr(member, "fget", getattr(member, "__func__", member))
+        for base in kind.__mro__
+        if base.__module__.startswith("srpnode")
+        for name, member in vars(base).items()
+        if not name.startswith("_")
+    }
+    return {
+        name: member
+        for name, member in members.items()
+        if inspect.isfunction(member) and member.__doc__ and ":meta private:" not in member.__doc__
+    }
+
+
+def parse(definition: Any) -> Any:
+    return ast.parse(textwrap.dedent(inspect.getsource(definition))).body[0]
+
+
+def list_fields(kind: type) -> Iterator[str]:
+    for statement in parse(kind).body:
+        if isinstance(statement, ast.AnnAssign):
+            name = ast.unparse(statement.target)
+            default = f" = {DEFAULTS[name]!r}" if kind is Options and name in DEFAULTS else ""
+            yield f"{name}: {ast.unparse(statement.annotation)}{default}".replace("'", '"')
+
+
+def format_signature(function: Any) -> str:
+    """Types as the source spells them, because their repr differs between versions of Python."""
+    tree = parse(function)
+    result = ast.unparse(tree.returns)
+    decorators = [ast.unparse(each).rpartition(".")[2] for each in tree.decorator_list]
+    if "property" in decorators:
+        return f"{tree.name}: {result}"
+    types = {
+        each.arg: ast.unparse(each.annotation)
+        for each in ast.walk(tree.args)
+        if isinstance(each, ast.arg) and each.annotation
+    }
+    parameters = [
+        each.replace(annotation=Verbatim(types[name]))
+        for name, each in inspect.signature(function).parameters.items()
+        if name != "self"
+    ]
+    call = "await " if isinstance(tree, ast.AsyncFunctionDef) else ""
+    if "asynccontextmanager" in decorators:
+        call, result = "async with ", result.removeprefix("AsyncIterator[").removesuffix("]")
+    return f"{call}{tree.name}{inspect.Signature(parameters)} -> {result}"
+
+
+class Verbatim(str):
+    """An annotation that a signature prints without quotes."""
+
+    def __repr__(self) -> str:
+        return str(self)
+
+
+def format_docstring(definition: Any) -> str:
+    """Makes a list of the lines that name a field and explain it."""
+    text = FIELD.sub(r"* `\1`: \2", ast.get_docstring(parse(definition)) or "")
+    return re.sub(r"(?<![\w`])#\w+", r"`\g<0>`", re.sub(r"\n +", "\n  ", text))
