@@ -16,7 +16,7 @@ from tests.cext.reference import Reference
 from tests.cext.vectors import DIRECTORY, MAXIMA, datagram, frame, load, verdict_on
 from tests.node import node, reference_dir
 
-DIFFERENCES = Path(__file__).parents[2] / "docs" / "wire-differences.md"
+DIFFERENCES = Path(__file__).parents[2] / "docs" / "protocol.md"
 FILES = ("packets", "splits", "summaries", "keys", "sealed", "strategies", "nat-types", "verdicts")
 ANY_TYPE = range(256)
 NUMBERS = ("type", "clock", "hops", "index", "ttl")
