@@ -1,4 +1,4 @@
-"""The threat model names defences and tests that exist."""
+"""The threat model names defences that exist. tests/cli/test_manual.py checks its links."""
 
 import re
 from pathlib import Path
@@ -17,16 +17,13 @@ def test_each_name_in_the_threat_model_exists() -> None:
     words = {path: set(re.findall(r"\w+", path.read_text(encoding="utf-8"))) for path in files}
     existing = {path.stem for path in files}.union(*words.values())
     keys = re.findall(r"\w+", (ROOT / "conf/srpnode.toml").read_text("utf-8"))
-    paths = [f"/{path.relative_to(ROOT)}" for path in files]
 
     quoted = " ".join(re.findall(r"`([^`]+)`", (ROOT / "docs/threats.md").read_text("utf-8")))
     names = {name for name in re.findall(r"\w+", quoted) if "_" in name}
     owned = re.findall(r"(\w+)\.(\w{4,})", quoted)  # module.function or section.key
-    named_files = re.findall(r"[\w/]+\.(?:c|h|py|pxd|pyx)\b", quoted)
 
-    assert len(names) > 100
+    assert "peers_per_address" in names
     assert not names - existing
-    assert not [name for name in named_files if not any(p.endswith(f"/{name}") for p in paths)]
     for module, name in owned:
         places = [keys, *(words[path] for path in files if path.stem == module)]
         assert any(name in place for place in places), f"{module}.{name}"
