@@ -59,7 +59,7 @@ def draw_meetings() -> None:
     }
     with drawing(FOLDER / "nat.svg", inches=(8, 3.8)) as (axes,):
         axes.set(title="milliseconds until two peers are connected")
-        axes.set_xticks(range(len(kinds)), [kind.replace("-", "\n") for kind in kinds])
+        axes.set_xticks(range(len(kinds)), kinds, rotation=30, ha="right", rotation_mode="anchor")
         axes.set_yticks(range(len(kinds)), kinds)
         axes.tick_params(length=0)
         axes.spines[:].set_visible(False)

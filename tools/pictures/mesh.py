@@ -1,4 +1,4 @@
-"""Simulates the mesh of pages, draws docs/pictures/mesh.svg and prints the table of docs/mesh.md:
+"""Simulates the mesh of pages, draws docs/pictures/mesh.svg and prints its table for the manual:
 python -m tools.pictures.mesh [FILE...]
 
 Files with the output of web/sim/run.js take the place of the simulation, which takes a quarter of
