@@ -12,10 +12,14 @@ from typing import IO
 
 import pytest
 
-from srpnode.cli.grammar import parser
+from docs.generate import make_pages
+from srpnode.cli.grammar import COMMANDS, GROUPS, parser
+from srpnode.daemon.health import KINDS
+from tests.daemon.command import srpnode
 from tests.daemon.node import Node
 from tests.node import node as program
 from tests.node import reference_dir
+from tests.service.site import Site
 
 ROOT = Path(__file__).parents[2]
 SITE = ROOT / "build/docs"
@@ -25,8 +29,8 @@ DOCUMENTS = {
     if path.name != "CHANGELOG.md"
 }
 ENTRIES = "[/* the output of `srpnode info --json` */]"  # in the program of docs/javascript.md
-NODES = '["127.0.0.1:3511", "127.0.0.1:3512"]'  # in the program of docs/python.md
-FOLDERS = [ROOT / name for name in (".", "tests", "srpnode", "web")]
+URL = "http://127.0.0.1:3516"
+FOLDERS = [ROOT / name for name in (".", "tests", "srpnode", "srpnode/peer", "web")]
 
 
 def find_commands(text: str) -> Iterator[str]:
@@ -42,6 +46,35 @@ def find_commands(text: str) -> Iterator[str]:
 def test_commands_of_a_document_are_understood(name: str) -> None:
     for line in find_commands(DOCUMENTS[name]):
         parser().parse_args(shlex.split(line)[1:])
+
+
+def test_the_generated_pages_are_current():
+    stale = [path.name for path, text in make_pages().items() if path.read_text() != text]
+    assert not stale, "run make generated"
+
+
+def test_the_help_lists_each_command_once():
+    assert sorted(sum(GROUPS.values(), ())) == sorted(COMMANDS)
+    listed = re.findall(r"^  (\w+)  ", srpnode("--help", check=True).stdout, re.M)
+    assert sorted(listed) == sorted(COMMANDS)
+    assert "srpnode token alice" in srpnode("token", "--help", check=True).stdout
+
+
+def test_each_condition_is_explained():
+    assert [name for name in KINDS if f"`{name}`" not in DOCUMENTS["docs/watching.md"]] == []
+
+
+@pytest.mark.parametrize("name", DOCUMENTS)
+def test_links_lead_to_files_and_to_the_tests_that_they_name(name):
+    for target, test in re.findall(r'\]\(([\w./-]+)(?:#[\w-]+| "(\w+)")?\)', DOCUMENTS[name]):
+        path = (ROOT / name).parent / target
+        assert path.exists(), target
+        assert not test or f"def {test}(" in path.read_text(), test
+
+
+def test_the_readme_has_the_page_that_the_browser_tests_open():
+    page = (ROOT / "web/examples/hello.html").read_text().replace("../dist/", f"{URL}/srp/")
+    assert re.sub("const peers = .*", f"const peers = '{URL}'", page) in DOCUMENTS["README.md"]
 
 
 @pytest.mark.parametrize("name", DOCUMENTS)
@@ -68,7 +101,7 @@ def test_the_site_brings_all_that_it_loads() -> None:
 @contextlib.contextmanager
 def running(command: list[str], document: str, nodes: str, own: object) -> Iterator[IO[str]]:
     """Runs the first program of a document with nodes of our own. Yields its output."""
-    found = re.search(r"```\w+\n(.*?)```", DOCUMENTS[document], re.DOTALL)
+    found = re.search(r"```(?:js|python)\n(.*?)```", DOCUMENTS[document], re.DOTALL)
     assert found
     assert nodes in found[1]
     with subprocess.Popen(
@@ -89,20 +122,20 @@ def test_the_programs_of_the_manual_hear_each_other(node: Node) -> None:
     javascript = [program(), f"--import={reference_dir()}/register.mjs", "--input-type=module"]
     with running(javascript, "docs/javascript.md", ENTRIES, entries) as one:
         assert "hello from JavaScript\n" in one
-        with running([sys.executable], "docs/python.md", NODES, places) as other:
+        with running([sys.executable], "README.md", f'"{URL}"', places) as other:
             assert "hello from JavaScript\n" in other
             assert "hello from Python\n" in one
 
 
-def test_the_readme_client_and_the_quick_start_share_a_room(node):
-    via = ",".join(f"{entry['address']}:{entry['port']}" for entry in node.ask("info"))
-    listen, publish = (
-        [sys.executable, "-m", *shlex.split(line.replace("127.0.0.1", via))]
-        for line in find_commands(DOCUMENTS["docs/first-peer.md"])
-    )
-    subprocess.run(publish, check=True, timeout=60)
+@pytest.mark.end_to_end
+def test_the_readme_client_and_the_commands_share_a_room_with_history():
+    with Site("[[application]]", 'name = "hello"', 'history = "7d"', gateway=False) as site:
+        listen, publish = (
+            shlex.split(line.replace(URL, site.url))[1:]
+            for line in find_commands(DOCUMENTS["docs/terminal.md"])
+        )
+        srpnode(*publish, check=True)
 
-    late = subprocess.check_output([*listen, "-n", "1"], text=True, timeout=60)
-    assert '"data": "hello"' in late
-    with running([sys.executable], "README.md", '"127.0.0.1"', via) as client:
-        assert client.readline() == "hello\n"
+        assert '"data": "hello"' in srpnode(*listen, "-n", "1", check=True).stdout
+        with running([sys.executable], "README.md", f'"{URL}"', site.url) as client:
+            assert client.readline() == "hello\n"
