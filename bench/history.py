@@ -1,8 +1,8 @@
 """Measures history beside plain JetStream clients: python -m bench.history [ROW ...]
 
 Everything runs on loopback, with all clients in this process. Events have 200 bytes, and NATS has
-three servers. `missed`, `bulk` and `crowd` use the Python client; `process` and `servers` measure
-the service with bare protocol clients.
+three servers. `missed`, `bulk` and `crowd` use the Python client, and `node` repeats `bulk` in
+Node.js. `process` and `servers` measure the service with bare protocol clients.
 """
 
 import argparse
@@ -25,6 +25,7 @@ from bench.history_systems import EVENT_BYTES, NAME, Join, Nats, Plain, Sqlite
 from tests.history.client import Client, OpenRoom
 from tests.history.cluster import Cluster
 from tests.history.stage import Stage, until
+from tests.node import node, web_dir
 
 SYSTEMS = {"sqlite": Sqlite, "nats": Nats, "plain": Plain}
 EVENTS = IDLE_CLIENTS = 10_000
@@ -71,6 +72,16 @@ async def bulk(system: System, clients: AsyncExitStack) -> Rows:
     yield "confirmed events a second, one client", f"{rate:.0f}"
     taken_s = await time_reading(await system.connect(clients), "bulk", EVENTS)
     yield f"catch up on {EVENTS} events", f"{taken_s:.2f} s"
+
+
+async def bulk_in_node(system: System, _: AsyncExitStack) -> Rows:
+    if isinstance(system, Plain):
+        return
+    program = node(), Path(__file__).with_suffix(".mjs"), web_dir() / "src/node.js"
+    argv = [*map(str, (*program, system.site.url, NAME, EVENTS, EVENT_BYTES))]
+    write_s, read_s = map(float, (await asyncio.to_thread(subprocess.check_output, argv)).split())
+    yield "Node.js: confirmed events a second, one client", f"{EVENTS / write_s:.0f}"
+    yield f"Node.js: catch up on {EVENTS} events", f"{read_s:.2f} s"
 
 
 async def crowd(system: System, clients: AsyncExitStack) -> Rows:
@@ -174,7 +185,13 @@ async def servers() -> Rows:
         yield f"traffic of each of ten servers relative to one, rooms of {size}", shares
 
 
-SCENARIOS = {"bulk": bulk, "crowd": crowd, "process": process, "missed": missed}
+SCENARIOS = {
+    "bulk": bulk,
+    "node": bulk_in_node,
+    "crowd": crowd,
+    "process": process,
+    "missed": missed,
+}
 
 
 async def run(rows: list[str], systems: list[str]) -> None:

@@ -2,11 +2,14 @@
 
 import { followUrls } from './directory.js'
 import { keepAcquaintances } from './nodejs/acquaintances.js'
+import { useNativeExchange } from './nodejs/exchange.js'
 import { openWithFallback } from './nodejs/fallback.js'
 import { openFolder } from './nodejs/folder.js'
 import { startNetwork } from './network.js'
 
 export * from './api.js'
+
+useNativeExchange()
 
 /** @type {Set<import('./network.js').Network>} */
 const running = new Set()

@@ -8,7 +8,7 @@
  */
 
 import { sha256 } from '@noble/hashes/sha2.js'
-import { concat, isEqual, readUint, toBytes, toHex, toText } from '../base/bytes.js'
+import { concat, isEqual, readUint, toBytes, toHex, toText, toUint } from '../base/bytes.js'
 import { TooLargeError } from '../base/errors.js'
 import { Message } from '../base/events.js'
 import { BoundedMap, Bucket } from '../base/limits.js'
@@ -247,7 +247,7 @@ export class Packer {
   readTag(first, ageMaxMs = TAG_AGE_MAX_MS) {
     const tag = first.previousId
     if (tag.length !== TAG_BYTES) return 0
-    const sentMs = Number(new DataView(tag.buffer, tag.byteOffset).getBigUint64(0))
+    const sentMs = readUint(tag, 0, TIME_BYTES)
     if (Math.abs(this.clock.time() - sentMs) > ageMaxMs) return 0
     return toHex(this.tag(first, sentMs)) === toHex(tag) ? sentMs : 0
   }
@@ -257,8 +257,7 @@ export class Packer {
    * @param {number} sentMs
    */
   tag(first, sentMs) {
-    const sent = new Uint8Array(TIME_BYTES)
-    new DataView(sent.buffer).setBigUint64(0, BigInt(sentMs))
+    const sent = toUint(sentMs, TIME_BYTES)
     const { clusterId, nextId = Uint8Array.of(0), usr1, usr2, sig, message } = first
     const route = first.type === STREAM ? [first.usr3, first.usr4] : []
     const fields = [sent, clusterId, nextId, usr1, usr2, sig, message, ...route]
@@ -274,11 +273,13 @@ const hashFields = ({ usr1, usr2, sig }) =>
   toHex(sha256(concat(sha256(usr1), sha256(usr2), sha256(sig))))
 
 /** @param {Packet} first  with a valid tag */
-const identify = first => hashFields(first) + toHex(sha256(findStamp(first)).subarray(0, 8))
+const identify = first => hashFields(first) + toHex(sha256(findStamp(first)).slice(0, 8))
 
 /** @param {Packet[]} packets */
 const sealedOf = packets =>
-  concat(...packets.filter(({ index }) => index !== 0).map(({ message }) => message))
+  packets.length === 1 && packets[0].index
+    ? packets[0].message
+    : concat(...packets.filter(({ index }) => index !== 0).map(({ message }) => message))
 
 /** @param {Packet} head */
 function promiseOf(head) {
@@ -308,7 +309,7 @@ function toMessage(plain, first, digest, sentMs, stamp) {
   if (first.type !== STREAM) placeInOrder(message, first, stamp)
   const fields = sentMs ? identify(first) : ''
   const author = stamp ? toHex(first.usr2.subarray(0, ID_BYTES)) : ''
-  const id = toHex(sha256(concat(digest, toBytes(author || fields))).subarray(0, ID_BYTES))
+  const id = toHex(sha256(concat(digest, toBytes(author || fields))).slice(0, ID_BYTES))
   const times = { sentMs: message.sentMs, clock: message.clock }
   message.trace = { digest: toHex(digest), fields, id, author, ...times }
   return message

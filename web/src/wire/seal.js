@@ -6,8 +6,9 @@
 import { blake2b } from '@noble/hashes/blake2.js'
 import { sha256 } from '@noble/hashes/sha2.js'
 import sodium from 'libsodium-wrappers'
-import { concat, fromHex, randomBytes, toBytes, toHex, toText } from '../base/bytes.js'
+import { concat, fromHex, randomBytes, toBytes, toHex, toText, toUint } from '../base/bytes.js'
 import { KeyLengthError, PlatformError } from '../base/errors.js'
+import { Box } from './box.js'
 
 const SIGNATURE_BYTES = 64
 // How the other statements of a signing key begin: ours, TLS's CertificateVerify, a mesh record.
@@ -143,15 +144,14 @@ export class Sealer {
   /** @param {KeyPair} keys */
   constructor(keys) {
     this.keys = keys
-    this.publicKey = sodium.crypto_sign_ed25519_pk_to_curve25519(keys.publicKey)
-    this.privateKey = sodium.crypto_sign_ed25519_sk_to_curve25519(keys.privateKey)
+    this.box = new Box(keys)
   }
 
   /** @param {Uint8Array} message */
   seal(message) {
-    const inner = sodium.crypto_box_seal(message, this.publicKey)
+    const inner = this.box.seal(message)
     const signature = sodium.crypto_sign_detached(inner, this.keys.privateKey)
-    return sodium.crypto_box_seal(concat(signature, inner), this.publicKey)
+    return this.box.seal(concat(signature, inner))
   }
 
   /**
@@ -162,12 +162,12 @@ export class Sealer {
    */
   open(sealed, isAuthentic = false) {
     try {
-      const outer = sodium.crypto_box_seal_open(sealed, this.publicKey, this.privateKey)
+      const outer = this.box.open(sealed)
       const signature = outer.subarray(0, SIGNATURE_BYTES)
       const inner = outer.subarray(SIGNATURE_BYTES)
       return isAuthentic ||
         sodium.crypto_sign_verify_detached(signature, inner, this.keys.publicKey)
-        ? sodium.crypto_box_seal_open(inner, this.publicKey, this.privateKey)
+        ? this.box.open(inner)
         : null
     } catch {
       return null
@@ -179,10 +179,7 @@ export class Sealer {
    * @param {Uint8Array[]} fields
    */
   authenticate(...fields) {
-    const code = blake2b.create({ dkLen: 24, key: this.keys.privateKey, personalization: PERSON })
-    for (const field of fields) {
-      code.update(Uint8Array.of(field.length >> 8, field.length & 255)).update(field)
-    }
-    return code.digest()
+    const text = concat(...fields.flatMap(field => [toUint(field.length, 2), field]))
+    return blake2b(text, { dkLen: 24, key: this.keys.privateKey, personalization: PERSON })
   }
 }
