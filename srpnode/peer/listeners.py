@@ -116,7 +116,9 @@ class CallQueue(Queue):
         if task := self._runner.call(self.callback, message):
             self._running += 1
             task.add_done_callback(self._on_done)
-        if receipt:
+            if receipt:  # after its first step, or a crash would lose the event
+                task.get_loop().call_soon(lambda: task.cancelled() or receipt())
+        elif receipt:
             receipt()
 
     def _start_calls(self) -> None:

@@ -3,6 +3,8 @@
 import contextlib
 import os
 import signal
+import subprocess
+import sys
 import time
 from unittest import mock
 
@@ -35,7 +37,7 @@ WEEK_NS = 7 * 86_400 * 10**9
 
 @pytest.fixture(scope="module")
 def site():
-    with Site(APPLICATIONS) as running:
+    with Site(APPLICATIONS, busy="plain") as running:
         yield running
 
 
@@ -233,3 +235,26 @@ def test_a_page_restores_its_state_after_site_data_is_cleared(room, state):
     page.close()
 
     assert room.join(state=state).hear() == ["#synced"]
+
+
+@pytest.mark.parametrize("driver", ["python"], indirect=True)
+def test_a_crash_loses_no_event_whose_coroutine_has_not_started(room, site, state):
+    room.append(*numbers(10))
+    program = f"""
+import asyncio, os
+from srpnode import Encryption, network
+
+async def handle(message):
+    if message == b"4":
+        os._exit(7)
+
+async def main():
+    cluster_id = Encryption.create_cluster_id("chat")
+    net = await network(cluster_id=cluster_id, peers={site.url!r}, state={state!r})
+    (await net.subcluster(Encryption.create_shared_key({room.key!r}))).on("said", handle)
+    await asyncio.sleep(60)
+
+asyncio.run(main())"""
+    assert subprocess.run([sys.executable, "-c", program]).returncode == 7
+
+    assert room.join(state=state).hear() == [*numbers(4, 10), "#synced"]
