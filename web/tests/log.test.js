@@ -4,9 +4,10 @@ import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { mock, test } from 'node:test'
 import { concat, fromHex, toHex } from '../src/base/bytes.js'
+import { openState } from '../src/delivery/state.js'
 import * as wire from '../src/wire/logwire.js'
 import { Encryption } from '../src/wire/seal.js'
-import { Lab, numbers } from './rooms.js'
+import { Lab, memoryDisk, numbers } from './rooms.js'
 
 const vectors = JSON.parse(readFileSync(new URL('../../tests/vectors/log.json', import.meta.url)))
 mock.method(console, 'warn', () => {})
@@ -159,4 +160,26 @@ test('records that may be replays of forgotten IDs are skipped as one gap', asyn
 
   assert.deepEqual([b.heard, b.net.counters.drop_history_replay], [numbers(6), 2])
   assert.equal(onGap.mock.callCount(), 1)
+})
+
+test('days later, the log repeats no event that we sent or got by gossip', async () => {
+  const [lab, disk] = [new Lab(), memoryDisk()]
+  const [a, b] = await lab.gather({ disk }, {})
+  const service = new Service(lab, a, b)
+  service.override = ({ op }) => ({ hello: { gossip: true }, read: null })[op]
+  await a.room.emit('news', 'ours')
+  await b.room.emit('news', 'gossiped')
+  await lab.expect(() => a.heard.length === 1 && service.records.length === 2)
+  await lab.wait(a.net.close(0))
+  const state = await openState('disk', async () => disk)
+  state.forgetExpired(a.net.core.clock.time() + 5 * 86_400_000)
+  state.close()
+  lab.isDropped = () => true
+  service.override = () => undefined
+
+  const later = await lab.join({ disk })
+  later.net.log.use(['ws://one'], url => service.dial(url))
+  await lab.expect(() => later.room.synced)
+
+  assert.deepEqual(later.heard, [])
 })

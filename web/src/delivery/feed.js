@@ -44,7 +44,7 @@ export class Feed {
     this.core = core
     this.log = log
     this.outbox = outbox
-    this.ledger = new Ledger(room.id, state, core.clock)
+    this.ledger = new Ledger(room.id, state, core.clock, () => log.hasHistory !== false)
     this.bookmark = new Bookmark(room.id, state)
     this.archive = new Archive(log, packer)
     this.reader = new Reader(this.archive, this.bookmark, {

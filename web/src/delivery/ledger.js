@@ -6,6 +6,7 @@ import { CLOCK_MAX, TAG_AGE_MAX_MS, clockAt } from '../wire/stamp.js'
 
 const DELIVERED_MAX = 32_768
 const FLOORS_MAX = 1024
+const UNLOGGED_MS = 100 * 365 * 86_400_000 // the log may bring a gossiped event at any later time
 const LEAD_MAX_MS = 2 * 86_400_000 // a member's clock can advance ours this far beyond our time
 
 /** @typedef {import('../base/events.js').Message} Message */
@@ -15,7 +16,7 @@ const LEAD_MAX_MS = 2 * 86_400_000 // a member's clock can advance ours this far
  * @typedef {object} Note
  * @property {number} sentMs
  * @property {string} sender
- * @property {number} [forgetMs]  for gossip only: the log can repeat an event at any age
+ * @property {number} [forgetMs]  none in the log, which can repeat an event at any age
  * @property {number} [order]  in the log
  * @property {number} [clock]
  */
@@ -26,7 +27,7 @@ const rank = ({ order, forgetMs }) => order ?? forgetMs
 /** @param {Message} message */
 function idOf({ eventId, packetId, publicKey, clock, verified }) {
   const fields = concat(packetId, publicKey, toBytes(`${eventId} ${verified && clock}`))
-  return toHex(sha256(fields).subarray(0, 16))
+  return toHex(sha256(fields).slice(0, 16))
 }
 
 /** A bounded map that the state keeps. */
@@ -70,8 +71,10 @@ export class Ledger {
    * @param {string} roomId
    * @param {import('./state.js').State} state
    * @param {import('../base/clock.js').Clock} clock
+   * @param {() => boolean} mayHaveLog
    */
-  constructor(roomId, state, clock) {
+  constructor(roomId, state, clock, mayHaveLog = () => false) {
+    this.mayHaveLog = mayHaveLog
     this.state = state
     this.clock = clock
     this.clockKey = `room/${roomId}/clock`
@@ -140,7 +143,8 @@ export class Ledger {
     const { publicKey, sentMs } = message
     const sender = toHex(publicKey.subarray(0, 16))
     if (sentMs <= this.floorOf(sender)) Object.assign(message, { verified: false, author: null })
-    const forgetMs = Math.round(this.clock.time() + 2 * TAG_AGE_MAX_MS)
+    const keepMs = !message.peerId && this.mayHaveLog() ? UNLOGGED_MS : 2 * TAG_AGE_MAX_MS
+    const forgetMs = Math.round(this.clock.time() + keepMs)
     const evicted = this.delivered.set(id, { sentMs, sender, forgetMs }, false)
     if (evicted && evicted.sentMs > this.floorOf(evicted.sender)) {
       this.floors.set(evicted.sender, evicted)
