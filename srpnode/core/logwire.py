@@ -54,8 +54,15 @@ class Listed:
 
 
 def encode(request_id: int, header: dict[str, Any], body: bytes = b"") -> bytes:
-    text = _to_json(header).encode()
-    return _PREFIX.pack(request_id, len(text)) + text + body
+    return join_message(request_id, encode_header(header), body)
+
+
+def encode_header(header: dict[str, Any]) -> bytes:
+    return _to_json(header).encode()
+
+
+def join_message(request_id: int, header: bytes, body: bytes) -> bytes:
+    return _PREFIX.pack(request_id, len(header)) + header + body
 
 
 def decode(message: bytes) -> Frame:

@@ -1,6 +1,7 @@
 """The connection to NATS: credentials, TLS, and JetStream requests that outlast an election.
 
 Reads go to a stream's leader, because a direct get may come from a replica that lags.
+Polling uses direct gets, because NATS copies each request for a leader to all its servers.
 """
 
 import asyncio
@@ -104,6 +105,18 @@ class Broker:
             data = b64decode(found.get("data", ""))
             return Message(found["subject"], found["seq"], found["time"], data)
         return None
+
+    async def get_last(self, stream: str, subject: str, may_lag: bool) -> Message | None:
+        if may_lag and self._client and self._client.is_connected:
+            with suppress(NatsError, OSError):
+                direct = f"$JS.API.DIRECT.GET.{stream}.{subject}"
+                reply = await self._client.request(direct, timeout=ATTEMPT_S)
+                headers = reply.headers or {}
+                if sequence := headers.get("Nats-Sequence"):
+                    return Message(subject, int(sequence), "", reply.data)
+                if headers.get("Status") == "404":
+                    return None
+        return await self.get(stream, last_by_subj=subject)
 
     async def publish(self, subject: str, data: bytes, after: int | None = None) -> int:
         """Returns the message's sequence, or 0 if the subject's last sequence was not `after`."""

@@ -239,7 +239,7 @@ class Connection:
         async with self._sending:
             if self._is_closed and response.body:
                 return
-            message = logwire.encode(request_id, *response)
+            message = response.encode(request_id)
             if self.grant:
                 await self._admission.pace(self._source, len(message))
                 self._admission.count(len(message))

@@ -99,6 +99,9 @@ class Engine(Protocol):
     async def bounds(self, room: Room, certain: bool = False) -> Bounds:
         """Unless `certain`, the result may be outdated during a failover."""
 
+    async def glance(self, room: Room) -> Bounds:
+        """A cheaper bounds() for polling, whose result may always lag a little."""
+
     async def read(self, room: Room, bounds: Bounds, positions: range) -> list[Record]:
         """Reads in either direction. Stops before a missing record, or when a page is full."""
 

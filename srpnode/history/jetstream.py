@@ -100,12 +100,12 @@ class JetStreamEngine:
         if certain:
             await self._streams.confirm_leader(room)
         floor, head = await self._load(room)
-        if not head or head.link.position <= floor.position:
-            return Bounds(floor.cursor, floor.cursor)
-        if certain:
+        if certain and head:
             floor = await self._find_floor(room, floor, head)
-        size = head.link.total_bytes - floor.total_bytes
-        return Bounds(floor.cursor, head.link.cursor, size, head.link.sequence)
+        return _to_bounds(floor, head)
+
+    async def glance(self, room: Room) -> Bounds:
+        return _to_bounds(*await self._load(room, may_lag=True))
 
     async def read(self, room: Room, bounds: Bounds, positions: range) -> list[Record]:
         head = await self._follow(room, Link(sequence=bounds.address, cursor=bounds.head))
@@ -222,15 +222,15 @@ class JetStreamEngine:
             return (floor, head) if head else None
         return None
 
-    async def _load(self, room: Room) -> tuple[Link, Batch | None]:
+    async def _load(self, room: Room, may_lag: bool = False) -> tuple[Link, Batch | None]:
         """The floor and the last batch. Trimming writes the floor first, so we read it last."""
-        message = await self._get_last(room, "batch")
-        floor, _ = await self._streams.read_floor(room)
+        message = await self._get_last(room, "batch", may_lag)
+        floor, _ = await self._streams.read_floor(room, may_lag)
         head = self._decode(room, message) if message else None
         # A floor without a batch is from an import, which a first append may have overtaken.
         if head and not (floor.sequence and floor.position > head.earlier[0].position):
             floor = head.earlier[0]
-        if watch := self._watches.get(room):
+        if not may_lag and (watch := self._watches.get(room)):
             watch.floor, watch.head = floor, head.link if head else None
         return floor, head
 
@@ -268,8 +268,8 @@ class JetStreamEngine:
             return batch if batch.link.cursor == link.cursor else None
         return None
 
-    async def _get_last(self, room: Room, kind: str) -> Message | None:
-        return await self._broker.get(stream_of(room), last_by_subj=subject_of(room, kind))
+    async def _get_last(self, room: Room, kind: str, may_lag: bool = False) -> Message | None:
+        return await self._broker.get_last(stream_of(room), subject_of(room, kind), may_lag)
 
     def _take_notice(self, room: Room, notice: Message | None) -> None:
         """A notice is a copy of the batch, so live readers cost no request."""
@@ -293,3 +293,10 @@ class JetStreamEngine:
         while self._cache_bytes > CACHE_BYTES:
             self._cache_bytes -= self._cache.popitem(last=False)[1][1]
         return batch
+
+
+def _to_bounds(floor: Link, head: Batch | None) -> Bounds:
+    if not head or head.link.position <= floor.position:
+        return Bounds(floor.cursor, floor.cursor)
+    size = head.link.total_bytes - floor.total_bytes
+    return Bounds(floor.cursor, head.link.cursor, size, head.link.sequence)

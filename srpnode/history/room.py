@@ -2,8 +2,10 @@
 
 import asyncio
 from collections import deque
-from typing import Any, NamedTuple
+from dataclasses import dataclass
+from typing import Any
 
+from srpnode.core import logwire
 from srpnode.core.logwire import PAGE_BYTES, PAGE_RECORDS, PART_BYTES, LogError, position
 from srpnode.history.engine import Append, Bounds, Engine, Growth, Record, Room, Stored
 
@@ -13,9 +15,17 @@ ATTEMPTS = 3
 LINGER_S, LINGER_RECORDS = 0.01, 16
 
 
-class Page(NamedTuple):
+@dataclass(slots=True)
+class Page:
+    """A response. All readers that wait for it share one encoding of its header."""
+
     header: dict[str, Any]
     body: bytes = b""
+    _text: bytes = b""
+
+    def encode(self, request_id: int) -> bytes:
+        self._text = self._text or logwire.encode_header(self.header)
+        return logwire.join_message(request_id, self._text, self.body)
 
 
 def make_page(records: list[Record], **more: object) -> Page:
@@ -56,7 +66,7 @@ class RoomLog:
         self._pages.clear()
         if (known := self._bounds) and known.done():
             try:
-                if known.result() == await self._engine.bounds(self.room):
+                if known.result() == await self._engine.glance(self.room):
                     return
             except LogError:
                 pass

@@ -14,6 +14,7 @@ from srpnode.history.engine import (
     Append,
     Bounds,
     EngineError,
+    Growth,
     Notify,
     Record,
     Room,
@@ -52,14 +53,16 @@ class SqliteEngine:
     async def append(self, room: Room, appends: list[Append]) -> list[Stored | None]:
         if self._free_bytes() < RESERVE_BYTES:
             raise EngineError(f"the disk of {self._database.path} is full")
-        results = await self._database.write(lambda db: _append(db, room, appends))
+        results, growth = await self._database.write(lambda db: _append(db, room, appends))
         if notify := self._watchers.get(room):
-            notify(None)
+            notify(growth)
         return results
 
     async def bounds(self, room: Room, certain: bool = False) -> Bounds:
         rows = self._select(f"SELECT floor, head, size, key FROM rooms WHERE {IS_ROOM}", *room)
         return Bounds(*next(rows, ()))
+
+    glance = bounds
 
     async def read(self, room: Room, bounds: Bounds, positions: range) -> list[Record]:
         order = ">= ? ORDER BY position" if positions.step > 0 else "<= ? ORDER BY position DESC"
@@ -132,15 +135,17 @@ def _create_room(db: Connection, room: Room, floor: str) -> None:
     db.execute(query, (*room, floor, floor, int(1000 * time.time())))
 
 
-def _append(db: Connection, room: Room, appends: list[Append]) -> list[Stored | None]:
+def _append(
+    db: Connection, room: Room, appends: list[Append]
+) -> tuple[list[Stored | None], Growth | None]:
     query = f"SELECT cluster, key, head, size, time_ms FROM rooms WHERE {IS_ROOM}"
     if not (row := db.execute(query, room).fetchone()):
         if all(record.size > limit for record, limit in appends):
-            return [None] * len(appends)
+            return [None] * len(appends), None
         _create_room(db, room, START)
         row = db.execute(query, room).fetchone()
     cluster, key, head, size, time_ms = row
-    old_size = size
+    old_head, old_size = head, size
     results: list[Stored | None] = []
     for record, limit in appends:
         query = f"SELECT {FIELDS}, x'' FROM records WHERE room = ? AND id = ?"
@@ -157,7 +162,7 @@ def _append(db: Connection, room: Room, appends: list[Append]) -> list[Stored | 
     query = "UPDATE rooms SET head = ?, size = ?, time_ms = ? WHERE key = ?"
     db.execute(query, (head, size, time_ms, key))
     db.execute("UPDATE clusters SET size = size + ? WHERE key = ?", (size - old_size, cluster))
-    return results
+    return results, Growth(old_head, head, size - old_size, key)
 
 
 def _insert(db: Connection, cluster: int, room: int, record: Record) -> None:

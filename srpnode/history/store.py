@@ -2,7 +2,6 @@
 
 import asyncio
 import time
-from collections import Counter
 
 from srpnode.core import logwire
 from srpnode.core.logwire import LogError
@@ -35,20 +34,20 @@ class Budget:
     def __init__(self, limit: int, name: str) -> None:
         self.used = 0
         self._limit, self._name = limit, name
-        self._by_source: Counter[bytes] = Counter()
+        self._by_source: dict[bytes, int] = {}
 
     def take(self, source: bytes, amount: int) -> None:
         """Raises LogError."""
-        if max(self.used + amount, SOURCE_SHARE * (self._by_source[source] + amount)) > self._limit:
+        share = self._by_source.get(source, 0) + amount
+        if self.used + amount > self._limit or SOURCE_SHARE * share > self._limit:
             raise LogError("busy", f"the service has too many {self._name}; try again")
         self.used += amount
-        self._by_source[source] += amount
+        self._by_source[source] = share
 
     def release(self, source: bytes, amount: int) -> None:
         self.used -= amount
-        self._by_source[source] -= amount
-        if not self._by_source[source]:
-            del self._by_source[source]
+        if share := self._by_source.pop(source, 0) - amount:
+            self._by_source[source] = share
 
 
 class Store:
@@ -77,7 +76,11 @@ class Store:
         log = self.rooms[room] = self.rooms.get(room) or RoomLog(self.engine, room)
         log.users += 1
         if log.users == 1:
-            await self.engine.watch(room, log.notify)
+            try:
+                await self.engine.watch(room, log.notify)
+            except asyncio.CancelledError:  # the connection has ended, and never gets the log
+                await self.release(log, source)
+                raise
         return log
 
     async def release(self, log: RoomLog, source: bytes) -> None:

@@ -96,10 +96,10 @@ class Streams:
             f"PURGE.{stream_of(room)}", {"filter": subject_of(room, "nothing"), "seq": 2}
         )
 
-    async def read_floor(self, room: Room) -> tuple[Link, int]:
+    async def read_floor(self, room: Room, may_lag: bool = False) -> tuple[Link, int]:
         """The floor, and the sequence of the message that holds it."""
         stream = _name(room.cluster, FLOORS)
-        message = await self._broker.get(stream, last_by_subj=subject_of(room, "floor"))
+        message = await self._broker.get_last(stream, subject_of(room, "floor"), may_lag)
         return (Link(*json.loads(message.data)), message.sequence) if message else (Link(), 0)
 
     async def raise_floor(self, room: Room, floor: Link) -> None:
@@ -154,7 +154,7 @@ class Streams:
                 raise EngineError("the streams in NATS have a newer format; upgrade srpnode")
             return
         config: Json = {"name": name, "description": FORMAT, "subjects": [f"{prefix}.>"]}
-        config |= {"storage": "file", "num_replicas": self._replicas}
+        config |= {"storage": "file", "num_replicas": self._replicas, "allow_direct": True}
         config["duplicate_window"] = CONFLICT_S * 10**9
         if shard == FLOORS:
             config |= {"max_msgs_per_subject": 1, "max_age": FLOOR_S * 10**9}
