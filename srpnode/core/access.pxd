@@ -11,6 +11,7 @@ from srpnode.core.state cimport Gate, Packet, State, Token
 
 cdef enum:
     FAILURES_PER_SECOND = 16    # of one endpoint; further pongs are dropped unchecked
+    REFUSAL_EIGHTHS = 1         # of unvalidated_per_second, but besides it: new clients need that
 
 # What a valid token grants.
 ctypedef struct Grant:
@@ -134,11 +135,13 @@ cdef inline bint is_subject_full(State *s, const Grant *grant) noexcept nogil:
     cdef uint32_t most = s.access.gate.issuer[grant.issuer - 1].peers if grant.issuer != 0 else 0
     return most != 0 and srp.tally_get(&s.peers.subjects, <uint32_t>grant.subject) >= most
 
-cdef inline void count_refusal(State *s, uint8_t code, srp.Endpoint at) noexcept nogil:
+cdef inline uint32_t counter_of(uint8_t code) noexcept nogil:
     """These verdicts and their counters have the same order."""
-    cdef uint32_t reason = counters.DROP_TOKEN_MISSING + code - verdicts.TOKEN_MISSING
-    state.drop(s, reason)
-    events.log(s, events.REFUSED, <uint8_t>reason, at, NULL)
+    return counters.DROP_TOKEN_MISSING + code - verdicts.TOKEN_MISSING
+
+cdef inline void count_refusal(State *s, uint8_t code, srp.Endpoint at) noexcept nogil:
+    state.drop(s, counter_of(code))
+    events.log(s, events.REFUSED, <uint8_t>counter_of(code), at, NULL)
 
 cdef inline void expel(State *s, srp.Peer *p, uint8_t code) noexcept nogil:
     count_refusal(s, code, p.endpoint)
@@ -193,9 +196,11 @@ cdef inline srp.Peer *admit_client(State *s, srp.Peer *p, Packet *pong) noexcept
     if p != NULL:
         p.cookie = pong.frame.clock
         expel(s, p, code)
-    elif admission.admit_source(s, pong.source, srp.endpoint_hash(&s.peers, pong.source)):
+    elif admission.take_share(s, &s.access.refusals, REFUSAL_EIGHTHS):
         count_refusal(s, code, pong.source)
         verdicts.refuse_pong(s, pong, code)
+    else:
+        state.drop(s, counter_of(code))
     return NULL
 
 cdef inline bint has_expired(const State *s, const srp.Peer *p) noexcept nogil:

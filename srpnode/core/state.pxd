@@ -513,6 +513,7 @@ ctypedef struct Access:
     Holder *holder              # for each peer, to show to the operator
     Token token
     srp.Bucket quota_verdicts
+    srp.Bucket refusals         # of tokens, for unvalidated sources
 
 ctypedef struct State:
     Identity me

@@ -304,6 +304,18 @@ def test_a_valid_client_is_admitted_during_a_flood_of_wrong_tokens():
     assert knock(world, mint()) == ["admitted"]
 
 
+def test_wrong_tokens_of_many_endpoints_leave_the_budget_to_new_clients():
+    world, pongs = private(unvalidated_per_second=400), []
+    for port in range(2000, 2100):
+        wrong = Holder("192.0.2.1", port, token=REFUSED["token_invalid"])
+        pongs.append((wrong, wrong.pong(challenge(world, wrong))))
+        world.pass_time(0.02)
+    sent = [item for wrong, pong in 8 * pongs for item in world.send(wrong, pong)]
+    assert knock(world, mint()) == ["admitted"]
+    assert 0 < len(sent) < 50
+    assert world.drops({}) == {"token_invalid": 800}
+
+
 def test_a_verdict_without_our_cookie_is_ignored():
     server = Peer("203.0.113.9")
     world = client(siblings=(server,))
