@@ -57,7 +57,7 @@ class Encryption:
 
     @staticmethod
     def create_shared_key(seed: str | bytes | None = None) -> bytes:
-        """The key of a subcluster: 32 bytes, BLAKE2b of the seed. It lets a peer read and write."""
+        """The key of a room: 32 bytes, BLAKE2b of the seed. It lets a peer read and write."""
         return (
             os.urandom(32)
             if seed is None

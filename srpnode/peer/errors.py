@@ -16,15 +16,15 @@ class NetworkError(Exception):
 
 
 class NoPeersError(NetworkError, ValueError):
-    """No peers are given, or an entry describes none."""
+    """`peers` is empty, or has an invalid entry."""
 
 
 class NotReadyError(NetworkError, TimeoutError):
-    """Fewer than two of the given peers answered in time."""
+    """Fewer than two bootstrap nodes responded in time."""
 
 
 class UnreachableError(NetworkError):
-    """No way to this peer is known, or it does not answer."""
+    """No path to this peer is known, or it does not respond."""
 
 
 class ServiceError(UnreachableError):
@@ -81,7 +81,7 @@ class SilentError(NetworkError, TimeoutError):
 
 
 class ClosedError(NetworkError):
-    """The peer is closed, or the subcluster is left."""
+    """The peer is closed, or the room is left."""
 
 
 class OutboxFullError(StalledError):

@@ -7,21 +7,21 @@ from typing import Any
 class Message(bytes):
     """The payload of an event, with its origin.
 
-    event         its name; "" if this program does not listen to the name
+    event         its name; "" if the application does not listen to the name
     event_id      SHA-256 of the name; packets have only this hash
-    packet_id     32 bytes; the packetId of the head if the message was split
+    packet_id     32 bytes; for a fragmented message, that of the first fragment
     public_key    the sender's Ed25519 key, 32 bytes
     author        the same key if its owner provably made the whole event, else None
-    verified      a member of the subcluster made payload, name, key and time, and sent it recently
+    verified      a member of the room made payload, name, key and time, and sent it recently
     signed        the signature is valid. It covers the payload from byte 64 on. Events of reference
                   peers are signed, but never verified
     sent_s        the time of sending in seconds since 1970, by the sender's clock; 0 if unverified
-    peer_id       the sender's peerId, 64 hex digits; "" if the event was published, not streamed
+    peer_id       the sender's peer ID, 64 hex digits; "" for a published event
     source        (address, port) of the peer that sent it to us: the sender or a relay
     hops          the number of relays, according to the packet
     clock         the logical clock of a published event; 0 for a direct message
     parent        the packet_id of the event that this one replies to, or None
-    cursor        its place in the room's log if it was read from there, else None
+    cursor        its position in the room's log if it was read from there, else None
     """
 
     event: str = ""

@@ -176,7 +176,7 @@ class Network(Emitter):
 
     @property
     def online(self) -> bool:
-        """False until #ready, and from #offline (no bootstrap node answers) to the next #ready."""
+        """False until #ready, and from #offline (no bootstrap node responds) to the next #ready."""
         return self._status.online
 
     @property
@@ -230,9 +230,9 @@ class Network(Emitter):
         return await self._status.wait(timeout_s, needs_admission=False)
 
     async def subcluster(self, shared_key: bytes, *, latest: int | None = None) -> Subcluster:
-        """Joins the subcluster of this key (32 bytes). A peer can be in 256 subclusters.
+        """Joins the room of this key (32 bytes). A peer can be in 256 rooms.
 
-        latest    with history and no saved cursor: start with so many events instead of all
+        latest    with history and no saved cursor: start with this many events instead of all
 
         Raises KeyLengthError, NetworkError.
         """
@@ -275,7 +275,7 @@ class Network(Emitter):
         self._log.recheck()
 
     async def fetch(self, packet_id: bytes, timeout_s: float | str = 5.0) -> Answer:
-        """Asks the network for one packet (32 bytes), again every second.
+        """Queries the network for one packet (32 bytes), again every second.
 
         Raises UnreachableError if nobody has it.
         """
@@ -294,7 +294,7 @@ class Network(Emitter):
             await self._flusher.flush(self._listeners, members, entries, timeout_s)
 
     async def close(self, timeout_s: float | str | None = LINGER_S) -> None:
-        """Flushes, tells the other members, cancels running callbacks, and stops the peer.
+        """Flushes, notifies the other members, cancels running callbacks, and stops the peer.
 
         It gives up flushing after the timeout, or earlier if nothing is confirmed for five seconds.
         What is left causes #undelivered and a warning. Byte streams that were closed get the same
@@ -423,7 +423,7 @@ async def network(**options: Unpack[Options]) -> Network:
 
     With `state` or `lan` it returns at once, and looks for bootstrap nodes in the background.
 
-    Raises NoPeersError, UnreachableError (no two bootstrap nodes answer), KeyLengthError,
+    Raises NoPeersError, UnreachableError (no two bootstrap nodes respond), KeyLengthError,
     NetworkError.
     """
     options = complete(options)

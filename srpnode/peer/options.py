@@ -23,12 +23,12 @@ class Options(TypedDict, total=False):
     signing_keys        sign this peer's events; new ones by default
     peer_id             64 hex digits; a new one by default. Keep both to be the same peer next time
     address, port       to listen on; by default all addresses and a free port
-    keep_alive_s        30; mappings of NATs are refreshed a little more often
-    cache_bytes         memory for packets of other peers, which this peer relays: 16 MB
-    max_peers           known peers, in each subcluster: 1024
-    publish_per_minute  packets; by default as many as the peers in `peers` accept. 0: no limit
+    keep_alive_s        the heartbeat interval; NAT mappings are refreshed a little more often
+    cache_bytes         memory for packets of other peers, which this peer relays
+    max_peers           how many peers it lists in each room
+    publish_per_minute  packets; by default as many as the bootstrap nodes accept. 0: no limit
     privileged_ports    whether peers may be on ports below 1024
-    timeout_s           for two bootstrap nodes to resolve and answer: 15
+    timeout_s           for two bootstrap nodes to resolve and respond
     metered             True: carry only the packets of our own rooms
     local_addresses     False: do not offer members our LAN and IPv6 addresses as further paths
     tcp_fallback        False: never use a gateway over TCP or WebSocket, even if UDP is blocked

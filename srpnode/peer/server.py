@@ -11,7 +11,7 @@ Handler = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[Any] 
 
 
 class Server:
-    """Accepts the byte streams of one name in one subcluster. Made by Subcluster.start_server().
+    """Accepts the byte streams of one name in one room. Made by Subcluster.start_server().
 
     It serves from the moment it is made. As with asyncio.start_server(), you can await it and use
     it as an async context manager.
@@ -33,7 +33,7 @@ class Server:
             self._on_close()
 
     async def wait_closed(self) -> None:
-        """Waits until the server is closed or its subcluster is left."""
+        """Waits until the server is closed or its room is left."""
         await self._closed.wait()
 
     async def serve_forever(self) -> None:

@@ -35,11 +35,11 @@ class Services(NamedTuple):
 
 
 class Peer(Emitter):
-    """Another peer of a subcluster, directly connected or reached through a proxy.
+    """Another member of a room, directly connected or reached through a relay.
 
     peer_id             64 hex digits
 
-    `on` calls back for events that this peer streams to us.
+    `on` calls back for this peer's direct messages.
     """
 
     def __init__(self, member: Member, courier: Courier, services: Services) -> None:
@@ -63,7 +63,7 @@ class Peer(Emitter):
 
     @property
     def nat_type(self) -> int:
-        """31 static, 15 and 7 easy, 5 symmetric."""
+        """31 open, 15 address-restricted, 7 port-restricted, 5 symmetric."""
         return self._member.place.nat_type
 
     @property
@@ -135,7 +135,7 @@ class Peer(Emitter):
 
 
 class Subcluster(Emitter):
-    """The peers that have one shared key. Made by Network.subcluster().
+    """A room: the peers that have one shared key. Made by Network.subcluster().
 
     subcluster_id   32 bytes
     peers           by peer_id
@@ -268,7 +268,7 @@ class Subcluster(Emitter):
         return await self._feed.older(count, parse.seconds(timeout_s, "timeout_s"))
 
     def leave(self) -> None:
-        """Leaves the subcluster, and ends its iterators. Queued events are still sent."""
+        """Leaves the room, and ends its iterators. Queued events are still sent."""
         self._services.leave(self._room)
 
     def _add_peer(self, member: Member) -> Peer:

@@ -162,11 +162,11 @@ def unreachable(silent: list[Entry], timeout_s: float) -> UnreachableError:
 async def find_peers(
     places: Iterable[str | tuple[str, int]], timeout_s: float | str = TIMEOUT_S
 ) -> list[dict[str, Any]]:
-    """Pings all places. Returns {"address", "port", "peerId"} for each peer that answers.
+    """Pings all endpoints. Returns {"address", "port", "peerId"} for each peer that responds.
 
-    Waits for an answer from each place, at most timeout_s. Raises NoPeersError for a text that is
-    not HOST[:PORT], and UnreachableError if fewer than two peers answer. One answer is enough for a
-    single place. network() needs no such list: given names, it keeps looking them up.
+    Waits at most timeout_s. Raises NoPeersError for a text that is not HOST[:PORT], and
+    UnreachableError if fewer than two peers respond. One response is enough for a single
+    endpoint. network() needs no such list: given names, it keeps looking them up.
     """
     timeout_s = parse.seconds(timeout_s, "timeout_s")
     places = list(places) if isinstance(places, Iterator) else places

@@ -13,7 +13,7 @@ from srpnode.peer.waiting import Waiters
 
 
 class Reflector(NamedTuple):
-    """A peer that told us how the network sees us.
+    """A peer that reported how the network sees us.
 
     peer         (address, port) of that peer
     seen         (address, port) of us, as that peer sees them
@@ -27,7 +27,7 @@ class Reflector(NamedTuple):
 
 @dataclass(frozen=True)
 class Info:
-    """How other peers see us. nat_type: 31 static, 15 and 7 easy, 5 hard."""
+    """How other peers see us. nat_type has the values of Peer.nat_type."""
 
     peer_id: str
     address: str
