@@ -199,7 +199,8 @@ else
 	  || echo "continuing without these packages"
 endif
 	@$(MAKE) --no-print-directory --jobs=6 --output-sync=target prepared
-	python -m pytest -q -ra --durations=20 --timeout=600 --numprocesses=auto --dist=loadgroup tests $(ARGS)
+	python -m pytest -q -ra --durations=20 --timeout=600 --numprocesses=auto \
+	  --dist=loadgroup --no-loadscope-reorder tests $(ARGS)
 	@$(if $(IS_ROOT),,echo "left out without root: the packages, and the skipped tests above")
 	@$(if $(ABSENT_RELEASES),echo "left out without git history: the tests with $(ABSENT_RELEASES)")
 	@command -v git >/dev/null || echo "left out without git: make lint"

@@ -37,7 +37,7 @@ def pytest_report_header() -> list[str]:
 @pytest.hookimpl(optionalhook=True)
 def pytest_xdist_auto_num_workers() -> int:
     """With --numprocesses=auto. Most tests wait more than they compute."""
-    return 2 * len(os.sched_getaffinity(0)) + 1
+    return 2 * len(os.sched_getaffinity(0)) + 2
 
 
 @pytest.hookimpl(wrapper=True)
@@ -51,11 +51,14 @@ def pytest_itemcollected(item):
         item.add_marker("end_to_end")
 
 
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+@pytest.hookimpl(trylast=True)
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Tests that run alone come last.
 
     With SRPNODE_SUT=reference the known faults of the reference peer are expected.
     """
+    if config.getoption("loadgroup", False):
+        items[:] = parallel.interleave(items)
     items.sort(key=lambda item: item.get_closest_marker("alone") is not None)
     if os.environ.get("SRPNODE_SUT") != "reference":
         return

@@ -17,6 +17,8 @@ import pytest
 
 CLONE_NEWNET = 0x40000000
 LOCKS = Path(__file__).parents[1] / "build" / "tests"
+# The tests of these folders mostly wait for timers and round trips.
+WAITING = {"daemon", "gateway", "hostile", "interop", "lab", "net", "peer"}
 
 _own_networks: set[str] = set()
 
@@ -24,6 +26,28 @@ _own_networks: set[str] = set()
 def is_worker(config: pytest.Config) -> bool:
     """Whether this process is one of several that run tests."""
     return hasattr(config, "workerinput")
+
+
+def interleave(items: list[pytest.Item]) -> list[pytest.Item]:
+    """Spreads the groups and browser tests, which need the CPUs, among the tests that wait.
+
+    Groups start early, the largest first. The other tests are short, and fill the end.
+    """
+    units: dict[str, list[pytest.Item]] = {}
+    waiting, short = [], []
+    for item in items:
+        folder = item.path.parent.name
+        if group := item.get_closest_marker("xdist_group"):
+            units.setdefault(group.args[0], []).append(item)
+        elif folder == "browser" and "laboratory" in item.fixturenames:
+            units[item.nodeid] = [item]
+        else:
+            (waiting if folder in WAITING else short).append(item)
+    ordered = []
+    for number, unit in enumerate(sorted(units.values(), key=len, reverse=True)):
+        start, end = (len(waiting) * each // len(units) for each in (number, number + 1))
+        ordered += unit + waiting[start:end]
+    return (ordered or waiting) + short
 
 
 def enter_own_network() -> None:
