@@ -5,6 +5,7 @@ read a subject backwards, and filtered reads slow down in large streams. So each
 earlier ones, as in a skip list, and a reader gets messages by their sequence numbers.
 """
 
+import json
 from typing import NamedTuple
 
 from srpnode.core import logwire
@@ -12,6 +13,7 @@ from srpnode.history.engine import START, EngineError, Record
 
 VERSION = 1
 TOKEN_BYTES = 8  # the data of a large record: a random name for its parts
+UNREADABLE = "a message in NATS is damaged or has a newer format"
 
 
 class Link(NamedTuple):
@@ -65,5 +67,16 @@ def decode(sequence: int, message: bytes) -> Batch:
             records.append(Record(position, name, time_ms, size, mark, body[start:end]))
         link = Link(number + 1, sequence, position, records[-1].cursor, total_bytes)
     except (logwire.LogError, ValueError, LookupError, TypeError):
-        raise EngineError("a message in NATS is damaged or has a newer format") from None
+        raise EngineError(UNREADABLE) from None
     return Batch(link, earlier, records)
+
+
+def decode_floor(message: bytes) -> Link:
+    """Raises EngineError."""
+    try:
+        floor = Link(*json.loads(message))
+    except (ValueError, TypeError):
+        raise EngineError(UNREADABLE) from None
+    if [*map(type, floor)] != [*map(type, Link())]:
+        raise EngineError(UNREADABLE)
+    return floor

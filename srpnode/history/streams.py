@@ -100,7 +100,9 @@ class Streams:
         """The floor, and the sequence of the message that holds it."""
         stream = _name(room.cluster, FLOORS)
         message = await self._broker.get_last(stream, subject_of(room, "floor"), may_lag)
-        return (Link(*json.loads(message.data)), message.sequence) if message else (Link(), 0)
+        if not message:
+            return Link(), 0
+        return batches.decode_floor(message.data), message.sequence
 
     async def raise_floor(self, room: Room, floor: Link) -> None:
         subject, data = subject_of(room, "floor"), json.dumps(floor).encode()

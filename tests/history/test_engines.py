@@ -236,6 +236,35 @@ async def test_moving_to_the_other_engine_keeps_cursors(sqlite, jetstream, tmp_p
 
 @on_nats
 @staged
+async def test_polling_asks_no_leader(jetstream, monkeypatch):
+    """Clients cannot see this, but NATS copies each request for a leader to all its servers."""
+    room = await jetstream.room()
+    (cursor,) = (await room.fill(1))[1]
+    engine, key = JetStreamEngine(jetstream.config.history), Room(room.client.cluster, room.id)
+    jetstream.push_async_callback(engine.close)
+    await engine.prepare([])
+    monkeypatch.setattr(engine._broker, "get", None)
+    while (await engine.glance(key)).head != cursor:  # a replica may lag
+        await asyncio.sleep(0.02)
+
+
+@on_nats
+@staged
+async def test_a_damaged_floor_in_nats_makes_only_its_room_unavailable(jetstream):
+    room, broker = await jetstream.room(), Broker(jetstream.config.history)
+    await broker.connect()
+    jetstream.push_async_callback(broker.close)
+    subject = subject_of(Room(room.client.cluster, room.id), "floor")
+    await broker.publish(subject, b"damaged")
+    try:
+        assert await refusal(room.page(wait=True)) == "unavailable"
+        assert await (await room.client.open(jetstream.room_name + "2")).fill(1)
+    finally:
+        await broker.publish(subject, b"[]")  # other tests export the whole application
+
+
+@on_nats
+@staged
 async def test_messages_that_were_deleted_in_nats_are_a_gap(jetstream):
     room, broker = await jetstream.room(), Broker(jetstream.config.history)
     records = [room.make() for _ in range(7)]
