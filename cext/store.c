@@ -10,7 +10,7 @@ _Static_assert(sizeof(SHA_CTX) <= sizeof(((srp_store *)0)->refresh_sha), "room f
 /* --- memory --- */
 
 static uint32_t blocks_for(uint64_t max_bytes) { return (uint32_t)(max_bytes / SRP_BLOCK) + 1u; }
-static uint32_t entries_for(uint64_t max_bytes) { return (uint32_t)(max_bytes / 256u) + 1u; }
+static uint32_t entries_for(uint64_t bytes) { return (uint32_t)(bytes / SRP_BYTES_PER_ID) + 1u; }
 
 /* Bits of an id that choose its chain, in digits of four bits. A chain has at most four
  * entries on average. */
@@ -64,6 +64,8 @@ void srp_store_init(srp_store *s, void *memory, uint64_t max_bytes, srp_key key,
     s->top_dirty = true;
     while (!srp_store_refresh(s, 64));
 }
+
+void srp_store_shrink(srp_store *s, uint64_t max_bytes) { s->blocks = blocks_for(max_bytes); }
 
 /* --- order by id --- */
 
@@ -238,11 +240,6 @@ static void charge_room(srp_store *s, const srp_entry *x, uint32_t address)
     if (weight != 0) weigh_room(s, x->room, weight);
 }
 
-static uint32_t address_of(const srp_store *s, const srp_entry *x)
-{
-    return s->addresses.share[s->rooms.share[x->room].parent].address;
-}
-
 static void append_to_room(srp_store *s, uint32_t e, const srp_arrival *packet)
 {
     srp_entry *x = &s->entry[e];
@@ -250,7 +247,7 @@ static void append_to_room(srp_store *s, uint32_t e, const srp_arrival *packet)
     if (x->room == SRP_NONE) x->room = srp_add_share(&s->rooms, packet->room);
     srp_share *room = &s->rooms.share[x->room];
     if (room->weight == 0 ||
-        (packet->address != SRP_UNKNOWN_ADDRESS && address_of(s, x) == SRP_UNKNOWN_ADDRESS))
+        (packet->address != SRP_UNKNOWN_ADDRESS && srp_store_payer(s, e) == SRP_UNKNOWN_ADDRESS))
         charge_room(s, x, packet->address);
     x->room_older = room->newest;
     x->room_newer = SRP_NONE;
@@ -517,8 +514,7 @@ static void move_packet(srp_store *s, uint32_t e, unsigned slot)
     unlink_packet(s, e);
     s->entry[e].slot = slot % SRP_APPLICATION_SLOTS;
     append_newest(s, e);
-    if (s->entry[e].room_older == SRP_NONE)
-        charge_room(s, &s->entry[e], address_of(s, &s->entry[e]));
+    if (s->entry[e].room_older == SRP_NONE) charge_room(s, &s->entry[e], srp_store_payer(s, e));
 }
 
 void srp_store_unreserve(srp_store *s)

@@ -28,8 +28,9 @@
 #include "wire.h"
 
 #define SRP_BLOCK 160               /* bytes; nine blocks hold the largest packet */
+#define SRP_BYTES_PER_ID 256        /* of max_bytes, for each entry */
 #define SRP_TAG_BYTES 8             /* the start of an id, as listings have it */
-#define SRP_UNKNOWN_ADDRESS 0       /* of packets from other nodes, or from before a restart */
+#define SRP_UNKNOWN_ADDRESS 0       /* of packets from other nodes */
 #define SRP_CHAIN_MAX 64            /* entries of a chain */
 #define SRP_TWINS_MAX 8             /* packets with one id */
 #define SRP_REFUSED (SRP_NONE - 1u) /* no place for this id */
@@ -100,6 +101,8 @@ size_t srp_store_bytes(uint64_t max_bytes);
 /* own_id: of a client; NULL for a node. */
 void srp_store_init(srp_store *s, void *memory, uint64_t max_bytes, srp_key key,
                     const uint8_t *own_id);
+/* Lowers the memory for packets of an empty cache. It still remembers as many ids. */
+void srp_store_shrink(srp_store *s, uint64_t max_bytes);
 
 /* The first entry with this id, with or without a packet. */
 uint32_t srp_store_find(const srp_store *s, const uint8_t id[32]);
@@ -150,6 +153,11 @@ uint32_t srp_store_walk(const srp_store *s, uint32_t entry);
 
 /* The room with this key, or NULL if it has no packet. */
 const srp_share *srp_store_room(const srp_store *s, uint64_t key);
+/* The address that the room of a packet is charged to. */
+static inline uint32_t srp_store_payer(const srp_store *s, uint32_t entry)
+{
+    return s->addresses.share[s->rooms.share[s->entry[entry].room].parent].address;
+}
 /* The position of a packet in its room. It stays harmless after an eviction or a restart. */
 static inline uint64_t srp_store_cursor(const srp_store *s, uint32_t entry)
 {

@@ -2,6 +2,7 @@
 
 A record is a packet's expiry (seconds of CLOCK_BOOTTIME), its size, both 32 bits in network byte
 order, and the datagram. Changing this requires a new version in daemon/handover.py.
+The datagram may be padded with the address that its room is charged to. 0.2.0 ignores padding.
 """
 from libc.stdint cimport int32_t, uint8_t, uint32_t
 
@@ -11,6 +12,22 @@ from srpnode.core.state cimport Packet, State
 cdef enum:
     CURSOR_BYTES = 4
     HEADER_BYTES = 8
+    PAYER_BYTES = 4
+    RECORD_MAX = HEADER_BYTES + srp.DATAGRAM_MAX + PAYER_BYTES
+
+cdef inline uint32_t copy_padded(State *s, uint32_t entry, uint8_t *out) noexcept nogil:
+    """Returns the size. A datagram that ends inside its last field cannot be padded."""
+    cdef uint32_t size = srp.store_copy(&s.cache, entry, out)
+    cdef srp.Frame frame
+    srp.put32(out + size, srp.store_payer(&s.cache, entry))
+    if srp.decode(out, size + PAYER_BYTES, &frame) == srp.OK and frame.size == size:
+        return size + PAYER_BYTES
+    return size
+
+cdef inline uint32_t read_payer(State *s, const Packet *packet) noexcept nogil:
+    if packet.size == packet.frame.size + PAYER_BYTES and not s.events.for_program:
+        return srp.get32(packet.data + packet.frame.size)
+    return publish.payer_of(s, packet)
 
 cdef inline int32_t export_records(State *s, uint8_t *data, uint32_t size) noexcept nogil:
     """Writes the next records, and returns their size: 0 at the end.
@@ -18,17 +35,17 @@ cdef inline int32_t export_records(State *s, uint8_t *data, uint32_t size) noexc
     The buffer ends with a cursor, zero at first. The cache must not change between two calls.
     """
     cdef uint32_t entry, length, used = 0
-    if size < CURSOR_BYTES + HEADER_BYTES + srp.DATAGRAM_MAX:
+    if size < CURSOR_BYTES + RECORD_MAX:
         return -srp.EINVAL
     size -= CURSOR_BYTES
     entry = srp.get32(data + size) - 1
     if entry != srp.NONE and (entry >= s.cache.high or not srp.store_holds(&s.cache, entry)):
         return -srp.EINVAL
-    while size - used >= HEADER_BYTES + srp.DATAGRAM_MAX:
+    while size - used >= RECORD_MAX:
         entry = srp.store_walk(&s.cache, entry)
         if entry == srp.NONE:
             break
-        length = srp.store_copy(&s.cache, entry, data + used + HEADER_BYTES)
+        length = copy_padded(s, entry, data + used + HEADER_BYTES)
         srp.put32(data + used, s.cache.entry[entry].expires_s)
         srp.put32(data + used + 4, length)
         srp.put32(data + size, entry + 1)
@@ -47,7 +64,7 @@ cdef inline bint import_packet(State *s, uint8_t *data, uint32_t size,
     entry = srp.store_same(&s.cache, data + packet.frame.field[srp.PACKET_ID].at,
                            <uint32_t>(packet.content >> 32))
     if entry == srp.NONE and expires_s > s.now.s:
-        entry = publish.store(s, &packet, False)
+        entry = publish.store(s, &packet, read_payer(s, &packet), False)
         if entry != srp.NONE:
             s.cache.entry[entry].expires_s = min(expires_s, s.now.s + s.publish.ttl_s + 1)
     return True

@@ -132,8 +132,8 @@ cdef inline void tell_node(State *s, const srp.Peer *p, uint8_t is_up) noexcept 
     add(&r, &p.max_datagram, 2)
     put(s, &r, p.id, 32)
 
-cdef inline void tell_packet(State *s, uint8_t kind, Packet *packet) noexcept nogil:
-    """Hands a packet to the program.
+cdef inline bint tell_packet(State *s, uint8_t kind, Packet *packet) noexcept nogil:
+    """Hands a packet to the program. Returns False (counted) if there is no room.
 
     If half of the ring is full, each network has a rate limit. Configured peers have none, because
     they relay packets of many networks.
@@ -144,10 +144,12 @@ cdef inline void tell_packet(State *s, uint8_t kind, Packet *packet) noexcept no
             and not rate.take(s, rate.of_network(s, packet.source.addr, rate.EVENTS),
                               &s.limits.replicated_per_minute, 1, rate.ALL):
         state.drop(s, counters.DROP_EVENTS_FULL)
-        return
+        return False
     add(&r, &packet.source, sizeof(srp.Endpoint))
-    if put(s, &r, packet.data, packet.frame.size):
-        s.counter[counters.DELIVERED] += 1
+    if not put(s, &r, packet.data, packet.frame.size):
+        return False
+    s.counter[counters.DELIVERED] += 1
+    return True
 
 cdef inline void tell_ready(State *s) noexcept nogil:
     """Our NAT type and address are known. Tells also which reflectors found them."""

@@ -38,6 +38,7 @@ cdef struct Sizes:
     uint32_t spare_peers        # places for indexed peers
     uint32_t clusters
     uint64_t cache_max_bytes
+    uint32_t cache_ids          # remembered, however small the cache is
     uint32_t networks
     uint32_t event_bytes
     uint32_t queue_bytes
@@ -51,6 +52,7 @@ cdef dict SIZES = {
     "spare_peers": (64, 0, 65536),
     "clusters": (0, 0, 2000064),
     "cache_max_bytes": (16000000, 4096, 64000000000),
+    "cache_ids": (0, 0, 1 << 24),
     "networks": (65536, 1, 1 << 30),
     "event_bytes": (65536, 2048, 1 << 30),
     "queue_bytes": (0, 0, 1 << 31),
@@ -101,14 +103,16 @@ cdef size_t lay_out(State *s, const Sizes *n, uint8_t *memory, bint place) noexc
     cdef uint8_t *at = memory
     cdef uint32_t capacity = <uint32_t>s.limits.peers
     cdef uint32_t filter_bits = max(srp.round_up(64 * capacity), <uint32_t>512)
+    cdef uint64_t cache_bytes = max(n.cache_max_bytes, <uint64_t>n.cache_ids * srp.BYTES_PER_ID)
     cdef uint64_t *bits
     cdef void *tables = take(&at, srp.peers_bytes(capacity, n.spare_peers, n.clusters))
-    cdef void *cache = take(&at, srp.store_bytes(n.cache_max_bytes))
+    cdef void *cache = take(&at, srp.store_bytes(cache_bytes))
     cdef void *networks = take(&at, sizeof(srp.BucketCell) * <size_t>srp.recent_cells(n.networks))
     if place:
         srp.peers_init(&s.peers, tables, capacity, n.spare_peers, n.clusters, s.key)
-        srp.store_init(&s.cache, cache, n.cache_max_bytes, s.key,
+        srp.store_init(&s.cache, cache, cache_bytes, s.key,
                        &s.me.peer_id[0] if s.events.for_program else NULL)
+        srp.store_shrink(&s.cache, n.cache_max_bytes)
         srp.buckets_init(&s.networks, <srp.BucketCell *>networks, srp.recent_cells(n.networks))
     take_recent(&s.dedup.publishes, &at, <uint32_t>s.limits.gate_entries, place)
     take_recent(&s.dedup.joins, &at, <uint32_t>s.limits.gate_entries // 4, place)

@@ -86,7 +86,8 @@ cdef inline uint32_t payer_of(State *s, const Packet *packet) noexcept nogil:
 cdef inline uint32_t expiry_s(const State *s, const Packet *packet) noexcept nogil:
     return s.now.s + min(packet.frame.ttl // 1000, s.publish.ttl_s) + 1
 
-cdef inline uint32_t store(State *s, Packet *packet, bint relay_evicted) noexcept nogil:
+cdef inline uint32_t store(State *s, Packet *packet, uint32_t payer,
+                           bint relay_evicted) noexcept nogil:
     """Puts a packet into the cache, and evicts others to make room.
 
     Returns its entry, or NONE (counted) if there is no place for its packetId.
@@ -111,7 +112,7 @@ cdef inline uint32_t store(State *s, Packet *packet, bint relay_evicted) noexcep
             srp.store_forget(&s.cache, victim)
     arrival.hops = packet.frame.hops
     arrival.room = membership.room_of(packet)
-    arrival.address = payer_of(s, packet)
+    arrival.address = payer
     arrival.expires_s = expiry_s(s, packet)
     s.counter[counters.CACHE_INSERTED] += 1
     state.wake(s, state.EXPIRE_PACKETS, s.now.us + state.SECOND_US)
@@ -159,13 +160,32 @@ cdef inline uint64_t key_of(const uint8_t *data, uint64_t content) noexcept nogi
     """The key of an unread datagram with this fingerprint."""
     return copy_key(content, srp.get32(data + srp.HOPS_OFFSET), srp.get32(data + srp.TTL_OFFSET))
 
+cdef inline bint is_fetching(const Subscription *own) noexcept nogil:
+    return own.used and own.catchup.walk.stage != state.RESTING and own.catchup.walk.asked != 0
+
+cdef inline bint is_requested(State *s, const Subscription *own,
+                              const Packet *packet) noexcept nogil:
+    """Whether a packet comes from the peer whose cache we are reading (catchup.pxd)."""
+    return own != NULL and is_fetching(own) \
+        and own.catchup.source[own.catchup.walk.source].peer \
+        == srp.handle_of(&s.peers, packet.sender)
+
+cdef inline bint is_fetched_again(State *s, const Packet *packet) noexcept nogil:
+    """Whether we requested a recent packet once more, because the cache no longer knows it."""
+    return is_requested(s, membership.subscription_of(s, packet), packet) \
+        and not srp.store_knows(&s.cache, packet.data + packet.frame.field[srp.PACKET_ID].at)
+
 cdef inline bint is_repeated(State *s, const uint8_t *data, uint64_t content) noexcept nogil:
     """Whether an unread datagram repeats a publish (counted).
 
     content: its fingerprint; 0: not known
     """
+    cdef uint32_t i
     if content == 0 or not dedup.was_seen(s, &s.dedup.publishes, key_of(data, content)):
         return False
+    for i in range(s.subscriptions.high):
+        if is_fetching(&s.subscriptions.item[i]):
+            return False  # is_fetched_again() has to read it
     state.drop(s, counters.DROP_DUPLICATE)
     return True
 
@@ -223,17 +243,18 @@ cdef inline void note_requested(State *s, Walk *walk) noexcept nogil:
 cdef inline bint deliver(State *s, Subscription *own, Packet *packet) noexcept nogil:
     """Hands a new packet to the application. Returns False if we requested it, so it is old news.
 
+    If the application has no room for it, the cache forgets it, so that a later walk fetches it.
     A live packet brings the next walk forward (catchup.pxd), because others may have been lost.
     """
-    cdef Walk *walk = &own.catchup.walk
-    cdef Source *sources = own.catchup.source
-    events.tell_packet(s, events.PACKET, packet)
-    if walk.stage != state.RESTING and walk.asked != 0 \
-            and sources[walk.source].peer == srp.handle_of(&s.peers, packet.sender):
-        note_requested(s, walk)
+    cdef Source *first = &own.catchup.source[0]
+    if not events.tell_packet(s, events.PACKET, packet) and packet.entry != srp.NONE:
+        srp.store_remove(&s.cache, packet.entry)
+        packet.entry = srp.NONE
+    if is_requested(s, own, packet):
+        note_requested(s, &own.catchup.walk)
         return False
-    sources[0].due_us = min(sources[0].due_us, s.now.us + s.keep_alive_us // 3)
-    state.wake(s, state.CATCH_UP, max(sources[0].due_us, s.now.us + state.SECOND_US))
+    first.due_us = min(first.due_us, s.now.us + s.keep_alive_us // 3)
+    state.wake(s, state.CATCH_UP, max(first.due_us, s.now.us + state.SECOND_US))
     return True
 
 cdef inline void on_publish(State *s, Packet *packet) noexcept nogil:
@@ -245,7 +266,7 @@ cdef inline void on_publish(State *s, Packet *packet) noexcept nogil:
     if membership.is_unwanted(s, packet):
         state.drop(s, counters.DROP_DENIED_CLUSTER)
         return
-    if drop_known(s, packet):
+    if drop_known(s, packet) and not is_fetched_again(s, packet):
         return
     packet.quiet = count_packet(s, packet.source)
     own = membership.subscription_of(s, packet)
@@ -255,7 +276,7 @@ cdef inline void on_publish(State *s, Packet *packet) noexcept nogil:
                 and <int>(s.cache.entry[packet.entry].serial - own.until) < 0:
             deliver(s, own, packet)  # we carried and evicted it before we joined
         return
-    packet.entry = store(s, packet, True)
+    packet.entry = store(s, packet, payer_of(s, packet), True)
     note_backfill(s, packet)
     if (own == NULL or deliver(s, own, packet)) and packet.frame.hops < srp.HOPS_MAX:
         relay(s, packet, output.LIVE)
@@ -320,7 +341,7 @@ cdef inline int publish(State *s, Packet *packet) noexcept nogil:
         return -srp.EEXIST
     id = packet.data + packet.frame.field[srp.PACKET_ID].at
     packet.quiet = True
-    packet.entry = store(s, packet, True)
+    packet.entry = store(s, packet, payer_of(s, packet), True)
     sent = relay(s, packet, output.LIVE)
     s.counter[counters.PUBLISHED] += 1
     if sent == 0 and packet.entry != srp.NONE:

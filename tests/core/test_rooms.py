@@ -1,11 +1,13 @@
 """The cache by room: pages, fair eviction, and peers that only know summaries."""
 
+import io
 import json
 from pathlib import Path
 
 import pytest
 
 from srpnode.core import codec, node
+from srpnode.daemon.handover import read_cache, write_cache
 from tests.core import inside
 from tests.core.pair import Pair
 from tests.core.test_sync import got
@@ -51,7 +53,7 @@ def test_a_request_is_served_as_the_vectors_say(row):
 
 @pytest.mark.parametrize("row", VECTORS["evictions"], ids=lambda row: row["name"])
 def test_a_client_evicts_as_the_vectors_say(row):
-    world = client(cache_max_bytes=row["cacheBytes"])
+    world = client(cache_max_bytes=row["cacheBytes"], event_bytes=1 << 20)
     for room in row["own"]:
         world.node.join(CLUSTER, named(room))
     ids = {room: set(fill(world, count, named(room))) for room, count in row["arrivals"]}
@@ -87,6 +89,27 @@ def test_many_rooms_gain_an_address_no_larger_share():
     honest = fill(world, 350)  # of about 900 places
     fill(world, 3000, None, "198.51.100.66")
     assert set(honest) <= set(inside.packets(world.node))
+    inside.check(world.node)
+
+
+@pytest.mark.parametrize("invented", [False, True])
+def test_a_restart_keeps_the_share_of_each_address(invented):
+    old, new, saved = World(replicated_per_minute=0), World(replicated_per_minute=0), io.BytesIO()
+    honest = [each for i in range(7) for each in fill(old, 100, named(f"{i}"), f"192.0.2.{i + 1}")]
+    fill(old, 1000, None if invented else named("large"), "198.51.100.66")
+    write_cache(old.node, saved)
+    assert read_cache(new.node, saved) == (old.cached(), "")
+
+    fill(new, 1000, named("another large one"), "198.51.100.67")
+
+    assert set(honest) <= set(inside.packets(new.node))
+    inside.check(new.node)
+
+
+def test_the_cache_forgets_a_packet_that_the_application_has_no_room_for():
+    world = client(event_bytes=4096)
+    ids = fill(world, 10)
+    assert list(inside.packets(world.node)) == ids[: world.count("delivered")] != ids
     inside.check(world.node)
 
 

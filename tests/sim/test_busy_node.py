@@ -53,7 +53,7 @@ def node_count(internet, name):
         (0, 3000, 0, 1),
         (20, 3000, 0, 1),
         (20, FULL, 0, 1),
-        (3020, 0, 0, 3),
+        (3020, 3000, 0, 3),  # after a restart, which empties the client's cache
         (10_000, 3000, 0.02, 20),
     ],
 )
@@ -67,6 +67,20 @@ def test_catching_up_costs_what_the_room_holds(own, foreign, loss, seconds):
     assert len(reader.take("packet")) == own
     internet.wait(60)
     assert reader.count("in_bytes") < 1.1 * own * EVENT_BYTES + 30_000
+
+
+@pytest.mark.parametrize(("cache_ids", "downloads"), [(65_536, 1), (0, 2)])
+def test_a_small_cache_gets_a_large_room_without_a_gap(cache_ids, downloads):
+    """A client that cannot remember all packet IDs reads both nodes in full."""
+    internet = holding(events(1000))
+    reader = internet.peer(cache_max_bytes=100_000, cache_ids=cache_ids)
+
+    internet.wait(5)
+
+    assert reader.take("synced") == [("synced", SUB, True)]
+    assert len(set(reader.take("packet"))) >= 1000
+    internet.wait(300)
+    assert reader.count("in_publish") <= downloads * 1000
 
 
 def test_a_room_that_is_joined_later_is_not_held_up_by_a_large_one():

@@ -33,6 +33,7 @@ from srpnode.peer.options import Options
 COMMAND_TIMEOUT_S = 2.0
 EVENT_BYTES = 8 << 20  # packets that wait for the program in the core
 CLUSTERS = 32_768  # sizes the table of memberships for 80 members in each of 256 rooms
+CACHE_IDS = 65_536  # a small cache would otherwise fetch its evicted packets again and again
 TAKE_BYTES = 1 << 16  # packets that the program takes at once
 BURST_PACKETS = 32  # packets to send before a pause for other tasks
 BURST_PAUSE_S = 0.008
@@ -172,22 +173,19 @@ class Core:
             self._ask(node.HAND_OVER, datagram)
 
     async def send(self, packet: dict[str, Any], timeout_s: float | None) -> None:
-        """Sends a publish or a stream packet, with the arguments of codec.encode().
+        """Sends a stream packet, with the arguments of codec.encode().
 
         Waits while the core has no room. Raises StalledError, UnreachableError.
         """
-        kind = node.PUBLISH if packet["kind"] == codec.PUBLISH else node.STREAM
         datagram = codec.encode(**packet)
         end_s = None if timeout_s is None else time.monotonic() + timeout_s
-        while (result := self._ask(kind, datagram)[0]) in (-errno.EAGAIN, -errno.ENOBUFS):
+        while (result := self._ask(node.STREAM, datagram)[0]) in (-errno.EAGAIN, -errno.ENOBUFS):
             if end_s is not None and time.monotonic() >= end_s:
                 raise StalledError(
-                    f"no packet left for {timeout_s:g} s, and no more can be kept: is the network "
-                    "there? Earlier events leave when it returns"
+                    f"no packet left for {timeout_s:g} s: check the network, and send it again"
                 )
             await asyncio.sleep(WAIT_S)
-        if result != -errno.EEXIST:
-            _check(result)
+        _check(result)
         self._sent += 1
         if self._sent % BURST_PACKETS == 0:
             await asyncio.sleep(BURST_PAUSE_S)
@@ -271,6 +269,7 @@ def _make_node(
             sync_jobs=64,
             queue_datagrams=8192,
             cache_max_bytes=int(options["cache_bytes"]),
+            cache_ids=CACHE_IDS,
             for_program=True,
             event_bytes=EVENT_BYTES,
             subclusters=node.ROOMS_MAX,
