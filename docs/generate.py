@@ -5,7 +5,6 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from docs import api, counters
 from docs.configuration import describe, explain, toml_value
 from srpnode.cli.grammar import COMMANDS, GROUPS, NODE, Option, list_examples
 from srpnode.config.keys import entries, keys
@@ -80,6 +79,8 @@ def fill(page: str) -> str:
 
 def make_pages() -> dict[Path, str]:
     """The text of each generated file."""
+    from docs import api, counters  # they need the extensions, unlike the man pages
+
     pages = {
         "commands": fill((DOCS / "man/srpnode.8.md").read_text("utf-8")),
         "configuration": fill((DOCS / "man/srpnode.toml.5.md").read_text("utf-8")),

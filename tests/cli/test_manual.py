@@ -36,7 +36,7 @@ FOLDERS = [ROOT / name for name in (".", "tests", "srpnode", "srpnode/peer", "we
 def find_commands(text: str) -> Iterator[str]:
     """Command lines of srpnode: indented ones, and those with options between backticks."""
     for found in re.findall(
-        r"`(srpnode [^`]*--(?!help)[^`]+)`|^    (?:\S*/)?(srpnode .+)", text, re.M
+        r"`(srpnode [^`]*--(?!help)[^`]+)`|^    (?:\S*/|sudo )?(srpnode .+)", text, re.M
     ):
         line = re.split(r" #| \| | >", "".join(found))[0]
         yield line.replace("HOST:PORT", "192.0.2.1:3511").replace("…", "")

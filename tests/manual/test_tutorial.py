@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import re
 import shutil
 import subprocess
 from pathlib import Path
@@ -15,13 +16,14 @@ from tests import needs
 from tests.browser.pages import Browser
 from tests.daemon.node import DEADLINE_S, free_ports
 from tests.interop.waiting import eventually
-from tests.manual.pages import blocks, shell, substitute
+from tests.manual.pages import ROOT, blocks, shell, substitute
 from tests.node import web_dir
 from tests.service.proxies import PATH
 from tests.service.site import Site
 
 TUTORIAL = "docs/tutorial.md"
 CLUSTER = Encryption.create_cluster_id("hello")
+BLOCK = re.compile(r"sudo (srpnode block .*)")
 CADDY = shutil.which("caddy", path=PATH)
 # A visitor who responds to the stored note, and then reports what the page said of its response.
 VISITOR = """<script type="module">
@@ -87,6 +89,9 @@ def test_the_invited_visitor_saves_notes_that_a_backup_restores(tmp_path):
             assert asyncio.run(read_notes(url, room, token, 3)) == written
         with pytest.raises(AccessError, match="requires an access token"):
             asyncio.run(read_notes(url, room, None, 1))
+        shell(BLOCK.search((ROOT / "docs/members.md").read_text())[1], site.node)
+        with pytest.raises(AccessError, match="revoked"):
+            asyncio.run(read_notes(url, room, token, 4))
         shell(export, site.node)
 
     with Site("[[application]]", 'name = "hello"', 'history = "30d"', gateway=False) as fresh:
