@@ -80,23 +80,29 @@ cdef inline bint is_outside_issuer(const State *s, const srp.Peer *p,
         i += 1
     return i != 0
 
-cdef inline bint is_receiver_outside(State *s, const Packet *stream) noexcept nogil:
-    """Whether a confined peer sends a stream to a peer that is in none of its applications."""
+cdef inline bint allow_receiver(State *s, const Packet *stream) noexcept nogil:
+    """A confined peer reaches only the peers of its applications.
+
+    Renews the receiver's membership, because a client of another server joins here only once.
+    """
     cdef srp.Span to = stream.frame.field[srp.USR3]
     cdef uint64_t left = confinement_of(s, stream.sender)
     cdef uint32_t i = 0
-    cdef const srp.Peer *p = NULL
+    cdef uint64_t key
+    cdef srp.Peer *p = NULL
     if left != 0 and to.len == 32:
         p = srp.peer_named(&s.peers, stream.data + to.at)
     if p == NULL or left & confinement_of(s, p):
-        return False
+        return True
     while left != 0:
-        if left & 1 and membership.is_member(
-                s, p, srp.cluster_key(&s.peers, s.access.gate.cluster[i], 32, NULL, 0)):
-            return False
+        if left & 1:
+            key = srp.cluster_key(&s.peers, s.access.gate.cluster[i], 32, NULL, 0)
+            if membership.is_member(s, p, key):
+                membership.add(s, p, key, s.access.gate.cluster[i], 32)
+                return True
         left >>= 1
         i += 1
-    return True
+    return False
 
 cdef inline bint check_cluster(State *s, Packet *packet) noexcept nogil:
     """Sets the cluster hashes of a packet. Returns False (counted) if a rule refuses the cluster.
@@ -111,7 +117,7 @@ cdef inline bint check_cluster(State *s, Packet *packet) noexcept nogil:
     if packet.frame.type == srp.STREAM:
         if not s.access.checks_streams:
             return True
-        if is_receiver_outside(s, packet):
+        if not allow_receiver(s, packet):
             state.drop(s, counters.DROP_DENIED_CLUSTER)
             return False
     membership.find_clusters(s, packet)

@@ -280,7 +280,9 @@ def test_a_confined_token_relays_only_to_peers_of_its_applications():
     assert not world.send(ann, ann.stream(bob.peer_id, b"1"))
     assert world.send(ann, ann.stream(cat.peer_id, b"2"))
     world.send(bob, replace(bob, cluster=CLUSTER).join())
-    assert world.send(ann, ann.stream(bob.peer_id, b"3"))
+    for _ in range(3):  # longer than a membership lasts without a join
+        world.advance(10 * KEEP_ALIVE)
+        assert world.send(ann, ann.stream(bob.peer_id, b"3"))
 
 
 def test_only_a_federated_gateway_learns_the_subject_of_an_introduced_peer():
