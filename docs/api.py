@@ -17,6 +17,7 @@ INTRODUCTION = """# Python API
 [Events](../events.md) lists the built-in events.
 A duration is a number of seconds or a text such as `"30s"`."""
 FIRST = ("network", "Options", "Network", "Subcluster", "Peer", "Message")
+SIGNATURE_COLUMNS = 60
 FIELD = re.compile(r"^(\w+(?:, \w+)*)  +(.+)", re.M)
 
 
@@ -101,7 +102,10 @@ def format_signature(function: Any) -> str:
     call = "await " if isinstance(tree, ast.AsyncFunctionDef) else ""
     if "asynccontextmanager" in decorators:
         call, result = "async with ", result.removeprefix("AsyncIterator[").removesuffix("]")
-    return f"{call}{tree.name}{inspect.Signature(parameters)} -> {result}"
+    signature = str(inspect.Signature(parameters))
+    if len(signature) > SIGNATURE_COLUMNS:
+        signature = "(\n    " + re.sub(r", (?=\*|\w+:)", ",\n    ", signature[1:-1]) + ",\n)"
+    return f"{call}{tree.name}{signature} -> {result}"
 
 
 class Verbatim(str):
