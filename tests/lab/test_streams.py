@@ -5,7 +5,7 @@ import re
 import socket
 import subprocess
 import time
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from types import SimpleNamespace
 
 import pytest
@@ -72,6 +72,7 @@ def start_sshd(lab, folder):
     command = (OPENSSH / "usr/sbin/sshd", "-Def", folder / "sshd_config")
     sshd = lab.start(lab.host, "unshare", "--mount", "sh", "-ec", OWN_ACCOUNTS, "sh", *command)
     wait_for(lambda: "listening" in sshd.log, "sshd")
+    return sshd
 
 
 def bytes_at_node(lab):
@@ -79,10 +80,10 @@ def bytes_at_node(lab):
 
 
 def test_ssh_survives_the_loss_of_the_direct_path(lab, tmp_path):
-    start_sshd(lab, tmp_path)
-    ticket = lab.start(lab.host, SRPNODE, "expose", 22, "--via", NODE).line()
+    sshd = start_sshd(lab, tmp_path)
+    host = lab.start(lab.host, SRPNODE, "expose", 22, "--via", NODE)
     options = [
-        f"ProxyCommand={SRPNODE} connect {ticket}",
+        f"ProxyCommand={SRPNODE} connect {host.line()}",
         "UserKnownHostsFile=known_hosts",
         "IdentityFile=user",
         "IdentityAgent=none",
@@ -94,9 +95,11 @@ def test_ssh_survives_the_loss_of_the_direct_path(lab, tmp_path):
 
     def echo_is_relayed():
         block, before = os.urandom(BLOCK_BYTES), bytes_at_node(lab)
-        ssh.stdin.write(block)
-        ssh.stdin.flush()
-        assert ssh.stdout.read(BLOCK_BYTES) == block
+        with suppress(BrokenPipeError):
+            os.write(ssh.stdin.fileno(), block)
+        if (echo := ssh.stdout.read(BLOCK_BYTES)) != block:  # a diff would bury the logs
+            logs = f"ssh and connect: {ssh.log}\nexpose: {host.log}\nsshd: {sshd.log}"
+            pytest.fail(f"the echo is wrong, and has {len(echo)} bytes\n{logs}")
         return bytes_at_node(lab) - before > BLOCK_BYTES
 
     wait_for(lambda: not echo_is_relayed(), "a direct path")
