@@ -15,6 +15,8 @@ NAME_BYTES_MAX, LINK_BYTES_MAX, DEPTH_MAX = 255, 4095, 200
 PERMISSIONS = 0o777
 KINDS = ("file", "folder", "link", "omitted")
 OUTSIDE = "the link may lead out of the folder"
+# An entry was deleted, or replaced by a file, a folder, a link or a socket.
+GONE = (errno.ENOENT, errno.ENOTDIR, errno.EISDIR, errno.ELOOP, errno.ENXIO)
 
 
 class Entry(NamedTuple):
@@ -63,8 +65,8 @@ class Source:
             try:
                 entry = self._describe(path)
                 names = os.listdir(self.locate(path)) if entry.kind == "folder" else []
-            except FileNotFoundError:
-                if path in self._roots:
+            except OSError as error:
+                if path in self._roots or error.errno not in GONE:
                     raise
                 continue
             entries.append(entry)
@@ -81,6 +83,7 @@ class Source:
             return Entry(path, "folder", 0, *details)
         if stat.S_ISREG(status.st_mode):
             if not os.access(at, os.R_OK, effective_ids=True):  # fail now rather than halfway
+                os.stat(at)  # it may just have been deleted
                 raise PermissionError(errno.EACCES, "", at)
             return Entry(path, "file", status.st_size, *details)
         if path in self._roots:

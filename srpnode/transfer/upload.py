@@ -8,7 +8,7 @@ import stat
 from typing import BinaryIO
 
 from srpnode.errors import OperatorError
-from srpnode.transfer.listing import Entry, Source
+from srpnode.transfer.listing import GONE, Entry, Source
 from srpnode.transfer.progress import Progress
 from srpnode.transfer.protocol import (
     CHANGING,
@@ -52,15 +52,19 @@ class Upload:
         raise TransferError("the receiver sent an invalid request")
 
     async def _send_or_skip(self, entry: Entry, part: Part) -> None:
-        # A file may have become a link or a pipe since it was listed.
-        flags = os.O_RDONLY | os.O_NONBLOCK | (0 if entry.is_root else os.O_NOFOLLOW)
+        def open_plain(path: str, flags: int) -> int:
+            """A file may have become a link or a pipe since it was listed."""
+            return os.open(path, flags | os.O_NONBLOCK | (0 if entry.is_root else os.O_NOFOLLOW))
+
         reason = CHANGING
         try:
-            with open(os.open(self._source.locate(entry.path), flags), "rb", buffering=0) as file:
+            with open(self._source.locate(entry.path), "rb", 0, opener=open_plain) as file:
                 for reading in range(READINGS_MAX if self._wire.version > 1 else 1):
                     if await self._send_file(file, entry, (0, "") if reading else part):
                         return
-        except FileNotFoundError:
+        except OSError as error:
+            if error.errno not in GONE:
+                raise
             reason = DELETED
         if entry.is_root or self._wire.version == 1:
             raise OperatorError(f"cannot send {entry.path}: {reason}")

@@ -27,17 +27,25 @@ async def test_a_folder_in_use_arrives_as_it_is_when_fetched(peers, tmp_path):
     class Writer(Observer):
         def start(self, _):
             (root / "log").write_text("longer than listed")
-            (root / "gone").unlink()
+            for name in replaced:
+                (root / name).unlink()
+            (root / "folder").mkdir()
+            (root / "link").symlink_to("log")
+            (root / "sub").rmdir()
+            (root / "sub").touch()
 
-    (root := tmp_path / "root").mkdir()
-    for name in ("log", "gone"):
+    root, replaced = tmp_path / "root", ["folder", "gone", "link", "sub/file"]
+    (root / "sub").mkdir(parents=True)
+    for name in ("log", *replaced):
         (root / name).write_text("short")
     async with offer(root, peers=peers) as sender:
         (root / "new").write_text("new")
         result = await receive(sender.ticket, tmp_path / "in", observer=Writer())
+    (tmp_path / "in/root/sub").rmdir()
     received = {path.name: path.read_text() for path in (tmp_path / "in/root").iterdir()}
     assert received == {"log": "longer than listed", "new": "new"}
-    assert (list(result.left_out), result.is_whole, result.total) == (["root/gone"], True, 21)
+    assert list(result.left_out) == [f"root/{name}" for name in replaced]
+    assert (result.is_whole, result.total) == (True, 21)
 
 
 @pytest.mark.parametrize(
