@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import errno
+import math
+import time
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
@@ -14,6 +16,7 @@ if TYPE_CHECKING:
     from srpnode.quic import engine
 
 UNUSED_S = 15.0  # a client closes a connection that has had no stream for this long
+NARROW_S = 10.0  # for the core to find a path with a larger MTU, once a connection is open
 REASONS = {
     "closed": "the peer closed the connection",
     "timed out": "the peer stopped responding",
@@ -42,6 +45,7 @@ class Connection:
         self.is_persistent = False
         self.binding = b""
         self.streams: dict[int, Stream] = {}
+        self._narrow_since_s = self._narrow_last_s = -math.inf
         self._changed = asyncio.Event()
         self._unused: asyncio.TimerHandle | None = None
 
@@ -98,7 +102,7 @@ class Connection:
         elif state == "open":
             self.binding = self.binding or self.quic.binding()
         if path_error == errno.EMSGSIZE:
-            self.close(MTU_REASON)
+            self._note_narrow_path()
         for stream_id in changed:
             if stream_id not in self.streams and self.on_stream:
                 self.streams[stream_id] = Stream(self, stream_id)
@@ -108,6 +112,15 @@ class Connection:
         if self.has_ended:
             del self.quic  # frees its slot in the engine, whoever still refers to this object
         self._changed.set()
+
+    def _note_narrow_path(self) -> None:
+        """QUIC repeats a refused datagram, so a narrow path keeps causing this call."""
+        now_s = time.monotonic()
+        if now_s - self._narrow_last_s > NARROW_S:
+            self._narrow_since_s = now_s
+        self._narrow_last_s = now_s
+        if not self.binding or now_s - self._narrow_since_s > NARROW_S:
+            self.close(MTU_REASON)
 
     async def _wait_for_change(self) -> None:
         self._changed.clear()

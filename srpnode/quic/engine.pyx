@@ -121,13 +121,14 @@ cdef class Connection:
             quic.free(self.c)
 
     def take_news(self):
-        """The state, the errno of the last send, and the IDs of the streams that have changed."""
+        """The state, the errno of a send since the last call, and the IDs of changed streams."""
         cdef int64_t ids[quic.STREAMS_MAX]
         cdef uint32_t i, count = 0
         cdef quic.Stream *stream
         cdef int state, path_error
         table.lock(self.table)
         state, path_error = self.c.state, self.c.path_error
+        self.c.path_error = 0
         for i in range(self.c.streams.count):
             stream = self.c.streams.item[i]
             if stream.has_news and not stream.is_released:

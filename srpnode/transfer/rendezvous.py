@@ -132,7 +132,7 @@ class Guest:
         """Opens a byte stream to the host. Raises OperatorError, NetworkError."""
         async with self._expecting_host(timeout_s):
             while True:
-                peer = await self._find()
+                peer, start_s = await self._find(), time.monotonic()
                 opening = asyncio.create_task(peer.open_connection(server, timeout_s=None))
                 restart = asyncio.create_task(self._find(other_than=peer.peer_id))
                 try:
@@ -141,8 +141,10 @@ class Guest:
                         return opening.result()
                     restart.result()
                 except UnreachableError:
+                    # In an outage, a handshake times out while the host is still listed.
+                    is_outage = time.monotonic() - start_s > NOTICE_S
                     await asyncio.sleep(REDIAL_S)
-                    if peer in self._members and self._net.online:
+                    if peer in self._members and self._net.online and not is_outage:
                         raise
                 finally:
                     opening.cancel()

@@ -4,16 +4,20 @@ These tests call internals, because the failure must happen at an exact moment.
 """
 
 import asyncio
+import errno
 import os
 import socket
 import subprocess
 import sys
-from unittest.mock import AsyncMock, Mock, create_autospec
+from contextlib import nullcontext
+from unittest.mock import AsyncMock, MagicMock, Mock, create_autospec
 
 import pytest
 
 from srpnode.cli.splice import Splice
+from srpnode.peer.errors import UnreachableError
 from srpnode.peer.server import serve
+from srpnode.quic.connection import MTU_REASON, Connection
 from srpnode.transfer.rendezvous import Guest
 from srpnode.transfer.ticket import Kind, issue_ticket
 from tests.cli.running import DEADLINE_S
@@ -123,3 +127,40 @@ def test_a_peer_that_only_claims_the_key_of_the_host_is_not_dialled():
     on_join(host)
     on_join(other)
     assert asyncio.run(guest.find_host(DEADLINE_S)) is host
+
+
+@pytest.mark.parametrize(
+    ("state", "refusals_s", "ends"),
+    [
+        ("connecting", [0], True),
+        ("open", [0, 1, 3], False),
+        ("open", [0, 1, 60, 61], False),
+        ("open", [0, 4, 8, 12], True),
+    ],
+)
+def test_only_a_path_that_stays_narrow_ends_a_connection(monkeypatch, state, refusals_s, ends):
+    engine, clock = Mock(), Mock()
+    engine.take_news.return_value = state, errno.EMSGSIZE, []
+    clock.monotonic.side_effect = refusals_s
+    monkeypatch.setattr("srpnode.quic.connection.time", clock)
+    connection = Connection(engine, {})
+    for _ in refusals_s:
+        connection.update()
+    assert connection.reason == (MTU_REASON if ends else "")
+
+
+@pytest.mark.parametrize("is_outage", [False, True])
+def test_a_guest_waits_out_an_outage_but_reports_a_failed_handshake(monkeypatch, is_outage):
+    async def open_connection(*_, **__):
+        host.open_connection = AsyncMock(return_value="opened")
+        clock.monotonic.return_value += 30 * is_outage
+        raise UnreachableError("no handshake")
+
+    ticket, keys = issue_ticket(Kind.CONNECT, [], None)
+    host, net, clock = Mock(public_key=keys.public_key), MagicMock(), Mock()
+    host.open_connection, clock.monotonic.return_value = open_connection, 0
+    monkeypatch.setattr("srpnode.transfer.rendezvous.time", clock)
+    guest = Guest(net, ticket)
+    dict(call.args for call in net.on.call_args_list)["#join"](host)
+    with nullcontext() if is_outage else pytest.raises(UnreachableError):
+        assert asyncio.run(guest.dial("name", DEADLINE_S)) == "opened"
