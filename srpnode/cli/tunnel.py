@@ -93,7 +93,7 @@ def _report_guests(net: Network) -> None:
     def add(peer: Peer) -> None:
         rooms[peer.peer_id] += 1
         if rooms[peer.peer_id] == 1:
-            say(f"guest {peer.peer_id[:8]} joined from {peer.address}")
+            say(f"guest {peer.peer_id[:8]} joined")
 
     def remove(peer: Peer) -> None:
         rooms[peer.peer_id] -= 1

@@ -246,7 +246,7 @@ def tunnel(srpnode, via, service):
             stack.enter_context(socket.create_connection(("127.0.0.1", local), DEADLINE_S)),
             stack.enter_context(service.accept()[0]),
         )
-    assert re.fullmatch("On the other .*\nguest .* joined .*\n", host.log)
+    assert re.fullmatch("On the other .*\nguest .* joined\n", host.log)
 
 
 def test_a_tunnel_holds_hundreds_of_connections(tunnel):
