@@ -34,3 +34,18 @@ test('names that an archive would merge or alter are refused', async () => {
   }
   assert.equal((await offer(entry('\udce9', 'file')).readListing()).length, 1)
 })
+
+test('nothing can be unpacked through a link, even where case does not count', async () => {
+  for (const [link, folder] of [
+    ['L', 'l'],
+    ['\u00e9', 'e\u0301'],
+    ['x. ', 'x']
+  ]) {
+    const pair = [entry(`a/b/${link}`, 'link', '..'), entry(`a/b/${folder}`)]
+    for (const order of [pair, pair.toReversed()]) {
+      const wire = offer(entry('a'), entry('a/b'), ...order, entry('a/b/other', 'link', '..'))
+      const links = (await wire.readListing()).filter(it => it.kind === 'link')
+      assert.equal(links.map(it => it.path).join(), 'a/b/other', link)
+    }
+  }
+})

@@ -84,14 +84,38 @@ export class Wire {
       room -= entry.path.length + entry.text.length
       if (!KINDS.includes(kind) || !isSize(size) || room < 0) throw new Error(INVALID)
       if (!extendsTree(entry, entries)) throw new Error(`The path ${path} is unsafe.`)
-      if (kind === 'link' && !staysInside(entry)) {
-        Object.assign(entry, { kind: 'omitted', text: 'the link may lead out of the folder' })
-      }
+      if (kind === 'link' && !staysInside(entry)) omit(entry, 'the link may lead out of the folder')
       if (count > 1 && entry.kind !== 'omitted') requireUtf8(entry)
       entries.set(entry.path, entry)
     }
-    return [...entries.values()]
+    return omitAmbiguousLinks([...entries.values()])
   }
+}
+
+/**
+ * @param {Entry} entry
+ * @param {string} text
+ */
+const omit = (entry, text) => Object.assign(entry, { kind: 'omitted', text })
+
+/**
+ * macOS and Windows take some different names for the same. If a link and a folder share one there,
+ * the entries of the folder could be unpacked through the link.
+ * @param {Entry[]} entries
+ */
+function omitAmbiguousLinks(entries) {
+  const fold = ({ path }) =>
+    path
+      .normalize('NFKD')
+      .toLowerCase()
+      .toUpperCase()
+      .replaceAll('\\', '/')
+      .replace(/\p{Default_Ignorable_Code_Point}|(?<![. ])[. ]+(?=\/|$)/gu, '')
+  const folders = new Set(entries.filter(entry => entry.kind === 'folder').map(fold))
+  for (const link of entries.filter(entry => entry.kind === 'link' && folders.has(fold(entry)))) {
+    omit(link, 'some systems take its name for that of a folder')
+  }
+  return entries
 }
 
 /**
