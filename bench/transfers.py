@@ -201,26 +201,29 @@ def print_row(*cells: str) -> None:
 
 
 def report(case: Case, programs: list[str], repetitions: int) -> None:
-    """Prints medians and ranges. Ratios are taken within a repetition."""
+    """Prints medians and ranges. Ratios to the first program are taken within a repetition."""
     runs = [{each: measure(case, each) for each in programs} for _ in range(repetitions)]
+    rival = case.programs[0]
     for program in programs:
         figures = [[run[program][i] for run in runs] for i in range(len(FIGURES))]
-        compared = runs if program != "hyperswarm" and "hyperswarm" in programs else []
-        ratios = [[run[program][i] / run["hyperswarm"][i] for run in compared] for i in (0, 1)]
+        compared = runs if program != rival and rival in programs else []
+        ratios = [
+            [run[program][i] / run[rival][i] for run in compared if run[rival][i]] for i in (0, 1)
+        ]
         print_row(case.title, program, *map(summarize, figures + ratios))
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("cases", nargs="*", metavar="CASE", help=", ".join(CASES))
-    parser.add_argument("--program", nargs="+", choices=CASES["lossy"].programs)
+    parser.add_argument("--program", nargs="+", choices=("kernel-bbr", *CASES["lossy"].programs))
     parser.add_argument("--repetitions", type=int, default=3, metavar="N")
     options = parser.parse_args()
     if not set(options.cases) <= set(CASES) or options.repetitions < 1:
         parser.error(f"the cases are {', '.join(CASES)}, with at least one repetition")
     if os.geteuid() != 0:
         sys.exit("the transfer benchmark creates network namespaces: run it as root")
-    head = ("case", "program", *FIGURES, "speed / hyperswarm", "CPU / hyperswarm")
+    head = ("case", "program", *FIGURES, "speed / first", "CPU / first")
     print_row(*head)
     print_row(*["---"] * len(head))
     for case in (CASES[name] for name in options.cases or CASES):
