@@ -87,7 +87,9 @@ def seconds(value: float | str, name: str = "") -> float: ...
 def seconds(value: None, name: str = "") -> None: ...
 def seconds(value: float | str | None, name: str = "") -> float | None:
     """30, "30s", "500ms" or "1h 30min" in seconds. None, as in "no timeout", stays None."""
-    return None if value is None else _duration(value, 1000, "seconds", name)
+    if value is None or type(value) is float:  # each emit() comes this way
+        return value
+    return _duration(value, 1000, "seconds", name)
 
 
 def milliseconds(value: float | str, name: str = "") -> float:

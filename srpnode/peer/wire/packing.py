@@ -14,6 +14,7 @@ import time
 from collections import Counter
 from collections.abc import Mapping
 from contextlib import suppress
+from functools import lru_cache
 from hashlib import sha256
 from hmac import compare_digest
 from typing import TYPE_CHECKING, Any
@@ -280,7 +281,12 @@ def hash_name(event: str) -> bytes:
     """The ID of an event name. Raises ValueError."""
     if not isinstance(event, str) or not event or event.startswith("#"):
         raise ValueError("event: a name is wanted, and only the peer's own ones begin with #")
-    return sha256(event.encode()).digest()
+    return _hash_text(event)
+
+
+@lru_cache
+def _hash_text(text: str) -> bytes:
+    return sha256(text.encode()).digest()
 
 
 def has_old_tag(datagram: bytes) -> bool:
@@ -333,7 +339,9 @@ def _hash_fields(first: Mapping[str, Any]) -> bytes:
 
 def to_bytes(value: Value) -> bytes:
     """The payload of an event. Raises TooLargeError, ValueError and TypeError."""
-    if isinstance(value, str):
+    if type(value) is bytes:
+        plain = value
+    elif isinstance(value, str):
         plain = value.encode()
     elif isinstance(value, bytes | bytearray | memoryview):
         plain = bytes(value)
@@ -342,6 +350,6 @@ def to_bytes(value: Value) -> bytes:
     if len(plain) > MESSAGE_BYTES_MAX:
         raise TooLargeError(
             f"an event has at most {MESSAGE_BYTES_MAX} bytes: send more in parts, "
-            "as examples/file_transfer.py does"
+            "or in a byte stream as examples/file_transfer.py does"
         )
     return plain
