@@ -297,9 +297,11 @@ test('cursors reach a member that their owner does not list', async t => {
   await lab.expect(() => b.awareness.getStates().get(a.doc.clientID)?.line === 7, 1000)
 })
 
-for (const seed of numbers(Number(process.env.SEEDS ?? 1))) {
-  test(`a latecomer has all that was shown as saved, seed ${seed}`, async t => {
-    const lab = startLab(t, { history: 100_000, seed: Number(seed) + 1 })
+const seeds = numbers(Number(process.env.SEEDS ?? 1))
+for (const [seed, history] of seeds.flatMap(seed => [100_000, 0].map(ms => [seed, ms]))) {
+  const kind = history ? 'with history' : 'in caches'
+  test(`a latecomer has all that was shown as saved, ${kind}, seed ${seed}`, async t => {
+    const lab = startLab(t, { history, seed: Number(seed) + 1 })
     const draw = count => Math.floor(lab.random() * count)
     const saved = []
     const start = async () => {
@@ -314,7 +316,7 @@ for (const seed of numbers(Number(process.env.SEEDS ?? 1))) {
       i => lab.isolate(editors[i].host),
       () => lab.mend(),
       () => ((lab.log.isDown = true), lab.after(draw(3000), () => (lab.log.isDown = false)))
-    ]
+    ].slice(0, history ? undefined : -1)
 
     for (let step = 0; step < 150; step++) {
       const { text, typed } = editors[draw(3)]
@@ -387,4 +389,68 @@ test('disconnect() takes effect before the last save has ended', async t => {
   await lab.pass(3000)
 
   assert.deepEqual([`${b.text}`, a.provider.saved], ['shared', false])
+})
+
+test("an edit inside another tab's paste is saved only with that paste", async t => {
+  const lab = startLab(t)
+  const listeners = new Map()
+  const openTab = id => {
+    const post = notice => {
+      for (const [to, take] of listeners) if (to !== id) take({ ...notice, from: id })
+    }
+    const tabs = { id, isFirst: true, announce() {}, listen: take => listeners.set(id, take), post }
+    return load(lab, { disk: { ...memoryDisk(), tabs } })
+  }
+  const [a, b] = [await openTab('1'), await openTab('2')]
+  a.text.insert(0, 'x'.repeat(500_000))
+  await lab.expect(() => b.text.length)
+
+  b.text.insert(9, 'word')
+  await lab.expect(() => b.provider.saved, 120_000)
+
+  assert.equal(a.host.net.outbox.entries.size, 0)
+})
+
+test('a fetch from the cache that stalls does not count as synced', async t => {
+  const lab = startLab(t)
+  const { host, provider, text } = await load(lab)
+  text.insert(0, 'word')
+  await lab.wait(provider.flush())
+  host.crash()
+  const late = await open(lab)
+  const deaf = t.mock.method(late.host.net.core.catchup, 'onListing', () => {})
+  await lab.pass(40_000)
+  assert.deepEqual([late.provider.connected, late.provider.synced], [true, false])
+
+  deaf.mock.restore()
+
+  await lab.expect(() => late.provider.synced, 300_000)
+})
+
+test('a newcomer does not download the document from every member', async t => {
+  const lab = startLab(t, { history: Infinity })
+  const members = []
+  while (members.length < 5) members.push(await load(lab))
+  members[0].text.insert(0, 'x'.repeat(200_000))
+  await lab.expect(() => members.every(({ text }) => text.length))
+  lab.log.isDown = true
+
+  const { host, provider, text } = await open(lab)
+  await lab.pass(4000)
+
+  assert.deepEqual([text.length, provider.room.peers.size], [200_000, 5])
+  assert.ok(host.bytes < 500_000, `${host.bytes} bytes`)
+})
+
+test("edits that have left the room's bounded history are not published again", async t => {
+  const lab = startLab(t)
+  const { provider, text } = await load(lab)
+  text.insert(0, 'first')
+  await lab.wait(provider.flush())
+  provider.room.kept.messages.clear() // as after 4096 events
+
+  text.insert(5, ' second')
+  await lab.wait(provider.flush())
+
+  assert.equal(provider.room.history().length, 1)
 })

@@ -20,6 +20,7 @@ export class Siblings {
    * @param {(key: string, stored: any) => Spooled} handlers.read
    * @param {(event: Spooled) => void} handlers.deliver
    * @param {(events: Spooled[]) => void} handlers.adopt
+   * @param {() => void} handlers.removed
    */
   constructor(tabs, clock, handlers) {
     this.tabs = tabs
@@ -33,12 +34,24 @@ export class Siblings {
     const { busy, handlers, tabs } = this
     if (busy.has(from)) busy.get(from).missed = 0
     if (type === 'call' && key === tabs.id) tabs.post({ type: 'present' })
-    if (type === 'removed') for (const { events } of busy.values()) events.delete(key)
+    if (type === 'removed') {
+      for (const { events } of busy.values()) events.delete(key)
+      handlers.removed()
+    }
     if (type !== 'stored') return
     const event = handlers.read(key, value)
     if (!busy.has(from)) busy.set(from, { events: new Map(), missed: 0 })
     busy.get(from).events.set(key, event)
     handlers.deliver(event)
+  }
+
+  /**
+   * The keys of the events that other tabs are still sending.
+   * @param {string} roomId
+   */
+  listUnconfirmed(roomId) {
+    const all = [...this.busy.values()].flatMap(({ events }) => [...events.values()])
+    return all.filter(({ packer }) => packer.roomId === roomId).map(({ key }) => key)
   }
 
   callRoll() {
@@ -48,6 +61,7 @@ export class Siblings {
       } else {
         this.busy.delete(id)
         this.handlers.adopt([...sibling.events.values()])
+        this.handlers.removed()
       }
     }
   }

@@ -54,6 +54,7 @@ export class Binding {
     this.cursors = new Cursors(awareness, reach)
     this.members = new Members(doc, this.cursors, reach, {
       apply: update => this.merge(() => Y.applyUpdate(doc, update, origin), false),
+      isLoaded: () => this.server.isLoaded,
       listed: handlers.listed,
       changed
     })
@@ -95,7 +96,8 @@ export class Binding {
     saver.planAudit()
     tasks.attempt(async () => {
       await tasks.until(() => server.isOnline, HANDSHAKES_MS)
-      await tasks.until(() => server.catchup.isComplete, INTRODUCTIONS_MS)
+      const leftMs = server.joinedMs + INTRODUCTIONS_MS - tasks.clock.now()
+      if (leftMs > 0) await tasks.until(() => server.catchup.isComplete, leftMs)
       await tasks.until(() => !members.isExpecting, HANDSHAKES_MS)
       this.knowsMembers = true
       this.review()

@@ -3,14 +3,17 @@
 import { isEqual } from '../base/bytes.js'
 import { Replica, isRecord } from './records.js'
 
+const FRESH_PART = 0.9 // of a record's lifetime; the rest is the pause between two new replicas
+
 /** @typedef {import('srpnode').Message} Message */
 
 export class CacheStore {
   bytesPerMs = 5 // of a member's gossip
   retentionMs = 6 * 3_600_000
   replica = new Replica()
-  /** @type {Set<Message>} */
-  records = new Set() // in the replica
+  /** @type {WeakSet<Message>} */
+  added = new WeakSet() // to the replica, which outlasts the room's bounded history
+  validUntilMs = Infinity
   /** @type {WeakSet<Message>} */
   undelivered = new WeakSet()
 
@@ -19,29 +22,45 @@ export class CacheStore {
     this.room = room
   }
 
+  /** A hosted application has no clock. */
+  get timeMs() {
+    return this.room.network.clock?.time() ?? Date.now()
+  }
+
   refresh() {
-    const fresh = new Set(this.room.history().filter(message => this.isFresh(message)))
-    if ([...this.records].some(record => !fresh.has(record))) {
-      this.records.clear()
+    if (this.timeMs > this.validUntilMs) {
       this.replica = new Replica()
+      this.added = new WeakSet()
+      this.validUntilMs = Infinity
     }
-    for (const record of fresh) if (!this.records.has(record)) this.replica.add(record)
-    this.records = fresh
+    for (const record of this.listFresh().filter(each => !this.added.has(each))) {
+      this.added.add(record)
+      this.replica.add(record)
+      this.validUntilMs = Math.min(this.validUntilMs, record.sentMs + this.lifetimeMs(record))
+    }
+  }
+
+  listFresh() {
+    const { timeMs } = this
+    /** @param {Message} record */
+    const isFresh = record =>
+      Math.abs(timeMs - record.sentMs) < FRESH_PART * this.lifetimeMs(record)
+    const records = this.room.history().filter(isRecord)
+    return records.filter(record => isFresh(record) && !this.undelivered.has(record))
   }
 
   /**
-   * A hosted application has no clock, and gets the records of a log here too.
-   * @param {Message} message
+   * How long we rely on a record. A hosted application gets the records of a log here too.
+   * @param {Message} record
    */
-  isFresh(message) {
-    const ageMs = Math.abs((this.room.network.clock?.time() ?? Date.now()) - message.sentMs)
-    const limitMs = (message.cursor && message.keptMs) || this.retentionMs / 2
-    return isRecord(message) && ageMs < limitMs && !this.undelivered.has(message)
+  lifetimeMs(record) {
+    return (record.cursor && record.keptMs) || this.retentionMs / 2
   }
 
   /** @param {Uint8Array} value  of a record of ours that nobody has confirmed */
   discard(value) {
     for (const each of this.room.history()) if (isEqual(each, value)) this.undelivered.add(each)
+    this.validUntilMs = -Infinity
   }
 
   /** Old records drop out of the replica instead, and are then published as missing. */

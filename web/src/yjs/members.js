@@ -10,6 +10,7 @@ const HELLO = 'yjs hello' // the state vector of a new neighbour, which also ask
 const DIFFERENCE = 'yjs difference'
 const UPDATE = 'yjs update'
 const RESEND_MS = 5000
+const FIRST_COPY_MS = 5000
 
 /** @typedef {import('srpnode').Peer} Peer */
 
@@ -23,6 +24,7 @@ const RESEND_MS = 5000
 export class Members {
   /** @type {Set<Peer>} */
   unsynced = new Set()
+  hasCopy = false // from a member
 
   /**
    * @param {Y.Doc} doc
@@ -30,6 +32,7 @@ export class Members {
    * @param {Reach} reach
    * @param {object} handlers
    * @param {(update: Uint8Array) => void} handlers.apply
+   * @param {() => boolean} handlers.isLoaded  from the server
    * @param {(added: string[], removed: string[]) => void} handlers.listed
    * @param {() => void} handlers.changed
    */
@@ -47,7 +50,9 @@ export class Members {
     const { doc, neighbours, room, tasks } = this
     tasks.listen(room, '#join', peer => this.onJoin(peer))
     tasks.listen(room, '#leave', peer => this.onLeave(peer))
-    tasks.listen(room, '#undelivered', ({ peerId }) => this.resendLater(room.peers.get(peerId)))
+    tasks.listen(room, '#undelivered', ({ event, peerId }) => {
+      if ([STATE, DIFFERENCE, UPDATE].includes(event)) this.resendLater(room.peers.get(peerId))
+    })
     for (const event of [STATE, DIFFERENCE, UPDATE]) {
       tasks.listen(room, event, message => message.verified && this.onMessage(event, message))
     }
@@ -77,10 +82,19 @@ export class Members {
 
   /** @param {Peer} peer */
   async onJoin(peer) {
-    this.unsynced.add(peer)
-    this.handlers.listed([peer.peerId], [])
-    this.handlers.changed()
-    await peer.emit(STATE, Y.encodeStateVector(this.doc))
+    const { handlers, tasks, unsynced } = this
+    unsynced.add(peer)
+    handlers.listed([peer.peerId], [])
+    handlers.changed()
+    // Until we have a copy we ask only one member, because each would send the whole document.
+    const isFirst = () => unsynced.values().next().value === peer
+    await tasks.until(() => this.hasCopy || handlers.isLoaded() || isFirst(), FIRST_COPY_MS)
+    await this.ask(peer)
+  }
+
+  /** @param {Peer} peer */
+  async ask(peer) {
+    if (this.unsynced.has(peer)) await peer.emit(STATE, Y.encodeStateVector(this.doc))
   }
 
   /** @param {Peer} peer */
@@ -92,7 +106,11 @@ export class Members {
 
   /** @param {Peer | undefined} peer  a member that was too slow for an update */
   resendLater(peer) {
-    const resend = () => peer.emit(DIFFERENCE, Y.encodeStateAsUpdate(this.doc))
+    const resend = async () => {
+      if (!this.room.peers.has(peer.peerId)) return
+      await peer.emit(DIFFERENCE, Y.encodeStateAsUpdate(this.doc))
+      await this.ask(peer)
+    }
     if (peer) this.tasks.schedule(peer.peerId, RESEND_MS, resend)
   }
 
@@ -104,7 +122,9 @@ export class Members {
     const peer = this.room.peers.get(message.peerId)
     if (event !== STATE) {
       this.handlers.apply(message)
-      if (event === DIFFERENCE && this.unsynced.delete(peer)) this.handlers.changed()
+      if (event !== DIFFERENCE || !this.unsynced.delete(peer)) return
+      this.hasCopy = true
+      this.handlers.changed()
     } else if (peer) {
       await this.cursors.greet(peer)
       await peer.emit(DIFFERENCE, Y.encodeStateAsUpdate(this.doc, message))

@@ -46,6 +46,28 @@ export function applyRecords(doc, records, origin) {
   return errors
 }
 
+/**
+ * Removes the changes whose predecessors are missing. Yjs would merge them again with each record,
+ * which takes seconds for the thousands of records that follow an expired one.
+ * @param {Y.Doc} doc
+ */
+function takeWaiting({ store }) {
+  const updates = [store.pendingStructs?.update, store.pendingDs].filter(Boolean)
+  store.pendingStructs = store.pendingDs = null
+  return updates
+}
+
+/**
+ * Merges by halves, because the time of one merge is quadratic in the number of updates.
+ * @param {Uint8Array[]} updates
+ * @returns {Uint8Array}
+ */
+function merge(updates) {
+  const half = updates.length >> 1
+  if (!half) return updates[0]
+  return Y.mergeUpdatesV2([merge(updates.slice(0, half)), merge(updates.slice(half))])
+}
+
 /** What a latecomer would get. It is built on demand, so opening a document does not pay for it. */
 export class Replica {
   #doc = new Y.Doc()
@@ -60,8 +82,17 @@ export class Replica {
   }
 
   get doc() {
-    applyRecords(this.#doc, this.#unapplied.splice(0))
-    return this.#doc
+    const doc = this.#doc
+    const waiting = []
+    const applyAll = () => {
+      for (const record of this.#unapplied.splice(0)) {
+        applyRecords(doc, [record])
+        waiting.push(...takeWaiting(doc))
+      }
+      if (waiting.length) Y.applyUpdateV2(doc, merge(waiting))
+    }
+    Y.transact(doc, applyAll, null, false)
+    return doc
   }
 
   /**

@@ -216,6 +216,7 @@ export class Saver {
         await this.publish(SNAPSHOT, snapshot)
         await store.refresh()
       } else if (!isStored) await this.publish(BATCH, store.replica.findMissing(doc))
+      await server.settleTabs()
     }
     this.audited = noted
   }
@@ -259,9 +260,9 @@ export class Saver {
     const { cache, store } = this.server
     this.publishBatch()
     if (!this.hasNew('borrowed', 'doubts')) return
-    cache.refresh()
+    if (store === cache) cache.refresh()
     const { replica } = store
-    for (const record of store === cache ? [] : cache.records) {
+    for (const record of store === cache ? [] : cache.listFresh()) {
       const isOurs = isEqual(record.publicKey, this.server.net.publicKey) // so it is in the outbox
       if (isOurs || record.cursor) replica.add(record)
     }

@@ -1,5 +1,6 @@
 /** The server's side of a document: whether it is reachable, loading from it, and publishing. */
 
+import { PathMtuError } from 'srpnode'
 import { CacheStore } from './cachestore.js'
 import { LogStore } from './logstore.js'
 import { BATCH, SNAPSHOT, isRecord } from './records.js'
@@ -7,6 +8,9 @@ import { disconnected } from './tasks.js'
 
 const UNREPORTED_MS = 3000 // older nodes and host pages do not report the end of their cache
 const RETRY_MS = 5000
+
+const skipped = () =>
+  new PathMtuError("part of the document does not arrive from the node: check the path's MTU")
 
 /** @typedef {import('srpnode').Message} Message */
 
@@ -29,6 +33,7 @@ export class Server {
     this.tasks = tasks
     this.handlers = handlers
     this.isOnline = this.net.online ?? this.net.isReady
+    this.joinedMs = tasks.clock.now() // when the nodes got our join, if we are online
     this.cache = new CacheStore(room)
     this.log = new LogStore(room, records => handlers.apply(records, true))
   }
@@ -42,6 +47,7 @@ export class Server {
     tasks.listen(net, '#offline', error => this.setProblem(error))
     tasks.listen(room, '#error', tasks.report)
     for (const event of ['#gap', '#history']) tasks.listen(room, event, () => this.reload())
+    tasks.listen(room, '#gap', () => this.catchup.hasSkipped && tasks.report(skipped()))
     for (const event of ['#synced', '#cached']) tasks.listen(room, event, () => tasks.notify())
     const watch = () => tasks.attempt(() => this.review())
     net.log?.watchers.add(watch)
@@ -62,17 +68,27 @@ export class Server {
 
   /** How far the room has been read from the caches of nodes. */
   get catchup() {
-    return this.net.core?.catchup.rooms.get(this.room.id) ?? { isTold: true, isComplete: false }
+    const unknown = { isTold: true, isComplete: false, hasSkipped: false }
+    return this.net.core?.catchup.rooms.get(this.room.id) ?? unknown
+  }
+
+  /** Whether a node is going to report the end of its cache, even if its responses get lost now. */
+  get expectsEnd() {
+    const { core } = this.net
+    return !this.catchup.hasSkipped && Boolean(core?.nodes.answering.some(core.catchup.isUsable))
   }
 
   /** @param {Message} message */
   receive(message) {
     message.event ||= this.room.names.get(message.eventId) ?? ''
-    if (isRecord(message)) this.handlers.apply([message], !this.usesLog || Boolean(message.cursor))
+    if (!isRecord(message)) return
+    const isStored = this.usesLog ? Boolean(message.cursor) : !this.listTabRecords().length
+    this.handlers.apply([message], isStored)
   }
 
   /** @param {Error | null} problem */
   setProblem(problem) {
+    if (!this.isOnline) this.joinedMs = this.tasks.clock.now()
     this.isOnline = !problem
     this.review()
     if (problem) this.tasks.report(problem)
@@ -124,7 +140,8 @@ export class Server {
     const { room, tasks } = this
     const isRead = () => (room.hasHistory === false ? this.catchup.isTold : room.synced)
     await tasks.until(() => isRead() || epoch !== this.epoch)
-    for (let before; !room.synced && before !== room.kept.bytes;) {
+    for (let before; !room.synced && epoch === this.epoch;) {
+      if (before === room.kept.bytes && !this.expectsEnd) return
       before = room.kept.bytes
       if (await tasks.until(() => this.catchup.isComplete, UNREPORTED_MS)) return
     }
@@ -146,5 +163,19 @@ export class Server {
     const { courier } = this.room
     const settling = this.net.progress?.settle(ticket => courier.feed.isPending(ticket), Infinity)
     if (!(await (settling ?? courier.settle(Infinity)))) throw disconnected()
+  }
+
+  /** The keys of the unconfirmed records of other tabs, which the room's history already has. */
+  listTabRecords() {
+    return this.net.siblings?.listUnconfirmed(this.room.id) ?? []
+  }
+
+  /** Without a log, an audit cannot tell those records from stored ones, so it waits for them. */
+  async settleTabs() {
+    const keys = this.listTabRecords()
+    if (this.usesLog || !keys.length) return
+    const isDone = () => !this.listTabRecords().some(key => keys.includes(key))
+    await this.net.progress.until(isDone, Infinity)
+    await this.settle() // we may have taken them over
   }
 }
