@@ -30,6 +30,7 @@ REQUESTS_MAX = 256
 # Error codes of JetStream.
 NO_LEADER, NO_MESSAGE, NO_STREAM = 10008, 10037, 10059
 CONFLICTS = {10071, 10158, 10164}  # another message came first, or is being replicated
+TOO_FEW_SERVERS = {10005, 10074}
 
 Json = dict[str, Any]
 
@@ -72,7 +73,10 @@ class Broker:
                 **self._read_credentials(),
             )
         except (NatsError, OSError):
-            raise EngineError(f"cannot connect to NATS: {self._problem}") from None
+            key = "credentials_file" if "Authorization" in self._problem else "engine"
+            key = "ca_file" if "certificate" in self._problem else key
+            problem = self._problem.removeprefix("nats: ")
+            raise EngineError(f"cannot connect to NATS: {problem}; check history.{key}") from None
         self._client, self._subscriptions = client, {}
         for subject in list(self._watchers):
             await self._update_subscription(subject)
@@ -148,7 +152,7 @@ class Broker:
                     if error.get("err_code") in absent:
                         return {}
                     if error.get("err_code") != NO_LEADER:
-                        raise EngineError(f"NATS: {error.get('description')}")
+                        raise _explain(error)
             elif waited_s > 2 * ATTEMPT_S:
                 raise EngineError("not connected to NATS")
             await asyncio.sleep(PAUSE_S)
@@ -192,3 +196,10 @@ class Broker:
             reason = getattr(error, "strerror", "not text")
             raise EngineError(f"cannot read {path}: {reason}") from None
         return options
+
+
+def _explain(error: Json) -> EngineError:
+    remedy = "see the log of nats-server"
+    if error.get("err_code") in TOO_FEW_SERVERS:
+        remedy = "start more NATS servers, or lower history.replicas"
+    return EngineError(f"NATS: {error.get('description')}; {remedy}")

@@ -22,6 +22,7 @@ from srpnode.history.store import Store
 HELLO_S, IDLE_S, PART_S = 10, 120, 30
 REQUEST_OVERHEAD_BYTES = 2_000  # of its task
 EMPTY = Page({})
+WAIT_ENDED = Page({"error": "closed", "message": "the wait was ended"})  # not counted as a refusal
 
 Send = Callable[[bytes], Awaitable[None]]
 
@@ -182,7 +183,7 @@ class Connection:
         if room in self._waiting:
             request_id, task = self._waiting.pop(room)
             task.cancel()
-            await self._respond(request_id, self._refuse(LogError("closed", "the wait was ended")))
+            await self._respond(request_id, WAIT_ENDED)
 
     async def _start(self, request: Request, log: RoomLog) -> None:
         # A finished task stays in the set until the loop's next turn, hence the margin.

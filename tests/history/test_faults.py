@@ -94,6 +94,7 @@ async def test_closing_a_room_ends_its_wait_and_frees_its_slot(sqlite, monkeypat
     assert await refusal(room.client.open("other")) == "quota"
     await room.ask("close")
     assert await waiting == "closed"
+    assert sqlite.service.status()["refusals"]["closed"] == 0
     other = await room.client.open("other")
     await other.client.socket.send_str("text ends the connection")
     await until(lambda: not sqlite.service.status()["open_rooms"])
@@ -230,6 +231,7 @@ async def test_nats_works_with_tls_and_a_password_and_after_an_outage(sqlite, mo
     secret.write_text("log:wrong\n")
     history = await stage.serve(ready=False)
     await until(lambda: "Authorization" in history.status()["error"], history.status)
+    assert history.status()["error"].endswith("check history.credentials_file")
 
     secret.write_text("log:sesame\n")
     await until(lambda: history.status()["ready"], history.status)
