@@ -2,16 +2,19 @@
 
 import gzip
 import hashlib
+from collections.abc import AsyncIterator
 from pathlib import Path
 
 from aiohttp import web
 
+from srpnode.service.connections import connection_of
 from srpnode.service.counts import ANY_ORIGIN
 
 FOLDERS = (Path(__file__).parents[2] / "web", Path("/usr/share/srpnode/web"))  # clone, package
 LIBRARIES = ("srpnode.js", "yjs.js")
 TYPES = {".html": "text/html", ".js": "text/javascript", ".css": "text/css"}
 START = "/srp/"
+CHUNK_BYTES = 16_384
 MISSING = (
     "srpnode.js and its pages are not installed: apt install srpnode-web, or `make web` in a clone"
 )
@@ -37,10 +40,19 @@ class File:
         """The shortest response that the client can use."""
         if self._tag in request.headers.get("If-None-Match", ""):
             return web.Response(status=304, headers=self._headers)
+        body, headers = self._plain, self._headers
         if "gzip" in request.headers.get("Accept-Encoding", ""):
-            headers = {**self._headers, "Content-Encoding": "gzip"}
-            return web.Response(body=self._compressed, headers=headers)
-        return web.Response(body=self._plain, headers=self._headers)
+            body, headers = self._compressed, {**headers, "Content-Encoding": "gzip"}
+        headers = {**headers, "Content-Length": str(len(body))}
+        return web.Response(body=_paced_by_reader(request, body), headers=headers)
+
+
+async def _paced_by_reader(request: web.BaseRequest, body: bytes) -> AsyncIterator[bytes]:
+    """asyncio copies what the kernel does not take, so a stalled client could hold a whole file."""
+    connection_of(request).set_write_buffer_limits(0)
+    for start in range(0, len(body), CHUNK_BYTES):
+        yield body[start : start + CHUNK_BYTES]
+        await request.writer.drain()
 
 
 class Files:
@@ -60,7 +72,8 @@ class Files:
         if file := self._libraries.get(route) or (pages and self._pages.get(route)):
             return file.respond(request)
         if pages and route in ("/", "/srp"):
-            return web.Response(status=302, headers={"Location": START})
+            # Relative, because a reverse proxy may publish the service under a path.
+            return web.Response(status=302, headers={"Location": START.lstrip("/")})
         text = MISSING if self.are_missing else "not found"
         return web.Response(status=404, text=text + "\n", headers=ANY_ORIGIN)
 

@@ -10,6 +10,9 @@ from srpnode.config.schema import Access, Http
 from srpnode.service.clients import Clients
 from srpnode.service.connections import REQUEST_S, STALLED_S, Connections, connection_of
 from srpnode.service.counts import new_counts
+from srpnode.service.files import CHUNK_BYTES, File
+from tests.interop.waiting import DEADLINE_S
+from tests.peer.conftest import asynchronous
 
 REQUEST = b"GET / HTTP/1.1\r\nHost: [::1]:3516\r\n\r\n"
 BODY_BYTES = 20_000_000  # more than the kernel buffers
@@ -50,3 +53,30 @@ def test_a_stalled_client_holds_up_nobody_and_is_closed(sent, limit_s, counter):
             other.close()
 
     asyncio.run(scene())
+
+
+@asynchronous
+async def test_a_stalled_client_holds_one_chunk_of_a_file_and_later_gets_all(tmp_path):
+    (tmp_path / "big.js").write_bytes(bytes(BODY_BYTES))
+    file, counts = File(tmp_path / "big.js"), new_counts()
+
+    async def serve(request):
+        response = file.respond(request)
+        response.force_close()
+        return response
+
+    table = Connections(Clients(Http(), Access(), counts), counts)
+    loop, factory = asyncio.get_running_loop(), table.factory(web.Server(serve))
+    async with (
+        asyncio.timeout(DEADLINE_S),
+        await loop.create_server(factory, "127.0.0.1") as server,
+    ):
+        reader, writer = await asyncio.open_connection(*server.sockets[0].getsockname())
+        writer.write(REQUEST)
+        while not (held := sum(each.get_write_buffer_size() for each in table.open)):
+            await asyncio.sleep(0.01)
+        response = await reader.read()
+        writer.close()
+
+    assert held <= CHUNK_BYTES
+    assert response.partition(b"\r\n\r\n")[2] == bytes(BODY_BYTES)
