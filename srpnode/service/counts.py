@@ -1,5 +1,6 @@
 """The counters of the service, and the responses to requests that it refuses."""
 
+import json
 from collections import Counter
 
 from aiohttp import web
@@ -67,7 +68,8 @@ class RefusedError(Exception):
         self.code = code
 
     def response(self) -> web.Response:
-        """Tells the client why."""
+        """Tells the client why, also in a header: WebSocket libraries discard the body."""
         status, message = REFUSALS[self.code]
-        body = {"error": self.code, "message": message}
-        return web.json_response(body, status=status, headers=ANY_ORIGIN)
+        text = json.dumps({"error": self.code, "message": message})
+        headers = {**ANY_ORIGIN, "SRP-Refusal": text}
+        return web.json_response(text=text, status=status, headers=headers)

@@ -1,10 +1,13 @@
 """/srp/tunnel, directly and through real proxies, and its limits."""
 
+import asyncio
 import contextlib
 import os
 
 import pytest
 
+from srpnode import ServiceError
+from srpnode.peer.transport import pump, web
 from tests.daemon.command import srpnode
 from tests.gateway.browser import GATEWAY
 from tests.gateway.server import Outside
@@ -103,6 +106,13 @@ def test_an_endless_frame_is_not_buffered(site):
     assert site.count("in_bytes") - before < 500_000
 
 
+async def open_tunnel(url, source):
+    with pytest.raises(ServiceError) as refused:
+        async with web.websocket(url, pump.PATH, pump.PROTOCOL, pump.MESSAGE_BYTES, source):
+            pass
+    return refused.value
+
+
 def test_a_client_above_a_limit_is_told_and_gets_in_later():
     with Site(http={"connections": 2, "connections_per_address": 1}) as site:
         with Client(site, "127.0.1.1"):
@@ -113,7 +123,8 @@ def test_a_client_above_a_limit_is_told_and_gets_in_later():
         eventually(lambda: not site.status()["connections"], "all are closed")
         assert status_of(site, "127.0.1.1") == 101
         site.gateway.end()
-        assert status_of(site, "127.0.4.1") == 503
+        refusal = asyncio.run(open_tunnel(site.url, "127.0.4.1"))
+        assert (refusal.code, "503" in str(refusal)) == ("gateway_down", True)
         counters = site.status()["counters"]
     reasons = ("address_limit", "connection_limit", "gateway_down")
     assert [counters[f"drop_{reason}"] for reason in reasons] == [2, 1, 1]

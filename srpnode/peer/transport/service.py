@@ -42,7 +42,7 @@ class Service:
     def explain(self, waited_s: float) -> ServiceError | None:
         """What is known to be wrong with this URL."""
         if self.listing is None and self.error is None:
-            text = f"no response from {self.url} within {waited_s:g} s: check the URL and network"
+            text = f"no response from {self.url} within {waited_s:.3g} s: check the URL and network"
             return ServiceError(text, "connection")
         return self.error or self.tunnel_error
 

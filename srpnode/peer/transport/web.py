@@ -101,16 +101,20 @@ async def _open_session(local: str = "0.0.0.0") -> ClientSession:
 
 
 async def _request(session: ClientSession, url: str) -> tuple[int, dict[str, Any] | None]:
-    """The status, and the body if it is a JSON object. WebSockets follow no redirects either."""
+    """The status, and the body if it is a JSON object. Redirects are not followed."""
     data = b""
     async with session.get(url, proxy=proxy_for(url), allow_redirects=False) as response:
         while part := await response.content.read(BODY_BYTES - len(data)):
             data += part
+    return response.status, _read_object(data)
+
+
+def _read_object(text: bytes | str) -> dict[str, Any] | None:
     try:
-        body = json.loads(data)
+        value = json.loads(text)
     except (ValueError, RecursionError):
-        body = None
-    return response.status, body if isinstance(body, dict) else None
+        return None
+    return value if isinstance(value, dict) else None
 
 
 async def _upgrade(
@@ -123,8 +127,8 @@ async def _upgrade(
             url, protocols=[protocol], max_msg_size=max_bytes + 1, proxy=proxy_for(url)
         )
     except WSServerHandshakeError as error:
-        status, body = await _request(session, url)  # the exception lacks the body
-        raise _refusal(url, error.status, body if status == error.status else None) from None
+        body = _read_object(error.headers.get("SRP-Refusal", "") if error.headers else "")
+        raise _refusal(url, error.status, body) from None
 
 
 def _refusal(url: str, status: int, body: dict[str, Any] | None) -> ServiceError:
