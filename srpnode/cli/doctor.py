@@ -133,8 +133,8 @@ async def _test_url(service: Service) -> Finding:
         await netcheck.ping_through_websocket(service)
     except UnreachableError as error:
         return Finding("URL", BAD, str(error), PROXY_REMEDY)
-    if netcheck.hides_clients(service):
-        return Finding("URL", WARNING, f"{service.url}: {netcheck.HIDDEN_CLIENTS}", PROXY_REMEDY)
+    if warning := netcheck.explain_hidden_clients(service):
+        return Finding("URL", WARNING, warning)
     return Finding("URL", FINE, f"{service.url} lists its nodes, and its WebSocket works")
 
 

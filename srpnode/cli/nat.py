@@ -148,7 +148,7 @@ def text(result: dict[str, Any]) -> Group:
     nodes = [
         (
             Text(row["node"]),
-            row["transport"].upper(),
+            CHECKS[row["transport"]][0],
             _latency(row),
             Text(seen.get(row["node"], "")),
         )

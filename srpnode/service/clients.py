@@ -63,10 +63,10 @@ class Clients:
         verdicts = (allow for network, allow in self._rules if address in network)
         return next(verdicts, self._allow_others)
 
-    def identify(self, source: Address, request: web.BaseRequest) -> Address:
-        """The last hop that is no trusted proxy; clients can forge earlier ones.
+    def identify(self, source: Address, request: web.BaseRequest) -> tuple[Address, bool]:
+        """The last hop that is no trusted proxy, and whether it claims to forward for others.
 
-        Raises RefusedError.
+        Clients can forge earlier hops. Raises RefusedError.
         """
         lines = request.headers.getall("X-Forwarded-For", ())
         hops = [hop for line in lines for hop in line.split(",")]
@@ -78,7 +78,7 @@ class Clients:
         except ValueError:
             raise RefusedError("bad_forwarded_for") from None
         self._counts["forwarded_ignored"] += bool(hops)
-        return source
+        return source, bool(hops)
 
     def admit(self, address: Address) -> None:
         """Counts a connection until release(). Raises RefusedError."""

@@ -55,6 +55,7 @@ class Connection(asyncio.BufferedProtocol):
 
     def __init__(self, handler: asyncio.Protocol, table: Connections) -> None:
         self.client: Address | None = None  # once it is admitted
+        self.is_untrusted_proxy = False  # the client sent X-Forwarded-For
         self.credit_bytes = REQUEST_BYTES  # may arrive before a request or message is complete
         self.counts = table.counts
         self._handler = handler
@@ -67,7 +68,7 @@ class Connection(asyncio.BufferedProtocol):
         """Sets `client`. Raises RefusedError."""
         self._has_request = True
         self._table.timed.discard(self)
-        client = self._table.clients.identify(self._source, request)
+        client, self.is_untrusted_proxy = self._table.clients.identify(self._source, request)
         if self.client is None:
             self._admit(client)
 

@@ -89,6 +89,8 @@ class Server:
         body = peers.document(self.listing, self._web, client_of(request), self.config.http.servers)
         if request.path == PLAIN_ENTRIES:
             return web.json_response(body["peers"])
+        if connection_of(request).is_untrusted_proxy:
+            body["untrustedProxy"] = True
         if log := self.history.announce():
             body["log"] = log
         caching = "private, max-age=60" if self._web else "no-store"

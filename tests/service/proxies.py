@@ -51,15 +51,15 @@ KINDS = {"caddy": _caddy, "nginx": _nginx, "tinyproxy": _tinyproxy}
 
 
 @contextlib.contextmanager
-def running(kind, upstream=3516, *, without=(), host="127.0.0.1", namespace=None):
-    """Runs a proxy. `without` drops lines of the snippet.
+def running(kind, upstream=3516, *, without=(), edit=str, host="127.0.0.1", namespace=None):
+    """Runs a proxy. `without` drops lines of the snippet, and `edit` rewrites the rest.
 
     `upstream` is the service's port; for tinyproxy it may list the only ports that CONNECT reaches.
     """
 
     def snippet(name):
         lines = (ROOT / "conf" / name).read_text().replace(":3516", f":{upstream}").split("\n")
-        return "\n".join(line for line in lines if not any(word in line for word in without))
+        return edit("\n".join(at for at in lines if not any(word in at for word in without)))
 
     def listens():
         assert process.poll() is None, Path(folder, "log").read_text()

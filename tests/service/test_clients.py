@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import json
+import re
 import subprocess
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -49,7 +50,7 @@ def wrong_site():
 
 @pytest.fixture(scope="module")
 def site():
-    with Site() as started:
+    with Site(busy="busy") as started:
         yield started
 
 
@@ -135,6 +136,20 @@ def test_nat_and_doctor_test_the_reverse_proxy(site, monkeypatch, without, state
     assert (finding["state"], report["udp"], report["websocket"]) == (state, True, not cause)
     assert cause in finding["text"]
     assert cause in (report["nodes"][-1]["problem"] or "")
+
+
+def test_nat_and_doctor_name_a_reverse_proxy_that_is_not_trusted(site, monkeypatch):
+    def from_elsewhere(snippet):
+        return snippet.replace("proxy_pass", "proxy_bind 127.0.7.1; proxy_pass")
+
+    with running("nginx", site.port, edit=from_elsewhere) as front:
+        monkeypatch.setenv("SSL_CERT_FILE", str(front.certificate))
+        report = run(executable(), "nat", "--json", "--via", front.url)
+        findings = run(executable(), "doctor", "--json", "-c", site.node.file, "--via", front.url)
+
+    (finding,) = (each for each in findings if each["check"] == "URL")
+    assert (finding["state"], finding["text"]) == ("warning", report["warnings"][-1])
+    assert re.search(r"127\.0\.7\.1.*http\.trusted_proxies", finding["text"])
 
 
 def test_doctor_tests_the_local_service_by_default(site):

@@ -17,10 +17,6 @@ TRIES = 3
 PING_S = 1.0
 HEADER_BYTES = {"ipv4": 28, "ipv6": 48}  # of IP and UDP
 TRANSPORTS = ("udp", "tcp", "websocket")
-HIDDEN_CLIENTS = (
-    "the service sees this client at a loopback address, so all clients may share one limit: "
-    "make the reverse proxy set X-Forwarded-For"
-)
 
 Row = dict[str, Any]
 
@@ -51,14 +47,23 @@ async def measure(via: Sequence[Via], timeout_s: float) -> dict[str, Any]:
         ),
         "clockSkewMs": statistics.median_low(skews) if skews else None,
         "nodes": rows,
-        "warnings": [f"{each.url}: {HIDDEN_CLIENTS}" for each in services if hides_clients(each)],
+        "warnings": [text for each in services if (text := explain_hidden_clients(each))],
     }
 
 
-def hides_clients(service: Service) -> bool:
-    """Whether the service seems to take its reverse proxy for the client."""
-    client = str((service.listing or {}).get("client"))
-    return web.is_loopback(client) and not web.is_loopback(urlsplit(service.url).hostname or "")
+def explain_hidden_clients(service: Service) -> str | None:
+    """A warning if the service seems to take its reverse proxy for the client."""
+    listing = service.listing or {}
+    client = str(listing.get("client"))
+    if not (client.isprintable() and find.is_address(client)):
+        return None
+    if listing.get("untrustedProxy"):
+        remedy = "if that is the server's reverse proxy, add it to http.trusted_proxies"
+    elif web.is_loopback(client) and not web.is_loopback(urlsplit(service.url).hostname or ""):
+        remedy = "make the reverse proxy set X-Forwarded-For"
+    else:
+        return None
+    return f"{service.url} sees this client at {client}, so clients may share one limit: {remedy}"
 
 
 async def ping_through_websocket(service: Service) -> Pong:
