@@ -41,7 +41,7 @@ gossip = false
 
 @pytest.fixture(scope="module")
 def site():
-    with Site(APPLICATIONS, gateway=False) as running:
+    with Site(APPLICATIONS, gateway=False, busy="gossip") as running:
         yield running
 
 

@@ -6,6 +6,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from http.client import HTTPConnection
 
+from tests import used
 from tests.daemon.node import DEADLINE_S, Node, free_ports
 from tests.gateway.server import Gateway
 
@@ -22,9 +23,13 @@ class Service(Node):
 
 
 class Site:
-    """Starts the three processes in a `with` statement. Takes what configure() takes."""
+    """Starts the three processes in a `with` statement. Takes what configure() takes.
 
-    def __init__(self, *lines, gateway=True, **settings):
+    With `busy`, the node is a used one, and the cluster of this name has many other rooms.
+    """
+
+    def __init__(self, *lines, gateway=True, busy=None, **settings):
+        self._busy, self._stack = busy, contextlib.ExitStack()
         self.node = Node()
         self.gateway = Gateway(self.node)
         self.service = Service(self.node)
@@ -46,7 +51,10 @@ class Site:
 
     def __enter__(self):
         try:
-            self.node.start()
+            if self._busy:
+                self._stack.enter_context(used.running(self.node, self._busy))
+            else:
+                self.node.start()
             with ThreadPoolExecutor() as pool:
                 list(pool.map(Node.start, self._children))
         except BaseException:
@@ -58,7 +66,7 @@ class Site:
         self.close()
 
     def close(self):
-        for process in (self.service, self.gateway, self.node):
+        for process in (self.service, self.gateway, self._stack, self.node):
             process.close()
 
     def get(self, path, headers=None, source="127.0.0.1"):
