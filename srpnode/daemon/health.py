@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from typing import Any, TypedDict
 
 from srpnode import parse
+from srpnode.config.locations import SUPERVISED
 from srpnode.config.schema import DEFAULT_HTTP_STATUS, DEFAULT_WEB_STATUS, Config
 from srpnode.daemon import history, identity, interfaces, journal, machine, own_names
 from srpnode.daemon.ceilings import Ceilings
@@ -30,6 +31,7 @@ KINDS = {
     "quota_exhausted": (CRITICAL, QUOTA_REMEDY),
     "gateway_down": (CRITICAL, "see journalctl -u srpnode-web, or disable that service"),
     "http_down": (CRITICAL, "see journalctl -u srpnode-http, or disable that service"),
+    "not_started": (WARNING, "the output of `srpnode run --web` says why"),
     "fallback_down": (WARNING, "change that key, then systemctl restart srpnode-web"),
     "quota_low": (WARNING, QUOTA_REMEDY),
     "history_down": (WARNING, "clients queue their events until the engine works again"),
@@ -150,6 +152,11 @@ def _services(status: Status, config: Config) -> Found:
     is_due = (is_enabled and status["uptime"] > HTTP_START_S) or os.path.exists(http.status_file)
     if http.listen and is_due and not status["http"]:
         yield "http_down", "the HTTP service is not running"
+    if SUPERVISED in os.environ:  # a child that has run leaves its file, and counts as down
+        if not os.path.exists(config.web.status_file):
+            yield "not_started", "the browser gateway has not started"
+        if http.listen and not os.path.exists(http.status_file):
+            yield "not_started", "the HTTP service has not started"
 
 
 def _quota(status: Status, config: Config) -> Found:

@@ -529,8 +529,8 @@ def check_container_command(machine):
     options = [f"--property={setting}" for setting in settings]
     machine.run("systemd-run", "--unit=image", *options, "srpnode", "run", "--web")
     eventually(
-        lambda: (
-            {"browsers", "HTTP"} <= {*machine.run("srpnode", "status", check=False).stdout.split()}
+        lambda: re.search(
+            "(?ms)^browsers .*^HTTP ", machine.run("srpnode", "status", check=False).stdout
         ),
         "both children",
         nap_s=1,

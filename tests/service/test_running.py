@@ -20,7 +20,7 @@ from tests.service.site import Site
 def test_one_key_turns_the_pages_off_and_leaves_the_libraries():
     library = (web_dir() / "dist/srpnode.js").read_bytes()
     with Site(gateway=False) as site:
-        assert site.get("/").headers["Location"] == "/srp/"
+        assert site.get("/").headers["Location"] == "srp/"
         assert b"Connection check" in site.get("/srp/").body
         assert site.get("/srp/examples/chat.html").status == 200
         site.configure(http={"pages": False})
@@ -45,8 +45,10 @@ def test_run_with_web_outlives_and_restarts_its_children_and_leaves_none_behind(
             node.start()
             node.wait_for(" identities after ")
             assert "http.listen" in str(node.lines) or node.wait_for("http.listen")
+            assert "HTTP service has not started" in str(node.ask("status")["conditions"])
         node.wait_for("serves HTTP")
         before = node.ask("status")
+        assert "not_started" not in str(before["conditions"])
         os.kill(before["web"]["pid"], signal.SIGKILL)
         node.wait_for("serves browsers")
         with Client(site) as client:
