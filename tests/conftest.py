@@ -37,7 +37,7 @@ def pytest_report_header() -> list[str]:
 @pytest.hookimpl(optionalhook=True)
 def pytest_xdist_auto_num_workers() -> int:
     """With --numprocesses=auto. Most tests wait more than they compute."""
-    return 2 * len(os.sched_getaffinity(0)) + 2
+    return 2 * len(os.sched_getaffinity(0)) + 3
 
 
 @pytest.hookimpl(wrapper=True)
