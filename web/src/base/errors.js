@@ -32,7 +32,8 @@ export class ServiceError extends UnreachableError {
   /**
    * @param {string} message
    * @param {string} [code]  'connection', 'proxy', 'certificate', 'status', 'content',
-   *   'unavailable', or the service's reason for a refusal, such as 'denied'
+   *   'unavailable', 'opaque' (the browser hides the response), or the service's reason for a
+   *   refusal, such as 'denied'
    * @param {{cause?: unknown}} [options]
    */
   constructor(message, code = '', options = {}) {

@@ -105,6 +105,7 @@ export class GatewayLink {
     this.clock = clock
     this.lookup = lookup
     this.tcpFallback = tcpFallback
+    this.isUnsupported = !globalThis.RTCPeerConnection && !(tcpFallback && urls(peers).length)
     this.isClosed = false
     /** @type {RTCDataChannel | Tunnel | null} */
     this.channel = null

@@ -12,7 +12,7 @@ export async function get(url, signal) {
     // Browsers report a response without CORS headers like a network failure.
     await fetch(url, { cache: 'no-store', signal, mode: 'no-cors', method: 'HEAD' })
     const problem = 'returned an error or a page that is not from srpnode'
-    throw new ServiceError(`${url} ${problem}: ${CHECK_ROUTE}`, 'content', { cause })
+    throw new ServiceError(`${url} ${problem}: ${CHECK_ROUTE}`, 'opaque', { cause })
   }
 }
 

@@ -75,6 +75,13 @@ export class Bootstrap {
     return !searches.length && !(services.length && services.every(service => service.error))
   }
 
+  /** Whether there are no entries, and every URL is wrong. */
+  get isMisconfigured() {
+    return (
+      !this.isFetching && !this.searches.length && this.services.every(at => at.isMisconfigured)
+    )
+  }
+
   get problems() {
     return [...new Set(this.searches.map(search => search.problem).filter(Boolean))]
   }

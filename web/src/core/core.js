@@ -65,6 +65,7 @@ const REPLY_FACTOR = 3 // bytes sent back for each byte received (RFC 9000, sect
  * @property {(entries: import('../base/parse.js').Bootstrap[],
  *   services: import('./service.js').Service[]) => void} [use]  takes what the URLs list now
  * @property {(nodes: Endpoint[]) => void} [tunnelled]  set by directory.js: a WebSocket is in use
+ * @property {boolean} [isUnsupported]  the platform has no transport for these options
  * @property {boolean} [hasFallback]  TCP is in use or still worth waiting for
  * @property {(name: string) => void} [count]  set by the core
  * @property {() => Endpoint[]} [candidates]  our local and IPv6 endpoints

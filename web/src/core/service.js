@@ -10,6 +10,7 @@ const ENTRIES_MAX = 16
 const BODY_BYTES = 65_536
 const TEXT_MAX = 300 // characters of a server's explanation
 const TIMEOUT_MS = 15_000
+const LASTING = ['certificate', 'content', 'status', 'denied', 'no_forwarded_for']
 const NO_TUNNEL = {
   unavailable: 'the gateway has reached a session limit; try again later',
   no_upgrade: 'check that every proxy passes on the headers Upgrade and Connection',
@@ -51,6 +52,11 @@ export class Service {
     this.socketUrl = url.replace('http', 'ws')
     this.web = web
     this.clock = clock
+  }
+
+  /** Whether the fetch failed for a reason that waiting does not remove. */
+  get isMisconfigured() {
+    return LASTING.includes(this.error?.code)
   }
 
   /** Renews the listing. A failure keeps the previous one, and sets `error`. */
