@@ -5,6 +5,19 @@ import { Encryption, network } from '../dist/srpnode.js'
 const $ = id => document.getElementById(id)
 
 /**
+ * For what a visitor can do without: a browser may block storage, and a link may be malformed.
+ * @template T
+ * @param {() => T} step
+ */
+function attempt(step) {
+  try {
+    return step()
+  } catch {
+    return undefined
+  }
+}
+
+/**
  * Lets the visitor in, and returns the room. Its name is its key, and stands in the page's address:
  * who gets the link gets in.
  * @param {string} cluster  the application
@@ -28,8 +41,9 @@ export async function enter(cluster, latest) {
 export async function askForRoom() {
   const door = /** @type {HTMLFormElement} */ ($('door'))
   const isHosted = origin === 'null' // in a frame of host/, without address, storage and server
-  door.room.value = decodeURIComponent(location.hash.slice(1))
-  door.name.value = (isHosted ? window.name : localStorage.name) ?? ''
+  const hash = location.hash.slice(1)
+  door.room.value = attempt(() => decodeURIComponent(hash)) ?? hash
+  door.name.value = (isHosted ? window.name : attempt(() => localStorage.name)) ?? ''
   if (!door.room.value || !door.name.value) {
     door.hidden = false
     await new Promise(resolve => {
@@ -48,11 +62,11 @@ export async function askForRoom() {
 
 /** On another web server than the node's, peers.json holds the node's URL or its entries. */
 async function findPeers() {
-  if (location.pathname.startsWith('/srp/examples/')) return location.origin
+  if (/\/srp\/examples\/[^/]*$/.test(location.pathname)) return new URL('..', location.href).href
   try {
     return await (await fetch('peers.json')).json()
   } catch (cause) {
-    const remedy = 'save the output of `srpnode info --json` under this name beside the page'
+    const remedy = "save the node's URL, in double quotes, under this name beside the page"
     showError(new Error(`peers.json is missing or invalid: ${remedy}`))
     throw cause
   }
@@ -65,7 +79,7 @@ export function showError(error) {
 }
 
 function keepInAddress(title, name) {
-  localStorage.name = name
+  attempt(() => (localStorage.name = name))
   history.replaceState(null, '', `#${encodeURIComponent(title)}`)
   addEventListener('hashchange', () => location.reload())
   $('invite').onclick = () =>
@@ -84,9 +98,9 @@ export function showState(net, room) {
   }
   net.on('#ready', show)
   if (net.isReady) show()
-  net.on('#offline', error => {
-    if (!room.peers.size) showError(error)
-  })
+  const showProblem = error => room.peers.size || showError(error)
+  net.on('#offline', showProblem)
+  net.on('#error', showProblem) // the node may refuse only this application
   room.on('#leave', show)
   room.on('#join', peer => {
     peer.on('#direct', show)

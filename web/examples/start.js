@@ -1,6 +1,12 @@
 /** The start page: checks each step of a connection, and shows a first page for this server. */
 
 const TIMEOUT_MS = 15_000
+const SERVER = new URL('..', location.href).href.slice(0, -1) // a proxy may add a path
+const TRANSPORTS = {
+  udp: 'WebRTC',
+  tcp: 'WebRTC over TCP; UDP did not get through',
+  websocket: 'WebSocket, the last resort; WebRTC did not get through'
+}
 
 /**
  * Shows the result of one step, or why it failed.
@@ -38,7 +44,11 @@ async function get(route) {
 }
 
 async function checkEntries() {
-  const { peers, client } = await get('peers')
+  const { peers, client, untrustedProxy } = await get('peers')
+  if (untrustedProxy) {
+    const remedy = "if that is the server's reverse proxy, add it to http.trusted_proxies"
+    throw new Error(`the server sees you at ${client}, so clients may share one limit: ${remedy}`)
+  }
   return `${peers.length} bootstrap nodes; the server sees you at ${client}`
 }
 
@@ -64,10 +74,10 @@ async function checkWebSocket() {
 async function checkNode() {
   const { Encryption, network } = await import('../dist/srpnode.js')
   const clusterId = await Encryption.createClusterId('hello')
-  const net = await network({ clusterId, peers: location.origin })
+  const net = await network({ clusterId, peers: SERVER })
   try {
     await net.ready(TIMEOUT_MS)
-    return `connected by ${{ udp: 'WebRTC', tcp: 'WebRTC over TCP' }[net.transport] ?? 'WebSocket'}`
+    return `connected by ${TRANSPORTS[net.transport]}`
   } finally {
     net.close()
   }
@@ -79,5 +89,5 @@ check('Node', checkNode)
 
 const page = await (await fetch('examples/hello.html')).text()
 document.getElementById('snippet').textContent = page
-  .replace('../dist/', `${location.origin}/srp/`)
-  .replace(/const peers = .*/, `const peers = '${location.origin}'`)
+  .replace('../dist/', `${SERVER}/srp/`)
+  .replace(/const peers = .*/, `const peers = '${SERVER}'`)

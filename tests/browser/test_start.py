@@ -1,0 +1,68 @@
+"""The pages of the HTTP service, with only loopback and under a path of a reverse proxy."""
+
+import contextlib
+import socket
+from types import SimpleNamespace
+
+import pytest
+
+from tests.browser.pages import Browser, WebServer
+from tests.interop.waiting import DEADLINE_S, eventually
+from tests.lab.conftest import laboratory
+from tests.service.proxies import running
+from tests.service.site import Site
+
+__all__ = ["laboratory"]
+
+HERE = SimpleNamespace(enter=list, socket=socket.socket)  # the namespace of the test's process
+ONLY_CHAT = """[access]
+only_applications = true
+[[application]]
+name = "chat"
+cluster = "srpnode chat"
+"""
+
+
+@pytest.fixture
+def visitors(laboratory):
+    """The node's URL, and a page in each browser. The proxy gives page and service one origin."""
+
+    def under_a_path(snippet):
+        moved = snippet.replace("location /srp/", "location /node/srp/")
+        moved = moved.replace(f":{site.port};", f":{site.port}/srp/;")
+        return f"{moved} location / {{ proxy_pass {driver.origin}; }}"
+
+    with contextlib.ExitStack() as stack:
+        site = stack.enter_context(Site(ONLY_CHAT))
+        driver = stack.enter_context(WebServer(HERE, "127.0.39.1", list))
+        front = stack.enter_context(running("nginx", site.port, edit=under_a_path))
+        trusted = {front.url.removeprefix("https://"): front.certificate}
+        pages = [driver.page(kind) for kind in ("chromium", "firefox")]
+        for page in pages:
+            url = f"{front.url}/tests/visitor.html?name={page.name}"
+            stack.callback(Browser(page.name, HERE, url, "", trusted).close)
+        for page in pages:
+            page.wait(lambda at=page: at.events(at.name, "loaded"), lambda: "a page", DEADLINE_S)
+        yield f"{front.url}/node", pages
+
+
+def see(page, text):
+    eventually(lambda: text in page.request("text"), text)
+
+
+def test_the_start_page_connects_two_tabs_chat_and_a_refused_page_says_why(visitors):
+    url, (alice, bob) = visitors
+
+    alice.request("visit", url=f"{url}/srp/", **{"as": ""})
+    bob.request("visit", url=f"{url}/srp/examples/chat.html#100%", **{"as": "bob"})
+    see(alice, "connected by")
+    see(alice, f"const peers = '{url}'")
+    assert "failed" not in alice.request("text")
+
+    alice.request("visit", url=f"{url}/srp/examples/chat.html#100%25", **{"as": "alice"})
+    see(alice, "bob is here")
+    alice.request("type", selector="#say input", text="good morning")
+    see(bob, "good morning")
+
+    alice.request("visit", url=f"{url}/srp/examples/files.html#lobby", **{"as": "alice"})
+    see(alice, "does not serve this cluster")
