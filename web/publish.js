@@ -19,9 +19,9 @@ const SETTLE_MS = 500
 const FETCH_MS = 20_000
 const TRIES = 3
 
-const USAGE = `node web/publish.js PAGE.html NAME VERSION [--peers FILE] [--key FILE] [--cluster NAME]
+const USAGE = `node web/publish.js PAGE.html NAME VERSION [--peers URL] [--key FILE] [--cluster NAME]
 
-  --peers    what srpnode info --json prints; by default peers.json beside the page
+  --peers    a node's URL, or a JSON file with peers; by default peers.json beside the page
   --key      your secret key, made at the first time; by default author.key
   --cluster  where host pages look: by default "srpnode applications"`
 
@@ -62,6 +62,12 @@ async function loadKeys(file) {
   return Encryption.createKeyPair(Uint8Array.from(Buffer.from(String(await readFile(file)), 'hex')))
 }
 
+async function readPeers(source) {
+  if (source.includes('://')) return source
+  if (!existsSync(source)) throw new Error(`${source} is missing: pass a node's URL with --peers`)
+  return JSON.parse(String(await readFile(source)))
+}
+
 process.on('uncaughtException', error => {
   console.error(String(error))
   process.exit(1)
@@ -87,7 +93,7 @@ const files = await collect(page)
 const manifest = signManifest({ name, version: Number(version), files }, await loadKeys(values.key))
 const options = {
   clusterId: await Encryption.createClusterId(values.cluster),
-  peers: JSON.parse(String(await readFile(values.peers ?? join(dirname(page), 'peers.json'))))
+  peers: await readPeers(values.peers ?? join(dirname(page), 'peers.json'))
 }
 
 /** Does something with the applications of the cluster, as a peer that is new there. */
