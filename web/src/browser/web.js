@@ -27,10 +27,9 @@ async function* readChunks({ body }) {
 
 /** @type {import('../core/service.js').Web['explain']} */
 export function explain(url, cause) {
-  const isMixed = globalThis.origin?.startsWith('https:') && url.startsWith('http:')
-  const remedy = isMixed
-    ? 'an https:// page needs an https:// URL'
-    : 'check the network, and open the URL in a tab to check its certificate'
+  let remedy = 'check the network, and that the server runs'
+  if (url.startsWith('https:')) remedy += '; open the URL in a tab to check its certificate'
+  else if (globalThis.origin?.startsWith('https:')) remedy = 'a secure page needs an https:// URL'
   return new ServiceError(`cannot reach ${url} (${cause.message}): ${remedy}`, 'connection', {
     cause
   })
