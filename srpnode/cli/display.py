@@ -70,6 +70,8 @@ class Meter:
         delivered = max(self.progress.delivered, self._samples[-1][1])
         if delivered > self._samples[-1][1] or self.progress.state != "moving":
             self.moved_s = now_s
+        if self.progress.state != "moving":  # a prompt or a check must not lower the speed
+            self._samples.clear()
         self._samples.append((now_s, delivered))
         if self.progress.is_direct or self.progress.state != "moving":
             self.direct_s = now_s

@@ -111,7 +111,8 @@ def test_the_status_line_shows_speed_only_while_data_moves():
     progress = Progress([Entry("film", "file", 12_000_000)])
     meter = Meter(progress)
     assert meter.describe() == "film: 0 B of 12.0 MB, waiting for the other end"
-    start_s = progress.moved_s
+    start_s = progress.moved_s + 4
+    meter.sample(start_s)
     progress.add(4_300_000)
     progress.count_queued = lambda: 1_000_000
     meter.sample(start_s + 1)
