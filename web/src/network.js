@@ -210,7 +210,8 @@ export class Network extends Emitter {
   async ready(timeoutMs = 30_000) {
     timeoutMs = milliseconds(timeoutMs, 'timeoutMs')
     if (!this.isReady) {
-      await this.unlessRefused(this.once('#ready', timeoutMs)).catch(error => {
+      const waiting = this.#unlessHopeless(this.once('#ready', timeoutMs))
+      await this.unlessRefused(waiting).catch(error => {
         if (error instanceof ClosedError || error instanceof AccessError) throw error
         throw (
           this.problem ??
@@ -221,6 +222,22 @@ export class Network extends Emitter {
       })
     }
     return this.info
+  }
+
+  /**
+   * Ends a wait at a problem that time does not remove.
+   * @param {Promise<unknown>} waiting
+   */
+  #unlessHopeless(waiting) {
+    return new Promise((resolve, reject) => {
+      const check = () => {
+        const isHopeless = this.link.isUnsupported || this.core.nodes.bootstrap.isMisconfigured
+        if (this.problem && isHopeless) reject(this.problem)
+      }
+      this.on('#offline', check)
+      waiting.then(resolve, reject).finally(() => this.off('#offline', check))
+      check()
+    })
   }
 
   /** Whether a bootstrap node answers. #offline and #ready report changes. */

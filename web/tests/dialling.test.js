@@ -101,3 +101,11 @@ test('a dial that fails beside an open connection does not report an outage', as
   assert.ok(lookup.mock.callCount() > 0)
   assert.equal(link.failed.mock.callCount(), 0)
 })
+
+test('without WebRTC and without a URL, ready() says so at once', async t => {
+  delete globalThis.RTCPeerConnection
+  const net = await network({ clusterId: await Encryption.createClusterId(), peers })
+  t.after(() => net.close())
+
+  await assert.rejects(net.ready('1h'), /pass the URL of the node/)
+})
