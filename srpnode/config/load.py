@@ -62,6 +62,7 @@ def load(path: str | None) -> Loaded:
     issuers.check(validator, config)
     validator.finish()
     _warn(validator, config)
+    _warn_of_http(validator, config)
     locations.follow_state_dir(config, path)
     return Loaded(config, tuple(document.files), (*warnings, *validator.warnings))
 
@@ -196,6 +197,18 @@ def _warn(validator: Validator, config: Config) -> None:
         if _uses(item, "0.0.0.0", config.web.port):
             reason = f"{item.name} uses port {config.web.port}, so the gateway cannot start"
             validator.warn(("web", "port"), reason)
+
+
+def _warn_of_http(validator: Validator, config: Config) -> None:
+    """Points out a taken port, and proxies that let any client choose its own address."""
+    listen, web = config.http.listen, config.web
+    if listen and listen == config.metrics.listen:
+        validator.warn(("http", "listen"), "metrics.listen has this port; choose another")
+    elif listen.endswith(f":{web.tcp_port or web.port}"):
+        validator.warn(("http", "listen"), "the gateway uses this TCP port; choose another")
+    if any(prefix.endswith("/0") for prefix in config.http.trusted_proxies):
+        reason = "any client can forge its address and evade limits; list only your proxies"
+        validator.warn(("http", "trusted_proxies"), reason)
 
 
 def _check_access(validator: Validator, access: Access) -> None:

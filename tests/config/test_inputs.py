@@ -187,3 +187,19 @@ def test_scenarios_take_units():
     made = scenario.load("draft", settings)
     network = made["network"]
     assert (made["duration_s"], network["loss"], network["latency_p99_ms"]) == (3600, 0.02, 1000)
+
+
+@pytest.mark.parametrize(
+    ("line", "cause"),
+    [
+        ('listen = "127.0.0.1:9511"', "metrics.listen"),
+        ('listen = "127.0.0.1:3515"', "the gateway"),
+        ('trusted_proxies = ["0.0.0.0/0"]', "forge its address"),
+        ('trusted_proxies = ["::/0"]', "forge its address"),
+    ],
+)
+def test_a_harmful_http_setting_gets_a_warning(line, cause, load, file):
+    (warning,) = load(f"[http]\n{line}\n").warnings
+
+    assert warning.startswith(f"{file}:2: http.")
+    assert cause in warning
