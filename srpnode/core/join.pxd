@@ -54,15 +54,17 @@ cdef inline bint drop_repeated(State *s, const Packet *packet) noexcept nogil:
     """Drops a join if this peer joined this subcluster a moment ago (counted).
 
     A joiner that named a wrong endpoint joins again when it knows the right one. That second join
-    is not a repeated one.
+    is not a repeated one. Neither is a join after an outage in which the members gave the joiner
+    up, which takes 4/3 keep-alives (paths.pxd).
     """
     cdef uint64_t key = direct_key(s, packet)
-    if not is_claim_wrong(s, packet):
-        return dedup.drop_known(s, &s.dedup.joins, key, SEEN_KEEP_ALIVES)
-    if dedup.was_seen(s, &s.dedup.joins, key):
-        state.drop(s, counters.DROP_DUPLICATE)
-        return True
-    return dedup.drop_known(s, &s.dedup.joins, ~key, SEEN_KEEP_ALIVES)
+    cdef uint32_t ttl_ms = state.keep_alives_ms(s, 1) // 4 * 5
+    if is_claim_wrong(s, packet) and not dedup.was_seen(s, &s.dedup.joins, key):
+        key = ~key
+    if dedup.remember(s, &s.dedup.joins, key, ttl_ms):
+        return False
+    state.drop(s, counters.DROP_DUPLICATE)
+    return True
 
 cdef inline void ask_for_restart(State *s, Packet *packet) noexcept nogil:
     """Handles a dropped join once more when its sender has answered a ping.

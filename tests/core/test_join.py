@@ -189,7 +189,7 @@ def test_joins_of_a_batch_meet_each_other(world: World) -> None:
 # --- once ---
 
 
-def test_a_repeated_join_is_introduced_after_two_keep_alives(world: World) -> None:
+def test_a_repeated_join_is_introduced_before_members_would_give_up(world: World) -> None:
     other = world.connect(Peer("198.51.100.8"))
     joiner = world.connect(Peer("198.51.100.7"))
     assert join(world, joiner) == [other.endpoint]
@@ -197,7 +197,7 @@ def test_a_repeated_join_is_introduced_after_two_keep_alives(world: World) -> No
     for claim in ({}, {"packet_id": named("new")}, {"key": "abc"}):
         assert world.send(joiner, joiner.join(**claim)) == []
     assert world.drops(before) == {"duplicate": 3}
-    world.advance(2 * KEEP_ALIVE - 1)
+    world.advance(1.25 * KEEP_ALIVE - 1)
     assert join(world, joiner) == []
     world.advance(2)
     assert join(world, joiner) == [other.endpoint]

@@ -122,6 +122,22 @@ def test_an_outage_is_reported_and_ends_by_itself(nats, outage_s):
     assert a.path_to(b) == b.path_to(a) == ("relay" if nats == HARD else "direct")
 
 
+@pytest.mark.parametrize("before_s", [0, 15, 30, 45])
+@pytest.mark.parametrize("outage_s", [42, 50, 70])
+def test_members_that_gave_each_other_up_meet_soon_after_the_outage(before_s, outage_s):
+    """Nothing is sent meanwhile, so only a join can bring them together."""
+    internet, a, b = talking()
+    internet.wait(before_s)
+    internet.restrict(a.host, [b.host, *internet.nodes])
+    internet.wait(outage_s)
+    assert a.take("leave")
+    a.take("join")
+
+    internet.world.lift_restrictions()
+    internet.wait(5)
+    assert a.take("join")
+
+
 # --- liveness ---
 
 
