@@ -8,6 +8,7 @@ import argparse
 import asyncio
 import contextlib
 import itertools
+import operator
 import os
 import resource
 import statistics
@@ -63,7 +64,10 @@ class Scene(contextlib.AsyncExitStack):
         self._clients: list[Network] = []
 
     def start(self, own: Iterable[bytes] = (), foreign: int = used.FULL_PACKETS) -> None:
-        cached = itertools.chain(used.foreign_packets([CLUSTER], foreign, self.foreign_rooms), own)
+        packets = used.foreign_packets([CLUSTER], foreign, self.foreign_rooms)
+        # The padding charges each room to an address of its own (core/cache_records.pxd).
+        payers = itertools.cycle(number.to_bytes(4) for number in range(1, self.foreign_rooms + 1))
+        cached = itertools.chain(map(operator.add, packets, payers), own)
         self.node = SrpNode(("127.128.0.2", "127.128.0.3"), "127.128.0.8", Settings(cached=cached))
         self.callback(self.node.close)
         self.push_async_callback(lambda: asyncio.gather(*(c.close(0) for c in self._clients)))

@@ -4,6 +4,7 @@
 
 enum { DIRTY = 0, EMPTY = 1, FULL = 2 };
 enum { NEWEST_PART = 4, DISTANT_LOOKS = 384 }; /* see distant_packet() */
+enum { SMALL_PART = 128 };                     /* of the cache; see fair_victim() */
 
 _Static_assert(sizeof(SHA_CTX) <= sizeof(((srp_store *)0)->refresh_sha), "room for the hash state");
 
@@ -133,11 +134,35 @@ static uint32_t distant_packet(const srp_store *s, uint32_t room)
     return best;
 }
 
-static uint32_t fair_victim(const srp_store *s, unsigned slot)
+/* Whether the rooms that only other nodes have relayed use no more than honest clients cause. These
+ * publish to two nodes, so such rooms fill all but two parts of the cache. */
+static bool is_usual_for_nodes(const srp_store *s, const srp_share *address, uint64_t blocks)
 {
-    if (s->largest[slot] == SRP_NONE) return SRP_NONE;
-    const uint32_t room = s->addresses.share[s->largest[slot]].largest;
-    return s->keeps_near ? distant_packet(s, room) : s->rooms.share[room].oldest;
+    const uint64_t nodes = s->other_nodes + 1u;
+    return address->address == SRP_UNKNOWN_ADDRESS &&
+           address->weight * nodes + 2u * blocks <= blocks * nodes;
+}
+
+/* The packet to evict from a reservation, or with NULL from the shared cache. Among small shares,
+ * age decides. Otherwise thousands of old rooms would leave a new one only a few packets. */
+static uint32_t fair_victim(const srp_store *s, const srp_application *a)
+{
+    const uint32_t at = s->largest[a ? a - s->applications->slot : SRP_OTHER];
+    if (at == SRP_NONE) return SRP_NONE;
+    const srp_share *all = s->addresses.share, *top = &all[at];
+    if (s->keeps_near) return distant_packet(s, top->largest);
+    const uint32_t blocks = a ? a->blocks_max : s->blocks - s->reserved_blocks;
+    uint32_t room = top->largest, weight = top->weight;
+    if (is_usual_for_nodes(s, top, blocks)) { /* each of these rooms counts on its own */
+        weight = s->rooms.share[room].weight;
+        for (unsigned side = 0; side < 2; side++)
+            if (top->child[side] != SRP_NONE && all[top->child[side]].weight > weight) {
+                weight = all[top->child[side]].weight;
+                room = all[top->child[side]].largest;
+            }
+    }
+    if (weight > blocks / SMALL_PART) return s->rooms.share[room].oldest;
+    return a ? a->oldest : s->oldest;
 }
 
 /* The application in this slot if it has a reservation, else NULL. */
@@ -164,12 +189,12 @@ static uint32_t make_room(const srp_store *s, const srp_application *a, uint32_t
     if (a) {
         bool fits =
             a->blocks + blocks <= a->blocks_max && a->packets + packets <= entries_reserved(a);
-        return fits ? SRP_NONE : fair_victim(s, (unsigned)(a - s->applications->slot));
+        return fits ? SRP_NONE : fair_victim(s, a);
     }
     if (s->blocks_used + s->unused_blocks + blocks <= s->blocks &&
         s->held + s->unused_entries + packets <= s->entries)
         return SRP_NONE;
-    return fair_victim(s, SRP_OTHER);
+    return fair_victim(s, NULL);
 }
 
 /* The entry to remove from a full chain before a new one: an id without a packet, or the packet
@@ -525,7 +550,7 @@ void srp_store_unreserve(srp_store *s)
             move_packet(s, s->applications->slot[slot].oldest, SRP_OTHER);
     for (uint32_t e = 0; e < s->high; e++) s->entry[e].slot = SRP_OTHER;
     s->applications = NULL;
-    s->unused_blocks = s->unused_entries = 0;
+    s->reserved_blocks = s->unused_blocks = s->unused_entries = 0;
 }
 
 uint32_t srp_store_reserve(srp_store *s, srp_applications *t)
@@ -538,6 +563,7 @@ uint32_t srp_store_reserve(srp_store *s, srp_applications *t)
         a->blocks = slot == SRP_OTHER ? s->blocks_used : 0;
         a->bytes = slot == SRP_OTHER ? s->bytes : 0;
         a->oldest = a->newest = SRP_NONE;
+        s->reserved_blocks += a->blocks_max;
         s->unused_blocks += a->blocks_max;
         s->unused_entries += entries_reserved(a);
     }

@@ -2,9 +2,9 @@
  * and by room. Peers compare summaries of their caches to find missing packets.
  *
  * A room is charged to the address that sent its first packet. A full cache evicts from the largest
- * room of the address that uses most. A node evicts that room's oldest packet. A client keeps the
- * newest packets, and older ones whose ids are near (XOR) to its own peerId: members then keep
- * different packets, and together they keep more.
+ * room of the address that uses most. A node evicts that room's oldest packet, or the oldest of all
+ * if every address uses little. A client keeps the newest packets, and older ones whose ids are
+ * near (XOR) to its own peerId: members then keep different packets, and together they keep more.
  *
  * A removed packet leaves its id in the cache. The id still counts in the summaries, so that peers
  * do not send the packet again.
@@ -70,6 +70,8 @@ typedef struct srp_store {
     uint32_t largest[SRP_APPLICATION_SLOTS]; /* the heap of addresses of each reservation */
     srp_applications *applications;          /* NULL: there are none */
     uint32_t unused_blocks, unused_entries;  /* reserved, but still free */
+    uint32_t reserved_blocks;
+    uint32_t other_nodes; /* that relay packets to this one; the owner keeps it up to date */
     srp_entry *entry;
     uint32_t entries, next_free;
     uint32_t count; /* used entries */

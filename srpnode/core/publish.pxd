@@ -98,6 +98,7 @@ cdef inline uint32_t store(State *s, Packet *packet, uint32_t payer,
     arrival.content = <uint32_t>(packet.content >> 32)
     arrival.data = packet.data
     arrival.size = <uint16_t>packet.frame.size
+    s.cache.other_nodes = s.bootstrap.configured
     while True:
         victim = srp.store_victim(&s.cache, &arrival)
         if victim == srp.REFUSED:

@@ -12,6 +12,7 @@ SETTINGS = {
     "drop_peers_prefix": "limits.peers_per_prefix",
     "cluster_table_full": "limits.peers",
     "member_table_full": "limits.peers",
+    "cache_ejected": "cache.max_bytes or application.cache_bytes",
     "members_postponed": "limits.introductions_per_minute",
     "drop_rate_endpoint": "limits.replicated_per_minute",
     "drop_rate_unvalidated": "limits.unvalidated_per_second",

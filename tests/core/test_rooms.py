@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from srpnode.core import codec, node
+from srpnode.daemon.ceilings import Ceilings
 from srpnode.daemon.handover import read_cache, write_cache
 from tests.core import inside
 from tests.core.pair import Pair
@@ -84,11 +85,51 @@ def test_a_large_room_loses_its_oldest_packets_and_a_small_one_none(address):
     inside.check(world.node)
 
 
+def test_the_operator_is_told_of_evictions():
+    world = World(cache_max_bytes=4096)
+    fill(world, 5)
+    (text,) = Ceilings().observe({"uptime": 1, "identities": [{"counters": world.counters()}]})
+    assert text.startswith("cache.max_bytes")
+
+
 def test_many_rooms_gain_an_address_no_larger_share():
     world = World(replicated_per_minute=0)
     honest = fill(world, 350)  # of about 900 places
     fill(world, 3000, None, "198.51.100.66")
     assert set(honest) <= set(inside.packets(world.node))
+    inside.check(world.node)
+
+
+def crowded(**settings):
+    """A node whose cache is full of small rooms, each of another address."""
+    world = World(cache_max_bytes=4_000_000, peers=2048, replicated_per_minute=0, **settings)
+    for i in range(1000):
+        fill(world, 4, named(f"{i}"), f"11.{i // 250}.{i % 250}.1")
+    assert world.count("cache_ejected") > 0
+    return world
+
+
+def test_a_new_room_keeps_its_packets_among_many_smaller_old_ones():
+    world = crowded()
+    new = fill(world, 20)
+    fill(world, 4000, named("large"), "198.51.100.66")
+    assert set(new) <= set(inside.packets(world.node))
+    inside.check(world.node)
+
+
+@pytest.mark.parametrize(("others", "least", "most"), [(1, 0, 40), (3, 1700, 1900)])
+def test_rooms_from_other_servers_get_their_part_of_a_full_cache(others, least, most):
+    """Half of it with a second server. One address gains nothing through our second identity."""
+    world = crowded(siblings=tuple(Peer(f"203.0.113.{i + 6}", 3511) for i in range(others)))
+    direct, sibling = fill(world, 20), world.prove(Peer("203.0.113.6", 3511))
+    relayed = [named(f"relayed {i}") for i in range(4000)]
+
+    for each in relayed:
+        world.send(sibling, sibling.publish(bytes(900), packet_id=each, subcluster_id=each))
+
+    held = set(inside.packets(world.node))
+    assert set(direct) <= held
+    assert least <= len(held.intersection(relayed)) <= most
     inside.check(world.node)
 
 

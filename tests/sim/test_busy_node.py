@@ -6,6 +6,7 @@ import struct
 import pytest
 
 from srpnode.core import codec, node
+from srpnode.daemon.ceilings import SETTINGS
 from tests.core.world import CLUSTER, SUB, named
 from tests.sim.rooms import OTHERS, PEERS, SYMMETRIC, Internet
 
@@ -45,6 +46,12 @@ def holding(packets, **links):
 
 def node_count(internet, name):
     return sum(internet.world.node(host).counters()[name] for host in internet.nodes)
+
+
+def reached_limits(internet):
+    """The counters that would raise the operator's condition."""
+    counters = [internet.world.node(host).counters() for host in internet.nodes]
+    return {name for name in SETTINGS for each in counters if each.get(name)}
 
 
 @pytest.mark.parametrize(
@@ -198,7 +205,7 @@ def test_200_clients_start_at_once():
     assert {len(reader.take("packet")) for reader in readers} == {50}
     internet.wait(12)
     assert internet.world.traffic(PEERS)["received_bytes"] < 30e6
-    assert node_count(internet, "drop_sync_jobs") == 0
+    assert reached_limits(internet) == set()
 
 
 @pytest.mark.parametrize(("metered", "megabytes"), [(True, 15), (False, 100)])
@@ -228,7 +235,7 @@ def test_a_relayed_client_hears_all_its_rooms_at_once(count):
 
     assert len(reader.take("packet")) == len(reader.take("synced")) == count
     assert {event[1] for event in reader.take("join")} == {writer.id for writer in writers}
-    assert node_count(internet, "member_table_full") == 0
+    assert reached_limits(internet) == set()
 
 
 def test_100_isolated_members_behind_one_address():
