@@ -3,25 +3,44 @@
 import os
 import random
 import re
+import subprocess
 
 import pytest
 
 from tests.browser.internet import CLUSTER, Internet
+from tests.browser.pages import PORT, Handler
 from tests.browser.test_visits import leave, sees, visit
 from tests.compat.release import LATEST
 from tests.interop.waiting import eventually
 from tests.lab.conftest import laboratory
-from tests.node import node, web_dir
+from tests.lab.networks import allow_udp
+from tests.node import WEB, node, web_dir
 
 __all__ = ["laboratory"]
 
 pytestmark = pytest.mark.xdist_group("documents")  # they share two browsers
 
+# Only the requests that drive the page pass.
+OFFLINE = f"""table inet restriction {{ chain forward {{
+    type filter hook forward priority 0; policy drop
+    tcp dport {PORT} accept; tcp sport {PORT} accept
+}}; }}
+"""
+REACT_MAIN = """
+import { StrictMode } from 'react'
+import { createRoot } from 'react-dom/client'
+import { Encryption, network } from 'srpnode'
+
+const clusterId = await Encryption.createClusterId('srpnode yjs')
+const net = await network({ clusterId, peers: 'https://node.example.org' })
+createRoot(document.body).render(<StrictMode><Notes name="notes" network={net} /></StrictMode>)
+"""
+
 
 @pytest.fixture(scope="module")
 def internet(laboratory):
     with Internet() as made:
-        made.url = made.server.keep_history(CLUSTER, "srpnode chat")
+        made.url = made.server.keep_history(CLUSTER, "srpnode chat", "srpnode yjs")
         yield made
 
 
@@ -43,6 +62,32 @@ def peers(request, internet):
 @pytest.fixture
 def title():
     return os.urandom(8).hex()
+
+
+@pytest.fixture
+def manual(internet, tmp_path, monkeypatch):
+    """Bundles the manual's code as a project would, and serves /manual/page.html and notes.html."""
+    text = (WEB.parent / "docs/yjs.md").read_text()
+    _, page, component = re.findall(r"```jsx?\n(.*?)```", text, re.DOTALL)
+    imports = "".join(re.findall(r"import .*\n", page))
+    for name, source in {"page": page, "notes": imports + component + REACT_MAIN}.items():
+        local = source.replace("https://node.example.org", internet.url)
+        (tmp_path / f"{name}.jsx").write_text(local)
+        (tmp_path / f"{name}.html").write_text(
+            f'<body><script type="module" src="{name}.js"></script>'
+        )
+    (tmp_path / "srpnode").symlink_to(web_dir())
+    options = ["--bundle", "--format=esm", "--jsx=automatic", "--outdir=."]
+    command = [WEB / "node_modules/.bin/esbuild", "page.jsx", "notes.jsx", *options]
+    modules = {**os.environ, "NODE_PATH": f"{tmp_path}:{WEB}/node_modules"}
+    subprocess.run(command, cwd=tmp_path, env=modules, check=True)
+    serve = Handler.translate_path
+
+    def translate(handler, path):
+        folder, _, name = path.rpartition("/")
+        return str(tmp_path / name) if folder == "/manual" else serve(handler, path)
+
+    monkeypatch.setattr(Handler, "translate_path", translate)
 
 
 def renew(page):
@@ -105,6 +150,24 @@ def test_fifty_documents_on_one_network_work_like_one(pages, peers, title):
         Editor(pages[1], each, peers, isShared=True).wait(text=each, cursors=2, synced=True)
 
 
+def test_the_page_and_the_react_component_of_the_manual_edit_together(manual, pages):
+    plain, react = pages
+
+    def shows(page, letters):
+        eventually(lambda: page.request("has", selector=".cm-content"), "an editor")
+        eventually(lambda: sorted(page.request("edited")["text"]) == list(letters), letters)
+
+    for page, name in ((plain, "page"), (react, "notes")):
+        visit(page, f"/manual/{name}.html")
+        shows(page, "")
+    react.request("paste", text="a", key="End")
+    shows(plain, "a")
+    plain.request("paste", text="b", key="End")
+
+    shows(react, "ab")
+    eventually(lambda: react.request("edited")["names"] == ["Alice"], "a named cursor")
+
+
 def test_a_released_provider_edits_along_and_its_document_enters_history(internet, pages, title):
     LATEST.require()
     terminal = start_terminal(internet, LATEST.web)
@@ -130,13 +193,14 @@ def test_a_released_provider_edits_along_and_its_document_enters_history(interne
 def test_a_latecomer_has_all_that_was_shown_as_saved(internet, pages, title):
     draw = random.Random(int(os.environ.get("SEED", "1")))
     editors = [Editor(page, title, internet.url).wait(synced=True) for page in pages]
-    faults = ["close", "wait", "none", "none"] * 3 + ["server"] * 2
-    typed, saved, is_down = [[], []], set(), False
+    faults = ["close", "wait", "none", "none"] * 3 + ["server", "offline"] * 2
+    typed, saved, is_down, offline = [[], []], set(), False, None
     for step, fault in enumerate(draw.sample(faults, len(faults))):
         i = draw.randrange(2)
         typed[i].append(f"<{step}>")
         editors[i].do("type", text=typed[i][-1])
-        if fault == "wait" and not is_down:
+        home = internet.homes[pages[i].name]
+        if fault == "wait" and not is_down and home is not offline:
             editors[i].wait(saved=True)
         for editor, words in zip(editors, typed, strict=True):
             saved.update(words if editor.do("look")["saved"] else [])
@@ -145,6 +209,12 @@ def test_a_latecomer_has_all_that_was_shown_as_saved(internet, pages, title):
         elif fault == "server":
             (internet.server.start if is_down else internet.server.kill)()
             is_down = not is_down
+        elif fault == "offline" and offline:
+            allow_udp(offline)
+            offline = None
+        elif fault == "offline":
+            home.edge.run("nft", "-f", "-", stdin=OFFLINE)
+            offline = home
     editors[0].wait(saved=True)
     saved.update(typed[0])
     leave(pages[1])
