@@ -59,7 +59,7 @@ async def _run(config: Config, options: argparse.Namespace) -> Result:
         if options.action == "import":
             with options.file.open("rb") as file:
                 count = await archive.import_file(engine, file)
-            return {"imported": count}, Text(f"imported {count} records")
+            return _report("imported", count)
         usage = await engine.usage()
         cluster = options.application and _find_cluster(config, usage, options.application)
         if options.action == "export":
@@ -130,9 +130,13 @@ async def _export(engine: Engine, clusters: list[bytes], path: Path) -> Result:
         os.replace(temporary, path)
     finally:
         Path(temporary).unlink(missing_ok=True)
-    return {"exported": count}, Text(f"exported {count} records")
+    return _report("exported", count)
 
 
 def _is_replaceable(path: Path) -> bool:
     with path.open("rb") as file:
         return file.read(len(archive.MAGIC)) in (b"", archive.MAGIC)
+
+
+def _report(verb: str, count: int) -> Result:
+    return {verb: count}, Text(f"{verb} {count} record{'s' * (count != 1)}")

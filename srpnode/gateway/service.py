@@ -106,7 +106,7 @@ class Service:
             self._write_status()
             service_manager.alive()
         service_manager.stopping()
-        self._log.write(journal.STOP, f"stops: {self._stopping}")
+        self._log.write(journal.STOP, f"the gateway stops: {self._stopping}")
 
     def _await_nodes(self) -> None:
         """Waits a moment until all nodes have answered, as the first pages know no others."""

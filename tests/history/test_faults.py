@@ -10,6 +10,7 @@ from contextlib import closing
 import pytest
 
 from fuzz import history as fuzzer
+from srpnode.cli.main import main
 from srpnode.core import logwire
 from srpnode.core.logwire import PART_BYTES
 from srpnode.errors import OperatorError
@@ -196,6 +197,15 @@ async def test_a_bad_export_imports_nothing(sqlite, tmp_path, harm, text):
     file.write_bytes(harm(file.read_bytes()))
     assert text in await sqlite.command("import", file)
     assert await room.read_all() == []
+
+
+@staged
+async def test_export_and_import_say_how_many_records(sqlite, tmp_path, capsys):
+    await (await sqlite.room()).fill(1)
+    for action, text in ("export", "exported 1 record\n"), ("import", "imported 0 records\n"):
+        words = ["history", action, str(tmp_path / "backup"), "-c", str(sqlite.file)]
+        assert await asyncio.to_thread(main, words) == 0
+        assert capsys.readouterr().out.endswith(text)
 
 
 @staged

@@ -56,6 +56,7 @@ def test_run_with_web_outlives_and_restarts_its_children_and_leaves_none_behind(
         assert node.ask("info")[0]["web"] == before["web"]["entry"]
         node.end(signal.SIGKILL)  # returns when the children have closed their output too
         eventually(lambda: not has_tcp_listener(site.port), "the service has ended")
+        assert "the gateway stops: " in str(node.lines)
 
 
 async def meet(lists):
