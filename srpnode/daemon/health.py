@@ -133,6 +133,11 @@ class Health:
         self._logged = active
 
 
+def fails_readiness(condition: Condition, is_strict: bool) -> bool:
+    """A busy node is always at some limit, such as a full cache, and must still become ready."""
+    return condition["severity"] == CRITICAL or (is_strict and condition["name"] != "limit_reached")
+
+
 def describe(condition: Condition) -> str:
     """A condition and its remedy on one line."""
     return "{name}: {text}; {remedy}".format_map(condition)

@@ -48,7 +48,7 @@ def handler(commands: dict[str, Command], find_problem: Callable[[], str]) -> Ha
         if path == "/readyz":
             conditions = commands["status"]({})["conditions"]
             is_strict = "strict" in re.split("[&=]", query)
-            fails = any(is_strict or item["severity"] == health.CRITICAL for item in conditions)
+            fails = any(health.fails_readiness(item, is_strict) for item in conditions)
             lines = ["not ready" if fails else "ready", *map(health.describe, conditions), ""]
             return "503 Service Unavailable" if fails else "200 OK", TEXT, "\n".join(lines)
         return "404 Not Found", TEXT, "try /, /metrics, /healthz or /readyz\n"

@@ -3,6 +3,7 @@
 import json
 import re
 
+from tests import used
 from tests.daemon.command import srpnode
 from tests.interop.waiting import eventually
 
@@ -37,6 +38,17 @@ def test_a_warning_fails_only_the_strict_check(node):
     node.write(top='advertise = "203.0.113.9"')
     node.ask("reload")
     assert node.http("/readyz?strict") == (200, "ready\n")
+
+
+def test_a_node_with_an_overflowing_cache_is_ready_and_says_so(make_node):
+    node = make_node()
+    node.write("[cache]", 'max_bytes = "20kB"', top='advertise = "203.0.113.9"')
+    packets = used.foreign_packets(["chat"], 200)
+    node.start(through=used.restoring(node.directory / "cache", packets))
+
+    eventually(lambda: active(node) == {"limit_reached"}, "the condition")
+
+    assert node.http("/readyz?strict")[0] == 200
 
 
 def test_changes_that_are_not_in_effect_are_reported(node):
