@@ -7,6 +7,8 @@ import { sha256 } from '@noble/hashes/sha2.js'
 import { randomBytes, toHex } from '../src/base/bytes.js'
 import * as streaming from './streaming.js'
 
+const REFERENCE_OPTIONS = ['kind', 'nat', 'preload', 'resume', 'blocked'] // srpnode.js has none
+
 const fromBase64 = text => Uint8Array.from(atob(text), digit => digit.charCodeAt(0))
 const digest = data => ({ size: data.length, sha256: toHex(sha256(data)) })
 const shortDigest = data => digest(data).sha256.slice(0, 8)
@@ -47,6 +49,7 @@ export class Actor {
   }
 
   async create({ client, cluster, nodes, peerId, keepAlive, lookupUrl, ...options }) {
+    for (const name of REFERENCE_OPTIONS) delete options[name]
     const net = await this.network({
       clusterId: await this.Encryption.createClusterId(cluster),
       peers: nodes,
