@@ -106,6 +106,7 @@ export class Network extends Emitter {
   /** @internal @type {LogClient} */ log
   /** @internal @type {Repair} */ repair
   /** @internal @type {Rooms} */ rooms
+  /** @internal @type {Siblings | null} */ siblings = null
   /** @internal @type {import('./browser/direct.js').Direct | null} */ direct = null
   /** @internal @type {import('./browser/streams.js').NativeStreams | null} */ streams = null
   /** @internal @type {Error | null} */ problem = null
@@ -146,7 +147,7 @@ export class Network extends Emitter {
     }
     this.#startDelivery(spool)
     this.outbox.restore(unsent)
-    if (state.tabs) this.#shareOutbox(spool)
+    if (state.tabs) this.siblings = this.#shareOutbox(spool)
   }
 
   /** @param {Spool} spool */
@@ -155,7 +156,8 @@ export class Network extends Emitter {
       read: (key, stored) => spool.read(key, stored),
       deliver: ({ packer, packets }) =>
         this.subclusters.get(packer.roomId)?.courier.feed.takeFromTab(packets),
-      adopt: events => this.outbox.restore(events)
+      adopt: events => this.outbox.restore(events),
+      removed: () => this.progress.notify()
     })
   }
 
