@@ -26,7 +26,15 @@ const libraries = {
     open: title =>
       new WebsocketProvider(rivalUrl, title, new RivalDoc(), { WebSocketPolyfill, disableBc: true }),
     // It confirms nothing, so wait until its socket answers a ping that follows the update.
-    save: ({ ws }) => new Promise(resolve => ws.once('pong', resolve).ping())
+    // Its server closes a socket whose backlog takes 30 s; the next socket sends the rest.
+    async save(provider) {
+      await until(() => provider.synced)
+      const isAnswered = await new Promise(resolve => {
+        provider.ws.once('close', () => resolve(false))
+        provider.ws.once('pong', () => resolve(true)).ping()
+      })
+      if (!isAnswered) await libraries['y-websocket'].save(provider)
+    }
   }
 }
 
@@ -94,6 +102,7 @@ const benchmarks = {
         for (const key of keysChanged) delays.push(performance.now() - target.get(key))
       })
     }
+    const before = process.cpuUsage()
     for (const { awareness, doc } of editors) {
       doc.getMap().set(`${doc.clientID}`, performance.now())
       awareness.setLocalState({ hasEdited: true })
@@ -103,8 +112,10 @@ const benchmarks = {
     const seen = editors.flatMap(({ awareness }) => [...awareness.getStates().values()])
     const cursors = seen.filter(state => state.hasEdited).length - EDITORS
     await until(() => delays.length === EDITORS * (EDITORS - 1))
+    const { user, system } = process.cpuUsage(before)
+    const cost = `${((user + system) / 1000 / EDITORS).toFixed()} ms of CPU for each editor`
     await Promise.all(editors.map(editor => editor.destroy()))
-    return `${delays.length} changes, ${describe(delays)}; ${cursors} cursors`
+    return `${delays.length} changes, ${describe(delays)}; ${cursors} cursors; ${cost}`
   }
 }
 
