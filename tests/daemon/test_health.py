@@ -42,7 +42,7 @@ def test_a_warning_fails_only_the_strict_check(node):
 
 def test_a_node_with_an_overflowing_cache_is_ready_and_says_so(make_node):
     node = make_node()
-    node.write("[cache]", 'max_bytes = "20kB"', top='advertise = "203.0.113.9"')
+    node.write("[cache]", 'max_bytes = "70kB"', top='advertise = "203.0.113.9"')
     packets = used.foreign_packets(["chat"], 200)
     node.start(through=used.restoring(node.directory / "cache", packets))
 
