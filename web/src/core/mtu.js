@@ -8,6 +8,7 @@ import { encode } from '../wire/packet.js'
 
 export const SIZES = [1421, 1392, 1372, 1352, 1332, 1312, 1292, 1272, 1252, 1232, 1000, 548]
 export const PING_ID_DIGITS = 12
+const FULL_ROUNDS = 2 // try only the full size, so that a late pong causes no burst of probes
 const ROUNDS = 5
 const ROUND_MS = 300
 const STALE_MS = 30_000
@@ -105,7 +106,7 @@ export class Mtu {
         search.limit = search.answered || Infinity
         return
       }
-      for (const [digit, size] of SIZES.slice(0, round ? undefined : 1).entries()) {
+      for (const [digit, size] of SIZES.slice(0, round < FULL_ROUNDS ? 1 : undefined).entries()) {
         if (size <= search.answered) break
         const ping = { ...contacts.question(peer), clock: peer.cookie }
         ping.json.pingId += digit.toString(16)
