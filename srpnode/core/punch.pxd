@@ -135,12 +135,8 @@ cdef inline void use_proxy(State *s, const Attempt *a) noexcept nogil:
         srp.set_live(&s.peers, holder, False)
     if r == NULL:
         return
-    if not r.answers_probes:  # from now on its introductions show that it is alive
-        r.was_direct = False
-    r.direct = 0
-    r.punches += 1
-    routes.add(s, &r.announced,
-               membership.find_subscription(s, a.names.cluster_id, a.names.subcluster_id))
+    routes.note_failed_punch(
+        s, r, membership.find_subscription(s, a.names.cluster_id, a.names.subcluster_id))
     s.counter[counters.ATTEMPTS_PROXIED] += 1
     events.tell_joined(s, a.endpoint, a.nat_type, False, &a.names)
 

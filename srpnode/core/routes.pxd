@@ -115,6 +115,15 @@ cdef inline void add(const State *s, Rooms *rooms, const Subscription *own) noex
         slot = own - s.subscriptions.item
         rooms.word[slot // 64] |= <uint64_t>1 << slot % 64
 
+cdef inline void note_failed_punch(const State *s, Route *r,
+                                   const Subscription *own) noexcept nogil:
+    """The route is relayed from now on, and the application learns of the peer in this room."""
+    if not r.answers_probes:  # from now on its introductions show that it is alive
+        r.was_direct = False
+    r.direct = 0
+    r.punches += 1
+    add(s, &r.announced, own)
+
 cdef inline void unshare(const State *s, Route *r, const Subscription *own) noexcept nogil:
     cdef size_t slot = own - s.subscriptions.item
     r.shared.word[slot // 64] &= ~(<uint64_t>1 << slot % 64)
