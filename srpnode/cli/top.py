@@ -41,7 +41,8 @@ def add_totals(history: History, figures: Figures) -> None:
         total.update({**identity["counters"], **identity["udp"]})
     if figures["web"]:
         total.update({f"web_{name}": n for name, n in figures["web"]["counters"].items()})
-    total["dropped"] = int(sum(answers.drops(total).values()))
+    # Gossip delivers each packet several times, so duplicates are listed but not charted.
+    total["dropped"] = int(sum(answers.drops(total).values())) - total["drop_duplicate"]
     if not history or figures["uptime"] <= history[-1][0]:
         history.clear()
         history.append((0.0, Counter()))
