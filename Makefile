@@ -308,7 +308,7 @@ hostile: build test-tools reference
 soak: build test-tools
 	$(ALONE) tests.hostile.soak $(ARGS)
 
-# libFuzzer on each C file, then the whole core, then the Python peer: docs/reliability.md.
+# libFuzzer on each C file, then the whole core, then the parsers in Python: docs/reliability.md.
 fuzz: build test-tools
 	fuzz/run $(or $(SECONDS),60)
 	python -m fuzz.core $(or $(SEED),0) 500 1000
@@ -318,6 +318,9 @@ fuzz: build test-tools
 	  -len_control=0 -max_len=1000 -artifact_prefix=build/fuzz/peer/
 	python -m fuzz.history build/fuzz/history/corpus -max_total_time=$(or $(SECONDS),60) \
 	  -artifact_prefix=build/fuzz/history/
+	for target in ticket files peers export streams; do \
+	  python -m fuzz.parsers $$target build/fuzz/$$target -max_total_time=$(or $(SECONDS),60) || exit; \
+	done
 
 # One life of the node under valgrind.
 memcheck: build test-tools
