@@ -123,7 +123,7 @@ async def opened(
         raise too_few
     peers = [at if isinstance(at, str) else format_endpoint(*at) for at in via]
     _, least_s, most_s = RANGES["timeout_s"]
-    more["timeout_s"] = min(max(clock.left_s(), least_s), most_s)
+    more["timeout_s"] = round(min(max(clock.left_s(), least_s), most_s), 2)  # errors quote it
     async with await network(cluster_id=cluster_id, peers=peers, **more) as net:
         try:  # a single name may have several addresses
             await net.wait_for_nodes(SECOND_ADDRESS_S, nodes=2)
