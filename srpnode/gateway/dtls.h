@@ -11,7 +11,7 @@
 #include <stdint.h>
 #include "path.h"
 
-enum { WEB_RECORD_MAX = 1200 }; /* datagrams that leave: they fit into every usual path */
+enum { WEB_RECORD_MAX = 1200 }; /* datagrams of the handshake: they fit every usual path */
 
 /* What a DTLS connection reads from and writes to. */
 typedef struct web_link {

@@ -13,7 +13,7 @@ enum {
     FIRST_OWN_PORT = 1024,
     OWN_PORTS = 32768,
     STREAMS = 16,                 /* the page opens one */
-    PACKET_MAX = 1160,            /* with DTLS, UDP and IPv6 less than 1280 bytes */
+    PACKET_MAX = 1176,            /* a segment and a SACK; with DTLS, UDP and IPv6 below 1280 */
     QUEUE_CHUNKS = 1024,          /* bounds the overhead of small messages */
     REASSEMBLY_BYTES = 128 << 10, /* the receive window: 26 Mbit/s at 40 ms */
     INITIAL_WINDOW_PACKETS = 10,
