@@ -207,11 +207,11 @@ class Limits:
     Three quarters of both limits are reserved for addresses reported by a [[peer]].
     """
     introductions: int = key(16, low=1, high=64)
-    """Peers introduced to the sender of one join. In a subcluster with up to twice as many other
-    members, a current srpnode client is introduced to all of them.
+    """Peers introduced to the sender of one join. In a room with up to twice as many other
+    members, an srpnode client from 0.2.0 on is introduced to all of them.
     """
     introductions_per_minute: int = rate(600)
-    """Introductions of one peer. At most a sixteenth are to peers of other subclusters."""
+    """Introductions of one peer. At most a sixteenth are to peers of other rooms."""
     unvalidated_per_second: int = rate(40_000)
     """Responses to pings and joins from all unvalidated sources. Three eighths are open to any
     source, half is for sources refused three times in the last seconds, and one eighth for
@@ -222,7 +222,7 @@ class Limits:
     address_out_bytes_per_second: int = rate(2_000_000, 4_000_000_000, "bytes per second")
     """UDP payload sent to one IP address."""
     publish_fan_out: int = key(108, low=3, high=120)
-    """Subcluster members that a published packet is relayed to."""
+    """Room members that a published packet is relayed to."""
     fan_out_packets_per_second: int = rate(5_000)
     """Published packets relayed with the full fan-out. The rest go to three members."""
     cross_cluster_per_minute: int = rate(120)
@@ -361,7 +361,7 @@ class Config:
     Append :PORT if the first identity is published under another port; the others shift alike.
     """
     state_dir: str = key(DEFAULT_STATE_DIR, form="path", restart=True)
-    """Directory of identity keys and saved peers. Packets are never written to disk."""
+    """Directory of identity keys, token secrets and saved peers. It holds no packets."""
     keep_alive: float = key(30.0, low=0.1, high=3_600, unit="seconds", restart=True)
     """Interval between keep-alive pings. A peer silent for four intervals is removed."""
     listen: list[Listen] = field(default_factory=list)
