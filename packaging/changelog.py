@@ -7,7 +7,7 @@ import re
 import shutil
 import subprocess
 import textwrap
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from email.utils import format_datetime
 from pathlib import Path
 
@@ -38,7 +38,9 @@ def last_commit() -> datetime:
 def version_and_date(release: re.Match[str], released: set[str]) -> tuple[str, datetime]:
     """Those of one section. Debian sorts ~ before a release and + after it."""
     if release["date"]:
-        return release["version"], datetime.fromisoformat(release["date"]).replace(tzinfo=UTC)
+        day = datetime.fromisoformat(release["date"]).replace(tzinfo=UTC)
+        earlier_that_day = release.string.count(f"({release['date']})\n", release.end())
+        return release["version"], day + timedelta(minutes=earlier_that_day)  # lintian wants order
     version, date = current_version(), last_commit()
     return f"{version}{'+' if version in released else '~'}{date:%Y%m%d%H%M%S}", date
 
