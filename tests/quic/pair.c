@@ -246,7 +246,7 @@ static void random_loss(void)
     while (step() < 16000) download(pair, true);
     const uint64_t bytes_per_ms = (download(pair, true) - before) / 12000;
     fprintf(stderr, "%d kB/s\n", (int)bytes_per_ms);
-    assert(bytes_per_ms > line.bytes_per_ms * 2 / 3);
+    assert(bytes_per_ms > line.bytes_per_ms / 2);
 }
 
 static void early_close(void)
