@@ -68,7 +68,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
         add_contact(&page, friend, WEB_CONTACTS);
         web_relay_from_page(&page, data + 1, size);
         break;
-    case NODE: learn_contact(&page, data + 1, size); break;
+    case NODE: learn_contact(&page, true, data + 1, size); break;
     case PEER:
         add_contact(&page, friend, WEB_CONTACTS)->is_introducer = true;
         receive_from_peer(&page, friend, data + 1, size);

@@ -338,8 +338,9 @@ static web_contact *introduce(web_session *session, place at)
 }
 
 /* Notes whom an introduction, or the stamp of a relayed join, names. Returns the offset of that
- * peer's subject, or 0. */
-static uint32_t learn_contact(web_session *session, const uint8_t *data, uint32_t size)
+ * peer's subject, or 0. A rendezvous peer may be a client, so only a node can change a subject. */
+static uint32_t learn_contact(web_session *session, bool is_node, const uint8_t *data,
+                              uint32_t size)
 {
     srp_frame frame;
     srp_message message;
@@ -350,6 +351,7 @@ static uint32_t learn_contact(web_session *session, const uint8_t *data, uint32_
         return 0;
     if (frame.type == SRP_INTRO && srp_has(&message, SRP_ADDRESS | SRP_PORT)) {
         web_contact *contact = introduce(session, (place){message.address, message.port});
+        if (contact != NULL && contact->subject != 0 && !is_node) contact = NULL;
         return web_admission_read_intro(&session->endpoint, contact, data, &frame);
     }
     if (frame.type == SRP_JOIN && srp_has(&message, SRP_RENDEZVOUS_ADDRESS | SRP_RENDEZVOUS_PORT)) {
@@ -361,11 +363,11 @@ static uint32_t learn_contact(web_session *session, const uint8_t *data, uint32_
 }
 
 /* Passes on a datagram of a node or rendezvous peer. The page learns no subject of another peer. */
-static void receive_from_introducer(web_session *session, place from, const uint8_t *data,
-                                    uint32_t size)
+static void receive_from_introducer(web_session *session, place from, bool is_node,
+                                    const uint8_t *data, uint32_t size)
 {
     uint8_t copy[WEB_DATAGRAM_ROOM];
-    const uint32_t subject_at = learn_contact(session, data, size);
+    const uint32_t subject_at = learn_contact(session, is_node, data, size);
     if (subject_at != 0) {
         data = memcpy(copy, data, size);
         memset(copy + subject_at, 0, sizeof session->endpoint.subject);
@@ -407,7 +409,7 @@ static void receive_from_peer(web_session *session, place from, const uint8_t *d
     contact->until_ms = web_now_ms + CONTACT_MS;
     contact->has_answered = true;
     if (contact->is_introducer)
-        receive_from_introducer(session, from, data, size);
+        receive_from_introducer(session, from, false, data, size);
     else
         send_to_page(session, from, data, size);
 }
@@ -432,7 +434,7 @@ static void receive_from_node(web_session *session, const web_node *node, uint16
     }
     web_meter_count(session, WEB_NODE_BYTES, size + WEB_UDP_HEADERS);
     const uint16_t shown = port == node->port ? node->advertised_port : port;
-    receive_from_introducer(session, (place){node->address, shown}, data, size);
+    receive_from_introducer(session, (place){node->address, shown}, true, data, size);
 }
 
 void web_relay_from_port(uint16_t port)

@@ -208,6 +208,20 @@ def test_revocation_cuts_a_udp_client_off_from_the_gateway(site, has_left):
         assert (passing(peer, client), passing(twin, client), passing(client, peer)) == (0, 0, 0)
 
 
+def test_a_members_introduction_does_not_shield_a_udp_client_from_revocation(site):
+    with pair(site, mint(site), outside="gone") as (client, peer):
+        address, port = peer.peer.endpoint
+        stamp = {"rendezvousAddress": address, "rendezvousPort": port}
+        peer.send(peer.node, peer.peer.join(hops=2, requesterPeerId=64 * "a", **stamp))
+        while not stamp.items() <= codec.read_message(client.await_type(codec.JOIN)[1]).items():
+            pass
+        peer.send(client.peer.endpoint, peer.peer.intro(peer.peer))
+        assert passing(peer, client) == 1
+        reload(site, issuer='revoked = ["gone"]')
+
+        assert (passing(peer, client), passing(client, peer)) == (0, 0)
+
+
 def test_revocation_cuts_off_a_session_that_has_left_the_node(site):
     with pair(site, mint(site, "gone")) as (client, peer):
         leave(client, tuple(client.greeting["nodes"][0]))
