@@ -3,6 +3,8 @@
 import re
 from pathlib import Path
 
+from tools.pictures import figures, speeds
+
 ROOT = Path(__file__).parents[1]
 CODE = {".c", ".h", ".py", ".pxd", ".pyx"}
 
@@ -27,3 +29,9 @@ def test_each_name_in_the_threat_model_exists() -> None:
     for module, name in owned:
         places = [keys, *(words[path] for path in files if path.stem == module)]
         assert any(name in place for place in places), f"{module}.{name}"
+
+
+def test_the_speed_table_shows_the_data_of_its_chart():
+    table = speeds.format_table(figures.load("speed"))
+
+    assert table in speeds.PAGE.read_text("utf-8")
