@@ -11,6 +11,7 @@ RATE = 4_000  # a busy machine must keep up as well
 MEMORY_KB = 80_000  # the cache and the tables fill up to their bounds, no more
 
 
+@pytest.mark.xdist_group("flood")  # without root, the attackers share one loopback and one port
 @pytest.mark.parametrize(
     "workload", ["garbage", "pings", "publishes", "joins", "syncs", "collisions"]
 )
