@@ -3,7 +3,9 @@
 import contextlib
 import http.client
 import json
+import os
 import queue
+import random
 import shutil
 import signal
 import socket
@@ -24,6 +26,14 @@ DEADLINE_S = waiting.DEADLINE_S
 _given_ports: set[int] = set()
 
 
+def _candidate_port() -> int:
+    """Without root, workers share a network: each draws below the ephemeral ports, on its own."""
+    if os.geteuid() == 0:
+        return 0
+    worker = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
+    return 10_000 + worker % 11 * 2000 + random.SystemRandom().randrange(2000)
+
+
 def free_ports(count: int) -> list[int]:
     """UDP and TCP ports of 127.0.0.1 that nobody has at this moment. Gives each only once."""
     found: list[int] = []
@@ -31,9 +41,14 @@ def free_ports(count: int) -> list[int]:
         while len(found) < count:
             tcp = stack.enter_context(socket.socket())
             udp = stack.enter_context(socket.socket(type=socket.SOCK_DGRAM))
-            tcp.bind(("127.0.0.1", 0))
+            try:
+                tcp.bind(("127.0.0.1", _candidate_port()))
+            except OSError:
+                continue
             port = tcp.getsockname()[1]
             if port in _given_ports:  # its program may not have opened it yet
+                if os.geteuid() != 0 and len(_given_ports) > 1000:
+                    _given_ports.intersection_update(found)  # the range must not run out
                 continue
             with contextlib.suppress(OSError):
                 udp.bind(("127.0.0.1", port))
