@@ -1,27 +1,24 @@
 """Publishes a packet of the application's outbox, and asks another peer to confirm that it has it.
 
-The request is an ordinary query that nobody relays, so every node can respond. A node that knows
-receipts (query.pxd) responds without the payload.
+A peer that gives cookies gets a query, and responds with a receipt (query.pxd). A reference peer
+damages its cached copy when it answers a query. It gets a summary that lacks only this packet, and
+responds with an echo: the packet itself.
 """
-from libc.stdint cimport uint8_t, uint32_t
+from libc.stdint cimport uint8_t, uint32_t, uint64_t
 
-from srpnode.core cimport output, publish, query, selection, srp, state, validation
+from srpnode.core cimport dedup, events, output, publish, query, selection, srp, state, validation
 from srpnode.core.state cimport Choice, Packet, State
 
 cdef enum:
     NODES_PER_PUBLISH = 2       # see selection.choose_for_publish
+    ECHO_DIGITS = 32            # of the packetId, as the prefix of the summary
 
 cdef inline bint is_better_witness(State *s, const srp.Peer *p,
                                    const srp.Peer *other) noexcept nogil:
-    """Prefers nodes that respond, then nodes with cookies.
-
-    Reference peers give no cookie, and stop passing on a packet once they have answered a query for
-    it. So the same one is always asked, and the others keep their copies.
-    """
+    """Prefers nodes that respond, then nodes with cookies: a receipt is smaller than an echo."""
     if validation.is_silent(s, p) != validation.is_silent(s, other):
         return validation.is_silent(s, other)
-    return other.cookie == srp.NO_COOKIE \
-        and (p.cookie != srp.NO_COOKIE or srp.memcmp(p.id, other.id, 32) < 0)
+    return other.cookie == srp.NO_COOKIE and p.cookie != srp.NO_COOKIE
 
 cdef inline srp.Peer *choose_node(State *s) noexcept nogil:
     """A bootstrap node, or NULL. Equally good nodes share the queries, which they rate limit."""
@@ -34,13 +31,40 @@ cdef inline srp.Peer *choose_node(State *s) noexcept nogil:
             best = p
     return best
 
-cdef inline void ask_for_receipt(State *s, srp.Peer *p, Packet *packet,
-                                 bint with_packet) noexcept nogil:
+cdef inline uint64_t echo_key(State *s, const srp.Peer *p, const Packet *packet) noexcept nogil:
+    cdef srp.Span id = packet.frame.field[srp.PACKET_ID]
+    return ~srp.hash(&s.key, packet.data + id.at, id.len) ^ srp.handle_of(&s.peers, p)
+
+cdef inline void ask_for_echo(State *s, srp.Peer *p, Packet *packet) noexcept nogil:
+    cdef const uint8_t *id = packet.data + packet.frame.field[srp.PACKET_ID].at
+    cdef uint8_t body[1 + ECHO_DIGITS + 20]
+    cdef uint8_t no_hash[20]
+    cdef srp.Prefix prefix
+    cdef output.Writer w
+    cdef uint32_t i
+    prefix.len = ECHO_DIGITS
+    for i in range(ECHO_DIGITS):
+        prefix.digit[i] = id[i // 2] & 15 if i % 2 else id[i // 2] >> 4
+    srp.memset(no_hash, 0, sizeof(no_hash))
+    output.start(&w, srp.SYNC)
+    output.set_new_id(s, &w)  # a reference peer ignores a packetId that it has seen
+    output.set_field(&w, srp.MESSAGE, body, srp.write_summary(&prefix, no_hash, 0, NULL, body))
+    w.data = output.reserve(s)
+    w.size = srp.encode(&w.draft, w.data, srp.DATAGRAM_MAX) if w.data != NULL else 0
+    if w.size != 0 and output.send(s, p, w.data, w.size, output.URGENT):
+        dedup.remember(s, &s.dedup.others, echo_key(s, p, packet), state.keep_alives_ms(s, 1))
+
+cdef inline bint may_be_echo(const State *s, const Packet *packet) noexcept nogil:
+    return s.events.for_program and packet.sender.flags & srp.PEER_INDEXED
+
+cdef inline void note_echo(State *s, Packet *packet) noexcept nogil:
+    """Confirms a publish if we asked its sender for it."""
+    if dedup.was_seen(s, &s.dedup.others, echo_key(s, packet.sender, packet)):
+        events.tell_packet(s, events.ANSWERED, packet)
+
+cdef inline void ask_for_receipt(State *s, srp.Peer *p, Packet *packet) noexcept nogil:
     cdef output.Writer w
     cdef uint8_t question = query.QUESTION_DIGIT, receipt = query.RECEIPT
-    if with_packet:
-        output.add_hop(packet)
-        output.send(s, p, packet.data, packet.frame.size, output.COMMON)
     output.start(&w, srp.QUERY)
     output.renew_ids(s)
     output.set_new_id(s, &w)
@@ -54,6 +78,16 @@ cdef inline void ask_for_receipt(State *s, srp.Peer *p, Packet *packet,
     if output.write(s, &w) and output.send_with_cookie(s, p, w.data, w.size, output.URGENT):
         query.expect_answer(s, srp.hash(&s.key, w.id, 32))
 
+cdef inline void ask_witness(State *s, srp.Peer *p, Packet *packet,
+                             bint with_packet) noexcept nogil:
+    if with_packet:
+        output.add_hop(packet)
+        output.send(s, p, packet.data, packet.frame.size, output.COMMON)
+    if p.cookie == srp.NO_COOKIE:
+        ask_for_echo(s, p, packet)
+    else:
+        ask_for_receipt(s, p, packet)
+
 cdef inline int hand_over(State *s, Packet *packet) noexcept nogil:
     """Sends a packet, for the first time or again. Returns 0 or a negative errno.
 
@@ -66,10 +100,10 @@ cdef inline int hand_over(State *s, Packet *packet) noexcept nogil:
     if result < 0 and not is_repeated:
         return result
     if node != NULL:
-        ask_for_receipt(s, node, packet, is_repeated or s.peers.indexed_count > NODES_PER_PUBLISH)
+        ask_witness(s, node, packet, is_repeated or s.peers.indexed_count > NODES_PER_PUBLISH)
     if node == NULL or (is_repeated and validation.is_silent(s, node)):
         members.count = nobody.count = 0
         selection.take_round_robin(s, &members, packet.subcluster, 1, &nobody)
         if members.count != 0 and members.peer[0].cookie != srp.NO_COOKIE:
-            ask_for_receipt(s, members.peer[0], packet, True)
+            ask_witness(s, members.peer[0], packet, True)
     return 0

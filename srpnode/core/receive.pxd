@@ -10,9 +10,9 @@ Each refusal has a counter of its own (cext/counters.h).
 """
 from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t
 
-from srpnode.core cimport admission, applications, catchup, counters, ipv6, join, membership, pages
-from srpnode.core cimport paths, ping, presence, publish, query, rate, reflection, routes
-from srpnode.core cimport selection, srp, state, stream, sync, validation, verdicts, volume
+from srpnode.core cimport admission, applications, catchup, counters, custody, ipv6, join
+from srpnode.core cimport membership, pages, paths, ping, presence, publish, query, rate, reflection
+from srpnode.core cimport routes, selection, srp, state, stream, sync, validation, verdicts, volume
 from srpnode.core.state cimport Packet, Parked, Prefetch, State
 
 cdef enum:
@@ -146,6 +146,8 @@ cdef inline void handle_validated(State *s, Packet *packet) noexcept nogil:
     elif packet.frame.type == srp.JOIN:
         join.on_join(s, packet)
     elif packet.frame.type == srp.PUBLISH:
+        if custody.may_be_echo(s, packet):
+            custody.note_echo(s, packet)
         publish.on_publish(s, packet)
     elif packet.frame.type == srp.STREAM:
         stream.on_stream(s, packet)
@@ -211,11 +213,13 @@ cdef inline void receive_probe_pong(State *s, Packet *packet) noexcept nogil:
         reflection.take_probe_pong(s, &packet.message)
 
 cdef inline void receive_repeated(State *s, Packet *packet, const Prefetch *known) noexcept nogil:
-    """Handles another copy of a publish: it only shows that its sender is alive."""
+    """Handles another copy of a publish: it shows that its sender is alive and has it."""
     s.counter[counters.IN_PUBLISH] += 1
     find_sender(s, packet, known)
     if packet.sender != NULL:
         note_life(s, packet)
+        if custody.may_be_echo(s, packet) and read_frame(s, packet):
+            custody.note_echo(s, packet)
     else:
         volume.exempt_outsider(s, NULL, packet.size)
 

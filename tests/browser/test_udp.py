@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import os
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, closing
 
 import pytest
 
 from srpnode import Encryption
+from srpnode.core import codec
 from tests.browser.conftest import EVENT, SUBCLUSTER, Scripts, member, settled
 from tests.interop.reference import Client
+from tests.interop.sut import ReferenceIntroducers, Settings
 from tests.peer.conftest import NewWorld, aside, asynchronous, eventually
 
 SIZES = (20, 10_000, 200_000)
@@ -55,6 +57,18 @@ async def test_exchanges_events_with_a_reference_peer(
         await aside(exchange, theirs, ours)
         ours.close()
         theirs.close()
+
+
+def test_reference_introducers_confirm_events_and_keep_them_intact(net, scripts):
+    with closing(ReferenceIntroducers(net.node(1), net.pinger, Settings())) as introducers:
+        sender = scripts(introducers)
+        sender.ready()
+        sender.listen(SUBCLUSTER, EVENT)
+        for size in SIZES[:2]:
+            sender.emit(SUBCLUSTER, EVENT, os.urandom(size))
+        scripts.process.request("flush", client=sender.name)
+        sender.close()
+        assert introducers.cached_types() == {codec.PUBLISH}
 
 
 @asynchronous

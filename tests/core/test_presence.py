@@ -3,6 +3,7 @@
 import pytest
 
 from srpnode.core import codec, node
+from tests import summaries
 from tests.core.world import CLUSTER, SUB, Peer, World, client, named, only
 
 STRANGER, BEST_EFFORT, SESSIONS = b"\1", b"\2", b"\3"
@@ -115,13 +116,38 @@ def test_a_receipt_is_given_only_for_a_cached_packet():
     assert len(receipt.data) < len(query)
 
 
-@pytest.mark.parametrize(("given_cookie", "asked"), [(77, 2), (1, 1)], ids=["nodes", "reference"])
-def test_receipts_come_from_all_nodes_but_only_one_reference_peer(given_cookie, asked):
+@pytest.mark.parametrize(
+    ("given_cookie", "request_type"),
+    [(77, codec.QUERY), (1, codec.SYNC)],
+    ids=["nodes", "reference"],
+)
+def test_nodes_share_the_requests_for_receipts(given_cookie, request_type):
     nodes = tuple(Peer(f"198.51.100.{n}", cookie=given_cookie) for n in (1, 2))
     world = client(siblings=nodes)
     world.advance(1)
     for number in range(20):
         world.node.ask(node.HAND_OVER, nodes[0].publish(b"%d" % number, hops=0))
-    queries = only(world.take(), codec.QUERY)
-    assert len(queries) == 20
-    assert len({query.to for query in queries}) == asked
+    requests = only(world.take(), codec.QUERY, codec.SYNC)
+    assert [request.type for request in requests] == [request_type] * 20
+    assert len({request.frame["packet_id"] for request in requests}) == 20
+    assert len({request.to for request in requests}) == 2
+
+
+@pytest.mark.parametrize("hops", [1, 9], ids=["known copy", "another copy"])
+def test_only_the_echo_of_the_witness_confirms_a_packet(hops):
+    nodes = tuple(Peer(f"198.51.100.{n}") for n in (1, 2))
+    world = client(siblings=nodes)
+    world.advance(1)
+    world.node.ask(node.HAND_OVER, nodes[0].publish(b"x" * 300, hops=0))
+    (request,) = only(world.take(), codec.SYNC)
+    prefix, _, buckets = summaries.decode(request.frame["message"])
+    assert (prefix, buckets) == (codec.sha256(b"x" * 300).hex()[:32], [None] * 16)
+    other, witness = sorted(nodes, key=lambda peer: peer.endpoint == request.to)
+
+    def confirmed(sender, message):
+        world.send(sender, sender.publish(message, hops=hops))
+        return [event[1] for event in world.node.app_events() if event[0] == "answer"]
+
+    assert confirmed(witness, b"y" * 300) == []
+    assert confirmed(witness, b"x" * 300) == [witness.publish(b"x" * 300, hops=hops)]
+    assert confirmed(other, b"x" * 300) == []

@@ -314,6 +314,12 @@ class ReferenceIntroducers:
         stats = [self._process.request("stats", client=entry.name) for entry in self.entries]
         return {"dropped": sum(s["metrics"]["i"]["DROPPED"] for s in stats)}
 
+    def cached_types(self) -> set[int]:
+        """The packet types in both caches. A packet that was queried for is no publish any more."""
+        assert self._process is not None
+        caches = [self._process.request("cache", client=entry.name) for entry in self.entries]
+        return {packet["type"] for cache in caches for packet in cache}
+
     def restart(self) -> None:
         self.close()
         self._start()

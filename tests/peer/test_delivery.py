@@ -8,6 +8,7 @@ from contextlib import AsyncExitStack, closing
 import pytest
 
 from srpnode import DeliveryError, Encryption, PathMtuError, StalledError
+from srpnode.core import codec
 from srpnode.peer import listeners
 from srpnode.peer.delivery import direct, publisher
 from srpnode.peer.listeners import TASKS_MAX
@@ -69,6 +70,8 @@ async def test_publishes_survive_an_outage_and_a_close(net, node, link, kind, ca
                 await room.flush("1s")
         await sender.close()
         assert not caplog.records
+        if kind == "reference":
+            assert node.cached_types() == {codec.PUBLISH}
         link.set(REALISTIC.but(loss=0))  # so that the first synchronisation is complete
         _, late = await member(world, keep_alive_s=2)
         await eventually(lambda: late.history("news") == sent, "all events, in order")

@@ -3,9 +3,10 @@
 import { fromHex, randomBytes, toBytes, toHex, toText } from '../base/bytes.js'
 import { NO_COOKIE } from './contacts.js'
 import { BoundedMap, Bucket } from '../base/limits.js'
-import { HOPS_MAX, QUERY, decode, fingerprint, forward, withTtl } from '../wire/packet.js'
+import { HOPS_MAX, QUERY, SYNC, decode, fingerprint, forward, withTtl } from '../wire/packet.js'
 import { METERED, SERVED } from '../wire/pathwire.js'
 import { isSessionFrame } from '../wire/session.js'
+import { encodeSummary, summarize } from '../wire/summary.js'
 
 const SEEN_MAX = 32_768
 const QUESTIONS_MAX = 1024
@@ -22,6 +23,7 @@ const QUESTION_MAX_MS = 2048
 const QUESTION = '1'
 const ANSWER = '2'
 const RECEIPT_SUFFICES = 1 // usr2 of a query
+const ECHO_DIGITS = 32 // of the packetId, as the prefix of the summary
 
 /** @typedef {import('./core.js').Received} Received */
 /** @typedef {import('./peers.js').Known} Known */
@@ -37,6 +39,8 @@ export class Relay {
     this.foreign = new Bucket(FOREIGN_PER_MINUTE / 60, FOREIGN_PER_MINUTE / 4)
     /** @type {Map<string, string>} */
     this.receipts = new BoundedMap(QUESTIONS_MAX) // the packetId that each query is to confirm
+    /** @type {Map<string, Known>} */
+    this.echoes = new BoundedMap(QUESTIONS_MAX) // the peer that was asked for each packetId
     core.clock.every(EXPIRE_MS, () => this.spreadLast(core.cache.expire(core.clock.now())))
   }
 
@@ -59,6 +63,7 @@ export class Relay {
     const { core } = this
     const subcluster = core.ownSubcluster(packet)
     if (packet.packetId.length !== 32) return
+    this.noteEcho(packet)
     const isRequested = core.catchup.notePacket(subcluster, packet.sender)
     if (!this.remember(packet) && !isRequested) return
     const mayPass = !isRequested && packet.sender.received.take(core.clock.now())
@@ -84,10 +89,43 @@ export class Relay {
     for (const peer of receivers) core.send(peer, forward(packet))
     if (isRetry) core.nodes.check()
     for (const peer of witnesses) {
-      const query = this.writeQuery(toHex(packet.packetId))
-      this.receipts.set(toHex(query.usr3), toHex(packet.packetId))
-      core.send(peer, { ...query, hops: HOPS_MAX, usr2: Uint8Array.of(RECEIPT_SUFFICES) })
+      if (peer.cookie > NO_COOKIE) this.askForReceipt(peer, toHex(packet.packetId))
+      else this.askForEcho(peer, toHex(packet.packetId))
     }
+  }
+
+  /**
+   * @param {Known} peer
+   * @param {string} packetId  hex
+   */
+  askForReceipt(peer, packetId) {
+    const query = this.writeQuery(packetId)
+    this.receipts.set(toHex(query.usr3), packetId)
+    this.core.send(peer, { ...query, hops: HOPS_MAX, usr2: Uint8Array.of(RECEIPT_SUFFICES) })
+  }
+
+  /**
+   * A reference peer damages its cached copy when it answers a query. It gets a summary that lacks
+   * only this packet, and responds with an echo: the packet itself.
+   * @param {Known} peer
+   * @param {string} packetId  hex
+   */
+  askForEcho(peer, packetId) {
+    this.echoes.set(packetId, peer)
+    this.core.send(peer, {
+      type: SYNC,
+      packetId: randomBytes(32), // a reference peer ignores a packetId that it has seen
+      message: encodeSummary(summarize([], packetId.slice(0, ECHO_DIGITS)))
+    })
+  }
+
+  /** @param {Received} packet */
+  noteEcho(packet) {
+    if (!this.echoes.size) return
+    const packetId = toHex(packet.packetId)
+    if (this.echoes.get(packetId) !== packet.sender) return
+    this.echoes.delete(packetId)
+    this.core.program.confirmed(packetId)
   }
 
   /** Whether any peer would get a packet of ours. */
@@ -267,7 +305,7 @@ export class Relay {
 
 /**
  * The receivers to ask for a receipt, best first: a bootstrap node, then a member. A reference peer
- * damages its cached copy when it responds, so it is the last resort, and always the same one.
+ * is the last resort, and always the same one, so that a late echo still counts.
  * @param {Known[]} receivers
  * @param {string} subcluster
  */
