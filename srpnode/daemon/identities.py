@@ -82,11 +82,12 @@ class Identities:
         for worker in self.workers:
             worker.set_remotes({at.peer_id: (at.address, at.port) for at in remotes if at.peer_id})
         if not self.refill.has_ended:
+            live = (row for row in self.each_remote() if row["state"] in ("up", "connecting"))
             self.refill.observe(
                 time.monotonic(),
                 sum(worker.node.counters()["cache_inserted"] for worker in self.workers),
-                has_source=any(row["state"] in ("up", "connecting") for row in self.each_remote()),
-                is_synced=all(worker.is_synced for worker in self.workers),
+                sources={row["peerId"] for row in live},
+                synced=set.intersection(*(worker.synced for worker in self.workers)),
             )
 
     def each_remote(self) -> Iterator[dict[str, Any]]:

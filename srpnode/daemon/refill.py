@@ -1,4 +1,4 @@
-"""Knows whether a node that has started still receives the cache of another server."""
+"""Knows whether a node that has started still receives the caches of other servers."""
 
 import math
 
@@ -17,11 +17,17 @@ class Refill:
         self._packets = 0
         self._quiet_s = self._latest_s = math.inf
 
-    def observe(self, now_s: float, packets: int, *, has_source: bool, is_synced: bool) -> None:
-        """packets: all that were cached so far. has_source: a server is up, or may be soon."""
+    def observe(self, now_s: float, packets: int, *, sources: set[str], synced: set[str]) -> None:
+        """Waits for every source, because the first to finish may have a small or empty cache.
+
+        packets: all that were cached so far
+        sources: peer IDs of the remote identities that are up, or may be soon
+        synced: peer IDs of those whose cache has arrived
+        """
         if not self.is_running:
             self._latest_s = now_s + LONGEST_S
         if not self.is_running or packets >= self._packets + PROGRESS_PACKETS:
             self._packets, self._quiet_s = packets, now_s + self._patience_s
+        is_synced = bool(sources) and sources <= synced
         self.has_ended |= is_synced or now_s >= min(self._quiet_s, self._latest_s)
-        self.is_running = has_source and not self.has_ended
+        self.is_running = bool(sources) and not self.has_ended

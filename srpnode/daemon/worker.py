@@ -63,7 +63,7 @@ class Worker:
         self._remotes: dict[str, federation.Endpoint] = {}  # by peer ID
         self._contact: dict[str, tuple[str, float]] = {}  # by peer ID: state, and as of when
         self._findings: dict[str, tuple[str, float]] = {}  # by peer ID: verdict, and since when
-        self.is_synced = False  # has received the cache of another server
+        self.synced: set[str] = set()  # the remotes whose cache it has received
         self.started_s = now_ns() / 1e9
         self._keep_alive_s = start.config.keep_alive
         self._next_question_s = 0.0
@@ -185,6 +185,7 @@ class Worker:
             del self._remotes[peer_id], self._contact[peer_id]
             self._views.pop(peer_id, None)
             self._findings.pop(peer_id, None)
+            self.synced.discard(peer_id)
         for peer_id, at in wanted.items() - self._remotes.items():
             self._ask(node.ADD_BOOTSTRAP, node.pack_bootstrap(*at, bytes.fromhex(peer_id)))
             self._remotes[peer_id] = at
@@ -263,7 +264,7 @@ class Worker:
                 self._note_finding(record[0].hex(), record[1])
             elif record[0]["event"] != "seen":
                 if record[0]["event"] == "synced" and record[0]["peerId"] in self._remotes:
-                    self.is_synced = True
+                    self.synced.add(record[0]["peerId"])
                 yield record[0]
             elif record[0]["peerId"] in self._remotes:
                 self._contact[record[0]["peerId"]] = "up", time.monotonic()

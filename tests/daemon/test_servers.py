@@ -97,6 +97,18 @@ def test_a_one_sided_list_and_a_copied_key_are_conditions(make_node):
 def test_a_refill_whose_end_is_not_reported_ends_too(per_second, end_s):
     refill, running = Refill(30), []
     for now_s in range(1000):
-        refill.observe(now_s, per_second * now_s, has_source=True, is_synced=False)
+        refill.observe(now_s, per_second * now_s, sources={"old"}, synced=set())
         running.append(refill.is_running)
     assert running == [now_s < end_s for now_s in range(1000)]
+
+
+@pytest.mark.parametrize(
+    ("sources", "synced"), [({"small", "full"}, {"small", "full"}), ({"small"}, {"small"})]
+)
+def test_a_refill_waits_for_every_live_server(sources, synced):
+    refill = Refill(30)
+    refill.observe(0, 0, sources=set(), synced=set())
+    refill.observe(1, 50, sources={"small", "full"}, synced={"small"})
+    assert refill.is_running
+    refill.observe(2, 600, sources=sources, synced=synced)
+    assert not refill.is_running
