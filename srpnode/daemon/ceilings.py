@@ -40,8 +40,11 @@ class Ceilings:
     def __init__(self) -> None:
         self._last: dict[str, tuple[int, float]] = {}
 
-    def observe(self, status: dict[str, Any]) -> Iterator[str]:
-        """Describes each limit that was reached lately."""
+    def observe(self, status: dict[str, Any]) -> Iterator[tuple[str, str]]:
+        """Name and text of a condition for each limit that was reached lately.
+
+        A busy node evicts all the time. Under the same name, that would hide the other limits.
+        """
         for counter, setting in SETTINGS.items():
             total = sum(item["counters"].get(counter, 0) for item in status["identities"])
             if web := status.get("web"):
@@ -53,4 +56,5 @@ class Ceilings:
                 until_s = status["uptime"] + HOLD_S
             self._last[counter] = total, until_s
             if status["uptime"] < until_s:
-                yield f"{setting} was reached ({counter})"
+                name = "cache_full" if counter == "cache_ejected" else "limit_reached"
+                yield name, f"{setting} was reached ({counter})"

@@ -54,6 +54,7 @@ KINDS = {
     "state_unsaved": (WARNING, "make room on its disk, and check its owner"),
     "memory_short": (WARNING, "lower cache.max_bytes, or give the service more memory"),
     "limit_reached": (WARNING, "raise that setting, unless the traffic is unwanted"),
+    "cache_full": (WARNING, "raise that setting or use history, if clients miss events"),
     "single_identity": (WARNING, "add a second [[listen]] or a [[peer]]"),
     "restart_pending": (WARNING, "systemctl try-restart 'srpnode*'"),
     "reload_failed": (WARNING, "fix what `srpnode check` reports, then reload"),
@@ -98,7 +99,7 @@ class Health:
         """The active conditions, critical ones first."""
         found = [*_quota(status, config), *_peers(status), *_identities(status, config)]
         found += [*_addresses(status, config, self.client_addresses), *_memory(config)]
-        found += [("limit_reached", text) for text in self._ceilings.observe(status)]
+        found += self._ceilings.observe(status)
         if self.is_unsaved or machine.is_full(config.state_dir):
             found.append(("state_unsaved", f"nothing can be saved in {config.state_dir}"))
         found += history.conditions(status)
@@ -135,7 +136,8 @@ class Health:
 
 def fails_readiness(condition: Condition, is_strict: bool) -> bool:
     """A busy node is always at some limit, such as a full cache, and must still become ready."""
-    return condition["severity"] == CRITICAL or (is_strict and condition["name"] != "limit_reached")
+    is_busy = condition["name"] in ("limit_reached", "cache_full")
+    return condition["severity"] == CRITICAL or (is_strict and not is_busy)
 
 
 def describe(condition: Condition) -> str:

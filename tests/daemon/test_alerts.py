@@ -16,7 +16,10 @@ BUCKET = 'srpnode_handling_seconds_bucket{le="%s"}'
 CASES = {
     "SrpnodeDown": {'up{job="srpnode"}': ("1x39 0", "0x40")},
     "SrpnodeNotServing": {'srpnode_condition{severity="critical"}': ("0x39 1", "1x40")},
-    "SrpnodeDegraded": {'srpnode_condition{severity="warning"}': ("0x35 1x4", "1x40")},
+    "SrpnodeDegraded": {
+        'srpnode_condition{severity="warning",condition="limit_reached"}': ("0x35 1x4", "1x40"),
+        'srpnode_condition{severity="warning",condition="cache_full"}': ("1x40", "1x40"),
+    },
     "SrpnodeHearsNothing": {
         "srpnode_connected_peers": ("0x20 1 0x18", "0x40"),
         'srpnode_packets_received_total{type="ping"}': ("0+4x40", "0+4x40"),

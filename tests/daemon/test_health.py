@@ -46,7 +46,7 @@ def test_a_node_with_an_overflowing_cache_is_ready_and_says_so(make_node):
     packets = used.foreign_packets(["chat"], 200)
     node.start(through=used.restoring(node.directory / "cache", packets))
 
-    eventually(lambda: active(node) == {"limit_reached"}, "the condition")
+    eventually(lambda: active(node) == {"cache_full"}, "the condition")
 
     assert node.http("/readyz?strict")[0] == 200
 

@@ -16,8 +16,9 @@ groups:
         annotations:
           summary: srpnode on {{ $labels.instance }} is not serving clients ({{ $labels.condition }})
           description: "srpnode status shows the cause and the remedy"
+      # The cache of a busy node is always full.
       - alert: SrpnodeDegraded
-        expr: srpnode_condition{severity="warning"} > 0
+        expr: srpnode_condition{severity="warning", condition!="cache_full"} > 0
         for: 15m
         labels: {severity: warning}
         annotations:
