@@ -136,6 +136,15 @@ async def test_an_open_node_says_why_it_refuses(make_node, tmp_path):
         assert (await first(errors)).code == await refusal(node) == "quota"
 
 
+def test_the_network_report_names_a_used_up_quota(make_node):
+    node = start(make_node, "[limits]", "volume_bytes_per_month = 1", 'volume_action = "refuse"')
+    eventually(lambda: "quota_exhausted" in node.http("/readyz")[1], "the condition")
+    node.ask("reload")  # applies the quota now
+    done = srpnode("nat", "--timeout=50", "--via", ",".join(node.via))
+    assert done.returncode == 1
+    assert "quota" in done.stdout + done.stderr
+
+
 @asynchronous
 async def test_a_ticket_admits_its_guest_until_the_host_is_revoked(make_node, tmp_path):
     node = start(make_node, *PRIVATE)
