@@ -151,13 +151,17 @@ class Stream(asyncio.Transport):
         unread = status.readable
         is_reset = status.is_over and not status.has_fin
         is_last_chance = is_reset or status.has_lost_bytes or self._connection.has_ended
-        while unread and (self._is_reading or is_last_chance):
+        # The protocol may close or abort the stream in any callback, which discards the rest.
+        while unread and not self._is_closing and (self._is_reading or is_last_chance):
             data = self._connection.quic.read(self._id, min(unread, PIECE_BYTES))
             unread -= len(data)
             self._protocol.data_received(data)
         if status.has_fin and not (unread or self._has_received_eof or self._is_closing):
             self._has_received_eof = True
-            self._protocol.eof_received()
+            if not self._protocol.eof_received():
+                self.close()
+        if self._is_released:
+            return
 
         if is_reset and not self._is_closing:
             reason = self._connection.reason or "the peer aborted the stream"

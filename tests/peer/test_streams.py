@@ -17,7 +17,7 @@ from srpnode import (
 )
 from srpnode.peer import streams
 from srpnode.peer.delivery import multiplex
-from srpnode.quic import connection, engine
+from srpnode.quic import connection, engine, transport
 from tests.peer.conftest import asynchronous, eventually
 
 KEY = Encryption.create_shared_key("streams")
@@ -69,6 +69,38 @@ async def open_both_ends(pair):
     accepted = asyncio.Future()
     async with await pair.room.start_server("once", lambda *ends: accepted.set_result(ends)):
         return *await pair.peer.open_connection("once"), *await accepted
+
+
+@pytest.mark.parametrize("ending", ["close", "abort", "eof"])
+@asynchronous
+async def test_a_protocol_can_end_its_stream_from_a_callback(
+    new_world, carrier, ending, monkeypatch
+):
+    class Ender(asyncio.Protocol):  # its eof_received() returns None, which asks for close()
+        def data_received(self, data):
+            calls.append(data)
+            assert data, "an endless loop"
+            if ending != "eof":
+                getattr(stream, ending)()
+
+        def connection_lost(self, error):
+            calls.append(error)
+
+    monkeypatch.setattr(transport, "PIECE_BYTES", 1)
+    async with two_members(new_world) as pair:
+        _, writer, _, far_writer = await open_both_ends(pair)
+        stream, calls = writer.transport, []
+        stream.set_protocol(Ender())
+        stream.pause_reading()
+        far_writer.write(b"ab")
+        far_writer.write_eof()
+        await eventually(lambda: stream._connection.quic.status(stream._id).has_fin, "all data")
+        stream.resume_reading()
+        stream.update()  # raises here what the event loop would only log
+        assert stream.is_closing()
+        await stream.outcome
+        assert calls == ([b"a", b"b", None] if ending == "eof" else [b"a", None])
+        far_writer.transport.abort()
 
 
 @asynchronous
