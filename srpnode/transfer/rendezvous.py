@@ -67,12 +67,14 @@ async def started(
 
 
 async def _wait_for_nodes(net: Network, timeout_s: float, note: Note) -> None:
-    end_s, reported = time.monotonic() + timeout_s, ""
+    end_s, left_s, reported = time.monotonic() + timeout_s, timeout_s, ""
     while True:
         try:
-            return await net.wait_for_nodes(min(NOTICE_S, timeout_s))
+            return await net.wait_for_nodes(min(NOTICE_S, left_s))
         except UnreachableError as error:
-            if time.monotonic() + REDIAL_S >= end_s:
+            if (left_s := end_s - time.monotonic() - REDIAL_S) <= 0:
+                if reported:  # the error names only the time of the last attempt
+                    raise UnreachableError(f"gave up after {timeout_s:g} s: {reported}") from None
                 raise
             if str(error) != reported:
                 reported = str(error)

@@ -3,11 +3,13 @@
 import asyncio
 import os
 from contextlib import AsyncExitStack
+from types import SimpleNamespace
 
 import pytest
 
+from srpnode import UnreachableError
 from srpnode.cli.display import Meter
-from srpnode.transfer import Observer, Progress, offer, receive
+from srpnode.transfer import Observer, Progress, offer, receive, rendezvous
 from srpnode.transfer.listing import Entry
 from srpnode.transfer.rendezvous import Guest, host, started
 from srpnode.transfer.ticket import Kind, issue_ticket, read_nodes
@@ -105,6 +107,24 @@ async def test_more_guests_than_a_node_introduces_all_reach_the_host(peers):
             assert (await guest.find_host(20)).peer_id == net.peer_id, number
         reader, _ = await guest.dial("name", 20)
         assert await reader.read() == b""
+
+
+@pytest.mark.parametrize("timeout_s", [1, 7, 12, 60])
+@asynchronous
+async def test_waiting_for_the_node_ends_at_the_timeout_and_names_it(monkeypatch, timeout_s):
+    async def sleep(seconds):
+        waits.append(seconds)
+
+    async def wait_for_nodes(seconds):
+        waits.append(seconds)
+        raise UnreachableError(f"no answer within {seconds:g} s")
+
+    waits, net = [], SimpleNamespace(wait_for_nodes=wait_for_nodes)
+    monkeypatch.setattr(rendezvous, "time", SimpleNamespace(monotonic=lambda: sum(waits)))
+    monkeypatch.setattr(rendezvous, "asyncio", SimpleNamespace(sleep=sleep))
+    with pytest.raises(UnreachableError, match=f" {timeout_s} s"):
+        await rendezvous._wait_for_nodes(net, timeout_s, print)
+    assert timeout_s - rendezvous.REDIAL_S <= sum(waits) <= timeout_s
 
 
 def test_the_status_line_shows_speed_only_while_data_moves():
