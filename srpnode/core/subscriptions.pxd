@@ -7,7 +7,7 @@ from srpnode.core.state cimport Choice, Packet, State, Subscription
 
 cdef enum:
     SECOND_JOIN_US = 1024000    # after the first; the reference peer does the same
-    ENOUGH_MEMBERS = 24         # with so many known members …
+    ENOUGH_MEMBERS = 32         # all that a node introduces by default; with so many known …
     FEW_JOINS = 8               # … keep-alives between joins
     INTRODUCERS = 3             # number of indexed peers that get a join
 
@@ -131,11 +131,13 @@ cdef inline int64_t until_next_join(State *s, const Subscription *own) noexcept 
     """Time until the next join: a second after the first join, then a keep-alive.
 
     It is longer if we know enough members, because our heartbeats keep us known to them.
+    The first renewal is never put off: it makes up for lost introductions.
     """
     cdef uint32_t cluster = srp.find_cluster(&s.peers, own.subcluster)
     if own.joins == 1:
         return SECOND_JOIN_US
-    if cluster != srp.NONE and s.peers.cluster[cluster].members >= ENOUGH_MEMBERS:
+    if own.joins > 2 and cluster != srp.NONE \
+            and s.peers.cluster[cluster].members >= ENOUGH_MEMBERS:
         return FEW_JOINS * s.keep_alive_us
     return s.keep_alive_us
 

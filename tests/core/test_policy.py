@@ -2,6 +2,7 @@
 
 import ipaddress
 import json
+from itertools import pairwise
 from pathlib import Path
 
 import pytest
@@ -9,7 +10,7 @@ import pytest
 from srpnode.core import codec
 from srpnode.peer.transport.probe import read_clock_ms
 from tests.core.test_paths import NODE, introduced, relayed
-from tests.core.world import Peer, World, client, number, only
+from tests.core.world import SUB, Peer, World, client, number, only
 
 SCOPE = json.loads((Path(__file__).parents[1] / "policy" / "scope.json").read_text())
 PATHS = json.loads((Path(__file__).parents[1] / "policy" / "paths.json").read_text())
@@ -58,6 +59,17 @@ def test_a_renewal_lists_the_members_that_need_no_introduction(row):
 
     met = {item.message["requesterPeerId"] for item in intros if item.to == joiner.endpoint}
     assert met == set(row["others"])
+
+
+@pytest.mark.parametrize("row", PATHS["joins"])
+def test_joins_repair_lost_introductions_before_they_become_rare(row):
+    node = Peer("203.0.113.1", 3511)
+    world = client(siblings=(node,))
+    world.prove(node)
+    world.connect_many(row["members"], subcluster=SUB)
+    for before_s, until_s in pairwise([0, *map(int, row["inSeconds"])]):
+        world.advance(until_s - before_s)
+        assert len(only(node.received, codec.JOIN)) == row["inSeconds"][str(until_s)]
 
 
 @pytest.mark.parametrize("row", PATHS["probes"])

@@ -50,8 +50,8 @@ def test_a_subcluster_is_joined_at_once_after_a_second_and_every_keep_alive(hub:
 
 def test_who_knows_many_members_joins_seldom(hub: Peer) -> None:
     world = client(siblings=(hub,))
-    world.connect_many(24, subcluster=SUB)
-    world.advance(10)
+    world.connect_many(32, subcluster=SUB)
+    world.advance(KEEP_ALIVE + 10)
     hub.received.clear()
     world.advance(16 * KEEP_ALIVE)
     assert len(only(hub.received, codec.JOIN)) == 2

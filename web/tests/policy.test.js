@@ -5,6 +5,7 @@ import { readFileSync } from 'node:fs'
 import { test } from 'node:test'
 import { mayContact } from '../src/wire/address.js'
 import { fromHex, toHex } from '../src/base/bytes.js'
+import { Joins } from '../src/core/joins.js'
 import { SIZES } from '../src/core/mtu.js'
 import * as wire from '../src/wire/pathwire.js'
 
@@ -36,6 +37,23 @@ test('a renewal lists the members that need no introduction', () => {
     const found = [...listed, ...others].filter(id => wire.isInFilter(fromHex(filter), id))
     assert.equal(toHex(wire.writeFilter(listed, salt)), filter)
     assert.deepEqual(found, listed)
+  }
+})
+
+test('joins repair lost introductions before they become rare', () => {
+  for (const { members, inSeconds } of load('paths').joins) {
+    let [nowMs, sent] = [0, 0]
+    const joins = new Joins({
+      clock: { now: () => nowMs, every() {} },
+      keepAliveMs: 30_000,
+      peers: Array(members).fill({ subclusters: new Set(['room']) })
+    })
+    joins.send = () => sent++
+    joins.due.set('room', { sent: 0, dueMs: 0 })
+    for (const [seconds, expected] of Object.entries(inSeconds)) {
+      for (; nowMs < 1000 * seconds; nowMs += 1000) joins.sendDue()
+      assert.equal(sent, expected)
+    }
   }
 })
 

@@ -87,8 +87,11 @@ export class Joins {
     for (const [subcluster, join] of this.due) {
       if (join.dueMs > clock.now()) continue
       const members = this.membersOf(subcluster)
-      this.send(subcluster, members, join.sent >= FULL_JOINS)
-      const pause = members.length < ENOUGH_MEMBERS ? keepAliveMs : FEW_JOINS * keepAliveMs
+      const isRenewal = join.sent >= FULL_JOINS
+      this.send(subcluster, members, isRenewal)
+      // The first renewal is never put off: it makes up for lost introductions.
+      const knowsEnough = isRenewal && members.length >= ENOUGH_MEMBERS
+      const pause = knowsEnough ? FEW_JOINS * keepAliveMs : keepAliveMs
       join.sent++
       join.dueMs = clock.now() + (join.sent === 1 ? SECOND_JOIN_MS : pause)
     }
