@@ -140,16 +140,21 @@ cdef inline void refuse_join(State *s, Packet *join, uint8_t code) noexcept nogi
     send(s, &v, p)
 
 cdef inline void report_quota(State *s, const Packet *refused, int64_t reply_bytes) noexcept nogil:
-    """Responds to a few pings while the quota refuses all datagrams."""
+    """Responds to a few pings while the quota refuses all datagrams.
+
+    Each name at an endpoint counts on its own: a client tests a tunnel before its core uses it.
+    """
     cdef srp.Rate limit = srp.rate_of(QUOTA_PER_SECOND, 1000 * <int64_t>state.SECOND_US)
     cdef uint64_t key = srp.endpoint_hash(&s.peers, refused.source) + QUOTA
     cdef Packet ping = refused[0]
     cdef Verdict v
     if srp.decode(ping.data, ping.size, &ping.frame) != srp.OK or ping.frame.type != srp.PING \
             or not validation.may_be_answered(s, ping.source) \
-            or dedup.was_seen(s, &s.dedup.others, key) \
             or srp.read_message(ping.data, &ping.frame, &ping.message) != srp.OK \
-            or not srp.has(&ping.message, srp.PING_ID) \
+            or not srp.has(&ping.message, srp.PING_ID | srp.REQUESTER_PEER_ID):
+        return
+    key ^= srp.hash(&s.key, ping.message.requester_peer_id, 32)
+    if dedup.was_seen(s, &s.dedup.others, key) \
             or not rate.take(s, &s.access.quota_verdicts, &limit, 1, rate.ALL):
         return
     dedup.remember(s, &s.dedup.others, key, QUOTA_AGAIN_MS)

@@ -9,10 +9,12 @@ import time
 import aiohttp
 import pytest
 
+from srpnode import AccessError, network
 from srpnode.core import codec, tokens
 from srpnode.core.logwire import LogError
 from srpnode.peer.crypto import Encryption
 from srpnode.service.allowance import Allowance
+from tests import parallel
 from tests.core.world import Peer, Sent
 from tests.daemon.command import srpnode
 from tests.daemon.node import DEADLINE_S
@@ -333,6 +335,32 @@ async def test_an_exhausted_quota_refuses_log_and_files_and_tells_clients(site):
     assert await refusal_of(site, mint(site)) == tokens.EXPLANATIONS["quota"]
     assert site.get("/srp/srpnode.js").status == 503
     assert nodejs(site, "refused", mint(site).text) == ["AccessError quota"]
+
+
+@pytest.fixture
+def without_udp():
+    """A local address whose datagrams are dropped."""
+    if not parallel.has_own_network():
+        pytest.skip("a firewall needs root and `pytest -n`")
+    rules = """table ip no_udp { chain input {
+        type filter hook input priority 0; ip saddr 127.0.0.77 meta l4proto udp drop
+    }; }"""
+    subprocess.run(["nft", rules], check=True)
+    yield "127.0.0.77"
+    subprocess.run(["nft", "delete table ip no_udp"], check=True)
+
+
+@asynchronous
+async def test_clients_without_udp_learn_of_an_exhausted_quota(site, without_udp):
+    async with log_of(site, mint(site)):
+        assert volume(site) > 0
+    reload(site, limits='volume_bytes_per_month = 1\nvolume_action = "refuse"')
+    peers = site.node.ask("info")
+
+    async with await network(cluster_id=CHAT, peers=peers, address=without_udp) as net:
+        with pytest.raises(AccessError, match="quota"):
+            await net.ready(DEADLINE_S)
+    assert nodejs(site, "tcp", json.dumps(peers), without_udp) == "quota"
 
 
 def test_srpnode_js_reports_each_refusal(site):

@@ -1,4 +1,4 @@
-/** Peers of a private node: node private.js URL refused TOKEN... | node private.js URL renew SECRET */
+/** Peers of a private node: node private.js URL (refused TOKEN... | renew SECRET | tcp PEERS ADDRESS) */
 
 import { createHmac } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -25,6 +25,13 @@ async function refusalOf(token) {
   }
 }
 
+async function refusalOverTcp() {
+  const clusterId = await Encryption.createClusterId('chat')
+  const net = await network({ clusterId, peers: JSON.parse(words[0]), address: words[1] })
+  nets.push(net)
+  return (await net.once('#error')).code
+}
+
 async function mint() {
   const claims = `node:${Math.ceil(Date.now() / 1000) + LIFETIME_S}:user`
   const key = createHmac('sha256', Buffer.from(words[0], 'hex')).update(claims).digest('hex')
@@ -45,5 +52,6 @@ async function renew() {
   return { errors, read: String(read), direct: String(direct) }
 }
 
-console.log(JSON.stringify(await (scene === 'renew' ? renew() : Promise.all(words.map(refusalOf)))))
+const scenes = { renew, tcp: refusalOverTcp, refused: () => Promise.all(words.map(refusalOf)) }
+console.log(JSON.stringify(await scenes[scene]()))
 await Promise.all(nets.map(net => net.close()))

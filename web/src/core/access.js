@@ -78,13 +78,17 @@ export class Access {
     else if (['quota', undefined].includes(this.#verdicts.get(node))) this.#note(node, 'pending')
   }
 
+  noteQuota() {
+    this.#quotaUntilMs = this.core.clock.now() + QUOTA_MS
+  }
+
   /** @param {Received} packet */
   onVerdict(packet) {
     const { clock, credential, keepAliveMs, peers } = this.core
     const verdict = VERDICTS[packet.usr1[0]]
     const node = peers.at(packet.source)
     if (!verdict || !this.#isAuthentic(packet)) return this.core.count('drop_pong_unasked')
-    if (verdict === 'quota') this.#quotaUntilMs = clock.now() + QUOTA_MS
+    if (verdict === 'quota') this.noteQuota()
     if (!node?.isIndexed) return this.#review()
     if (OF_JOINS.includes(verdict)) {
       const untilMs = clock.now() + JOIN_KEEP_ALIVES * keepAliveMs

@@ -68,6 +68,7 @@ const REPLY_FACTOR = 3 // bytes sent back for each byte received (RFC 9000, sect
  * @property {boolean} [isUnsupported]  the platform has no transport for these options
  * @property {boolean} [hasFallback]  TCP is in use or still worth waiting for
  * @property {(name: string) => void} [count]  set by the core
+ * @property {() => void} [refusedForQuota]  set by the core
  * @property {() => Endpoint[]} [candidates]  our local and IPv6 endpoints
  * @property {(address: string) => boolean} [isOnLink]  whether an address is in our own subnet
  */
@@ -142,6 +143,7 @@ export class Core {
     this.link.receive = (from, datagram) => this.receive(from, datagram)
     this.link.opened = () => this.nodes.onOpened()
     this.link.count = name => this.count(name)
+    this.link.refusedForQuota = () => this.access.noteQuota()
     this.link.changed = () => this.nodes.recover()
   }
 

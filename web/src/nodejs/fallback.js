@@ -2,7 +2,7 @@
 
 import { connect } from 'node:net'
 import { isIpv6, scopeOf } from '../wire/address.js'
-import { randomBytes, toHex } from '../base/bytes.js'
+import { randomBytes, toHex, toText } from '../base/bytes.js'
 import { PING_ID_DIGITS, SIZES, pad } from '../core/mtu.js'
 import { PING, PONG, decode, encode } from '../wire/packet.js'
 import { DEFAULT_PORTS, bootstrap } from '../base/parse.js'
@@ -54,6 +54,15 @@ class Probe {
     const packet = decode(datagram)
     return packet?.type === PONG && packet.json.pingId === this.pingId
   }
+
+  /**
+   * Only a node at its quota refuses a ping.
+   * @param {Uint8Array} datagram
+   */
+  isRefusedBy(datagram) {
+    const packet = decode(datagram)
+    return packet?.type === PONG && packet.json.rejected && toText(packet.usr3) === this.pingId
+  }
 }
 
 export class FallbackLink extends UdpLink {
@@ -64,6 +73,7 @@ export class FallbackLink extends UdpLink {
   probe = new Probe()
   count = _name => {}
   tunnelled = _nodes => {}
+  refusedForQuota = () => {}
   /** @type {Target[]} */
   targets = []
   /** @type {Service[]} */
@@ -172,6 +182,7 @@ export class FallbackLink extends UdpLink {
     tunnel.receive = (from, datagram) => {
       if (tunnel === this.tunnel) this.receive(from, datagram)
       else if (probe.isAnsweredBy(datagram)) this.clock.after(GRACE_MS, win)
+      else if (probe.isRefusedBy(datagram)) this.refusedForQuota()
     }
     this.clock.after(DIAL_MS, () => tunnel === this.tunnel || tunnel.close())
     await new Promise(resolve => (tunnel.closed = () => resolve(null)))
