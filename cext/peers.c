@@ -181,6 +181,7 @@ static void member_remove(srp_peers *t, uint32_t m)
     if (c->ring == m) c->ring = next;
     if (c->crowd == m) c->crowd = next;
     c->members--;
+    t->peer[x->peer].memberships--;
     x->peer_next = t->member_free;
     x->peer = SRP_NONE;
     t->member_free = m;
@@ -260,11 +261,31 @@ void srp_release_cluster(srp_peers *t, uint32_t cluster)
     t->cluster_count--;
 }
 
+static srp_member *find_in_ring(const srp_peers *t, uint32_t first, uint32_t peer)
+{
+    if (first == SRP_NONE) return NULL;
+    uint32_t m = first;
+    do {
+        if (t->member[m].peer == peer) return &t->member[m];
+        m = t->member[m].ring_next;
+    } while (m != first);
+    return NULL;
+}
+
+/* A membership is in the list of its peer and in a ring of its cluster. The shorter one bounds
+ * the search, so a peer with many small rooms costs no more than a peer with one. */
 srp_member *srp_membership(const srp_peers *t, const srp_peer *p, uint32_t cluster)
 {
-    for (uint32_t m = p->members; m != SRP_NONE; m = t->member[m].peer_next)
+    if (cluster == SRP_NONE) return NULL;
+    const srp_cluster *c = &t->cluster[cluster];
+    uint32_t m = p->members;
+    for (uint32_t left = c->members; left != 0 && m != SRP_NONE; left--) {
         if (t->member[m].cluster == cluster) return &t->member[m];
-    return NULL;
+        m = t->member[m].peer_next;
+    }
+    if (m == SRP_NONE) return NULL;
+    srp_member *found = find_in_ring(t, c->ring, slot_of(t, p));
+    return found ? found : find_in_ring(t, c->crowd, slot_of(t, p));
 }
 
 bool srp_is_member(const srp_peers *t, const srp_peer *p, uint32_t cluster)
@@ -314,9 +335,7 @@ bool srp_add_member(srp_peers *t, srp_peer *p, uint32_t cluster, uint32_t now_s)
         known->renewed_s = now_s;
         return true;
     }
-    uint32_t count = 0;
-    for (uint32_t m = p->members; m != SRP_NONE; m = t->member[m].peer_next) count++;
-    const uint32_t allowed = memberships_allowed(t);
+    const uint32_t count = p->memberships, allowed = memberships_allowed(t);
     if (count >= allowed && allowed == SRP_MEMBERSHIPS_CROWDED) return false;
     if (count >= allowed) end_membership(t, &p->members);
     if (t->member_count == t->member_capacity) return false;
@@ -346,5 +365,6 @@ bool srp_add_member(srp_peers *t, srp_peer *p, uint32_t cluster, uint32_t now_s)
         t->member[*ring].ring_prev = m;
     }
     c->members++;
+    p->memberships++;
     return count < allowed;
 }

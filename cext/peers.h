@@ -84,7 +84,7 @@ typedef struct srp_peer {
     uint8_t issuer;        /* of its token: position + 1; 0: it has none (access.pxd) */
     uint64_t subject;      /* hash */
     uint32_t expires_s;    /* wall clock */
-    uint8_t padding[4];
+    uint32_t memberships;
 } srp_peer;
 
 typedef struct srp_member {

@@ -6,7 +6,9 @@ import os
 
 import pytest
 
+from tests.core import inside
 from tests.core.cost import FULL, Size, measure
+from tests.core.world import CLUSTER, MAIN, Peer, World, named, number
 
 KINDS = {"ping", "publish", "duplicate", "stream", "question", "answer", "unvalidated"}
 # Instructions that each kind may cost at any size, about half as much again as it does.
@@ -58,3 +60,19 @@ def test_ejection_is_flat() -> None:
     for large in larger:
         assert large["publish"] <= 1.1 * small["publish"] + 200
         assert large["publish"] <= 2 * MOST["publish"]
+
+
+def test_a_join_in_a_small_cluster_costs_the_same_however_many_rooms_its_sender_has():
+    def cost(rooms):
+        world = World(peers=4096)
+        peer = world.connect(Peer("198.51.100.7", subcluster=named("new")))
+        for room in range(rooms):
+            inside.make_member(world.node, peer.endpoint, CLUSTER, named(str(room)))
+        batch = [(peer.join(), number(peer.address), peer.port, MAIN)]
+        try:
+            return inside.instructions(world.node, batch, world.mono_us, world.wall_ms)
+        except OSError as error:
+            pytest.skip(f"COSTS ARE NOT CHECKED: {error}")
+
+    few, many = cost(2), cost(250)
+    assert 500 < many <= 1.1 * few
