@@ -74,7 +74,7 @@ async def _wait_for_nodes(net: Network, timeout_s: float, note: Note) -> None:
         except UnreachableError as error:
             if (left_s := end_s - time.monotonic() - REDIAL_S) <= 0:
                 if reported:  # the error names only the time of the last attempt
-                    raise UnreachableError(f"gave up after {timeout_s:g} s: {reported}") from None
+                    error.args = (f"gave up after {timeout_s:g} s: {reported}",)
                 raise
             if str(error) != reported:
                 reported = str(error)
