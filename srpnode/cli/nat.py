@@ -14,7 +14,7 @@ from srpnode.config import load as configuration
 from srpnode.daemon.federation import endpoints_of
 from srpnode.parse import Via, format_endpoint
 from srpnode.peer.crypto import Encryption
-from srpnode.peer.errors import AccessError, NetworkError, UnreachableError
+from srpnode.peer.errors import NetworkError, UnreachableError
 from srpnode.peer.network import Info
 from srpnode.peer.transport import netcheck
 from srpnode.peer.transport.probe import SIZES
@@ -72,8 +72,6 @@ async def nat(options: argparse.Namespace) -> int:
         result = await netcheck.measure(via, clock.left_s())
         if result["websocket"] is False and result["udp"] is None:  # no URL listed a node
             raise UnreachableError("; ".join(row["problem"] for row in result["nodes"]))
-        if discovery.done() and isinstance(refusal := discovery.exception(), AccessError):
-            raise refusal  # such nodes are silent, which looks like blocked UDP
         warnings = result["warnings"]
         if (result["tcp"] or result["websocket"] is not None) and not result["udp"]:
             result |= _unknown("NAT discovery needs UDP")
@@ -95,12 +93,7 @@ async def nat(options: argparse.Namespace) -> int:
 async def _discover(via: Sequence[Via], clock: Clock) -> dict[str, Any]:
     cluster_id = Encryption.create_cluster_id()
     async with opened(via, clock, cluster_id, tcp_fallback=False, history=False) as net:
-        net.on("#error", lambda _: None)
-        try:
-            await net.ready(clock.left_s())
-        except AccessError as error:
-            if error.code == "quota":  # NAT discovery needs no token
-                raise
+        net.on("#error", lambda _: None)  # NAT discovery needs no token
         return describe(await net.discover(clock.left_s()))
 
 

@@ -13,6 +13,7 @@ from srpnode import AccessError, network
 from srpnode.core import codec, tokens
 from srpnode.core.logwire import LogError
 from srpnode.peer.crypto import Encryption
+from srpnode.peer.transport import netcheck
 from srpnode.service.allowance import Allowance
 from tests import parallel
 from tests.core.world import Peer, Sent
@@ -361,6 +362,8 @@ async def test_clients_without_udp_learn_of_an_exhausted_quota(site, without_udp
         with pytest.raises(AccessError, match="quota"):
             await net.ready(DEADLINE_S)
     assert nodejs(site, "tcp", json.dumps(peers), without_udp) == "quota"
+    with pytest.raises(AccessError, match="quota"):
+        await netcheck.measure(peers, DEADLINE_S)
 
 
 def test_srpnode_js_reports_each_refusal(site):

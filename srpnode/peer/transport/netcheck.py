@@ -7,8 +7,9 @@ from collections.abc import Sequence
 from typing import Any
 from urllib.parse import urlsplit
 
+from srpnode.core.tokens import EXPLANATIONS
 from srpnode.parse import Via, format_endpoint
-from srpnode.peer.errors import UnreachableError
+from srpnode.peer.errors import AccessError, UnreachableError
 from srpnode.peer.transport import find, probe, tunnel, web
 from srpnode.peer.transport.probe import Pong
 from srpnode.peer.transport.service import Service
@@ -17,12 +18,16 @@ TRIES = 3
 PING_S = 1.0
 HEADER_BYTES = {"ipv4": 28, "ipv6": 48}  # of IP and UDP
 TRANSPORTS = ("udp", "tcp", "websocket")
+AT_QUOTA = EXPLANATIONS["quota"]
 
 Row = dict[str, Any]
 
 
 async def measure(via: Sequence[Via], timeout_s: float) -> dict[str, Any]:
-    """The results as JSON. None stands for something that could not be tested."""
+    """The results as JSON. None stands for something that could not be tested.
+
+    Raises AccessError if the only nodes that respond have used up their quota.
+    """
     rows: list[Row] = []
 
     async def test_url(service: Service) -> None:
@@ -35,6 +40,9 @@ async def measure(via: Sequence[Via], timeout_s: float) -> dict[str, Any]:
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(timeout_s):
             await asyncio.gather(*tests)
+    problems = {row["problem"] for row in rows}
+    if AT_QUOTA in problems and None not in problems:
+        raise AccessError.of("quota")
     rows.sort(
         key=lambda row: (TRANSPORTS.index(row["transport"]), row["family"] or "", row["node"])
     )
@@ -94,7 +102,9 @@ def _family(address: str) -> str:
 
 def _note(row: Row, pong: Pong) -> None:
     """Keeps the fastest answer, whose clock reading is also the most exact."""
-    if row["latencyMs"] is None or pong.took_ms < row["latencyMs"]:
+    if pong.is_at_quota:
+        row["problem"] = AT_QUOTA
+    elif row["latencyMs"] is None or pong.took_ms < row["latencyMs"]:
         row.update(latencyMs=pong.took_ms, clockSkewMs=pong.skew_ms and -pong.skew_ms, problem=None)
 
 
@@ -124,8 +134,12 @@ async def _test_udp(address: str, port: int, rows: list[Row]) -> None:
     try:
         async with probe.opened(address, port) as node:
             for _ in range(TRIES):
-                with contextlib.suppress(UnreachableError):
+                try:
                     _note(row, await node.ping(PING_S))
+                except probe.QuotaError as error:
+                    _note(row, error.pong)
+                except UnreachableError:
+                    continue
             if row["problem"]:
                 return
             if await node.carries(probe.SIZES[0], PING_S):
