@@ -1,12 +1,13 @@
 """Publishes a packet of the application's outbox, and asks another peer to confirm that it has it.
 
-A peer that gives cookies gets a query, and responds with a receipt (query.pxd). A reference peer
+A peer of this project gets a query, and responds with a receipt (query.pxd). A reference peer
 damages its cached copy when it answers a query. It gets a summary that lacks only this packet, and
 responds with an echo: the packet itself.
 """
 from libc.stdint cimport uint8_t, uint32_t, uint64_t
 
-from srpnode.core cimport dedup, events, output, publish, query, selection, srp, state, validation
+from srpnode.core cimport dedup, events, output, publish, query, selection, srp, state, traits
+from srpnode.core cimport validation
 from srpnode.core.state cimport Choice, Packet, State
 
 cdef enum:
@@ -83,7 +84,8 @@ cdef inline void ask_witness(State *s, srp.Peer *p, Packet *packet,
     if with_packet:
         output.add_hop(packet)
         output.send(s, p, packet.data, packet.frame.size, output.COMMON)
-    if p.cookie == srp.NO_COOKIE:
+    # Version 0.1.0 gives no cookie either, but it rations echoes and answers queries safely.
+    if p.cookie == srp.NO_COOKIE and not p.traits & traits.EARLY_RELEASE:
         ask_for_echo(s, p, packet)
     else:
         ask_for_receipt(s, p, packet)

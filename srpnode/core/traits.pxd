@@ -19,6 +19,8 @@ cdef enum:
     SERVES_ROOMS = 4            # responds to requests for pages (pages.pxd)
     FETCHES_ROOMS = 8           # requests the packets of its rooms itself (catchup.pxd)
     READS_VERDICTS = 16
+    EARLY_RELEASE = 128         # never sent: we infer it from a pong without a trailer
+    NAMED_AT = 8                # from here on, the packetIds of such a release repeat its peerId
     AGREE_MS = 1000             # clocks that differ by less count as equal
 
 cdef inline void write(const State *s, uint8_t *packet_id) noexcept nogil:
@@ -44,6 +46,10 @@ cdef inline void read(const State *s, const Packet *pong) noexcept nogil:
     p.has_traits = id.len == 32 and srp.get32(at) == MARK
     p.traits = at[4] if p.has_traits else 0
     if not p.has_traits:
+        if id.len == 32 and srp.memcmp(pong.data + id.at + NAMED_AT,
+                                       <const uint8_t *>pong.message.responder_peer_id + NAMED_AT,
+                                       32 - NAMED_AT) == 0:
+            p.traits = EARLY_RELEASE
         return
     p.clock_ms = (<int64_t>(srp.get32(at + 4) & 0xffff) << 32 | srp.get32(at + 8)) - s.now.ms
     if at[4] & METERED:

@@ -8,7 +8,15 @@ import { concat, randomBytes, toBytes, toHex } from '../base/bytes.js'
 import { BoundedMap } from '../base/limits.js'
 import { PING_ID_DIGITS, pad, testedSize } from './mtu.js'
 import { JOIN, PING, PONG, encode } from '../wire/packet.js'
-import { METERED, SERVED, describe, readTrailer, writeTrailer } from '../wire/pathwire.js'
+import {
+  EARLY_RELEASE,
+  METERED,
+  SERVED,
+  describe,
+  readTrailer,
+  repeatsPeerId,
+  writeTrailer
+} from '../wire/pathwire.js'
 import { FETCHES_ROOMS, SERVES_ROOMS } from './pages.js'
 import { keyOf } from './peers.js'
 import { READS_VERDICTS, isChallenge } from '../wire/token.js'
@@ -280,7 +288,7 @@ export class Contacts {
     peer.uptime = pong.json.uptime ?? 0
     peer.sendsCookie &&= pong.clock === peer.cookie // else it has restarted, or is another peer
     peer.cookie = pong.clock
-    peer.traits = trailer?.traits ?? 0
+    peer.traits = trailer?.traits ?? (repeatsPeerId(pong) ? EARLY_RELEASE : 0)
     peer.clockOffsetMs = trailer ? trailer.timeMs - peer.provenMs : undefined
     this.core.liveness.onPong(peer)
     this.core.mtu.onPong(peer, pong)

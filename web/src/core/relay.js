@@ -4,7 +4,7 @@ import { fromHex, randomBytes, toBytes, toHex, toText } from '../base/bytes.js'
 import { NO_COOKIE } from './contacts.js'
 import { BoundedMap, Bucket } from '../base/limits.js'
 import { HOPS_MAX, QUERY, SYNC, decode, fingerprint, forward, withTtl } from '../wire/packet.js'
-import { METERED, SERVED } from '../wire/pathwire.js'
+import { EARLY_RELEASE, METERED, SERVED } from '../wire/pathwire.js'
 import { isSessionFrame } from '../wire/session.js'
 import { encodeSummary, summarize } from '../wire/summary.js'
 
@@ -89,7 +89,9 @@ export class Relay {
     for (const peer of receivers) core.send(peer, forward(packet))
     if (isRetry) core.nodes.check()
     for (const peer of witnesses) {
-      if (peer.cookie > NO_COOKIE) this.askForReceipt(peer, toHex(packet.packetId))
+      // Version 0.1.0 gives no cookie either, but it rations echoes and answers queries safely.
+      const isOurs = peer.cookie > NO_COOKIE || peer.traits & EARLY_RELEASE
+      if (isOurs) this.askForReceipt(peer, toHex(packet.packetId))
       else this.askForEcho(peer, toHex(packet.packetId))
     }
   }
