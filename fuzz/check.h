@@ -115,6 +115,7 @@ static inline const char *srp_check_peers(const srp_peers *t)
             n++;
         }
         SRP_CHECK(n <= SRP_MEMBERSHIPS_MAX, "%u memberships of %u", n, slot);
+        SRP_CHECK(n == p->memberships, "%u memberships counted as %u", n, p->memberships);
         members += n;
     }
     SRP_CHECK(members == t->member_count, "%u memberships counted as %u", members, t->member_count);
