@@ -87,7 +87,8 @@ async def ping_through_websocket(service: Service) -> Pong:
 
 
 def _works(rows: list[Row], key: str, value: str) -> bool | None:
-    return max((row["latencyMs"] is not None for row in rows if row[key] == value), default=None)
+    problems = [row["problem"] for row in rows if row[key] == value]
+    return max((problem in (None, AT_QUOTA) for problem in problems), default=None)
 
 
 def _add_row(rows: list[Row], node: str, transport: str) -> Row:
