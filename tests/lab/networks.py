@@ -107,7 +107,10 @@ class Networks(contextlib.ExitStack):
             self._world.internet.ip(f"route add {lan}/64 via {wan}")
 
     def _add_translator(self, site: Site) -> None:
-        """TAYGA maps each host to a private IPv4 address, which the router masquerades."""
+        """TAYGA maps each host to a private IPv4 address, which the router masquerades.
+
+        It gives one datagram in 65 536 an invalid checksum, which shows as Udp6InCsumErrors.
+        """
         config = self._folder / "tayga.conf"
         config.write_text(
             f"tun-device nat64\nipv4-addr 192.168.255.1\nprefix {NAT64_PREFIX}/96\n"

@@ -85,11 +85,17 @@ def talk(clients):
     exchange(clients, EVENT_BYTES)
     for (sender, receiver), data in pairs.items():
         sender.stream(SUBCLUSTER, EVENT, data, to=receiver)
+        if receiver.name.startswith("reference"):  # it reassembles only one message at a time
+            await_message(sender, receiver, data)
     for (sender, receiver), data in pairs.items():
-        try:
-            receiver.wait_message(data)
-        except AssertionError as error:
-            raise AssertionError(f"no message from {sender} at {receiver}") from error
+        await_message(sender, receiver, data)
+
+
+def await_message(sender, receiver, data):
+    try:
+        receiver.wait_message(data)
+    except AssertionError as error:
+        raise AssertionError(f"no message from {sender} at {receiver}") from error
 
 
 def path(client, other):
