@@ -246,10 +246,10 @@ $(STAMPS)/deb-%: $(STAMPS)/sdist $(STAMPS)/ngtcp2-source $(STAMPS)/vendor | $(ST
 	@touch $@
 
 # Earlier releases, from git history, for the tests of interoperation and upgrade.
-RELEASES        := bd12910 7aa20e3
+RELEASES        := bd12910 7aa20e3 b94926e
 ABSENT_RELEASES := $(shell for commit in $(RELEASES); do git cat-file -e $$commit 2>/dev/null || echo $$commit; done)
 RELEASE_STAMP   := $(if $(IS_ROOT),packaged,compiled)
-RELEASE_TOOLS   := $(if $(IS_ROOT),build-root $(STAMPS)/docs-tools $(STAMPS)/ngtcp2-source,$(STAMPS)/ngtcp2)
+RELEASE_TOOLS   := $(if $(IS_ROOT),build-root $(STAMPS)/docs-tools $(STAMPS)/ngtcp2-source $(STAMPS)/vendor,$(STAMPS)/ngtcp2)
 
 released: $(patsubst %,build/released/%/$(RELEASE_STAMP),$(filter-out $(ABSENT_RELEASES),$(RELEASES)))
 	@$(if $(ABSENT_RELEASES),echo "cannot build $(ABSENT_RELEASES): that needs a full git clone")

@@ -5,13 +5,14 @@ import { readFileSync, readdirSync } from 'node:fs'
 // JavaScript does not mark the members that are meant for applications, so they are listed here.
 const PUBLIC = {
   Network: `on off once ready info subcluster subclusters counters close peerId clusterId isReady
-    flush signingKeys publicKey online`,
-  Subcluster: 'on off once emit stream leave peers id flush history startServer',
-  Peer: 'on off once emit direct peerId place flush openConnection publicKey reliable path',
+    flush signingKeys publicKey online transport events`,
+  Subcluster: `on off once emit stream leave peers id flush history startServer events older
+    hasHistory synced`,
+  Peer: 'on off once emit direct peerId place flush openConnection publicKey reliable path events',
   Message: `json event eventId packetId publicKey verified signed sentMs keptMs peerId hops
-    author parent clock`,
+    author parent clock cursor`,
   SrpProvider: `on off once connect disconnect destroy flush awareness doc roomName room connected
-    synced`,
+    synced saved`,
   Catalog: 'on off once publish fetch known keepPublished'
 }
 const REST_PARAMETERS = 8

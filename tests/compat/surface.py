@@ -1,6 +1,6 @@
 """Lists the public surface of the importable srpnode by running it: one fact on each line.
 
-To record a release, run as root:
+To record a release, run as root with a complete build, since `make released` omits the simulator:
 
     PYTHONPATH=RELEASE unshare --net sh -c \\
         'ip link set lo up; python -P tests/compat/surface.py tests/compat/released/COMMIT [WEB]'
@@ -13,7 +13,7 @@ import argparse
 import asyncio
 import contextlib
 import dataclasses
-import importlib
+import importlib.util
 import inspect
 import json
 import os
@@ -50,6 +50,10 @@ MODULES = (
     *(f"peer.{name}" for name in (*PEER_MODULES, "network", "options", "server")),
     *("peer", "web.gateway", "web.nodes", "web.service"),
 )
+LIBRARIES = {"transfer": None, "testing": ("private_node", "PrivateNode")}  # None: __all__
+UNDOCUMENTED = re.compile(r"\.(aclose|add|leave_out|serve)\(")
+SERVICE_ROUTES = ("", "peers", "srpnode.js", "yjs.js", "examples/receive/", "examples/host/")
+HAS_SERVICE = importlib.util.find_spec("srpnode.service") is not None
 
 
 def json_keys(path, value):
@@ -133,6 +137,15 @@ def python_names(is_recording):
                 yield from members(name, value)
 
 
+def library_names():
+    for path, names in LIBRARIES.items():
+        module = importlib.import_module(f"srpnode.{path}")
+        for name in names or module.__all__:
+            yield f"python srpnode.{path}.{name}"
+            forms = members(f"{path}.{name}", getattr(module, name))
+            yield from (form for form in forms if not UNDOCUMENTED.search(form))
+
+
 async def python_objects():
     async with asyncio.timeout(TIMEOUT_S), contextlib.AsyncExitStack() as stack:
         rooms = []
@@ -169,6 +182,12 @@ def output(*words):
 def commands():
     local = ["check", "info", "status", "peers", "top", "doctor", "reload"]
     local += ["block 127.9.0.1", "block 127.9.0.2", "blocks", "unblock 127.9.0.1"]
+    local += [
+        "token alice",
+        "history",
+        "history export backup",
+        "history import backup",
+    ] * HAS_SERVICE
     for words in (
         *([*words.split(), "-c", "srpnode.toml"] for words in local),
         ["ping", "-n1", PEERS[0]],
@@ -189,6 +208,11 @@ def http():
         with contextlib.suppress(urllib.error.HTTPError):
             pages[route] = client.open(f"http://127.0.0.1:9511{route}", timeout=TIMEOUT_S).read()
             yield f"route {route}"
+    for route in SERVICE_ROUTES * HAS_SERVICE:
+        body = client.open(f"http://127.0.0.1:3516/srp/{route}", timeout=TIMEOUT_S).read()
+        yield f"route /srp/{route}"
+        if route == "peers":
+            yield from json_keys("json /srp/peers ", json.loads(body))
     for family in text_string_to_metric_families(pages["/metrics"].decode()):
         for sample in family.samples:
             labels = ",".join(
@@ -220,9 +244,12 @@ def journal_ids():
 
 def full_configuration():
     peer = {"address": "127.0.0.2", "port": 3511, "peer_id": "ab" * 32}
-    Path("all.toml").write_text(toml.dumps({"peer": [peer]}))
+    tables = (
+        {"application": [{"name": "chat"}], "issuer": [{"name": "shop"}]} if HAS_SERVICE else {}
+    )
+    Path("all.toml").write_text(toml.dumps({"peer": [peer], **tables}))
     config = import_first("srpnode.config.load", "srpnode.config").load("all.toml").config
-    return toml.dumps(dataclasses.asdict(config))
+    return toml.dumps(dataclasses.asdict(config)).replace('secret_file = ""\n', "")
 
 
 @contextlib.contextmanager
@@ -231,7 +258,7 @@ def running(command):
     words = [*COMMAND, command, "-c", "srpnode.toml"]
     with log.open("w") as out, subprocess.Popen(words, stdout=out, stderr=out) as process:
         try:
-            while " ready: " not in log.read_text():
+            while not re.search(" ready: | serves HTTP ", log.read_text()):
                 assert process.poll() is None, log.read_text()
                 time.sleep(0.05)
             yield
@@ -244,9 +271,14 @@ def collect(web, is_recording):
     config = {"state_dir": f"{here}/state", "control": {"socket": f"{here}/control.sock"}}
     if web:
         config["web"] = {"state_dir": f"{here}/web", "status_file": f"{here}/web.json"}
+    if HAS_SERVICE:
+        config |= {"application": [{"name": "chat", "history": "7d"}], "issuer": [{"name": "shop"}]}
     Path("srpnode.toml").write_text(toml.dumps(config))
     facts = {*flags(), *python_names(is_recording), *journal_ids()}
-    with running("run"), running("web") if web else contextlib.nullcontext():
+    with contextlib.ExitStack() as stack:
+        for command in ["run", *["web"] * bool(web), *["http"] * HAS_SERVICE]:
+            stack.enter_context(running(command))
+        facts.update(library_names() if HAS_SERVICE else ())
         facts.update(asyncio.run(python_objects()), commands(), http())
         if web:
             entries = output(*COMMAND, "info", "--json", "-c", "srpnode.toml")

@@ -3,7 +3,7 @@
 from contextlib import ExitStack, closing
 from itertools import product
 
-from tests.compat.release import LATEST, TODAY, Peers
+from tests.compat.release import TODAY, WITHOUT_HISTORY, Peers
 from tests.interop.waiting import eventually
 
 LANGUAGES = ("python", "javascript")
@@ -30,7 +30,7 @@ def await_series(sender, receiver):
 
 
 def test_direct_messages_are_confirmed_and_arrive_once_and_in_order(net, node):
-    LATEST.require()
+    WITHOUT_HISTORY.require()
     with ExitStack() as stack:
 
         def join(language, version, age):
@@ -40,7 +40,7 @@ def test_direct_messages_are_confirmed_and_arrive_once_and_in_order(net, node):
             member.join("room")
             return member
 
-        old = [join(language, LATEST, "old") for language in LANGUAGES]
+        old = [join(language, WITHOUT_HISTORY, "old") for language in LANGUAGES]
         new = [join(language, TODAY, "new") for language in LANGUAGES]
         pairs = [*product(old, new), *product(new, old)]
         for pair in pairs:

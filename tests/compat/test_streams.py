@@ -8,19 +8,21 @@ import pytest
 
 from tests.browser.internet import CLUSTER, Internet, settle
 from tests.cli.running import DEADLINE_S, Running
-from tests.compat.release import LATEST, TODAY
+from tests.compat.release import TODAY, WITHOUT_HISTORY
 from tests.interop.reference import Client
 from tests.lab.networks import block_udp
 from tests.lab.reachability import talk
 
 both_ways = pytest.mark.parametrize(
-    ("host", "guest"), [(LATEST, TODAY), (TODAY, LATEST)], ids=["old host", "old guest"]
+    ("host", "guest"),
+    [(WITHOUT_HISTORY, TODAY), (TODAY, WITHOUT_HISTORY)],
+    ids=["old host", "old guest"],
 )
 
 
 @pytest.fixture
 def via(node):
-    LATEST.require()
+    WITHOUT_HISTORY.require()
     return "--via=" + ",".join(entry.endpoint for entry in node.entries)
 
 
@@ -62,7 +64,7 @@ def test_an_exposed_port_carries_both_directions_and_a_half_close(host, guest, v
 def test_clients_fall_back_to_the_tcp_port_of_a_gateway(
     laboratory, host, guest, monkeypatch, tmp_path
 ):
-    LATEST.require()
+    WITHOUT_HISTORY.require()
     script = tmp_path / "srpnode"
     script.write_text(f'#!/bin/sh\nexec {shlex.join(host.srpnode)} "$@"\n')
     script.chmod(0o755)

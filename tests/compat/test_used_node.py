@@ -6,7 +6,7 @@ from contextlib import closing
 import pytest
 
 from tests import used
-from tests.compat.release import LATEST, Peers
+from tests.compat.release import WITHOUT_HISTORY, Peers
 from tests.interop.conftest import Clients
 from tests.interop.sut import Settings, SrpNode
 
@@ -17,11 +17,11 @@ pytestmark = pytest.mark.xdist_group("used node")
 @pytest.fixture(scope="module")
 def stored(shared_net):
     """A node whose cache is full of our cluster's other rooms, and our events after those."""
-    LATEST.require()
+    WITHOUT_HISTORY.require()
     events = [os.urandom(200) for _ in range(20)]
     settings = Settings(cached=used.foreign_packets([CLUSTER], used.FULL_PACKETS))
     with closing(SrpNode(shared_net.node(0), shared_net.pinger, settings)) as node:
-        with closing(Peers(shared_net, "python", LATEST)) as peers:
+        with closing(Peers(shared_net, "python", WITHOUT_HISTORY)) as peers:
             writer = peers(node, cluster=CLUSTER)
             writer.ready()
             writer.join("room")
@@ -35,7 +35,7 @@ def stored(shared_net):
 def test_an_older_client_gets_its_room_from_a_full_cache(stored, net, kind):
     """Without priority for the room, sync_per_minute stretches this to over half an hour."""
     node, events = stored
-    peers = Clients(net) if kind == "reference" else Peers(net, kind, LATEST)
+    peers = Clients(net) if kind == "reference" else Peers(net, kind, WITHOUT_HISTORY)
     with closing(peers.process):
         reader = peers(node, cluster=CLUSTER)
         reader.ready()
