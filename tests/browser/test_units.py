@@ -26,7 +26,7 @@ def test_the_source_passes_the_type_check():
 
 def test_a_strict_typescript_program_compiles_against_the_package() -> None:
     npm_run(web_dir(), "run", "types")
-    options = ["--ignoreConfig", "--noEmit", "--strict", "--skipLibCheck", "--module", "nodenext"]
+    options = ["--ignoreConfig", "--noEmit", "--strict", "--module", "nodenext"]
     npm_run(web_dir(), "exec", "--offline", "--", "tsc", *options, "tests/consumer.ts")
 
 

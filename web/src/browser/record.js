@@ -24,7 +24,7 @@ export class Records {
   /**
    * @param {import('../core/core.js').Core} core
    * @param {import('../wire/seal.js').KeyPair} signingKeys
-   * @param {Pick<import('../subcluster.js').Subcluster, 'packer' | 'peers'>} room
+   * @param {{packer: import('../wire/packing.js').Packer, peers?: Map<string, any>}} room
    */
   constructor(core, signingKeys, { packer, peers = new Map() }) {
     this.core = core
