@@ -249,7 +249,7 @@ def full_configuration():
     )
     Path("all.toml").write_text(toml.dumps({"peer": [peer], **tables}))
     config = import_first("srpnode.config.load", "srpnode.config").load("all.toml").config
-    return toml.dumps(dataclasses.asdict(config)).replace('secret_file = ""\n', "")
+    return toml.dumps(dataclasses.asdict(config)).replace('\nsecret_file = ""', "")
 
 
 @contextlib.contextmanager
