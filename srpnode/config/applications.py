@@ -51,6 +51,8 @@ def check(validator: Validator, config: Config) -> None:
         validator.report(("application", APPLICATIONS_MAX), f"more than {APPLICATIONS_MAX}")
         return
     for position, application in enumerate(config.application):
+        is_given = validator.is_given(("application", position, "history"))
+        application.has_given_up_history = is_given and application.history == "off"
         if application.name:  # else that has been reported
             _check_entry(validator, config, position)
     if (needed := cache_bytes_needed(config)) > config.cache.max_bytes:

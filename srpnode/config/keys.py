@@ -55,9 +55,9 @@ class Entry:
 
 
 def entries(table: type) -> Iterator[Entry]:
-    """The fields of a dataclass in their order."""
+    """The fields of a dataclass in their order, except those that the loader derives."""
     hints = get_type_hints(table)
-    for item in dataclasses.fields(table):
+    for item in (each for each in dataclasses.fields(table) if each.init):
         hint, known = hints[item.name], item.metadata.get("key")
         array = known is None and get_origin(hint) is list
         kind = get_args(hint)[0] if array else get_origin(hint) or hint

@@ -91,7 +91,9 @@ class Application:
     bytes_per_second: int = rate(0, 100_000_000_000, "bytes per second")
     """Published packets, relayed streams and queries sent for this application."""
     history: str = key("off", form="retention")
-    """How long the HTTP service keeps the events of each room on disk: "7d", "forever" or "off"."""
+    """How long the HTTP service keeps the events of each room on disk: "7d", "forever" or "off".
+    To give history up, write "off": without this key, clients that have used it wait for it.
+    """
     history_bytes: int = key(2_000_000_000, low=0, high=10**15, unit="bytes")
     """History of all rooms. A full application refuses new events."""
     history_room_bytes: int = key(200_000_000, low=0, high=10**15, unit="bytes")
@@ -100,6 +102,7 @@ class Application:
     """History that one IPv4 address or IPv6 /64 may add in a day, at each HTTP service."""
     gossip: bool = key(True)
     """Clients that use history also publish each event to peers, for clients that do not."""
+    has_given_up_history: bool = field(default=False, init=False)  # not a key
 
 
 @dataclass(slots=True)

@@ -79,6 +79,10 @@ class Validator:
         else:
             self.report(where, f"must be tables: {entry.header}")
 
+    def is_given(self, where: Where) -> bool:
+        """Whether a file states this key, even with its default value."""
+        return where in self._document.values
+
     def report(self, where: Where, reason: str) -> None:
         """Adds a problem with a key."""
         self._problems.append((self._document.order(where), self._describe(where, reason)))

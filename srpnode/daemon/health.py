@@ -38,6 +38,7 @@ KINDS = {
     "history_at_risk": (WARNING, "check the disk, or the NATS servers"),
     "history_full": (WARNING, HISTORY_REMEDY),
     "history_low": (WARNING, HISTORY_REMEDY),
+    "history_bypassed": (WARNING, "give every writer this server's URL, and version 0.3 or later"),
     "peer_silent": (WARNING, "check its [[peer]] entry, that it runs, and both firewalls"),
     "peer_wrong_id": (WARNING, "compare peer_id with `srpnode info` on that server"),
     "peer_unlisted": (WARNING, "give all servers the same [[peer]] list and federation secret"),

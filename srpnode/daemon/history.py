@@ -38,6 +38,8 @@ def conditions(status: Figures) -> Iterator[tuple[str, str]]:
             yield "history_full", f"the history of {name} is full"
         elif limit and 100 * used >= LOW_PERCENT * limit:
             yield "history_low", f"{name} uses more than {LOW_PERCENT} % of history_bytes"
+        if room := usage.get("bypassed_room"):
+            yield "history_bypassed", f"members of {name} got events that room {room} did not store"
 
 
 def metrics(status: Figures) -> Iterator[tuple[str, list[tuple[str, float]]]]:

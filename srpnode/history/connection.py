@@ -17,7 +17,8 @@ from srpnode.history.engine import EngineError, Room
 from srpnode.history.quota import source_of
 from srpnode.history.requests import Request, parse
 from srpnode.history.room import Page, RoomLog
-from srpnode.history.store import Store
+from srpnode.history.store import HistoryOffError, Store
+from srpnode.history.turns import Turn, Turns
 
 HELLO_S, IDLE_S, PART_S = 10, 120, 30
 REQUEST_OVERHEAD_BYTES = 2_000  # of its task
@@ -50,6 +51,7 @@ class Connection:
         self._tasks: set[asyncio.Task[None]] = set()
         self._waiting: dict[bytes, tuple[int, asyncio.Task[None]]] = {}  # by room
         self._upload: Upload | None = None
+        self._turns = Turns()
         self._sending = asyncio.Lock()
         self._is_closed = False
 
@@ -67,6 +69,7 @@ class Connection:
             if response := await self._handle(parse(frame)):
                 await self._respond(request_id, response)
         except LogError as error:
+            self._turns.end(request_id, error.code)
             await self._respond(request_id, self._refuse(error))
             return request_id != 0
         finally:
@@ -113,10 +116,12 @@ class Connection:
             await self._end_wait(request.room)
             if request.room in self._rooms:
                 await self._store.release(self._rooms.pop(request.room), self._source)
-        elif request.op != "ping":
+        elif request.op != "ping" or request.bypassed:
             if request.room not in self._rooms:
                 raise LogError("closed", "open the room first")
-            if request.op != "append" or self._assemble(request):
+            if request.op == "ping":
+                self._store.count_bypassed(Room(self.cluster, request.room), request.bypassed)
+            elif request.op != "append" or self._assemble(request):
                 await self._start(request, self._rooms[request.room])
                 return None
         return EMPTY
@@ -191,39 +196,46 @@ class Connection:
             raise LogError("busy", "too many requests are in flight; wait for their responses")
         if is_waiting := request.op == "read" and request.wait:
             await self._end_wait(request.room)
-        task = asyncio.create_task(self._run(request, log, is_waiting))
+        turn = self._turns.start(request.id, request.follows) if request.op == "append" else None
+        task = asyncio.create_task(self._run(request, log, is_waiting, turn))
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
         if is_waiting:
             self._waiting[request.room] = request.id, task
 
-    async def _run(self, request: Request, log: RoomLog, is_waiting: bool) -> None:
+    async def _run(
+        self, request: Request, log: RoomLog, is_waiting: bool, turn: Turn | None
+    ) -> None:
         buffers, held = self._store.buffers, 0
         try:
             try:
                 if not is_waiting:
                     buffers.take(self._source, len(request.body) + REQUEST_OVERHEAD_BYTES)
                     held = len(request.body) + REQUEST_OVERHEAD_BYTES
-                response = await self._execute(request, log)
+                response = await self._execute(request, log, turn)
                 buffers.take(self._source, len(response.body))
                 held += len(response.body)
                 self._store.events["delivered"] += len(response.header.get("records", ()))
                 self._store.events["gaps"] += response.header.get("gap", 0)
             except LogError as error:
                 response = self._refuse(error)
+            if turn:
+                self._turns.end(request.id, response.header.get("error"), turn)
             if is_waiting:
                 del self._waiting[request.room]
             await self._respond(request.id, response)
         finally:
             buffers.release(self._source, held)
+            if turn and not turn.has_ended:  # else its followers would wait forever
+                self._turns.end(request.id, "unavailable", turn)
 
-    async def _execute(self, request: Request, log: RoomLog) -> Page:
+    async def _execute(self, request: Request, log: RoomLog, turn: Turn | None) -> Page:
+        if turn:
+            cursor = await self._store.append(log, self._source, request.body, request.mark, turn)
+            return Page({"cursor": cursor})
         match request.op:
             case "read":
                 return await (log.wait if request.wait else log.read)(request.after, request.limit)
-            case "append":
-                cursor = await self._store.append(log, self._source, request.body, request.mark)
-                return Page({"cursor": cursor})
             case "back":
                 return await log.back(request.before, request.limit)
             case "find":
@@ -234,7 +246,8 @@ class Connection:
         self._store.refusals[error.code] += 1
         is_internal = isinstance(error, EngineError)  # its text names files and servers
         message = "the server's storage is unavailable; try again" if is_internal else str(error)
-        return Page({"error": error.code, "message": message})
+        more = {"off": True} if isinstance(error, HistoryOffError) else {}
+        return Page({"error": error.code, "message": message, **more})
 
     async def _respond(self, request_id: int, response: Page) -> None:
         async with self._sending:

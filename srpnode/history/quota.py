@@ -24,6 +24,7 @@ class Quota:
         self.application = application
         self.is_prepared = False  # in the engine, which has reported stored_bytes
         self.stored_bytes = 0
+        self.bypassed = "", 0.0  # the last room whose events missed the log, and when
         self._pending_bytes = 0
         self._sources: OrderedDict[bytes, tuple[float, float]] = OrderedDict()  # bytes, and when
 

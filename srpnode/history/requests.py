@@ -41,6 +41,8 @@ class Request:
     limit: int = logwire.PAGE_RECORDS
     size: int = 0
     offset: int = 0
+    follows: int = 0
+    bypassed: int = 0
     mark: bool = False
     wait: bool = False
 
@@ -79,7 +81,7 @@ def _convert(key: str, value: Any) -> object:
         is_valid = logwire.position(value) >= 0
     elif key in ("mark", "wait"):
         is_valid = isinstance(value, bool)
-    elif key in ("limit", "size", "offset"):
+    elif key in ("limit", "size", "offset", "follows", "bypassed"):
         is_valid = type(value) is int and value >= 0
     elif key == "access":
         value = value["claims"], bytes.fromhex(value["proof"])

@@ -8,6 +8,7 @@ from typing import Any
 from srpnode.core import logwire
 from srpnode.core.logwire import PAGE_BYTES, PAGE_RECORDS, PART_BYTES, LogError, position
 from srpnode.history.engine import Append, Bounds, Engine, Growth, Record, Room, Stored
+from srpnode.history.turns import Turn
 
 SHARED_PAGE_BYTES = 4_096
 SHARED_PAGES = 16
@@ -41,7 +42,7 @@ class RoomLog:
         self.room = room
         self.users = 0
         self._engine = engine
-        self._queue: deque[tuple[Append, asyncio.Future[Stored | None]]] = deque()
+        self._queue: deque[tuple[Append, Turn, asyncio.Future[Stored | None]]] = deque()
         self._writer: asyncio.Task[None] | None = None
         # What waiting readers share until the next change.
         self._changed = asyncio.Event()
@@ -72,12 +73,14 @@ class RoomLog:
                 pass
             self.notify()
 
-    async def append(self, append: Append) -> Stored | None:
+    async def append(self, append: Append, turn: Turn) -> Stored | None:
         if append.record.is_large:  # it must not hold up the queue
+            await turn.wait()
             (stored,) = await self._engine.append(self.room, [append])
             return stored
+        await turn.wait(self._queue)
         done: asyncio.Future[Stored | None] = asyncio.Future()
-        self._queue.append((append, done))
+        self._queue.append((append, turn, done))
         self._writer = self._writer or asyncio.create_task(self._write())
         return await done
 
@@ -168,15 +171,16 @@ class RoomLog:
                     break
                 group.append(self._queue.popleft())
             try:
-                results = await self._engine.append(self.room, [append for append, _ in group])
+                results = await self._engine.append(self.room, [append for append, *_ in group])
             except Exception as error:
-                # The rest fails too, so that its senders need not wait for a timeout each.
-                for _, done in (*group, *self._queue):
+                # The rest fails too, which keeps each writer's order and saves a timeout each.
+                for _, turn, done in (*group, *self._queue):
+                    turn.end(has_failed=True)
                     if not done.done():
                         done.set_exception(error)
                 self._queue.clear()
             else:
-                for (_, done), result in zip(group, results, strict=True):
+                for (*_, done), result in zip(group, results, strict=True):
                     if not done.done():
                         done.set_result(result)
                 if 0 < len(self._queue) < LINGER_RECORDS:

@@ -23,6 +23,7 @@ REVIEW_S = 0.5
 TRIM_S = 60.0
 START_S = 3.0  # the other routes wait no longer for the engine
 WRITE_ERROR_S = 60.0  # how long a failed append shows in the status
+BYPASSED_S = 3_600.0  # the same for events that missed the log
 
 
 class History:
@@ -64,6 +65,8 @@ class History:
                 cluster = bytes.fromhex(cluster_id(application))
                 quotas[cluster] = old.get(cluster) or Quota(application)
                 quotas[cluster].application = application
+        given_up = (each for each in config.application if each.has_given_up_history)
+        self._store.given_up = {bytes.fromhex(cluster_id(each)) for each in given_up}
         self._store.hosts = {parse.endpoint(host)[0].lower() for host in config.history.hosts}
         kept = {key for key, quota in quotas.items() if quota.terms() == old_terms.get(key)}
         for connection in self._connections:
@@ -78,12 +81,10 @@ class History:
         store = self._store
         if not store.quotas:
             return None
-        write_error, at_s = store.write_error
-        is_recent = time.monotonic() - at_s < WRITE_ERROR_S
         return {
             "engine": "sqlite" if self._config.history.engine == "sqlite" else "nats",
             "ready": store.engine is not None,
-            "error": self._error or (write_error if is_recent else ""),
+            "error": self._error or _if_recent(store.write_error, WRITE_ERROR_S),
             "warning": self._trim_error or (self._engine.warning if self._engine else ""),
             "connections": len(self._connections),
             "open_rooms": len(store.rooms),
@@ -94,6 +95,7 @@ class History:
                     "bytes": quota.stored_bytes,
                     "max_bytes": quota.application.history_bytes,
                     "retention_s": quota.retention_s,
+                    "bypassed_room": _if_recent(quota.bypassed, BYPASSED_S),
                 }
                 for quota in store.quotas.values()
             },
@@ -181,3 +183,8 @@ class History:
             self._trim_error = ""
         except EngineError as error:
             self._trim_error = f"expired history cannot be removed: {error}"
+
+
+def _if_recent(finding: tuple[str, float], limit_s: float) -> str:
+    text, at_s = finding
+    return text if time.monotonic() - at_s < limit_s else ""

@@ -8,24 +8,33 @@ from srpnode.core.logwire import LogError
 from srpnode.history.engine import UNLIMITED, Append, Engine, EngineError, Record, Room
 from srpnode.history.quota import Quota
 from srpnode.history.room import RoomLog
+from srpnode.history.turns import Turn
 
 BUFFER_BYTES = 256_000_000  # of requests and responses in progress
 OPEN_ROOMS = 200_000  # counted once for each connection
 SOURCE_SHARE = 4  # one source gets at most a quarter of either
 POLL_ROOMS, POLL_S = 200, 1.0
+BYPASSED_MAX = 1_000_000  # counted for one report
 REFUSALS = (
     *("busy", "unavailable", "no_history", "denied", "quota"),
     *("too_large", "malformed", "gone", "closed"),
 )
 EVENTS = (
     *("appended", "repeated", "delivered", "gaps"),
-    *("application_full", "room_full", "source_full"),
+    *("application_full", "room_full", "source_full", "bypassed"),
 )
 FULL = {
     "application": "the application's history is full; the operator can raise history_bytes",
     "room": "the room's history is full; the operator can raise history_room_bytes",
     "source": "this address has stored too much today; the operator can raise history_source_bytes",
 }
+
+
+class HistoryOffError(LogError):
+    """The operator has given an application's history up, so clients must not wait for it."""
+
+    def __init__(self) -> None:
+        super().__init__("no_history", "the operator has turned this application's history off")
 
 
 class Budget:
@@ -51,11 +60,12 @@ class Budget:
 
 
 class Store:
-    """The service sets `engine` once it is prepared, and keeps `quotas` and `hosts` current."""
+    """The service sets `engine` once it is prepared, and keeps its configuration current."""
 
     def __init__(self) -> None:
         self.engine: Engine | None = None
         self.quotas: dict[bytes, Quota] = {}  # by cluster
+        self.given_up: set[bytes] = set()  # clusters whose history is explicitly off
         self.hosts: set[str] = set()
         self.rooms: dict[Room, RoomLog] = {}
         self.buffers = Budget(BUFFER_BYTES, "transfers in progress")
@@ -65,6 +75,8 @@ class Store:
         self._openings = Budget(OPEN_ROOMS, "open rooms")
 
     def quota_of(self, cluster: bytes) -> Quota:
+        if cluster in self.given_up:
+            raise HistoryOffError
         if cluster not in self.quotas:
             raise LogError("no_history", "this cluster has no [[application]] with history")
         return self.quotas[cluster]
@@ -90,7 +102,14 @@ class Store:
             del self.rooms[log.room]
             await self.engine.watch(log.room, None)
 
-    async def append(self, log: RoomLog, source: bytes, data: bytes, is_marked: bool) -> str:
+    def count_bypassed(self, room: Room, count: int) -> None:
+        """A member has received events by gossip that never reached the log."""
+        self.quota_of(room.cluster).bypassed = room.id.hex(), time.monotonic()
+        self.events["bypassed"] += min(count, BYPASSED_MAX)
+
+    async def append(
+        self, log: RoomLog, source: bytes, data: bytes, is_marked: bool, turn: Turn
+    ) -> str:
         """Checks and commits a record, and returns its cursor."""
         quota = self.quota_of(log.room.cluster)
         record_id, event_id = logwire.check_record(data, *log.room)
@@ -102,7 +121,7 @@ class Store:
         reserved, stored = 0 if exceeded else record.size, None
         quota.reserve(source, reserved, time.monotonic())
         try:
-            stored = await log.append(Append(record, limit))
+            stored = await log.append(Append(record, limit), turn)
         except EngineError as error:
             self.write_error = str(error), time.monotonic()
             raise

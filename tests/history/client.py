@@ -30,13 +30,15 @@ class Client:
         return self
 
     async def ask(self, op, body=b"", **keys):
-        request_id = next(self._ids)
+        request_id = self.last_id = next(self._ids)
         response = self._pending[request_id] = asyncio.Future()
         await self.socket.send_bytes(logwire.encode(request_id, {"op": op, **keys}, body))
         if (frame := await response) is None:
             raise ConnectionError("the service closed the connection")
         if "error" in frame.header:
-            raise LogError(frame.header["error"], frame.header["message"])
+            error = LogError(frame.header["error"], frame.header["message"])
+            error.header = frame.header
+            raise error
         return frame
 
     def prove(self, room_id, keys):

@@ -1,0 +1,74 @@
+"""Keeps a writer's order: an append commits only after the append that it `follows`."""
+
+import asyncio
+
+from srpnode.core.logwire import REQUESTS_MAX, LogError
+
+FAILURES_MAX = 2 * REQUESTS_MAX  # more than a client can have missed when it sends a request
+
+
+class Turn:
+    """One append in progress."""
+
+    def __init__(self, previous: "Turn | None" = None) -> None:
+        self.has_failed = False
+        self._previous = previous
+        self._queue: object = None
+        self._placed, self._ended = asyncio.Event(), asyncio.Event()
+
+    @property
+    def has_ended(self) -> bool:
+        return self._ended.is_set()
+
+    async def wait(self, queue: object = None) -> None:
+        """Returns when the previous append has ended, or stands in `queue`. Raises LogError.
+
+        A queue commits in order and fails as a whole. The caller joins it without awaiting.
+        """
+        previous, self._previous = self._previous, None
+        if previous:
+            await previous._placed.wait()
+            if queue is None or previous._queue is not queue:
+                await previous._ended.wait()
+            if previous.has_failed:
+                raise LogError("busy", "the previous append has failed; repeat that one first")
+        if queue is not None:
+            self._queue = queue
+            self._placed.set()
+
+    def end(self, has_failed: bool) -> None:
+        self.has_failed = has_failed
+        self._placed.set()
+        self._ended.set()
+
+
+class Turns:
+    """The appends in progress and the latest failures of one connection, by request ID."""
+
+    def __init__(self) -> None:
+        self._running: dict[int, Turn] = {}
+        self._failures: dict[int, None] = {}  # oldest first
+        self._forgotten_id = 0
+
+    def start(self, request_id: int, follows: int) -> Turn:
+        """`follows` is 0 for an append that follows none."""
+        previous = self._running.get(follows)
+        has_passed = self._forgotten_id < follows < request_id and follows not in self._failures
+        if follows and not previous and not has_passed:
+            previous = Turn()
+            previous.end(has_failed=True)
+        turn = self._running[request_id] = Turn(previous)
+        return turn
+
+    def end(self, request_id: int, error: str | None, turn: Turn | None = None) -> None:
+        """`quota` is the only refusal that the engine decides in order, so it stops nothing."""
+        has_failed = error not in (None, "quota")
+        if turn:
+            self._running.pop(request_id, None)
+            turn.end(has_failed)
+        if has_failed:
+            self._failures[request_id] = None
+        if len(self._failures) > FAILURES_MAX:
+            oldest = next(iter(self._failures))
+            del self._failures[oldest]
+            self._forgotten_id = max(self._forgotten_id, oldest)
