@@ -5,7 +5,6 @@ import asyncio
 import heapq
 import os
 import tempfile
-import time
 from pathlib import Path
 from typing import Any
 
@@ -20,7 +19,7 @@ from srpnode.core.logwire import LogError, position
 from srpnode.daemon.units import amount
 from srpnode.errors import OperatorError
 from srpnode.history import archive
-from srpnode.history.engine import Engine, Room
+from srpnode.history.engine import UNLIMITED, Engine, Room
 from srpnode.history.engines import create_engine, database_path
 
 LARGEST_ROOMS = 20
@@ -107,12 +106,12 @@ async def _list_rooms(engine: Engine, cluster: bytes) -> Result:
 async def _purge(engine: Engine, cluster: bytes, room_id: str | None) -> Result:
     if room_id is None:
         size = (await engine.usage())[cluster]
-        await engine.trim(cluster, time.time_ns() // 1_000_000 + 1)
+        await engine.trim(cluster, UNLIMITED)
     else:
         room = Room(cluster, bytes.fromhex(room_id))
         if not (size := (await engine.bounds(room)).size):
             raise OperatorError("that room has no records; `history --application NAME` lists IDs")
-        await engine.purge(room)
+        await engine.drop(room, (await engine.bounds(room)).head)
     return {"purged_bytes": size}, Text(f"purged {amount(size, 'B')}")
 
 

@@ -3,6 +3,7 @@
 A message is a batch: the records that one service appended to one room at once. JetStream cannot
 read a subject backwards, and filtered reads slow down in large streams. So each batch links to
 earlier ones, as in a skip list, and a reader gets messages by their sequence numbers.
+The first link is the room's floor at that time, so one message adds a snapshot and drops records.
 """
 
 import json
@@ -36,6 +37,13 @@ class Batch(NamedTuple):
         number = self.link.number
         kept = {number >> bits << bits for bits in range(number.bit_length() + 1)}
         return [*(link for link in self.earlier if link.number in kept), self.link]
+
+    def link_at(self, position: int) -> Link:
+        """The floor of a room whose records up to one in this batch are dropped."""
+        count = position - self.earlier[-1].position
+        total_bytes = self.link.total_bytes - sum(each.size for each in self.records[count:])
+        cursor = self.records[count - 1].cursor
+        return self.link._replace(position=position, cursor=cursor, total_bytes=total_bytes)
 
     def link_towards(self, position: int) -> Link | None:
         """The longest step back that does not pass a position. None if this batch has it."""

@@ -8,6 +8,7 @@ from srpnode.core.logwire import PART_BYTES, LogError
 START = "0-0000000000000000"  # the cursor before a room's first record
 UNLIMITED = 1 << 62
 FLOOR_S = 366 * 86_400  # how long an empty room remembers its last cursor
+SKEW_MS = 3_600_000  # a time that is further ahead comes from a wrong clock
 
 
 class EngineError(LogError):
@@ -47,15 +48,37 @@ class Record(NamedTuple):
 
 
 class Append(NamedTuple):
-    """A record to store, unless its room would then exceed `room_bytes_max`."""
+    """A record to store, unless its room would then exceed `room_bytes_max`.
+
+    A snapshot drops the records up to the cursor `replaces` in the same commit, so they do not
+    count against the limit. A partial snapshot gets the same allowance, but drops nothing.
+    """
 
     record: Record
     room_bytes_max: int = UNLIMITED
+    replaces: str | None = None
+    is_partial: bool = False
+    keeps_time: bool = False  # of an imported record
+
+    def fits(self, room_bytes: int, replaced_bytes: int) -> bool:
+        size = room_bytes + self.record.size
+        is_bounded = not self.is_partial or size <= 2 * self.room_bytes_max
+        return is_bounded and size - replaced_bytes <= self.room_bytes_max
+
+    def time_after(self, previous_ms: int) -> int:
+        """Evens out small differences between clocks, but passes no wrong time on."""
+        time_ms = self.record.time_ms
+        is_close = time_ms < previous_ms <= time_ms + SKEW_MS
+        return previous_ms if is_close and not self.keeps_time else time_ms
 
 
 class Stored(NamedTuple):
     cursor: str
     is_new: bool
+    room_bytes: int = 0  # after a new record
+
+
+STALE = Stored("", is_new=False)  # the room does not have the cursor that a snapshot replaces
 
 
 class Bounds(NamedTuple):
@@ -93,7 +116,7 @@ class Engine(Protocol):
     async def append(self, room: Room, appends: list[Append]) -> list[Stored | None]:
         """Commits at most one page, in order. None stands for a record that did not fit.
 
-        The engine sets the positions, and keeps the times of a room from decreasing.
+        The engine sets the positions.
         """
 
     async def bounds(self, room: Room, certain: bool = False) -> Bounds:
@@ -113,10 +136,14 @@ class Engine(Protocol):
     async def watch(self, room: Room, notify: Notify | None) -> None:
         """Reports our appends, and with best effort those of other processes. None ends that."""
 
-    async def trim(self, cluster: bytes, before_ms: int) -> None:
-        """Removes old records, oldest first."""
+    async def drop(self, room: Room, cursor: str) -> bool:
+        """Removes the records up to a cursor, all or none. False if the cursor is unknown."""
 
-    async def purge(self, room: Room) -> None: ...
+    async def trim(self, cluster: bytes, before_ms: int) -> None:
+        """Drops the old records at the start of each room. UNLIMITED drops all records."""
+
+    async def estimate_due(self, cluster: bytes, before_ms: int) -> int:
+        """About how many bytes trim() would remove. It is 0 only if there are none."""
 
     async def start_at(self, room: Room, floor: str) -> None:
         """Makes a room that never had a record continue after this cursor."""

@@ -18,6 +18,7 @@ from srpnode.history import batches
 from srpnode.history.batches import Batch, Link
 from srpnode.history.broker import PATIENCE_S, Broker, Message
 from srpnode.history.engine import (
+    STALE,
     START,
     Append,
     Bounds,
@@ -76,7 +77,7 @@ class JetStreamEngine:
         guess = await self._recall(room)
         while time.monotonic() < deadline_s:
             floor, head = guess or await self._load(room)
-            results, new = await self._plan(room, floor, head, appends)
+            results, new, new_floor = await self._plan(room, floor, head, appends)
             is_guess, guess = bool(guess), None
             if is_guess and len(new) < len(appends):
                 continue  # JetStream checks the head, but a repeat or a refusal rests on the floor
@@ -85,14 +86,18 @@ class JetStreamEngine:
                 deadline_s = time.monotonic() + PATIENCE_S
                 continue  # small records may have passed meanwhile
             new = [each._replace(data=tokens[each.id]) if each.is_large else each for each in new]
-            earlier = head.links_for_next() if head else [floor._replace(number=0, sequence=0)]
+            earlier = [new_floor._replace(number=0, sequence=0)]
+            earlier += head.links_for_next()[1:] if head else ()
             subject, data = subject_of(room, "batch"), batches.encode(earlier, new)
             sequence = await self._broker.publish(subject, data, earlier[-1].sequence) if new else 0
             if sequence or not new:
                 self._take_notice(room, Message(subject, sequence, "", data) if new else None)
-                for (record, _), stored in zip(appends, results, strict=True):
-                    if record.mark and stored:
-                        await self._mark(room, record.mark, position(stored.cursor))
+                for append, stored in zip(appends, results, strict=True):
+                    if append.record.mark and stored and stored is not STALE:
+                        await self._mark(room, append.record.mark, position(stored.cursor))
+                if new and any(each.replaces and not each.is_partial for each in appends):
+                    with suppress(EngineError):  # the next drop removes what is left
+                        await self._drop(room, new_floor)
                 return results
         raise LogError("busy", "too many services append to this room at once; try again")
 
@@ -133,16 +138,16 @@ class JetStreamEngine:
         subject = NOTICES + subject_of(room, "batch")
         await self._broker.watch(subject, partial(self._take_notice, room) if notify else None)
 
+    async def drop(self, room: Room, cursor: str) -> bool:
+        if floor := await self._locate(room, *await self._load(room), cursor):
+            await self._drop(room, floor)
+        return floor is not None
+
     async def trim(self, cluster: bytes, before_ms: int) -> None:
         await self._streams.trim(cluster, before_ms)
 
-    async def purge(self, room: Room) -> None:
-        _, head = await self._load(room)
-        if head:
-            await self._streams.raise_floor(room, head.link)
-            request = {"filter": subject_of(room, ">"), "seq": head.link.sequence + 1}
-            await self._broker.call(f"PURGE.{stream_of(room)}", request)
-            await self._broker.announce(NOTICES + subject_of(room, "batch"))
+    async def estimate_due(self, cluster: bytes, before_ms: int) -> int:
+        return await self._streams.estimate_due(cluster, before_ms)
 
     async def start_at(self, room: Room, floor: str) -> None:
         if (await self.bounds(room)).head == START:
@@ -159,32 +164,56 @@ class JetStreamEngine:
 
     async def _plan(
         self, room: Room, floor: Link, head: Batch | None, appends: list[Append]
-    ) -> tuple[list[Stored | None], list[Record]]:
-        """The result of each append if `head` is still the last batch, and the records to add."""
+    ) -> tuple[list[Stored | None], list[Record], Link]:
+        """If `head` is still the last batch: each result, the records to add, and the new floor."""
         last, time_ms = floor, 0
         if head:
             last, time_ms = head.link, head.records[-1].time_ms
             await self._learn_recent(room, head)
-            needed = last.total_bytes + sum(record.size for record, _ in appends)
-            if not floor.position and any(0 < limit < needed for _, limit in appends):
+            needed = last.total_bytes + sum(each.record.size for each in appends)
+            if not floor.position and any(0 < each.room_bytes_max < needed for each in appends):
                 floor = await self._find_floor(room, floor, head)
         size = last.total_bytes - floor.total_bytes
         results: list[Stored | None] = []
         new: dict[bytes, Record] = {}
-        for record, limit in appends:
+        for append in appends:
+            record, replaces = append.record, append.replaces or floor.cursor
             original: Record | Link | None = new.get(record.id)
-            if not original and head and self._recent.get(record.id, 0) > floor.position:
-                original = await self._seek(room, [head], self._recent[record.id])
+            recent = self._recent.get(record.id, 0)
+            if not original and head and recent > max(floor.position, position(replaces)):
+                original = await self._seek(room, [head], recent)
             if isinstance(original, Record) and original.id == record.id:
                 results.append(Stored(original.cursor, is_new=False))
-            elif size + record.size > limit:
+            elif not (raised := await self._locate(room, floor, head, replaces)):
+                results.append(STALE)
+            elif not append.fits(size, replaced := raised.total_bytes - floor.total_bytes):
                 results.append(None)
             else:
-                size, time_ms = size + record.size, max(time_ms, record.time_ms)
+                if not append.is_partial:
+                    floor, size = raised, size - replaced
+                size, time_ms = size + record.size, append.time_after(time_ms)
                 record = record._replace(position=last.position + len(new) + 1, time_ms=time_ms)
                 new[record.id] = record
-                results.append(Stored(record.cursor, is_new=True))
-        return results, list(new.values())
+                results.append(Stored(record.cursor, is_new=True, room_bytes=size))
+        return results, list(new.values()), floor
+
+    async def _locate(
+        self, room: Room, floor: Link, head: Batch | None, cursor: str
+    ) -> Link | None:
+        """The floor after a drop up to a cursor. None if the room does not have that cursor."""
+        if cursor == floor.cursor:
+            return floor
+        if head and (at := position(cursor)) > floor.position:
+            record = await self._seek(room, path := [head], at)
+            if isinstance(record, Record) and record.cursor == cursor:
+                return path[-1].link_at(at)
+        return None
+
+    async def _drop(self, room: Room, floor: Link) -> None:
+        if floor.sequence:
+            await self._streams.drop(room, floor)
+            self._take_notice(room, None)
+            await self._broker.announce(NOTICES + subject_of(room, "batch"))
 
     async def _learn_recent(self, room: Room, head: Batch) -> None:
         batch: Batch | None = head
@@ -219,7 +248,8 @@ class JetStreamEngine:
         watch = self._watches.get(room)
         if watch and (floor := watch.floor) and watch.head:
             head = await self._follow(room, watch.head)
-            return (floor, head) if head else None
+            if head:
+                return max(floor, head.earlier[0], key=lambda link: link.position), head
         return None
 
     async def _load(self, room: Room, may_lag: bool = False) -> tuple[Link, Batch | None]:
@@ -228,7 +258,7 @@ class JetStreamEngine:
         floor, _ = await self._streams.read_floor(room, may_lag)
         head = self._decode(room, message) if message else None
         # A floor without a batch is from an import, which a first append may have overtaken.
-        if head and not (floor.sequence and floor.position > head.earlier[0].position):
+        if head and not (floor.sequence and floor.position >= head.earlier[0].position):
             floor = head.earlier[0]
         if not may_lag and (watch := self._watches.get(room)):
             watch.floor, watch.head = floor, head.link if head else None

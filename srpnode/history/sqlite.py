@@ -1,15 +1,20 @@
 """The embedded engine. A confirmed record has been synced to this server's disk."""
 
+import asyncio
+import math
 import shutil
 import time
 from collections.abc import AsyncIterator
+from contextlib import suppress
 from pathlib import Path
 from sqlite3 import Connection
+from typing import Any
 
 from srpnode.core.logwire import PAGE_BYTES, PART_BYTES, position
 from srpnode.history.database import Database
 from srpnode.history.engine import (
     FLOOR_S,
+    STALE,
     START,
     Append,
     Bounds,
@@ -20,18 +25,26 @@ from srpnode.history.engine import (
     Room,
     Stored,
 )
+from srpnode.history.scan import drop_older
 
 RESERVE_BYTES = 64_000_000  # of the disk, because removing records needs space too
 LOW_BYTES = 4 * RESERVE_BYTES
-STEP_RECORDS, STEP_BYTES = 1_000, 4_000_000  # removed in one transaction
+STEP_RECORDS, STEP_BYTES = 1_000, 4_000_000  # deleted in one transaction
+ROOMS_AT_ONCE = 256
+SWEEP_S = 3_600
 CLUSTER = "(SELECT key FROM clusters WHERE id = ?)"
 IS_ROOM = f"cluster = {CLUSTER} AND id = ?"
 ROOM = f"(SELECT key FROM rooms WHERE {IS_ROOM})"
 FIELDS = "position, id, time_ms, size, mark"
+IS_DROPPED = "room = rooms.key AND position <= CAST(floor AS INTEGER)"
 
 
 class SqliteEngine:
-    """Implements Engine."""
+    """Implements Engine.
+
+    A drop only raises the room's floor. The rows below it are then deleted in small transactions,
+    which need little free space and hold up no other room.
+    """
 
     poll_s = 1.0
 
@@ -40,6 +53,7 @@ class SqliteEngine:
         self._database = Database(path)
         self._select = self._database.select
         self._watchers: dict[Room, Notify] = {}
+        self._sweep_due_s = 0.0
 
     async def prepare(self, clusters: list[bytes]) -> None:
         await self._database.open()
@@ -56,6 +70,9 @@ class SqliteEngine:
         results, growth = await self._database.write(lambda db: _append(db, room, appends))
         if notify := self._watchers.get(room):
             notify(growth)
+        if any(each.replaces and not each.is_partial for each in appends):
+            with suppress(EngineError):  # the snapshot is committed, and trim() sweeps again
+                await self._sweep((await self.bounds(room)).address)
         return results
 
     async def bounds(self, room: Room, certain: bool = False) -> Bounds:
@@ -92,17 +109,37 @@ class SqliteEngine:
         else:
             self._watchers.pop(room, None)
 
+    async def drop(self, room: Room, cursor: str) -> bool:
+        if not await self._database.write(lambda db: _drop(db, room, cursor)):
+            return False
+        if notify := self._watchers.get(room):
+            notify(None)
+        await self._sweep((await self.bounds(room)).address)
+        return True
+
     async def trim(self, cluster: bytes, before_ms: int) -> None:
         is_old = f"cluster = {CLUSTER} AND time_ms < ?"
-        await self._remove(f"{is_old} ORDER BY time_ms, key", cluster, before_ms)
+        query = f"SELECT id FROM rooms WHERE key IN (SELECT room FROM records WHERE {is_old})"
+        rooms = [Room(cluster, name) for (name,) in await self._search(query, cluster, before_ms)]
+        for start in range(0, len(rooms), ROOMS_AT_ONCE):
+            group = rooms[start : start + ROOMS_AT_ONCE]
+            await asyncio.gather(*(drop_older(self, room, before_ms) for room in group))
+        if time.monotonic() >= self._sweep_due_s:  # for drops that a crash has interrupted
+            query = f"SELECT key FROM rooms WHERE EXISTS (SELECT 1 FROM records WHERE {IS_DROPPED})"
+            for (key,) in await self._search(query):
+                await self._sweep(key)
+            self._sweep_due_s = time.monotonic() + SWEEP_S
         forgotten = cluster, min(before_ms, 1000 * time.time()) - 1000 * FLOOR_S
-        query = f"DELETE FROM rooms WHERE {is_old} AND size = 0"
+        is_swept = "NOT EXISTS (SELECT 1 FROM records WHERE room = rooms.key)"
+        query = f"DELETE FROM rooms WHERE {is_old} AND size = 0 AND {is_swept}"
         await self._database.write(lambda db: db.execute(query, forgotten).close())
 
-    async def purge(self, room: Room) -> None:
-        bounds = await self.bounds(room)
-        condition = "room = ? AND position <= ? ORDER BY position"
-        await self._remove(condition, bounds.address, position(bounds.head))
+    async def estimate_due(self, cluster: bytes, before_ms: int) -> int:
+        """Counts in an index, because adding up the sizes would read the whole file."""
+        count = "SELECT count(*) FROM records WHERE cluster = clusters.key"
+        query = f"SELECT size, ({count} AND time_ms < ?), ({count}) FROM clusters WHERE id = ?"
+        rows = await self._search(query, before_ms, cluster)
+        return sum(math.ceil(size * due / total) for size, due, total in rows if total)
 
     async def start_at(self, room: Room, floor: str) -> None:
         await self._database.write(lambda db: _create_room(db, room, floor))
@@ -119,8 +156,12 @@ class SqliteEngine:
             for (last,) in rows:
                 yield Room(cluster, last)
 
-    async def _remove(self, condition: str, *values: object) -> None:
-        while await self._database.write(lambda db: _remove_some(db, condition, values)):
+    async def _search(self, query: str, *values: object) -> list[Any]:
+        """Runs a query that may take too long for the event loop."""
+        return await self._database.write(lambda db: db.execute(query, values).fetchall())
+
+    async def _sweep(self, room: int) -> None:
+        while await self._database.write(lambda db: _delete_dropped(db, room)):
             pass
 
     def _free_bytes(self) -> int:
@@ -138,31 +179,39 @@ def _create_room(db: Connection, room: Room, floor: str) -> None:
 def _append(
     db: Connection, room: Room, appends: list[Append]
 ) -> tuple[list[Stored | None], Growth | None]:
-    query = f"SELECT cluster, key, head, size, time_ms FROM rooms WHERE {IS_ROOM}"
+    query = f"SELECT cluster, key, floor, head, size, time_ms FROM rooms WHERE {IS_ROOM}"
     if not (row := db.execute(query, room).fetchone()):
-        if all(record.size > limit for record, limit in appends):
+        if not any(each.fits(0, 0) for each in appends):
             return [None] * len(appends), None
         _create_room(db, room, START)
         row = db.execute(query, room).fetchone()
-    cluster, key, head, size, time_ms = row
-    old_head, old_size = head, size
+    cluster, key, floor, head, size, time_ms = row
+    old_floor, old_head, old_size = floor, head, size
     results: list[Stored | None] = []
-    for record, limit in appends:
+    for append in appends:
+        record, replaces = append.record, append.replaces or floor
         query = f"SELECT {FIELDS}, x'' FROM records WHERE room = ? AND id = ?"
-        if original := db.execute(query, (key, record.id)).fetchone():
+        original = db.execute(query, (key, record.id)).fetchone()
+        if original and original[0] > max(position(floor), position(replaces)):
             results.append(Stored(Record(*original).cursor, is_new=False))
-        elif size + record.size > limit:
+        elif (replaced := _measure(db, key, floor, replaces)) is None:
+            results.append(STALE)
+        elif not append.fits(size, replaced):
             results.append(None)
         else:
-            time_ms = max(time_ms if size else 0, record.time_ms)
+            if original:
+                db.execute("DELETE FROM records WHERE room = ? AND id = ?", (key, record.id))
+            time_ms = append.time_after(time_ms if size else 0)
             record = record._replace(position=position(head) + 1, time_ms=time_ms)
             _insert(db, cluster, key, record)
             head, size = record.cursor, size + record.size
-            results.append(Stored(head, is_new=True))
-    query = "UPDATE rooms SET head = ?, size = ?, time_ms = ? WHERE key = ?"
-    db.execute(query, (head, size, time_ms, key))
+            if not append.is_partial:
+                floor, size = replaces, size - replaced
+            results.append(Stored(head, is_new=True, room_bytes=size))
+    query = "UPDATE rooms SET floor = ?, head = ?, size = ?, time_ms = ? WHERE key = ?"
+    db.execute(query, (floor, head, size, time_ms, key))
     db.execute("UPDATE clusters SET size = size + ? WHERE key = ?", (size - old_size, cluster))
-    return results, Growth(old_head, head, size - old_size, key)
+    return results, Growth(old_head, head, size - old_size, key) if floor == old_floor else None
 
 
 def _insert(db: Connection, cluster: int, room: int, record: Record) -> None:
@@ -174,17 +223,37 @@ def _insert(db: Connection, cluster: int, room: int, record: Record) -> None:
         db.executemany("INSERT INTO parts VALUES (?, ?, ?)", parts)
 
 
-def _remove_some(db: Connection, condition: str, values: tuple[object, ...]) -> int:
-    """Removes the first records that match, and returns their size."""
-    query = f"SELECT key, cluster, room, {FIELDS}, x'' FROM records WHERE {condition} LIMIT ?"
-    removed = 0
-    for key, cluster, room, *fields in db.execute(query, (*values, STEP_RECORDS)).fetchall():
-        record = Record(*fields)
+def _measure(db: Connection, room: int, floor: str, cursor: str) -> int | None:
+    """The bytes of the records up to a cursor. None if the room does not have that cursor."""
+    if cursor == floor:
+        return 0
+    query = f"SELECT {FIELDS}, x'' FROM records WHERE room = ? AND position = ?"
+    row = db.execute(query, (room, position(cursor))).fetchone()
+    if not row or Record(*row).cursor != cursor or position(cursor) <= position(floor):
+        return None
+    query = "SELECT sum(size) FROM records WHERE room = ? AND position > ? AND position <= ?"
+    return int(db.execute(query, (room, position(floor), position(cursor))).fetchone()[0])
+
+
+def _drop(db: Connection, room: Room, cursor: str) -> bool:
+    query = f"SELECT cluster, key, floor, head, size FROM rooms WHERE {IS_ROOM}"
+    if not (row := db.execute(query, room).fetchone()):
+        return cursor == START
+    cluster, key, floor, head, size = row
+    if (size := size if cursor == head else _measure(db, key, floor, cursor)) is None:
+        return False
+    db.execute("UPDATE rooms SET floor = ?, size = size - ? WHERE key = ?", (cursor, size, key))
+    db.execute("UPDATE clusters SET size = size - ? WHERE key = ?", (size, cluster))
+    return True
+
+
+def _delete_dropped(db: Connection, room: int) -> bool:
+    """Deletes some rows below a room's floor. Returns whether there may be more."""
+    query = f"SELECT records.key, records.size FROM rooms, records WHERE {IS_DROPPED}"
+    rows = db.execute(f"{query} AND rooms.key = ? LIMIT ?", (room, STEP_RECORDS)).fetchall()
+    deleted = 0
+    for key, size in rows:
         db.execute("DELETE FROM records WHERE key = ?", (key,))
-        query = "UPDATE rooms SET floor = ?, size = size - ? WHERE key = ?"
-        db.execute(query, (record.cursor, record.size, room))
-        db.execute("UPDATE clusters SET size = size - ? WHERE key = ?", (record.size, cluster))
-        removed += record.size
-        if removed > STEP_BYTES:
-            break
-    return removed
+        if (deleted := deleted + size) > STEP_BYTES:
+            return True
+    return len(rows) == STEP_RECORDS

@@ -1,12 +1,13 @@
 """The JetStream streams of an application: their names, subjects, creation and trimming.
 
 Rooms are hashed over a fixed number of streams. One more stream has each room's floor, the link to
-its newest removed batch. JetStream's own expiry is not used for records: it would lose the floors,
+its newest dropped record. JetStream's own expiry is not used for records: it would lose the floors,
 split large records, and go on after an application has left the configuration.
 """
 
 import asyncio
 import json
+import math
 import re
 import time
 from collections import Counter
@@ -15,9 +16,10 @@ from datetime import datetime
 from hashlib import sha256
 
 from srpnode.history import batches
-from srpnode.history.batches import Link
+from srpnode.history.batches import Batch, Link
 from srpnode.history.broker import NO_STREAM, Broker, Json, Message
 from srpnode.history.engine import FLOOR_S, EngineError, Room
+from srpnode.history.scan import is_from_future
 
 SHARDS = 8
 FLOORS = "floors"
@@ -111,43 +113,110 @@ class Streams:
             if old.position >= floor.position or await self._broker.publish(subject, data, after):
                 return
 
+    async def drop(self, room: Room, floor: Link) -> None:
+        """Raises the floor, which drops the records. Then frees the messages that they used."""
+        await self.raise_floor(room, floor)
+        stream, sequence = stream_of(room), 0
+        last = await self._broker.get(stream, seq=floor.sequence)
+        if not last or last.subject != subject_of(room, "batch"):
+            return
+        link = batches.decode(last.sequence, last.data).link
+        if link.position < floor.position or link.number != floor.number:
+            return  # the stream was created anew
+        while part := await self._next(stream, sequence, subject_of(room, "part.*.0")):
+            if (sequence := part.sequence) > floor.sequence:
+                break
+            if not await self._is_needed(room, part, floor):
+                await self._purge(room, f"part.{part.subject.split('.')[TOKEN]}.*")
+        await self._purge(room, "mark.*", seq=floor.sequence + 1)
+        end = floor.sequence + (link.position == floor.position)
+        if end > 1:  # to NATS, 1 means no limit
+            await self._purge(room, "batch", seq=end)
+
     async def trim(self, cluster: bytes, before_ms: int) -> None:
         await asyncio.gather(*(self._trim(cluster, shard, before_ms) for shard in range(SHARDS)))
 
+    async def estimate_due(self, cluster: bytes, before_ms: int) -> int:
+        shards = (self._estimate_due(cluster, shard, before_ms) for shard in range(SHARDS))
+        return sum(await asyncio.gather(*shards))
+
+    async def _next(self, stream: str, after: int, subject: str) -> Message | None:
+        return await self._broker.get(stream, seq=after + 1, next_by_subj=subject)
+
+    async def _purge(self, room: Room, kind: str, **limit: int) -> None:
+        request = {"filter": subject_of(room, kind), **limit}
+        await self._broker.call(f"PURGE.{stream_of(room)}", request)
+
+    async def _is_needed(self, room: Room, part: Message, floor: Link) -> bool:
+        """Whether the record of a part is above the floor, or may still be on its way."""
+        token, sequence = bytes.fromhex(part.subject.split(".")[TOKEN]), part.sequence
+        while message := await self._next(stream_of(room), sequence, subject_of(room, "batch")):
+            sequence = message.sequence
+            for record in batches.decode(sequence, message.data).records:
+                if record.is_large and record.data == token:
+                    return record.position > floor.position
+            if sequence > floor.sequence:
+                return True  # a later drop decides
+        return time.time() < _stored_s(part) + UPLOAD_S
+
     async def _trim(self, cluster: bytes, shard: int, before_ms: int) -> None:
-        stream = _name(cluster, shard)
-        while True:
-            end, floors = await self._find_expired(stream, before_ms)
+        """Like drop() for each room, but one request frees the messages of all."""
+        stream, has_more = _name(cluster, shard), True
+        while has_more:
+            end, floors, has_more = await self._find_expired(stream, before_ms)
             rooms = (Room(cluster, bytes.fromhex(name)) for name in floors)
             await asyncio.gather(*map(self.raise_floor, rooms, floors.values()))
-            if not end:
-                return
-            await self._broker.call(f"PURGE.{stream}", {"seq": end + 1})
+            if end:
+                await self._broker.call(f"PURGE.{stream}", {"seq": end + 1})
 
-    async def _find_expired(self, stream: str, before_ms: int) -> tuple[int, dict[str, Link]]:
-        """A sequence up to which the stream can go without splitting a record, and the floors."""
+    async def _find_expired(self, stream: str, before_ms: int) -> tuple[int, dict[str, Link], bool]:
+        """A sequence up to which the stream can go without splitting a record, and the floors.
+
+        The flag says whether more may have expired. A batch from the future goes with the first
+        batch that has expired and was also stored before that time.
+        """
         end = sequence = count = 0
         floors: dict[str, Link] = {}
+        undated: dict[str, Link] = {}  # the floors after batches from the future
         uploads: dict[str, float] = {}  # the deadlines of those whose record has not appeared yet
         while count < TRIM_STEP or not end:
-            message = await self._broker.get(stream, seq=sequence + 1, next_by_subj=">")
+            message = await self._next(stream, sequence, ">")
             now_s = _stored_s(message) if message else time.time()
             uploads = {token: due_s for token, due_s in uploads.items() if due_s > now_s}
-            end = end if uploads else sequence
+            end = end if uploads or undated else sequence
             if not message:
-                break
+                return end, floors, False
             sequence, tokens, count = message.sequence, message.subject.split("."), count + 1
             if tokens[KIND] == "part":
                 uploads[tokens[TOKEN]] = now_s + UPLOAD_S
             elif tokens[KIND] == "batch":
                 batch = batches.decode(sequence, message.data)
-                if batch.records[-1].time_ms >= before_ms:
-                    break
-                floors[tokens[ROOM]] = batch.link
+                undated[tokens[ROOM]] = batch.link
+                if (time_ms := _newest_ms(batch)) < before_ms:
+                    if len(undated) > 1 and 1000 * now_s >= before_ms:
+                        return end, floors, False
+                    floors, undated = floors | undated, {}
+                elif not is_from_future(time_ms):
+                    return end, floors, False
                 for record in batch.records:
                     if record.is_large:
                         uploads.pop(record.data.hex(), None)
-        return end, floors
+        return end, floors, True
+
+    async def _estimate_due(self, cluster: bytes, shard: int, before_ms: int) -> int:
+        """Bisects the stream for its first batch that is not due."""
+        stream, subject = _name(cluster, shard), f"{_prefix(cluster, shard)}.*.*.batch"
+        state = (await self._broker.call(f"INFO.{stream}", {}))["state"]
+        start, end = max(state["first_seq"] - 1, 0), state["last_seq"]
+        due, high, after = start, end, start
+        while due < high:
+            message = await self._next(stream, after, subject)
+            if message and _newest_ms(batches.decode(message.sequence, message.data)) < before_ms:
+                due = message.sequence
+            else:
+                high = after
+            after = (due + high) // 2
+        return math.ceil(int(state["bytes"]) * (due - start) / max(end - start, 1))
 
     async def _create(self, cluster: bytes, shard: object) -> None:
         name, prefix = _name(cluster, shard), _prefix(cluster, shard)
@@ -163,6 +232,10 @@ class Streams:
         else:
             config["republish"] = {"src": f"{prefix}.>", "dest": f"{NOTICES}{prefix}.>"}
         await self._broker.call(f"CREATE.{name}", config)
+
+
+def _newest_ms(batch: Batch) -> int:
+    return max(record.time_ms for record in batch.records)
 
 
 def _stored_s(message: Message) -> float:
