@@ -238,3 +238,35 @@ def test_damaged_frames_change_nothing():
     net.run(100)
     assert (b.changes, b.received) == (["Joined"], [b"hello"])
     assert b.roster.refused > 100
+
+
+def test_a_lost_unreliable_message_of_several_datagrams_delays_no_other():
+    net, a, b = pair()
+    net.loss, late = 0.02, 0
+    for number in range(500):
+        before = len(b.received)
+        a.send(b, message := b"%1200d" % number, reliable=False)
+        net.run(0.03)
+        late += b.received[before:] not in ([], [message])
+    net.run(10)
+    assert late == 0
+    assert 460 < len(b.received) < 500
+    assert a.roster.due_s == b.roster.due_s == float("inf"), "incomplete messages have expired"
+
+
+@pytest.mark.parametrize("size", [886, 887, 1816, 2_000_000])
+def test_an_unreliable_message_of_any_size_passes_a_link_that_reorders_and_duplicates(size):
+    net, a, b = pair()
+    net.jitter_s, net.duplicates = 0.01, 0.1
+    a.send(b, message := net.random.randbytes(size), reliable=False)
+    net.run(5)
+    assert b.received == [message]
+
+
+def test_a_peer_that_takes_no_parts_still_gets_a_large_unreliable_message(monkeypatch):
+    monkeypatch.setattr("tests.peer.virtual.TAKES_PARTS", 0)
+    monkeypatch.setattr("srpnode.peer.delivery.session.PART", None)
+    net, a, b = pair()
+    a.send(b, bytes(5000), reliable=False)
+    net.run(1)
+    assert b.received == [bytes(5000)]

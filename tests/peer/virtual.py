@@ -9,6 +9,7 @@ from srpnode import Encryption
 from srpnode.core import codec
 from srpnode.peer.delivery.channel import Record
 from srpnode.peer.delivery.handshake import Handshake, Identity
+from srpnode.peer.delivery.parts import TAKES_PARTS
 from srpnode.peer.delivery.roster import Claim, Left, Received, Roster
 
 
@@ -17,7 +18,7 @@ class Member:
 
     def __init__(self, name, random):
         self.id = codec.sha256(name.encode())
-        identity = Identity(bytes(32), self.id, Encryption.create_key_pair(name))
+        identity = Identity(bytes(32), self.id, Encryption.create_key_pair(name), TAKES_PARTS)
         self.roster = Roster(Handshake(identity, bytes(32)), 64, random.randbytes)
         self.is_reading = True
         self.received, self.reported, self.changes = [], [], []

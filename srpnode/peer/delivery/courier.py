@@ -17,6 +17,7 @@ from srpnode.peer.delivery.direct import DirectSender
 from srpnode.peer.delivery.handshake import Handshake
 from srpnode.peer.delivery.inbox import Inbox
 from srpnode.peer.delivery.multiplex import STREAM_EVENT
+from srpnode.peer.delivery.parts import TAKES_PARTS
 from srpnode.peer.delivery.presence import Presence
 from srpnode.peer.delivery.room import Member, Place, Room
 from srpnode.peer.delivery.roster import Claim, Contact, Joined, Left, Received, Roster
@@ -42,7 +43,8 @@ class Courier:
     ) -> None:
         """on_stop gets the roster's label."""
         self.room = room
-        self.roster = Roster(Handshake(context.me, room.shared_key), max_peers)
+        me = context.me._replace(capabilities=context.me.capabilities | TAKES_PARTS)
+        self.roster = Roster(Handshake(me, room.shared_key), max_peers)
         self._has_warned = False
         self.alarm = Alarm()
         self.inbox = Inbox(room, context.state)

@@ -8,8 +8,9 @@ from contextlib import suppress
 
 from srpnode.peer.delivery.channel import Record
 from srpnode.peer.delivery.context import Context
+from srpnode.peer.delivery.parts import BACKLOG_BYTES
 from srpnode.peer.delivery.room import Member, Room
-from srpnode.peer.delivery.session import BACKLOG_BYTES, Session
+from srpnode.peer.delivery.session import Session
 from srpnode.peer.errors import StalledError, Undelivered, UnreachableError
 from srpnode.peer.waiting import Alarm
 

@@ -25,6 +25,7 @@ from nacl.exceptions import CryptoError
 
 from srpnode.peer.delivery.channel import SEGMENT_BYTES, Receiver, Record
 from srpnode.peer.delivery.handshake import NO_ECHO, SALT_BYTES, Handshake, Hello, ephemeral_key
+from srpnode.peer.delivery.parts import TAKES_PARTS
 from srpnode.peer.delivery.session import CLOSE_BYTES, HELLO, REFUSE, SEALED, Envelope, Session
 
 if TYPE_CHECKING:
@@ -326,7 +327,7 @@ class Roster:
         contact.claim = Claim.SESSIONS
         if contact.offer and hello.echo == contact.offer.key:
             keys = self._handshake.derive_keys(contact.offer.secret, contact.peer_id, hello)
-            session = Session(keys)
+            session = Session(keys, takes_parts=bool(hello.capabilities & TAKES_PARTS))
             session.sender.segment_bytes = contact.segment_bytes
             self._withdraw(contact)
             if contact.session:
@@ -372,11 +373,11 @@ class Roster:
             self._remove(contact, "the peer left")
 
     def _serve(self, member: Contact, session: Session, now_s: float) -> None:
-        if datagrams := session.take_unreliable():
+        if datagrams := session.take_unreliable(now_s):
             self._output.append(Output(member.peer_id, datagrams))
         if datagrams := session.transmit(now_s):
             self._output.append(Output(member.peer_id, datagrams, is_paced=True))
-        self.due_s = min(self.due_s, session.sender.due_s)
+        self.due_s = min(self.due_s, session.due_s)
         if session.sender.has_timed_out(now_s):
             self._close(member, "the peer stopped responding")
             self._approach(member)

@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 from srpnode.peer.delivery.channel import RECORD, SEGMENT_BYTES, Receiver, Record, Sender
 from srpnode.peer.delivery.multiplex import Multiplexer
+from srpnode.peer.delivery.parts import BACKLOG_BYTES, PART, Joiner, Splitter
 from srpnode.peer.frames import Cipher
 
 HELLO, REFUSE, SEALED = b"\1", b"\2", b"\3"  # the first byte of a frame
@@ -17,7 +18,6 @@ NUMBERED = struct.Struct(">BQ")
 ACK_HEAD = struct.Struct(">BQQ")
 CLOSE_COPIES = 3
 CLOSE_BYTES = 2 * NUMBERED.size  # all other sealed frames are longer
-BACKLOG_BYTES = 1_000_000  # a longer queue drops unreliable messages
 
 
 class Envelope(NamedTuple):
@@ -38,29 +38,43 @@ class Keys(NamedTuple):
 class Session:
     """Encrypted messages to and from one peer."""
 
-    def __init__(self, keys: Keys) -> None:
+    def __init__(self, keys: Keys, takes_parts: bool = False) -> None:
+        """takes_parts: the peer can join the parts of an unreliable message."""
         self.ours, self.theirs, self._cipher = keys
         self.sender = Sender()
         self.receiver = Receiver()
         self.streams = Multiplexer(self.sender)
         self.is_closed = False  # by either end
         self._datagrams: deque[bytes] = deque(maxlen=BACKLOG_BYTES // SEGMENT_BYTES)
+        self._takes_parts = takes_parts
+        self._splitter, self._joiner = Splitter(), Joiner()
+
+    @property
+    def due_s(self) -> float:
+        """The time of the next transmit()."""
+        return min(self.sender.due_s, self._splitter.due_s, self._joiner.due_s)
 
     def send(self, record: Record, reliable: bool) -> None:
+        size = RECORD.size + len(record.payload)
         if reliable:
             self.sender.write(record)
-        elif RECORD.size + len(record.payload) <= SEGMENT_BYTES:
+        elif self._takes_parts and size > self.sender.segment_bytes:
+            self._splitter.add(record.encode(), self.sender.segment_bytes)
+        elif size <= SEGMENT_BYTES:
             self._datagrams.append(bytes([DATAGRAM]) + record.encode())
         elif self.sender.queued_bytes < BACKLOG_BYTES:
             self.sender.write(record._replace(event=""))  # without a name it is never reported
 
-    def take_unreliable(self) -> list[bytes]:
+    def take_unreliable(self, now_s: float = 0) -> list[bytes]:
         """The datagrams that no congestion control paces."""
-        return [self._cipher.seal(self._datagrams.popleft()) for _ in range(len(self._datagrams))]
+        frames = [*self._datagrams, *self._splitter.take(now_s)]
+        self._datagrams.clear()
+        return [*map(self._cipher.seal, frames)]
 
     def transmit(self, now_s: float) -> list[bytes]:
         """The acknowledgement and the segments that are due, as datagrams."""
         cipher, datagrams = self._cipher, []
+        self._joiner.expire(now_s)
         if self.receiver.owes_ack:
             first, bitmap = self.receiver.take_ack()
             bits = bitmap.to_bytes((bitmap.bit_length() + 7) // 8, "little")
@@ -93,10 +107,17 @@ class Session:
                     self.sender.acknowledge(0, number, 0, now_s)
                     self.is_closed = True
                 elif kind == DATAGRAM:
-                    _, event_id, sent_ms = RECORD.unpack_from(plain, 1)
-                    records.append(Record(event_id, sent_ms, plain[1 + RECORD.size :]))
+                    records.append(_read_record(plain[1:]))
+                elif kind == PART and (whole := self._joiner.add(plain, now_s)):
+                    records.append(_read_record(whole))
             except struct.error:
                 invalid += 1
         if segments:
             self.receiver.add(segments)
         return records, invalid
+
+
+def _read_record(data: bytes) -> Record:
+    """Raises struct.error."""
+    _, event_id, sent_ms = RECORD.unpack_from(data)
+    return Record(event_id, sent_ms, data[RECORD.size :])

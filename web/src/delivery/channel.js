@@ -11,6 +11,7 @@
 
 import { concat, readUint, toUint } from '../base/bytes.js'
 import { Recovery, SPAN } from './congestion.js'
+import { Joiner, PART, Splitter } from './parts.js'
 import { MESSAGE_BYTES_MAX } from '../wire/packing.js'
 
 const DATA = 1
@@ -81,6 +82,14 @@ export class Channel {
     this.isOpen = true
     this.sender = new Sender(this)
     this.receiver = new Receiver(this)
+    this.splitter = new Splitter(clock, frame => this.isOpen && this.transmit(frame))
+    this.joiner = new Joiner(clock, () => owner.count('drop_unreliable'))
+  }
+
+  /** The bytes of a segment or a part on the path in use. */
+  get segmentBytes() {
+    const fitting = (this.owner.maxDatagram?.() ?? Infinity) - FRAME_OVERHEAD_BYTES
+    return Math.max(SEGMENT_MIN_BYTES, Math.min(SEGMENT_BYTES, fitting))
   }
 
   /** @param {Uint8Array} plain */
@@ -98,17 +107,36 @@ export class Channel {
     return true
   }
 
+  /**
+   * The same for a record of any size. Returns false if too many parts are waiting.
+   * @param {Uint8Array} record
+   */
+  sendInParts(record) {
+    const size = this.segmentBytes
+    return record.length <= size ? this.sendDatagram(record) : this.splitter.add(record, size)
+  }
+
+  /** @param {Uint8Array | null} record */
+  deliverUnreliable(record) {
+    const isWhole = record?.length >= HEADER_BYTES
+    if (isWhole && record.length === HEADER_BYTES + readUint(record, 0, 4)) {
+      this.owner.deliver(readRecord(record))
+    }
+  }
+
   /** @param {Uint8Array} plain  a decrypted frame */
   receive(plain) {
     const [type] = plain
-    if ((type === DATA || type === DATAGRAM) && !this.owner.isListening()) return
+    if ((type === DATA || type === DATAGRAM || type === PART) && !this.owner.isListening()) return
     if (type === DATA && plain.length > 9) {
       this.receiver.onData(readUint(plain, 1, 8), plain.subarray(9))
     } else if (type === ACK && plain.length >= 17) {
       const [largest, first] = [readUint(plain, 1, 8), readUint(plain, 9, 8)]
       this.sender.onAck({ largest, first, bitmap: plain.subarray(17) })
-    } else if (type === DATAGRAM && plain.length === 1 + HEADER_BYTES + readUint(plain, 1, 4)) {
-      this.owner.deliver(readRecord(plain.subarray(1)))
+    } else if (type === DATAGRAM) {
+      this.deliverUnreliable(plain.subarray(1))
+    } else if (type === PART) {
+      this.deliverUnreliable(this.joiner.add(plain))
     } else if (type === CLOSE) {
       this.sender.confirm(readUint(plain, 1, 8))
       this.owner.end('the peer left', true)
@@ -179,8 +207,7 @@ class Sender {
   fillWindow() {
     const { channel, recovery, segments } = this
     const { cipher, owner } = channel
-    const fitting = (owner.maxDatagram?.() ?? Infinity) - FRAME_OVERHEAD_BYTES
-    const size = Math.max(SEGMENT_MIN_BYTES, Math.min(SEGMENT_BYTES, fitting))
+    const size = channel.segmentBytes
     recovery.isCarried = Boolean(owner.carrier())
     const due = recovery.take(cipher.sent + 1, this.unsentBytes / size, this.clock.now())
     // Sending can change the path and so come back here. All frames are therefore sealed first.

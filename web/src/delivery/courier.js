@@ -8,11 +8,11 @@ import { checkFit, largestOf } from '../core/mtu.js'
 import { encode } from '../wire/packet.js'
 import { hashName, toPayload } from '../wire/packing.js'
 import { FRAME_BYTES, SESSION_STREAMS, STREAM_EVENT } from './multiplex.js'
+import { BACKLOG_BYTES, TAKES_PARTS } from './parts.js'
 import { Roster } from './roster.js'
 
 const QUEUE_BYTES_MAX = 8_000_000 // for one peer
 const FRAME_BYTES_MAX = 1202 // a session frame as a datagram
-const BUSY_BYTES = 1_000_000
 const UNREAD_BYTES_MAX = 20_000_000 // more than messages can queue
 const STREAM_ID = eventIdOf(STREAM_EVENT)
 
@@ -117,7 +117,7 @@ export class Courier {
     const hasRoom = () =>
       !reliable ||
       !peers.size ||
-      [...peers.values()].some(peer => this.queuedBytes(peer) <= BUSY_BYTES)
+      [...peers.values()].some(peer => this.queuedBytes(peer) <= BACKLOG_BYTES)
     return (await this.accept(message, undefined, hasRoom, timeoutMs)) ?? this.dispatchAll(message)
   }
 
@@ -173,8 +173,11 @@ export class Courier {
     const channel = this.channelOf(peer)
     if (!this.isPresent(peer)) return this.fail(peer, message, 'the peer left')
     if (!channel) return this.sendBestEffort(peer, message)
+    if (!isReliable && peer.capabilities & TAKES_PARTS) {
+      return channel.sendInParts(record) || this.fail(peer, message, 'the path is too slow')
+    }
     if (!isReliable && channel.sendDatagram(record)) return true
-    if (channel.sender.queuedBytes >= (isReliable ? QUEUE_BYTES_MAX : BUSY_BYTES)) {
+    if (channel.sender.queuedBytes >= (isReliable ? QUEUE_BYTES_MAX : BACKLOG_BYTES)) {
       return this.fail(peer, message, 'the peer is too slow')
     }
     channel.sender.enqueue(message)

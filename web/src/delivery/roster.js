@@ -12,6 +12,7 @@
 import { isEqual, toHex } from '../base/bytes.js'
 import { Channel } from './channel.js'
 import { SESSION_STREAMS } from './multiplex.js'
+import { TAKES_PARTS } from './parts.js'
 import { BoundedMap, Bucket } from '../base/limits.js'
 import { BEST_EFFORT, HAS_SESSIONS, NOT_MEMBER, UNKNOWN } from '../core/membership.js'
 import { Framer, HELLO, NO_ECHO, REFUSE, SEALED, createEphemeral } from '../wire/session.js'
@@ -223,7 +224,7 @@ export class Roster {
    */
   sendHello({ id, framer, offer }, ephemeral, echo, isDone) {
     const { core } = this
-    const capabilities = this.capabilities() | SESSION_STREAMS
+    const capabilities = this.capabilities() | SESSION_STREAMS | TAKES_PARTS
     const frame = framer.writeHello({ capabilities, ephemeral, echo, isDone })
     offer?.sent.set(toHex(frame.packetId), true)
     core.relay.stream(id, framer.encode(frame))
