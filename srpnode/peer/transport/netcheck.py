@@ -10,8 +10,9 @@ from urllib.parse import urlsplit
 from srpnode.core.tokens import EXPLANATIONS
 from srpnode.parse import Via, format_endpoint
 from srpnode.peer.errors import AccessError, UnreachableError
-from srpnode.peer.transport import find, probe, tunnel, web
+from srpnode.peer.transport import find, probe, tunnel
 from srpnode.peer.transport.probe import Pong
+from srpnode.peer.transport.proxy import is_loopback
 from srpnode.peer.transport.service import Service
 
 TRIES = 3
@@ -67,7 +68,7 @@ def explain_hidden_clients(service: Service) -> str | None:
         return None
     if listing.get("untrustedProxy"):
         remedy = "if that is the server's reverse proxy, add it to http.trusted_proxies"
-    elif web.is_loopback(client) and not web.is_loopback(urlsplit(service.url).hostname or ""):
+    elif is_loopback(client) and not is_loopback(urlsplit(service.url).hostname or ""):
         remedy = "make the reverse proxy set X-Forwarded-For"
     else:
         return None

@@ -5,26 +5,29 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import importlib
-import ipaddress
 import json
 import os
 import socket
+import struct
 from collections.abc import AsyncIterator, Iterator
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Any, cast
 from urllib.parse import urlsplit
 
+from srpnode import __version__
 from srpnode.peer.errors import ServiceError
 from srpnode.peer.options import TIMEOUT_S
 from srpnode.peer.transport import find
+from srpnode.peer.transport.proxy import proxy_for
 
 if TYPE_CHECKING:
     from aiohttp import ClientSession, ClientWebSocketResponse
 
 BODY_BYTES = 65_536
 TEXT_MAX = 300  # characters of a server's explanation
-CONNECT_S = 5.0  # for one address
+CONNECT_S = 7.0  # for one address, including TLS: three round trips and the certificates
 CLOSE_S = 1.0
+TCP_BYTES_RECEIVED = struct.Struct("=128xQ")  # in struct tcp_info
 CHECK_ROUTE = "check the URL, and that the reverse proxy forwards /srp/ with its path unchanged"
 
 
@@ -56,20 +59,13 @@ async def websocket(
                     await opened.close()
 
 
-def is_loopback(host: str) -> bool:
-    """Whether a name or an address stands for this machine."""
-    return ipaddress.ip_address(host).is_loopback if find.is_address(host) else host == "localhost"
-
-
-def proxy_for(url: str) -> str | None:
-    """The proxy that the environment names. As in browsers, loopback never uses one."""
-    from urllib.request import getproxies, proxy_bypass
-
-    parts = urlsplit(url)
-    proxy = getproxies().get(parts.scheme)
-    if not proxy or is_loopback(parts.hostname or "") or proxy_bypass(parts.netloc):
-        return None
-    return proxy if "://" in proxy else f"http://{proxy}"
+def count_received(opened: ClientWebSocketResponse) -> int:
+    """The bytes that have arrived, including those of a message that is still incomplete."""
+    with contextlib.suppress(OSError, struct.error):
+        if tcp := opened.get_extra_info("socket"):
+            info = tcp.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, TCP_BYTES_RECEIVED.size)
+            return int(TCP_BYTES_RECEIVED.unpack(info)[0])
+    return 0
 
 
 class _Resolver:
@@ -95,7 +91,7 @@ async def _open_session(local: str = "0.0.0.0") -> ClientSession:
     return aiohttp.ClientSession(
         connector=aiohttp.TCPConnector(resolver=cast(Any, _Resolver()), local_addr=source),
         timeout=aiohttp.ClientTimeout(sock_connect=CONNECT_S),
-        headers={"Accept-Encoding": "identity"},
+        headers={"Accept-Encoding": "identity", "User-Agent": f"srpnode/{__version__}"},
         auto_decompress=False,
     )
 

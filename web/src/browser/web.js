@@ -3,6 +3,10 @@
 import { ServiceError } from '../base/errors.js'
 import { CHECK_ROUTE } from '../core/service.js'
 
+const LAN =
+  '. If the server has a private address, a public page needs HTTPS and the permission for ' +
+  'local network access in the site settings'
+
 /** @type {import('../core/service.js').Web['get']} */
 export async function get(url, signal) {
   try {
@@ -30,7 +34,7 @@ export function explain(url, cause) {
   let remedy = 'check the network, and that the server runs'
   if (url.startsWith('https:')) remedy += '; open the URL in a tab to check its certificate'
   else if (globalThis.origin?.startsWith('https:')) remedy = 'a secure page needs an https:// URL'
-  return new ServiceError(`cannot reach ${url} (${cause.message}): ${remedy}`, 'connection', {
+  return new ServiceError(`cannot reach ${url} (${cause.message}): ${remedy}${LAN}`, 'connection', {
     cause
   })
 }

@@ -3,23 +3,15 @@
 import http from 'node:http'
 import https from 'node:https'
 import { HttpsProxyAgent } from 'https-proxy-agent'
-import { getProxyForUrl } from 'proxy-from-env'
 import { WebSocket, createWebSocketStream } from 'ws'
 import { ServiceError } from '../base/errors.js'
+import { proxyFor } from './proxy.js'
 
 const MESSAGE_BYTES = 1 << 20 // above those of the tunnel and the log
-const LOOPBACK = /^(localhost|127(\.\d+){3}|\[::1\])$/
-
-/**
- * The proxy that the environment names, or ''. As in browsers, loopback never uses one.
- * @param {string} url
- */
-function proxyFor(url) {
-  if (LOOPBACK.test(new URL(url).hostname)) return ''
-  const proxy = getProxyForUrl(url.replace(/^ws/, 'http'))
-  // The library completes HOST:PORT with https://, but curl and Python assume plain HTTP.
-  return Object.values(process.env).includes(proxy) ? proxy : proxy.replace(/^https:/, 'http:')
-}
+const VERSION = '0.4.0'
+const HEADERS = { 'User-Agent': `srpnode/${VERSION}` } // some firewalls block requests without it
+// Node.js would give up each address of a name but the last after 250 ms.
+const CONNECTING = { autoSelectFamilyAttemptTimeout: 2500 }
 
 /**
  * @param {string} url
@@ -27,14 +19,15 @@ function proxyFor(url) {
  */
 function agentFor(url, signal) {
   const proxy = proxyFor(url)
-  return proxy ? new HttpsProxyAgent(proxy, { signal }) : false
+  return proxy ? new HttpsProxyAgent(proxy, { ...CONNECTING, signal }) : false
 }
 
 /** @type {import('../core/service.js').Web['get']} */
 export const get = (url, signal) =>
   new Promise((resolve, reject) => {
     const client = url.startsWith('https:') ? https : http
-    const request = client.get(url, { agent: agentFor(url, signal), signal })
+    const agent = agentFor(url, signal)
+    const request = client.get(url, { ...CONNECTING, agent, headers: HEADERS, signal })
     request.on('response', chunks => resolve({ status: chunks.statusCode, chunks }))
     request.on('error', reject)
     request.on('proxyConnect', ({ statusCode }) => {
@@ -65,7 +58,9 @@ export function dial(url, protocol) {
   const connecting = new AbortController()
   const agent = agentFor(url, connecting.signal) || undefined
   const options = { agent, perMessageDeflate: false, maxPayload: MESSAGE_BYTES, closeTimeout: 1000 }
-  return new WebSocket(url, protocol, options).on('error', () => connecting.abort())
+  const socket = new WebSocket(url, protocol, { ...CONNECTING, ...options, headers: HEADERS })
+  socket.on('upgrade', ({ socket: tcp }) => (socket.countReceived = () => tcp.bytesRead))
+  return socket.on('error', () => connecting.abort())
 }
 
 /** @type {import('../core/service.js').Web['toStream']} */

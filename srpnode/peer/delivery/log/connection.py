@@ -13,6 +13,7 @@ from srpnode.core import logwire, tokens
 from srpnode.core.logwire import Frame, LogError
 from srpnode.peer.crypto import Encryption, sign_whole
 from srpnode.peer.errors import HistoryError
+from srpnode.peer.transport import web
 from srpnode.peer.waiting import Alarm
 from srpnode.terminal import printable
 
@@ -22,7 +23,8 @@ if TYPE_CHECKING:
 IN_FLIGHT_MAX = 200  # the service takes 256, besides waiting reads
 TICK_S = 2.5
 PING_TICKS = 8
-PATIENCE_TICKS = 6  # without any message, while a response is due
+PATIENCE_TICKS = 6  # without any byte, while a response is due
+SLOWEST_BYTES_PER_TICK = 5_000  # of an upload, whose progress the buffers on its way hide
 LOYALTY_TICKS = 4  # to a service whose engine fails, before the next one is tried
 TRANSIENT = {*logwire.RETRYABLE, "closed", "no_history"}
 
@@ -68,9 +70,12 @@ class Connection:
     """Requests leave in the order of the calls. Their futures fail with HistoryError.
 
     The owner runs receive(), transmit() and watch() until one of them raises, then calls close().
+
+    upload_ticks    grows while a request may still be on its way over a slow link
     """
 
     def __init__(self, socket: ClientWebSocketResponse, cluster_id: bytes, host: str) -> None:
+        self.upload_ticks = 0
         self._has_engine_failed = False
         self._socket, self._cluster_id, self._host = socket, cluster_id, host
         self._nonce = b""
@@ -78,7 +83,7 @@ class Connection:
         self._queue: deque[Request] = deque()
         self._sent: dict[int, Request] = {}
         self._rooms: dict[str, OpenRoom] = {}
-        self._in_flight = self._silent_ticks = 0
+        self._in_flight = self._silent_ticks = self._received_bytes = 0
         self._alarm = Alarm()
         self._is_closed = False
 
@@ -136,15 +141,25 @@ class Connection:
         """Counts ticks instead of time, so that a suspended process does not blame the service."""
         for tick in itertools.count(1):
             await asyncio.sleep(TICK_S)
-            self._silent_ticks += bool(self._in_flight)
-            if self._silent_ticks > PATIENCE_TICKS:
-                raise unavailable("the service does not respond; check the network")
+            self._check_progress()
             if self._has_engine_failed and tick >= LOYALTY_TICKS:
                 raise unavailable("the server's storage fails; see `srpnode status` there")
             self._has_engine_failed = False
             if tick % PING_TICKS == 0:
                 self.ping()
             self._close_idle_rooms()
+
+    def _check_progress(self) -> None:
+        """Raises HistoryError if the service has been silent for too long."""
+        before, self._received_bytes = self._received_bytes, web.count_received(self._socket)
+        if self._received_bytes != before:
+            self._silent_ticks = 0
+        self._silent_ticks += bool(self._in_flight)
+        largest = max((len(request.body) for request in self._sent.values()), default=0)
+        late_ticks = self._silent_ticks - largest // SLOWEST_BYTES_PER_TICK
+        self.upload_ticks += bool(largest) and late_ticks <= 0
+        if late_ticks > PATIENCE_TICKS:
+            raise unavailable("the service does not respond; check the network")
 
     def _enqueue(self, request: Request) -> asyncio.Future[Frame]:
         if self._is_closed:

@@ -3,18 +3,22 @@
 import { fromHex, toHex } from '../../base/bytes.js'
 import { HistoryError } from '../../base/errors.js'
 import { PROTOCOL, prove, readMessage, writeMessage } from '../../wire/logwire.js'
+import { Patience, uploadTicks } from './patience.js'
 
 const IN_FLIGHT_MAX = 200 // the service takes 256, besides waiting reads
 const TICK_MS = 2500
 const PING_TICKS = 8
-const PATIENCE_TICKS = 6 // without any message, while a response is due
 const DIAL_TICKS = 4
 const TRANSIENT = ['busy', 'unavailable', 'closed', 'no_history']
 
 /** @typedef {import('../../wire/logwire.js').Header} Header */
 /** @typedef {import('../../wire/logwire.js').LogMessage} LogMessage */
 /** @typedef {import('../../wire/packing.js').Packer} Packer */
-/** @typedef {Pick<WebSocket, 'binaryType' | 'addEventListener' | 'send' | 'close'>} Socket */
+/**
+ * Only Node.js can count the bytes of a message that is still incomplete.
+ * @typedef {Pick<WebSocket, 'binaryType' | 'addEventListener' | 'send' | 'close'>
+ *   & {countReceived?: () => number}} Socket
+ */
 /** @typedef {(url: string, protocol: string) => Socket} Dial */
 
 /**
@@ -46,6 +50,7 @@ export class Connection {
   inFlight = 0
   ticks = 0
   silentTicks = 0
+  receivedBytes = 0
 
   /**
    * @param {string} url
@@ -53,7 +58,8 @@ export class Connection {
    * @param {import('../../base/clock.js').Clock} clock
    * @param {(error: HistoryError) => void} ended
    */
-  constructor(url, clusterId, clock, ended) {
+  constructor(url, clusterId, clock, ended, patience = new Patience()) {
+    this.patience = patience
     this.url = url
     this.host = new URL(url).hostname.replace(/[[\]]/g, '')
     this.clusterId = clusterId
@@ -182,8 +188,8 @@ export class Connection {
   tick() {
     if (this.error) return
     this.clock.after(TICK_MS, () => this.tick())
-    if (this.inFlight || !this.nonce) this.silentTicks++
-    if (this.silentTicks > (this.nonce ? PATIENCE_TICKS : DIAL_TICKS)) {
+    if (this.nonce ? this.countSilence() > this.patience.ticks : ++this.silentTicks > DIAL_TICKS) {
+      if (this.nonce && !this.socket.countReceived) this.patience.extend()
       return this.end(unavailable(`${this.url} does not respond; check the network`))
     }
     // A hidden page may get only one tick a minute.
@@ -191,6 +197,26 @@ export class Connection {
     this.tickedMs = this.clock.now()
     if (++this.ticks % PING_TICKS === 0 || isSlow) this.notify({ op: 'ping' })
     for (const [id, { requests }] of this.rooms) if (!requests) this.closeRoom(id)
+  }
+
+  /** Returns the ticks without progress, beyond those that an upload may need. */
+  countSilence() {
+    const before = this.receivedBytes
+    this.receivedBytes = this.socket.countReceived?.() ?? 0
+    if (this.receivedBytes !== before) this.silentTicks = 0
+    if (this.inFlight) this.silentTicks++
+    this.patience.tick(this.silentTicks)
+    return this.lateTicks
+  }
+
+  get lateTicks() {
+    const largest = Math.max(0, ...Array.from(this.sent.values(), ({ body }) => body.length))
+    return this.silentTicks - uploadTicks(largest)
+  }
+
+  /** Whether a large request may still be on its way over a slow link. */
+  get isUploading() {
+    return this.lateTicks < 0
   }
 
   /** Whatever ended the connection, the service has not refused its open requests. */

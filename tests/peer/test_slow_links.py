@@ -1,0 +1,98 @@
+"""The connection to the log on slow links, and the choice of a proxy."""
+
+import asyncio
+import contextlib
+import json
+import os
+from pathlib import Path
+from unittest import mock
+
+import pytest
+from aiohttp import web as server
+
+from srpnode import HistoryError, __version__
+from srpnode.core import logwire
+from srpnode.peer.delivery.log.connection import PATIENCE_TICKS, TICK_S, Connection
+from srpnode.peer.delivery.outbox import Entry
+from srpnode.peer.tasks import cancel
+from srpnode.peer.transport import web
+from srpnode.peer.transport.proxy import proxy_for
+from tests.peer.conftest import asynchronous, eventually
+
+PROXIES = json.loads((Path(__file__).parents[1] / "policy/proxies.json").read_text())
+FRAME_OF_65535_BYTES = b"\x82\x7e\xff\xff"
+
+
+@pytest.mark.parametrize("case", PROXIES, ids=lambda case: f"{case['url']} {case['env']}")
+def test_the_environment_chooses_the_proxy(case):
+    with mock.patch.dict(os.environ, case["env"], clear=True):
+        assert (proxy_for(case["url"]) or "") == case["proxy"]
+
+
+class Link:
+    """A real WebSocket to a service that never responds. The test supplies the ticks."""
+
+    def __init__(self):
+        self.requests = 0
+
+    async def handle(self, request):
+        self.request, socket = request, server.WebSocketResponse(protocols=[logwire.SUBPROTOCOL])
+        await socket.prepare(request)
+        async for _ in socket:
+            self.requests += 1
+        return socket
+
+    @contextlib.asynccontextmanager
+    async def open(self):
+        runner = server.ServerRunner(server.Server(self.handle))
+        await runner.setup()
+        await server.TCPSite(runner, "127.0.0.1", 0).start()
+        url = f"http://127.0.0.1:{runner.addresses[0][1]}"
+        async with web.websocket(url, "/", logwire.SUBPROTOCOL, 100_000) as self.socket:
+            self.connection = Connection(self.socket, bytes(32), "127.0.0.1")
+            sending = asyncio.create_task(self.connection.transmit())
+            yield self
+            await cancel([sending])
+            self.request.transport.abort()
+        await runner.cleanup()
+
+    async def trickle(self, data):
+        before = web.count_received(self.socket)
+        self.request.transport.write(data)
+        await eventually(lambda: web.count_received(self.socket) > before, "bytes")
+
+    def tick(self):
+        self.connection._check_progress()
+
+    def count_ticks_until_timeout(self):
+        for ticks in range(100):
+            try:
+                self.tick()
+            except HistoryError:
+                return ticks
+        raise AssertionError("a silent service is never given up")
+
+
+@asynchronous
+async def test_a_response_may_take_any_time_while_its_bytes_arrive():
+    async with Link().open() as link:
+        link.connection.ping()
+        await eventually(lambda: link.requests, "the request")
+        await link.trickle(FRAME_OF_65535_BYTES)
+        for _ in range(3 * PATIENCE_TICKS):
+            link.tick()
+            await link.trickle(bytes(100))
+
+        assert link.count_ticks_until_timeout() == PATIENCE_TICKS
+        assert link.request.headers["User-Agent"] == f"srpnode/{__version__}"
+
+
+@asynchronous
+async def test_a_part_gets_the_time_that_it_needs_at_16_kbit():
+    async with Link().open() as link:
+        room = mock.Mock(Entry, subcluster_id=bytes(32), shared_key=bytes(32))
+        link.connection.request(room, {"op": "append"}, bytes(logwire.PART_BYTES))
+        await eventually(lambda: link.requests == 2, "the requests")
+
+        assert link.count_ticks_until_timeout() * TICK_S == 15 + 32.5
+        assert link.connection.upload_ticks * TICK_S == 32.5
