@@ -21,7 +21,7 @@ class Directory {
   isClosed = false
 
   /**
-   * @param {Pick<Network, 'core' | 'log' | 'state'>} parts
+   * @param {Pick<Network, 'core' | 'state'> & {log: Network['log'] | null}} parts
    * @param {unknown} peers
    * @param {Web} web
    */
@@ -41,7 +41,7 @@ class Directory {
       this.shareEntries()
     }
     this.shareEntries()
-    if (this.services.some(service => service.listing?.log)) this.shareLogs()
+    if (log?.isExpected || this.services.some(service => service.listing?.log)) this.shareLogs()
     for (const service of this.services) this.follow(service)
   }
 
@@ -107,13 +107,17 @@ class Directory {
   }
 
   shareLogs() {
-    const { services } = this
-    const logs = services.filter(each => each.listing?.log).map(each => `${each.socketUrl}/srp/log`)
+    const { log, services } = this
+    if (!log) return
+    const offering = services.filter(each => each.listing?.log)
+    // A client that has had history asks the services themselves whether it is off or will return.
+    const asked = offering.length || !(log.isExpected || this.sharedLogs) ? offering : services
+    const logs = asked.map(each => `${each.socketUrl}/srp/log`)
     const isKnown =
       services.some(each => each.listing) && services.every(each => each.listing || each.error)
     if ((!logs.length && !isKnown) || this.sharedLogs === logs.join()) return
     this.sharedLogs = logs.join()
-    this.log.use(logs, this.web.dial)
+    log.use(logs, this.web.dial)
   }
 
   close() {
@@ -129,9 +133,10 @@ class Directory {
  * @internal
  */
 export async function followUrls(network, loadWeb) {
-  const { core, log, options, state } = network
+  const { core, options, state } = network
+  const log = options.history === false ? null : network.log
   if (!urls(options.peers).length) return
-  log.use(null, null)
+  log?.use(null, null)
   const directory = new Directory({ core, log, state }, options.peers, await loadWeb())
   network.on('#closed', () => directory.close())
 }

@@ -9,7 +9,7 @@ import { Emitter, Message, eventIdOf } from './base/events.js'
 import { Failures, report } from './delivery/failures.js'
 import { HOSTED_STREAM, pipeThroughHost } from './delivery/hostpipe.js'
 import { milliseconds } from './base/parse.js'
-import { Peer, Subcluster, TIMEOUT_MS } from './subcluster.js'
+import { Peer, Subcluster, TIMEOUT_MS, readRoomOptions } from './subcluster.js'
 
 export * from './base/errors.js'
 export { compareMessages } from './delivery/history.js'
@@ -39,6 +39,15 @@ function request(operation, details) {
     pending.set(requests, { resolve, reject })
   })
 }
+
+/** @param {string} feature */
+function refuse(feature) {
+  const remedy = 'do without it, or run the application as a page of its own'
+  throw new errors.PlatformError(`${feature} is not available in a hosted application: ${remedy}`)
+}
+
+/** The host page owns the state. */
+export const removeState = async () => refuse('removeState()')
 
 const encrypt =
   name =>
@@ -97,7 +106,10 @@ class HostedNetwork extends Emitter {
   }
 
   /** @param {{sharedKey: Uint8Array, replay?: boolean, latest?: number}} options */
-  async subcluster({ sharedKey, replay, latest }) {
+  async subcluster(options) {
+    const { sharedKey } = options
+    const { latest, ordered, replay } = readRoomOptions(options)
+    if (ordered) refuse('the option `ordered`')
     const subclusterId = await request('join', {
       clusterId: this.clusterId,
       sharedKey,
@@ -116,6 +128,10 @@ class HostedNetwork extends Emitter {
     early.delete(id)
     this.subclusters.set(id, subcluster)
     return subcluster
+  }
+
+  async forget() {
+    refuse('forget()')
   }
 
   /** @param {number | string} [timeoutMs] */
@@ -159,9 +175,11 @@ class HostedNetwork extends Emitter {
 
 /**
  * Starts a peer. Of the options it takes only clusterId and state.
- * @param {{clusterId: Uint8Array, state?: string}} options
+ * @param {{clusterId: Uint8Array, state?: string, history?: boolean, memoryBytes?: unknown}} options
  */
-export async function network({ clusterId, state }) {
+export async function network({ clusterId, state, history, memoryBytes }) {
+  if (history === false) refuse('the option `history`')
+  if (memoryBytes !== undefined) refuse('the option `memoryBytes`')
   const started = new HostedNetwork(clusterId, await request('start', { state }))
   networks.add(started)
   return started

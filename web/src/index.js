@@ -2,10 +2,10 @@
 
 import { attachChannels } from './browser/attach.js'
 import { openGateway } from './browser/gateway.js'
-import { openDatabase } from './browser/indexeddb.js'
+import { openDatabase, removeDatabase } from './browser/indexeddb.js'
 import * as web from './browser/web.js'
 import { followUrls } from './directory.js'
-import { startNetwork } from './network.js'
+import { removeStateWith, startNetwork } from './network.js'
 
 export * from './api.js'
 
@@ -21,6 +21,13 @@ export async function network(options) {
   await followUrls(started, () => web)
   return started
 }
+
+/**
+ * Deletes a state with its identity, room keys and unconfirmed events. The networks that use it, in
+ * any tab, report a StateError as #error and close. Throws StateError.
+ * @param {string} name
+ */
+export const removeState = name => removeStateWith(name, removeDatabase)
 
 /**
  * Says goodbye when the page unloads, and joins again if the back-forward cache restores it.

@@ -1,18 +1,22 @@
 /** A peer for programs: the draft's API. */
 
+import { Budget } from './base/budget.js'
 import { toHex } from './base/bytes.js'
-import { Clock } from './base/clock.js'
+import { Clock, startTimer } from './base/clock.js'
 import { Core } from './core/core.js'
 import {
   AccessError,
   ClosedError,
-  NetworkError,
+  HistoryError,
   NoPeersError,
-  NotReadyError
+  NotReadyError,
+  StateError
 } from './base/errors.js'
 import { warnOnce } from './base/warn.js'
 import { Emitter } from './base/events.js'
 import { Failures, report } from './delivery/failures.js'
+import { Ledger } from './delivery/ledger.js'
+import { migrate } from './delivery/migration.js'
 import { sendLeave } from './core/membership.js'
 import { LogClient } from './delivery/log/client.js'
 import { Outbox } from './delivery/outbox.js'
@@ -22,17 +26,19 @@ import { Rooms } from './delivery/rooms.js'
 import { Siblings } from './delivery/siblings.js'
 import { Spool } from './delivery/spool.js'
 import { Packer } from './wire/packing.js'
-import { parseOptions, warnOfUnknown } from './options.js'
+import { parseOptions } from './options.js'
 import { bootstrap, milliseconds, urls } from './base/parse.js'
 import { Encryption, checkLength, sodiumReady } from './wire/seal.js'
 import { isSessionFrame } from './wire/session.js'
-import { State, openState } from './delivery/state.js'
-import { Subcluster, TIMEOUT_MS, readCount } from './subcluster.js'
+import { RoomState, State, checkStateName, explain, openState } from './delivery/state.js'
+import { Subcluster, TIMEOUT_MS, WITHOUT_LOG, checkOrdered, readRoomOptions } from './subcluster.js'
 
 const PUBLISH_PER_MINUTE = 900 // nodes take 1024 packets from an endpoint
-const ROOMS_MAX = 256
+const ROOMS_MANY = 256
 const CLOSE_MS = 30_000
 const COPIES_MS = 3000 // to gossip committed events when closing
+const LATE_MS = 5000 // for listeners that end after close() to be recorded
+const DAY_MS = 86_400_000
 const GOODBYE_MS = 100 // for the last datagrams to leave
 
 /** @type {Set<Promise<void>>} */
@@ -70,6 +76,9 @@ const closing = new Set() // networks that still hold their port and their state
  * @property {string} [peerId]  64 hex digits; a new one by default
  * @property {string} [state]  keeps identity, outbox and delivered IDs across restarts: a folder in
  *   Node.js, the name of an IndexedDB database in a page
+ * @property {boolean} [history]  false: never use the server's history, even if it has one
+ * @property {number | string} [memoryBytes]  for history() and the IDs of events, in all rooms
+ *   together: '32MB'
  * @property {boolean} [direct]  whether pages connect without a server: it shows members of our
  *   subclusters our IP address. true by default
  * @property {string[]} [stun]  more servers that tell a page its public endpoint: stun:HOST:PORT
@@ -83,6 +92,7 @@ export const DEFAULTS = {
   direct: true,
   keepAliveMs: 30_000,
   cacheBytes: 16_000_000,
+  memoryBytes: 32_000_000,
   maxPeers: 256,
   publishPerMinute: PUBLISH_PER_MINUTE
 }
@@ -111,6 +121,7 @@ export class Network extends Emitter {
   /** @internal @type {import('./browser/streams.js').NativeStreams | null} */ streams = null
   /** @internal @type {Error | null} */ problem = null
   /** @internal @type {Promise<void>} */ closed
+  /** @internal @type {Promise<void>} */ released // the state is closed, too
   /** @internal */ capabilities = 0 // bits that our sessions announce
   /** @internal */ failures = new Failures()
   /** @type {Set<(error: Error) => void>} */ #interruptions = new Set()
@@ -134,6 +145,7 @@ export class Network extends Emitter {
     this.isReady = false
     this.clock = clock
     this.progress = new Progress(clock)
+    this.jobs.changed = () => this.progress.notifySoon()
     const spool = new Spool(
       state,
       keys => new Packer(this.clusterId, keys, this.signingKeys, clock)
@@ -148,6 +160,21 @@ export class Network extends Emitter {
     this.#startDelivery(spool)
     this.outbox.restore(unsent)
     if (state.tabs) this.siblings = this.#shareOutbox(spool)
+    if (state.storage) state.storage.removed = () => this.#loseState()
+    clock.every(DAY_MS, () => this.#forgetUnused())
+  }
+
+  #loseState() {
+    const text = `the state '${this.state.name}' was removed, so this network is closed`
+    this.state.storage = null
+    this.#reportRefusal(new StateError(`${text}: start a new one`), false)
+    this.close(0)
+  }
+
+  #forgetUnused() {
+    const timeMs = this.clock.time()
+    for (const { courier } of this.subclusters.values()) courier.feed.store.touch(timeMs)
+    this.state.forgetUnused(timeMs)
   }
 
   /** @param {Spool} spool */
@@ -191,12 +218,14 @@ export class Network extends Emitter {
     const log = (this.log = new LogClient(core, this.state))
     this.repair = new Repair(core, listComposers, options.publishPerMinute)
     this.outbox = new Outbox({ core, log, progress, spool, failed }, options.publishPerMinute)
+    const half = () => new Budget(options.memoryBytes / 2, () => core.count('memory_evictions'))
     this.rooms = new Rooms({
+      memory: { events: half(), ids: half() },
       core,
       log,
       progress,
       outbox: this.outbox,
-      capabilities: () => this.capabilities,
+      capabilities: () => this.capabilities | (log.isUsed ? 0 : WITHOUT_LOG),
       findCall: peerId => this.direct?.calls.get(peerId),
       report: (undelivered, ...scopes) => report(undelivered, ...scopes, this)
     })
@@ -260,25 +289,47 @@ export class Network extends Emitter {
    * @param {import('./wire/seal.js').KeyPair} [options.signingKeys]  those of the network by default
    * @param {boolean} [options.replay]  also deliver the events that `state` lists as delivered
    * @param {number} [options.latest]  without a saved cursor, history starts with so many events
+   * @param {boolean} [options.ordered]  only history delivers: one event at a time, in its order,
+   *   each with its cursor, ours included. Throws HistoryError without the server's URL
+   * @param {string} [options.after]  an ordered room starts after this cursor, whatever `state`
+   *   says; '' is the start of history
    */
   async subcluster(options) {
-    const { sharedKey, signingKeys = this.signingKeys, replay = false } = options
-    warnOfUnknown(options, ['sharedKey', 'signingKeys', 'replay', 'latest'])
-    const latest = readCount(options.latest, 'latest')
+    const { sharedKey, signingKeys = this.signingKeys } = options
+    const { after, latest, ordered, replay } = readRoomOptions(options)
     const keys = await Encryption.createKeyPair(checkLength(sharedKey, 32, 'sharedKey'))
     const id = toHex(keys.publicKey)
+    if (ordered && !this.log.isUsed) {
+      const remedy = "pass the server's URL as `peers`, and leave the option `history` on"
+      throw new HistoryError(`an ordered room needs history: ${remedy}`, 'no_history')
+    }
+    const isStored = !replay && after === undefined && !this.subclusters.has(id)
+    const store = isStored ? await this.state.openRoom(id, this.clock.time()) : new RoomState()
     const known = this.subclusters.get(id)
-    if (known) return known
-    if (this.subclusters.size >= ROOMS_MAX) {
-      throw new NetworkError(`a peer can be in ${ROOMS_MAX} rooms: leave one first`)
+    if (known) return checkOrdered(known, options.ordered)
+    if (this.subclusters.size >= ROOMS_MANY) {
+      warnOnce(`nodes may not serve a peer in more than ${ROOMS_MANY} rooms: leave unused ones`)
     }
     const packer = new Packer(this.clusterId, keys, signingKeys, this.clock)
-    const subcluster = new Subcluster(this, packer)
-    subcluster.courier = this.rooms.join(subcluster, packer, replay ? new State() : this.state)
+    const subcluster = new Subcluster(this, packer, ordered)
+    subcluster.courier = this.rooms.join(subcluster, packer, { store, after })
     subcluster.courier.feed.start(latest)
     if (this.isClosed) subcluster.end()
     this.subclusters.set(id, subcluster)
     return subcluster
+  }
+
+  /**
+   * Leaves a room, and deletes what `state` has of it. Its unconfirmed events are still sent.
+   * Throws StateError, ClosedError.
+   * @param {Uint8Array} sharedKey
+   */
+  async forget(sharedKey) {
+    const keys = await Encryption.createKeyPair(checkLength(sharedKey, 32, 'sharedKey'))
+    const id = toHex(keys.publicKey)
+    if (this.isClosed) throw new ClosedError('this peer is closed: call forget() before close()')
+    this.subclusters.get(id)?.leave()
+    await this.state.forgetRoom(id)
   }
 
   /** 'tcp' or 'websocket' while UDP is unavailable. */
@@ -302,18 +353,22 @@ export class Network extends Emitter {
   }
 
   /**
-   * Refuses further events at once. Then it flushes, reports what is left, and says goodbye.
+   * Refuses further events at once. Then it flushes, reports what is left, says goodbye, and
+   * waits for running listeners.
    * @param {number | string} [timeoutMs]  it gives up earlier after 5 s without any confirmation
    * @returns {Promise<void>}
    */
   close(timeoutMs = CLOSE_MS) {
+    const waitMs = this.isClosed ? 0 : milliseconds(timeoutMs, 'timeoutMs')
+    this.jobs.noteClose(Network.prototype.close)
     if (this.isClosed) return this.closed
-    const waitMs = milliseconds(timeoutMs, 'timeoutMs')
     this.end()
     this.progress.isClosing = true
     for (const room of this.subclusters.values()) room.end()
-    this.closed = this.#shutDown(waitMs).finally(() => closing.delete(this.closed))
-    closing.add(this.closed)
+    this.closed = this.#shutDown(waitMs)
+    const released = this.closed.then(() => this.#releaseState())
+    this.released = released.catch(() => {}).finally(() => closing.delete(this.released))
+    closing.add(this.released)
     return this.closed
   }
 
@@ -334,14 +389,34 @@ export class Network extends Emitter {
     const [lost, kept] = [this.failures.count - failed, this.outbox.entries.size]
     if (lost) console.warn(`srpnode: closed with ${lost} unconfirmed event(s), which may be lost`)
     if (kept) console.warn(`srpnode: ${kept} unconfirmed event(s) will be sent at the next start`)
-    this.state.close()
     this.link.receive = () => {}
-    if (wasConnected) await this.progress.sleep(GOODBYE_MS)
+    const goodbye = wasConnected && this.progress.sleep(GOODBYE_MS)
+    const until = this.progress.until.bind(this.progress)
+    await this.jobs.drain(until, () => Math.max(0, endMs - this.clock.now()))
+    this.#forgetUnused()
+    if (!this.#hasLateListeners) this.state.close()
+    await goodbye
     this.progress.close()
     this.direct?.close()
     this.clock.stop()
     this.link.close()
     this.handOut('#closed', undefined)
+  }
+
+  get #hasLateListeners() {
+    return [...this.jobs.running].some(({ receipt }) => receipt.terms.isStored)
+  }
+
+  /** A listener that has waited for close() unnoticed ends now, and must still be recorded. */
+  async #releaseState() {
+    if (this.#hasLateListeners) {
+      await new Promise(resolve => {
+        const cancel = startTimer(LATE_MS, () => resolve(null))
+        this.jobs.changed = () => this.#hasLateListeners || resolve(cancel())
+        setTimeout(() => this.jobs.finishLeftLoops())
+      })
+    }
+    this.state.close()
   }
 
   /**
@@ -470,11 +545,20 @@ export async function startNetwork(options, openLink, openStorage) {
   const state = await openState(options.state, openStorage)
   try {
     const identity = await state.identify(parsed)
-    const network = new Network({ ...DEFAULTS, ...parsed, ...identity }, openLink, state)
-    state.forgetExpired(network.clock.time())
-    return network
+    await migrate(state, store => new Ledger(store), Date.now())
+    return new Network({ ...DEFAULTS, ...parsed, ...identity }, openLink, state)
   } catch (error) {
     state.close()
     throw error
   }
+}
+
+/**
+ * @param {string} name
+ * @param {(name: string) => Promise<void>} removeStorage
+ */
+export async function removeStateWith(name, removeStorage) {
+  checkStateName(name)
+  await Promise.all(closing)
+  await removeStorage(name).catch(cause => Promise.reject(explain(name, cause)))
 }

@@ -4,18 +4,23 @@ import { followUrls } from './directory.js'
 import { keepAcquaintances } from './nodejs/acquaintances.js'
 import { useNativeExchange } from './nodejs/exchange.js'
 import { openWithFallback } from './nodejs/fallback.js'
-import { openFolder } from './nodejs/folder.js'
-import { startNetwork } from './network.js'
+import { openFolder, removeFolder } from './nodejs/folder.js'
+import { removeStateWith, startNetwork } from './network.js'
 
 export * from './api.js'
 
 useNativeExchange()
 
 /** @type {Set<import('./network.js').Network>} */
-const running = new Set()
+const running = new Set() // until their state is closed
+const finished = new WeakSet()
 
-process.on('exit', () => {
-  if (![...running].some(each => each.rooms.isPending(Infinity))) return
+process.on('exit', code => {
+  for (const { jobs, state } of running) {
+    if (!code) jobs.finishLeftLoops()
+    state.saveNotes()
+  }
+  if (![...running].some(each => !finished.has(each) && each.rooms.isPending(Infinity))) return
   console.warn('srpnode: the process exits with unconfirmed events: await close() first')
 })
 
@@ -28,6 +33,16 @@ export async function network(options) {
   await followUrls(started, () => import('./nodejs/web.js'))
   if (options.state) keepAcquaintances(started)
   running.add(started)
-  started.on('#closed', () => running.delete(started))
+  started.on('#closed', () => {
+    finished.add(started)
+    started.released.then(() => running.delete(started))
+  })
   return started
 }
+
+/**
+ * Deletes a state with its identity, room keys and unconfirmed events. Throws StateError while a
+ * network uses it.
+ * @param {string} folder
+ */
+export const removeState = folder => removeStateWith(folder, removeFolder)

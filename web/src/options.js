@@ -5,8 +5,8 @@ import { warnOnce } from './base/warn.js'
 import { Token } from './wire/token.js'
 
 /**
- * @typedef {Record<'keepAliveMs' | 'cacheBytes' | 'maxPeers' | 'publishPerMinute', number>}
- *   Quantities
+ * @typedef {Record<'keepAliveMs' | 'cacheBytes' | 'memoryBytes' | 'maxPeers' |
+ *   'publishPerMinute', number>} Quantities
  */
 
 const PARSERS = {
@@ -14,6 +14,7 @@ const PARSERS = {
   port: count,
   keepAliveMs: milliseconds,
   cacheBytes: size,
+  memoryBytes: size,
   maxPeers: count,
   publishPerMinute: perMinute
 }
@@ -21,6 +22,7 @@ const PARSERS = {
 const NAMES = [
   ...Object.keys(PARSERS),
   ...['clusterId', 'peers', 'signingKeys', 'state', 'metered', 'tcpFallback', 'token'],
+  'history',
   ...['direct', 'lookup', 'stun'], // pages
   ...['address', 'localAddresses'] // Node.js
 ]
@@ -46,6 +48,12 @@ export function parseOptions(options) {
   const parsed = { ...options }
   for (const [name, parse] of Object.entries(PARSERS)) {
     if (typeof options[name] === 'string') parsed[name] = parse(options[name], name)
+  }
+  if ('memoryBytes' in parsed && parsed.memoryBytes === undefined) delete parsed.memoryBytes
+  if (!((parsed.memoryBytes ?? 1) > 0)) {
+    throw new RangeError(
+      `memoryBytes: must be a positive size such as '32MB', not ${options.memoryBytes}`
+    )
   }
   const { token = null } = options
   if (token !== null && typeof token !== 'function') parsed.token = new Token(token)

@@ -2,14 +2,18 @@
 
 import { toHex } from './base/bytes.js'
 import { Emitter, eventIdOf } from './base/events.js'
+import { Receipt } from './base/receipt.js'
 import { Failures } from './delivery/failures.js'
 import { History } from './delivery/history.js'
+import { SESSION_STREAMS } from './delivery/multiplex.js'
 import { count as parseCount, milliseconds } from './base/parse.js'
 import { warnOnce } from './base/warn.js'
 import { warnOfUnknown } from './options.js'
 import { Streams } from './streams.js'
+import { isCursor } from './wire/logwire.js'
 
 export const TIMEOUT_MS = 60_000
+export const WITHOUT_LOG = 1 << 7 // the capability of a peer that reads no history
 const OPEN_MS = 30_000
 const SIGNALLING = ['signal', 'mesh', 'stream'].map(name => eventIdOf(`srpnode.js ${name}`))
 
@@ -48,11 +52,33 @@ function readSendOptions(how) {
  * @param {number | null | undefined} value
  * @param {string} name
  */
-export function readCount(value, name) {
+function readCount(value, name) {
   if (value === undefined || value === null) return undefined
   const count = parseCount(value, name)
   if (Number.isInteger(count) && count >= 0) return count
   throw new RangeError(`${name}: must be a number of events, not ${value}`)
+}
+
+/** @param {Record<string, any>} options  of Network.subcluster() */
+export function readRoomOptions(options) {
+  warnOfUnknown(options, ['sharedKey', 'signingKeys', 'replay', 'latest', 'ordered', 'after'])
+  const [after, ordered] = [options.after ?? undefined, Boolean(options.ordered)]
+  if (after !== undefined && !ordered) throw new TypeError('after: needs `ordered: true`')
+  if (after !== undefined && after !== '' && !isCursor(after)) {
+    throw new RangeError(`after: pass the cursor of a message, or '' for the start, not ${after}`)
+  }
+  return { after, ordered, replay: options.replay, latest: readCount(options.latest, 'latest') }
+}
+
+/**
+ * @param {Subcluster} room  which is joined already
+ * @param {boolean} [ordered]
+ */
+export function checkOrdered(room, ordered = false) {
+  if (room.ordered === Boolean(ordered)) return room
+  throw new TypeError(
+    `ordered: the room is joined with \`ordered: ${room.ordered}\`; leave it first`
+  )
 }
 
 /** @param {Parent} parent */
@@ -89,6 +115,7 @@ export class Peer extends Emitter {
    */
   constructor(subcluster, peerId, place) {
     super()
+    this.jobs = subcluster.jobs
     this.subcluster = subcluster
     this.peerId = peerId
     this.place = place
@@ -173,8 +200,11 @@ export class Subcluster extends Emitter {
    * @param {import('./wire/packing.js').Packer} packer
    * @internal
    */
-  constructor(network, packer) {
+  constructor(network, packer, ordered = false) {
     super()
+    /** Whether only history delivers its events, one at a time. */
+    this.ordered = ordered
+    this.jobs = network.jobs
     this.network = network
     this.packer = packer
     this.streams = new Streams({
@@ -320,18 +350,28 @@ export class Subcluster extends Emitter {
   /**
    * Hands a message to all who listen.
    * @param {import('./base/events.js').Message} message
-   * @param {() => void} [taken]  called when the application has it, or does not listen for it
+   * @param {Receipt} [receipt]  learns when they have finished, also if nobody listens
    * @internal
    */
-  deliver(message, taken) {
+  deliver(message, receipt = new Receipt()) {
     const peer = this.peers.get(message.peerId)
+    const isSignalling = message.peerId && SIGNALLING.includes(message.eventId)
+    const awaited = isSignalling ? undefined : receipt
     if (peer && message.signed) peer.publicKey ??= message.publicKey
     if (!message.peerId) this.kept.add(message)
-    this.handOutMessage(message, taken)
-    peer?.handOutMessage(message)
-    if (message.peerId && SIGNALLING.includes(message.eventId)) return
-    this.handOut('#message', message, taken)
-    if (taken && !this.hasListener(message.event) && !this.hasListener('#message')) taken()
+    this.handOutMessage(message, awaited)
+    peer?.handOutMessage(message, awaited)
+    if (!isSignalling) this.handOut('#message', message, receipt)
+    receipt.settle(true)
+  }
+
+  /**
+   * The members that only gossip reaches. Those before 0.3.0 lack SESSION_STREAMS.
+   * @internal
+   */
+  listWithoutLog() {
+    const readsLog = bits => bits & SESSION_STREAMS && !(bits & WITHOUT_LOG)
+    return [...this.peers.values()].filter(({ capabilities }) => !readsLog(capabilities))
   }
 
   /**
@@ -368,6 +408,15 @@ export class Subcluster extends Emitter {
   noteError(error) {
     this.handOut('#error', error)
     if (!this.hasListener('#error')) warnOnce(`cannot read history, retrying: ${error.message}`)
+  }
+
+  /**
+   * @param {Error} error  which explains itself
+   * @internal
+   */
+  noteProblem(error) {
+    this.handOut('#error', error)
+    if (!this.hasListener('#error')) warnOnce(error.message)
   }
 
   /** @internal */

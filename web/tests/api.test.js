@@ -87,15 +87,26 @@ for (const [kind, value] of Object.entries({
 
 for (const [kind, value] of Object.entries({
   Blob: new Blob(['abcd']),
-  Uint8Array: { file: toBytes('abcd') },
   Map: new Map([[1, 2]]),
-  Set: [new Set([1])],
   Promise: Promise.resolve(1),
   Function: () => 1,
-  NaN: { x: NaN }
+  BigInt: { x: 1n }
 })) {
   test(`a value that JSON would lose is refused: ${kind}`, () =>
     assert.throws(() => toPayload(value), { name: 'TypeError', message: new RegExp(kind) }))
+}
+
+for (const [kind, value] of Object.entries({
+  NaN: { room: 'hall', celsius: NaN },
+  Infinity: Infinity,
+  Uint8Array: { file: toBytes('abcd') },
+  Set: [new Set([1])],
+  Error: Object.assign(new Error(), { code: 7 })
+})) {
+  test(`a value that JSON changes is sent with a warning: ${kind}`, () => {
+    assert.equal(toText(toPayload(value)), JSON.stringify(value))
+    assert.match(warn.mock.calls.at(-1).arguments[0], new RegExp(kind))
+  })
 }
 
 test('the conventions of JSON still apply', () => {

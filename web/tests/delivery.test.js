@@ -331,10 +331,10 @@ test('stored members replace a dead node', async () => {
 test('a crash inside a listener repeats that event and no earlier one', async () => {
   const lab = new Lab()
   const [a, before] = await lab.gather({}, { disk: memoryDisk() })
-  const disk = memoryDisk()
+  let disk
   await a.room.emit('news', 'handled')
   await lab.pass(1000)
-  before.room.on('news', () => disk.write([...before.disk.read()]) && before.crash())
+  before.room.on('news', () => (disk = before.disk.copy()) && before.crash())
   await a.room.emit('news', 'interrupted')
   await lab.pass(1000)
 

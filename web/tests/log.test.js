@@ -4,7 +4,6 @@ import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { mock, test } from 'node:test'
 import { concat, fromHex, toHex } from '../src/base/bytes.js'
-import { openState } from '../src/delivery/state.js'
 import * as wire from '../src/wire/logwire.js'
 import { Encryption } from '../src/wire/seal.js'
 import { Lab, memoryDisk, numbers } from './rooms.js'
@@ -138,7 +137,7 @@ test('a slow iterator pauses the log and gossip, and loses nothing', async () =>
   const { lab, a, b } = await start()
   const events = b.room.events('news')
   a.net.log.wantsGossip = true
-  events.bytes += 15_999_997 // sealing that much would take seconds
+  events.backlog.bytes += 15_999_997 // sealing that much would take seconds
 
   for (const text of numbers(10)) await a.room.emit('news', text)
   await lab.pass(60_000)
@@ -147,19 +146,17 @@ test('a slow iterator pauses the log and gossip, and loses nothing', async () =>
   for (const text of numbers(10)) assert.equal(String((await lab.wait(events.next())).value), text)
 })
 
-test('records that may be replays of forgotten IDs are skipped as one gap', async () => {
+test('a record that may be a replay of a forgotten ID is delivered as unverified', async () => {
   const { lab, service, a, b } = await start()
-  b.room.packer.heard.most = b.room.courier.feed.ledger.logged.most = 2 // instead of 32 768
+  b.room.courier.feed.inbox.ledger.generationMax = 2 // instead of 131 072
   for (const text of numbers(5)) await a.room.emit('news', text)
-  const onGap = mock.fn()
-  b.room.on('#gap', onGap)
-
-  service.records.push(...service.records.slice(0, 2))
-  await a.room.emit('news', '5')
   await lab.pass(1000)
+  const replay = b.room.once('news')
 
-  assert.deepEqual([b.heard, b.net.counters.drop_history_replay], [numbers(6), 2])
-  assert.equal(onGap.mock.callCount(), 1)
+  service.records.push(service.records[0])
+  const { author, verified } = await lab.wait(replay)
+
+  assert.deepEqual([b.heard.at(-1), author, verified], ['0', null, false])
 })
 
 test('days later, the log repeats no event that we sent or got by gossip', async () => {
@@ -171,13 +168,10 @@ test('days later, the log repeats no event that we sent or got by gossip', async
   await b.room.emit('news', 'gossiped')
   await lab.expect(() => a.heard.length === 1 && service.records.length === 2)
   await lab.wait(a.net.close(0))
-  const state = await openState('disk', async () => disk)
-  state.forgetExpired(a.net.core.clock.time() + 5 * 86_400_000)
-  state.close()
   lab.isDropped = () => true
   service.override = () => undefined
 
-  const later = await lab.join({ disk })
+  const later = await lab.join({ disk, skewMs: 5 * 86_400_000 })
   later.net.log.use(['ws://one'], url => service.dial(url))
   await lab.expect(() => later.room.synced)
 

@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict'
 import { Internet } from '../sim/internet.js'
+import { concat } from '../src/base/bytes.js'
 import { keepAcquaintances } from '../src/nodejs/acquaintances.js'
 import { openState } from '../src/delivery/state.js'
 
@@ -9,9 +10,20 @@ export const peerOf = (host, other) => host.room.peers.get(other.net.peerId)
 export const numbers = count => Array.from({ length: count }, (_, i) => String(i))
 
 /** A storage that outlives its peer. */
-export function memoryDisk() {
-  const entries = new Map()
+export function memoryDisk(entries = new Map(), files = new Map()) {
   return {
+    files, // by room and name
+    copy: () => memoryDisk(structuredClone(entries), structuredClone(files)),
+    readFiles: async room => new Map(files.get(room)),
+    async writeFiles(changes) {
+      if (this.isFull) throw new Error('ENOSPC')
+      for (const { room, name, bytes, isAppended } of changes) {
+        const named = files.get(room) ?? files.set(room, new Map()).get(room)
+        if (!name) files.delete(room)
+        else if (!bytes) named.delete(name)
+        else named.set(name, concat((isAppended && named.get(name)) || new Uint8Array(), bytes))
+      }
+    },
     isFull: false,
     read: () => structuredClone(entries),
     async write(changes) {

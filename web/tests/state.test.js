@@ -91,7 +91,7 @@ test('the lock holds against a process that cannot see our process ID', async t 
   storage.close()
 
   assert.deepEqual(await visit(folder, 'first'), ['first'])
-  assert.deepEqual(fs.readdirSync(folder), ['journal'])
+  assert.deepEqual(fs.readdirSync(folder), ['journal', 'rooms'])
 })
 
 for (const [kind, damage] of Object.entries({

@@ -144,6 +144,8 @@ export class DeliveryError extends NetworkError {
 /** The history service refused a request, or cannot be reached. */
 export class HistoryError extends NetworkError {
   name = 'HistoryError'
+  /** @internal */
+  isOff = false // with 'no_history': the operator has turned history off
 
   /**
    * @param {string} message

@@ -2,10 +2,14 @@
 
 import { sha256 } from '@noble/hashes/sha2.js'
 import { toBytes, toHex, toText } from './bytes.js'
+import { Callback } from './callback.js'
 import { startTimer } from './clock.js'
 import { ClosedError, SilentError } from './errors.js'
 import { EventIterator } from './iterator.js'
+import { Jobs } from './jobs.js'
 import { milliseconds } from './parse.js'
+
+const IDLE_NAMES_MAX = 1024 // without a listener; history() and #message still show them
 
 /** The payload of an event, with its origin. `String(message)` is its text. */
 export class Message extends Uint8Array {
@@ -60,12 +64,18 @@ export const eventIdOf = event => toHex(sha256(toBytes(event)))
  * @template [Events={}]
  */
 export class Emitter {
-  /** @internal @type {Map<string, Set<(value: any) => unknown>>} */
+  /** @internal @type {Map<string, Map<(value: any) => unknown, Callback>>} */
   callbacks = new Map()
   /** @internal @type {Map<EventIterator<any>, string>} */
   iterators = new Map() // with the names of their events
   /** @internal @type {Map<string, string>} */
   names = new Map() // by the hash that travels
+  /** @internal @type {Set<string>} */
+  idleNames = new Set()
+  /** @internal */
+  jobs = new Jobs() // rooms and peers use those of their network
+  /** @internal @type {(() => void)[]} */
+  sleepers = []
   /** @internal @type {Set<(error: Error) => void>} */
   waiting = new Set()
   isClosed = false
@@ -77,9 +87,12 @@ export class Emitter {
    * @param {(value: ValueOf<Events, Name>) => unknown} callback
    */
   on(event, callback) {
-    if (!event.startsWith('#')) this.names.set(eventIdOf(event), event)
-    if (!this.callbacks.has(event)) this.callbacks.set(event, new Set())
-    this.callbacks.get(event).add(callback)
+    this.learnName(event)
+    if (!this.callbacks.has(event)) this.callbacks.set(event, new Map())
+    const listeners = this.callbacks.get(event)
+    if (!listeners.has(callback)) {
+      listeners.set(callback, new Callback(callback, this.jobs, () => this.notifyWaiting()))
+    }
     return this
   }
 
@@ -89,7 +102,11 @@ export class Emitter {
    * @param {(value: ValueOf<Events, Name>) => unknown} callback
    */
   off(event, callback) {
-    this.callbacks.get(event)?.delete(callback)
+    const listeners = this.callbacks.get(event)
+    listeners?.get(callback)?.dropWaiting()
+    listeners?.delete(callback)
+    if (!listeners?.size) this.callbacks.delete(event)
+    this.retireName(event)
     return this
   }
 
@@ -127,11 +144,33 @@ export class Emitter {
    * @returns {AsyncIterableIterator<ValueOf<Events, Name>>}
    */
   events(event) {
-    if (!event.startsWith('#')) this.names.set(eventIdOf(event), event)
-    const iterator = new EventIterator(() => this.iterators.delete(iterator))
+    this.learnName(event)
+    const detach = () => this.iterators.delete(iterator) && this.retireName(event)
+    const iterator = new EventIterator(this.jobs, () => this.notifyWaiting(), detach)
     this.iterators.set(iterator, event)
     if (this.isClosed) iterator.end()
     return iterator
+  }
+
+  /**
+   * @internal
+   * @param {string} event
+   */
+  learnName(event) {
+    this.idleNames.delete(event)
+    this.notifyWaiting()
+    if (!event.startsWith('#')) this.names.set(eventIdOf(event), event)
+  }
+
+  /**
+   * @internal
+   * @param {string} event
+   */
+  retireName(event) {
+    if (this.hasListener(event) || this.idleNames.add(event).size <= IDLE_NAMES_MAX) return
+    const [oldest] = this.idleNames
+    this.idleNames.delete(oldest)
+    this.names.delete(eventIdOf(oldest))
   }
 
   /**
@@ -146,50 +185,60 @@ export class Emitter {
    * @internal
    * @param {string} event
    * @param {any} value
-   * @param {() => void} [taken]  called for each listener that gets the value
+   * @param {import('./receipt.js').Receipt} [receipt]  learns when the listeners have finished
    */
-  handOut(event, value, taken) {
-    for (const [iterator, name] of this.iterators) if (name === event) iterator.put(value, taken)
-    for (const callback of [...(this.callbacks.get(event) ?? [])]) {
-      Promise.resolve(value).then(callback).catch(reportError)
-      taken?.()
+  handOut(event, value, receipt) {
+    for (const [iterator, name] of this.iterators) {
+      if (name === event) iterator.put(value, receipt?.share())
     }
+    for (const each of this.callbacks.get(event)?.values() ?? []) each.put(value, receipt?.share())
   }
 
   /**
    * @internal
    * @param {Message} message
-   * @param {() => void} [taken]
+   * @param {import('./receipt.js').Receipt} [receipt]
    */
-  handOutMessage(message, taken) {
+  handOutMessage(message, receipt) {
     const name = this.names.get(message.eventId)
     if (name === undefined) return
     message.event = name
-    this.handOut(name, message, taken)
+    this.handOut(name, message, receipt)
+  }
+
+  /**
+   * Whether a listener has a long backlog.
+   * @internal
+   */
+  get isBehind() {
+    for (const { backlog } of this.iterators.keys()) if (backlog.isBehind) return true
+    for (const listeners of this.callbacks.values()) {
+      for (const { backlog } of listeners.values()) if (backlog.isBehind) return true
+    }
+    return false
+  }
+
+  /**
+   * Resolves when a listener has made progress, or at the end.
+   * @internal
+   * @returns {Promise<void>}
+   */
+  waitForListeners() {
+    return new Promise(resolve => this.sleepers.push(resolve))
   }
 
   /** @internal */
-  findSlowIterator() {
-    return [...this.iterators.keys()].find(({ isBehind }) => isBehind)
-  }
-
-  /** @internal */
-  async waitForIterators() {
-    for (let slow; (slow = this.findSlowIterator());) await slow.waitForChange()
+  notifyWaiting() {
+    if (this.sleepers.length) for (const resolve of this.sleepers.splice(0)) resolve()
   }
 
   /** @internal */
   end() {
     this.isClosed = true
+    this.notifyWaiting()
     for (const iterator of this.iterators.keys()) iterator.end()
     for (const closed of [...this.waiting]) {
       closed(new ClosedError('the peer was closed while it waited'))
     }
   }
 }
-
-/** An error in a program's callback is the program's, and does not disturb the peer. */
-const reportError = error =>
-  setTimeout(() => {
-    throw error
-  })

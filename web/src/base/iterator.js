@@ -1,45 +1,48 @@
-/** The queue behind events(). */
+/** The iterator behind events(). A message is finished when the loop asks for the next one. */
 
+import { Backlog } from './backlog.js'
 import { StalledError } from './errors.js'
-
-const BEHIND = { events: 1024, bytes: 16_000_000 } // from here on, history waits for the reader
-const FULL = { events: 16_384, bytes: 64_000_000 }
+import { listCallers } from './stack.js'
 
 /**
  * @template T
  * @implements {AsyncIterableIterator<T>}
  */
 export class EventIterator {
-  /** @type {{value: T, bytes: number, taken?: () => void}[]} */
-  queue = []
-  bytes = 0
+  backlog = new Backlog()
+  /** @type {import('./jobs.js').Job[]} */
+  inHand = [] // several after concurrent calls of next()
   /** @type {(() => void)[]} */
   sleepers = []
+  /** @type {string | undefined} */
+  site // of the function that reads
+  isBare = true
   isEnded = false
   /** @type {Error | null} */
   error = null
 
-  /** @param {() => void} detach  stops the supply of events */
-  constructor(detach) {
+  /**
+   * @param {import('./jobs.js').Jobs} jobs
+   * @param {() => void} advanced  a value has left the backlog
+   * @param {() => void} detach  stops the supply of events
+   */
+  constructor(jobs, advanced, detach) {
+    this.jobs = jobs
+    this.advanced = advanced
     this.detach = detach
-  }
-
-  get isBehind() {
-    return this.queue.length >= BEHIND.events || this.bytes >= BEHIND.bytes
   }
 
   /**
    * @param {T} value
-   * @param {() => void} [taken]  called when the application has the value
+   * @param {import('./receipt.js').Receipt} [receipt]
    */
-  put(value, taken) {
-    if (this.queue.length >= FULL.events || this.bytes >= FULL.bytes) {
+  put(value, receipt) {
+    if (this.backlog.isFull) {
       this.error = new StalledError('events() overflowed and missed later events: read it faster')
+      receipt?.settle(false)
       return this.end()
     }
-    const bytes = value instanceof Uint8Array ? value.length : 0
-    this.queue.push({ value, bytes, taken })
-    this.bytes += bytes
+    this.backlog.push(value, receipt)
     this.wake()
   }
 
@@ -48,11 +51,7 @@ export class EventIterator {
     this.isEnded = true
     this.detach()
     this.wake()
-  }
-
-  /** @returns {Promise<void>} */
-  waitForChange() {
-    return new Promise(resolve => this.sleepers.push(resolve))
+    this.advanced()
   }
 
   wake() {
@@ -61,25 +60,33 @@ export class EventIterator {
 
   /** @returns {Promise<IteratorResult<T>>} */
   async next() {
-    while (!this.queue.length) {
+    const { backlog, jobs } = this
+    this.site ??= listCallers(this.next, 1)?.[0]?.site ?? ''
+    for (const job of this.inHand.splice(0)) jobs.end(job, true)
+    for (;;) {
+      while (jobs.isPostponed(backlog.first?.receipt)) backlog.shift().receipt.settle(false)
+      if (backlog.size) break
       if (this.error) throw this.error
       if (this.isEnded) return { done: true, value: undefined }
-      await this.waitForChange()
+      await new Promise(resolve => this.sleepers.push(() => resolve(null)))
     }
-    const { value, bytes, taken } = this.queue.shift()
-    this.bytes -= bytes
-    taken?.()
-    this.wake()
+    const { value, receipt } = backlog.shift()
+    if (receipt) this.inHand.push(jobs.start({ receipt, site: this.site, isBare: this.isBare }))
+    this.advanced()
     return { done: false, value }
   }
 
-  return() {
-    Object.assign(this, { queue: [], bytes: 0, error: null })
+  /** @returns {Promise<IteratorResult<T>>} */
+  async return() {
+    this.error = null
     this.end()
-    return this.next()
+    for (const job of this.inHand.splice(0)) this.jobs.leaveLoop(job)
+    this.backlog.giveUp()
+    return { done: true, value: undefined }
   }
 
   [Symbol.asyncIterator]() {
+    this.isBare = false
     return this
   }
 }

@@ -1,33 +1,104 @@
-/** Storage for the `state` option in pages: one IndexedDB database, shared by all tabs. */
+/**
+ * Storage for the `state` option in pages: one IndexedDB database, shared by all tabs.
+ * Entries have texts as keys. The files of a room are chunks with the keys [room, name, number].
+ */
 
+import { concat } from '../base/bytes.js'
+import { StateError } from '../base/errors.js'
 import { warnOnce } from '../base/warn.js'
-import { Tabs, settle } from './tabs.js'
+import { Tabs, lockNameOf, settle } from './tabs.js'
 
 const STORE = 'entries'
 const DISCONNECTED = ['InvalidStateError', 'UnknownError', 'AbortError']
+const CHUNK_BYTES = 2048
+const BLOCKED_MS = 10_000
 
 /** @typedef {import('../delivery/state.js').Change} Change */
 /** @typedef {import('../delivery/state.js').Storage} Storage */
 
+/** @typedef {(store: IDBObjectStore) => void} Work */
+
+/** @param {string} name  of a state */
+const databaseOf = name => `srpnode state ${name}`
+
+/** Texts sort before arrays. */
+const entryKeys = () => IDBKeyRange.upperBound([], true)
+
+/** @param {string[]} path  a room, or one of its files */
+const chunkKeys = (...path) => IDBKeyRange.bound(path, [...path, []])
+
 /**
  * @param {IDBDatabase} connection
- * @param {Change[]} changes
+ * @param {Work} work
  * @param {boolean} isDurable
  * @returns {Promise<void>}
  */
-const transact = (connection, changes, isDurable) =>
+const transact = (connection, work, isDurable) =>
   new Promise((resolve, reject) => {
     const durability = isDurable ? 'strict' : 'relaxed'
     const transaction = connection.transaction(STORE, 'readwrite', { durability })
-    const store = transaction.objectStore(STORE)
-    for (const [key, value] of changes) {
-      if (value === null) store.delete(key)
-      else store.put(value, key)
-    }
     transaction.oncomplete = () => resolve()
     transaction.onabort = () => reject(transaction.error)
-    transaction.commit()
+    work(transaction.objectStore(STORE))
   })
+
+/**
+ * @param {Change[]} changes
+ * @returns {Work}
+ */
+const changeEntries = changes => store => {
+  for (const [key, value] of changes) {
+    if (value === null) store.delete(key)
+    else store.put(value, key)
+  }
+  store.transaction.commit()
+}
+
+/**
+ * @param {IDBObjectStore} store
+ * @param {import('../delivery/state.js').FileChange} change
+ */
+function changeFile(store, { room, name, bytes, isAppended }) {
+  const keys = name ? chunkKeys(room, name) : chunkKeys(room)
+  if (!isAppended) {
+    store.delete(keys)
+    if (bytes) store.put(bytes, [room, name, 0])
+    return
+  }
+  const finding = store.openCursor(keys, 'prev')
+  finding.onsuccess = () => {
+    const last = finding.result
+    if (last?.value.length < CHUNK_BYTES) last.update(concat(last.value, bytes))
+    else store.put(bytes, [room, name, last ? last.key[2] + 1 : 0])
+  }
+}
+
+/**
+ * A tab that is frozen, or runs an earlier version, blocks a removal and all requests after it.
+ * @template T
+ * @param {IDBRequest<T>} request
+ * @param {string} name
+ * @returns {Promise<T>}
+ */
+const unlessBlocked = (request, name) =>
+  new Promise((resolve, reject) => {
+    const timer = setTimeout(() => {
+      request.onsuccess = () => /** @type {any} */ (request.result)?.close()
+      reject(
+        new StateError(`another tab blocks the removal of the state '${name}': close that tab`)
+      )
+    }, BLOCKED_MS)
+    settle(request)
+      .then(resolve, reject)
+      .finally(() => clearTimeout(timer))
+  })
+
+/**
+ * @param {IDBObjectStore} store
+ * @param {IDBKeyRange} range
+ */
+const readRange = (store, range) =>
+  Promise.all([settle(store.getAllKeys(range)), settle(store.getAll(range))])
 
 /** @implements {Storage} */
 class Database {
@@ -38,17 +109,27 @@ class Database {
   /** @type {Map<string, any>} */
   entries = new Map()
   isClosed = false
+  removed = () => {}
 
   /** @param {string} name */
   constructor(name) {
     this.name = name
     this.tabs = new Tabs(name)
+    this.tabs.removed = () => this.giveWay()
+  }
+
+  /** Lets a removal proceed. */
+  giveWay() {
+    if (this.isClosed) return
+    this.close()
+    this.removed()
   }
 
   async connect() {
-    const opening = indexedDB.open(`srpnode state ${this.name}`)
+    const opening = indexedDB.open(databaseOf(this.name))
     opening.onupgradeneeded = () => opening.result.createObjectStore(STORE)
-    this.connection = await settle(opening)
+    this.connection = await unlessBlocked(opening, this.name)
+    this.connection.onversionchange = () => this.giveWay()
     if (this.isClosed) this.connection.close()
     return this.connection.transaction(STORE).objectStore(STORE)
   }
@@ -56,20 +137,43 @@ class Database {
   async read() {
     await this.tabs.elect()
     const store = await this.connect()
-    const [keys, values] = await Promise.all([settle(store.getAllKeys()), settle(store.getAll())])
+    const [keys, values] = await readRange(store, entryKeys())
     this.entries = new Map(keys.map((key, i) => [String(key), values[i]]))
     return this.entries
   }
 
   /** @type {Storage['write']} */
-  async write(changes, isDurable) {
+  write(changes, isDurable) {
+    return this.run(changeEntries(changes), isDurable)
+  }
+
+  /** @type {Storage['writeFiles']} */
+  writeFiles(changes, isDurable) {
+    return this.run(store => changes.forEach(change => changeFile(store, change)), isDurable)
+  }
+
+  /** @type {Storage['readFiles']} */
+  async readFiles(room) {
+    let reading
+    await this.run(store => (reading = readRange(store, chunkKeys(room))).catch(() => {}), false)
+    const [keys, chunks] = await reading
+    const names = new Set(keys.map(([, name]) => name))
+    const read = name => concat(...chunks.filter((_, i) => keys[i][1] === name))
+    return new Map([...names].map(name => [name, read(name)]))
+  }
+
+  /**
+   * @param {Work} work
+   * @param {boolean} isDurable
+   */
+  async run(work, isDurable) {
     if (this.reopening) await this.reopening
     try {
-      await transact(this.connection, changes, isDurable)
+      await transact(this.connection, work, isDurable)
     } catch (error) {
       if (this.isClosed || !DISCONNECTED.includes(error?.name)) throw error
       await (this.reopening ??= this.reopen().finally(() => (this.reopening = null)))
-      await transact(this.connection, changes, isDurable)
+      await transact(this.connection, work, isDurable)
     }
   }
 
@@ -78,9 +182,9 @@ class Database {
     this.connection.close()
     this.tabs.relock().catch(error => warnOnce(`cannot lock the state '${this.name}': ${error}`))
     try {
-      const stored = new Set(await settle((await this.connect()).getAllKeys()))
+      const stored = new Set(await settle((await this.connect()).getAllKeys(entryKeys())))
       const missing = [...this.entries].filter(([key]) => !stored.has(key))
-      await transact(this.connection, missing, true)
+      await transact(this.connection, changeEntries(missing), true)
     } catch (error) {
       this.connection.close() // so that the next write tries again
       throw error
@@ -99,3 +203,12 @@ class Database {
  * @returns {Promise<Storage>}
  */
 export const openDatabase = async name => new Database(name)
+
+/**
+ * Deletes a state. The networks that use it, in any tab, report a StateError and close.
+ * @param {string} name
+ */
+export async function removeDatabase(name) {
+  const names = [databaseOf(name), lockNameOf(name)]
+  for (const each of names) await unlessBlocked(indexedDB.deleteDatabase(each), name)
+}

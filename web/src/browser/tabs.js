@@ -18,10 +18,11 @@ export const settle = request =>
  * Takes a lock that lasts until the returned database is closed. An upgrade waits for all other
  * connections, and unlike Web Locks that also works on pages from http://.
  * @param {string} name
- * @returns {Promise<IDBDatabase>}
+ * @param {() => boolean} isWanted
+ * @returns {Promise<IDBDatabase | null>}
  */
-async function upgrade(name) {
-  for (;;) {
+async function upgrade(name, isWanted) {
+  while (isWanted()) {
     const current = await settle(indexedDB.open(name))
     current.close()
     const request = indexedDB.open(name, current.version + 1)
@@ -33,7 +34,11 @@ async function upgrade(name) {
     if (isOurs) return database
     database.close()
   }
+  return null
 }
+
+/** @param {string} name  of a state */
+export const lockNameOf = name => `srpnode lock ${name}`
 
 /** @typedef {import('../delivery/state.js').Notice} Notice */
 
@@ -49,10 +54,11 @@ export class Tabs {
   /** @type {(notice: Notice) => unknown} */
   listener = notice => this.early.push(notice)
   heardFirst = () => {}
+  removed = () => {} // the lock's database is being deleted
 
   /** @param {string} name */
   constructor(name) {
-    this.lockName = `srpnode lock ${name}`
+    this.lockName = lockNameOf(name)
     this.channel = new BroadcastChannel(`srpnode tabs ${name}`)
     this.channel.onmessage = ({ data }) => {
       if (data.type === 'first') this.heardFirst()
@@ -63,7 +69,7 @@ export class Tabs {
 
   /** Waits for the lock, or for a notice from its holder. A frozen tab sends none. */
   async elect() {
-    const locking = upgrade(this.lockName)
+    const locking = this.takeLock()
     const yielding = new Promise(resolve => {
       this.heardFirst = () => resolve(null)
       setTimeout(this.heardFirst, LOCK_MS)
@@ -71,7 +77,13 @@ export class Tabs {
     this.post({ type: 'new' })
     this.lock = await Promise.race([locking, yielding])
     this.isFirst = Boolean(this.lock)
-    if (!this.isFirst) locking.then(lock => lock.close()).catch(() => {})
+    if (!this.isFirst) locking.then(lock => lock?.close()).catch(() => {})
+  }
+
+  async takeLock() {
+    const lock = await upgrade(this.lockName, () => !this.isClosed)
+    if (lock) lock.onversionchange = ({ newVersion }) => newVersion === null && this.removed()
+    return lock
   }
 
   /** The identity is stored, so further tabs can start. */
@@ -85,8 +97,8 @@ export class Tabs {
     if (!this.lock) return
     this.lock.close()
     this.lock = null
-    this.lock = await upgrade(this.lockName)
-    if (this.isClosed) this.lock.close()
+    this.lock = await this.takeLock()
+    if (this.isClosed) this.lock?.close()
   }
 
   /** @param {(notice: Notice) => void} listener */

@@ -1,12 +1,19 @@
-/** The published events of one room. Each is delivered once, whether the log or gossip brings it. */
+/**
+ * The sources of a room's published events: we, gossip, other tabs and the log.
+ *
+ * Where a room has history, the log decides what was read. Gossip only makes an event arrive sooner,
+ * and in an ordered room it delivers nothing.
+ */
 
-import { ClosedError } from '../base/errors.js'
+import { ClosedError, HistoryError } from '../base/errors.js'
+import { RecentIds } from '../base/ids.js'
 import { BoundedMap } from '../base/limits.js'
 import { warnOnce } from '../base/warn.js'
 import { checkFit, largestOf } from '../core/mtu.js'
-import { Ledger } from './ledger.js'
+import { Inbox } from './inbox.js'
 import { Archive } from './log/archive.js'
 import { Bookmark } from './log/bookmark.js'
+import { BypassWatch } from './log/bypass.js'
 import { Reader } from './log/reader.js'
 
 const HOLD_MS = 3000 // gossip waits so long for the next record, because the log has the order
@@ -16,50 +23,72 @@ const PAGED_MAX = 32_768
 
 /** @typedef {import('../base/events.js').Message} Message */
 /** @typedef {import('../wire/packet.js').Packet} Packet */
-/** @typedef {import('../wire/packing.js').Trace} Trace */
 
 /**
  * @typedef {import('./courier.js').Audience & Pick<import('../subcluster.js').Subcluster,
- *   'noteHistory' | 'noteSynced' | 'noteError'>} Audience
+ *   'ordered' | 'synced' | 'kept' | 'listWithoutLog' | 'noteHistory' | 'noteSynced' | 'noteError' |
+ *   'noteProblem'>} Audience
+ */
+
+/**
+ * @typedef {object} Reading
+ * @property {import('./state.js').RoomState} store  remembers which events are finished
+ * @property {string} [after]  the cursor to start after, if the application keeps it
  */
 
 export class Feed {
   /** @type {[Packet, boolean][] | null} */
   held = []
-  /** @type {Map<string, Trace>} */
-  own = new BoundedMap(OWN_MAX) // our fragmented events, by cursor
-  /** @type {Map<string, true>} */
-  paged = new BoundedMap(PAGED_MAX) // IDs of the events that the log has brought since we joined
-  isInGap = false // consecutive skipped records cause one #gap
+  /** @type {Map<string, bigint>} */
+  own = new BoundedMap(OWN_MAX) // IDs of our fragmented events, by cursor
+  paged = new RecentIds(PAGED_MAX) // the events that the log has brought since we joined
+  /** @type {WeakSet<object>} */
+  toldOf = new WeakSet() // members without the log
+  hasToldOfAbsence = false
 
   /**
    * @param {Audience} room
    * @param {import('../wire/packing.js').Packer} packer
-   * @param {import('./state.js').State} state  remembers which events were delivered
-   * @param {Pick<import('./rooms.js').Parts, 'core' | 'log' | 'outbox'>} parts
+   * @param {Reading} reading
+   * @param {Pick<import('./rooms.js').Parts, 'core' | 'log' | 'memory' | 'outbox'>} parts
    */
-  constructor(room, packer, state, { core, log, outbox }) {
+  constructor(room, packer, { store, after }, parts) {
+    const { core, log, memory, outbox } = parts
     this.room = room
     this.packer = packer
+    this.store = store
     this.core = core
     this.log = log
+    this.memory = memory
     this.outbox = outbox
-    this.ledger = new Ledger(room.id, state, core.clock, () => log.hasHistory !== false)
-    this.bookmark = new Bookmark(room.id, state)
+    this.joinedMs = core.clock.time()
+    this.inbox = new Inbox(room, store, parts)
+    this.bypass = new BypassWatch(room, log)
+    this.bookmark = new Bookmark(store, after)
     this.archive = new Archive(log, packer)
     this.reader = new Reader(this.archive, this.bookmark, {
+      isOrdered: room.ordered,
       take: this.takeRecord.bind(this),
       skipOwn: this.skipOwn.bind(this),
-      ready: () => room.waitForIterators(),
+      ready: () => this.inbox.ready(),
       synced: this.noteSynced.bind(this),
       gap: this.reportGap.bind(this),
       failed: error => room.noteError(error)
     })
+    packer.hasLog = () => log.hasHistory !== false
+  }
+
+  get idTables() {
+    return [this.inbox.ledger, this.packer.heard, this.paged]
   }
 
   /** @param {number} [latest] */
   start(latest) {
-    for (const packets of this.outbox.eventsOf(this.room.id)) this.keepOwn(packets)
+    const { memory, room } = this
+    for (const table of this.idTables) memory.ids.users.add(table)
+    memory.ids.enforce()
+    room.kept.share(memory.events)
+    for (const packets of this.outbox.eventsOf(room.id)) this.keepOwn(packets)
     this.log.watchers.add(this.followLog)
     this.followLog()
     if (this.held) this.holdWhileReading()
@@ -67,8 +96,12 @@ export class Feed {
   }
 
   close() {
+    for (const table of this.idTables) this.memory.ids.users.delete(table)
+    this.memory.events.users.delete(this.room.kept)
     this.log.watchers.delete(this.followLog)
     this.archive.close()
+    this.inbox.ledger.saveTimes()
+    this.store.touch(this.core.clock.time())
   }
 
   // --- our events ---
@@ -81,26 +114,38 @@ export class Feed {
   async publish(event, value, { ttlMs, parent, mark }) {
     const { packer, room } = this
     if (room.isClosed) throw new ClosedError('this peer is closed, or this subcluster was left')
-    const clock = this.ledger.tick(parent?.clock)
+    const clock = this.inbox.logical.tick(parent?.clock)
     const how = { ttlMs, clock, parent: parent?.packetId }
     const { packets, message } = packer.packOwn(event, value, how)
     if (this.log.hasHistory === false)
       checkFit(this.core.mtu.checkNodes(), () => largestOf(packets))
+    else if (!this.log.wantsGossip) this.reportMembersWithoutLog()
     /** @param {string} cursor */
     const committed = cursor => {
       message.cursor = cursor
-      if (packets.length > 1) this.own.set(cursor, message.trace)
+      if (packets.length > 1 && !room.ordered) this.own.set(cursor, message.trace.id)
     }
-    const publish = { event, room, packer, packets, ttlMs, mark, committed }
+    const mayBePassed = !room.ordered
+    const publish = { event, room, packer, packets, ttlMs, mark, mayBePassed, committed }
     await this.outbox.add(publish, () => this.keepOwn(packets, message))
     return packets.map(({ packetId }) => packetId)
+  }
+
+  reportMembersWithoutLog() {
+    for (const peer of this.room.listWithoutLog()) {
+      if (this.toldOf.has(peer)) continue
+      this.toldOf.add(peer)
+      const problem = 'a member does not read history, and misses the events of this room'
+      const remedy = "give it the server's URL, or set `gossip = true` on the server"
+      this.room.noteProblem(new HistoryError(`${problem}: ${remedy}`, 'member_without_log'))
+    }
   }
 
   /** @param {Packet[]} packets */
   keepOwn(packets, message = this.packer.openRecord(packets)) {
     if (!message) return
     this.packer.remember(message.trace)
-    this.ledger.record(message)
+    if (!this.room.ordered) this.inbox.accept(message)
     this.room.keep(message)
   }
 
@@ -118,7 +163,7 @@ export class Feed {
    */
   unpack(packet, isAsked) {
     const message = !this.room.isClosed && this.packer.unpack(packet, isAsked)
-    return message && this.ledger.record(message) ? message : null
+    return message && this.inbox.accept(message) ? message : null
   }
 
   /**
@@ -126,16 +171,21 @@ export class Feed {
    * @param {boolean} isAsked
    */
   takeGossip(packet, isAsked) {
-    if (!this.held && this.log.hasHistory && this.room.findSlowIterator()) {
+    const { inbox, room } = this
+    if (room.isClosed) return
+    if (!this.held && this.log.hasHistory && room.isBehind) {
       this.held = []
-      this.room.waitForIterators().then(() => this.releaseGossip())
+      inbox.ready().then(() => this.releaseGossip())
     }
     if (this.held) return this.holdGossip(packet, isAsked)
-    const message = !this.room.isClosed && this.packer.unpack(packet, isAsked)
+    const message = this.packer.unpack(packet, isAsked)
     if (!message) return
-    const isLeftOut = message.sentMs > 0 && message.sentMs < this.bookmark.horizonMs
-    if (isLeftOut || this.ledger.isBelowLogFloor(message.trace)) this.room.keep(message)
-    else this.deliver(message)
+    /** @param {number} timeMs */
+    const isBefore = timeMs => message.sentMs > 0 && message.sentMs < timeMs
+    if (room.ordered) {
+      if (!isBefore(this.joinedMs)) this.bypass.expect(message.trace)
+    } else if (isBefore(this.bookmark.horizonMs)) room.keep(message)
+    else if (inbox.deliver(message)) this.bypass.expect(message.trace)
   }
 
   /**
@@ -144,10 +194,10 @@ export class Feed {
    */
   holdGossip(packet, isAsked) {
     if (this.held.push([packet, isAsked]) <= HELD_MAX) return
-    if (!this.room.findSlowIterator()) return this.releaseGossip()
+    if (!this.room.isBehind) return this.releaseGossip()
     this.held.pop()
     this.core.count('drop_gossip_held')
-    warnOnce('a slow iterator may miss events of clients without history: read it faster')
+    warnOnce('a slow listener may miss events of clients without history: make it faster')
   }
 
   holdWhileReading() {
@@ -166,56 +216,41 @@ export class Feed {
 
   /** @param {Packet[]} packets  an event of another tab */
   takeFromTab(packets) {
-    const message = !this.room.isClosed && this.packer.openRecord(packets)
-    if (message) this.deliver(message)
-  }
-
-  /**
-   * @param {Message} message
-   * @param {() => void} [done]  lets the saved cursor pass the event
-   */
-  deliver(message, done = this.bookmark.hold()) {
-    const { ledger, room } = this
+    const message = !this.room.isClosed && !this.room.ordered && this.packer.openRecord(packets)
+    if (!message) return
     this.packer.remember(message.trace)
-    const isNew = ledger.admit(message)
-    if (message.cursor) ledger.noteLogged(message.trace)
-    if (isNew) {
-      room.deliver(message, () => {
-        ledger.save(message)
-        done()
-      })
-    } else {
-      room.keep(message)
-      done()
-    }
+    this.inbox.deliver(message)
   }
 
   // --- events from the log ---
 
   /** @type {import('./log/reader.js').Sink['take']} */
   takeRecord(record, packets, done) {
-    const known = this.packer.recall(packets)
-    if (known?.isAdmitted) {
-      this.paged.set(known.id, true)
-      this.ledger.noteLogged(known)
-      return done()
-    }
+    const { inbox, packer } = this
+    const { committedMs } = record
+    const heardId = packer.recall(packets)
+    inbox.ledger.noteCommit(committedMs)
+    if (heardId !== undefined && inbox.follow(heardId, done)) return this.noteLogged(heardId)
     const message = this.archive.open(record, packets)
     if (!message) return done()
-    if (this.ledger.isBelowLogFloor(message.trace)) {
+    packer.remember(message.trace)
+    this.noteLogged(message.trace.id)
+    if (this.bookmark.isAfterGap && inbox.ledger.wasPassed(message.trace, committedMs)) {
       this.core.count('drop_history_replay')
-      // It may also be a late event from another device with the same signing key.
-      if (!this.isInGap) this.reportGap()
       return done()
     }
-    this.isInGap = false
-    this.paged.set(message.trace.id, true)
-    this.deliver(message, done)
+    inbox.deliver(message, { committedMs, done })
+  }
+
+  /** @param {bigint} id */
+  noteLogged(id) {
+    this.paged.add(id)
+    this.bypass.confirm(id)
   }
 
   /** @param {string} cursor */
   skipOwn(cursor) {
-    if (this.own.has(cursor)) this.ledger.noteLogged(this.own.get(cursor))
+    if (this.own.has(cursor)) this.noteLogged(this.own.get(cursor))
     return this.own.delete(cursor)
   }
 
@@ -224,35 +259,39 @@ export class Feed {
    * @param {number} timeoutMs
    */
   async older(count, timeoutMs) {
-    const messages = await this.reader.older(
-      count,
-      timeoutMs,
-      each => !this.paged.has(each.trace.id)
-    )
+    const isNew = (/** @type {Message} */ each) => !this.paged.has(each.trace.id)
+    const messages = await this.reader.older(count, timeoutMs, isNew)
     for (const message of messages) {
-      this.paged.set(message.trace.id, true)
+      this.noteLogged(message.trace.id)
       this.room.keep(message)
     }
     return messages
   }
 
   followLog = () => {
+    const { room } = this
     const { connection, hasHistory, problem, refusal } = this.log
-    this.room.noteHistory(hasHistory)
-    if (!connection) this.room.noteSynced(false)
-    if (refusal) this.room.noteError(refusal)
+    if (room.ordered && hasHistory === false && !this.hasToldOfAbsence) {
+      const error = new HistoryError(
+        'an ordered room delivers nothing without history: turn it on for this application',
+        'no_history'
+      )
+      this.core.clock.after(0, () => room.noteProblem(error)) // the program first adds its listeners
+    }
+    this.hasToldOfAbsence = hasHistory === false
+    room.noteHistory(hasHistory)
+    if (!connection) room.noteSynced(false)
+    if (refusal) room.noteError(refusal)
     if (problem || hasHistory === false) this.releaseGossip()
   }
 
   /** @param {boolean} isSynced */
   noteSynced(isSynced) {
-    this.isInGap = false
     this.releaseGossip()
     this.room.noteSynced(isSynced)
   }
 
   reportGap() {
-    this.isInGap = true
     this.core.count('history_gaps')
     this.#tellGap("history has lost unread events: listen for '#gap'")
   }

@@ -1,9 +1,11 @@
 /** The recent published events of a room, in an order on which all members agree. */
 
+import { Budget } from '../base/budget.js'
 import { toHex } from '../base/bytes.js'
 
 const EVENTS_MAX = 4096
-const BYTES_MAX = 16_000_000
+const BYTES_MAX = 16_000_000 // in a frame, which has no budget of a network
+const OVERHEAD_BYTES = 1500 // the fields of a Message
 
 /** @typedef {import('../base/events.js').Message} Message */
 
@@ -20,9 +22,19 @@ export function compareMessages(a, b) {
 }
 
 export class History {
-  /** @type {Map<string | Message, Message>} */
+  /** @type {Map<bigint | Message, Message>} */
   messages = new Map() // in order of arrival
   bytes = 0
+
+  constructor() {
+    this.share(new Budget(BYTES_MAX))
+  }
+
+  /** @param {Budget} budget */
+  share(budget) {
+    this.budget = budget
+    budget.users.add(this)
+  }
 
   /**
    * Returns whether the event is new here.
@@ -32,13 +44,17 @@ export class History {
     const id = message.trace?.id ?? message
     if (this.messages.has(id)) return false
     this.messages.set(id, message)
-    this.bytes += message.length
-    for (const [key, oldest] of this.messages) {
-      if (this.messages.size <= EVENTS_MAX && this.bytes <= BYTES_MAX) break
-      this.messages.delete(key)
-      this.bytes -= oldest.length
-    }
+    this.bytes += message.length + OVERHEAD_BYTES
+    if (this.messages.size > EVENTS_MAX) this.shrink()
+    this.budget.enforce()
     return true
+  }
+
+  /** Forgets the oldest event. */
+  shrink() {
+    const [[key, oldest] = []] = this.messages
+    if (oldest) this.bytes -= oldest.length + OVERHEAD_BYTES
+    return this.messages.delete(key)
   }
 
   /** @param {string} [eventId] */

@@ -1,178 +1,157 @@
-/** The logical clock of a room, and the IDs of the events that the application already has. */
-
-import { sha256 } from '@noble/hashes/sha2.js'
-import { concat, toBytes, toHex } from '../base/bytes.js'
-import { CLOCK_MAX, TAG_AGE_MAX_MS, clockAt } from '../wire/stamp.js'
-
-const DELIVERED_MAX = 32_768
-const FLOORS_MAX = 1024
-const UNLOGGED_MS = 100 * 365 * 86_400_000 // the log may bring a gossiped event at any later time
-const LEAD_MAX_MS = 2 * 86_400_000 // a member's clock can advance ours this far beyond our time
-
-/** @typedef {import('../base/events.js').Message} Message */
-/** @typedef {import('../wire/packing.js').Trace} Trace */
-
 /**
- * @typedef {object} Note
- * @property {number} sentMs
- * @property {string} sender
- * @property {number} [forgetMs]  none in the log, which can repeat an event at any age
- * @property {number} [order]  in the log
- * @property {number} [clock]
+ * What a room remembers of the events that the application has finished, whatever brought them.
+ *
+ * It keeps their IDs in two generations. When the older one is forgotten, each author's newest time
+ * in it becomes that author's floor. An unknown event at or below the floor may be a replay, or a
+ * late event of another device with the same key, so it is delivered, but as unverified.
+ *
+ * Files of the room: a generation's IDs under its number, `authors` with the times, and `legacy`.
  */
 
-/** @param {Note} note */
-const rank = ({ order, forgetMs }) => order ?? forgetMs
+import { toBytes, toText } from '../base/bytes.js'
+import { ID_BYTES, IdSet, writeIds } from '../base/ids.js'
+import { BoundedMap } from '../base/limits.js'
+import { LEGACY_FILE, legacyIdOf } from './migration.js'
 
-/** @param {Message} message */
-function idOf({ eventId, packetId, publicKey, clock, verified }) {
-  const fields = concat(packetId, publicKey, toBytes(`${eventId} ${verified && clock}`))
-  return toHex(sha256(fields).slice(0, 16))
+const GENERATION_MAX = 131_072
+const KEPT_MIN = 1024 // IDs that no memory budget takes
+const AUTHORS_MAX = 4096
+const AUTHORS_FILE = 'authors'
+
+/** @typedef {import('../wire/packing.js').Trace} Trace */
+
+/** The newest time of each author, and of any commit. */
+class Times {
+  /** @type {Map<string, number>} */
+  authors = new BoundedMap(AUTHORS_MAX)
+  committedMs = 0
+
+  /** @param {{authors: Iterable<[string, number]>, committedMs: number}} [other] */
+  merge({ authors, committedMs } = new Times()) {
+    for (const [author, sentMs] of authors) {
+      const newestMs = Math.max(sentMs, this.authors.get(author) ?? 0)
+      this.authors.delete(author) // the author that was silent longest is evicted
+      if (author) this.authors.set(author, newestMs)
+    }
+    this.committedMs = Math.max(this.committedMs, committedMs)
+    return this
+  }
+
+  toJSON() {
+    return { authors: [...this.authors], committedMs: this.committedMs }
+  }
 }
 
-/** A bounded map that the state keeps. */
-class Table {
-  /**
-   * @param {import('./state.js').State} state
-   * @param {string} prefix
-   * @param {number} most
-   */
-  constructor(state, prefix, most) {
-    this.state = state
-    this.prefix = prefix
-    this.most = most
-    /** @type {Map<string, Note>} */
-    this.notes = new Map(state.list(prefix).sort(([, a], [, b]) => rank(a) - rank(b)))
-  }
-
-  /**
-   * @param {string} key
-   * @param {Note} note
-   * @returns {Note | null} the note that was evicted
-   */
-  set(key, note, isSaved = true) {
-    this.notes.set(key, note)
-    if (isSaved) this.save(key)
-    if (this.notes.size <= this.most) return null
-    const [[oldestKey, oldest]] = this.notes
-    this.notes.delete(oldestKey)
-    this.state.note(this.prefix + oldestKey, null)
-    return oldest
-  }
-
-  /** @param {string} key */
-  save(key) {
-    if (this.notes.has(key)) this.state.note(this.prefix + key, this.notes.get(key))
+/** @param {Uint8Array | undefined} file */
+function readTimes(file) {
+  try {
+    return JSON.parse(toText(file))
+  } catch {
+    return {} // a power failure can leave it empty
   }
 }
 
 export class Ledger {
-  /**
-   * @param {string} roomId
-   * @param {import('./state.js').State} state
-   * @param {import('../base/clock.js').Clock} clock
-   * @param {() => boolean} mayHaveLog
-   */
-  constructor(roomId, state, clock, mayHaveLog = () => false) {
-    this.mayHaveLog = mayHaveLog
-    this.state = state
-    this.clock = clock
-    this.clockKey = `room/${roomId}/clock`
-    this.highest = Number(state.entries.get(this.clockKey)) || 0
-    this.delivered = new Table(state, `room/${roomId}/delivered/`, DELIVERED_MAX)
-    this.floors = new Table(state, `room/${roomId}/floor/`, FLOORS_MAX) // newest evicted, by sender
-    // Gossip runs ahead of the log, so its floors would hide events that the log has yet to bring.
-    this.logged = new Table(state, `room/${roomId}/logged/`, DELIVERED_MAX)
-    this.logFloors = new Table(state, `room/${roomId}/logFloor/`, FLOORS_MAX)
-    this.order = [...this.logged.notes.values()].at(-1)?.order ?? 0
-    /** @type {WeakMap<Trace, string>} */
-    this.unsaved = new WeakMap() // admitted events, with their keys in `delivered`
+  generationMax = GENERATION_MAX
+  areTimesSaved = true
+
+  /** @param {import('./state.js').RoomState} store */
+  constructor(store) {
+    const files = store.takeFiles()
+    const numbers = [...files.keys()].map(Number).filter(Number.isInteger)
+    const times = readTimes(files.get(AUTHORS_FILE))
+    /** @param {number} number */
+    const load = number => ({
+      number,
+      ids: new IdSet(files.get(`${number}`)),
+      times: new Times().merge(times[number])
+    })
+    this.store = store
+    this.newer = load(Math.max(1, ...numbers))
+    this.older = load(this.newer.number - 1)
+    this.floors = new Times().merge(times.floors).merge(times[this.older.number - 1])
+    this.legacy = new IdSet(files.get(LEGACY_FILE))
+    for (const number of numbers) if (number < this.older.number) store.replace(`${number}`, null)
   }
 
-  /** The logical clock for our next event. */
-  tick(parentClock = 0) {
-    const next = Math.max(this.highest + 1, parentClock + 1, clockAt(this.clock.time()))
-    this.advance(next)
-    return Math.min(next, CLOCK_MAX)
+  get bytes() {
+    return ID_BYTES * (this.newer.ids.size + this.older.ids.size + this.legacy.size)
   }
 
-  /** @param {number} seen */
-  advance(seen) {
-    if (seen <= this.highest) return
-    this.highest = seen
-    this.state.note(this.clockKey, seen)
+  /** @param {bigint} id */
+  has(id) {
+    return this.newer.ids.has(id) || this.older.ids.has(id)
   }
 
   /**
-   * Admits and saves a message. Returns whether it is new.
-   * @param {Message} message
+   * Whether an event is finished. A copy that has lost its author's proof matches the proved event.
+   * @param {import('../base/events.js').Message} message
    */
-  record(message) {
-    const isNew = this.admit(message)
-    this.save(message)
-    return isNew
+  knows(message) {
+    const { id, provedId } = message.trace
+    if (this.has(id) || (provedId !== id && this.has(provedId))) return true
+    return this.legacy.size > 0 && this.legacy.has(legacyIdOf(message))
+  }
+
+  /** @param {Pick<Trace, 'author' | 'sentMs'>} trace */
+  isBelowFloor({ author, sentMs }) {
+    return sentMs <= this.floors.authors.get(author)
   }
 
   /**
-   * Returns whether a message is new. Until save(), a restart forgets it.
-   * @param {Message} message
+   * Whether a record was read before its ID was forgotten.
+   * @param {Pick<Trace, 'author' | 'sentMs'>} trace
+   * @param {number} committedMs
    */
-  admit(message) {
-    const { clock, cursor, trace } = message
-    const id = idOf(message)
-    trace.isAdmitted = true
-    if (this.delivered.notes.has(id) || this.logged.notes.has(trace.id)) return false
-    this.unsaved.set(trace, id)
-    if (!cursor) this.noteGossiped(id, message)
-    if (message.verified) this.advance(Math.min(clock, clockAt(this.clock.time() + LEAD_MAX_MS)))
-    return true
-  }
-
-  /** @param {Message} message  which the application has now */
-  save({ trace }) {
-    this.delivered.save(this.unsaved.get(trace))
-    if (this.unsaved.delete(trace)) this.logged.save(trace.id)
+  wasPassed(trace, committedMs) {
+    return this.isBelowFloor(trace) && committedMs <= this.floors.committedMs
   }
 
   /**
-   * A message that may be a replay of an evicted ID loses `verified`.
-   * @param {string} id
-   * @param {Message} message
+   * @param {Pick<Trace, 'id' | 'author' | 'sentMs'>} trace  of a finished event
+   * @param {number} [committedMs]
    */
-  noteGossiped(id, message) {
-    const { publicKey, sentMs } = message
-    const sender = toHex(publicKey.subarray(0, 16))
-    if (sentMs <= this.floorOf(sender)) Object.assign(message, { verified: false, author: null })
-    const keepMs = !message.peerId && this.mayHaveLog() ? UNLOGGED_MS : 2 * TAG_AGE_MAX_MS
-    const forgetMs = Math.round(this.clock.time() + keepMs)
-    const evicted = this.delivered.set(id, { sentMs, sender, forgetMs }, false)
-    if (evicted && evicted.sentMs > this.floorOf(evicted.sender)) {
-      this.floors.set(evicted.sender, evicted)
-    }
+  add({ id, author, sentMs }, committedMs = 0) {
+    if (this.has(id)) return
+    if (this.newer.ids.size >= this.generationMax) this.rotate()
+    this.newer.ids.add(id)
+    this.newer.times.merge({ authors: [[author, sentMs]], committedMs })
+    this.areTimesSaved = false
+    this.store.append(`${this.newer.number}`, writeIds([id]))
   }
 
-  /** @param {Trace} trace  of the next record of the log */
-  noteLogged(trace) {
-    const { id, author, sentMs, clock } = trace
-    if (this.logged.notes.has(id)) return
-    const note = { sentMs, clock, sender: author, order: ++this.order }
-    const evicted = this.logged.set(id, note, !this.unsaved.has(trace))
-    if (evicted?.sender && !this.isBelowLogFloor({ ...evicted, author: evicted.sender })) {
-      this.logFloors.set(evicted.sender, evicted)
-    }
+  /** @param {number} committedMs  of a record whose event was known already */
+  noteCommit(committedMs) {
+    this.newer.times.merge({ authors: [], committedMs })
   }
 
-  /**
-   * Whether an event is no newer than one of its author that was delivered and then forgotten.
-   * @param {Partial<Trace>} trace
-   */
-  isBelowLogFloor({ author, sentMs, clock }) {
-    const floor = this.logFloors.notes.get(author)
-    return Boolean(floor) && sentMs <= floor.sentMs && clock <= floor.clock
+  /** Forgets the older generation. */
+  rotate() {
+    const { older, store } = this
+    this.floors.merge(older.times)
+    this.older = this.newer
+    this.newer = { number: older.number + 2, ids: new IdSet(), times: new Times() }
+    this.areTimesSaved = false
+    this.saveTimes()
+    store.append(`${this.newer.number}`, new Uint8Array())
+    store.replace(`${older.number}`, null)
+    if (!older.number || !this.legacy.size) return
+    this.legacy = new IdSet()
+    store.replace(LEGACY_FILE, null)
   }
 
-  /** @param {string} sender */
-  floorOf(sender) {
-    return this.floors.notes.get(sender)?.sentMs ?? 0
+  shrink() {
+    const mayShrink = this.bytes > ID_BYTES * KEPT_MIN
+    if (mayShrink) this.rotate()
+    return mayShrink
+  }
+
+  /** The times matter only a generation later, so they are not saved with each event. */
+  saveTimes() {
+    if (this.areTimesSaved) return
+    const { floors, newer, older } = this
+    const times = { floors, [older.number]: older.times, [newer.number]: newer.times }
+    this.store.replace(AUTHORS_FILE, toBytes(JSON.stringify(times)))
+    this.areTimesSaved = true
   }
 }

@@ -1,6 +1,8 @@
 /**
  * Our published events until they are confirmed: by the commit of the log if the application has
  * history, else by the receipts of another peer. The timer only covers rate, loss and expiry.
+ *
+ * While a room has members that do not read the log, its committed events also wait for gossip.
  */
 
 import { ClosedError, OutboxFullError } from '../base/errors.js'
@@ -19,7 +21,8 @@ const TICK_MS = 100
 
 /**
  * @typedef {object} Origin  unknown for an event from before a restart
- * @property {import('./failures.js').Scope} [room]
+ * @property {import('./feed.js').Audience} [room]
+ * @property {boolean} [mayBePassed]  by later small events, if it is large
  * @property {(cursor: string) => void} [committed]
  */
 
@@ -30,6 +33,7 @@ const TICK_MS = 100
  * @property {number} [queuedMs]  once it is stored
  * @property {number} [largest]  datagram size in bytes
  * @property {boolean} [wasGossiped]
+ * @property {string[]} [dependents]  peer IDs of the members that only gossip reaches
  */
 
 /** @typedef {Spooled & Origin & Status} Entry */
@@ -77,6 +81,7 @@ export class Outbox {
     this.failed = failed
     this.gossip = new Gossip(core, perMinute, () => this.warnOfThrottling())
     this.appender = new Appender(log, {
+      started: entry => this.isOwed(entry) || entry.release(),
       committed: (entry, cursor) => this.commit(entry, cursor),
       refused: (entry, error) => this.fail(entry, error.message, { error }),
       advanced: () => this.noteConfirmation()
@@ -122,7 +127,10 @@ export class Outbox {
   unblock() {
     let isLargeWaiting = false
     for (const caller of this.blocked) {
-      if (isLargeWaiting && isLarge(caller.publish)) continue
+      if (isLargeWaiting && isLarge(caller.publish)) {
+        if (caller.publish.mayBePassed) continue
+        return
+      }
       if (this.hasSpace(caller.publish)) {
         this.blocked.delete(caller)
         caller.resume()
@@ -131,7 +139,7 @@ export class Outbox {
         this.blocked.delete(caller)
         caller.reject(new OutboxFullError(`${problem}: check the connection, then emit again`))
         this.progress.notifySoon()
-      } else if (isLarge(caller.publish)) isLargeWaiting = true
+      } else if (isLarge(caller.publish) && caller.publish.mayBePassed) isLargeWaiting = true
       else return
     }
   }
@@ -149,6 +157,7 @@ export class Outbox {
   async accept(ticket, { ttlMs, ...publish }, accepted) {
     const expiresMs = ttlMs ? this.clock.time() + ttlMs : null
     const entry = this.reserve({ ...publish, ticket, expiresMs })
+    this.findDependents(entry)
     try {
       if (this.spool.isDurable) await this.spool.store(entry)
     } catch (error) {
@@ -185,6 +194,30 @@ export class Outbox {
 
   // --- sending ---
 
+  /**
+   * A room that was left lists nobody, so its events keep the dependents that they had.
+   * @param {Entry} entry
+   * @param {Map<object, string[]>} known  by room
+   */
+  findDependents(entry, known = new Map()) {
+    const { room } = entry
+    if (!room || (room.isClosed && entry.dependents)) return
+    if (!known.has(room))
+      known.set(
+        room,
+        room.listWithoutLog().map(({ peerId }) => peerId)
+      )
+    entry.dependents = known.get(room)
+  }
+
+  /**
+   * Whether a present member still needs the gossip copy of an event.
+   * @param {Entry} entry
+   */
+  isOwed(entry) {
+    return entry.dependents?.length > 0 && this.log.wantsGossip && this.gossip.entries.has(entry)
+  }
+
   /** @param {Entry} entry */
   gossipIfDue(entry) {
     const { hasHistory, problem, wantsGossip } = this.log
@@ -217,11 +250,15 @@ export class Outbox {
   review() {
     if (this.isClosed) return
     const timeMs = this.clock.time()
+    const dependents = new Map()
     for (const entry of [...this.entries, ...this.copies]) {
+      this.findDependents(entry, dependents)
+      if (this.copies.has(entry) && !this.isOwed(entry)) entry.release()
       if (entry.expiresMs && entry.expiresMs < timeMs) this.fail(entry, 'its ttl ran out')
       else this.gossipIfDue(entry)
     }
     if (this.gossip.entries.size) this.dropOversized()
+    if (this.copies.size) this.progress.notifySoon()
     this.unblock()
     this.work()
   }
@@ -263,7 +300,7 @@ export class Outbox {
     if (this.log.hasHistory === false) {
       if (isWhole) this.remove(entry)
       this.noteConfirmation()
-    }
+    } else if (entry.dependents?.length) this.progress.noteConfirmation()
     this.work()
   }
 
@@ -310,8 +347,19 @@ export class Outbox {
    * @param {string} reason
    */
   skipGossip(entry, reason) {
+    const { event, packer, packets } = entry
+    const dependents = this.isOwed(entry) ? entry.dependents : []
     this.endGossip(entry)
     this.core.count('gossip_skipped')
+    for (const peerId of dependents) {
+      const value = packer.payloadOf(packets)
+      this.core.count('undelivered')
+      this.failed(
+        { event, value, peerId, reason: `a member without history missed it: ${reason}` },
+        entry
+      )
+    }
+    if (dependents.length) return
     warnOnce(
       `clients without history miss some events (${reason}). ` +
         'Set `gossip = false` on the server if the application has no such clients.'
@@ -323,6 +371,7 @@ export class Outbox {
     this.gossip.remove(entry)
     if (this.copies.delete(entry)) this.copiesSize -= entry.packets.length
     this.progress.notifySoon()
+    if (entry.dependents?.length) entry.release()
   }
 
   /** @param {Entry} entry */
@@ -332,7 +381,7 @@ export class Outbox {
     this.appender.remove(entry)
     this.spool.remove(entry)
     this.progress.notify()
-    entry.release()
+    if (!this.isOwed(entry)) entry.release()
   }
 
   // --- for the network and its rooms ---
@@ -345,6 +394,10 @@ export class Outbox {
   isPending(ticket, roomId) {
     for (const entry of this.entries) {
       if (entry.ticket <= ticket && (!roomId || entry.packer.roomId === roomId)) return true
+    }
+    for (const entry of this.copies) {
+      const isAsked = entry.ticket <= ticket && (!roomId || entry.packer.roomId === roomId)
+      if (isAsked && this.isOwed(entry)) return true
     }
     for (const caller of this.blocked) {
       if (caller.ticket <= ticket && (!roomId || caller.publish.packer.roomId === roomId))

@@ -22,6 +22,7 @@ const LEAVE_MS = 30_000
  * @property {import('./log/client.js').LogClient} log
  * @property {import('./outbox.js').Outbox} outbox
  * @property {import('./progress.js').Progress} progress
+ * @property {Record<'events' | 'ids', import('../base/budget.js').Budget>} memory
  * @property {() => number} capabilities  bits that our sessions announce
  * @property {(peerId: string) => {sendReliably(frame: Uint8Array): boolean} | undefined} findCall
  *   the connection to another page
@@ -43,12 +44,12 @@ export class Rooms {
   /**
    * @param {import('./feed.js').Audience} room
    * @param {import('../wire/packing.js').Packer} packer
-   * @param {import('./state.js').State} state  remembers which events were delivered
+   * @param {import('./feed.js').Reading} reading
    */
-  join(room, packer, state) {
+  join(room, packer, reading) {
     const { core, couriers, pace, parts } = this
     if (couriers.has(room.id)) this.dismiss(couriers.get(room.id))
-    const feed = new Feed(room, packer, state, parts)
+    const feed = new Feed(room, packer, reading, parts)
     const courier = new Courier(room, packer, feed, { ...parts, pace })
     couriers.set(room.id, courier)
     core.subscribe(packer.subclusterId)

@@ -4,20 +4,31 @@
  *   identity            {format, clusterId, peerId, seed}
  *   peers               endpoints of nodes and members (acquaintances.js)
  *   outbox/NUMBER       an unconfirmed event of ours; the decimals name its tab (spool.js)
- *   room/ID/…           logical clock and delivered IDs (ledger.js), cursor (log/bookmark.js)
+ *   room/ID/…           clock (logical.js), cursor (log/bookmark.js), and the time it was last used
+ *   hasHistory          the application has history, and has not given it up (log/client.js)
  *   noHistory           the service said so at the last contact (log/client.js)
  *
- * A value with `forgetMs` is deleted at the first start after that time.
+ * A room also has files (ledger.js), which are read only when it is joined.
  */
 
-import { fromHex, toHex } from '../base/bytes.js'
+import { concat, fromHex, toHex } from '../base/bytes.js'
 import { StateError } from '../base/errors.js'
 import { Encryption } from '../wire/seal.js'
 
 const FORMAT = 1
 const SEED_BYTES = 32
+const UNUSED_MS = 400 * 86_400_000 // after which a room is forgotten
+const ROOM_KEYS = ['clock', 'cursor', 'used']
 
 /** @typedef {[key: string, value: any]} Change  null deletes the key */
+
+/**
+ * @typedef {object} FileChange
+ * @property {string} room
+ * @property {string} [name]  without it, all files of the room are deleted
+ * @property {Uint8Array | null} [bytes]  null deletes the file
+ * @property {boolean} [isAppended]
+ */
 
 /** @typedef {{type: string, from?: string, key?: string, value?: any}} Notice */
 
@@ -36,6 +47,9 @@ const SEED_BYTES = 32
  * @property {Tabs} [tabs]
  * @property {() => Map<string, any> | Promise<Map<string, any>>} read  State keeps the map current
  * @property {(changes: Change[], isDurable: boolean) => Promise<void>} write  all or nothing
+ * @property {(room: string) => Promise<Map<string, Uint8Array>>} readFiles
+ * @property {(changes: FileChange[], isDurable: boolean) => Promise<void>} writeFiles
+ * @property {() => void} [removed]  the storage calls it when another tab has removed the state
  * @property {() => void} close
  */
 
@@ -53,6 +67,8 @@ export class State {
     this.entries = entries
     /** @type {Map<string, any>} */
     this.unsaved = new Map()
+    /** @type {Map<string, FileChange & {parts: Uint8Array[]}>} */
+    this.unsavedFiles = new Map()
     this.isScheduled = false
     this.hasWarned = false
   }
@@ -88,18 +104,71 @@ export class State {
     if (value === null) this.entries.delete(key)
     else this.entries.set(key, value)
     this.unsaved.set(key, value)
-    // Listeners run in the next microtask, and must see an event before it is stored as delivered.
-    if (!this.isScheduled) queueMicrotask(() => queueMicrotask(() => this.saveNotes()))
+    this.saveSoon()
+  }
+
+  /**
+   * Changes a file in the background, like note().
+   * @param {FileChange} change
+   */
+  noteFile(change) {
+    if (!this.storage) return
+    const key = `${change.room}/${change.name}`
+    const earlier = change.isAppended && this.unsavedFiles.get(key)
+    if (earlier) earlier.parts.push(change.bytes)
+    else this.unsavedFiles.set(key, { ...change, parts: change.bytes ? [change.bytes] : [] })
+    this.saveSoon()
+  }
+
+  saveSoon() {
+    if (!this.isScheduled) queueMicrotask(() => this.saveNotes())
     this.isScheduled = true
   }
 
   saveNotes() {
     this.isScheduled = false
-    if (!this.unsaved.size || !this.storage) return
-    this.write([], false).catch(error => {
+    if (!this.storage) return
+    /** @param {Error} error */
+    const warn = error => {
       if (!this.hasWarned) console.warn(`srpnode: events may repeat after a restart: ${error}`)
       this.hasWarned = true
-    })
+    }
+    if (this.unsavedFiles.size) this.writeFiles(false).catch(warn)
+    if (this.unsaved.size) this.write([], false).catch(warn)
+  }
+
+  /** @param {boolean} isDurable */
+  async writeFiles(isDurable) {
+    const changes = [...this.unsavedFiles.values()].map(({ parts, ...change }) => ({
+      ...change,
+      bytes: parts.length ? join(parts) : null
+    }))
+    this.unsavedFiles.clear()
+    await this.attempt(() => this.storage.writeFiles(changes, isDurable))
+  }
+
+  /**
+   * @template T
+   * @param {() => Promise<T>} work  with the storage
+   */
+  async attempt(work) {
+    try {
+      return await work()
+    } catch (cause) {
+      throw explain(this.name, cause)
+    }
+  }
+
+  /**
+   * Deletes entries durably. Throws StateError.
+   * @param {string[]} keys
+   */
+  async delete(keys) {
+    for (const key of keys) this.entries.delete(key)
+    await this.write(
+      keys.map(key => [key, null]),
+      true
+    )
   }
 
   /**
@@ -109,10 +178,43 @@ export class State {
   async write(changes, isDurable) {
     const notes = [...this.unsaved]
     this.unsaved.clear()
-    try {
-      await this.storage.write([...notes, ...changes], isDurable)
-    } catch (cause) {
-      throw explain(this.name, cause)
+    await this.attempt(() => this.storage.write([...notes, ...changes], isDurable))
+  }
+
+  /**
+   * Loads what is stored of a room. Throws StateError.
+   * @param {string} id
+   * @param {number} timeMs  since 1970
+   */
+  async openRoom(id, timeMs) {
+    if (!this.storage) return new RoomState(this, id)
+    this.saveNotes()
+    const files = await this.attempt(() => this.storage.readFiles(id))
+    const key = `room/${id}/used`
+    this.note(key, Math.max(Math.round(timeMs), this.entries.get(key) ?? 0))
+    return new RoomState(this, id, files)
+  }
+
+  /**
+   * Deletes what is stored of a room. Throws StateError.
+   * @param {string} id
+   */
+  async forgetRoom(id) {
+    if (!this.storage) return
+    this.saveNotes()
+    const deleting = this.attempt(() => this.storage.writeFiles([{ room: id }], true))
+    await Promise.all([deleting, this.delete(ROOM_KEYS.map(name => `room/${id}/${name}`))])
+  }
+
+  /**
+   * Forgets the rooms that were not used for long. Those of earlier versions start to age now.
+   * @param {number} timeMs  since 1970
+   */
+  forgetUnused(timeMs) {
+    for (const id of new Set(this.list('room/').map(([key]) => key.split('/')[0]))) {
+      const usedMs = this.entries.get(`room/${id}/used`)
+      if (usedMs === undefined) this.note(`room/${id}/used`, Math.round(timeMs))
+      else if (timeMs - usedMs > UNUSED_MS) this.forgetRoom(id).catch(() => {}) // next time, then
     }
   }
 
@@ -167,11 +269,6 @@ export class State {
     )
   }
 
-  /** @param {number} timeMs  since 1970 */
-  forgetExpired(timeMs) {
-    for (const [key, value] of this.entries) if (value?.forgetMs < timeMs) this.note(key, null)
-  }
-
   close() {
     this.saveNotes()
     this.storage?.close()
@@ -179,14 +276,87 @@ export class State {
   }
 }
 
+/** What a state keeps of one room. Once the room is forgotten, it stores nothing more. */
+export class RoomState {
+  /**
+   * @param {State} state
+   * @param {string} id
+   * @param {Map<string, Uint8Array>} files
+   */
+  constructor(state = new State(), id = '', files = new Map()) {
+    this.state = state
+    this.id = id
+    this.files = files
+  }
+
+  get isDurable() {
+    return this.get('used') !== undefined
+  }
+
+  /** The files as they were when the room was joined, for one caller. */
+  takeFiles() {
+    const { files } = this
+    this.files = new Map()
+    return files
+  }
+
+  /** @param {string} name */
+  get(name) {
+    return this.state.entries.get(`room/${this.id}/${name}`)
+  }
+
+  /**
+   * @param {string} name
+   * @param {any} value
+   */
+  note(name, value) {
+    if (this.isDurable) this.state.note(`room/${this.id}/${name}`, value)
+  }
+
+  /** @param {number} timeMs  since 1970, at which the room was in use */
+  touch(timeMs) {
+    if (timeMs > this.get('used')) this.note('used', Math.round(timeMs))
+  }
+
+  /**
+   * @param {string} name
+   * @param {Uint8Array} bytes  a whole number of IDs
+   */
+  append(name, bytes) {
+    if (this.isDurable) this.state.noteFile({ room: this.id, name, bytes, isAppended: true })
+  }
+
+  /**
+   * @param {string} name
+   * @param {Uint8Array | null} bytes
+   */
+  replace(name, bytes) {
+    if (this.isDurable) this.state.noteFile({ room: this.id, name, bytes })
+  }
+}
+
+/** @param {Uint8Array[]} parts  possibly too many for the arguments of a call */
+function join(parts) {
+  const [batch, batches] = [1024, []]
+  for (let at = 0; at < parts.length; at += batch)
+    batches.push(concat(...parts.slice(at, at + batch)))
+  return concat(...batches)
+}
+
 /**
  * @param {string} name
  * @param {Error} cause
  */
-function explain(name, cause) {
+export function explain(name, cause) {
   if (cause instanceof StateError) return cause
   const remedy = 'check free space and permissions'
   return new StateError(`cannot use the state '${name}' (${cause}): ${remedy}`, { cause })
+}
+
+/** @param {unknown} name */
+export function checkStateName(name) {
+  if (typeof name === 'string' && name) return
+  throw new TypeError('state: give a folder in Node.js, or a database name in a page')
 }
 
 /**
@@ -195,9 +365,7 @@ function explain(name, cause) {
  */
 export async function openState(name, openStorage) {
   if (name === undefined || name === null) return new State()
-  if (typeof name !== 'string' || !name) {
-    throw new TypeError('state: give a folder in Node.js, or a database name in a page')
-  }
+  checkStateName(name)
   let storage
   try {
     storage = await openStorage(name)

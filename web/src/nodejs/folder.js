@@ -4,18 +4,23 @@
  * Each line is one transaction: a checksum, a separator, and the changes as JSON. The separator is
  * a space if the line was synced to disk, else a tab. A crash can cut off the last line, and a power
  * failure can turn anything after the last synced line into zeros. No caller relies on those lines.
+ *
+ * The files of a room are in rooms/ID. Damage to them can only make events repeat.
  */
 
 import { createHash } from 'node:crypto'
 import fs from 'node:fs'
-import { join } from 'node:path'
+import { dirname, join } from 'node:path'
 import { StateError } from '../base/errors.js'
+import { ID_BYTES } from '../base/ids.js'
 import { lockFolder } from './lock.js'
 
 const CHECKSUM_DIGITS = 16
 const LINE_START = /^[\da-f]*([ \t][^\0]*)?$/
 const SYNCED_LINE = /[\0\n][\da-f]{16} [^\0\n]*\n/
 const SLACK_BYTES = 1 << 20 // the journal is compacted at twice its live size plus this
+const CLOSING_SLACK_BYTES = 1 << 14
+const OWN_FILES = ['rooms', 'journal.new', 'journal']
 
 /** @typedef {import('../delivery/state.js').Change} Change */
 /** @typedef {import('../delivery/state.js').Storage} Storage */
@@ -82,12 +87,44 @@ class Journal {
    * @param {boolean} isDurable
    */
   async write(changes, isDurable) {
-    if (this.size > 2 * this.compactedSize + SLACK_BYTES) this.compact()
     const line = Buffer.from(toLine(changes, isDurable))
     fs.ftruncateSync(this.file, this.size) // a crash or a full disk may have left part of a line
     fs.appendFileSync(this.file, line)
     if (isDurable) fs.fdatasyncSync(this.file)
     this.size += line.length
+    this.compactBeyond(SLACK_BYTES)
+  }
+
+  /** @param {number} slackBytes */
+  compactBeyond(slackBytes) {
+    if (this.size <= 2 * this.compactedSize + slackBytes) return
+    try {
+      this.compact()
+    } catch {
+      this.compactedSize = this.size // the journal is intact, and the next write reports a full disk
+    }
+  }
+
+  /** @type {Storage['readFiles']} */
+  async readFiles(room) {
+    const folder = join(this.folder, 'rooms', room)
+    const names = fs.existsSync(folder) ? fs.readdirSync(folder) : []
+    return new Map(names.map(name => [name, fs.readFileSync(join(folder, name))]))
+  }
+
+  /** @type {Storage['writeFiles']} */
+  async writeFiles(changes, isDurable) {
+    const rooms = join(this.folder, 'rooms')
+    for (const { room, name = '', bytes, isAppended } of changes) {
+      const path = join(rooms, room, name)
+      if (!bytes) fs.rmSync(path, { force: true, recursive: true })
+      else if (isAppended) writeFile(path, 'a', bytes, isDurable)
+      else {
+        writeFile(`${path}.new`, 'w', bytes, isDurable)
+        fs.renameSync(`${path}.new`, path)
+      }
+      if (bytes && isDurable) [dirname(path), rooms, this.folder].forEach(syncFolder)
+    }
   }
 
   compact() {
@@ -109,8 +146,28 @@ class Journal {
   }
 
   close() {
+    this.compactBeyond(CLOSING_SLACK_BYTES)
     fs.closeSync(this.file)
     this.unlock()
+  }
+}
+
+/**
+ * @param {string} path
+ * @param {'a' | 'w'} flag
+ * @param {Uint8Array} bytes
+ * @param {boolean} isDurable
+ */
+function writeFile(path, flag, bytes, isDurable) {
+  if (!fs.existsSync(path)) fs.mkdirSync(dirname(path), { recursive: true, mode: 0o700 })
+  const file = fs.openSync(path, flag, 0o600)
+  try {
+    const torn = fs.fstatSync(file).size % ID_BYTES // a full disk may have left part of an ID
+    if (torn) fs.writeSync(file, new Uint8Array(ID_BYTES - torn))
+    fs.writeFileSync(file, bytes)
+    if (isDurable) fs.fdatasyncSync(file)
+  } finally {
+    fs.closeSync(file)
   }
 }
 
@@ -137,5 +194,27 @@ export async function openFolder(folder) {
   } catch (error) {
     unlock()
     throw error
+  }
+}
+
+/**
+ * Deletes a state, and its folder unless that holds other files. Throws StateError if it is in use.
+ * @param {string} folder
+ */
+export async function removeFolder(folder) {
+  if (!fs.existsSync(folder)) return
+  const unlock = await lockFolder(folder)
+  try {
+    const hasState = fs.existsSync(join(folder, 'journal'))
+    for (const name of hasState ? OWN_FILES : []) {
+      fs.rmSync(join(folder, name), { force: true, recursive: true })
+    }
+  } finally {
+    unlock()
+  }
+  try {
+    fs.rmdirSync(folder)
+  } catch {
+    // It has other files, or is a mount point.
   }
 }

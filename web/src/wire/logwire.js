@@ -65,6 +65,9 @@ export function readPage({ header, body }) {
   return { records, cursor: cursor || undefined, more, gap }
 }
 
+/** @param {unknown} value */
+export const isCursor = value => typeof value === 'string' && CURSOR.test(value)
+
 /** @param {string} [cursor] */
 export const positionOf = (cursor = '0') => parseInt(cursor, 10)
 

@@ -8,9 +8,19 @@
  */
 
 import { sha256 } from '@noble/hashes/sha2.js'
-import { concat, isEqual, readUint, toBytes, toHex, toText, toUint } from '../base/bytes.js'
+import {
+  concat,
+  fromHex,
+  isEqual,
+  readUint,
+  toBytes,
+  toHex,
+  toText,
+  toUint
+} from '../base/bytes.js'
 import { TooLargeError } from '../base/errors.js'
 import { Message } from '../base/events.js'
+import { RecentIds, readId } from '../base/ids.js'
 import { BoundedMap, Bucket } from '../base/limits.js'
 import { encodeValue } from '../base/values.js'
 import { PUBLISH, QUERY, STREAM, TTL_MS, decode, encode, split } from './packet.js'
@@ -22,7 +32,7 @@ export const MESSAGE_BYTES_MAX = 8_000_000 // half of a default cache: larger on
 const HEARD_MAX = 32_768 // hashes of events, to recognize duplicates: two for each
 const FAILURES_PER_SECOND = 100 // unopened messages; after them a message needs a tag
 const TAG_BYTES = 32
-const ID_BYTES = 16
+const AUTHOR_BYTES = 16
 const TIME_BYTES = 8
 const RENEW_TAG_MS = 3_600_000
 
@@ -32,17 +42,17 @@ const RENEW_TAG_MS = 3_600_000
 /**
  * What is remembered of an event, to recognize its copies without decrypting them.
  * @typedef {object} Trace
- * @property {string} digest  of the sealed payload
- * @property {string} fields  a hash of the other fields, if a member has tagged them
- * @property {string} id  the same for all copies with one author
+ * @property {bigint} id  the same for all copies with one author
+ * @property {bigint} provedId  its `id` if its sender's key had proved authorship
+ * @property {bigint} payloadId  the same for all events with this sealed payload
  * @property {string} author  the start of its key, or ''
  * @property {number} sentMs
- * @property {number} clock
- * @property {boolean} [isAdmitted]  the application has the event, or is about to
  */
 
 /** Packs and unpacks the events of one subcluster. */
 export class Packer {
+  hasLog = () => false // then a publish counts at any age, like its record
+
   /**
    * @param {Uint8Array} clusterId
    * @param {import('./seal.js').KeyPair} keys  of the subcluster
@@ -57,10 +67,9 @@ export class Packer {
     this.clock = clock
     this.sealer = new Sealer(keys)
     this.failures = new Bucket(FAILURES_PER_SECOND, FAILURES_PER_SECOND)
-    // The hash of each event, alone and with that of its fields. Another member may send a copy as its
-    // own: that is another event.
-    /** @type {Map<string, Trace>} */
-    this.heard = new BoundedMap(HEARD_MAX)
+    // Each event by its payload and by its ID. Another member may send a copy as its own: that is
+    // another event.
+    this.heard = new RecentIds(HEARD_MAX)
     this.composer = new Composer(
       (head, sealed, ttl) => this.open(head, sealed, ttl),
       head => this.promise(head)
@@ -153,19 +162,33 @@ export class Packer {
   }
 
   /**
-   * The trace of a record's event, if it was heard before.
+   * The ID of a record's event, if it was heard before.
    * @param {Packet[]} packets
    */
   recall(packets) {
-    const digest = toHex(sha256(sealedOf(packets)))
-    if (!this.heard.has(digest)) return undefined
+    if (!packets.length) return undefined
+    const digest = sha256(sealedOf(packets))
+    if (!this.heard.has(readId(digest))) return undefined
     const isTagged = findStamp(packets[0]) && this.readTag(packets[0], Infinity)
-    return this.heard.get(digest + (isTagged ? identify(packets[0]) : ''))
+    return isTagged ? this.findHeard(packets[0], digest) : undefined
+  }
+
+  /**
+   * @param {Packet} first  with a valid tag
+   * @param {Uint8Array} digest
+   */
+  findHeard(first, digest) {
+    if (!this.heard.has(readId(digest))) return undefined
+    const provedId = idOf(digest, authorOf(first))
+    if (this.heard.has(provedId)) return provedId
+    const id = idOf(digest, identify(first))
+    return this.heard.has(id) ? id : undefined
   }
 
   /** @param {Trace} trace */
-  remember(trace) {
-    this.heard.set(trace.digest, trace).set(trace.digest + trace.fields, trace)
+  remember({ id, payloadId }) {
+    this.heard.add(payloadId)
+    this.heard.add(id)
   }
 
   /** @param {Packet[]} packets  all of one event, in order */
@@ -184,7 +207,7 @@ export class Packer {
     if (packet.type === QUERY && packet.index === -1) return null
     const now = this.clock.now()
     const promise = packet.index === 0 && this.promise(packet)
-    if (promise && this.heard.has(promise + identify(packet))) return null
+    if (promise && this.findHeard(packet, fromHex(promise)) !== undefined) return null
     if (packet.index !== -1) return this.composer.add(packet, now, isAsked)
     return this.open(packet, packet.message) ?? null
   }
@@ -198,11 +221,12 @@ export class Packer {
    */
   open(first, sealed, ttl = first.ttl) {
     const digest = sha256(sealed)
-    const key = toHex(digest)
     const stamp = findStamp(first)
     const sentMs = stamp ? this.readTag(first) : 0
-    const fields = sentMs ? identify(first) : ''
-    if (this.heard.has(key + fields)) return null
+    const isHeard = sentMs
+      ? this.findHeard(first, digest) !== undefined
+      : this.heard.has(readId(digest))
+    if (isHeard) return null
     // To open a message takes 50 times as long as to read a tag.
     if (!sentMs && this.failures.wait(this.clock.now()) > 0) return undefined
     const message = this.decrypt(first, sealed, digest, sentMs)
@@ -210,6 +234,9 @@ export class Packer {
       this.failures.take(this.clock.now())
       return undefined
     }
+    // A stale tag proves nothing here, but the event must not repeat if a log brings it later.
+    const isStale = !sentMs && stamp?.length && this.readTag(first, Infinity)
+    if (isStale && verifyStamp(stamp, first, digest)) message.trace.id = message.trace.provedId
     message.keptMs &&= ttl
     this.remember(message.trace)
     return message
@@ -244,7 +271,7 @@ export class Packer {
    * When a member emitted the event (ms). 0 if the tag is wrong, missing or too old.
    * @param {Packet} first
    */
-  readTag(first, ageMaxMs = TAG_AGE_MAX_MS) {
+  readTag(first, ageMaxMs = first.type !== STREAM && this.hasLog() ? Infinity : TAG_AGE_MAX_MS) {
     const tag = first.previousId
     if (tag.length !== TAG_BYTES) return 0
     const sentMs = readUint(tag, 0, TIME_BYTES)
@@ -274,6 +301,15 @@ const hashFields = ({ usr1, usr2, sig }) =>
 
 /** @param {Packet} first  with a valid tag */
 const identify = first => hashFields(first) + toHex(sha256(findStamp(first)).slice(0, 8))
+
+/** @param {Packet} first */
+const authorOf = ({ usr2 }) => toHex(usr2.subarray(0, AUTHOR_BYTES))
+
+/**
+ * @param {Uint8Array} digest  of the sealed payload
+ * @param {string} origin  its author, or else its tagged fields
+ */
+const idOf = (digest, origin) => readId(sha256(concat(digest, toBytes(origin))))
 
 /** @param {Packet[]} packets */
 const sealedOf = packets =>
@@ -307,11 +343,10 @@ function toMessage(plain, first, digest, sentMs, stamp) {
   message.keptMs = first.type === STREAM ? 0 : first.ttl
   message.hops = first.hops
   if (first.type !== STREAM) placeInOrder(message, first, stamp)
-  const fields = sentMs ? identify(first) : ''
-  const author = stamp ? toHex(first.usr2.subarray(0, ID_BYTES)) : ''
-  const id = toHex(sha256(concat(digest, toBytes(author || fields))).slice(0, ID_BYTES))
-  const times = { sentMs: message.sentMs, clock: message.clock }
-  message.trace = { digest: toHex(digest), fields, id, author, ...times }
+  const provedId = idOf(digest, authorOf(first))
+  const id = stamp ? provedId : idOf(digest, sentMs ? identify(first) : '')
+  const author = message.verified ? authorOf(first) : ''
+  message.trace = { id, provedId, payloadId: readId(digest), author, sentMs: message.sentMs }
   return message
 }
 

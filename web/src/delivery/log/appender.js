@@ -1,4 +1,10 @@
-/** Appends the events of the outbox to the log, until each is committed or refused. */
+/**
+ * Appends the events of the outbox to the log, until each is committed or refused.
+ *
+ * A room's events keep their order: each append names the unanswered one that it follows, so the
+ * service refuses it if that one fails. The room then pauses, and resumes at its oldest event.
+ * Only outside ordered rooms may small events pass a large one.
+ */
 
 import { PARTS_IN_FLIGHT, PART_BYTES, writeRecord } from '../../wire/logwire.js'
 import { encode } from '../../wire/packet.js'
@@ -12,6 +18,7 @@ const PAUSE_MS = 500
 
 /**
  * @typedef {object} Outcomes
+ * @property {(entry: Entry) => void} started
  * @property {(entry: Entry, cursor: string) => void} committed
  * @property {(entry: Entry, error: Error) => void} refused
  * @property {() => void} advanced  the service has taken one part of a large record
@@ -28,7 +35,10 @@ export class Appender {
   /** @type {Set<Entry>} */
   inFlight = new Set() // small ones
   bytesInFlight = 0
-  isUploading = false
+  /** @type {Entry | null} */
+  uploading = null
+  /** @type {Map<string, {entry: Entry, id: number}>} */
+  newest = new Map() // each room's last small append, while it is unanswered
   /** @type {Set<string>} */
   paused = new Set() // IDs of rooms whose last append failed
 
@@ -56,12 +66,26 @@ export class Appender {
   work() {
     if (!this.log.connection) return
     const { inFlight, paused } = this
-    for (const entry of this.small) {
-      if (inFlight.size >= RECORDS_IN_FLIGHT || this.bytesInFlight >= BYTES_IN_FLIGHT) break
-      if (!inFlight.has(entry) && !paused.has(entry.packer.roomId)) this.appendSmall(entry)
+    /** @type {Map<string, number>} */
+    const barriers = new Map() // each room's first large event that nothing may pass
+    for (const { mayBePassed, packer, ticket } of this.large) {
+      if (!mayBePassed && !barriers.has(packer.roomId)) barriers.set(packer.roomId, ticket)
     }
-    const next = !this.isUploading && [...this.large].find(each => !paused.has(each.packer.roomId))
+    for (const entry of this.small) {
+      const { roomId } = entry.packer
+      if (inFlight.size >= RECORDS_IN_FLIGHT || this.bytesInFlight >= BYTES_IN_FLIGHT) break
+      if (inFlight.has(entry) || paused.has(roomId) || entry.ticket > barriers.get(roomId)) continue
+      this.appendSmall(entry)
+    }
+    const next = !this.uploading && [...this.large].find(entry => this.isNext(entry))
     if (next) this.appendLarge(next)
+  }
+
+  /** @param {Entry} entry  a large one, which waits for the earlier small ones of its room */
+  isNext({ packer: { roomId }, ticket }) {
+    if (this.paused.has(roomId)) return false
+    for (const each of this.small) if (each.packer.roomId === roomId) return each.ticket > ticket
+    return true
   }
 
   /** @param {Entry} entry */
@@ -70,6 +94,8 @@ export class Appender {
     this.inFlight.add(entry)
     this.bytesInFlight += size
     await this.append(entry)
+    const { roomId } = entry.packer
+    if (this.newest.get(roomId)?.entry === entry) this.newest.delete(roomId)
     this.inFlight.delete(entry)
     this.bytesInFlight -= size
     this.work()
@@ -77,16 +103,16 @@ export class Appender {
 
   /** @param {Entry} entry */
   async appendLarge(entry) {
-    this.isUploading = true
+    this.uploading = entry
     await this.append(entry)
-    this.isUploading = false
+    this.uploading = null
     this.work()
   }
 
   /** @param {Entry} entry */
   async append(entry) {
     const { packer, packets } = entry
-    entry.release()
+    this.outcomes.started(entry)
     try {
       packer.renewTag(packets[0])
       const datagrams = packets.map((packet, i) => (i ? packet.datagram : encode(packet)))
@@ -102,10 +128,16 @@ export class Appender {
    * @param {Entry} entry
    * @param {Uint8Array} record
    */
-  async send({ packer, mark }, record) {
+  async send(entry, record) {
     const { log } = this
+    const { packer, mark } = entry
     const size = record.length
-    if (size <= PART_BYTES) return log.request(packer, { op: 'append', mark }, record)
+    if (size <= PART_BYTES) {
+      const follows = this.newest.get(packer.roomId)?.id
+      const appending = log.request(packer, { op: 'append', mark, follows }, record)
+      this.newest.set(packer.roomId, { entry, id: log.connection?.lastId })
+      return appending
+    }
     const parts = []
     for (let offset = 0; offset < size; offset += PART_BYTES) {
       const body = record.subarray(offset, offset + PART_BYTES)
@@ -121,9 +153,14 @@ export class Appender {
   pause(roomId) {
     if (this.paused.has(roomId)) return
     this.paused.add(roomId)
-    this.log.clock.after(PAUSE_MS, () => {
+    const resume = () => {
+      const isInRoom = (/** @type {Entry} */ entry) => entry?.packer.roomId === roomId
+      if ([...this.inFlight, this.uploading].some(isInRoom)) {
+        return this.log.clock.after(PAUSE_MS, resume)
+      }
       this.paused.delete(roomId)
       this.work()
-    })
+    }
+    this.log.clock.after(PAUSE_MS, resume)
   }
 }

@@ -1,44 +1,82 @@
-/** How far a room's log has been read, and how far the application has received it. */
+/**
+ * How far a room's log has been read, and where a restart has to read again.
+ *
+ * The saved cursor stays before the oldest unfinished record. If that record lags far behind, the
+ * cursor before it moves to a list of stragglers, which a restart reads one record each.
+ */
+
+const KEY = 'cursor'
+const LAG_MAX = 32_768 // records
+const STRAGGLERS_MAX = 1024
+
+/** @typedef {{cursor: string | undefined, count: number}} Hold  the place before a record */
 
 export class Bookmark {
-  /** @type {Set<{cursor?: string}>} */
+  /** @type {Set<Hold>} */
   holds = new Set() // oldest first
+  count = 0 // of the records read
+  lagMax = LAG_MAX
 
   /**
-   * @param {string} roomId
-   * @param {import('../state.js').State} state
+   * @param {import('../state.js').RoomState} store
+   * @param {string} [after]  a cursor that the application has kept
    */
-  constructor(roomId, state) {
-    this.state = state
-    this.key = `room/${roomId}/cursor`
-    const saved = state.entries.get(this.key)
-    /** @type {string | undefined} */
-    this.cursor = saved?.cursor // of the last record read
+  constructor(store, after) {
+    const saved = store.get(KEY)
+    this.store = store
+    /** @type {string | undefined} of the last record read; '' is the start of the log */
+    this.cursor = after ?? saved?.cursor
     /** @type {number} */
     this.horizonMs = saved?.horizonMs ?? 0 // `latest` has left out the events before this time
+    /** @type {boolean} */
+    this.isAfterGap = saved?.isAfterGap ?? false // so the log may repeat what was read long ago
+    /** @type {Set<Hold>} */
+    this.stragglers = new Set(saved?.stragglers?.map(cursor => ({ cursor, count: 0 })))
   }
 
-  /** The cursor up to which the application has every event. */
-  get delivered() {
-    const [oldest = this] = this.holds
-    return oldest.cursor
+  /**
+   * Moves past a record. Returns the function to call when its event is finished.
+   * @param {string} cursor
+   */
+  pass(cursor) {
+    const hold = { cursor: this.cursor, count: this.count++ }
+    const [oldest] = this.holds.add(hold)
+    if (this.count - oldest.count > this.lagMax && this.stragglers.size < STRAGGLERS_MAX) {
+      this.holds.delete(oldest)
+      this.stragglers.add(oldest)
+    }
+    this.advance(cursor)
+    return () => this.release(hold)
   }
 
-  /** Keeps the saved cursor from advancing until the returned function is called. */
-  hold() {
-    const hold = { cursor: this.cursor }
-    this.holds.add(hold)
-    return () => void (this.holds.delete(hold) && this.save())
+  /** @param {Hold} hold */
+  release(hold) {
+    if (this.holds.delete(hold) || this.stragglers.delete(hold)) this.save()
   }
 
   /** @param {string | undefined} cursor */
   advance(cursor) {
-    this.cursor = cursor
+    this.cursor = cursor ?? ''
+    this.save()
+  }
+
+  /** @param {boolean} isAfterGap */
+  noteGap(isAfterGap) {
+    this.isAfterGap = isAfterGap
     this.save()
   }
 
   save() {
-    const { delivered: cursor, horizonMs, key, state } = this
-    if (cursor !== state.entries.get(key)?.cursor) state.note(key, { cursor, horizonMs })
+    const { horizonMs, isAfterGap, store } = this
+    const [{ cursor } = this] = this.holds
+    const saved = store.get(KEY) ?? {}
+    const isSame =
+      cursor === saved.cursor &&
+      isAfterGap === Boolean(saved.isAfterGap) &&
+      this.stragglers.size === (saved.stragglers?.length ?? 0)
+    if (isSame) return
+    const stragglers = [...this.stragglers].map(each => each.cursor ?? '')
+    const rare = { ...(isAfterGap && { isAfterGap }), ...(stragglers.length && { stragglers }) }
+    store.note(KEY, { cursor, horizonMs, ...rare })
   }
 }

@@ -1,13 +1,20 @@
-/** Keeps a connection to one of the log services, and knows whether the application has history. */
+/**
+ * Keeps a connection to one of the log services, and knows whether the application has history.
+ * Once it has had history, only the operator's explicit "off" ends that. Anything else is an outage.
+ */
 
 import { Waiters } from '../../base/waiters.js'
+import { warnOnce } from '../../base/warn.js'
 import { EXPLANATIONS } from '../../wire/token.js'
 import { Connection, isTransient, unavailable } from './connection.js'
 
 const RETRY_MS = 250
 const RETRY_MAX_MS = 5000
 const RECHECK_MS = 600_000 // the operator may turn history on
+const OFF_RECHECK_MS = 2000
+const OFF_RECHECK_PART = 0.1 // of the time for which history has been off
 const LOYALTY_MS = 10_000 // to a service whose engine is failing
+const HISTORY_KEY = 'hasHistory'
 const NO_HISTORY_KEY = 'noHistory'
 
 /** @typedef {import('../../base/errors.js').HistoryError} HistoryError */
@@ -29,6 +36,9 @@ export class LogClient {
   urls = []
   /** @type {Set<string>} */
   lacking = new Set() // URLs that have responded with no_history since the last connection
+  /** @type {number | undefined} */
+  offSinceMs // when one of them said that the operator has turned history off
+  isUsed = false // whether we have a URL, and may use history
   turn = 0
   retryMs = RETRY_MS
   connectedMs = Infinity
@@ -43,6 +53,10 @@ export class LogClient {
     this.clock = core.clock
     this.state = state
     this.waiters = new Waiters(core.clock)
+    const hasCursor = state.list('room/').some(([key]) => key.endsWith('/cursor')) // from 0.3.0
+    /** Whether only a commit confirms an event, whatever a service says. */
+    this.isExpected =
+      !state.entries.has(NO_HISTORY_KEY) && (state.entries.has(HISTORY_KEY) || hasCursor)
     core.credential.watchers.add(() => this.showToken())
   }
 
@@ -57,7 +71,9 @@ export class LogClient {
    * @param {import('./connection.js').Dial} dial
    */
   use(urls, dial) {
-    if (urls?.length === 0) this.hasHistory = false
+    this.isUsed = true
+    if (this.isExpected) this.hasHistory = true
+    else if (urls?.length === 0) this.hasHistory = false
     else if (!this.urls.length) this.hasHistory = null
     this.urls = urls ?? []
     this.dial = dial
@@ -87,7 +103,10 @@ export class LogClient {
     this.hasHistory = true
     this.wantsGossip = terms.gossip !== false
     this.retentionMs = 1000 * terms.retention_s || Infinity
-    this.state.note(NO_HISTORY_KEY, null)
+    this.offSinceMs = undefined
+    if (!this.isExpected) this.state.note(NO_HISTORY_KEY, null)
+    if (!this.state.entries.has(HISTORY_KEY)) this.state.note(HISTORY_KEY, true)
+    this.isExpected = true
     this.announce()
   }
 
@@ -96,22 +115,43 @@ export class LogClient {
     const { clock, state, turn } = this
     const isLacking = error.code === 'no_history'
     if (isLacking) this.lacking.add(this.attempt.url)
-    const isAbsent = isLacking && this.urls.every(url => this.lacking.has(url))
+    if (error.isOff) this.offSinceMs ??= clock.now()
+    const isLackingAll = isLacking && this.urls.every(url => this.lacking.has(url))
+    const isAbsent = isLackingAll && (!this.isExpected || this.offSinceMs !== undefined)
     if (this.connection && clock.now() - this.connectedMs > RETRY_MAX_MS) this.retryMs = RETRY_MS
     this.connection = this.attempt = null
     // An expired token must not fail the waiting events while its successor is on the way.
     const mayRenew = error.message === EXPLANATIONS.token_expired && this.core.credential.reject()
     this.problem = mayRenew ? unavailable(error.message) : error
     if (this.waiters.isClosed) return
-    if (isAbsent) state.note(NO_HISTORY_KEY, true)
+    if (isAbsent) this.giveUp()
     else this.core.count('history_disconnects')
+    if (isLackingAll && !isAbsent) {
+      warnOnce(
+        'the server has lost the history of this application, so events wait. ' +
+          'Restore its configuration, or set `history = "off"` for the application.'
+      )
+    }
     // A service that is down counts as having history only if we know that it has.
     const isUnlikely = !this.hasHistory && this.lacking.size && turn >= this.urls.length
     if (isAbsent || isUnlikely || state.entries.has(NO_HISTORY_KEY)) this.hasHistory = false
-    const waitMs = (isAbsent ? RECHECK_MS : this.retryMs) * (0.5 + Math.random())
+    const waitMs = (isAbsent ? this.recheckMs : this.retryMs) * (0.5 + Math.random() / 2)
     this.retryMs = Math.min(2 * this.retryMs, RETRY_MAX_MS)
     clock.after(waitMs, () => this.turn === turn && this.connect())
     this.announce()
+  }
+
+  giveUp() {
+    this.isExpected = false
+    if (this.state.entries.has(NO_HISTORY_KEY)) return
+    this.state.note(HISTORY_KEY, null)
+    this.state.note(NO_HISTORY_KEY, true)
+  }
+
+  get recheckMs() {
+    if (this.offSinceMs === undefined) return RECHECK_MS
+    const partMs = OFF_RECHECK_PART * (this.clock.now() - this.offSinceMs)
+    return Math.min(Math.max(OFF_RECHECK_MS, partMs), RECHECK_MS)
   }
 
   announce() {

@@ -170,6 +170,7 @@ export class Connection {
     if (!message) return this.end(unavailable(`${this.url} sent a malformed message`))
     const { id, header } = message
     const error = header.error && new HistoryError(String(header.message), String(header.error))
+    if (error) error.isOff = header.off === true
     const request = this.sent.get(id)
     this.silentTicks = 0
     if (request) {

@@ -14,6 +14,7 @@ const DOWNLOADS_MAX = 256 // large records that wait for their turn
 
 /**
  * @typedef {object} Sink
+ * @property {boolean} isOrdered  it takes large records in their place, too
  * @property {(record: Listed, packets: import('../../wire/packet.js').Packet[],
  *   done: () => void) => void} take
  * @property {(cursor: string) => boolean} skipOwn  whether the record is ours and needs no download
@@ -46,10 +47,30 @@ export class Reader {
 
   /** @param {number} [latest]  how many events to start with if there is no cursor */
   async run(latest) {
-    if (latest !== undefined && !this.bookmark.cursor) {
+    for (const hold of [...this.bookmark.stragglers]) {
+      await this.persist(() => this.readStraggler(hold))
+    }
+    if (latest !== undefined && this.bookmark.cursor === undefined) {
       await this.persist(async () => this.takePage(await this.findLatest(latest)))
     }
     await this.persist(() => this.follow())
+  }
+
+  /** @param {import('./bookmark.js').Hold} hold  of an event that an earlier run did not finish */
+  async readStraggler(hold) {
+    const { archive, bookmark, sink } = this
+    const page = await archive.page({ op: 'read', after: hold.cursor || undefined, limit: 1 })
+    const [record] = page.records
+    const bytes = record && (await archive.download(record))
+    await this.waitForSink()
+    if (page.gap || !bytes) sink.gap()
+    if (bytes) sink.take(record, readRecord(bytes), () => bookmark.release(hold))
+    else bookmark.release(hold)
+  }
+
+  async waitForSink() {
+    await this.sink.ready()
+    this.archive.checkOpen()
   }
 
   /**
@@ -84,16 +105,22 @@ export class Reader {
       records.unshift(...page.records)
     } while (page.more && page.records.length && records.length < count)
     if (page.more) this.bookmark.horizonMs = records[0]?.committedMs ?? this.log.clock.time()
+    // A restart must resume before the first of these records, not at the newest ones of its time.
+    const before = records[0]?.cursor
+    const earlier =
+      page.more && before && (await this.archive.page({ op: 'back', before, limit: 1 }))
+    if (before) this.bookmark.advance(earlier ? earlier.records[0]?.cursor : '')
     return { ...newest, records }
   }
 
   async follow() {
     await this.archive.until(() => this.log.connection)
     try {
-      for (let next = this.read(this.bookmark.cursor, false); ;) {
+      for (let next = this.read(this.bookmark.cursor || undefined, false); ;) {
         const page = await next
         next = this.read(page.cursor, !page.more) // it travels while we decrypt
         await this.takePage(page)
+        if (!page.more) this.bookmark.noteGap(false)
         this.setAtEnd(!page.more)
       }
     } finally {
@@ -117,6 +144,7 @@ export class Reader {
   async takePage({ records, cursor, gap }) {
     const { archive, bookmark, downloads, sink } = this
     if (gap) sink.gap()
+    if (gap) bookmark.noteGap(true)
     if (gap || !this.edge) {
       const before = records[0]?.cursor
       this.edge = { before, position: before ? positionOf(before) - 1 : positionOf(cursor) }
@@ -124,14 +152,27 @@ export class Reader {
     }
     this.edge.before ??= records[0]?.cursor
     for (const record of records) {
-      await sink.ready()
-      await archive.until(() => downloads.length < DOWNLOADS_MAX)
-      const done = bookmark.hold()
-      bookmark.advance(record.cursor)
-      if (record.bytes) sink.take(record, readRecord(record.bytes), done)
+      if (downloads.length >= DOWNLOADS_MAX)
+        await archive.until(() => downloads.length < DOWNLOADS_MAX)
+      const bytes = record.bytes ?? (sink.isOrdered ? await archive.download(record) : undefined)
+      await this.waitForSink()
+      const done = bookmark.pass(record.cursor)
+      if (bytes !== undefined) this.take(record, bytes, done)
       else if (downloads.push({ record, done }) === 1) this.persist(() => this.downloadAll())
     }
+    if (sink.isOrdered && records.length) await this.waitForSink() // #synced and #gap follow the last event
     bookmark.advance(cursor)
+  }
+
+  /**
+   * @param {Listed} record
+   * @param {Uint8Array | null} bytes  null if it was removed before we could download it
+   * @param {() => void} done
+   */
+  take(record, bytes, done) {
+    if (bytes) return this.sink.take(record, readRecord(bytes), done)
+    this.sink.gap()
+    done()
   }
 
   async downloadAll() {
@@ -140,11 +181,9 @@ export class Reader {
       const [{ record, done }] = downloads
       const isOwn = sink.skipOwn(record.cursor)
       const bytes = !isOwn && (await archive.download(record))
-      await sink.ready()
-      archive.checkOpen()
-      if (!isOwn && !bytes) sink.gap()
-      if (bytes) sink.take(record, readRecord(bytes), done)
-      else done()
+      await this.waitForSink()
+      if (isOwn) done()
+      else this.take(record, bytes, done)
       downloads.shift()
       this.log.waiters.notify()
     }
@@ -184,7 +223,7 @@ export class Reader {
     await archive.until(() => this.edge || log.hasHistory === false || log.refusal, endMs)
     if (log.hasHistory === false) return []
     if (log.refusal) throw log.refusal
-    /** @type {Map<string, Message>} */
+    /** @type {Map<bigint, Message>} */
     const found = new Map()
     const { edge } = this
     let { before } = edge

@@ -1,0 +1,48 @@
+/** The values that wait for one listener. */
+
+const BEHIND = { events: 1024, bytes: 16_000_000 } // from here on, history waits for the listener
+const FULL = { events: 16_384, bytes: 64_000_000 }
+
+/** @param {unknown} value */
+const sizeOf = value => (value instanceof Uint8Array ? value.length : 0)
+
+export class Backlog {
+  /** @type {{value: any, receipt?: import('./receipt.js').Receipt}[]} */
+  items = []
+  bytes = 0
+
+  get size() {
+    return this.items.length
+  }
+
+  get first() {
+    return this.items[0]
+  }
+
+  get isBehind() {
+    return this.size >= BEHIND.events || this.bytes >= BEHIND.bytes
+  }
+
+  get isFull() {
+    return this.size >= FULL.events || this.bytes >= FULL.bytes
+  }
+
+  /**
+   * @param {unknown} value
+   * @param {import('./receipt.js').Receipt} [receipt]
+   */
+  push(value, receipt) {
+    this.items.push({ value, receipt })
+    this.bytes += sizeOf(value)
+  }
+
+  shift() {
+    this.bytes -= sizeOf(this.first.value)
+    return this.items.shift()
+  }
+
+  /** The messages stay unread, so a restart repeats them. */
+  giveUp() {
+    while (this.size) this.shift().receipt?.settle(false)
+  }
+}

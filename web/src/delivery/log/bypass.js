@@ -1,0 +1,62 @@
+/** Notices events that came by gossip and never reach the log, so that absent members miss them. */
+
+import { HistoryError } from '../../base/errors.js'
+
+const PATIENCE_MS = 30_000
+const CHECK_MS = 5000
+const WATCHED_MAX = 4096
+
+export class BypassWatch {
+  /** @type {Map<bigint, number>} */
+  watched = new Map() // for how long the room has been synced since each event came
+  isTimerSet = false
+
+  /**
+   * @param {Pick<import('../feed.js').Audience, 'id' | 'isClosed' | 'synced' | 'noteProblem'>} room
+   * @param {import('./client.js').LogClient} log
+   */
+  constructor(room, log) {
+    this.room = room
+    this.log = log
+  }
+
+  /** @param {import('../../wire/packing.js').Trace} trace  of an event from gossip */
+  expect({ id, sentMs }) {
+    const { clock, hasHistory, retentionMs } = this.log
+    const isExpired = sentMs > 0 && clock.time() - sentMs > retentionMs
+    if (!hasHistory || isExpired || this.watched.size >= WATCHED_MAX) return
+    this.watched.set(id, -CHECK_MS)
+    this.setTimer()
+  }
+
+  /** @param {bigint} id  of an event from the log */
+  confirm(id) {
+    this.watched.delete(id)
+  }
+
+  setTimer() {
+    if (this.isTimerSet || !this.watched.size || this.room.isClosed) return
+    this.isTimerSet = true
+    this.log.clock.after(CHECK_MS, () => {
+      this.isTimerSet = false
+      if (this.room.synced && !this.room.isClosed) this.check()
+      this.setTimer()
+    })
+  }
+
+  check() {
+    const { log, room, watched } = this
+    const before = watched.size
+    for (const [id, ms] of watched) {
+      if (ms + CHECK_MS < PATIENCE_MS) watched.set(id, ms + CHECK_MS)
+      else watched.delete(id)
+    }
+    const bypassed = before - watched.size
+    if (!bypassed) return
+    for (let i = 0; i < bypassed; i++) log.core.count('history_bypassed')
+    log.connection?.notify({ op: 'ping', room: room.id, bypassed })
+    const problem = 'events came by gossip and are not in history, so absent members miss them'
+    const remedy = "give every writer the server's URL and version 0.3.0 or later"
+    room.noteProblem(new HistoryError(`${problem}: ${remedy}`, 'bypassed'))
+  }
+}
