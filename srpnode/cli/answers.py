@@ -56,11 +56,16 @@ def drops(counters: Counters) -> dict[str, float]:
     return {name[5:]: count for name, count in counters.items() if name.startswith("drop_")}
 
 
-def _health(figures: Figures) -> Iterator[RenderableType]:
-    """The active conditions, and the identities of other servers."""
+def conditions(figures: Figures) -> Iterator[RenderableType]:
+    """The active conditions, each with its remedy."""
     for item in figures.get("conditions", ()):  # an older node may still be running
         style = "bad" if item["severity"] == CRITICAL else "warning"
         yield Text.assemble((item["severity"], style), f"  {item['text']}; {item['remedy']}")
+
+
+def _health(figures: Figures) -> Iterator[RenderableType]:
+    """The active conditions, and the identities of other servers."""
+    yield from conditions(figures)
     if remotes := figures.get("federation"):
         rows = [
             (at["host"], at["address"] and endpoints(at), at["peerId"][:16], at["state"])
@@ -178,7 +183,7 @@ def _history(history: Figures) -> Iterator[RenderableType]:
 
 
 def status(figures: Figures) -> Group:
-    """The text of `srpnode status`."""
+    """The text of `srpnode status --all`."""
     parts = [part for identity in figures["identities"] for part in _identity(identity)]
     parts += applications(figures["identities"])
     return Group(
@@ -214,12 +219,6 @@ def _peer(row: Figures) -> tuple[str | Text, ...]:
     )
 
 
-def reload(answer: dict[str, list[str]]) -> Table:
-    """The text of `srpnode reload`."""
-    titles = {"applied": "applied", "restart": "needs a restart"}
-    return fields({title: ", ".join(answer[key]) or "nothing" for key, title in titles.items()})
-
-
 def blocks(rows: list[Figures]) -> RenderableType:
     """The text of `srpnode blocks`."""
     left = [(row["what"], duration(row["seconds"])) for row in rows]
@@ -227,17 +226,18 @@ def blocks(rows: list[Figures]) -> RenderableType:
 
 
 TEXTS: dict[str, Callable[[Any], RenderableType]] = {
-    "status": status,
     "peers": peers,
-    "reload": reload,
     "block": lambda row: f"{row['what']} is blocked for {duration(row['seconds'])}",
     "unblock": lambda row: f"{row['what']} is no longer blocked",
     "blocks": blocks,
 }
 
 
-def _query(path: str | None, command: str, arguments: dict[str, Any]) -> Any:
-    """A mistake in /etc/srpnode.toml does not hide the service that is still running."""
+def query(path: str | None, command: str, arguments: dict[str, Any]) -> tuple[Config, Any]:
+    """Returns the configuration that leads to the node, and its answer.
+
+    A mistake in /etc/srpnode.toml does not hide the service that is still running.
+    """
     try:
         config = configuration.load(path).config
     except OperatorError as error:
@@ -245,16 +245,16 @@ def _query(path: str | None, command: str, arguments: dict[str, Any]) -> Any:
             with contextlib.suppress(OperatorError):
                 answer = control.ask(Config(), command, **arguments)
                 print(error, file=sys.stderr)
-                return answer
+                return Config(), answer
         raise
-    return control.ask(config, command, **arguments)
+    return config, control.ask(config, command, **arguments)
 
 
 def ask(options: argparse.Namespace) -> int:
     """Sends the command to the running node, and shows the answer."""
     given = vars(options)
     arguments: dict[str, Any] = {name: given[name] for name in ("what", "seconds") if name in given}
-    answer = _query(options.config, options.command, arguments)
+    _, answer = query(options.config, options.command, arguments)
     show(options, answer, TEXTS[options.command](answer))
     for text in answer.get("warnings", ()) if isinstance(answer, dict) else ():
         print(printable(f"warning: {text}"), file=sys.stderr)

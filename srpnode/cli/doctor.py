@@ -3,6 +3,7 @@
 import argparse
 import asyncio
 import contextlib
+import itertools
 import operator
 import secrets
 import shutil
@@ -10,19 +11,22 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
+from urllib.parse import urlsplit
 
 from rich.table import Column, Table
 from rich.text import Text
 
 from srpnode import parse
+from srpnode.cli import trials
 from srpnode.cli.formatting import show
+from srpnode.config import issuers
 from srpnode.config import load as configuration
-from srpnode.config.schema import Config
+from srpnode.config.schema import Application, Config
 from srpnode.daemon import control, health, interfaces, preflight
 from srpnode.daemon.units import amount
 from srpnode.errors import OperatorError
 from srpnode.parse import format_endpoint
-from srpnode.peer.errors import UnreachableError
+from srpnode.peer.errors import NetworkError, UnreachableError
 from srpnode.peer.transport import netcheck, probe
 from srpnode.peer.transport.service import Service
 
@@ -109,6 +113,8 @@ def _examine(path: str | None, via: list[parse.Via]) -> Iterator[Finding]:
             yield asyncio.run(_test_url(service))
         if status.get("http") and not services:
             yield asyncio.run(_test_own_service(status["http"]["url"]))
+        yield from _test_tokens(config)
+        yield from _test_history(config, status, services)
         others = _choose_observers(status, via or [], services)
         yield from asyncio.run(_outside(config, status, others))
     except OperatorError as error:
@@ -143,8 +149,63 @@ async def _test_own_service(url: str) -> Finding:
     service = Service(parse.url(url))
     finding = await _test_url(service)
     if finding.state == BAD:
-        return Finding("HTTP service", WARNING, finding.text, "journalctl -u srpnode-http")
+        return Finding("HTTP service", WARNING, finding.text, "journalctl -u srpnode")
     return Finding("HTTP service", FINE, f"{service.url} works; test the public URL with --via URL")
+
+
+def _test_tokens(config: Config) -> Iterator[Finding]:
+    for issuer in issuers.effective(config):
+        check = f"tokens of {issuer.name}"
+        try:
+            verdict = trials.judge_token(config, issuer)
+        except OperatorError as error:
+            yield Finding(check, WARNING, f"not tested: {error}")
+            continue
+        if verdict == "token_invalid":
+            text = "the node refuses a new token, because it runs with another secret"
+            yield Finding(check, BAD, text, "systemctl reload srpnode")
+        elif verdict == "admitted":
+            yield Finding(check, FINE, "the node accepts a new token")
+        else:
+            yield Finding(check, WARNING, f"the node refuses a new token: {verdict}")
+
+
+def _test_history(
+    config: Config, status: dict[str, Any], services: list[Service]
+) -> Iterator[Finding]:
+    """Through each given URL, or else at the service itself under a name that it accepts."""
+    applications = [each for each in config.application if each.history != "off"]
+    hosts = {service.url: urlsplit(service.url).hostname or "" for service in services}
+    if not services and status.get("http"):
+        host = parse.endpoint([*config.history.hosts, "localhost"][0])[0]
+        hosts[parse.url(status["http"]["url"])] = host.lower()
+    if applications and not hosts:
+        remedy = "install srpnode-web, set http.listen, and see journalctl -u srpnode"
+        yield Finding("history", BAD, "nothing is stored without the HTTP service", remedy)
+    for (url, host), application in itertools.product(hosts.items(), applications):
+        yield _test_application(config, application, url, host, is_own=not services)
+
+
+def _test_application(
+    config: Config, application: Application, url: str, host: str, is_own: bool
+) -> Finding:
+    check = f"history of {application.name}"
+    try:
+        token = trials.token_for(config, application)
+    except OperatorError as error:
+        return Finding(check, WARNING, f"not tested: {error}")
+    try:
+        asyncio.run(trials.read_history(url, host, application, token))
+    except UnreachableError as error:
+        if is_own:  # access rules may exclude this machine
+            return Finding(check, WARNING, f"not tested: {error}")
+        return Finding(check, BAD, str(error), PROXY_REMEDY)
+    except (NetworkError, OSError) as error:
+        remedy = "systemctl reload srpnode, then see `srpnode status`"
+        if "history.hosts" in str(error):
+            remedy = f"add {host} to history.hosts, then systemctl reload srpnode"
+        return Finding(check, BAD, f"{url}: {error}", remedy)
+    return Finding(check, FINE, f"can be read at {url}")
 
 
 def _judge(check: str, text: str, harm: str, remedy: str, state: str = WARNING) -> Finding:

@@ -144,7 +144,10 @@ COMMANDS: dict[str, tuple[str, tuple[Option, ...]]] = {
         "print the node's bootstrap entries for applications",
         (*NODE, option("--toml", "print peer tables for another node's configuration")),
     ),
-    "status": ("show the health and counters of the running node", NODE),
+    "status": (
+        "show whether the server is healthy, and what it serves",
+        (*NODE, option("--all", "show the counters of each process instead")),
+    ),
     "peers": ("list the peers of the running node", NODE),
     "top": (
         "show live traffic of the running node; q quits",
@@ -173,7 +176,7 @@ COMMANDS: dict[str, tuple[str, tuple[Option, ...]]] = {
             option("--issuer NAME", "the issuer, if there are several"),
         ),
     ),
-    "reload": ("apply configuration changes to the running node", NODE),
+    "reload": ("apply configuration changes to all processes of the server", NODE),
     "block": (
         "temporarily block an address, a prefix, a cluster or the subject of a token",
         (
@@ -204,6 +207,7 @@ COMMANDS: dict[str, tuple[str, tuple[Option, ...]]] = {
             option("data DATA", "payload; standard input if omitted or -", nargs="?"),
             option("--ttl TIME", "how long the event stays cached (default: 6h)", seconds),
             option("--per-minute N", "packet rate limit; 0 disables it", PER_MINUTE),
+            option("--no-history", "do not store the event in history, and do not warn of that"),
             option(
                 "--timeout TIME",
                 "fail after this long without progress (default: 30s)",

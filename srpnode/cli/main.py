@@ -15,9 +15,7 @@ from srpnode.errors import OperatorError
 SHARED = {
     **{name: ("tunnel", name) for name in ("expose", "connect")},
     **{name: ("processes", name) for name in ("run", "web", "http", "check", "info")},
-    **dict.fromkeys(
-        ("status", "peers", "reload", "block", "unblock", "blocks"), ("answers", "ask")
-    ),
+    **dict.fromkeys(("peers", "block", "unblock", "blocks"), ("answers", "ask")),
 }
 
 
@@ -38,7 +36,12 @@ def main(arguments: list[str] | None = None) -> int:
 
             override(options.overrides)
         file, function = SHARED.get(options.command, (options.command, options.command))
-        status: int = getattr(import_module(f"srpnode.cli.{file}"), function)(options)
+        command = getattr(import_module(f"srpnode.cli.{file}"), function)
+        if options.command in ("web", "http"):
+            from srpnode.daemon.part import leaving_reason
+
+            command = leaving_reason()(command)
+        status: int = command(options)
         sys.stdout.flush()
         return status
     except OperatorError as error:

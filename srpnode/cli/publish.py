@@ -23,6 +23,11 @@ from srpnode.peer.wire.packing import PACKET_BYTES
 PROGRESS_S = 0.2
 DATAGRAM_BYTES = 1_360  # roughly, of a full packet
 STDIN = 0
+# Only the HTTP service knows whether an application has history.
+NO_URL = (
+    "warning: nothing was stored in history, because --via names no URL; "
+    "use --via https://HOST, or --no-history if the application has none"
+)
 
 
 @command
@@ -33,7 +38,8 @@ async def publish(options: argparse.Namespace) -> int:
     payload, size = await anext(payloads)
     total = size if len(payload) == size else os.fstat(STDIN).st_size or None
     clock = Clock(options.timeout)
-    async with member(options, clock, publish_per_minute=options.per_minute) as (net, sub):
+    more = {"publish_per_minute": options.per_minute, "history": not options.no_history}
+    async with member(options, clock, **more) as (net, sub):
         pace_log.disabled = True  # the progress bar shows the rate
         failures: list[Undelivered] = []
         sub.on("#undelivered", failures.append)
@@ -62,6 +68,9 @@ async def publish(options: argparse.Namespace) -> int:
     packets = f"{result['packets']} packet{'s' if result['packets'] != 1 else ''}"
     outcome = "history has committed them" if sub.has_history else "the network holds them"
     text = f"published {result['bytes']:,} bytes in {packets}; {outcome}"
+    has_url = any(isinstance(at, str) for at in options.via or ())
+    if options.via and not (has_url or options.no_history or options.json):
+        print(NO_URL, file=sys.stderr)
     show(options, {**result, "held": True, "committed": bool(sub.has_history)}, text)
     return 0
 

@@ -12,6 +12,8 @@ from typing import Any
 from srpnode import __version__
 from srpnode.compat import OLD_PEER_KEYS, add_aliases
 from srpnode.config import load as configuration
+from srpnode.config.applications import effective_access
+from srpnode.config.schema import Config
 from srpnode.daemon import gateway, issuers, journal
 from srpnode.daemon import systemd as service
 from srpnode.daemon.addresses import Addresses
@@ -19,11 +21,15 @@ from srpnode.daemon.blocks import find_target, is_subject
 from srpnode.daemon.carried import GatewayUsage
 from srpnode.daemon.compat import add_old_status
 from srpnode.daemon.control import Command
+from srpnode.daemon.edits import Edits
 from srpnode.daemon.health import Health
 from srpnode.daemon.identities import Identities
 from srpnode.daemon.journal import Journal
+from srpnode.daemon.parts import Parts
 from srpnode.daemon.policy import Policy
+from srpnode.daemon.service import ListingFile
 from srpnode.daemon.service import read_status as read_http_status
+from srpnode.daemon.terms import configured_terms
 from srpnode.errors import OperatorError
 
 OVERVIEW_S = 5.0  # for this time an overview of the peers is not counted again
@@ -47,6 +53,10 @@ class Commands:
 
     def __post_init__(self) -> None:
         self.health = Health(self.log)
+        self.listing = ListingFile(self.identities, self.log)
+        self.parts = Parts(self.identities.config, self.log)
+        self._edits = Edits(self.path, self.identities.config)
+        self._was_refused = False  # the last reload
         self._gateway_usage = GatewayUsage()
 
     def table(self) -> dict[str, Command]:
@@ -84,7 +94,11 @@ class Commands:
             "web": gateway.read_status(self.identities.config.web),
             "http": read_http_status(self.identities.config.http),
             "federation": list(self.identities.each_remote()),
+            "access": _describe_access(self.identities.config),
         }
+        status["processes"] = self.parts.describe(status, self.listing.configured_s)
+        self._edits.look(self.identities.config)
+        self.health.pending = [*self._edits.conditions(status["processes"], self._was_refused)]
         self._gateway_usage.add_to(status["identities"][0]["applications"], self.identities.config)
         self.health.is_unsaved = volume.is_unsaved or self.policy.blocks.is_unsaved
         self.health.is_refilling = self.identities.refill.is_running
@@ -153,15 +167,17 @@ class Commands:
         service.reloading()
         try:
             loaded = configuration.load(self.path)
-            applied, restart = self._take_over(loaded)
+            applied = self._take_over(loaded)
         except OperatorError as error:
-            self.health.reload_failed = True
+            self._was_refused = True
             problems = "; ".join(str(error).split("\n"))
             self.log.write(journal.REFUSED, f"keeping the previous configuration: {problems}")
             raise
         finally:
             service.ready(self.identities.summary())
-        self.health.reload_failed, self.health.awaiting_restart = False, restart
+        self._was_refused = False
+        self.listing.update()  # the parts follow it
+        restart = self._edits.awaiting_restart(self.status()["processes"])
         text = f"applied: {', '.join(applied) or 'nothing'}"
         if restart:
             text += f"; needs a restart: {', '.join(restart)}"
@@ -169,26 +185,38 @@ class Commands:
         warnings = {"warnings": [*loaded.warnings]} if loaded.warnings else {}
         return {"applied": applied, "restart": restart, **warnings}
 
-    def _take_over(self, loaded: configuration.Loaded) -> tuple[list[str], list[str]]:
-        """Applies the new configuration. Returns changed keys, and keys that need a restart."""
+    def _take_over(self, loaded: configuration.Loaded) -> list[str]:
+        """Applies the new configuration. Returns the keys that it changed."""
         config = copy.deepcopy(self.identities.config)
         for warning in loaded.warnings:
             self.log.write(journal.CONFIGURATION, warning)
-        changed = configuration.take_over(config, loaded.config)
+        changed = configuration.take_over(config, loaded.config)[0]
         gate, before = issuers.load_gate(config), self.identities.gate
         self.identities.apply_policy(config, gate)
-        has_new_issuers = gate.issuers != before.issuers and not changed[0]
+        has_new_issuers = gate.issuers != before.issuers and not changed
         if has_new_issuers or gate.secrets != before.secrets:
-            changed[0].append("secrets")
+            changed.append("secrets")
         self.identities.config = config
         if self.policy.update(config, self.identities.traffic()):  # the quota may have changed
             self.identities.apply_policy(config)
         for worker, listen in zip(self.identities.workers, config.listen, strict=True):
             worker.listen = listen
-        if "limits.kernel_filter" in changed[0]:
+        if "limits.kernel_filter" in changed:
             self.identities.use_filter()
         self.log.level = journal.LEVELS[config.log.level]
-        if "log.addresses" in changed[0]:
+        if "log.addresses" in changed:
             self.log.addresses = journal.AddressFormat(config.log.addresses)
         self.addresses.follow(self.identities)
         return changed
+
+
+def _describe_access(config: Config) -> dict[str, Any]:
+    """Who may use the server, and which applications have history."""
+    access = effective_access(config)
+    lists = {"clusters": access.allow_clusters, "addresses": access.allow_prefixes}
+    return {
+        "tokens": configured_terms(config).tokens,
+        "only": [name for name, allowed in lists.items() if allowed],
+        "hosts": config.history.hosts,
+        "history": [each.name for each in config.application if each.history != "off"],
+    }

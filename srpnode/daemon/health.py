@@ -3,24 +3,18 @@
 /readyz, `status`, `doctor`, the status page, the journal and the metrics all show this one list.
 """
 
-import os
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Any, TypedDict
 
 from srpnode import parse
-from srpnode.config.locations import SUPERVISED
-from srpnode.config.schema import DEFAULT_HTTP_STATUS, DEFAULT_WEB_STATUS, Config
-from srpnode.daemon import history, identity, interfaces, journal, machine, own_names
+from srpnode.config.schema import Config
+from srpnode.daemon import history, identity, interfaces, journal, machine, own_names, parts
 from srpnode.daemon.ceilings import Ceilings
 from srpnode.daemon.journal import Journal, Level
 from srpnode.daemon.units import amount
 
 CRITICAL, WARNING = "critical", "warning"  # critical: clients are not being served
-GATEWAY_ENABLED = "/etc/systemd/system/multi-user.target.wants/srpnode-web.service"
-HTTP_ENABLED = "/etc/systemd/system/multi-user.target.wants/srpnode-http.service"
-HTTP_START_S = 15.0  # the HTTP service starts after the gateway
-GATEWAY_START_S = 5.0  # the gateway starts after the node
 PROXIED_CLIENTS = 4  # fewer at one private address may be the operator's own
 HISTORY_REMEDY = "raise history_bytes and reload, or purge with `srpnode history`"
 QUOTA_REMEDY = "raise limits.volume_bytes_per_month and reload, or wait for the next month"
@@ -29,10 +23,10 @@ QUOTA_REMEDY = "raise limits.volume_bytes_per_month and reload, or wait for the 
 KINDS = {
     "loop_stalled": (CRITICAL, "see journalctl -u srpnode, then restart the service"),
     "quota_exhausted": (CRITICAL, QUOTA_REMEDY),
-    "gateway_down": (CRITICAL, "see journalctl -u srpnode-web, or disable that service"),
-    "http_down": (CRITICAL, "see journalctl -u srpnode-http, or disable that service"),
+    "gateway_down": (CRITICAL, "see journalctl -u srpnode, or disable srpnode-web"),
+    "http_down": (CRITICAL, "see journalctl -u srpnode, or disable srpnode-http"),
     "not_started": (WARNING, "the output of `srpnode run --web` says why"),
-    "fallback_down": (WARNING, "change that key, then systemctl restart srpnode-web"),
+    "fallback_down": (WARNING, "change that key, then systemctl restart srpnode"),
     "quota_low": (WARNING, QUOTA_REMEDY),
     "history_down": (WARNING, "clients queue their events until the engine works again"),
     "history_at_risk": (WARNING, "check the disk, or the NATS servers"),
@@ -48,7 +42,7 @@ KINDS = {
     "peer_cloned": (WARNING, "delete the copied .key files on one server, and restart it"),
     "cache_syncing": (WARNING, "wait before you stop another server"),
     "too_many_peers": (WARNING, "list fewer servers in [[peer]]"),
-    "private_address": (WARNING, "set advertise to the public address, unless clients are local"),
+    "private_address": (WARNING, "set advertise to the public address, or set private_network"),
     "no_ipv4": (WARNING, "give the server a public IPv4 address, unless all clients have IPv6"),
     "advertise_unresolved": (WARNING, "the node keeps its last address until DNS works again"),
     "source_rewritten": (WARNING, "use host networking, or externalTrafficPolicy: Local"),
@@ -57,7 +51,8 @@ KINDS = {
     "limit_reached": (WARNING, "raise that setting, unless the traffic is unwanted"),
     "cache_full": (WARNING, "raise that setting or use history, if clients miss events"),
     "single_identity": (WARNING, "add a second [[listen]] or a [[peer]]"),
-    "restart_pending": (WARNING, "systemctl try-restart 'srpnode*'"),
+    "restart_pending": (WARNING, "systemctl restart srpnode"),
+    "reload_pending": (WARNING, "run `srpnode check`, then systemctl reload srpnode"),
     "reload_failed": (WARNING, "fix what `srpnode check` reports, then reload"),
 }
 
@@ -88,8 +83,7 @@ class Health:
 
     log: Journal
     stalled: str = ""  # why a loop does not serve
-    awaiting_restart: Sequence[str] = ()  # keys, as of the last reload
-    reload_failed: bool = False
+    pending: Sequence[tuple[str, str]] = ()  # the conditions of edits.py
     is_unsaved: bool = False  # the last write of a state file failed
     is_refilling: bool = False
     client_addresses: Sequence[str] = ()  # a sample
@@ -108,13 +102,9 @@ class Health:
             found.append(("cache_syncing", "the cache of another server is still being received"))
         if self.stalled:
             found.append(("loop_stalled", self.stalled))
-        if not status["web"] and _expects_gateway(config, status["uptime"]):
-            found.append(("gateway_down", "the browser gateway is not running"))
-        found += _services(status, config)
-        if self.awaiting_restart:
-            found.append(("restart_pending", f"not in effect: {', '.join(self.awaiting_restart)}"))
-        if self.reload_failed:
-            found.append(("reload_failed", "the last reload was refused; a restart may fail too"))
+        if status["web"]:
+            found += (("fallback_down", problem) for problem in status["web"]["problems"])
+        found += [*parts.conditions(status["processes"]), *self.pending]
         return [
             Condition(name=name, severity=severity, text=text, remedy=remedy)
             for name, (severity, remedy) in KINDS.items()
@@ -136,35 +126,14 @@ class Health:
 
 
 def fails_readiness(condition: Condition, is_strict: bool) -> bool:
-    """A busy node is always at some limit, such as a full cache, and must still become ready."""
-    is_busy = condition["name"] in ("limit_reached", "cache_full")
-    return condition["severity"] == CRITICAL or (is_strict and not is_busy)
+    """A busy node is always at some limit, and an edit alone changes nothing. Both stay ready."""
+    is_harmless = condition["name"] in ("limit_reached", "cache_full", "reload_pending")
+    return condition["severity"] == CRITICAL or (is_strict and not is_harmless)
 
 
 def describe(condition: Condition) -> str:
     """A condition and its remedy on one line."""
     return "{name}: {text}; {remedy}".format_map(condition)
-
-
-def _expects_gateway(config: Config, uptime_s: float) -> bool:
-    """Whether the gateway's service is enabled, or a gateway has left its status file behind."""
-    is_enabled = config.web.status_file == DEFAULT_WEB_STATUS and os.path.exists(GATEWAY_ENABLED)
-    return (is_enabled and uptime_s > GATEWAY_START_S) or os.path.exists(config.web.status_file)
-
-
-def _services(status: Status, config: Config) -> Found:
-    for problem in status["web"]["problems"] if status["web"] else ():
-        yield "fallback_down", problem
-    http = config.http
-    is_enabled = http.status_file == DEFAULT_HTTP_STATUS and os.path.exists(HTTP_ENABLED)
-    is_due = (is_enabled and status["uptime"] > HTTP_START_S) or os.path.exists(http.status_file)
-    if http.listen and is_due and not status["http"]:
-        yield "http_down", "the HTTP service is not running"
-    if SUPERVISED in os.environ:  # a child that has run leaves its file, and counts as down
-        if not os.path.exists(config.web.status_file):
-            yield "not_started", "the browser gateway has not started"
-        if http.listen and not os.path.exists(http.status_file):
-            yield "not_started", "the HTTP service has not started"
 
 
 def _quota(status: Status, config: Config) -> Found:

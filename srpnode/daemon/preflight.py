@@ -7,19 +7,26 @@ import contextlib
 import errno
 import json
 import os
-import pwd
 import socket
-import subprocess
 from collections.abc import Iterator
+from pathlib import Path
 
 from srpnode import parse
 from srpnode.config.applications import effective_access
 from srpnode.config.load import Loaded
-from srpnode.config.schema import DEFAULT_FILE, Config
-from srpnode.daemon import blocks, gateway, identity, issuers, own_names, state_dir
+from srpnode.config.schema import Config, Http
+from srpnode.daemon import (
+    blocks,
+    gateway,
+    identity,
+    issuers,
+    own_names,
+    sandbox,
+    service,
+    state_dir,
+)
 from srpnode.errors import OperatorError
 
-SERVICE_USER = "srpnode"
 TCP_LISTEN = "0A"  # in /proc/net/tcp
 
 
@@ -32,17 +39,22 @@ def find_problems(loaded: Loaded) -> list[str]:
         *_foreign_addresses(config),
         *_unusable_state(config),
         *issuers.find_problems(config),
-        *_unreadable(loaded.files, [*issuers.named_files(config)]),
+        *_missing_nats_files(config),
+        *sandbox.find_problems(loaded),
     ]
 
 
 def find_taken_ports(config: Config) -> Iterator[str]:
-    """A warning if another program has the TCP port that the operator chose for the gateway."""
+    """Warnings if other programs have the TCP ports of the gateway or the HTTP service."""
     port, status = config.web.tcp_port, gateway.read_status(config.web)
     is_ours = status and status["entry"].get("tcpPort") == port
     if config.web.tcp and port and not is_ours and has_tcp_listener(port):
         remedy = "choose another, or have that web server forward /srp/ to http.listen"
         yield f"web.tcp_port: TCP port {port} is taken; {remedy}"
+    if config.http.listen not in ("", Http().listen):
+        port, status = parse.endpoint(config.http.listen)[1] or 0, service.read_status(config.http)
+        if not (status and status["url"].endswith(f":{port}")) and has_tcp_listener(port):
+            yield f"http.listen: TCP port {port} is taken; `ss -tlpn` names the process"
 
 
 def has_tcp_listener(port: int) -> bool:
@@ -94,23 +106,8 @@ def _saved_blocks(directory: str) -> list[str]:
         return []
 
 
-def _unreadable(files: tuple[str, ...], secret_files: list[str]) -> Iterator[str]:
-    """Files that root can read but the service cannot."""
-    try:
-        user = pwd.getpwnam(SERVICE_USER)
-    except KeyError:
-        return
-    if os.geteuid() != 0 or files[:1] != (DEFAULT_FILE,):
-        return
-    groups = os.getgrouplist(SERVICE_USER, user.pw_gid)
-    for path in filter(os.path.exists, (f"{DEFAULT_FILE}.d", *files, *secret_files)):
-        try:
-            subprocess.check_call(
-                ["test", "-r", path], user=user.pw_uid, group=user.pw_gid, extra_groups=groups
-            )
-        except subprocess.CalledProcessError:
-            for_group = f"chgrp {SERVICE_USER} {path} && chmod 640"
-            remedy = for_group if path in secret_files else "chmod a+rX"
-            yield f"{path}:1: file: the user {SERVICE_USER} cannot read it; {remedy} {path}"
-        except OSError:  # a container that forbids changing the user
-            return
+def _missing_nats_files(config: Config) -> Iterator[str]:
+    for key, path in sandbox.nats_files(config).items():
+        with contextlib.suppress(PermissionError):  # only this user cannot see it
+            if not Path(path).is_file():
+                yield f"{key}: there is no file {path}; create it, or correct the key"

@@ -33,7 +33,7 @@ from srpnode.daemon.journal import Journal, Level
 from srpnode.daemon.known_peers import KnownPeers
 from srpnode.daemon.monitor import Monitor
 from srpnode.daemon.policy import Policy
-from srpnode.daemon.service import ListingFile, read_status
+from srpnode.daemon.service import read_status
 from srpnode.daemon.stream_server import StreamServer
 from srpnode.daemon.watchdog import Watchdog
 from srpnode.errors import OperatorError
@@ -114,8 +114,7 @@ class Daemon:
             service.forget(address, port)
         self._identities.start(keys, self._addresses.snapshot, kept)
         self._addresses.follow(self._identities)
-        self._listing = ListingFile(self._identities, log)
-        self._listing.update()
+        self._commands.listing.update()
         self._monitor = Monitor(log)
         self._watchdog = Watchdog(self._identities.workers)
         stack.callback(self._watchdog.stop)
@@ -204,12 +203,13 @@ class Daemon:
                 self._report(f"{worker.name}: the I/O loop failed: {reason}")
                 self._stopping, self.status = "an I/O loop failed", 1
         self._monitor.look(self._identities.workers)
+        self._commands.parts.log_failures()
         self._greet()
         self._identities.adapt_filter()
         try:
             self._identities.federate()
             self._addresses.follow(self._identities)
-            self._listing.update()
+            self._commands.listing.update()
             if self._policy.update(self._identities.config, self._identities.traffic()):
                 self._identities.apply_policy(self._identities.config)
         except OperatorError as error:

@@ -33,18 +33,18 @@ class ListingFile:
         self._identities = identities
         self._log = log
         self._config = identities.config
-        self._configured_s = time.time()
+        self.configured_s = time.time()
         self._written: Listing | None = None
 
     def update(self) -> None:
         """Writes the file if anything has changed."""
         identities = self._identities
         if identities.config is not self._config:
-            self._config, self._configured_s = identities.config, time.time()
+            self._config, self.configured_s = identities.config, time.time()
         listing = Listing(
             [worker.entry() for worker in identities.workers],
             [_entry(remote) for remote in identities.each_remote() if remote["state"] == "up"],
-            self._configured_s,
+            self.configured_s,
         )
         path = listing_path(self._config)
         if listing != self._written and gateway.report(path, listing._asdict(), self._log):

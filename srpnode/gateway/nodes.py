@@ -29,12 +29,16 @@ class Nodes:
     def __init__(
         self, config: Config, selector: selectors.BaseSelector, stack: contextlib.ExitStack
     ) -> None:
-        self._listen = {listen.port: listen for listen in config.listen}
+        self.configure(config)
         self._told: dict[int, Identity] = {}  # by port
         self._socket = stack.enter_context(socket.socket(socket.AF_INET, socket.SOCK_DGRAM))
         self._socket.setblocking(False)
         self._socket.bind((str(ipaddress.IPv4Network(config.web.network)[1]), 0))
         selector.register(self._socket, selectors.EVENT_READ, lambda _mask: self._read())
+
+    def configure(self, config: Config) -> None:
+        """The next answers use these advertised ports."""
+        self._listen = {listen.port: listen for listen in config.listen}
 
     def ask(self) -> None:
         """Asks all nodes."""

@@ -7,17 +7,17 @@ import os
 import selectors
 import signal
 import socket
-import sys
 import time
 from collections.abc import Callable
 
 from srpnode import __version__
 from srpnode.config.load import Loaded
 from srpnode.config.schema import Config, Web
-from srpnode.daemon import interfaces, journal, signals, state_dir
+from srpnode.daemon import interfaces, journal, part, signals, state_dir
 from srpnode.daemon import systemd as service_manager
 from srpnode.daemon.gateway import report
 from srpnode.daemon.journal import Journal
+from srpnode.daemon.service import read_listing
 from srpnode.errors import OperatorError
 from srpnode.gateway import gateway, ports
 from srpnode.gateway.nodes import Nodes
@@ -33,20 +33,22 @@ def run(loaded: Loaded) -> int:
     log = Journal(loaded.config.log.level, loaded.config.log.addresses)
     try:
         with contextlib.ExitStack() as stack:
-            Service(loaded.config, log, stack).serve()
+            Service(loaded.config, next(iter(loaded.files), None), log, stack).serve()
     except OperatorError as error:
-        log.write(journal.FAILED, str(error)) if log.structured else print(error, file=sys.stderr)
-        return 1
+        return part.fail(error, log)
     return 0
 
 
 class Service:
     """One process with one thread."""
 
-    def __init__(self, config: Config, log: Journal, stack: contextlib.ExitStack) -> None:
+    def __init__(
+        self, config: Config, path: str | None, log: Journal, stack: contextlib.ExitStack
+    ) -> None:
         """Opens everything. Raises OperatorError."""
         self._config = config
         self._log = log
+        self._follower = part.Follower("web", config, path, log)
         self._stopping = ""
         self._ask_s = 0.0
         self._started_s = time.time()
@@ -62,12 +64,17 @@ class Service:
             "tcpPort": tcp.getsockname()[1] if tcp else 0,
             "fingerprint": _start(config, udp, tcp, unix),
         }
-        if address6 := interfaces.advertised_ipv6(config.listen[0]) or interfaces.public_ipv6():
-            self._entry["address6"] = address6
+        self._advertise_ipv6()
         self._rules = Rules(config, log)
         self._nodes = Nodes(config, self._selector, stack)
         stack.callback(gateway.stop)
         stack.callback(self._remove_status)
+
+    def _advertise_ipv6(self) -> None:
+        self._entry.pop("address6", None)
+        first = self._config.listen[0]
+        if address6 := interfaces.advertised_ipv6(first) or interfaces.public_ipv6():
+            self._entry["address6"] = address6
 
     def _listen(
         self,
@@ -99,6 +106,7 @@ class Service:
         self._log.write(journal.READY, text)
         service_manager.ready(text)
         while not self._stopping:
+            self._follow_reload()
             self._rules.follow()
             gateway.serve(self._selector.fileno(), TURN_MS)
             self._take_events()
@@ -119,6 +127,15 @@ class Service:
         for key, mask in self._selector.select(timeout_s):
             key.data(mask)
 
+    def _follow_reload(self) -> None:
+        listing = read_listing(self._config)
+        if self._follower.is_due(listing):
+            if config := self._follower.load(self._config, listing):
+                self._config = config
+                self._advertise_ipv6()
+                self._nodes.configure(config)
+            self._nodes.ask()  # the advertised address may have changed
+
     def _follow_nodes(self) -> None:
         if time.monotonic() >= self._ask_s or not self._nodes.are_known():
             self._ask_s = time.monotonic() + ASK_S
@@ -136,6 +153,7 @@ class Service:
             "counters": counters,
             "volume": [self._started_s, counters["carried_bytes"] - counters["node_bytes"]],
             "applications": self._rules.usage(),
+            "configuration": self._follower.report(),
         }
         report(self._config.web.status_file, status, self._log)
 

@@ -2,13 +2,11 @@
 
 import asyncio
 import contextlib
-import copy
 import logging
 import os
 import resource
 import signal
 import socket
-import sys
 import time
 from collections import Counter
 
@@ -16,9 +14,8 @@ from aiohttp import web
 from aiohttp.http import HttpProcessingError
 
 from srpnode import __version__, parse
-from srpnode.config import load as configuration
 from srpnode.config.schema import Config
-from srpnode.daemon import gateway, http_server, journal, state_dir, systemd
+from srpnode.daemon import gateway, http_server, journal, part, state_dir, systemd
 from srpnode.daemon.journal import Journal
 from srpnode.errors import OperatorError
 from srpnode.service.files import MISSING
@@ -43,8 +40,7 @@ def run(config: Config, path: str | None) -> int:
         with http_server.listen(config.http.listen, "http.listen") as listener:
             asyncio.run(Process(config, path, log).serve(listener))
     except OperatorError as error:
-        log.write(journal.FAILED, str(error)) if log.structured else print(error, file=sys.stderr)
-        return 1
+        return part.fail(error, log)
     return 0
 
 
@@ -52,11 +48,10 @@ class Process:
     """Starts and stops the server, reloads it, and reports its status."""
 
     def __init__(self, config: Config, path: str | None, log: Journal) -> None:
-        self._path = path
+        self._follower = part.Follower("http", config, path, log)
         self._log = log
         self._server = Server(config)
         self._signals: asyncio.Queue[signal.Signals] = asyncio.Queue()
-        self._configured_s = 0.0
         self._started_s = time.time()
         host, port = parse.endpoint(config.http.listen)
         host = {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(host, host)
@@ -103,8 +98,7 @@ class Process:
     async def _turn(self) -> None:
         server = self._server
         server.tick()
-        if server.listing and server.listing.configured_s != self._configured_s:
-            self._configured_s = server.listing.configured_s
+        if self._follower.is_due(server.listing):
             await self._reload()
         status = {
             "time": time.time(),
@@ -114,22 +108,15 @@ class Process:
             "counters": server.counts,
             "volume": [self._started_s, server.counts["carried_bytes"]],
             "history": server.history.status(),
+            "configuration": self._follower.report(),
         }
         gateway.report(server.config.http.status_file, status, self._log)
         systemd.alive()
 
     async def _reload(self) -> None:
-        try:
-            loaded = await asyncio.to_thread(configuration.load, self._path)  # it may resolve names
-        except OperatorError as error:
-            problems = "; ".join(str(error).split("\n"))
-            self._log.write(journal.REFUSED, f"keeping the previous configuration: {problems}")
-            return
-        config = copy.deepcopy(self._server.config)
-        if applied := configuration.take_over(config, loaded.config)[0]:
-            await self._server.configure(config)
-            self._log.level = journal.LEVELS[config.log.level]
-            self._log.write(journal.RELOADED, f"the HTTP service applied: {', '.join(applied)}")
+        server = self._server
+        if config := await asyncio.to_thread(self._follower.load, server.config, server.listing):
+            await server.configure(config)
 
 
 class _LibraryLog(logging.Handler):

@@ -39,7 +39,7 @@ def test_the_example_serves_its_applications_and_shows_them_by_name(make_node):
     assert cached == {"chat": 1, "sensors": 1, "other": 0}
     page = node.http("/metrics")[1]
     assert 'srpnode_application_peers{identity="a",application="chat"} 1\n' in page
-    for command in (["status"], ["top", "-n1"]):
+    for command in (["status", "--all"], ["top", "-n1"]):
         text = srpnode(*command, "-c", str(node.file)).stdout
         assert re.search(r"chat +a +1 of 5.* of 8(\.0+)? MB", text), text
 

@@ -105,7 +105,7 @@ def test_status_and_peers_show_what_the_node_counted(node: Node) -> None:
     assert first["counters"]["out_pong"] >= 2
     assert first["counters"]["drop_short"] + first["counters"]["drop_magic"] == 1
     assert first["gauges"]["cache_max_bytes"] == 16_000_000
-    text = srpnode("status", "-c", str(node.file), check=True).stdout
+    text = srpnode("status", "--all", "-c", str(node.file), check=True).stdout
     assert f"process {status['pid']}" in text
     assert first["peerId"] in text
     siblings = node.ask("peers")
@@ -281,7 +281,7 @@ def test_nat_auto_finds_its_type_through_two_others(make_node: MakeNode) -> None
         assert time.monotonic() < deadline
         time.sleep(0.2)
     assert [item["natType"] for item in node.ask("status")["identities"]] == [31, 31]
-    assert srpnode("status", "-c", str(node.file), check=True).stdout.count("unrestricted") == 2
+    assert srpnode("status", "--all", "-c", str(node.file)).stdout.count("unrestricted") == 2
 
 
 def test_any_datagram_leaves_it_serving(node: Node) -> None:

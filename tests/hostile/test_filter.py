@@ -168,7 +168,7 @@ def test_the_command_has_it_when_it_is_told_to(node: Node) -> None:
         node.write("[limits]", 'kernel_filter = "on"')
         node.start()
         assert [identity["filter"] for identity in node.ask("status")["identities"]] == ["on", "on"]
-        assert "filter   on\n" in srpnode("status", "-c", str(node.file)).stdout
+        assert "filter   on\n" in srpnode("status", "--all", "-c", str(node.file)).stdout
         send_garbage(node, 50)
         done = srpnode("ping", "-n", "1", f"127.0.0.1:{node.ports[0]}")
         assert done.returncode == 0, done

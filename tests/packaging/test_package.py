@@ -21,12 +21,15 @@ from srpnode.daemon import journal
 from tests.compat import release
 from tests.interop import reference
 from tests.interop.waiting import eventually
+from tests.packaging import settings
 from tests.packaging.machine import IMAGES, ROOT, Machine, MachineError
 
 DEADLINE_S = 60.0
 CONF = "/etc/srpnode.toml"
 SOURCE = "deb [signed-by=/etc/apt/keyrings/srpnode.asc] http://127.0.0.1:8000 ./"
 NEWER = "99.0"
+UNITS = ["srpnode", "srpnode-web", "srpnode-http"]
+READINESS = "import urllib.request as r; print(r.urlopen('http://127.0.0.1:9511/readyz').read())"
 PUBLIC = "203.0.113.9"
 REPOSITORY = "https://srpnode.example/apt"  # as the examples name it
 
@@ -355,10 +358,10 @@ def test_an_unreadable_drop_in_folder_fails_check_reload_and_start(machine):
 
 
 def test_the_documented_overrides_allow_a_low_port_and_another_state_dir(machine):
-    settings = re.findall(r"`([A-Z]\w+=\w+)`", (ROOT / "docs/server.md").read_text())
+    lines = re.findall(r"`([A-Z]\w+=\w+)`", (ROOT / "docs/server.md").read_text())
     override = machine.path("/etc/systemd/system/srpnode.service.d/override.conf")
     override.parent.mkdir(exist_ok=True)
-    override.write_text("\n".join(["[Service]", *settings]).replace("DIRECTORY", "/srv/state"))
+    override.write_text("\n".join(["[Service]", *lines]).replace("DIRECTORY", "/srv/state"))
     drop_in = machine.path(f"{CONF}.d/low.toml")
     drop_in.write_text('state_dir = "/srv/state"\nlisten = [{port = 443}, {}]')
     machine.run("install", "-d", "-o", "srpnode", "/srv/state")
@@ -523,14 +526,14 @@ def check_going_private(machine):
 
 def check_container_command(machine):
     """Runs what the image runs, as its user, with only its volume writable."""
-    machine.run("systemctl", "stop", "srpnode-http", "srpnode-web", "srpnode")
+    machine.run("systemctl", "stop", "srpnode")
     machine.run("cp", "/usr/share/srpnode/container.toml", f"{CONF}.d")
-    settings = ("User=srpnode", "ProtectSystem=strict", "ReadWritePaths=/var/lib/srpnode")
-    options = [f"--property={setting}" for setting in settings]
+    properties = ("User=srpnode", "ProtectSystem=strict", "ReadWritePaths=/var/lib/srpnode")
+    options = [f"--property={setting}" for setting in properties]
     machine.run("systemd-run", "--unit=image", *options, "srpnode", "run", "--web")
     eventually(
         lambda: re.search(
-            "(?ms)^browsers .*^HTTP ", machine.run("srpnode", "status", check=False).stdout
+            "(?ms)^browsers .*^HTTP ", machine.run("srpnode", "status", "--all", check=False).stdout
         ),
         "both children",
         nap_s=1,
@@ -542,7 +545,7 @@ def check_container_command(machine):
 
 
 @pytest.mark.usefixtures("repository")
-def test_a_gateway_for_browsers_comes_and_goes_with_its_package(machine: Machine) -> None:
+def test_a_gateway_for_browsers_comes_with_its_package(machine: Machine) -> None:
     assert "apt install srpnode-web" in machine.run("srpnode", "web", check=False).stderr
     apt(machine, "install", "srpnode-web")
     told = gateway(machine)
@@ -556,6 +559,135 @@ def test_a_gateway_for_browsers_comes_and_goes_with_its_package(machine: Machine
     check_http_service(machine)
     check_going_private(machine)
     machine.run("PYTHONPATH=/usr/share/srpnode/python", "python3", "-B", "-c", "import nats")
+
+
+def status_of(machine):
+    return json.loads(machine.run("srpnode", "status", "--json").stdout)
+
+
+def conditions_of(machine):
+    return {item["name"]: item["text"] for item in status_of(machine)["conditions"]}
+
+
+def process_ids(machine):
+    """Of node, gateway and HTTP service, once systemd has done its jobs. 0: not running."""
+    eventually(lambda: "srpnode" not in machine.run("systemctl", "list-jobs").stdout, "no jobs")
+    said = machine.run("systemctl", "show", "--property=MainPID", "--value", *UNITS).stdout
+    return [*map(int, said.split())]
+
+
+def systemctl(machine, *words):
+    machine.run("systemctl", *words)
+    return process_ids(machine)
+
+
+def started_at_boot(machine):
+    said = machine.run("systemctl", "list-dependencies", "--all", "--plain", "multi-user.target")
+    return {unit for unit in UNITS if f"{unit}.service" in said.stdout}
+
+
+def journal_of(machine):
+    return machine.run("journalctl", "-u", "srpnode", "--no-pager", "-n", "60").stdout
+
+
+def test_one_name_starts_stops_enables_and_disables_all_three(machine):
+    assert systemctl(machine, "disable", "--now", "srpnode") == [0, 0, 0]
+    assert started_at_boot(machine) == set()
+    for name in ("srpnode", "srpnode-web"):
+        shutil.copy(package(name), machine.path(f"/root/{name}.deb"))
+    machine.run("dpkg", "--install", "/root/srpnode.deb", "/root/srpnode-web.deb")
+    assert process_ids(machine) == [0, 0, 0]
+
+    assert all(systemctl(machine, "enable", "--now", "srpnode"))
+    assert started_at_boot(machine) == set(UNITS)
+
+
+@pytest.mark.parametrize("part", [1, 2], ids=["gateway", "http"])
+def test_a_crashed_part_restarts_alone_and_the_journal_of_the_server_says_so(machine, part):
+    before = process_ids(machine)
+
+    machine.run("kill", "-KILL", str(before[part]))
+
+    eventually(lambda: process_ids(machine)[part] not in (0, before[part]), "a new process")
+    assert [a != b for a, b in zip(before, process_ids(machine), strict=True)].count(True) == 1
+    text = f"{['gateway', 'HTTP service'][part - 1]} failed: signal, status KILL"
+    eventually(lambda: text in journal_of(machine), text)
+
+
+def test_the_journal_of_the_server_says_why_a_part_cannot_start(machine):
+    drop_in = machine.path(f"{CONF}.d/taken.toml")
+    drop_in.write_text('http.listen = "127.0.0.1:8000"')  # the repository has this port
+    assert "TCP port 8000 is taken" in machine.run("srpnode", "check").stderr
+
+    machine.run("systemctl", "restart", "srpnode")
+
+    failure = "the HTTP service failed: http.listen"
+    eventually(lambda: failure in journal_of(machine), failure, nap_s=0.5)
+    assert "http.listen" in conditions_of(machine)["http_down"]
+    drop_in.unlink()
+    assert all(systemctl(machine, "restart", "srpnode"))
+
+
+def test_a_file_that_only_the_node_can_read_fails_check_and_reload(machine):
+    machine.run("sh", "-ec", f"chgrp srpnode {CONF}; chmod 640 {CONF}")
+
+    checked = machine.run("srpnode", "check", check=False)
+    reloaded = machine.run("systemctl", "reload", "srpnode", check=False)
+
+    assert (checked.returncode, reloaded.returncode) == (1, 1)
+    assert re.findall(r"the user (\S+) cannot read it", checked.stderr) == UNITS[1:]
+    assert CONF in conditions_of(machine)["reload_failed"]
+    machine.run("sh", "-ec", f"chgrp root {CONF}; chmod 644 {CONF}; systemctl reload srpnode")
+    assert "reload_failed" not in conditions_of(machine)
+
+
+def test_check_knows_the_sandbox_of_each_service(machine):
+    machine.run("install", "-m", "644", "/dev/null", "/root/nats")
+    machine.run("install", "-m", "640", "-g", "srpnode", "/dev/null", "/etc/nats.pem")
+    keys = "engine=nats://127.0.0.1", "credentials_file=/root/nats", "ca_file=/etc/nats.pem"
+    options = [f"--set=history.{key}" for key in (*keys, "certificate_file=/etc/none.pem")]
+    options += ["--set=web.state_dir=/srv/web", "--set=http.listen=127.0.0.1:80"]
+
+    said = machine.run("srpnode", "check", *options, check=False).stderr
+
+    assert "/root/nats:1: file: the sandbox of srpnode-http hides it" in said
+    assert "/etc/nats.pem:1: file: the user srpnode-http cannot read it" in said
+    assert "history.certificate_file: there is no file /etc/none.pem" in said
+    assert "ReadWritePaths=/srv/web with `systemctl edit srpnode-web`" in said
+    assert "http.listen: port 80 needs privileges" in said
+
+
+def test_a_restart_gives_each_process_the_new_value_of_every_key(machine):
+    text, values = settings.changed()
+    original, before = machine.path(CONF).read_text(), process_ids(machine)
+    machine.run("install", "-m", "640", "-g", "srpnode-http", "/dev/null", settings.NATS_FILE)
+    machine.path(CONF).write_text(f'{text}\n[[application]]\nname = "kept"\nhistory = "1d"\n')
+    machine.run("srpnode", "check")
+    readiness = machine.run("python3", "-c", READINESS).stdout
+    pending = re.search("restart_pending: not in effect: (.*?);", readiness)
+    assert set(pending[1].split(", ")) == {re.sub(r"^listen\..*", "listen", key) for key in values}
+
+    after = systemctl(machine, "restart", "srpnode")
+
+    assert all(after)
+    assert not set(after) & set(before)
+    status = status_of(machine)
+    used = [process["settings"] for process in status["processes"].values()]
+    assert {key: {at[key] for at in used if key in at} for key in values} == {
+        key: {value} for key, value in values.items()
+    }
+    assert [status["pid"], status["web"]["pid"], status["http"]["pid"]] == after
+    assert status["http"]["history"]["engine"] == "nats"
+    assert "restart_pending" not in conditions_of(machine)
+    ports = set(re.findall(r":(\d+) ", machine.run("ss", "-Htuln").stdout))
+    assert ports & {"3512", "3515", "3516", "9511"} == set()
+    assert ports >= {"4512", "4514", "4515", "4516", "9611"}
+    machine.run("test", "-f", f"{values['web.state_dir']}/gateway.pem")
+    machine.path(CONF).write_text(original)
+    assert all(systemctl(machine, "restart", "srpnode"))
+
+
+def test_the_gateway_goes_with_its_package(machine):
     machine.run("systemctl", "stop", "srpnode-web")
     is_down = "the browser gateway is not running"
     eventually(lambda: is_down in machine.run("srpnode", "status").stdout, is_down, nap_s=1)
@@ -656,6 +788,24 @@ def test_the_previous_release_upgrades_and_keeps_serving(machine, repository, ol
             late.listen("room", "news")
             late.wait_message(b"before the upgrade")
     check_introduction(machine)
+    assert started_at_boot(machine) == set(UNITS)
+    assert systemctl(machine, "disable", "--now", "srpnode") == [0, 0, 0]
+    assert started_at_boot(machine) == set()
+    apt(machine, "purge", "srpnode", "srpnode-web")
+    assert not list(machine.path("/etc/systemd/system").glob("*.wants/srpnode*"))
+
+
+def test_an_upgrade_does_not_start_a_disabled_gateway(machine, repository):
+    publish(machine, repository, *release.RELEASES[-1].packages())
+    apt(machine, "install", "srpnode", "srpnode-web")
+    machine.run("systemctl", "disable", "--now", "srpnode-web")
+
+    publish(machine, repository, package(), package("srpnode-web"))
+    apt(machine, "--with-new-pkgs", "upgrade")
+
+    assert [*map(bool, process_ids(machine))] == [True, False, True]
+    assert [*map(bool, systemctl(machine, "restart", "srpnode"))] == [True, False, True]
+    assert status_of(machine)["processes"]["web"]["state"] == "off"
     apt(machine, "purge", "srpnode", "srpnode-web")
 
 
@@ -696,8 +846,8 @@ def test_cloud_init_sets_up_a_first_server(machine: Machine) -> None:
 @pytest.mark.usefixtures("repository")
 def test_ansible_sets_up_a_first_server(machine: Machine) -> None:
     shutil.copytree(ROOT / "examples/ansible", machine.path("/root"), dirs_exist_ok=True)
-    settings = f"repository=http://127.0.0.1:8000 advertise={PUBLIC}"
-    where = ["-i", "/root/inventory.ini", "--limit=node1*", "--connection=local", "-e", settings]
+    variables = f"repository=http://127.0.0.1:8000 advertise={PUBLIC}"
+    where = ["-i", "/root/inventory.ini", "--limit=node1*", "--connection=local", "-e", variables]
     command = ["HOME=/root", "LC_ALL=C.UTF-8", "ansible-playbook", *where, "/root/srpnode.yml"]
     machine.run(*command)
     check_first_server(machine)

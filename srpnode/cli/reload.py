@@ -1,0 +1,57 @@
+"""The command `srpnode reload`: it succeeds only when every process has applied the change."""
+
+import argparse
+import sys
+import time
+
+from srpnode.cli.answers import query
+from srpnode.cli.formatting import fields, show
+from srpnode.config.schema import Config
+from srpnode.daemon import control
+from srpnode.daemon.part import TITLES
+from srpnode.daemon.parts import Part
+from srpnode.errors import OperatorError
+from srpnode.terminal import printable
+
+PATIENCE_S = 15.0  # systemd allows a reload 30 s
+POLL_S = 0.1
+
+
+def reload(options: argparse.Namespace) -> int:
+    """Shows what was applied. Raises OperatorError."""
+    config, answer = query(options.config, "reload", {})
+    warnings = _await_parts(config)
+    titles = {"applied": "applied", "restart": "needs a restart"}
+    rows = {title: ", ".join(answer[key]) or "nothing" for key, title in titles.items()}
+    show(options, answer, fields(rows))
+    for text in (*answer.get("warnings", ()), *warnings):
+        print(printable(f"warning: {text}"), file=sys.stderr)
+    return 0
+
+
+def _await_parts(config: Config) -> list[str]:
+    """Returns warnings. A part that was stopped reads the file when it starts."""
+    end_s = time.monotonic() + PATIENCE_S
+    due: set[str] = set()
+    while True:
+        # An older node may still be running.
+        parts: dict[str, Part] = control.ask(config, "status").get("processes", {})
+        due |= {name for name, part in parts.items() if part["reloading"] or part["failure"]}
+        due -= {name for name, part in parts.items() if _has_followed(part)}
+        if not due or time.monotonic() > end_s:
+            break
+        time.sleep(POLL_S)
+    problems = [
+        f"{TITLES[name]} has not: {part['failure'] or part['refusal'] or 'it does not respond'}"
+        for name, part in parts.items()
+        if name in due or part["refusal"]
+    ]
+    if problems:
+        remedy = "fix what `srpnode check` reports, then reload again"
+        lines = ["the node has applied the configuration, but", *problems, remedy]
+        raise OperatorError(printable("\n".join(lines)))
+    return [f"{TITLES[name]} is not running" for name, at in parts.items() if at["state"] == "down"]
+
+
+def _has_followed(part: Part) -> bool:
+    return part["state"] == "running" and not part["reloading"]
