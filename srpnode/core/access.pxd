@@ -4,10 +4,11 @@ A refused endpoint stays unvalidated, so no other datagram needs a check. proofs
 end, and gate.py packs the settings.
 """
 from libc.stdint cimport int32_t, int64_t, uint8_t, uint32_t, uint64_t
+from libc.string cimport strlen
 
 from srpnode.core cimport admission, counters, events, ipv6, peers, proofs, rate, srp, state
 from srpnode.core cimport traits, validation, verdicts
-from srpnode.core.state cimport Gate, Packet, State, Token
+from srpnode.core.state cimport Gate, Holder, Packet, State, Token
 
 cdef enum:
     FAILURES_PER_SECOND = 16    # of one endpoint; further pongs are dropped unchecked
@@ -139,12 +140,17 @@ cdef inline uint32_t counter_of(uint8_t code) noexcept nogil:
     """These verdicts and their counters have the same order."""
     return counters.DROP_TOKEN_MISSING + code - verdicts.TOKEN_MISSING
 
-cdef inline void count_refusal(State *s, uint8_t code, srp.Endpoint at) noexcept nogil:
+cdef inline void count_refusal(State *s, uint8_t code, const Packet *pong) noexcept nogil:
+    cdef srp.Span claims = pong.frame.field[srp.SIG]
     state.drop(s, counter_of(code))
-    events.log(s, events.REFUSED, <uint8_t>counter_of(code), at, NULL)
+    events.log(s, events.REFUSED, <uint8_t>counter_of(code), pong.source, NULL,
+               pong.data + claims.at, claims.len if claims.len < sizeof(Holder) else 0)
 
 cdef inline void expel(State *s, srp.Peer *p, uint8_t code) noexcept nogil:
-    count_refusal(s, code, p.endpoint)
+    cdef const char *claims = s.access.holder[p - s.peers.peer].claims
+    state.drop(s, counter_of(code))
+    events.log(s, events.REFUSED, <uint8_t>counter_of(code), p.endpoint, NULL,
+               claims, <uint32_t>strlen(claims) if p.issuer != 0 else 0)
     verdicts.tell_peer(s, p, code)
     peers.forget(s, p)
 
@@ -195,9 +201,11 @@ cdef inline srp.Peer *admit_client(State *s, srp.Peer *p, Packet *pong) noexcept
     rate.of_endpoint(s, pong.source, rate.FAILURES)[0] = failures
     if p != NULL:
         p.cookie = pong.frame.clock
-        expel(s, p, code)
+        count_refusal(s, code, pong)
+        verdicts.tell_peer(s, p, code)
+        peers.forget(s, p)
     elif admission.take_share(s, &s.access.refusals, REFUSAL_EIGHTHS):
-        count_refusal(s, code, pong.source)
+        count_refusal(s, code, pong)
         verdicts.refuse_pong(s, pong, code)
     else:
         state.drop(s, counter_of(code))

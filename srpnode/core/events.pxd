@@ -10,7 +10,7 @@ from srpnode.core cimport counters, ipv6, rate, srp, state
 from srpnode.core.state cimport Names, Packet, State
 
 cdef enum:
-    # For the operator. Body: reason u8, wall_ms i64, Endpoint, peerId.
+    # For the operator. Body: reason u8, wall_ms i64, Endpoint, peerId, a token's claims if any.
     VALIDATED = 1
     CONNECTED = 2
     GONE = 3
@@ -73,7 +73,8 @@ cdef inline bint put(State *s, Record *r, const void *data, uint32_t size) noexc
     return True
 
 cdef inline void log(State *s, uint8_t kind, uint8_t reason, srp.Endpoint at,
-                     const uint8_t *peer_id) noexcept nogil:
+                     const uint8_t *peer_id, const void *claims = NULL,
+                     uint32_t claims_size = 0) noexcept nogil:
     """Tells the operator of an event. Such events use at most half of the ring."""
     cdef uint8_t nobody[32]
     cdef Record r = begin(kind)
@@ -86,7 +87,8 @@ cdef inline void log(State *s, uint8_t kind, uint8_t reason, srp.Endpoint at,
     add(&r, &s.now.wall_ms, 8)
     add(&r, &at, sizeof(srp.Endpoint))
     srp.memset(nobody, 0, sizeof(nobody))
-    put(s, &r, peer_id if peer_id != NULL else <const uint8_t *>nobody, 32)
+    add(&r, peer_id if peer_id != NULL else <const uint8_t *>nobody, 32)
+    put(s, &r, claims, claims_size)
 
 cdef inline void tell_joined(State *s, srp.Endpoint at, uint8_t nat_type, bint direct,
                              const Names *names) noexcept nogil:

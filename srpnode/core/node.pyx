@@ -607,6 +607,7 @@ def unpack_gauges(data):
 
 
 cdef tuple unpack_log_event(int kind, bytes body):
+    cdef int claims_at = 9 + sizeof(srp.Endpoint) + 32
     reason = body[0]
     address, port = read_endpoint(<const uint8_t *>body + 9)
     return ("log", {
@@ -614,7 +615,8 @@ cdef tuple unpack_log_event(int kind, bytes body):
         "reason": counters.name_of(reason).decode() if reason else None,
         "address": address,
         "port": port,
-        "peerId": body[9 + sizeof(srp.Endpoint):].hex(),
+        "peerId": body[claims_at - 32:claims_at].hex(),
+        "claims": body[claims_at:].decode("ascii", "replace"),
         "wall_ms": int.from_bytes(body[1:9], "little"),
     })
 
@@ -656,7 +658,7 @@ def unpack_events(data):
 
     Ids are bytes, an endpoint is (address, port).
 
-    ("log", {event, reason, address, port, peerId, wall_ms}) for an operator;
+    ("log", {event, reason, address, port, peerId, claims, wall_ms}) for an operator;
     ("ready", nat_type, endpoint, reflectors), each reflector: (its endpoint, where it sees us,
     whether it reached our probe socket);
     ("join", peer_id, cluster, subcluster, nat_type, direct, endpoint); ("leave", peer_id);
