@@ -9,6 +9,7 @@ import contextlib
 import ipaddress
 import json
 import re
+import unicodedata
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, overload
 
@@ -169,6 +170,19 @@ def host(value: object, name: str = "") -> str:
     if not isinstance(value, str) or not is_name or is_typo:
         raise InputError("a host name or an IP address", value, name)
     return text
+
+
+def ascii_host(text: str) -> str:
+    """One spelling of a host, to compare it: lower case, Punycode, and no final dot.
+
+    Python's `idna` codec would turn ß into ss, which browsers and the DNS keep apart.
+    """
+    with contextlib.suppress(ValueError):
+        return str(ipaddress.ip_address(text))
+    labels = unicodedata.normalize("NFKC", text).lower().removesuffix(".").split(".")
+    return ".".join(
+        at if at.isascii() else f"xn--{at.encode('punycode').decode()}" for at in labels
+    )
 
 
 def prefix(value: str, name: str = "") -> str:

@@ -25,6 +25,12 @@ def size(default: int, low: int, high: int) -> Any:
     return key(default, low=low, high=high, restart=True)
 
 
+def memory(share: str) -> Any:
+    """A memory budget, by default a share of what the machine can spare."""
+    zero = f"{share} of the machine's memory beyond 350 MB"
+    return key(0, low=0, high=10**13, unit="bytes", zero=zero, restart=True)
+
+
 def rate(default: int, high: int = 1_000_000_000, unit: str = "", *, restart: bool = False) -> Any:
     """A rate or count that is only compared, so a running node can change it. 0: unlimited."""
     return key(default, low=0, high=high, unit=unit, restart=restart)
@@ -296,6 +302,8 @@ class Web:
     """TCP port of the gateway. Most firewalls allow 443."""
     sessions: int = size(4_096, 1, 16_384)
     """Concurrent browser sessions."""
+    memory_bytes: int = memory("30 %")
+    """Memory that all sessions share. A WebRTC session takes about 60 kB, and more in a burst."""
     sessions_per_address: int = rate(64, restart=True)
     """Sessions per IPv4 address or IPv6 /64."""
     sessions_per_prefix: int = rate(512, restart=True)
@@ -334,6 +342,8 @@ class Http:
     """Servers that each client is told about: this one, and others from [[peer]]."""
     connections: int = size(16_384, 1, 200_000)
     """Concurrent connections, WebSockets included."""
+    memory_bytes: int = memory("half")
+    """Memory that all connections, their open rooms and their transfers share."""
     connections_per_address: int = rate(512)
     """Connections per IPv4 address or IPv6 /64; four times as many per /24 or /48."""
     state_dir: str = key(DEFAULT_HTTP_STATE_DIR, form="path", restart=True)

@@ -25,12 +25,16 @@ SETTINGS = {
     "drop_address_bandwidth": "limits.address_out_bytes_per_second",
     "drop_subject_peers": "issuer.peers_per_subject",
     "drop_file_quota": "the files' share of limits.volume_bytes_per_month",
+    "drop_memory": "http.memory_bytes",
+    "drop_memory_limit": "http.memory_bytes",
+    "drop_session_memory": "web.memory_bytes",
     "drop_application_peers": "application.peers",
     "drop_application_bandwidth": "application.bytes_per_second",
 }
 IN_GATEWAY = {
     "drop_bandwidth": "drop_bandwidth_out",
     "drop_application_bandwidth": "drop_application",
+    "drop_session_memory": "drop_memory",
 }
 
 

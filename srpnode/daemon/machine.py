@@ -7,6 +7,11 @@ from pathlib import Path
 CGROUPS = Path("/sys/fs/cgroup")
 # The limit in version 2 of cgroups, and in a container on version 1.
 LIMIT_FILES = ("memory.max", "memory/memory.limit_in_bytes")
+# For the operating system, a full node, and gateway and HTTP service without clients.
+RESERVED_BYTES = 350_000_000
+HTTP_SHARE, GATEWAY_SHARE = 0.5, 0.3  # of the rest
+SPARE_BYTES_MIN = 140_000_000
+BUDGET_BYTES_MIN = 4_000_000
 
 
 def memory_bytes() -> int:
@@ -20,6 +25,13 @@ def memory_bytes() -> int:
             with contextlib.suppress(OSError, ValueError):  # "max" means no limit
                 limits.append(int((CGROUPS / group / name).read_text()))
     return min(limits)
+
+
+def budget_bytes(configured_bytes: int, share: float) -> int:
+    """The memory for the clients of a process. `share` applies if none is configured."""
+    if configured_bytes:
+        return max(configured_bytes, BUDGET_BYTES_MIN)
+    return int(share * max(memory_bytes() - RESERVED_BYTES, SPARE_BYTES_MIN))
 
 
 def is_full(directory: str) -> bool:

@@ -1,4 +1,4 @@
-/* Send queues grow for a burst, within one memory budget for all clients. */
+/* The memory that all clients share. Send queues borrow from it for a burst. */
 #ifndef WEB_BUDGET_H
 #define WEB_BUDGET_H
 
@@ -6,6 +6,15 @@
 #include <stdint.h>
 
 enum { WEB_QUEUE_BYTES = 64 << 10 }; /* the limit of a queue that has borrowed nothing */
+
+/* Sets how far the heap may grow from now on. 0: unlimited. */
+void web_budget_start(uint64_t memory_bytes);
+
+/* Measures the heap, because OpenSSL and usrsctp allocate most of it. True: it is too large. */
+bool web_budget_measure(void);
+
+/* Whether the last measurement left too little for more sessions. */
+bool web_budget_is_short(void);
 
 /* Doubles the limit of a queue. Returns false at the maximum or when the budget is used up. */
 bool web_budget_borrow(uint32_t *limit_bytes);

@@ -33,6 +33,7 @@
     X(DROP_UNKNOWN, drop_unknown)       /* DTLS for a closed or unknown session */                 \
     X(DROP_DENIED, drop_denied)         /* connections that [access] refuses */                    \
     X(DROP_SESSIONS, drop_sessions)     /* connections above `sessions` */                         \
+    X(DROP_MEMORY, drop_memory)         /* sessions refused or ended at `memory_bytes` */          \
     X(DROP_ADDRESS, drop_address)       /* connections above `sessions_per_address` */             \
     X(DROP_PREFIX, drop_prefix)         /* connections above `sessions_per_prefix` */              \
     X(DROP_RATE, drop_rate)             /* connections above `connections_per_minute` */           \

@@ -22,6 +22,7 @@ cdef extern from "session.h" nogil:
         uint32_t per_prefix
         uint32_t connections_per_minute
         uint32_t bytes_per_second
+        uint64_t memory_bytes
     void web_sessions_end_denied()
     uint32_t web_sessions_count()
 
@@ -89,7 +90,8 @@ def make_certificate():
 
 def start(bytes pem, *, int udp_fd, int tcp_fd, uint16_t session_port, uint32_t network,
           uint32_t sessions, uint32_t sessions_per_address, uint32_t sessions_per_prefix,
-          uint32_t connections_per_minute, uint32_t bytes_per_second, int unix_fd=-1):
+          uint32_t connections_per_minute, uint32_t bytes_per_second, int unix_fd=-1,
+          uint64_t memory_bytes=0):
     """Takes the sockets. Returns the fingerprint of the certificate, 32 bytes. Raises OSError."""
     cdef uint8_t fingerprint[32]
     cdef web_settings settings
@@ -103,6 +105,7 @@ def start(bytes pem, *, int udp_fd, int tcp_fd, uint16_t session_port, uint32_t 
     settings.limits.per_prefix = sessions_per_prefix
     settings.limits.connections_per_minute = connections_per_minute
     settings.limits.bytes_per_second = bytes_per_second
+    settings.limits.memory_bytes = memory_bytes
     result = web_start(&settings, pem, <uint32_t>len(pem), fingerprint)
     if result < 0:
         raise OSError(-result, os.strerror(-result))

@@ -13,7 +13,7 @@ from collections.abc import Callable
 from srpnode import __version__
 from srpnode.config.load import Loaded
 from srpnode.config.schema import Config, Web
-from srpnode.daemon import interfaces, journal, part, signals, state_dir
+from srpnode.daemon import interfaces, journal, machine, part, signals, state_dir
 from srpnode.daemon import systemd as service_manager
 from srpnode.daemon.gateway import report
 from srpnode.daemon.journal import Journal
@@ -183,6 +183,7 @@ def _start(
             sessions_per_prefix=web.sessions_per_prefix,
             connections_per_minute=web.connections_per_minute,
             bytes_per_second=web.bytes_per_second,
+            memory_bytes=machine.budget_bytes(web.memory_bytes, machine.GATEWAY_SHARE),
         )
     except OSError as error:
         raise OperatorError(_explain(error, config)) from None

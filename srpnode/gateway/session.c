@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include "access.h"
 #include "admission.h"
+#include "budget.h"
 #include "clock.h"
 #include "counts.h"
 #include "ice.h"
@@ -17,6 +18,7 @@ enum {
     SILENCE_MS = 30000,
     CHALLENGE_MS = 1000, /* between two */
     RATE_CELLS = 16384,
+    SHED_PART = 8,       /* of all sessions, in one tick */
     PREFIX_ADDRESSES = 4 /* a prefix connects as often as so many addresses */
 };
 
@@ -50,6 +52,7 @@ bool web_sessions_start(const web_limits *limits, const srp_key *secret)
     srp_tally_init(&table.prefixes, tallies + cells, cells, (uint32_t)secret->k1);
     srp_buckets_init(&table.connections, table.connection_cells, RATE_CELLS);
     srp_buckets_init(&table.traffic, table.traffic_cells, RATE_CELLS);
+    web_budget_start(limits->memory_bytes);
     return true;
 }
 
@@ -116,6 +119,8 @@ static bool admit(const web_path *path)
     if (!web_access_admit(path)) return false;
     if (table.count >= most->sessions)
         web_count[WEB_DROP_SESSIONS]++;
+    else if (web_budget_is_short())
+        web_count[WEB_DROP_MEMORY]++;
     else if (most->per_address != 0 &&
              srp_tally_get(&table.addresses, web_address_key(&table.key, path)) >=
                  most->per_address)
@@ -311,9 +316,30 @@ void web_session_receive(web_session *session, const web_datagram *datagram)
         challenge(session, &datagram->path);
 }
 
+static uint32_t sessions_in_prefix(const web_session *session)
+{
+    return srp_tally_get(&table.prefixes, web_prefix_key(&table.key, &session->link.path));
+}
+
+/* Frees memory at the cost of the networks with most sessions. */
+static void shed_sessions(void)
+{
+    web_session *session;
+    uint32_t most = 0, left = table.count / SHED_PART + 1;
+    for (uint32_t place = 0; (session = web_session_next(&place)) != NULL;)
+        if (sessions_in_prefix(session) > most) most = sessions_in_prefix(session);
+    for (uint32_t place = 0; left != 0 && (session = web_session_next(&place)) != NULL;)
+        if (2 * sessions_in_prefix(session) > most) {
+            web_count[WEB_DROP_MEMORY]++;
+            web_session_end(session);
+            left--;
+        }
+}
+
 void web_sessions_tick(void)
 {
     web_session *session;
+    if (web_budget_measure()) shed_sessions();
     for (uint32_t place = 0; (session = web_session_next(&place)) != NULL;) {
         const bool is_open = session->endpoint.fd >= 0;
         web_admission_expire(&session->endpoint);

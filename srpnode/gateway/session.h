@@ -63,6 +63,7 @@ typedef struct web_limits {
     uint32_t per_address, per_prefix; /* 0: unlimited, as the next */
     uint32_t connections_per_minute;  /* of one address */
     uint32_t bytes_per_second;        /* of one address */
+    uint64_t memory_bytes;            /* of all sessions */
 } web_limits;
 
 /* Once. False: out of memory. */

@@ -19,9 +19,12 @@ from srpnode.history.requests import Request, parse
 from srpnode.history.room import Page, RoomLog
 from srpnode.history.store import HistoryOffError, Store
 from srpnode.history.turns import Turn, Turns
+from srpnode.parse import ascii_host
 
 HELLO_S, IDLE_S, PART_S = 10, 120, 30
-REQUEST_OVERHEAD_BYTES = 2_000  # of its task
+REQUEST_OVERHEAD_BYTES = 4_000  # of its task
+ROW_BYTES = 200  # of a record in the header of a page
+SPARE_TASKS = 8  # of a connection, which no budget counts
 EMPTY = Page({})
 WAIT_ENDED = Page({"error": "closed", "message": "the wait was ended"})  # not counted as a refusal
 
@@ -129,7 +132,7 @@ class Connection:
     async def _hello(self, request: Request) -> Page:
         if self.cluster not in (b"", request.cluster):
             raise LogError("malformed", "a connection serves one cluster")
-        if self._store.hosts and request.host not in self._store.hosts:
+        if self._store.hosts and ascii_host(request.host) not in self._store.hosts:
             raise LogError("denied", "the URL's host is not in history.hosts of this server")
         terms = self._store.quota_of(request.cluster).terms()
         context = tokens.log_context(self._nonce, request.cluster, request.host)
@@ -196,6 +199,11 @@ class Connection:
             raise LogError("busy", "too many requests are in flight; wait for their responses")
         if is_waiting := request.op == "read" and request.wait:
             await self._end_wait(request.room)
+            if len(self._tasks) > len(self._rooms) + SPARE_TASKS:
+                async with self._sending:  # a client that does not read must not pile up tasks
+                    await asyncio.sleep(0)
+        else:
+            self._store.buffers.take(self._source, len(request.body) + REQUEST_OVERHEAD_BYTES)
         turn = self._turns.start(request.id, request.follows) if request.op == "append" else None
         task = asyncio.create_task(self._run(request, log, is_waiting, turn))
         self._tasks.add(task)
@@ -206,16 +214,15 @@ class Connection:
     async def _run(
         self, request: Request, log: RoomLog, is_waiting: bool, turn: Turn | None
     ) -> None:
-        buffers, held = self._store.buffers, 0
+        buffers = self._store.buffers
+        held = 0 if is_waiting else len(request.body) + REQUEST_OVERHEAD_BYTES
         try:
             try:
-                if not is_waiting:
-                    buffers.take(self._source, len(request.body) + REQUEST_OVERHEAD_BYTES)
-                    held = len(request.body) + REQUEST_OVERHEAD_BYTES
                 response = await self._execute(request, log, turn)
-                buffers.take(self._source, len(response.body))
-                held += len(response.body)
-                self._store.events["delivered"] += len(response.header.get("records", ()))
+                rows = len(response.header.get("records", ()))
+                buffers.take(self._source, size := len(response.body) + ROW_BYTES * rows)
+                held += size
+                self._store.events["delivered"] += rows
                 self._store.events["gaps"] += response.header.get("gap", 0)
             except LogError as error:
                 response = self._refuse(error)

@@ -13,7 +13,7 @@ from srpnode.config.schema import Config
 from srpnode.core import logwire
 from srpnode.history.admission import Admission
 from srpnode.history.connection import Connection
-from srpnode.history.engine import Engine, EngineError
+from srpnode.history.engine import UNLIMITED, Engine, EngineError
 from srpnode.history.engines import create_engine
 from srpnode.history.quota import Quota
 from srpnode.history.store import Store
@@ -32,10 +32,12 @@ class History:
     PROTOCOL = logwire.SUBPROTOCOL
     MESSAGE_MAX = logwire.REQUEST_BYTES_MAX
 
-    def __init__(self, config: Config, admission: Admission | None = None) -> None:
+    def __init__(
+        self, config: Config, admission: Admission | None = None, memory_bytes: int = UNLIMITED
+    ) -> None:
         self._config = config
         self._admission = admission or Admission()
-        self._store = Store()
+        self._store = Store(memory_bytes)
         self._engine: Engine | None = None
         self._error = self._trim_error = ""
         self._connections: dict[Connection, asyncio.Timeout] = {}
@@ -67,7 +69,7 @@ class History:
                 quotas[cluster].application = application
         given_up = (each for each in config.application if each.has_given_up_history)
         self._store.given_up = {bytes.fromhex(cluster_id(each)) for each in given_up}
-        self._store.hosts = {parse.endpoint(host)[0].lower() for host in config.history.hosts}
+        self._store.hosts = {parse.ascii_host(parse.endpoint(at)[0]) for at in config.history.hosts}
         kept = {key for key, quota in quotas.items() if quota.terms() == old_terms.get(key)}
         for connection in self._connections:
             if connection.cluster and connection.cluster not in kept:
@@ -111,6 +113,7 @@ class History:
                     data = message.data if message.type == WSMsgType.BINARY else b""
                     if not await connection.receive(data):
                         break
+                    del message, data  # an idle connection holds none
         except TimeoutError:
             pass
         finally:

@@ -13,6 +13,8 @@ from srpnode.history.turns import Turn
 BUFFER_BYTES = 256_000_000  # of requests and responses in progress
 OPEN_ROOMS = 200_000  # counted once for each connection
 SOURCE_SHARE = 4  # one source gets at most a quarter of either
+OPEN_ROOM_BYTES = 8_000  # with its waiting read and a shared page
+LARGEST_UPLOAD_BYTES = logwire.RECORD_BYTES_MAX + 1_000_000  # and the small requests beside it
 POLL_ROOMS, POLL_S = 200, 1.0
 BYPASSED_MAX = 1_000_000  # counted for one report
 REFUSALS = (
@@ -40,16 +42,20 @@ class HistoryOffError(LogError):
 class Budget:
     """An amount that sources share."""
 
-    def __init__(self, limit: int, name: str) -> None:
+    def __init__(self, most: int, affordable: int, name: str, least_share: int = 0) -> None:
+        """`most` applies if memory is plentiful. A source can always have `least_share` of that."""
         self.used = 0
-        self._limit, self._name = limit, name
+        self._limit = min(most, max(affordable, least_share))
+        self._share = min(most // SOURCE_SHARE, max(affordable // SOURCE_SHARE, least_share))
+        remedy = ", or have the operator raise http.memory_bytes" if affordable < most else ""
+        self._refusal = f"the service has too many {name}; try again{remedy}"
         self._by_source: dict[bytes, int] = {}
 
     def take(self, source: bytes, amount: int) -> None:
         """Raises LogError."""
         share = self._by_source.get(source, 0) + amount
-        if self.used + amount > self._limit or SOURCE_SHARE * share > self._limit:
-            raise LogError("busy", f"the service has too many {self._name}; try again")
+        if self.used + amount > self._limit or share > self._share:
+            raise LogError("busy", self._refusal)
         self.used += amount
         self._by_source[source] = share
 
@@ -62,17 +68,21 @@ class Budget:
 class Store:
     """The service sets `engine` once it is prepared, and keeps its configuration current."""
 
-    def __init__(self) -> None:
+    def __init__(self, memory_bytes: int = UNLIMITED) -> None:
+        """Transfers and open rooms get half of the memory each."""
+        half_bytes = memory_bytes // 2
         self.engine: Engine | None = None
         self.quotas: dict[bytes, Quota] = {}  # by cluster
         self.given_up: set[bytes] = set()  # clusters whose history is explicitly off
         self.hosts: set[str] = set()
         self.rooms: dict[Room, RoomLog] = {}
-        self.buffers = Budget(BUFFER_BYTES, "transfers in progress")
+        self.buffers = Budget(
+            BUFFER_BYTES, half_bytes, "transfers in progress", LARGEST_UPLOAD_BYTES
+        )
         self.events = dict.fromkeys(EVENTS, 0)
         self.refusals = dict.fromkeys(REFUSALS, 0)
         self.write_error = "", 0.0  # and when; cleared by the next commit
-        self._openings = Budget(OPEN_ROOMS, "open rooms")
+        self._openings = Budget(OPEN_ROOMS, half_bytes // OPEN_ROOM_BYTES, "open rooms")
 
     def quota_of(self, cluster: bytes) -> Quota:
         if cluster in self.given_up:

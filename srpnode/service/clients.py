@@ -80,6 +80,14 @@ class Clients:
         self._counts["forwarded_ignored"] += bool(hops)
         return source, bool(hops)
 
+    def is_hidden(self, client: Address, request: web.BaseRequest) -> bool:
+        """Whether the forwarded addresses end at a proxy, so that the real client is unknown.
+
+        A client on this machine looks the same, hence the exception for loopback.
+        """
+        is_forwarded = "X-Forwarded-For" in request.headers
+        return is_forwarded and self.is_proxy(client) and not client.is_loopback
+
     def admit(self, address: Address) -> None:
         """Counts a connection until release(). Raises RefusedError."""
         if not self.is_allowed(address):

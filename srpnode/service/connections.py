@@ -1,11 +1,12 @@
 """Stands between each TCP socket and aiohttp: counts bytes, and bounds time and memory.
 
-aiohttp has no deadline for a request, and version 3.8 buffers a whole WebSocket frame before it
-checks the size. A connection carries one request, because a proxy would reuse it for other clients.
+aiohttp has no deadline for a request, and no limit for the memory of all connections.
+A connection carries one request, because a proxy would reuse it for other clients.
 """
 
 import asyncio
 import contextlib
+import re
 import time
 from collections import Counter
 from collections.abc import Callable, Iterable
@@ -13,13 +14,22 @@ from typing import Any, cast
 
 from aiohttp import web
 
-from srpnode.service.clients import Address, Clients, read_address
+from srpnode.service.clients import Address, Clients, networks_of, read_address
 from srpnode.service.counts import RefusedError
+from srpnode.service.framing import Framing, OversizedError
+from srpnode.service.memory import Memory
 
 REQUEST_S = 10.0
 STALLED_S = 30.0
 REQUEST_BYTES = 32_768
 WAITING_MAX = 1_024  # connections that are not admitted: to be refused, or from a proxy
+CLOSE_S = 2.0  # for a client to read a close frame
+CLOSE_TOO_BIG = b"\x88\x02\x03\xf1"  # a close frame with the code 1009
+DISCARD_BYTES = 131_072  # after that frame: closing with unread input could destroy it
+READ_AHEAD_BYTES = 65_536  # of complete messages
+HEAD_END = re.compile(rb"\n\r?\n")
+# What a connection occupies: its objects, and the raw and parsed forms of its request.
+CONNECTION_BYTES, REQUEST_LINE_BYTES, REQUEST_COPIES = 20_000, 300, 4
 
 _read_buffer = memoryview(bytearray(65_536))  # shared: each read is copied out at once
 
@@ -27,8 +37,9 @@ _read_buffer = memoryview(bytearray(65_536))  # shared: each read is copied out 
 class Connections:
     """The open connections."""
 
-    def __init__(self, clients: Clients, counts: Counter[str]) -> None:
+    def __init__(self, clients: Clients, counts: Counter[str], memory: Memory) -> None:
         self.clients = clients
+        self.memory = memory
         self.counts = counts
         self.open: set[Connection] = set()
         self.waiting: dict[Connection, None] = {}  # not admitted, oldest first
@@ -56,13 +67,19 @@ class Connection(asyncio.BufferedProtocol):
     def __init__(self, handler: asyncio.Protocol, table: Connections) -> None:
         self.client: Address | None = None  # once it is admitted
         self.is_untrusted_proxy = False  # the client sent X-Forwarded-For
-        self.credit_bytes = REQUEST_BYTES  # may arrive before a request or message is complete
         self.counts = table.counts
         self._handler = handler
         self._table = table
         self._has_request = False
         self._deadline_s = time.monotonic() + REQUEST_S
         self._unsent_bytes = 0
+        self._request = b""  # until its head is complete; then what has followed the head
+        self._is_head_complete = False
+        self._own_bytes = CONNECTION_BYTES
+        self._backlog_bytes = 0
+        self._framing: Framing | None = None
+        self._discard_bytes: int | None = None  # left, after an oversized message
+        self._is_handler_full = self._is_gone = False
 
     def admit(self, request: web.BaseRequest) -> None:
         """Sets `client`. Raises RefusedError."""
@@ -76,6 +93,28 @@ class Connection(asyncio.BufferedProtocol):
         self._table.clients.admit(client)
         self._table.waiting.pop(self, None)
         self.client = client
+        self._network = networks_of(client)[1]
+
+    def upgrade(self, message_bytes: int) -> None:
+        """The input is a WebSocket from now on. Raises RefusedError."""
+        if not self._table.memory.has_room(self._network):
+            raise RefusedError("memory_limit")
+        self._framing = Framing(message_bytes)
+        early, self._request = self._request, b""
+        if early:
+            self._receive_frames(self._framing, early)
+
+    def add_handler_memory(self, always_bytes: int, backlog_bytes: int) -> None:
+        """Counts what the handler holds: always, and while the client does not read."""
+        self._own_bytes += always_bytes
+        self._backlog_bytes = backlog_bytes
+
+    def finish_message(self) -> None:
+        """The handler is done with a message of the WebSocket."""
+        if self._framing:
+            self._framing.consume()
+            self._pace_reading()
+            self._report_memory()
 
     def check_deadline(self, now_s: float) -> None:
         """A slow reader gets more time as long as it makes progress."""
@@ -83,16 +122,60 @@ class Connection(asyncio.BufferedProtocol):
         if unsent_bytes < self._unsent_bytes:
             self._deadline_s = now_s + STALLED_S
         self._unsent_bytes = unsent_bytes
+        self._report_memory()
         if self._has_request and not unsent_bytes:
             self._table.timed.discard(self)
-        elif now_s >= self._deadline_s:
+        elif now_s >= self._deadline_s and not self._is_gone:
             self.drop("stalled" if self._has_request else "timeout")
 
     def drop(self, reason: str) -> None:
         """Closes at once, and counts the reason."""
         self.counts[f"drop_{reason}"] += 1
         self._table.waiting.pop(self, None)
+        self._is_gone = True
         self._transport.abort()
+
+    def _report_memory(self) -> None:
+        if self._is_gone:
+            return
+        size = self._own_bytes + len(self._request)
+        if self._framing:
+            size += self._framing.held_bytes
+        if unsent_bytes := self._transport.get_write_buffer_size():
+            size += unsent_bytes + self._backlog_bytes
+        self._table.memory.hold(self, self._network, size)
+
+    def _receive_request(self, data: bytes) -> None:
+        """Holds back what follows the head, which aiohttp would parse as further requests."""
+        known = len(self._request)
+        self._request += data
+        if len(self._request) > REQUEST_BYTES:
+            self.drop("oversized")
+        elif not self._is_head_complete:
+            if end := HEAD_END.search(self._request, max(0, known - 2)):
+                data, self._request = data[: end.end() - known], self._request[end.end() :]
+                self._is_head_complete = True
+            self._own_bytes += REQUEST_COPIES * len(data) + REQUEST_LINE_BYTES * data.count(b"\n")
+            self._handler.data_received(data)
+
+    def _receive_frames(self, framing: Framing, data: bytes) -> None:
+        try:
+            framing.feed(data)
+        except OversizedError:
+            self.counts["drop_oversized"] += 1
+            self.write(CLOSE_TOO_BIG)
+            self._discard_bytes = DISCARD_BYTES
+            asyncio.get_running_loop().call_later(CLOSE_S, self._transport.abort)
+        else:
+            self._handler.data_received(data)
+            self._pace_reading()
+
+    def _pace_reading(self) -> None:
+        is_ahead = self._framing and self._framing.complete_bytes > READ_AHEAD_BYTES
+        if is_ahead or self._is_handler_full:
+            self._transport.pause_reading()
+        else:
+            self._transport.resume_reading()
 
     # The protocol.
 
@@ -100,6 +183,7 @@ class Connection(asyncio.BufferedProtocol):
         table = self._table
         self._transport = cast(asyncio.Transport, transport)
         self._source = read_address(transport.get_extra_info("peername")[0])
+        self._network = networks_of(self._source)[1]
         self.counts["accepted"] += 1
         table.open.add(self)
         table.timed.add(self)
@@ -110,8 +194,11 @@ class Connection(asyncio.BufferedProtocol):
         if len(table.waiting) > WAITING_MAX:
             next(iter(table.waiting)).drop("connection_limit")
         self._handler.connection_made(cast(asyncio.Transport, self))
+        self._report_memory()
 
     def connection_lost(self, exc: Exception | None) -> None:
+        self._is_gone = True
+        self._table.memory.release(self)
         self._table.open.discard(self)
         self._table.timed.discard(self)
         self._table.waiting.pop(self, None)
@@ -124,11 +211,15 @@ class Connection(asyncio.BufferedProtocol):
 
     def buffer_updated(self, nbytes: int) -> None:
         self.counts["in_bytes"] += nbytes
-        self.credit_bytes -= nbytes
-        if self.credit_bytes < 0:
-            self.drop("oversized")
+        if self._discard_bytes is not None:
+            self._discard_bytes -= nbytes
+            if self._discard_bytes < 0:
+                self._transport.abort()
+        elif self._framing:
+            self._receive_frames(self._framing, bytes(_read_buffer[:nbytes]))
         else:
-            self._handler.data_received(bytes(_read_buffer[:nbytes]))
+            self._receive_request(bytes(_read_buffer[:nbytes]))
+        self._report_memory()
 
     def pause_writing(self) -> None:
         self._handler.pause_writing()
@@ -136,19 +227,32 @@ class Connection(asyncio.BufferedProtocol):
     def resume_writing(self) -> None:
         self._deadline_s = time.monotonic() + STALLED_S
         self._handler.resume_writing()
+        self._report_memory()
 
     # The transport.
 
     def write(self, data: bytes) -> None:
         """Starts the deadline if the kernel does not take everything."""
+        if self._discard_bytes is not None:  # nothing may follow the close frame
+            return
         self.counts["out_bytes"] += len(data)
         self._transport.write(data)
-        if self._transport.get_write_buffer_size() and self not in self._table.timed:
-            self._deadline_s = time.monotonic() + STALLED_S
-            self._table.timed.add(self)
+        if self._transport.get_write_buffer_size():
+            if self not in self._table.timed:
+                self._deadline_s = time.monotonic() + STALLED_S
+                self._table.timed.add(self)
+            self._report_memory()
 
     def writelines(self, parts: Iterable[bytes]) -> None:
         self.write(b"".join(parts))
+
+    def pause_reading(self) -> None:
+        self._is_handler_full = True
+        self._pace_reading()
+
+    def resume_reading(self) -> None:
+        self._is_handler_full = False
+        self._pace_reading()
 
     def is_closing(self) -> bool:
         return self._transport.is_closing()

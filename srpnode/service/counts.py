@@ -27,6 +27,11 @@ REFUSALS = {
         503,
         "the server is full; try again later, or have the operator raise http.connections",
     ),
+    "memory_limit": (
+        503,
+        "the server is short of memory; try again later, or have the operator raise "
+        "http.memory_bytes",
+    ),
     "quota": (503, "the server has used up its monthly traffic quota; ask its operator"),
     "file_quota": (
         503,
@@ -46,9 +51,11 @@ COUNTERS = {
     "carried_bytes": "bytes of history and files that count towards the monthly quota",
     "delayed": "responses that waited for `bandwidth_out_bytes_per_second`",
     "forwarded_ignored": "requests with X-Forwarded-For addresses that were not believed",
+    "forwarded_proxy": "requests whose client address is that of a trusted proxy",
     "errors": "failures of the service itself; see its journal",
     "drop_malformed": "invalid requests and WebSocket messages",
     "drop_oversized": "connections closed for an oversized request or message",
+    "drop_memory": "connections closed to stay within `http.memory_bytes`",
     "drop_timeout": "connections without a complete request in time",
     "drop_stalled": "connections whose client stopped reading",
     **{f"drop_{code}": message.partition(";")[0] for code, (_, message) in REFUSALS.items()},

@@ -18,6 +18,7 @@ from srpnode.config.schema import Config
 from srpnode.daemon import gateway, http_server, journal, part, state_dir, systemd
 from srpnode.daemon.journal import Journal
 from srpnode.errors import OperatorError
+from srpnode.service.connections import REQUEST_BYTES
 from srpnode.service.files import MISSING
 from srpnode.service.server import Server
 
@@ -50,7 +51,7 @@ class Process:
     def __init__(self, config: Config, path: str | None, log: Journal) -> None:
         self._follower = part.Follower("http", config, path, log)
         self._log = log
-        self._server = Server(config)
+        self._server = Server(config, log)
         self._signals: asyncio.Queue[signal.Signals] = asyncio.Queue()
         self._started_s = time.time()
         host, port = parse.endpoint(config.http.listen)
@@ -68,7 +69,12 @@ class Process:
         await server.history.start()
         await self._turn()
         handlers = web.Server(
-            server.handle, access_log=None, auto_decompress=False, lingering_time=0
+            server.handle,
+            access_log=None,
+            auto_decompress=False,
+            lingering_time=0,
+            max_line_size=REQUEST_BYTES,
+            max_field_size=REQUEST_BYTES,  # browsers send the whole site's cookies in one header
         )
         factory = server.connections.factory(handlers)
         accepting = await loop.create_server(factory, sock=listener, backlog=ACCEPTS_MAX)

@@ -7,7 +7,8 @@ from collections.abc import Awaitable, Callable
 from aiohttp import web
 
 from srpnode.config.schema import Config
-from srpnode.daemon import gateway, service
+from srpnode.daemon import gateway, journal, machine, service
+from srpnode.daemon.journal import Journal
 from srpnode.history.service import History
 from srpnode.service import peers
 from srpnode.service.admission import NodeAdmission
@@ -15,10 +16,12 @@ from srpnode.service.clients import Clients
 from srpnode.service.connections import Connections, client_of, connection_of
 from srpnode.service.counts import ANY_ORIGIN, RefusedError, new_counts
 from srpnode.service.files import Files
+from srpnode.service.memory import Memory
 from srpnode.service.tunnel import Tunnels
 from srpnode.service.websocket import WebSocket
 
 PLAIN_ENTRIES = "/srp/examples/peers.json"  # for the examples that any web server can serve
+HISTORY_SHARE = 0.4  # of http.memory_bytes: open rooms, and requests in progress
 
 Handler = Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]
 
@@ -26,17 +29,21 @@ Handler = Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]
 class Server:
     """Admits each request, and passes it to its route."""
 
-    def __init__(self, config: Config) -> None:
+    def __init__(self, config: Config, log: Journal) -> None:
         self.config = config
+        self._log = log
         self.counts = new_counts()
         self._admission = NodeAdmission(config, self.counts)
-        self.history = History(config, self._admission)
+        memory_bytes = machine.budget_bytes(config.http.memory_bytes, machine.HTTP_SHARE)
+        history_bytes = int(HISTORY_SHARE * memory_bytes)
+        self.history = History(config, self._admission, history_bytes)
         self.files = Files()
         self.listing: service.Listing | None = None
         self._web: gateway.Figures | None = None
         self._access = config.access
         self._clients = Clients(config.http, config.access, self.counts)
-        self.connections = Connections(self._clients, self.counts)
+        memory = Memory(memory_bytes - history_bytes)
+        self.connections = Connections(self._clients, self.counts, memory)
         self._routes: dict[str, Handler] = {
             "/srp/peers": self._serve_peers,
             PLAIN_ENTRIES: self._serve_peers,
@@ -71,6 +78,8 @@ class Server:
         self.counts["requests"] += 1
         try:
             connection_of(request).admit(request)
+            if self._clients.is_hidden(client_of(request), request):
+                self._report_hidden_client(request)
             if request.method in ("GET", "HEAD"):
                 response = await self._routes.get(request.path, self._serve_file)(request)
             else:
@@ -80,6 +89,14 @@ class Server:
             response = refusal.response()
         response.force_close()
         return response
+
+    def _report_hidden_client(self, request: web.BaseRequest) -> None:
+        self.counts["forwarded_proxy"] += 1
+        text = (
+            f"a client's address is that of the trusted proxy {client_of(request)}, so clients may "
+            "share one limit: make every proxy pass on X-Forwarded-For (in Caddy: trusted_proxies)"
+        )
+        self._log.write(journal.TROUBLE, text, "proxy", journal.Level.WARNING)
 
     async def _serve_peers(self, request: web.BaseRequest) -> web.Response:
         if not (self.listing and self._web):
@@ -91,6 +108,8 @@ class Server:
             return web.json_response(body["peers"])
         if connection_of(request).is_untrusted_proxy:
             body["untrustedProxy"] = True
+        if self._clients.is_hidden(client_of(request), request):
+            body["clientIsProxy"] = True
         if log := self.history.announce():
             body["log"] = log
         caching = "private, max-age=60" if self._web else "no-store"

@@ -10,12 +10,13 @@ from collections import Counter
 from aiohttp import WSCloseCode, WSMsgType, web
 
 from srpnode.daemon.gateway import IPV4_MAPPED
-from srpnode.service.connections import client_of
+from srpnode.service.connections import client_of, connection_of
 from srpnode.service.counts import RefusedError
 from srpnode.service.websocket import WebSocket
 
 PROTOCOL = "srp-tunnel-1"
 MESSAGE_BYTES = 65_536
+SOCKET_BYTES, BACKLOG_BYTES = 6_000, 450_000  # to the gateway; its buffers behind a slow client
 
 
 class Tunnels:
@@ -29,11 +30,13 @@ class Tunnels:
         """Serves one client until either side closes."""
         client = client_of(request)
         socket = WebSocket(request, PROTOCOL, MESSAGE_BYTES)
+        connection_of(request).add_handler_memory(SOCKET_BYTES, BACKLOG_BYTES)
         try:
             reader, writer = await asyncio.open_unix_connection(self._path)
         except OSError:
             raise RefusedError("gateway_down") from None
         with contextlib.closing(writer):
+            writer.transport.set_write_buffer_limits(0)  # a message counts until it has left
             writer.write((IPV4_MAPPED if client.version == 4 else b"") + client.packed)
             await socket.prepare(request)
             self._counts["tunnels"] += 1

@@ -11,6 +11,7 @@ from srpnode.service.clients import Clients
 from srpnode.service.connections import REQUEST_S, STALLED_S, Connections, connection_of
 from srpnode.service.counts import new_counts
 from srpnode.service.files import CHUNK_BYTES, File
+from srpnode.service.memory import Memory
 from tests.interop.waiting import DEADLINE_S
 from tests.peer.conftest import asynchronous
 
@@ -36,7 +37,7 @@ async def respond(request):
 def test_a_stalled_client_holds_up_nobody_and_is_closed(sent, limit_s, counter):
     async def scene():
         counts, started_s = new_counts(), time.monotonic()
-        table = Connections(Clients(Http(), Access(), counts), counts)
+        table = Connections(Clients(Http(), Access(), counts), counts, Memory(10 * BODY_BYTES))
         factory = table.factory(web.Server(respond))
         async with await asyncio.get_running_loop().create_server(factory, "127.0.0.1") as server:
             _, stalled = await asyncio.open_connection(*server.sockets[0].getsockname())
@@ -65,7 +66,7 @@ async def test_a_stalled_client_holds_one_chunk_of_a_file_and_later_gets_all(tmp
         response.force_close()
         return response
 
-    table = Connections(Clients(Http(), Access(), counts), counts)
+    table = Connections(Clients(Http(), Access(), counts), counts, Memory(10 * BODY_BYTES))
     loop, factory = asyncio.get_running_loop(), table.factory(web.Server(serve))
     async with (
         asyncio.timeout(DEADLINE_S),
