@@ -1,6 +1,7 @@
 """The commands run, web, http, check and info. They need no running node."""
 
 import argparse
+import dataclasses
 import json
 import os
 import sys
@@ -8,6 +9,7 @@ import sys
 from srpnode.config import load as configuration
 from srpnode.config.locations import SUPERVISED
 from srpnode.config.schema import DEFAULT_FILE, Config, Peer
+from srpnode.config.values import HTTP_PORT
 from srpnode.errors import OperatorError
 from srpnode.terminal import printable
 
@@ -23,7 +25,19 @@ def run(options: argparse.Namespace) -> int:
         return process.run(loaded, options.config)
     from srpnode.cli import supervisor
 
+    loaded = _avoid_taken_http_port(loaded, options.config)
     return process.run(loaded, options.config, supervisor.running(loaded.config, options.config))
+
+
+def _avoid_taken_http_port(loaded: configuration.Loaded, path: str | None) -> configuration.Loaded:
+    """Turns the HTTP service off if nobody asked for it and another program has its port."""
+    from srpnode.daemon.preflight import has_tcp_listener
+
+    if not (loaded.is_http_optional and loaded.config.http.listen and has_tcp_listener(HTTP_PORT)):
+        return loaded
+    configuration.override(['http.listen=""'])
+    warnings = (*loaded.warnings, configuration.HTTP_IS_OFF)
+    return dataclasses.replace(configuration.load(path), warnings=warnings)
 
 
 def web(options: argparse.Namespace) -> int:

@@ -15,12 +15,18 @@ from srpnode.config.document import Document
 from srpnode.config.keys import Entry, entries
 from srpnode.config.schema import Access, Config, Listen, Peer
 from srpnode.config.validate import Validator
+from srpnode.config.values import HTTP_PORT
 from srpnode.errors import OperatorError
 
 # Keys of `srpnode info` that a pasted [[peer]] may have but does not need.
 INFO_KEYS = ("name", "address6", "probePort", "natType", "indexed", "web")
 SETTINGS = "SRPNODE_SET"  # this variable overrides the files, with KEY=VALUE on each line
 EXTRA_PORTS = range(3521, 3700)  # for identities whose default ports are taken
+OVERLAPPING = ("127.0.0.1:", "0.0.0.0:", "[::]:")  # with the default address of the HTTP service
+HTTP_IS_OFF = (
+    f"the HTTP service stays off, because TCP port {HTTP_PORT} is in use; "
+    'set http.listen to another port, or to ""'
+)
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -30,6 +36,7 @@ class Loaded:
     config: Config
     files: tuple[str, ...]  # in the order of reading; empty: embedded defaults
     warnings: tuple[str, ...] = ()
+    is_http_optional: bool = True  # neither http.listen nor history asks for the HTTP service
 
 
 def load(path: str | None) -> Loaded:
@@ -62,9 +69,12 @@ def load(path: str | None) -> Loaded:
     issuers.check(validator, config)
     validator.finish()
     _warn(validator, config)
+    is_http_optional = ("http", "listen") not in document.places and not _has_history(config)
+    if is_http_optional:
+        _give_up_http_port(validator, config)
     _warn_of_http(validator, config)
     locations.follow_state_dir(config, path)
-    return Loaded(config, tuple(document.files), (*warnings, *validator.warnings))
+    return Loaded(config, tuple(document.files), (*warnings, *validator.warnings), is_http_optional)
 
 
 def override(settings: list[str]) -> None:
@@ -179,13 +189,29 @@ def _check_peers(validator: Validator, peers: list[Peer]) -> None:
                 validator.report(("peer", position, key), reason)
 
 
+def _has_history(config: Config) -> bool:
+    return any(application.history != "off" for application in config.application)
+
+
+def _give_up_http_port(validator: Validator, config: Config) -> None:
+    """Turns the HTTP service off if the operator chose its default port for something else."""
+    web = config.web
+    metrics_port = parse.endpoint(config.metrics.listen)[1] if config.metrics.listen else None
+    if web.tcp and (web.tcp_port or web.port) == HTTP_PORT:
+        validator.warn(("web", "tcp_port" if web.tcp_port else "port"), HTTP_IS_OFF)
+    elif metrics_port == HTTP_PORT and config.metrics.listen.startswith(OVERLAPPING):
+        validator.warn(("metrics", "listen"), HTTP_IS_OFF)
+    else:
+        return
+    config.http.listen = ""
+
+
 def _warn(validator: Validator, config: Config) -> None:
     """Points out valid settings that rarely do what the operator wants."""
     if config.cache.ttl > schema.Cache().ttl:
         reason = "events live six hours at most; use an application's history for longer"
         validator.warn(("cache", "ttl"), reason)
-    has_history = any(application.history != "off" for application in config.application)
-    if has_history and config.peer and config.history.engine == "sqlite":
+    if _has_history(config) and config.peer and config.history.engine == "sqlite":
         reason = "servers do not share a SQLite history; use NATS, or give clients only one URL"
         validator.warn(("peer",), reason)
     if len(config.listen) == 1 and not config.peer:
@@ -204,7 +230,7 @@ def _warn_of_http(validator: Validator, config: Config) -> None:
     listen, web = config.http.listen, config.web
     if listen and listen == config.metrics.listen:
         validator.warn(("http", "listen"), "metrics.listen has this port; choose another")
-    elif listen.endswith(f":{web.tcp_port or web.port}"):
+    elif web.tcp and listen.endswith(f":{web.tcp_port or web.port}"):
         validator.warn(("http", "listen"), "the gateway uses this TCP port; choose another")
     if any(prefix.endswith("/0") for prefix in config.http.trusted_proxies):
         reason = "any client can forge its address and evade limits; list only your proxies"

@@ -5,12 +5,18 @@ import contextlib
 import gzip
 import json
 import os
+import re
 import signal
 import socket
 
+import pytest
+
 from srpnode import network
 from srpnode.config.load import embedded, load
+from srpnode.config.values import HTTP_PORT
 from srpnode.daemon.preflight import has_tcp_listener
+from tests import needs
+from tests.daemon.node import free_ports
 from tests.interop.waiting import DEADLINE_S, eventually
 from tests.node import WEB, web_dir
 from tests.service.client import Client
@@ -57,6 +63,24 @@ def test_run_with_web_outlives_and_restarts_its_children_and_leaves_none_behind(
         node.end(signal.SIGKILL)  # returns when the children have closed their output too
         eventually(lambda: not has_tcp_listener(site.port), "the service has ended")
         assert "the gateway stops: " in str(node.lines)
+
+
+@needs.root("a network of its own")
+@pytest.mark.parametrize("user", ["gateway", "metrics", "another program"])
+def test_the_default_http_port_gives_way_to_a_configuration_without_http(make_node, user):
+    node = make_node()
+    command = node.command
+    node.command = lambda *words: command(*words, "--web")
+    node.ports[4] = HTTP_PORT if user == "metrics" else node.ports[4]
+    node.write("[web]", f"port = {HTTP_PORT if user == 'gateway' else free_ports(1)[0]}")
+    with socket.create_server(("127.0.0.1", HTTP_PORT if user == "another program" else 0)):
+        node.start()
+        node.wait_for(" identities after ")
+        eventually(lambda: node.ask("status")["web"], "the gateway runs")
+        conditions = str(node.ask("status")["conditions"])
+        assert node.end() == 0
+    assert not re.search("not_started|http_down|fallback_down", conditions)
+    assert "the HTTP service stays off" in str(node.lines)
 
 
 async def meet(lists):
