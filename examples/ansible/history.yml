@@ -102,6 +102,5 @@
 
     - name: Restart srpnode
       ansible.builtin.service:
-        name: "{{ item }}"
+        name: srpnode
         state: restarted
-      loop: [srpnode, srpnode-http]
