@@ -15,6 +15,7 @@ import { describe, isInFilter } from '../src/wire/pathwire.js'
 import { keyOf } from '../src/core/peers.js'
 import { Encryption } from '../src/wire/seal.js'
 import { UdpLink } from '../src/nodejs/udp.js'
+import { seedOf, useRandom } from './seed.js'
 import { World } from './world.js'
 
 const START_MS = 1_700_000_000_000
@@ -130,6 +131,11 @@ export class Internet extends World {
   loss = 0
   isDropped = (_sender, _receiver, _datagram) => false
 
+  constructor(run = 1) {
+    super(seedOf(run))
+    useRandom(() => this.random())
+  }
+
   allocate() {
     return `198.51.100.${++this.allocated}`
   }
@@ -208,7 +214,8 @@ export class Internet extends World {
     for (const name of ['#ready', '#offline', '#join', '#leave']) {
       host.net.on(name, () => host.events.push(name))
     }
-    host.room = await host.net.subcluster({ sharedKey: new Uint8Array(32) })
+    host.prepare?.(host.net)
+    host.room = await host.net.subcluster({ sharedKey: new Uint8Array(32), ...host.joining })
     return host
   }
 }

@@ -3,52 +3,14 @@
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { mock, test } from 'node:test'
-import { concat, fromHex, toHex } from '../src/base/bytes.js'
+import { fromHex, toHex } from '../src/base/bytes.js'
 import * as wire from '../src/wire/logwire.js'
 import { Encryption } from '../src/wire/seal.js'
 import { Lab, memoryDisk, numbers } from './rooms.js'
+import { Service } from './scripted.js'
 
 const vectors = JSON.parse(readFileSync(new URL('../../tests/vectors/log.json', import.meta.url)))
 mock.method(console, 'warn', () => {})
-
-/** The log of one room. `override` can return another response, or null for none. */
-class Service {
-  records = []
-  override = () => undefined
-
-  constructor(lab, ...hosts) {
-    this.lab = lab
-    for (const { net } of hosts) net.log.use(['ws://one', 'ws://two'], url => this.dial(url))
-  }
-
-  dial(url) {
-    const socket = Object.assign(new EventTarget(), { close() {} })
-    const reply = (id, { body = new Uint8Array(), ...header }) => {
-      const data = wire.writeMessage({ id, header, body }).buffer
-      this.lab.after(10, () => socket.dispatchEvent(new MessageEvent('message', { data })))
-    }
-    socket.send = bytes => {
-      const { id, header, body } = wire.readMessage(bytes)
-      const given = this.override(header, url)
-      if (given === null) return
-      const response = given ?? this.respond(header, body)
-      if (response) reply(id, response)
-      else this.lab.after(100, () => socket.send(bytes))
-    }
-    reply(0, { nonce: '0'.repeat(64) })
-    return socket
-  }
-
-  respond({ op, after, wait }, body) {
-    if (op === 'append') return { cursor: `${this.records.push(body)}-0` }
-    if (op !== 'read') return { gossip: false }
-    const start = wire.positionOf(after)
-    const found = this.records.slice(start)
-    if (wait && !found.length) return null
-    const records = found.map((bytes, i) => [`${start + i + 1}-0`, 0, bytes.length])
-    return { records, cursor: `${this.records.length}-0`, body: concat(...found) }
-  }
-}
 
 async function start() {
   const lab = new Lab()

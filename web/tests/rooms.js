@@ -43,13 +43,6 @@ export class Lab extends Internet {
 
   constructor(seed = 1) {
     super(seed)
-    // Keys, IDs and the choice of peers follow the seed too, so that a failure can be repeated.
-    Math.random = () => this.random()
-    crypto.getRandomValues = array => {
-      for (let i = 0; i < array.length; i++)
-        array[i] = this.random() * 256 ** array.BYTES_PER_ELEMENT
-      return array
-    }
     this.node = this.server()
   }
 
@@ -64,7 +57,7 @@ export class Lab extends Internet {
     const all = { peers: this.node.entries, ...identity, ...options }
     const host = await this.member(all, { disk, state, heard: [], failed: [], ...properties })
     if (disk) keepAcquaintances(host.net)
-    host.room.on('news', message => host.heard.push(String(message).trim()))
+    if (!host.isDeaf) host.room.on('news', message => host.heard.push(String(message).trim()))
     host.net.on('#undelivered', ({ value }) =>
       host.failed.push(Buffer.from(value).toString().trim())
     )

@@ -6,6 +6,7 @@ import fs from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { mock, test } from 'node:test'
+import { removeState } from '../src/node.js'
 import { openFolder } from '../src/nodejs/folder.js'
 import { startNetwork } from '../src/network.js'
 import { Encryption } from '../src/wire/seal.js'
@@ -132,6 +133,32 @@ test('compaction bounds the journal and keeps its entries', async t => {
 
   assert.ok(fs.statSync(join(folder, 'journal')).size < 1_500_000)
   assert.deepEqual(await visit(folder), ['kept'])
+})
+
+test('removeState() deletes a state that is not in use, and no other file', async t => {
+  const folder = newFolder(t)
+  const own = join(folder, 'state')
+  await visit(own, 'secret')
+  const room = await enter(folder)
+  await assert.rejects(removeState(folder), /StateError.*in use/)
+  room.network.close(0)
+
+  await removeState(folder)
+  assert.deepEqual(fs.readdirSync(folder), ['state'])
+  for (let i = 0; i < 2; i++) await removeState(own)
+
+  assert.deepEqual(fs.readdirSync(folder), [])
+})
+
+test('part of an ID from a full disk spoils no later ID', async t => {
+  const storage = await openFolder(newFolder(t))
+  const append = bytes => storage.writeFiles([{ room: 'r', name: '1', bytes, isAppended: true }])
+
+  await append(Uint8Array.of(1, 1, 1))
+  await append(new Uint8Array(8).fill(2))
+
+  assert.deepEqual([...(await storage.readFiles('r')).get('1').subarray(8)], Array(8).fill(2))
+  storage.close()
 })
 
 test('an identity option must match the state', async t => {

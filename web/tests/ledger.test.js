@@ -1,0 +1,144 @@
+/** What rooms remember, what that costs, and how it ends. */
+
+import assert from 'node:assert/strict'
+import { mock, test } from 'node:test'
+import { randomOf } from '../sim/world.js'
+import { randomBytes } from '../src/base/bytes.js'
+import { IdSet, readId, writeIds } from '../src/base/ids.js'
+import { Ledger } from '../src/delivery/ledger.js'
+import { openState } from '../src/delivery/state.js'
+import { Encryption } from '../src/wire/seal.js'
+import { Lab, memoryDisk, numbers } from './rooms.js'
+import { Service } from './scripted.js'
+
+const DAY_MS = 86_400_000
+mock.method(console, 'warn', () => {})
+
+const listRoomKeys = disk => [...disk.read().keys()].filter(key => key.startsWith('room/'))
+
+async function start(count, options) {
+  const lab = new Lab()
+  const service = new Service(lab)
+  const writer = await service.join()
+  const reader = await service.join({ disk: memoryDisk() }, options)
+  const commit = async (texts, { room } = writer) => {
+    await lab.wait(Promise.all(texts.map(each => room.emit('news', each))))
+    await lab.wait(room.flush())
+    await lab.pass(1000)
+  }
+  await commit(numbers(count))
+  return { lab, service, writer, reader, commit }
+}
+
+test('a set of IDs has exactly what was added, also when it is loaded', () => {
+  const random = randomOf(1)
+  const ids = numbers(4000).map(() => readId(new Uint8Array(8).map(() => 256 * random())))
+  const added = ids.slice(0, 2000)
+  const grown = new IdSet()
+  for (const id of [...added, ...added]) grown.add(id)
+
+  for (const set of [grown, new IdSet(writeIds([...added, ...added]))]) {
+    assert.deepEqual([set.size, ids.filter(id => set.has(id))], [2000, added])
+  }
+})
+
+test('generations and floors survive a restart, and the files stay bounded', async () => {
+  const disk = memoryDisk()
+  const open = async () =>
+    new Ledger(await (await openState('x', async () => disk)).openRoom('r', 1))
+  const before = Object.assign(await open(), { generationMax: 10 })
+  for (let i = 1; i <= 35; i++) before.add({ id: BigInt(i), author: 'a', sentMs: i }, 100 + i)
+  before.saveTimes()
+  await null
+
+  const ledger = await open()
+
+  assert.deepEqual(
+    [20n, 21n, 35n].map(id => ledger.has(id)),
+    [false, true, true]
+  )
+  assert.deepEqual(
+    [20, 21].map(sentMs => ledger.isBelowFloor({ author: 'a', sentMs })),
+    [true, false]
+  )
+  assert.deepEqual(
+    [120, 121].map(ms => ledger.wasPassed({ author: 'a', sentMs: 1 }, ms)),
+    [true, false]
+  )
+  assert.deepEqual([...disk.files.get('r').keys()].sort(), ['3', '4', 'authors'])
+})
+
+test('a late event of a device with the same key is delivered', async () => {
+  const { service, writer, reader, commit } = await start(0)
+  reader.room.courier.feed.inbox.ledger.generationMax = 2
+  for (const text of numbers(7)) await commit([text])
+  const { signingKeys } = writer.net
+  const late = await service.join({ skewMs: -DAY_MS }, { signingKeys })
+
+  await commit(['late'], late)
+
+  assert.deepEqual([reader.heard.at(-1), reader.net.counters.history_unverified], ['late', 1])
+})
+
+test('a gap that restarts reading repeats no event whose ID is forgotten', async () => {
+  const { lab, service, reader, commit } = await start(0)
+  reader.room.courier.feed.inbox.ledger.generationMax = 2
+  await commit(numbers(9))
+  const gap = reader.room.once('#gap')
+
+  service.records.pop() // as after a restore
+  await lab.wait(gap)
+  await commit(['new'])
+
+  assert.deepEqual(reader.heard, [...numbers(9), 'new'])
+})
+
+test('the rooms share one budget, and the largest gives way', async () => {
+  const { lab, reader, commit } = await start(0, { memoryBytes: 100_000 })
+  const quiet = await reader.net.subcluster({ sharedKey: randomBytes(32) })
+  await lab.wait(quiet.emit('news', 'kept'))
+
+  await commit(numbers(20).map(each => each.padEnd(8000)))
+
+  assert.deepEqual([quiet.history().length, reader.room.history().length], [1, 5])
+  assert.deepEqual(reader.heard, numbers(20))
+})
+
+test('forget() deletes all of a room, and still sends its events', async () => {
+  const { lab, service, writer, reader } = await start(3)
+  service.override = ({ op }) => (op === 'append' ? { error: 'busy' } : undefined)
+  await lab.wait(reader.room.emit('news', 'last'))
+
+  await reader.net.forget(new Uint8Array(32))
+  service.override = () => undefined
+  await lab.wait(reader.net.close())
+  await lab.pass(1000)
+
+  assert.deepEqual([listRoomKeys(reader.disk), reader.disk.files.size], [[], 0])
+  assert.deepEqual(writer.heard, ['last'])
+})
+
+for (const [days, rooms] of [
+  [399, 2],
+  [401, 1]
+]) {
+  test(`after ${days} days without a join, ${rooms} of 2 rooms remain`, async () => {
+    const { lab, service, reader } = await start(1)
+    const other = await reader.net.subcluster({ sharedKey: await Encryption.createSharedKey() })
+    await lab.wait(other.emit('news', ''))
+    await lab.wait(reader.net.close())
+
+    const later = await service.join({ disk: reader.disk, skewMs: days * DAY_MS })
+    await lab.wait(later.net.close())
+
+    assert.equal(reader.disk.files.size, rooms)
+  })
+}
+
+test('event names without a listener are forgotten', async () => {
+  const { reader } = await start(0)
+
+  for (const name of numbers(2000)) reader.room.on(name, String).off(name, String)
+
+  assert.deepEqual([reader.room.names.size, reader.room.callbacks.size], [1025, 1])
+})
