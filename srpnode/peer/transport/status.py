@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import time
 from dataclasses import dataclass
 from typing import NamedTuple
 
@@ -46,6 +47,7 @@ class Status:
         self._discovered: Info | None = None  # becomes `info` once a node admits us
         self._any_answers = self._has_lan = False
         self._reported = ""  # code of the current refusal
+        self._offline_s: float | None = None  # when the current outage began
         self._waiters = Waiters()
         access.watchers.append(self._on_access)
 
@@ -85,9 +87,8 @@ class Status:
     def on_nodes(self, any_answers: bool) -> None:
         self._any_answers = any_answers
         if self.online and not any_answers:
-            self.online = False
             text = "no bootstrap node answers: check the network; the peer keeps trying"
-            self._listeners.hand_out("#offline", UnreachableError(text))
+            self._report_offline(UnreachableError(text))
         self._access.announce()
 
     def close(self) -> None:
@@ -96,8 +97,7 @@ class Status:
     def _on_access(self) -> None:
         self._report_refusal()
         if self.online and (refusal := self._access.refusal):
-            self.online = False
-            self._listeners.hand_out("#offline", refusal)
+            self._report_offline(refusal)
         elif (
             not self.online and self._discovered and self._any_answers and self._access.is_admitted
         ):
@@ -117,7 +117,15 @@ class Status:
                 logging.getLogger("srpnode").warning("%s; the peer keeps trying", refusal)
             self._listeners.hand_out("#error", refusal)
 
+    def _report_offline(self, reason: Exception) -> None:
+        self.online, self._offline_s = False, time.monotonic()
+        logging.getLogger("srpnode").info("offline: %s", reason)
+        self._listeners.hand_out("#offline", reason)
+
     def _report_ready(self, info: Info) -> None:
+        if self.online and self._offline_s is not None:
+            outage_s, self._offline_s = time.monotonic() - self._offline_s, None
+            logging.getLogger("srpnode").info("online again after %.0f s", outage_s)
         self.info = self._listeners.retained["#ready"] = info
         self._waiters.check()
         self._listeners.hand_out("#ready", info)
