@@ -4,6 +4,7 @@ import { attachChannels } from './browser/attach.js'
 import { openGateway } from './browser/gateway.js'
 import { openDatabase, removeDatabase } from './browser/indexeddb.js'
 import * as web from './browser/web.js'
+import { logChanges } from './changes.js'
 import { followUrls } from './directory.js'
 import { removeStateWith, startNetwork } from './network.js'
 
@@ -18,6 +19,7 @@ export async function network(options) {
   if ((options.direct ?? true) && globalThis.RTCPeerConnection)
     attachChannels(started, options.stun ?? [])
   leaveWithPage(started)
+  logChanges(started, line => console.info(line))
   await followUrls(started, () => web)
   return started
 }

@@ -79,6 +79,8 @@ const closing = new Set() // networks that still hold their port and their state
  * @property {boolean} [history]  false: never use the server's history, even if it has one
  * @property {number | string} [memoryBytes]  for history() and the IDs of events, in all rooms
  *   together: '32MB'
+ * @property {number | string} [timeoutMs]  Node.js: how long to wait while another peer has the
+ *   `state`: 15 s
  * @property {boolean} [direct]  whether pages connect without a server: it shows members of our
  *   subclusters our IP address. true by default
  * @property {string[]} [stun]  more servers that tell a page its public endpoint: stun:HOST:PORT
@@ -378,7 +380,8 @@ export class Network extends Emitter {
   async #shutDown(timeoutMs) {
     const isDrained = () => this.rooms.dismissDrained() && !this.outbox.isPending(Infinity)
     const endMs = this.clock.now() + timeoutMs
-    if (!isDrained()) await this.progress.linger(isDrained, timeoutMs)
+    const isUploading = () => this.log.connection?.isUploading
+    if (!isDrained()) await this.progress.linger(isDrained, timeoutMs, isUploading)
     const { copies } = this.outbox
     const leftMs = Math.min(endMs - this.clock.now(), COPIES_MS)
     if (copies.size) await this.progress.linger(() => !copies.size, leftMs)

@@ -1,13 +1,18 @@
 /** srpnode.js in Node.js. */
 
+import { milliseconds } from './base/parse.js'
+import { logChanges } from './changes.js'
 import { followUrls } from './directory.js'
 import { keepAcquaintances } from './nodejs/acquaintances.js'
 import { useNativeExchange } from './nodejs/exchange.js'
 import { openWithFallback } from './nodejs/fallback.js'
 import { openFolder, removeFolder } from './nodejs/folder.js'
+import { openWhenFree } from './nodejs/lock.js'
 import { removeStateWith, startNetwork } from './network.js'
 
 export * from './api.js'
+
+const STATE_MS = 15_000
 
 useNativeExchange()
 
@@ -29,7 +34,11 @@ process.on('exit', code => {
  * @param {import('./network.js').Options & {address?: string, port?: number}} options
  */
 export async function network(options) {
-  const started = await startNetwork(options, openWithFallback, openFolder)
+  const timeoutMs = milliseconds(options.timeoutMs ?? STATE_MS, 'timeoutMs')
+  const started = await startNetwork(options, openWithFallback, folder =>
+    openWhenFree(() => openFolder(folder), timeoutMs)
+  )
+  logChanges(started, line => console.warn(line)) // console.info() would write to stdout
   await followUrls(started, () => import('./nodejs/web.js'))
   if (options.state) keepAcquaintances(started)
   running.add(started)

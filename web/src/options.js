@@ -24,7 +24,7 @@ const NAMES = [
   ...['clusterId', 'peers', 'signingKeys', 'state', 'metered', 'tcpFallback', 'token'],
   'history',
   ...['direct', 'lookup', 'stun'], // pages
-  ...['address', 'localAddresses'] // Node.js
+  ...['address', 'localAddresses', 'timeoutMs'] // Node.js
 ]
 
 /**

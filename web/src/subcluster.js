@@ -4,6 +4,7 @@ import { toHex } from './base/bytes.js'
 import { Emitter, eventIdOf } from './base/events.js'
 import { Receipt } from './base/receipt.js'
 import { Failures } from './delivery/failures.js'
+import { find } from './delivery/finder.js'
 import { History } from './delivery/history.js'
 import { SESSION_STREAMS } from './delivery/multiplex.js'
 import { count as parseCount, milliseconds } from './base/parse.js'
@@ -275,6 +276,18 @@ export class Subcluster extends Emitter {
     const messages = await this.courier.feed.older(readCount(count, 'count'), waitMs)
     for (const message of messages) message.event = this.names.get(message.eventId) ?? ''
     return messages
+  }
+
+  /**
+   * The member with a peer ID or public key, also in a room that is too large to list everyone.
+   * It then stays in `peers`. Throws UnreachableError, ClosedError.
+   * @param {string | Uint8Array} member  a peer ID, or a public key of 32 bytes
+   * @param {number | string} [timeoutMs]  30 s
+   * @returns {Promise<Peer>}
+   */
+  async find(member, timeoutMs = OPEN_MS) {
+    const waitMs = milliseconds(timeoutMs, 'timeoutMs')
+    return find(this, member, waitMs, (...what) => this.courier.lookUp?.(...what)) // not in a frame
   }
 
   /**

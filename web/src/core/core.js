@@ -150,10 +150,12 @@ export class Core {
   /**
    * From now on we look for members of a subcluster. What the cache has of it is handed out.
    * @param {Uint8Array} subclusterId
+   * @param {Uint8Array} [tag]  of our public key, by which members can look us up
    */
-  subscribe(subclusterId) {
+  subscribe(subclusterId, tag) {
     const id = toHex(subclusterId)
     this.subclusters.set(id, subclusterId)
+    this.joins.tags.set(id, tag)
     this.joins.join(id)
     const cached = this.cache.assign(roomOf({ clusterId: this.clusterId, subclusterId }), true)
     this.clock.after(0, () => this.handOut(cached, id)) // the program first says what it listens to
@@ -177,6 +179,7 @@ export class Core {
   unsubscribe(id) {
     this.subclusters.delete(id)
     this.joins.due.delete(id)
+    this.joins.tags.delete(id)
     this.catchup.rooms.delete(id)
     this.cache.assign(roomOf({ clusterId: this.clusterId, subclusterId: fromHex(id) }), false)
     for (const peer of this.peers) peer.subclusters.delete(id)

@@ -27,6 +27,8 @@ export class Joins {
     this.core = core
     /** @type {Map<string, {sent: number, dueMs: number}>} */
     this.due = new Map() // by subcluster
+    /** @type {Map<string, Uint8Array | undefined>} */
+    this.tags = new Map() // of our public key, by subcluster
     core.clock.every(TICK_MS, () => this.sendDue())
   }
 
@@ -114,6 +116,7 @@ export class Joins {
       clusterId,
       subclusterId: subclusters.get(subcluster),
       packetId: randomBytes(32),
+      usr1: this.tags.get(subcluster),
       usr3: Uint8Array.of(HAS_SESSIONS),
       ...describe(link, { requesterPeerId: id, natType: link.natType, ...more })
     }
@@ -125,10 +128,28 @@ export class Joins {
    * @param {boolean} isRenewal
    */
   send(subcluster, members, isRenewal) {
+    const join = isRenewal ? this.writeRenewal(subcluster) : this.write(subcluster)
+    for (const peer of [...this.nodes, ...members.slice(-INTRODUCED)]) this.core.send(peer, join)
+  }
+
+  /** @param {string} subcluster */
+  writeRenewal(subcluster) {
     const { paths } = this.core
     const settled = [...paths.routes.keys()].filter(id => paths.isSettled(id, subcluster))
-    const join = { ...this.write(subcluster), ...(isRenewal && { sig: writeFilter(settled) }) }
-    for (const peer of [...this.nodes, ...members.slice(-INTRODUCED)]) this.core.send(peer, join)
+    return { ...this.write(subcluster), sig: writeFilter(settled) }
+  }
+
+  /**
+   * Asks the nodes for one member. Returns false before our first join. Nodes that know no lookups
+   * take it for a renewal.
+   * @param {string} subcluster
+   * @param {Uint8Array} wanted  a peer ID or a tag
+   */
+  lookUp(subcluster, wanted) {
+    if (!this.due.has(subcluster) || !this.core.nodes.isReady) return false
+    const join = { ...this.writeRenewal(subcluster), usr4: wanted }
+    for (const node of this.nodes) this.core.send(node, join)
+    return true
   }
 
   /** @param {Received} packet */

@@ -7,6 +7,7 @@ import { Message, eventIdOf } from '../base/events.js'
 import { checkFit, largestOf } from '../core/mtu.js'
 import { encode } from '../wire/packet.js'
 import { hashName, toPayload } from '../wire/packing.js'
+import { lookUp } from './finder.js'
 import { FRAME_BYTES, SESSION_STREAMS, STREAM_EVENT } from './multiplex.js'
 import { BACKLOG_BYTES, TAKES_PARTS } from './parts.js'
 import { Roster } from './roster.js'
@@ -72,6 +73,14 @@ export class Courier {
     // After #join the application needs a turn to add its listeners.
     if (isEarly) queueMicrotask(() => room.deliver(message))
     else room.deliver(message)
+  }
+
+  /**
+   * @param {string | Uint8Array} member  a peer ID or a public key
+   * @param {() => boolean} isWanted
+   */
+  lookUp(member, isWanted) {
+    lookUp(this.core, this.packer, member, isWanted)
   }
 
   // --- direct messages ---

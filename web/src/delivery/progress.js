@@ -34,11 +34,13 @@ export class Progress extends Waiters {
    * Waits for a condition as long as confirmations keep coming.
    * @param {() => boolean} isDone
    * @param {number} timeoutMs
+   * @param {() => boolean} [isMoving]  whether there is progress that no confirmation shows yet
    */
-  async linger(isDone, timeoutMs) {
+  async linger(isDone, timeoutMs, isMoving) {
     const endMs = this.clock.now() + timeoutMs
     let waitMs = Math.min(timeoutMs, PATIENCE_MS)
     while (waitMs >= 1 && !this.isClosed && !(await this.until(isDone, waitMs))) {
+      if (isMoving?.()) this.confirmedMs = this.clock.now()
       waitMs = Math.min(endMs, this.confirmedMs + PATIENCE_MS) - this.clock.now()
     }
   }

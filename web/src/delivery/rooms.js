@@ -7,6 +7,7 @@ import { STREAM } from '../wire/packet.js'
 import { HELLO, writeRefusal } from '../wire/session.js'
 import { Courier } from './courier.js'
 import { Feed } from './feed.js'
+import { tagOf } from './finder.js'
 
 const SEND_PER_SECOND = 2000 // best-effort packets: receive buffers hold few
 const SEND_BURST = 32
@@ -52,7 +53,7 @@ export class Rooms {
     const feed = new Feed(room, packer, reading, parts)
     const courier = new Courier(room, packer, feed, { ...parts, pace })
     couriers.set(room.id, courier)
-    core.subscribe(packer.subclusterId)
+    core.subscribe(packer.subclusterId, tagOf(packer, packer.signingKeys.publicKey))
     return courier
   }
 

@@ -10,17 +10,41 @@ import { once } from 'node:events'
 import fs from 'node:fs'
 import { connect, createServer } from 'node:net'
 import { join, resolve } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { StateError } from '../base/errors.js'
 import { warnOnce } from '../base/warn.js'
 
 const SOCKET_NAME = /^lock-[\da-f-]+\.sock$/
+const IN_USE = 'in_use'
+const RETRY_MS = 100
 const NO_SOCKETS = ['EPERM', 'ENOTSUP', 'EINVAL', 'EIO', 'EAFNOSUPPORT']
 
 /** @typedef {(cleanUp: () => unknown) => void} Defer */
 
 /** @param {string} folder */
 const inUse = folder =>
-  new StateError(`${folder} is in use: give each running peer its own state folder`)
+  Object.assign(
+    new StateError(`${folder} is in use: give each running peer its own state folder`),
+    { code: IN_USE }
+  )
+
+/**
+ * Repeats an attempt to open a folder while that is in use, as by the process that we replace.
+ * @template T
+ * @param {() => Promise<T>} open
+ * @param {number} timeoutMs
+ */
+export async function openWhenFree(open, timeoutMs) {
+  const endMs = performance.now() + timeoutMs
+  for (;;) {
+    try {
+      return await open()
+    } catch (error) {
+      if (error.code !== IN_USE || performance.now() >= endMs) throw error
+    }
+    await sleep(RETRY_MS * (0.5 + Math.random())) // two that start together both fail
+  }
+}
 
 /**
  * Returns the function that unlocks. Throws StateError.

@@ -7,6 +7,7 @@ import { Waiters } from '../../base/waiters.js'
 import { warnOnce } from '../../base/warn.js'
 import { EXPLANATIONS } from '../../wire/token.js'
 import { Connection, isTransient, unavailable } from './connection.js'
+import { Patience } from './patience.js'
 
 const RETRY_MS = 250
 const RETRY_MAX_MS = 5000
@@ -39,6 +40,7 @@ export class LogClient {
   /** @type {number | undefined} */
   offSinceMs // when one of them said that the operator has turned history off
   isUsed = false // whether we have a URL, and may use history
+  patience = new Patience()
   turn = 0
   retryMs = RETRY_MS
   connectedMs = Infinity
@@ -92,7 +94,13 @@ export class LogClient {
     if (this.attempt || !this.urls.length || this.waiters.isClosed) return
     if (this.core.credential.isAwaited) return
     const url = this.urls[this.turn++ % this.urls.length]
-    const attempt = new Connection(url, this.core.clusterId, this.clock, error => this.lose(error))
+    const attempt = new Connection(
+      url,
+      this.core.clusterId,
+      this.clock,
+      error => this.lose(error),
+      this.patience
+    )
     this.attempt = attempt
     const terms = await attempt.start(this.dial, this.core.credential)
     if (!terms || attempt.error) return

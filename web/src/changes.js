@@ -1,0 +1,24 @@
+/** Logs when a peer goes offline, returns, or changes its transport. */
+
+const CHECK_MS = 1000
+
+/**
+ * @param {Pick<import('./network.js').Network, 'on' | 'clock' | 'transport'>} network
+ * @param {(line: string) => void} write
+ */
+export function logChanges(network, write) {
+  let [isOffline, transport] = [false, 'udp']
+  network.on('#offline', ({ message }) => {
+    if (!isOffline) write(`srpnode: offline: ${message}`)
+    isOffline = true
+  })
+  network.on('#ready', () => {
+    if (isOffline) write('srpnode: online again')
+    isOffline = false
+  })
+  network.clock.every(CHECK_MS, () => {
+    if (network.transport === transport) return
+    write(`srpnode: the transport changed from ${transport} to ${network.transport}`)
+    transport = network.transport
+  })
+}

@@ -1,0 +1,60 @@
+/** A peer inside a host application. tests/peer/test_find.py has lookups at a real node. */
+
+import assert from 'node:assert/strict'
+import fs from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { test } from 'node:test'
+import { logChanges } from '../src/changes.js'
+import { network } from '../src/node.js'
+import { Lab, peerOf } from './rooms.js'
+
+test('network() waits for a state that another peer still has', async t => {
+  const state = fs.mkdtempSync(join(tmpdir(), 'srpnode-'))
+  t.after(() => fs.rmSync(state, { recursive: true }))
+  const options = {
+    clusterId: new Uint8Array(32),
+    peers: '127.0.0.1:9',
+    address: '127.0.0.1',
+    state
+  }
+  Object.assign(options, { tcpFallback: false })
+  const old = await network(options)
+  const successor = network({ ...options, timeoutMs: '1min' })
+
+  await assert.rejects(network({ ...options, timeoutMs: 300 }), /StateError.*in use/)
+  await old.close()
+
+  assert.equal((await successor).peerId, old.peerId)
+  await (await successor).close()
+})
+
+test('an outage and a change of transport are one line each', async () => {
+  const lab = new Lab()
+  const [a] = await lab.gather({})
+  const lines = []
+  logChanges(a.net, line => lines.push(line.split(': ')[1]))
+
+  lab.isolate(a)
+  await lab.pass(200_000)
+  lab.isolate(null)
+  await lab.expect(() => a.net.online)
+  Object.defineProperty(a.net.link, 'transport', { value: 'tcp' })
+  await lab.pass(5000)
+
+  assert.deepEqual(lines, ['offline', 'online again', 'the transport changed from udp to tcp'])
+})
+
+test('find() returns a member, or says why it cannot', async () => {
+  const lab = new Lab()
+  const [a, b] = await lab.gather({}, {})
+
+  assert.equal(await a.room.find(b.net.peerId.toUpperCase()), peerOf(a, b))
+  assert.equal(await a.room.find(b.net.publicKey), peerOf(a, b))
+  await assert.rejects(a.room.find('alice'), /peer ID/)
+  await assert.rejects(a.room.find(new Uint8Array(31)), /public key/)
+  await assert.rejects(a.room.find(new Uint8Array(32), 1), /UnreachableError.*not found/)
+  const waiting = a.room.find(new Uint8Array(32))
+  a.room.leave()
+  await assert.rejects(waiting, { name: 'ClosedError' })
+})
