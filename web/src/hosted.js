@@ -70,6 +70,7 @@ const remoteCourier = ({ id, peers, streams }) => ({
   pipeTo: peer => (peer.reliable ? pipeThroughHost(peer, streams) : null),
   feed: {
     publish: (event, value, how) => request('emit', { id, event, value, ...how }),
+    publishSnapshot: async () => refuse('snapshot()'),
     older: async (count, timeoutMs) =>
       (await request('older', { id, count, timeoutMs })).map(toMessage),
     close() {}

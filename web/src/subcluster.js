@@ -11,7 +11,7 @@ import { count as parseCount, milliseconds } from './base/parse.js'
 import { warnOnce } from './base/warn.js'
 import { warnOfUnknown } from './options.js'
 import { Streams } from './streams.js'
-import { isCursor } from './wire/logwire.js'
+import { START, isCursor } from './wire/logwire.js'
 
 export const TIMEOUT_MS = 60_000
 export const WITHOUT_LOG = 1 << 7 // the capability of a peer that reads no history
@@ -232,6 +232,30 @@ export class Subcluster extends Emitter {
       ttlMs,
       parent: how?.parent && readParent(how.parent)
     })
+  }
+
+  /** Whether the operator allows snapshot(). It is false until the log has responded. */
+  get allowsSnapshots() {
+    return Boolean(this.hasHistory && this.network.log?.allowsSnapshots)
+  }
+
+  /**
+   * Adds an event to the log, and in the same commit drops the events up to the cursor `replaces`.
+   * Returns its cursor. A `partial` one drops nothing, but also fits into a full room. Throws
+   * HistoryError: `gone` if the log has already dropped more, `denied`, `quota` or `no_history`.
+   * @param {string} event
+   * @param {Value} value
+   * @param {{replaces: string, partial?: boolean}} how
+   * @returns {Promise<string>}
+   */
+  async snapshot(event, value, how) {
+    warnOfUnknown(how, ['replaces', 'partial'])
+    const replaces = how?.replaces === '' ? START : how?.replaces
+    if (!isCursor(replaces)) {
+      throw new RangeError(`replaces: pass the cursor of a message from the log, not ${replaces}`)
+    }
+    const snapshot = { replaces, partial: Boolean(how.partial) }
+    return this.courier.feed.publishSnapshot(event, value, snapshot)
   }
 
   /**

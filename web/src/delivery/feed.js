@@ -121,14 +121,46 @@ export class Feed {
       checkFit(this.core.mtu.checkNodes(), () => largestOf(packets))
     else if (!this.log.wantsGossip) this.reportMembersWithoutLog()
     /** @param {string} cursor */
-    const committed = cursor => {
-      message.cursor = cursor
-      if (packets.length > 1 && !room.ordered) this.own.set(cursor, message.trace.id)
-    }
+    const committed = cursor => this.noteCommit(cursor, packets, message)
     const mayBePassed = !room.ordered
     const publish = { event, room, packer, packets, ttlMs, mark, mayBePassed, committed }
     await this.outbox.add(publish, () => this.keepOwn(packets, message))
     return packets.map(({ packetId }) => packetId)
+  }
+
+  /**
+   * @param {string} event
+   * @param {import('../wire/packing.js').Value} value
+   * @param {{replaces: string, partial: boolean}} snapshot
+   * @returns {Promise<string>}
+   */
+  async publishSnapshot(event, value, snapshot) {
+    const { packer, room } = this
+    if (room.isClosed) throw new ClosedError('this peer is closed, or this subcluster was left')
+    if (this.log.hasHistory === false) {
+      throw new HistoryError('a snapshot needs history: turn it on', 'no_history')
+    }
+    const { packets, message } = packer.packOwn(event, value, { clock: this.inbox.logical.tick() })
+    return new Promise((resolve, rejected) => {
+      /** @param {string} cursor */
+      const committed = cursor => {
+        this.noteCommit(cursor, packets, message)
+        resolve(cursor)
+      }
+      const how = { snapshot, mark: !snapshot.partial, mayBePassed: !room.ordered }
+      const publish = { event, room, packer, packets, committed, rejected, ...how }
+      this.outbox.add(publish, () => this.keepOwn(packets, message)).catch(rejected)
+    })
+  }
+
+  /**
+   * @param {string} cursor
+   * @param {Packet[]} packets
+   * @param {Message} message
+   */
+  noteCommit(cursor, packets, message) {
+    message.cursor = cursor
+    if (packets.length > 1 && !this.room.ordered) this.own.set(cursor, message.trace.id)
   }
 
   reportMembersWithoutLog() {

@@ -5,7 +5,7 @@
  * While a room has members that do not read the log, its committed events also wait for gossip.
  */
 
-import { ClosedError, OutboxFullError } from '../base/errors.js'
+import { ClosedError, HistoryError, OutboxFullError } from '../base/errors.js'
 import { warnOnce } from '../base/warn.js'
 import { checkFit, largestOf } from '../core/mtu.js'
 import { Gossip, isLarge } from './gossip.js'
@@ -24,6 +24,7 @@ const TICK_MS = 100
  * @property {import('./feed.js').Audience} [room]
  * @property {boolean} [mayBePassed]  by later small events, if it is large
  * @property {(cursor: string) => void} [committed]
+ * @property {(error: Error) => void} [rejected]  tells a waiting caller, instead of #undelivered
  */
 
 /**
@@ -222,7 +223,8 @@ export class Outbox {
   gossipIfDue(entry) {
     const { hasHistory, problem, wantsGossip } = this.log
     if (entry.queuedMs === undefined || (entry.wasGossiped && hasHistory !== false)) return
-    if (entry.mark && hasHistory !== false) return // a snapshot serves only readers of the log
+    if (entry.snapshot) return
+    if (entry.mark && hasHistory !== false) return // it serves only readers of the log
     const isWanted = hasHistory === false || (hasHistory && wantsGossip)
     const isStuck = problem || this.appender.paused.has(entry.packer.roomId)
     if (!isWanted && !isStuck && this.idleMs(entry.queuedMs) < LOG_PATIENCE_MS) return
@@ -255,12 +257,21 @@ export class Outbox {
       this.findDependents(entry, dependents)
       if (this.copies.has(entry) && !this.isOwed(entry)) entry.release()
       if (entry.expiresMs && entry.expiresMs < timeMs) this.fail(entry, 'its ttl ran out')
+      else if (entry.snapshot) this.failWithoutLog(entry)
       else this.gossipIfDue(entry)
     }
     if (this.gossip.entries.size) this.dropOversized()
     if (this.copies.size) this.progress.notifySoon()
     this.unblock()
     this.work()
+  }
+
+  /** @param {Entry} entry  a snapshot. After a restart, the log needs a moment to be found. */
+  failWithoutLog(entry) {
+    if (this.log.hasHistory !== false || !(this.clock.now() > entry.queuedMs + LOG_PATIENCE_MS))
+      return
+    const error = new HistoryError('a snapshot needs history: turn it on', 'no_history')
+    this.fail(entry, error.message, { error })
   }
 
   /** Stops gossiping the events that no path carries, because they hold up later ones. */
@@ -337,7 +348,12 @@ export class Outbox {
     if (!this.entries.has(entry)) return
     const { event, packer, packets } = entry
     this.core.count('undelivered')
-    this.failed({ event, value: packer.payloadOf(packets), peerId: '', reason, ...details }, entry)
+    if (entry.rejected) entry.rejected(details?.error ?? new ClosedError(reason))
+    else
+      this.failed(
+        { event, value: packer.payloadOf(packets), peerId: '', reason, ...details },
+        entry
+      )
     this.endGossip(entry)
     this.remove(entry)
   }
@@ -421,6 +437,7 @@ export class Outbox {
     this.blocked.clear()
     for (const entry of this.copies) this.skipGossip(entry, 'the network was closed')
     for (const entry of this.entries) {
+      entry.rejected?.(new ClosedError('this peer was closed before the snapshot was committed'))
       if (this.spool.isDurable) entry.release()
       else this.fail(entry, 'the network was closed')
     }

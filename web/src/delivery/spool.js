@@ -16,6 +16,7 @@ const SEED_BYTES = 32
  * @property {import('../wire/packet.js').Packet[]} packets
  * @property {number | null} expiresMs  since 1970
  * @property {boolean} [mark]  Archive.find() can find it
+ * @property {{replaces: string, partial: boolean}} [snapshot]  only the log takes it
  */
 
 export class Spool {
@@ -48,12 +49,12 @@ export class Spool {
    */
   read(key, stored) {
     try {
-      const { event, expiresMs, mark, sharedKey, datagrams } = stored
+      const { event, expiresMs, mark, snapshot, sharedKey, datagrams } = stored
       const keys = sodium.crypto_sign_seed_keypair(sodium.from_base64(sharedKey))
       const packer = this.createPacker(keys)
       const packets = datagrams.map(text => decode(sodium.from_base64(text)))
       if (!packer.payloadOf(packets)) throw new RangeError('the event does not open')
-      return { key, event, packer, packets, expiresMs, mark }
+      return { key, event, packer, packets, expiresMs, mark, snapshot }
     } catch {
       throw this.state.damaged(key)
     }
@@ -61,12 +62,12 @@ export class Spool {
 
   /** @param {Spooled} entry */
   async store(entry) {
-    const { event, expiresMs, mark, packer, packets } = entry
+    const { event, expiresMs, mark, snapshot, packer, packets } = entry
     const sharedKey = sodium.to_base64(packer.sealer.keys.privateKey.subarray(0, SEED_BYTES))
     const datagrams = packets.map(({ datagram }) => sodium.to_base64(datagram))
     const { tabs } = this.state
     const key = (entry.key = PREFIX + ++this.number + (tabs ? `.${tabs.id}` : ''))
-    const value = { event, expiresMs, mark, sharedKey, datagrams }
+    const value = { event, expiresMs, mark, snapshot, sharedKey, datagrams }
     await this.state.commit(key, value)
     tabs?.post({ type: 'stored', key, value })
   }

@@ -8,6 +8,7 @@ export const PROTOCOL = 'srp-log-1'
 export const PART_BYTES = 65_536 // a larger record travels in parts
 export const PARTS_IN_FLIGHT = 4
 export const PAGE_RECORDS_MAX = 256
+export const START = '0-0000000000000000' // the cursor before a room's first record
 const RECORD_BYTES_MAX = 12_000_000
 const HEADER_AT = 6
 const CURSOR = /^\d{1,16}-\w{1,64}$/

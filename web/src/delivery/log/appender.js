@@ -6,6 +6,7 @@
  * Only outside ordered rooms may small events pass a large one.
  */
 
+import { HistoryError } from '../../base/errors.js'
 import { PARTS_IN_FLIGHT, PART_BYTES, writeRecord } from '../../wire/logwire.js'
 import { encode } from '../../wire/packet.js'
 import { isTransient } from './connection.js'
@@ -130,18 +131,23 @@ export class Appender {
    */
   async send(entry, record) {
     const { log } = this
-    const { packer, mark } = entry
+    const { packer, mark, snapshot } = entry
+    if (snapshot && !log.allowsSnapshots) {
+      const remedy = 'the operator can set `history_snapshots = true` on srpnode 0.4.0 or later'
+      throw new HistoryError(`this server allows no snapshots: ${remedy}`, 'denied')
+    }
+    const header = { op: snapshot ? 'snapshot' : 'append', mark, ...snapshot }
     const size = record.length
     if (size <= PART_BYTES) {
       const follows = this.newest.get(packer.roomId)?.id
-      const appending = log.request(packer, { op: 'append', mark, follows }, record)
+      const appending = log.request(packer, { ...header, follows }, record)
       this.newest.set(packer.roomId, { entry, id: log.connection?.lastId })
       return appending
     }
     const parts = []
     for (let offset = 0; offset < size; offset += PART_BYTES) {
       const body = record.subarray(offset, offset + PART_BYTES)
-      const part = log.request(packer, { op: 'append', mark, size, offset }, body)
+      const part = log.request(packer, { ...header, size, offset }, body)
       part.then(this.outcomes.advanced, () => {}) // only the first failure names the cause
       if (parts.push(part) === PARTS_IN_FLIGHT && offset + PART_BYTES < size) await parts.shift()
     }

@@ -24,6 +24,7 @@ export class LogClient {
   /** @type {boolean | null} */
   hasHistory = false
   wantsGossip = true
+  allowsSnapshots = false
   retentionMs = Infinity
   /** @type {Connection | null} */
   connection = null // once the service has accepted it
@@ -110,6 +111,7 @@ export class LogClient {
     this.problem = null
     this.hasHistory = true
     this.wantsGossip = terms.gossip !== false
+    this.allowsSnapshots = terms.snapshots === true
     this.retentionMs = 1000 * terms.retention_s || Infinity
     this.offSinceMs = undefined
     if (!this.isExpected) this.state.note(NO_HISTORY_KEY, null)

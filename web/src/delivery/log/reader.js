@@ -232,9 +232,12 @@ export class Reader {
       const page = await archive.page({ op: 'back', before, limit }, endMs)
       for (const record of page.records.reverse()) {
         before = record.cursor
-        const message = positionOf(before) <= edge.position && (await archive.load(record, endMs))
+        const bytes = positionOf(before) <= edge.position && (await archive.download(record, endMs))
+        if (bytes === null) this.sink.gap()
+        const message = bytes && archive.open(record, readRecord(bytes))
         if (message && isNew(message)) found.set(message.trace.id, message)
       }
+      if (page.gap) this.sink.gap()
       more = page.more && page.records.length > 0
     }
     edge.before = before
