@@ -27,6 +27,8 @@ _MILLISECONDS = {
         ("h hr hrs hour hours", 3_600_000),
         ("d day days", 86_400_000),
         ("w week weeks", 604_800_000),
+        ("mo month months", 2_629_800_000),  # a twelfth of a year
+        ("y year years", 31_557_600_000),  # 365.25 days
     )
     for unit in units.split()
 }

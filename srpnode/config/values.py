@@ -160,6 +160,7 @@ def _remote(text: str) -> str:
 def _retention(text: str) -> str | None:
     if text.strip().lower() in ("off", "forever"):
         return text.strip().lower()
+    text = re.sub(r"(?<=[\d ])M(?![A-Za-z])", "mo", text)  # months, as in systemd: the safe reading
     return text.strip() if 1 <= parse.seconds(text) <= RETENTION_S_MAX else None
 
 
@@ -185,7 +186,7 @@ FORMS: dict[str, tuple[Callable[[str], str | None], str]] = {
         lambda text: _matching("[A-Za-z0-9_-]{1,64}", text),
         "1 to 64 letters, digits, - or _",
     ),
-    "retention": (_retention, "a duration such as 7d, or forever, or off"),
+    "retention": (_retention, "a duration such as 7d or 6mo, or forever, or off"),
     "engine": (_engine, "sqlite, or a list of nats://HOST[:PORT] or tls://HOST[:PORT]"),
     "id": (parse.hex_id, "64 hexadecimal digits"),
     "short_id": (

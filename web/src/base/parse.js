@@ -13,7 +13,9 @@ const MILLISECONDS = new Map(
     'm min mins minute minutes': 60_000,
     'h hr hrs hour hours': 3_600_000,
     'd day days': 86_400_000,
-    'w week weeks': 604_800_000
+    'w week weeks': 604_800_000,
+    'mo month months': 2_629_800_000,
+    'y year years': 31_557_600_000
   }).flatMap(([units, factor]) => units.split(' ').map(unit => [unit, factor]))
 )
 const TERM = /\+?((?:\d+(?:_\d+)*(?:\.\d*)?|\.\d+)(?:e[+-]?\d{1,2})?)\s*([a-z]*)\s*/gi
