@@ -27,6 +27,13 @@ class Version:
             return [*self.python, str(ROOT / "tests/peer/driver.py")]
         return [node(), str(self.web / "tests/driver.js")]
 
+    def runs(self, site):
+        """Lets this version run the processes of a Site that has not started yet."""
+        site.node.command = lambda *words: [*self.srpnode, *words]
+        site.gateway.command = lambda _, *words: [*self.srpnode, "web", *words]
+        site.service.command = lambda _, *words: [*self.srpnode, "http", *words]
+        return site
+
 
 class Release(Version):
     def __init__(self, commit):

@@ -1,9 +1,11 @@
-"""Sessions between the latest release and today's clients are reliable across a lossy link."""
+"""Sessions between earlier releases and today's clients are reliable across a lossy link."""
 
 from contextlib import ExitStack, closing
 from itertools import product
 
-from tests.compat.release import TODAY, WITHOUT_HISTORY, Peers
+import pytest
+
+from tests.compat.release import TODAY, WITH_HISTORY, WITHOUT_HISTORY, Peers
 from tests.interop.waiting import eventually
 
 LANGUAGES = ("python", "javascript")
@@ -29,8 +31,9 @@ def await_series(sender, receiver):
     return series()
 
 
-def test_direct_messages_are_confirmed_and_arrive_once_and_in_order(net, node):
-    WITHOUT_HISTORY.require()
+@pytest.mark.parametrize("release", [WITHOUT_HISTORY, WITH_HISTORY], ids=str)
+def test_direct_messages_are_confirmed_and_arrive_once_and_in_order(net, node, release):
+    release.require()
     with ExitStack() as stack:
 
         def join(language, version, age):
@@ -40,7 +43,7 @@ def test_direct_messages_are_confirmed_and_arrive_once_and_in_order(net, node):
             member.join("room")
             return member
 
-        old = [join(language, WITHOUT_HISTORY, "old") for language in LANGUAGES]
+        old = [join(language, release, "old") for language in LANGUAGES]
         new = [join(language, TODAY, "new") for language in LANGUAGES]
         pairs = [*product(old, new), *product(new, old)]
         for pair in pairs:

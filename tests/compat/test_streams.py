@@ -1,4 +1,4 @@
-"""Tickets, byte streams and the TCP fallback work between the latest release and today's code."""
+"""Tickets, byte streams and the TCP fallback work between earlier releases and today's code."""
 
 import os
 import shlex
@@ -8,7 +8,7 @@ import pytest
 
 from tests.browser.internet import CLUSTER, Internet, settle
 from tests.cli.running import DEADLINE_S, Running
-from tests.compat.release import TODAY, WITHOUT_HISTORY
+from tests.compat.release import TODAY, WITH_HISTORY, WITHOUT_HISTORY
 from tests.interop.reference import Client
 from tests.lab.networks import block_udp
 from tests.lab.reachability import talk
@@ -18,15 +18,21 @@ both_ways = pytest.mark.parametrize(
     [(WITHOUT_HISTORY, TODAY), (TODAY, WITHOUT_HISTORY)],
     ids=["old host", "old guest"],
 )
+with_each_release = pytest.mark.parametrize(
+    ("host", "guest"),
+    [pair for old in (WITHOUT_HISTORY, WITH_HISTORY) for pair in ((old, TODAY), (TODAY, old))],
+    ids=lambda version: getattr(version, "commit", "today"),
+)
 
 
 @pytest.fixture
 def via(node):
+    WITH_HISTORY.require()
     WITHOUT_HISTORY.require()
     return "--via=" + ",".join(entry.endpoint for entry in node.entries)
 
 
-@both_ways
+@with_each_release
 def test_a_folder_is_sent_and_received(host, guest, via, tmp_path):
     data, offer, copy = os.urandom(300_000), tmp_path / "offer", tmp_path / "in/offer"
     (offer / "empty").mkdir(parents=True)
@@ -42,7 +48,7 @@ def test_a_folder_is_sent_and_received(host, guest, via, tmp_path):
     assert os.access(copy / "run", os.X_OK)
 
 
-@both_ways
+@with_each_release
 def test_an_exposed_port_carries_both_directions_and_a_half_close(host, guest, via):
     request, greeting = os.urandom(20_000), os.urandom(20_000)
     with (

@@ -30,6 +30,36 @@ const steps = {
     }
   },
 
+  async read(member, { reader }) {
+    const delivered = []
+    const { room } = await member(reader)
+    room.on('news', message => delivered.push(String(message)))
+    room.on('#gap', () => delivered.push('#gap'))
+    while (!room.synced) await sleep(50)
+    await room.flush(60_000)
+    return delivered
+  },
+
+  /** Saves each edit of a Yjs document in turn, and returns the result. Only in Node.js. */
+  async edit(member, { editor, edits }, library) {
+    const load = file => import(library.replace('src/node.js', file))
+    const { SrpProvider } = await load('src/yjs.js')
+    const { Doc } = await load('node_modules/yjs/dist/yjs.mjs')
+    const { net: network } = await member(editor)
+    const provider = new SrpProvider('notes', new Doc(), { network, password: 'secret' })
+    const content = provider.doc.getText()
+    while (!provider.synced) await sleep(50)
+    for (const { remove = 0, append = '' } of edits) {
+      content.insert(content.length, append)
+      content.delete(content.length - remove, remove)
+      await provider.flush()
+    }
+    const text = String(content)
+    const events = provider.room.history().map(each => each.event)
+    await provider.destroy()
+    return { text, events }
+  },
+
   async idle(member, { reader }) {
     await member(reader)
     await sleep(90_000)
@@ -46,7 +76,7 @@ export async function run(library, step, request) {
     started.push(net)
     return { net, room: await net.subcluster({ sharedKey: KEY }) }
   }
-  const result = await steps[step](member, request)
+  const result = await steps[step](member, request, library)
   for (const net of started) await net.close(0)
   return result
 }

@@ -48,6 +48,25 @@ async def deliver(sender, reader, count):
             }
 
 
+async def write(sender, texts):
+    async with member(sender) as (_, room):
+        for text in texts:
+            await room.emit("news", text)
+        await room.flush(60)
+
+
+async def read(reader):
+    """Commits the outbox. Returns the events and gaps up to the end of the room's history."""
+    delivered = []
+    async with member(reader) as (_, room):
+        room.on("news", lambda message: delivered.append(message.decode()))
+        room.on("#gap", lambda _: delivered.append("#gap"))
+        while not room.synced:
+            await asyncio.sleep(0.05)
+        await room.flush(60)
+    return delivered
+
+
 async def idle(reader):
     async with member(reader):
         await asyncio.sleep(90)

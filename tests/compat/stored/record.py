@@ -17,6 +17,7 @@ from tests.browser.internet import Internet
 from tests.cli.running import DEADLINE_S, Running, wait_for
 from tests.compat.release import Release
 from tests.compat.stored import stage
+from tests.compat.stored.record_history import record_history
 from tests.compat.stored.stage import SEEN, TIME_S, WAITING
 from tests.gateway.server import Outside
 
@@ -126,6 +127,7 @@ def main(commit):
     record_commands(release, target)
     record_cache(release, target)
     record_page(release, target)
+    record_history(release, target / "history")
 
 
 if __name__ == "__main__":

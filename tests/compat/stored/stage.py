@@ -6,10 +6,12 @@ from contextlib import closing, contextmanager
 from hashlib import shake_128
 from pathlib import Path
 
-from tests.browser.pages import Handler
+from tests.browser.pages import Browser, Handler, WebServer
 from tests.cli.running import DEADLINE_S
 from tests.daemon.node import Node
+from tests.history.members import THIS_NAMESPACE
 from tests.node import node as nodejs
+from tests.service.site import Site
 
 HERE = Path(__file__).parent
 # Tickets and known peers contain endpoints, so these never change.
@@ -26,6 +28,19 @@ FILES = {
 }
 PART_BYTES = 2000
 
+URL = f"http://{ADDRESS}:13516"
+PRIVATE = f"""
+[access]
+require_token = true
+[[application]]
+name = "stored"
+cluster_id = "{"07" * 32}"
+history = "forever"
+gossip = false
+"""
+READ, UNREAD = ["read", "also read"], ["unread", "in parts " * 7500, "last"]
+DOCUMENT = "before and after the snapshot"
+
 
 @contextmanager
 def fixed_node(command, **start):
@@ -36,6 +51,19 @@ def fixed_node(command, **start):
         node.command = lambda *words: [*command, *words]
         node.start(**start)
         yield node
+
+
+def private_site(version, nats=None):
+    """A private server with history at URL. It starts in a `with` statement."""
+    engine = ["[history]", f'engine = "{nats.url}"', "replicas = 1"] if nats else []
+    site = Site(PRIVATE, *engine, http={"listen": URL.removeprefix("http://")})
+    (site.node.directory / "state").mkdir(0o700)
+    return version.runs(site)
+
+
+def run_command(version, site, *words):
+    command = [*version.srpnode, *words, "--json", "-c", site.node.file]
+    return json.loads(subprocess.check_output(command, timeout=DEADLINE_S))
 
 
 def write_offer(parent):
@@ -64,8 +92,7 @@ class Application:
         return json.loads(subprocess.check_output(command, cwd=self.folder, timeout=DEADLINE_S))
 
 
-def open_page(internet, release):
-    """Runs the steps of client.mjs in a browser."""
+def serve_files(web_server, release):
     files = {f"/{name}": HERE / name for name in ("page.html", "client.mjs")}
     files["/library.js"] = release.web / "dist/srpnode.js"
 
@@ -73,5 +100,21 @@ def open_page(internet, release):
         def translate_path(self, path):
             return str(files.get(path.partition("?")[0]) or super().translate_path(path))
 
-    internet.web.RequestHandlerClass = Files
+    web_server.RequestHandlerClass = Files
+
+
+def open_page(internet, release):
+    """Runs the steps of client.mjs in a browser."""
+    serve_files(internet.web, release)
     return internet.page("chromium", "/page.html")
+
+
+@contextmanager
+def open_local_page(release):
+    """The same on the loopback interface."""
+    with WebServer(THIS_NAMESPACE, "127.0.0.80", list) as server:
+        serve_files(server, release)
+        page = server.page("page")
+        with closing(Browser("chromium", THIS_NAMESPACE, f"{server.origin}/page.html?name=page")):
+            page.wait(lambda: page.events("page", "loaded"), lambda: "the page has loaded")
+            yield page

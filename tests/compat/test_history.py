@@ -1,0 +1,60 @@
+"""Clients of the first release with history and today's share rooms, on either version's server."""
+
+from contextlib import ExitStack, closing
+
+import pytest
+
+from tests.compat.release import TODAY, WITH_HISTORY
+from tests.history.members import Room
+from tests.interop.reference import ReferenceProcess
+from tests.node import node
+from tests.service.site import Site
+
+pytestmark = [pytest.mark.xdist_group("released history"), pytest.mark.end_to_end]
+APPLICATION = "[[application]]", 'name = "chat"', 'history = "7d"'
+
+
+@pytest.fixture(scope="module")
+def drivers():
+    """Each version runs its own historian, which uses nothing newer."""
+    WITH_HISTORY.require()
+    commands = {}
+    for age, version in {"old": WITH_HISTORY, "new": TODAY}.items():
+        commands[f"{age} python"] = [*version.python, version.source / "tests/history/historian.py"]
+        commands[f"{age} node"] = [node(), version.web / "tests/historian.js"]
+    with ExitStack() as stack:
+        yield {
+            name: stack.enter_context(closing(ReferenceProcess(command)))
+            for name, command in commands.items()
+        }
+
+
+def hear_all(member, texts):
+    for text in texts:
+        member.hear(text)
+    return sorted(text for text in member.hear() if text != "#synced")
+
+
+@pytest.mark.parametrize(
+    ("server", "gossip"),
+    [(WITH_HISTORY, "true"), (TODAY, "true"), (TODAY, "false")],
+    ids=["old server", "new server", "new server without gossip"],
+)
+def test_every_member_gets_each_committed_event_once(drivers, server, gossip):
+    site = server.runs(Site(*APPLICATION, f"gossip = {gossip}", gateway=False))
+    with site, Room(site, None) as room:
+        members = {name: room.join(driver) for name, driver in drivers.items()}
+        written = {name: [f"{name} small", f"{name} large"] for name in members}
+        everything = sorted(text for texts in written.values() for text in texts)
+
+        for name, member in members.items():
+            member.hear()
+            member.commit(written[name][0])
+            member.commit(written[name][1], size=70_000)
+
+        for name, member in members.items():
+            others = [text for text in everything if text not in written[name]]
+            assert hear_all(member, others) == others, name
+        for name, driver in drivers.items():
+            assert hear_all(room.join(driver), everything) == everything, name
+            assert driver.errors() == []

@@ -1,0 +1,97 @@
+"""A release's history, tokens and reading positions open whole on today's private server."""
+
+import json
+import shutil
+import socket
+from contextlib import ExitStack, contextmanager
+
+import pytest
+
+from tests.cli.running import DEADLINE_S, SRPNODE, Running
+from tests.compat.release import TODAY
+from tests.compat.stored import stage
+from tests.history.cluster import Cluster
+
+pytestmark = [pytest.mark.xdist_group("stored"), pytest.mark.end_to_end]  # fixed endpoints
+
+
+@pytest.fixture(params=sorted(path.parent.name for path in stage.HERE.glob("*/history")))
+def stored(request, tmp_path):
+    folder = shutil.copytree(stage.HERE / request.param, tmp_path / "stored")
+    for secret in ("key", "history/node.secret"):
+        (folder / secret).chmod(0o600)  # git does not keep the mode
+    return folder / "history"
+
+
+@contextmanager
+def restored_server(stored, source):
+    with ExitStack() as stack:
+        nats = None
+        if source == "nats":
+            nats = Cluster(1)
+            shutil.unpack_archive(stored / "nats.tar.gz", nats.directory)
+            stack.enter_context(nats)
+        site = stage.private_site(TODAY, nats)
+        state = site.node.directory / "state"
+        shutil.copy(stored / "node.secret", state)
+        if source == "sqlite":
+            (state / "http").mkdir(0o700)
+            shutil.copy(stored / "history.sqlite", state / "http")
+        stack.enter_context(site)
+        if source == "export":
+            stage.run_command(TODAY, site, "history", "import", stored / "export.srph")
+        yield
+
+
+@contextmanager
+def restored_client(stored, kind, databases):
+    if kind != "page":
+        yield stage.Application(kind, TODAY, stored)
+        return
+    with stage.open_local_page(TODAY) as page:
+        page.request("restore", databases=databases)
+        yield page
+
+
+@pytest.mark.parametrize(
+    ("source", "kind"), [("sqlite", "python"), ("nats", "nodejs"), ("export", "page")]
+)
+def test_readers_continue_and_newcomers_get_events_and_documents(stored, source, kind):
+    recorded = json.loads((stored / "recorded.json").read_text())
+    online = {"peers": stage.URL, "token": (stored / "token").read_text()}
+    later = {"time_s": recorded["time_s"] + 3600}
+    queued, nodejs = f"queued by {kind}", stage.Application("nodejs", TODAY, stored)
+
+    with (
+        restored_server(stored, source),
+        restored_client(stored, kind, recorded["databases"]) as client,
+    ):
+        first, second = (
+            client.request("read", reader=online | {"state": kind}, **later) for _ in range(2)
+        )
+        everything = nodejs.request("read", reader=online, **later)
+        document = nodejs.request("edit", editor=online, edits=[], **later)
+
+    # Small events may pass the large one.
+    assert (sorted(first), second) == (sorted(stage.UNREAD), [])
+    assert sorted(everything) == sorted([*stage.READ, *stage.UNREAD, queued])
+    assert document["text"] == stage.DOCUMENT
+
+
+def test_tickets_with_a_url_and_a_token_reach_their_hosts(stored):
+    where = f"--via={stage.URL}", "--token=@token", "--key-file=../key"
+    with restored_server(stored, "sqlite"), socket.create_server(("127.0.0.1", 0)) as service:
+        service.settimeout(DEADLINE_S)
+        with (
+            Running(SRPNODE, "expose", service.getsockname()[1], *where, cwd=stored) as host,
+            Running(SRPNODE, "send", "export.srph", *where, cwd=stored) as sender,
+        ):
+            assert host.line()
+            assert sender.line()
+            with Running(SRPNODE, "receive", "@receive.ticket", "--into=in", cwd=stored) as guest:
+                assert guest.finish() == 0
+            with Running(SRPNODE, "connect", "@connect.ticket", cwd=stored) as guest:
+                with service.accept()[0] as connection:
+                    connection.sendall(b"greeting")
+                assert (guest.finish(), guest.output) == (0, b"greeting")
+    assert (stored / "in/export.srph").read_bytes() == (stored / "export.srph").read_bytes()
