@@ -33,7 +33,7 @@ from srpnode.peer.errors import (
 )
 from srpnode.peer.server import Handler, Server, serve
 from srpnode.peer.transport.core import Core
-from srpnode.quic.connection import MTU_REASON, Connection
+from srpnode.quic.connection import MTU_REASON, REASONS, Connection
 
 if TYPE_CHECKING:
     from srpnode.core.codec import Frame
@@ -141,7 +141,7 @@ class Streams:
             try:
                 return await _request_on(connection, name_hash)
             except ConnectionError:
-                if connection.reason != MTU_REASON or not (has_fallback and peer.session):
+                if not (_is_narrow(connection) and has_fallback and peer.session):
                     raise
                 self._narrow.add(peer)
         return await _request_on(self._use_session(room, peer), name_hash)
@@ -304,6 +304,12 @@ class Streams:
             async with asyncio.timeout(LINGER_S):
                 ends = [each.wait_closed() for each in self._all()]
                 await asyncio.gather(*handlers, *ends, return_exceptions=True)
+
+
+def _is_narrow(connection: Connection) -> bool:
+    """If the accepting end finds the path too narrow first, it closes during the handshake."""
+    is_declined = connection.reason == REASONS["closed"] and not connection.binding
+    return is_declined or connection.reason == MTU_REASON
 
 
 async def _request_on(connection: Connection, name_hash: bytes) -> tuple[bytes, Pair]:

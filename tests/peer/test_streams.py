@@ -301,3 +301,27 @@ async def test_without_a_common_carrier_streams_name_the_remedy(
         pair.peer._member.capabilities = bits
         with pytest.raises(StreamsUnsupportedError, match=remedy):
             await pair.peer.open_connection("echo")
+
+
+@asynchronous
+async def test_a_stream_takes_the_session_if_the_accepting_end_finds_the_path_narrow(
+    new_world, monkeypatch
+):
+    """On a real narrow path either end may notice first, so this makes the accepting end do so."""
+    update = connection.Connection.update
+
+    def refuse_handshake(self):
+        update(self)
+        if self.extra["carrier"] == "quic":
+            self.binding = b""  # the handshake is too large for the path
+            if self.on_stream:
+                self.close(connection.MTU_REASON)
+
+    monkeypatch.setattr(connection.Connection, "update", refuse_handshake)
+    async with two_members(new_world) as pair:
+        await eventually(lambda: pair.peer.reliable, "a session")
+
+        _, writer = await pair.peer.open_connection("echo")
+
+        assert writer.get_extra_info("carrier") == "session"
+        writer.close()
