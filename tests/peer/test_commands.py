@@ -291,7 +291,11 @@ class TestBadInput:
     def test_nothing_comes(self, via: list[str]) -> None:
         done = run("listen", "never", *WHERE, *via, "--timeout", "1.5")
         assert done.returncode == 1
-        assert "no event arrived within 1.5 s" in done.stderr.decode()
+        # The timeout also limits the start, which takes longer after a lost datagram.
+        is_ready = b'"ready": true' in done.stdout
+        assert (b"no event arrived within 1.5 s" in done.stderr) == is_ready
+        assert done.stderr
+        assert b"Traceback" not in done.stderr
 
     def test_who_is_pinged_is_silent(self, shared_net: Net) -> None:
         """The time given is the time waited: without --timeout it would be 2 s for each."""

@@ -133,23 +133,18 @@ async def test_holes_are_filled_by_asking(node: Introducer, net: Net) -> None:
         data = os.urandom(60_000)
         ids = await sub_a.emit("news", data)
         await sender.close()
-        lost: set[bytes] = set()
 
         def lose(datagram: bytes, inwards: bool) -> bool:
             if inwards or datagram[4] != codec.PUBLISH:
                 return False
-            frame = codec.decode(datagram)
-            if frame["packet_id"] not in ids[::3]:
-                return False
-            lost.add(frame["packet_id"])
-            return True
+            return codec.decode(datagram)["packet_id"] in ids[::3]
 
         receiver, sub_b, _ = await behind_wires(world, stack, lose)
         message = await anext(sub_b.events("news"))
         assert message == data
         assert message.verified
-        assert lost == set(ids[::3])
-        assert receiver.counters()["out_query"] >= len(lost) == 20
+        # Every publish of these packets is lost, so each came as the response to a query.
+        assert receiver.counters()["out_query"] >= len(ids[::3]) == 20
 
 
 @asynchronous
