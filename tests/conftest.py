@@ -8,7 +8,7 @@ from typing import TypeVar
 
 import pytest
 
-from tests import parallel
+from tests import parallel, replay
 from tests.daemon.node import Node
 from tests.lab import link as links
 
@@ -42,6 +42,7 @@ def pytest_xdist_auto_num_workers() -> int:
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, object, object]:
+    replay.start_test(item.name)
     with parallel.machine(alone=item.get_closest_marker("alone") is not None):
         return (yield)
 
@@ -79,7 +80,10 @@ def _must_run(report: Report) -> Report:
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_makereport() -> Generator[None, pytest.TestReport, pytest.TestReport]:
-    return _must_run((yield))
+    report = _must_run((yield))
+    if report.failed:
+        report.sections += replay.describe_failure()
+    return report
 
 
 @pytest.hookimpl(wrapper=True)

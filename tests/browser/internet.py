@@ -15,7 +15,7 @@ from types import TracebackType
 from typing import Any
 from urllib.parse import urlencode
 
-from tests import used
+from tests import replay, used
 from tests.browser.pages import Browser, Page, WebServer
 from tests.interop.reference import Client, Driver, ReferenceProcess
 from tests.interop.sut import executable
@@ -46,6 +46,7 @@ class Server:
         self.address = address
         self._directory = Path(tempfile.mkdtemp(prefix="srpnode-"))
         self._config = self._directory / "srpnode.toml"
+        replay.follow(self._directory / "log")
         listen = "".join(
             f'[[listen]]\nname = "{name}"\nport = {port}\nprobe_port = {port + 2}\n'
             f'advertise = "{address}"\n'

@@ -6,12 +6,11 @@ import tempfile
 from functools import partial
 from pathlib import Path
 
-from tests.interop.waiting import eventually
+from tests.interop.waiting import DEADLINE_S, eventually
 
 SRPNODE = str(Path(sys.executable).with_name("srpnode"))
-DEADLINE_S = 90
 
-wait_for = partial(eventually, deadline_s=DEADLINE_S, nap_s=0.02)
+wait_for = partial(eventually, nap_s=0.02)
 
 
 def partial_bytes(folder):

@@ -5,7 +5,8 @@ import subprocess
 import sys
 from pathlib import Path
 
-TIMEOUT_S = 60.0
+from tests.interop.waiting import DEADLINE_S
+
 EXECUTABLE = str(Path(sys.executable).with_name("srpnode"))
 SERVICE_VARIABLES = (
     "JOURNAL_STREAM",
@@ -32,7 +33,7 @@ def srpnode(
         check=check,
         capture_output=True,
         text=True,
-        timeout=TIMEOUT_S,
+        timeout=DEADLINE_S,
         env=clean_environment(),
     )
 

@@ -17,6 +17,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from tests import replay
 from tests.daemon.command import EXECUTABLE, clean_environment, srpnode
 from tests.interop import waiting
 
@@ -124,6 +125,7 @@ class Node:
     def _read(process: "subprocess.Popen[str]", said: "queue.SimpleQueue[str | None]") -> None:
         assert process.stdout is not None
         for line in process.stdout:
+            replay.lines.append(line.rstrip("\n"))
             said.put(line.rstrip("\n"))
         said.put(None)
 

@@ -16,8 +16,7 @@ from srpnode.config.schema import Config, Control
 from srpnode.daemon import control
 from srpnode.daemon import stream_server as streams
 from srpnode.errors import OperatorError
-
-DEADLINE_S = 60.0
+from tests.interop.waiting import DEADLINE_S
 
 
 class Turning:

@@ -20,6 +20,8 @@ from typing import Any, Self
 
 from OpenSSL import SSL
 
+from tests.interop.waiting import DEADLINE_S
+
 MAGIC = 0x2112A442
 BINDING, USERNAME, INTEGRITY, FINGERPRINT = 1, 6, 8, 0x8028
 DATA, INIT, INIT_ACK, SACK, HEARTBEAT, HEARTBEAT_ACK, ABORT = 0, 1, 2, 3, 4, 5, 6
@@ -29,7 +31,7 @@ MESSAGE = FIRST | LAST | UNORDERED
 CONTROL, BINARY = 50, 53  # payload protocols of WebRTC
 CHANNEL_OPEN = 3
 GATEWAY = ("0.0.0.0", 0)
-TIMEOUT_S = 60.0  # a busy machine may take long
+TIMEOUT_S = DEADLINE_S
 CHECK_S = 0.2
 WINDOW_BYTES = 50_000  # fits into the default receive buffer of the socket
 

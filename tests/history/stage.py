@@ -18,6 +18,8 @@ from srpnode.core.logwire import LogError
 from srpnode.history.engines import create_engine
 from srpnode.history.service import History
 from tests.history.client import Client
+from tests.interop.waiting import DEADLINE_S
+from tests.interop.waiting import eventually_async as until
 
 
 class Stage(contextlib.AsyncExitStack):
@@ -98,20 +100,13 @@ def staged(test):
     """Runs a coroutine as a test, inside the stages among its arguments."""
 
     async def run(arguments):
-        async with contextlib.AsyncExitStack() as stack, asyncio.timeout(150):
+        async with contextlib.AsyncExitStack() as stack, asyncio.timeout(2 * DEADLINE_S):
             for value in arguments.values():
                 if isinstance(value, Stage):
                     await stack.enter_async_context(value)
             await test(**arguments)
 
     return functools.wraps(test)(lambda **arguments: asyncio.run(run(arguments)))
-
-
-async def until(condition, explain=str):
-    deadline_s = time.monotonic() + 60
-    while not condition():
-        assert time.monotonic() < deadline_s, explain()
-        await asyncio.sleep(0.02)
 
 
 async def refusal(request):

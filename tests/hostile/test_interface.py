@@ -16,11 +16,10 @@ import pytest
 
 from tests.daemon.node import Node
 from tests.daemon.test_addresses import Net, run, wait_advertised, write
-from tests.interop.waiting import eventually
+from tests.interop.waiting import DEADLINE_S, eventually
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="network namespaces need root")
 
-DEADLINE_S = 60.0
 # Pings an address a thousand times a second, whatever the network says; writes down how many pongs
 # came.
 LOAD = """

@@ -11,6 +11,7 @@ import sys
 from collections import Counter
 
 from srpnode import Encryption, network
+from tests.interop.waiting import DEADLINE_S
 
 APPLICATION = "soak"
 # The firewall of the soak leaves each /16 only this transport.
@@ -19,7 +20,6 @@ ROOMS = 3
 EVENTS = 20  # of a visit
 PAUSE_S = 0.25
 LARGE_BYTES = 70_000
-DEADLINE_S = 120
 
 
 class Visitors:
@@ -69,7 +69,7 @@ class Visitors:
             await asyncio.to_thread(sys.stdin.read)
             self.is_ending = True
             await visits
-            for _ in range(DEADLINE_S):
+            for _ in range(int(DEADLINE_S)):
                 if self.confirmed <= self.received.keys():
                     break
                 await asyncio.sleep(1)

@@ -21,13 +21,13 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final, Protocol
 
-from tests import used
+from tests import replay, used
 from tests.interop.experiment import REFERENCE
 from tests.interop.raw import RawPeer
 from tests.interop.reference import Entry, ReferenceProcess, sha256_hex
-from tests.interop.waiting import eventually
+from tests.interop.waiting import DEADLINE_S, eventually
 
-START_S: Final = 60.0
+START_S: Final = DEADLINE_S
 HEAR_S: Final = 0.2
 STOP_S: Final = 20.0
 
@@ -104,6 +104,7 @@ class SrpNode:
         )  # short: a control socket's path is limited
         self._config = self._directory / "srpnode.toml"
         self._log = self._directory / "log"
+        replay.follow(self._log)
         self._addresses = addresses
         self._pinger = pinger
         self._settings = settings

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 import time
 from collections.abc import Callable
@@ -28,6 +29,19 @@ def eventually(
         if time.monotonic() > end:
             raise AssertionError(f"not within {deadline_s:g} s: {what} (last: {value!r})")
         time.sleep(nap_s)
+
+
+async def eventually_async(
+    probe: Callable[[], T], what: str | Callable[[], object] = "", deadline_s: float = DEADLINE_S
+) -> T:
+    """eventually() inside an event loop. If `what` is a function, it is called on failure."""
+    end = time.monotonic() + deadline_s
+    while not (value := probe()):
+        if time.monotonic() > end:
+            what = str(what() if callable(what) else what)
+            raise AssertionError(f"not within {deadline_s:g} s: {what} (last: {value!r})")
+        await asyncio.sleep(0.02)
+    return value
 
 
 def settled(probe: Callable[[], T], quiet_s: float, deadline_s: float = DEADLINE_S) -> T:

@@ -13,6 +13,7 @@ from collections.abc import Iterator
 from dataclasses import astuple, dataclass, replace
 from pathlib import Path
 
+from .. import replay
 from ..c_files import ROOT, compile_with
 from ..parallel import has_own_network
 from .namespaces import Namespace
@@ -53,7 +54,7 @@ class Link:
 
 
 PERFECT = Link()
-REALISTIC = Link(delay_ms=20, loss=0.01, mbit=20)
+REALISTIC = Link(delay_ms=20, loss=float(os.environ.get("SRPNODE_LOSS") or 0.01), mbit=20)
 LOSSLESS = REALISTIC.but(loss=0)
 OUTAGE = Link(loss=1)
 
@@ -73,7 +74,7 @@ class Emulator:
     """A running link. It takes ownership of the two file descriptors."""
 
     def __init__(self, ends: tuple[int, int], mode: str, link: Link) -> None:
-        seed = int.from_bytes(os.urandom(4))
+        seed = replay.dice.getrandbits(32)
         self._process = subprocess.Popen(
             [_build(), str(seed), *map(str, ends), mode],
             stdin=subprocess.PIPE,

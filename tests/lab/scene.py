@@ -10,13 +10,13 @@ import time
 from pathlib import Path
 
 from ..c_files import compile_with
+from ..interop.waiting import DEADLINE_S
 from .introducers import SRPNODE
 from .link import REALISTIC
 from .nat import NatKind
 from .programs import Program, Speaker
 from .world import World
 
-TIMEOUT_S = 90
 STEADY_TICKS = 20
 WITH_HOSTS = ["unshare", "--mount", "sh", "-c", 'mount --bind "$0" /etc/hosts && exec "$@"']
 
@@ -40,7 +40,7 @@ class Talker:
 
     async def wait(self, event, value=None, after=0.0, count=1):
         """The time of the first such report, once there are enough."""
-        end = time.monotonic() + TIMEOUT_S
+        end = time.monotonic() + DEADLINE_S
         while len(times := self.times(event, value, after)) < count:
             self.program.check()
             if time.monotonic() > end:
@@ -103,7 +103,7 @@ class Scene(contextlib.AsyncExitStack):
         )
         argv = [SRPNODE, "run", "-c", site.config]
         site.node = await self.start(Program, site.hosts[0], argv, skew_s)
-        async with asyncio.timeout(TIMEOUT_S):
+        async with asyncio.timeout(DEADLINE_S):
             while not control.exists():
                 site.node.check()
                 await asyncio.sleep(0.05)
@@ -116,7 +116,7 @@ class Scene(contextlib.AsyncExitStack):
         return await program.process.wait(), output.decode()
 
     async def talker(self, host, peers="node.test", skew_s=0, **options):
-        options = json.dumps({"peers": peers, "timeout_s": TIMEOUT_S, **options})
+        options = json.dumps({"peers": peers, "timeout_s": DEADLINE_S, **options})
         argv = [sys.executable, "-m", "tests.lab.talker", options]
         return Talker(await self.start(Speaker, host, argv, skew_s))
 

@@ -4,7 +4,8 @@ import re
 import subprocess
 from pathlib import Path
 
-from tests.daemon.command import EXECUTABLE, TIMEOUT_S, clean_environment
+from tests.daemon.command import EXECUTABLE, clean_environment
+from tests.interop.waiting import DEADLINE_S
 
 ROOT = Path(__file__).parents[2]
 # The commands of the manual use the default configuration file and systemd.
@@ -32,4 +33,4 @@ def substitute(text, replacements):
 def shell(script, node):
     """Returns the output of a script in which `srpnode` addresses this node."""
     command = ["sh", "-ec", PRELUDE.format(EXECUTABLE, node.file) + script]
-    return subprocess.check_output(command, text=True, timeout=TIMEOUT_S, env=clean_environment())
+    return subprocess.check_output(command, text=True, timeout=DEADLINE_S, env=clean_environment())

@@ -19,9 +19,8 @@ from srpnode.net import sockets
 from srpnode.net.clock import now_ns
 from srpnode.net.driver import Driver
 from tests import summaries
-from tests.interop.waiting import eventually
+from tests.interop.waiting import DEADLINE_S, eventually
 
-DEADLINE_S = 30.0
 CAPSULE_NAME = b"srp_udp_calls"
 
 

@@ -20,11 +20,10 @@ import pytest
 from srpnode.daemon import journal
 from tests.compat import release
 from tests.interop import reference
-from tests.interop.waiting import eventually
+from tests.interop.waiting import DEADLINE_S, eventually
 from tests.packaging import settings
 from tests.packaging.machine import IMAGES, ROOT, Machine, MachineError
 
-DEADLINE_S = 60.0
 CONF = "/etc/srpnode.toml"
 SOURCE = "deb [signed-by=/etc/apt/keyrings/srpnode.asc] http://127.0.0.1:8000 ./"
 NEWER = "99.0"

@@ -21,6 +21,7 @@ from tests.interop.sut import Introducer, Settings
 __all__ = ["NewRaw", "StartNode", "raw", "start_node"]
 
 DEADLINE_S = waiting.DEADLINE_S
+eventually = waiting.eventually_async
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -38,17 +39,6 @@ def asynchronous(test: Callable[P, Coroutine[Any, Any, None]]) -> Callable[P, No
         asyncio.run(bounded())
 
     return run
-
-
-async def eventually(probe: Callable[[], T | None], what: str, deadline_s: float = DEADLINE_S) -> T:
-    """Waits until `probe` returns something true and returns that."""
-    try:
-        async with asyncio.timeout(deadline_s):
-            while not (value := probe()):
-                await asyncio.sleep(0.02)
-            return value
-    except TimeoutError:
-        raise AssertionError(f"not within {deadline_s:g} s: {what} (last: {probe()!r})") from None
 
 
 def aside(call: Callable[..., T], *args: Any, **kwargs: Any) -> Awaitable[T]:
