@@ -29,6 +29,7 @@ _PARTS = {
         *("DeliveryError", "OutboxFullError", "StateError", "Undelivered"),
         *("AccessError", "HistoryError", "StreamRefusedError", "StreamsUnsupportedError"),
     ),
+    "delivery.store": ("remove_state",),
     "events": ("Events", "Message"),
     "options": ("Options",),
     "transport.find": ("find_peers",),

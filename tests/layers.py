@@ -55,6 +55,7 @@ CLIENT_BELOW = {
 PYTHON_BASE = {
     *("errors", "crypto", "frames", "options", "compat"),
     *("message", "listeners", "events", "waiting", "tasks"),
+    *("budget", "clock", "jobs"),
 }
 JAVASCRIPT_COMMENT = re.compile(r"/\*\*.*?\*/", re.DOTALL)
 JAVASCRIPT_IMPORT = re.compile(r"\b(?:from |import[ (])'(\.[^']+)'")

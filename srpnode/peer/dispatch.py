@@ -111,8 +111,8 @@ class Dispatcher:
         if courier is None or frame["cluster_id"] != self.me.cluster_id:
             return
         feed = self.rooms.feeds[frame["subcluster_id"]]
-        if frame["type"] != codec.STREAM and feed.has_history is not False:
-            feed.take_gossip((frame, source, asked))
+        if frame["type"] != codec.STREAM and feed.uses_log:
+            feed.preview.take((frame, source, asked))
         elif (message := courier.room.packer.unpack(frame, source, asked)) is not None:
             await courier.receive(message)
         if asked:

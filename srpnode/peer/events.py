@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Coroutine
 from typing import Any, Self, TypeVar, overload
 
 from srpnode import parse
@@ -29,6 +29,7 @@ class Emitter:
     def on(self, event: str, callback: Callback | None = None) -> Any:
         """Calls back for each event of that name. It is also a decorator. Coroutines run as tasks.
 
+        A published event counts as read when its callbacks have ended.
         If the peer is ready already, a callback for #ready is called immediately.
         """
         if callback is None:
@@ -43,6 +44,7 @@ class Emitter:
     def events(self, event: str) -> Events:
         """Iterates over the events of that name, from this call on, until the peer is closed.
 
+        A published event counts as read when the loop asks for the next one, or closes the peer.
         When 1024 events or 64 MB wait, senders of reliable messages are slowed down. History waits
         too. Other events are eventually dropped, oldest first, and counted in Network.dropped.
         """
@@ -53,14 +55,14 @@ class Emitter:
         timeout_s = parse.seconds(timeout_s, "timeout_s")
         try:
             async with asyncio.timeout(timeout_s):
-                async for value in self.events(event):
-                    return value
+                return await self._listeners.add_iterator(event).read_last()
+        except StopAsyncIteration:
+            raise ClosedError("the peer was closed while it waited") from None
         except TimeoutError:
             raise SilentError(
                 f"no {event!r} within {timeout_s:g} s: does any peer send it? "
                 "Wait longer with timeout_s"
             ) from None
-        raise ClosedError("the peer was closed while it waited")
 
 
 class Events:
@@ -72,5 +74,5 @@ class Events:
     def __aiter__(self) -> Self:
         return self
 
-    async def __anext__(self) -> Any:
-        return await self._queue.read()
+    def __anext__(self) -> Coroutine[Any, Any, Any]:
+        return self._queue.read()

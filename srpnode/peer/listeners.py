@@ -3,16 +3,20 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import contextvars
 import inspect
 import logging
-import time
 from collections import deque
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Coroutine
+from functools import partial
 from hashlib import sha256
 from typing import Any
 from weakref import WeakSet
 
+from srpnode.peer.clock import monotonic
 from srpnode.peer.errors import Undelivered
+from srpnode.peer.jobs import Job, Jobs, Receipt, current_job
 from srpnode.peer.message import Message
 
 EVENTS_MAX = 1024  # waiting events of one iterator
@@ -22,9 +26,10 @@ ABANDONED_S = 10.0  # a full iterator that is not read for so long stops slowing
 TASKS_MAX = 256  # running coroutines of one callback for messages
 CALLS_MAX = 16_384  # messages that wait for one callback, before senders are slowed down
 STUCK_S = 10.0
+RETRY_S, RETRY_MAX_S = 1.0, 30.0  # of a failed callback in an ordered room
+NAMES_MIN = 64  # event names before those of discarded iterators are removed
 
 Callback = Callable[[Any], Awaitable[Any] | object]
-Receipt = Callable[[], None] | None  # called when the application takes an event
 
 log = logging.getLogger("srpnode")
 
@@ -36,9 +41,13 @@ class Runner:
         self.tasks: set[asyncio.Task[Any]] = set()
         self.dropped = 0  # events that slow iterators lost
         self.waiting = 0  # messages whose callback has not started
+        self.jobs = Jobs()
+        self.closing = asyncio.Event()
         self.is_stopped = False
 
-    def call(self, callback: Callback, value: Any) -> asyncio.Task[Any] | None:
+    def call(
+        self, callback: Callback, value: Any, job: Job | None = None
+    ) -> asyncio.Task[Any] | None:
         """Returns the task if the callback is a coroutine."""
         try:
             result = callback(value)
@@ -47,7 +56,12 @@ class Runner:
             return None
         if result is None or not inspect.iscoroutine(result):
             return None
-        task = asyncio.get_running_loop().create_task(result)
+        context = contextvars.copy_context()
+        context.run(current_job.set, job)
+        work = self._sign_after(result, job) if job and job.receipt else result
+        task = asyncio.get_running_loop().create_task(work, context=context)
+        if work is not result:  # it may be cancelled before it has started
+            task.add_done_callback(lambda _: result.close())
         self.tasks.add(task)
         task.add_done_callback(self._on_done)
         return task
@@ -57,11 +71,27 @@ class Runner:
             log.warning("an iterator over %r is full and drops events: read it faster", event)
         self.dropped += count
 
+    def postpones(self, receipt: Receipt | None) -> bool:
+        """Whether an event is left for the next start."""
+        return receipt is not None and receipt.is_durable and self.closing.is_set()
+
     def stop(self) -> None:
         """Starts no more waiting calls."""
-        if self.waiting and not self.is_stopped:
-            log.warning("closed while %d message(s) waited for a busy callback", self.waiting)
+        if not self.is_stopped:
+            if count := self.waiting + len(self.jobs.running()):
+                log.warning("closed with %d unfinished message(s): give close() more time", count)
+            self.jobs.settle()
         self.is_stopped = True
+
+    async def _sign_after(self, call: Coroutine[Any, Any, Any], job: Job) -> None:
+        """A done callback would run only after other calls, one of which may crash the process."""
+        try:
+            await call
+        except Exception:
+            if not self.closing.is_set():  # else its database may just have closed first
+                job.finish()
+            raise
+        job.finish()
 
     def _on_done(self, task: asyncio.Task[Any]) -> None:
         self.tasks.discard(task)
@@ -73,14 +103,14 @@ class Queue:
     """Waiting events with their receipts."""
 
     def __init__(self) -> None:
-        self.items: deque[tuple[Any, Receipt]] = deque()
+        self.items: deque[tuple[Any, Receipt | None]] = deque()
         self.bytes = 0
 
-    def push(self, value: Any, receipt: Receipt) -> None:
+    def push(self, value: Any, receipt: Receipt | None) -> None:
         self.items.append((value, receipt))
         self.bytes += _size(value)
 
-    def pop(self) -> tuple[Any, Receipt]:
+    def pop(self) -> tuple[Any, Receipt | None]:
         self.bytes -= _size(self.items[0][0])
         return self.items.popleft()
 
@@ -102,7 +132,7 @@ class CallQueue(Queue):
     def is_full(self) -> bool:
         return self.has_reached(CALLS_MAX, BYTES_MAX)
 
-    def put(self, value: Any, receipt: Receipt) -> None:
+    def put(self, value: Any, receipt: Receipt | None) -> None:
         if not isinstance(value, Message):  # a callback for #join may run as long as its peer stays
             self._runner.call(self.callback, value)
         elif self.items or self._running >= TASKS_MAX or self._runner.is_stopped:
@@ -112,14 +142,35 @@ class CallQueue(Queue):
         else:
             self._start_call(value, receipt)
 
-    def _start_call(self, message: Message, receipt: Receipt) -> None:
-        if task := self._runner.call(self.callback, message):
+    def _start_call(self, message: Message, receipt: Receipt | None) -> None:
+        if self._runner.postpones(receipt):
+            return
+        job = Job(None, receipt)
+        callback = self._insist if receipt and receipt.is_ordered else self.callback
+        job.task = self._runner.call(callback, message, job)
+        if job.task:
             self._running += 1
-            task.add_done_callback(self._on_done)
-            if receipt:  # after its first step, or a crash would lose the event
-                task.get_loop().call_soon(lambda: task.cancelled() or receipt())
-        elif receipt:
-            receipt()
+            self._runner.jobs.add(job)
+            job.task.add_done_callback(partial(self._on_done, job))
+        else:
+            job.finish()
+
+    async def _insist(self, message: Message) -> None:
+        """Calls until the callback succeeds, because skipping the event would break the order."""
+        pause_s, closing = RETRY_S, self._runner.closing
+        while True:
+            try:
+                if inspect.isawaitable(result := self.callback(message)):
+                    await result
+                return
+            except Exception:
+                log.exception("the callback for %r failed, and is called again", self._event)
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(pause_s):
+                    await closing.wait()
+            if closing.is_set():
+                raise asyncio.CancelledError
+            pause_s = min(2 * pause_s, RETRY_MAX_S)
 
     def _start_calls(self) -> None:
         while self.items and self._running < TASKS_MAX and not self._runner.is_stopped:
@@ -128,7 +179,8 @@ class CallQueue(Queue):
         if self.items and not self._watchdog and not self._runner.is_stopped:
             self._watchdog = asyncio.get_running_loop().call_later(STUCK_S, self._warn)
 
-    def _on_done(self, _: object) -> None:
+    def _on_done(self, job: Job, _: object) -> None:
+        self._runner.jobs.end(job, is_finished=False)
         self._running -= 1
         if self._watchdog:
             self._watchdog.cancel()
@@ -143,11 +195,12 @@ class CallQueue(Queue):
 class ReadQueue(Queue):
     """The events of one iterator."""
 
-    def __init__(self, is_closed: bool) -> None:
+    def __init__(self, runner: Runner, is_closed: bool) -> None:
         super().__init__()
+        self._runner = runner
         self._changed = asyncio.Event()
         self._is_closed = is_closed
-        self._active_s = time.monotonic()  # when it was last read or empty
+        self._active_s = monotonic()  # when it was last read or empty
 
     @property
     def is_full(self) -> bool:
@@ -156,28 +209,45 @@ class ReadQueue(Queue):
     @property
     def is_behind(self) -> bool:
         """Whether it is full and still being read."""
-        return self.is_full and time.monotonic() - self._active_s < ABANDONED_S
+        return self.is_full and monotonic() - self._active_s < ABANDONED_S
 
-    async def read(self) -> Any:
-        """Raises StopAsyncIteration after the last event."""
-        while not self.items:
-            if self._is_closed:
-                raise StopAsyncIteration
-            self._changed.clear()
-            await self._changed.wait()
-        self._active_s = time.monotonic()
-        value, receipt = self.pop()
-        if receipt:
-            receipt()
+    def read(self) -> Coroutine[Any, Any, Any]:
+        """Raises StopAsyncIteration after the last event.
+
+        It is no coroutine function, so it sees the loop's task even under wait_for().
+        """
+        return self._read(self._runner.jobs.ask(self))
+
+    async def read_last(self) -> Any:
+        """Like read(), but the event is finished at once."""
+        return await self._read(None)
+
+    async def _read(self, job: Job | None) -> Any:
+        runner = self._runner
+        while True:
+            while not self.items:
+                if self._is_closed:
+                    raise StopAsyncIteration
+                self._changed.clear()
+                await self._changed.wait()
+            self._active_s = monotonic()
+            value, receipt = self.pop()
+            if not runner.postpones(receipt) or not job or runner.jobs.is_closer(job.task):
+                break
+        if receipt and job:
+            job.receipt = receipt
+            runner.jobs.add(job)
+        elif receipt:
+            receipt.sign()
         return value
 
-    def put(self, value: Any, receipt: Receipt, is_lossless: bool) -> int:
+    def put(self, value: Any, receipt: Receipt | None, is_lossless: bool) -> int:
         """Returns how many events were dropped. is_lossless: no waiting message may be one."""
         keeps_all = is_lossless and isinstance(value, Message)
         if keeps_all and value.peer_id and self._is_used_up():
             return 1
         if not self.items:
-            self._active_s = time.monotonic()
+            self._active_s = monotonic()
         dropped = 0
         while self.is_full and not keeps_all and not self._may_use_reserve():
             self.pop()
@@ -210,6 +280,7 @@ class Listeners:
         self._callbacks: dict[str, list[CallQueue]] = {}
         self._iterators: dict[str, WeakSet[ReadQueue]] = {}
         self._names: dict[bytes, str] = {}  # by the hash that travels
+        self._sweep_at = NAMES_MIN
 
     def add_callback(self, event: str, callback: Callback) -> None:
         self._learn_name(event)
@@ -221,19 +292,21 @@ class Listeners:
         queues = self._callbacks.get(event, [])
         if found := next((each for each in queues if each.callback == callback), None):
             queues.remove(found)
+            self._forget_if_unused(event)
 
     def add_iterator(self, event: str) -> ReadQueue:
         """The queue collects events while it is referenced."""
+        if len(self._iterators) >= self._sweep_at:
+            for name in tuple(self._iterators):
+                self._forget_if_unused(name)
+            self._sweep_at = NAMES_MIN + 2 * len(self._iterators)
         self._learn_name(event)
-        queue = ReadQueue(self.is_closed)
+        queue = ReadQueue(self._runner, self.is_closed)
         self._iterators.setdefault(event, WeakSet()).add(queue)
         return queue
 
     def has_listener(self, event: str) -> bool:
         return bool(self._callbacks.get(event) or self._iterators.get(event))
-
-    def is_wanted(self, event_id: bytes) -> bool:
-        return any(map(self.has_listener, self._names_for(event_id)))
 
     def is_busy(self, event_id: bytes) -> bool:
         """Whether a callback has no room for one more such message."""
@@ -255,19 +328,23 @@ class Listeners:
     def name_of(self, event_id: bytes) -> str:
         return self._names.get(event_id, "")
 
-    def hand_out_message(self, message: Message, receipt: Receipt = None) -> None:
+    def hand_out_message(self, message: Message, receipt: Receipt | None = None) -> None:
         """Hands a message to the listeners of its name."""
         name = self._names.get(message.event_id)
         if name is not None:
             message.event = name
             self.hand_out(name, message, receipt)
 
-    def hand_out(self, event: str, value: Any, receipt: Receipt = None) -> None:
+    def hand_out(self, event: str, value: Any, receipt: Receipt | None = None) -> None:
         if event in self._iterators:
             for iterator in tuple(self._iterators[event]):
+                if receipt:
+                    receipt.listeners += 1
                 self._runner.count_dropped(event, iterator.put(value, receipt, self.is_lossless))
         if event in self._callbacks:
             for calls in tuple(self._callbacks[event]):
+                if receipt:
+                    receipt.listeners += 1
                 calls.put(value, receipt)
 
     def close(self) -> None:
@@ -280,6 +357,12 @@ class Listeners:
     def _learn_name(self, event: str) -> None:
         if not event.startswith("#"):  # nobody else can emit these
             self._names[sha256(event.encode()).digest()] = event
+
+    def _forget_if_unused(self, event: str) -> None:
+        if not self.has_listener(event):
+            self._callbacks.pop(event, None)
+            self._iterators.pop(event, None)
+            self._names.pop(sha256(event.encode()).digest(), None)
 
     def _names_for(self, event_id: bytes) -> tuple[str, str]:
         return self.name_of(event_id), "#message"

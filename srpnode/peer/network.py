@@ -11,11 +11,14 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+import sys
 from functools import partial
 from typing import TYPE_CHECKING, Any, Self, Unpack
 
 from srpnode import parse
+from srpnode.core import logwire
 from srpnode.peer import compat
+from srpnode.peer.budget import Budget
 from srpnode.peer.crypto import Encryption, check_length
 from srpnode.peer.delivery import known
 from srpnode.peer.delivery.context import Context
@@ -27,12 +30,13 @@ from srpnode.peer.delivery.log.client import LogClient
 from srpnode.peer.delivery.outbox import Outbox
 from srpnode.peer.delivery.publisher import Channels, Publisher
 from srpnode.peer.delivery.repair import Answer, Repair
-from srpnode.peer.delivery.room import Room
+from srpnode.peer.delivery.room import WITHOUT_LOG, Room
 from srpnode.peer.delivery.rooms import Rooms
 from srpnode.peer.delivery.state import State
 from srpnode.peer.dispatch import Dispatcher
 from srpnode.peer.errors import (
     ClosedError,
+    HistoryError,
     NetworkError,
     NoPeersError,
 )
@@ -86,7 +90,9 @@ class Network(Emitter):
         self.keep_alive_s = float(options["keep_alive_s"])
         self.max_peers = int(options["max_peers"])
         self.subclusters: dict[bytes, Subcluster] = {}
-        self.capabilities = own_capabilities()
+        self._urls = [each.url for each in self._bootstrap.services] if options["history"] else []
+        self._budget = Budget(int(options["memory_bytes"]))
+        self.capabilities = own_capabilities() | (0 if self._urls else WITHOUT_LOG)
         self._is_started = self._is_closing = False
         self._lan_type = _import_lan() if options["lan"] else None
         self._lan: Lan | None = None
@@ -115,10 +121,9 @@ class Network(Emitter):
         self._core = core = Core(me.peer_id, self._bootstrap.known, self._options)
         self._context = context = Context(me, core, self._state, self._runner, self._listeners)
         self._connectivity = Connectivity(core, self._bootstrap, self._options)
-        urls = [each.url for each in self._bootstrap.services] if self._options["history"] else []
-        self._log = LogClient(me.cluster_id, self._state, urls, self.access)
+        self._log = LogClient(me.cluster_id, self._state, self._urls, self.access)
         self._bootstrap.on_listing.append(self._on_listing)
-        self._rooms = rooms = Rooms(context, self._log, self.max_peers)
+        self._rooms = rooms = Rooms(context, self._log, self.max_peers, self._budget)
         channels = Channels(self._log, self._gossip, self._connectivity, self._fallback)
         self._publisher = Publisher(context, self._outbox, channels)
         self._flusher = Flusher(context, self._publisher, self.access)
@@ -229,26 +234,71 @@ class Network(Emitter):
         """
         return await self._status.wait(timeout_s, needs_admission=False)
 
-    async def subcluster(self, shared_key: bytes, *, latest: int | None = None) -> Subcluster:
+    async def subcluster(
+        self,
+        shared_key: bytes,
+        *,
+        latest: int | None = None,
+        ordered: bool = False,
+        after: str | None = None,
+    ) -> Subcluster:
         """Joins the room of this key (32 bytes). A peer can be in 256 rooms.
 
         latest    with history and no saved cursor: start with this many events instead of all
+        ordered   deliver all publishes, our own too, in the order of history: one at a time, each
+                  with its cursor. A callback that raises is called again
+        after     with `ordered`: continue after this Message.cursor, which the application has
+                  stored itself, instead of the one in `state`. "" starts at the oldest event
 
-        Raises KeyLengthError, NetworkError.
+        Raises KeyLengthError, NetworkError; HistoryError if `ordered` lacks a server's URL.
         """
         if self._listeners.is_closed:
             raise ClosedError("this peer is closed")
         if latest is not None:
             check_count(latest, "latest")
+        self._check_order(ordered, after)
         room = Room(self._me, shared_key, Listeners(self._runner))
-        if room.subcluster_id not in self.subclusters:
+        room.is_ordered = bool(ordered)
+        if joined := self._rooms.joined.get(room.subcluster_id):
+            if ordered and (after is not None or not joined.is_ordered):
+                raise ValueError("this room is joined already: leave() it to change how it is read")
+        else:
             services = Services(self._publisher, self._flusher, self._streams, self._leave)
-            courier, feed = self._rooms.join(room, latest)
+            courier, feed = self._rooms.join(room, latest, after)
             self.subclusters[room.subcluster_id] = Subcluster(courier, feed, services)
             self._publisher.restore_history(room)
+            if self._is_closing:
+                feed.stop()
             if self._lan:
                 self._lan.alarm.ring()
         return self.subclusters[room.subcluster_id]
+
+    def _check_order(self, ordered: bool, after: str | None) -> None:
+        if after is not None and not ordered:
+            raise ValueError("after needs ordered=True: otherwise events arrive in any order")
+        try:
+            if after not in (None, ""):
+                logwire.position(after)
+        except logwire.LogError:
+            raise ValueError(f'after must be a Message.cursor or "", not {after!r}') from None
+        if ordered and not self._urls:
+            text = "ordered needs history: pass the server's URL as peers, without history=False"
+            raise HistoryError(text, "no_history")
+
+    async def forget(self, shared_key: bytes) -> None:
+        """Leaves the room of this key if it is joined, and deletes what `state` keeps of it.
+
+        Its unconfirmed events are still sent. Joining it again starts as a newcomer does.
+
+        Raises KeyLengthError, StateError, ClosedError.
+        """
+        if self._listeners.is_closed:
+            raise ClosedError("this peer is closed")
+        room_id = Encryption.create_key_pair(check_length(shared_key, 32, "shared_key")).public_key
+        if room_id in self.subclusters:
+            self.subclusters[room_id].leave()
+        if self._state:
+            self._state.forget(room_id)
 
     @property
     def transport(self) -> str:
@@ -266,6 +316,7 @@ class Network(Emitter):
             "outbox_confirmed": self._outbox.confirmations,
             "tasks_restarted": self._context.tasks.restarts,
             **self._log.counters,
+            **self._budget.counters(),
         }
         return compat.add_old_counters(self._core.counters()) | lan | own | self._streams.counters
 
@@ -290,13 +341,14 @@ class Network(Emitter):
         AccessError if the nodes refuse us, and StateError if the state folder could not be written.
         """
         if self._is_started:
-            members, entries = self._rooms.members(), self._publisher.pending()
+            members, entries = self._rooms.members(), self._publisher.unsettled()
             await self._flusher.flush(self._listeners, members, entries, timeout_s)
 
     async def close(self, timeout_s: float | str | None = LINGER_S) -> None:
-        """Flushes, notifies the other members, cancels running callbacks, and stops the peer.
+        """Lets running callbacks end, flushes, notifies the other members, and stops the peer.
 
-        It gives up flushing after the timeout, or earlier if nothing is confirmed for five seconds.
+        After the timeout it cancels the callbacks; with `state`, their events come again after a
+        restart. It gives up flushing then too, or earlier if nothing is confirmed for five seconds.
         What is left causes #undelivered and a warning. Byte streams that were closed get the same
         timeout before that; open ones are reset.
         """
@@ -304,16 +356,14 @@ class Network(Emitter):
         if not self._is_started:
             self._end()
             return
+        self._runner.jobs.note_closer(sys.exc_info()[1])
         if self._is_closing:
             await self._context.waiters.wait(lambda: self._listeners.is_closed, None)
             return
         self._is_closing = True
         failed = self._context.failures.count
         try:
-            await self._streams.close(timeout_s)  # first: our goodbye ends the members' streams
-            self._rooms.wind_down()
-            self._publisher.wind_down(timeout_s)
-            await self._context.waiters.drain(self._remaining, timeout_s)
+            await self._wind_down(timeout_s)
             self._runner.stop()
             await asyncio.sleep(0)  # a callback that counts as called must at least start
         finally:
@@ -322,6 +372,25 @@ class Network(Emitter):
                 logging.getLogger("srpnode").warning(
                     "closed with %d undelivered event(s): call flush() first to wait longer", count
                 )
+
+    async def _wind_down(self, timeout_s: float | None) -> None:
+        loop = asyncio.get_running_loop()
+
+        def left_s() -> float | None:
+            return None if timeout_s is None else max(0.0, started_s + timeout_s - loop.time())
+
+        started_s = loop.time()
+        self._runner.closing.set()
+        self._rooms.stop_reading()
+        await self._runner.jobs.wait(timeout_s)  # they may still need their members
+        streams_s = loop.time()
+        await self._streams.close(left_s())  # our goodbye would end the members' streams
+        started_s += loop.time() - streams_s
+        self._publisher.wind_down(left_s())
+        self._rooms.wind_down()
+        while self._runner.jobs.running() and left_s() != 0:  # calls that were still waiting
+            await self._runner.jobs.wait(left_s())
+        await self._context.waiters.drain(self._remaining, left_s())
 
     def _unconfirmed(self) -> int:
         return self._rooms.queued_bytes() + len(self._outbox.entries)
@@ -332,7 +401,7 @@ class Network(Emitter):
         return (count, self._outbox.confirmations, self._gossip.receipts) if count else ()
 
     def _warn_if_abandoned(self, _: object) -> None:
-        if not self._is_closing and self._unconfirmed():
+        if not self._is_closing and self._remaining():
             logging.getLogger("srpnode").warning(
                 "the event loop ended with unconfirmed events: await close() or use `async with`"
             )

@@ -25,6 +25,7 @@ class Options(TypedDict, total=False):
     address, port       to listen on; by default all addresses and a free port
     keep_alive_s        the heartbeat interval; NAT mappings are refreshed a little more often
     cache_bytes         memory for packets of other peers, which this peer relays
+    memory_bytes        for what all rooms together remember: history() and the IDs of past events
     max_peers           how many peers it lists in each room
     publish_per_minute  packets; by default as many as the bootstrap nodes accept. 0: no limit
     privileged_ports    whether peers may be on ports below 1024
@@ -46,6 +47,7 @@ class Options(TypedDict, total=False):
     port: int | str
     keep_alive_s: float | str
     cache_bytes: int | str
+    memory_bytes: int | str
     max_peers: int | str
     publish_per_minute: int | str | None
     privileged_ports: bool
@@ -67,6 +69,7 @@ DEFAULTS: dict[str, Any] = {
     "port": 0,
     "keep_alive_s": 30.0,
     "cache_bytes": 16_000_000,
+    "memory_bytes": 32_000_000,
     "max_peers": 1024,
     "publish_per_minute": None,
     "privileged_ports": False,
@@ -82,6 +85,7 @@ RANGES: dict[str, tuple[Callable[[str, str], float], float, float]] = {
     "port": (parse.count, 0, 65535),
     "keep_alive_s": (parse.seconds, 0.05, 3600),
     "cache_bytes": (parse.size, 16_384, 64_000_000_000),
+    "memory_bytes": (parse.size, 1_000_000, 64_000_000_000),
     "max_peers": (parse.count, 1, 1_000_000),
     "publish_per_minute": (lambda text, name: parse.rate(text, 60, name), 0, 1_000_000_000),
     "timeout_s": (parse.seconds, 0.001, 86_400),

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import math
-import time
 from collections.abc import Callable
 from typing import NamedTuple
 
 from srpnode import parse
 from srpnode.core import codec
+from srpnode.peer.clock import monotonic, wall_ms, wall_s
 from srpnode.peer.delivery.channel import Record
 from srpnode.peer.delivery.courier import LINGER_S, Courier
 from srpnode.peer.delivery.feed import Feed
@@ -203,14 +203,12 @@ class Subcluster(Emitter):
         if parent is not None and (not isinstance(parent, Message) or len(parent.packet_id) != 32):
             raise TypeError("parent: pass a Message from a listener or from history()")
         ttl_s, timeout_s = parse.seconds(ttl_s, "ttl_s"), parse.seconds(timeout_s, "timeout_s")
-        clock = self._room.history.tick(time.time(), parent)
+        clock = self._room.history.tick(wall_s(), parent)
         position = clock, b"" if parent is None else parent.packet_id
         plain = to_bytes(value)
         packets = self._room.packer.pack(event, plain, ttl_s, position=position)
         datagrams = [codec.encode(**packet) for packet in packets]
-        entry = Entry(
-            event, self._room.shared_key, datagrams, time.monotonic() + (ttl_s or math.inf)
-        )
+        entry = Entry(event, self._room.shared_key, datagrams, monotonic() + (ttl_s or math.inf))
         await self._services.publisher.publish(self._room, entry, plain, timeout_s)
         return list(entry.ids)
 
@@ -235,7 +233,7 @@ class Subcluster(Emitter):
 
         Raises DeliveryError for failures since the last flush, StalledError after the timeout.
         """
-        entries = self._services.publisher.pending(self.subcluster_id)
+        entries = self._services.publisher.unsettled(self.subcluster_id)
         members = self._room.members.values()
         await self._services.flusher.flush(self._listeners, members, entries, timeout_s)
 
@@ -251,7 +249,8 @@ class Subcluster(Emitter):
     def history(self, event: str | None = None) -> list[Message]:
         """The published events received or emitted so far, in causal order; all or of one name.
 
-        It holds the latest 4096 events or 16 MB, including those that came before any listener.
+        This is a list in memory; older() reads the server's history. It holds the latest 4096
+        events, also those that came before any listener. All rooms share half of `memory_bytes`.
         """
         return self._room.history.select(event)
 
@@ -286,4 +285,4 @@ def check_count(count: int, name: str) -> None:
 
 
 def _record(event: str, value: Value) -> Record:
-    return Record(hash_name(event), time.time_ns() // 1_000_000, to_bytes(value), event)
+    return Record(hash_name(event), wall_ms(), to_bytes(value), event)

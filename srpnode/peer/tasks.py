@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import time
 from collections.abc import Awaitable, Callable, Iterable
 from typing import Any
+
+from srpnode.peer.clock import monotonic
 
 RESTART_S, RESTART_MAX_S = 0.1, 30.0
 CANCEL_AGAIN_S = 2.0
@@ -33,7 +34,7 @@ class Tasks:
         task, pause_s = asyncio.current_task(), RESTART_S
         assert task is not None
         while True:
-            started_s = time.monotonic()
+            started_s = monotonic()
             try:
                 await work()
                 return
@@ -47,7 +48,7 @@ class Tasks:
                 if task.cancelling() and (not isinstance(error, ExceptionGroup) or task.uncancel()):
                     return
             self.restarts += 1
-            if time.monotonic() - started_s > RESTART_MAX_S:
+            if monotonic() - started_s > RESTART_MAX_S:
                 pause_s = RESTART_S
             await asyncio.sleep(pause_s)
             pause_s = min(2 * pause_s, RESTART_MAX_S)

@@ -5,8 +5,9 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import math
-import time
 from collections.abc import Callable
+
+from srpnode.peer.clock import monotonic
 
 PATIENCE_S = 5.0
 
@@ -22,7 +23,7 @@ class Alarm:
 
     async def sleep_until(self, due_s: float) -> None:
         """Always lets other tasks run. due_s is a monotonic time or infinite."""
-        delay_s = due_s - time.monotonic()
+        delay_s = due_s - monotonic()
         if delay_s <= 0 or self._rung.is_set():
             await asyncio.sleep(0)
         else:

@@ -200,6 +200,8 @@ def test_gossip_reaches_a_client_without_history_and_delays_no_commit(room):
     writer.commit("small")
     assert "small" in older.hear("small")
 
+    room.key += " without such a member"
+    writer = room.join()
     writer.commit("beyond the burst", size=1_000_000)
     writer.close()
 

@@ -106,9 +106,10 @@ def test_a_reply_sorts_after_its_parent_although_its_clock_is_a_day_behind():
     assert reply.parent == question.packet_id
 
 
-def test_an_event_is_not_verified_again_after_its_id_was_evicted(monkeypatch):
+def test_a_direct_message_is_not_verified_again_after_its_id_was_evicted(monkeypatch):
     monkeypatch.setattr(history, "SEEN_MAX", 4)
-    member, events = packer(), [packer().pack("news", bytes([n])) for n in range(3)]
+    route = os.urandom(32), os.urandom(32)
+    member, events = packer(), [packer().pack("news", bytes([n]), route=route) for n in range(3)]
     assert all(read(event, member).verified for event in events)
     replay = read(events[0], member)
     assert not replay.verified

@@ -14,8 +14,8 @@ import pytest
 from srpnode import ClosedError, Encryption, HistoryError, StalledError, network
 from srpnode.core import codec, logwire
 from srpnode.peer import listeners
-from srpnode.peer.delivery import outbox
-from srpnode.peer.delivery.log import bookmark, connection, ledger
+from srpnode.peer.delivery import ledger, outbox
+from srpnode.peer.delivery.log import bookmark, connection
 from srpnode.peer.wire.packing import Packer
 from tests.peer.conftest import aside, asynchronous, eventually
 from tests.peer.test_delivery import collect
@@ -129,7 +129,8 @@ async def test_a_slow_iterator_loses_nothing(join, monkeypatch, name):
 
 @asynchronous
 async def test_a_discarded_iterator_stops_no_reader(join, tmp_path, monkeypatch):
-    monkeypatch.setattr(bookmark, "LEAD_MAX", 10)
+    monkeypatch.setattr(bookmark, "LAG_MAX", 10)
+    monkeypatch.setattr(listeners, "EVENTS_MAX", 10)
     await fill(join, numbers(50))
     async with join(state=tmp_path, listens=False) as room:
         events = room.events("news")
@@ -182,11 +183,8 @@ async def test_a_week_old_event_keeps_its_author_and_bad_records_stop_nobody(joi
     assert (facts, room.news[1].parent) == ({(True, keys.public_key, then_s)}, b"p" * 32)
 
 
-@pytest.mark.parametrize("remembered", [2, 100])
 @asynchronous
-async def test_a_replay_is_not_delivered_after_a_restart(join, tmp_path, monkeypatch, remembered):
-    monkeypatch.setattr(ledger, "RECENT_MAX", remembered)
-    monkeypatch.setattr("srpnode.peer.delivery.state.DELIVERED_MAX", 2)
+async def test_a_replay_is_not_delivered_after_a_restart(join, tmp_path):
     (packet,) = pack(join, Encryption.create_key_pair(), b"pay")
     async with join() as writer:
         await append(writer, [packet])
@@ -199,18 +197,17 @@ async def test_a_replay_is_not_delivered_after_a_restart(join, tmp_path, monkeyp
 
 
 @asynchronous
-async def test_late_events_that_may_be_replays_are_one_gap(join, monkeypatch):
-    monkeypatch.setattr(ledger, "RECENT_MAX", 2)
+async def test_a_late_event_below_the_floor_is_delivered_unverified(join, monkeypatch):
+    monkeypatch.setattr(ledger, "GENERATION_MAX", 2)
     keys = Encryption.create_key_pair()
     late = [pack(join, keys, b"from an offline device") for _ in range(2)]
     async with join(signing_keys=keys) as writer:
         await write(writer, numbers(5))
         for packets in late:
             await append(writer, packets)
-    async with join() as room:
-        gaps = collect(room, "#gap")
-        await room.once("#synced")
-        assert (room.news, len(gaps)) == (numbers(5), 1)
+    news = await read(join)
+    assert news == [*numbers(5), b"from an offline device", b"from an offline device"]
+    assert [each.author for each in news] == [keys.public_key] * 5 + [None] * 2
 
 
 @asynchronous
@@ -226,11 +223,43 @@ async def test_without_history_receipts_confirm(join):
 @asynchronous
 async def test_slow_gossip_delays_no_commit_and_is_reported(join, monkeypatch, caplog):
     monkeypatch.setattr(outbox, "EVENTS_MAX", 10)
-    async with join("gossip", history=False) as old, join("gossip", publish_per_minute=10) as room:
+    async with join("gossip", publish_per_minute=10) as room:
         await write(room, numbers(50))
-        await eventually(lambda: b"0" in old.news, "a gossiped event")
         assert room.net.counters()["gossip_skipped"] >= 30
     assert caplog.text.count("gossip cannot keep up") == 1
+
+
+@asynchronous
+async def test_flush_waits_until_a_member_without_history_can_get_every_event(join, monkeypatch):
+    monkeypatch.setattr(outbox, "EVENTS_MAX", 10)
+    async with join("gossip", history=False, keep_alive_s=2) as old:
+        async with join("gossip", publish_per_minute=120) as room:
+            await eventually(lambda: room.peers, "#join")
+            await write(room, numbers(50))
+        await eventually(lambda: sorted(old.news, key=int) == numbers(50), "all events")
+
+
+@asynchronous
+async def test_a_writer_is_told_what_a_member_without_history_misses(join):
+    async with join("gossip", history=False) as old:
+        async with join("gossip", publish_per_minute=10) as room:
+            failures = collect(room, "#undelivered")
+            await eventually(lambda: room.peers, "#join")
+            for value in numbers(10):
+                await room.emit("news", value)
+            await eventually(lambda: room.net.counters()["outbox_confirmed"] >= 10, "the commits")
+            with pytest.raises(StalledError, match="a member without history"):
+                await room.flush(0.1)
+        assert (b"9", old.net.peer_id) in [(each.value, each.peer_id) for each in failures]
+
+
+@asynchronous
+async def test_without_gossip_a_writer_is_told_of_a_member_without_history(join):
+    async with join(history=False), join() as room:
+        errors = collect(room, "#error")
+        await eventually(lambda: room.peers, "#join")
+        await write(room, numbers(3))
+        assert [error.code for error in errors] == ["member_without_log"]
 
 
 @asynchronous

@@ -96,7 +96,7 @@ def test_each_accepted_publish_reaches_a_node_across_losses_and_restarts(seed, t
         if step < 500 and random.random() < 0.1:
             packets = author.pack("news", random.randbytes(random.choice([10, 5000])))
             entry = Entry("news", bytes(32), [codec.encode(**packet) for packet in packets])
-            state.add(entry, author.open_own(entry.datagrams), 0)
+            state.add(entry, b"", 0)
             outbox.add(entry)
             accepted.update(entry.ids)
         if step < 500 and random.random() < 0.02:

@@ -7,10 +7,10 @@ import itertools
 import logging
 import math
 import os
-import time
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
+from srpnode.peer.clock import monotonic
 from srpnode.peer.delivery.channel import Receiver
 from srpnode.peer.delivery.context import Context
 from srpnode.peer.delivery.direct import DirectSender
@@ -86,7 +86,7 @@ class Courier:
     def receive_frame(
         self, frame: Frame, source: tuple[str, int], more: Sequence[tuple[bytes, bytes]]
     ) -> None:
-        self.roster.receive(frame, Place(0, frame["hops"] <= 1, *source), time.monotonic(), more)
+        self.roster.receive(frame, Place(0, frame["hops"] <= 1, *source), monotonic(), more)
         self.alarm.ring()
 
     async def receive(self, message: Message) -> None:
@@ -141,7 +141,7 @@ class Courier:
             self._context.waiters.check()
             pause_s = 0 if has_more else RETRY_S if self._is_blocked else math.inf
             self._warn_if_full()
-            await self.alarm.sleep_until(min(self.roster.due_s, time.monotonic() + pause_s))
+            await self.alarm.sleep_until(min(self.roster.due_s, monotonic() + pause_s))
 
     def _warn_if_full(self) -> None:
         if self.roster.has_overflowed and not self._has_warned:
@@ -150,10 +150,10 @@ class Courier:
 
     def _transmit(self) -> None:
         core = self._context.core
-        for peer_id, datagrams, is_paced in self.roster.transmit(time.monotonic()):
+        for peer_id, datagrams, is_paced in self.roster.transmit(monotonic()):
             results = [core.offer_burst(datagrams)] if is_paced else [*map(core.offer, datagrams)]
             if -errno.EMSGSIZE in results:
-                self.roster.note_too_large(peer_id, time.monotonic())
+                self.roster.note_too_large(peer_id, monotonic())
 
     def _deliver(self) -> bool:
         """Returns whether there may be more."""

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from contextlib import suppress
 
+from srpnode.peer.clock import monotonic
 from srpnode.peer.delivery.channel import Record
 from srpnode.peer.delivery.context import Context
 from srpnode.peer.delivery.parts import BACKLOG_BYTES
@@ -115,12 +115,12 @@ class DirectSender:
 
     def _count_emit(self) -> bool:
         """Returns whether to send now. Within a long burst that happens only now and then."""
-        now_s = time.monotonic()
+        now_s = monotonic()
         self._burst = self._burst + 1 if now_s - self._emitted_s < BURST_GAP_S else 0
         self._emitted_s = now_s
         return self._burst < BURST or self._burst % TURN_EMITS == 0 or now_s > self._turn_s
 
     async def _give_turn(self) -> None:
         await asyncio.sleep(0)
-        self._emitted_s = time.monotonic()
+        self._emitted_s = monotonic()
         self._turn_s = self._emitted_s + TURN_S

@@ -33,7 +33,7 @@ class Flusher:
         marks = {peer: peer.session.sender.written for peer in peers if peer.session}
 
         def is_settled() -> bool:
-            while entries and entries[-1] not in self._publisher.outbox.entries:
+            while entries and self._publisher.is_settled(entries[-1]):
                 entries.pop()
             return not entries and all(
                 not peer.session or peer.session.sender.acknowledged >= mark

@@ -2,18 +2,23 @@
 
 from __future__ import annotations
 
-import time
+import weakref
 from collections import deque
 from collections.abc import Callable
 from functools import partial
 
+from srpnode.peer.clock import wall_s
+from srpnode.peer.delivery.ledger import id_of, ids_of
 from srpnode.peer.delivery.room import Room
 from srpnode.peer.delivery.state import State
+from srpnode.peer.jobs import Receipt
 from srpnode.peer.listeners import Listeners
 from srpnode.peer.message import Message
+from srpnode.peer.wire.history import trace_of
 
 BACKLOG_MAX = 32_768
 BACKLOG_BYTES = 16_000_000
+DISCARDED_MAX = 8192  # events of discarded iterators, for which the log may still need a hold
 
 
 class Inbox:
@@ -23,6 +28,8 @@ class Inbox:
         self.backlog: deque[Message] = deque()
         self._room, self._state = room, state
         self._bytes = 0
+        self._unfinished: dict[bytes, weakref.ref[Receipt]] = {}  # by ID
+        self._sweep_at = 2 * DISCARDED_MAX
 
     @property
     def is_full(self) -> bool:
@@ -60,22 +67,61 @@ class Inbox:
             member.listeners.hand_out_message(message)
         self._room.listeners.hand_out("#message", message)
 
-    def deliver_published(
-        self, message: Message, on_taken: Callable[[], None] = lambda: None
-    ) -> None:
-        """Calls on_taken once the application has the event, or does not listen to its name."""
-        listeners = self._room.listeners
-        self._room.history.add(message, time.time())
-        if self._state and self._state.was_delivered(message):
-            on_taken()
-            return
-        receipt = partial(self._note_delivered, message, on_taken)
-        if not listeners.is_wanted(message.event_id):
-            receipt()
-        listeners.hand_out_message(message, receipt)
-        listeners.hand_out("#message", message, receipt)
+    def knows(self, message: Message) -> bool:
+        """Whether a published event was delivered, in this run or an earlier one."""
+        if any(map(self._room.ledger.has, ids_of(message))):
+            return True
+        state = self._state if self._room.saves_reading and not self._room.is_closed else None
+        return state is not None and state.was_delivered_earlier(message)
 
-    def _note_delivered(self, message: Message, on_taken: Callable[[], None]) -> None:
-        if self._state and not self._state.is_closed:
-            self._state.note_delivered(self._room.subcluster_id, message, self._room.history.clock)
-        on_taken()
+    def deliver_published(self, message: Message, is_durable: bool = False) -> None:
+        """Hands a new event to its listeners, and saves its ID when they have all finished.
+
+        is_durable    the log brings the event again after a restart, unless it is finished
+        """
+        room, trace, is_known = self._room, trace_of(message), self.knows(message)
+        if not is_known and room.ledger.is_below_floor(trace):
+            message.verified, message.author = False, None
+            room.counters["history_unverified"] += 1
+        room.history.add(message, wall_s())
+        if is_known:
+            return
+        room.ledger.add(trace)
+        receipt = None
+        if room.shelf or room.is_ordered:
+            receipt = Receipt(is_durable, room.is_ordered)
+            receipt.actions.append(partial(self._finish, id_of(trace)))
+            self._watch(id_of(trace), receipt)
+        room.listeners.hand_out_message(message, receipt)
+        room.listeners.hand_out("#message", message, receipt)
+        if receipt:
+            receipt.sign()
+
+    def is_in_progress(self, ids: tuple[bytes, ...]) -> bool:
+        """Whether a listener has the event with one of these IDs, or will get it."""
+        return any(self._unfinished[each]() for each in ids if each in self._unfinished)
+
+    def when_finished(self, ids: tuple[bytes, ...], action: Callable[[], None]) -> None:
+        """Calls back when the application has finished the event with one of these IDs.
+
+        That never happens if the event waited in an iterator that was discarded.
+        """
+        found = next((self._unfinished[each] for each in ids if each in self._unfinished), None)
+        if found is None:
+            action()
+        elif receipt := found():
+            receipt.is_durable |= self._room.shelf is not None
+            receipt.actions.append(action)
+
+    def _watch(self, event_id: bytes, receipt: Receipt) -> None:
+        self._unfinished[event_id] = weakref.ref(receipt)
+        if len(self._unfinished) > self._sweep_at:
+            discarded = [key for key, each in self._unfinished.items() if not each()]
+            for key in discarded[:-DISCARDED_MAX]:
+                del self._unfinished[key]
+            self._sweep_at = len(self._unfinished) + DISCARDED_MAX
+
+    def _finish(self, event_id: bytes) -> None:
+        self._unfinished.pop(event_id, None)
+        if self._room.shelf and self._room.saves_reading:
+            self._room.shelf.note_finished(event_id, self._room.history.clock)

@@ -26,6 +26,8 @@ class Entry:
     confirmed: int = 0
     uploaded: int = 0  # bytes of a large record that the log has taken
     too_large_s: float = math.inf  # since when no path carries its packets
+    readers: tuple[str, ...] = ()  # peer IDs of members that get it only by gossip
+    keeps_place: bool = False  # it is not passed by later events, even if it is large
 
     def __post_init__(self) -> None:
         self.ids = [codec.decode(datagram)["packet_id"] for datagram in self.datagrams]

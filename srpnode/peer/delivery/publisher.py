@@ -1,7 +1,8 @@
 """Sends published events until they are confirmed.
 
 If the application has or may have history, only the log's commit confirms an event, and gossip
-carries a copy. Otherwise the receipts of another peer confirm it.
+carries a copy. If a member needs that copy, flush() waits for it too. Without history, the receipts
+of another peer confirm an event.
 """
 
 from __future__ import annotations
@@ -9,17 +10,18 @@ from __future__ import annotations
 import asyncio
 import logging
 import math
-import time
 from collections import OrderedDict, deque
 from typing import NamedTuple
-from weakref import WeakKeyDictionary
+from weakref import WeakKeyDictionary, WeakSet
 
+from srpnode.peer.clock import monotonic, wall_s
 from srpnode.peer.delivery.context import Context
 from srpnode.peer.delivery.gossip import Gossip
+from srpnode.peer.delivery.ledger import id_of
 from srpnode.peer.delivery.log.appender import Appender
 from srpnode.peer.delivery.log.client import LogClient
 from srpnode.peer.delivery.outbox import Entry, Outbox
-from srpnode.peer.delivery.room import Room
+from srpnode.peer.delivery.room import Member, Room
 from srpnode.peer.errors import (
     HistoryError,
     NetworkError,
@@ -31,6 +33,7 @@ from srpnode.peer.message import Message
 from srpnode.peer.transport.connectivity import Connectivity
 from srpnode.peer.transport.fallback import Fallback
 from srpnode.peer.waiting import Alarm
+from srpnode.peer.wire.history import trace_of
 from srpnode.peer.wire.packing import Packer, has_old_tag
 
 TOO_LARGE_S = 15.0  # for the peer to find a path with a larger MTU
@@ -62,8 +65,9 @@ class Publisher:
         self._warns_of_throttling = True
         self._alarm = Alarm()
         self._blocked: list[deque[Entry]] = [deque(), deque()]  # not accepted yet, by is_large
-        self._ungossiped = OrderedDict.fromkeys(outbox.entries, time.monotonic())  # since when
+        self._ungossiped = OrderedDict.fromkeys(outbox.entries, monotonic())  # since when
         self._rooms: WeakKeyDictionary[Entry, Room] = WeakKeyDictionary()  # also left ones
+        self._warned_of: WeakSet[Member] = WeakSet()
         self._log.watchers.append(self._follow_log)
 
     @property
@@ -71,12 +75,23 @@ class Publisher:
         return self._log.has_history is not False
 
     def explain_stall(self) -> str:
+        if not self.outbox.entries and any(map(self._readers, self.copies.entries)):
+            return "history has them, but a member without history gets them only at gossip's rate"
         if not self._uses_log or not self.outbox.entries:
             return "check the network"
         return str(self._log.problem or self.appender.problem or "history has not committed them")
 
     def pending(self, subcluster_id: bytes | None = None) -> list[Entry]:
         return [each for each in self.outbox.entries if subcluster_id in (None, each.subcluster_id)]
+
+    def unsettled(self, subcluster_id: bytes | None = None) -> list[Entry]:
+        """The events that flush() may have to wait for, oldest first."""
+        entries = *self.copies.entries, *self.outbox.entries
+        return [each for each in entries if subcluster_id in (None, each.subcluster_id)]
+
+    def is_settled(self, entry: Entry) -> bool:
+        is_copy_due = entry in self.copies.entries and self._readers(entry)
+        return entry not in self.outbox.entries and not is_copy_due
 
     async def publish(
         self, room: Room, entry: Entry, plain: bytes, timeout_s: float | None
@@ -92,13 +107,17 @@ class Publisher:
         if not self._uses_log and not self._fallback.is_available:  # else it waits for TCP
             self._connectivity.check_size(max(map(len, entry.datagrams)))
         message = self._read(entry, room.packer, plain)
-        if context.state:
-            context.state.add(entry, message, room.history.clock)
-        room.history.add(message, time.time())
+        trace = trace_of(message)
+        if context.state:  # an ordered room delivers our own events too
+            context.state.add(entry, b"" if room.is_ordered else id_of(trace), room.history.clock)
+        if not room.is_ordered:
+            room.ledger.add(trace)
+        room.history.add(message, wall_s())
+        entry.keeps_place = room.is_ordered
         outbox.add(entry)
         self._rooms[entry] = room
-        self._ungossiped[entry] = time.monotonic()
-        self._start_gossip(time.monotonic())
+        self._ungossiped[entry] = monotonic()
+        self._start_gossip(monotonic())
         self.appender.add(entry)
         self._alarm.ring()
         if self._uses_log:
@@ -117,23 +136,23 @@ class Publisher:
     def restore_history(self, room: Room) -> None:
         for entry in self.pending(room.subcluster_id):
             self._rooms[entry] = room
-            room.history.add(self._read(entry, room.packer), time.time())
+            room.history.add(self._read(entry, room.packer), wall_s())
 
     def confirm(self, packet_id: bytes) -> None:
         """Another peer has a packet."""
         before = self._gossip.receipts
         entry = self._gossip.confirm(packet_id)
+        if not self._uses_log or (entry and entry.readers):
+            self.outbox.confirmations += self._gossip.receipts - before
         if entry:
             self.copies.remove(entry)
-        if not self._uses_log:
-            self.outbox.confirmations += self._gossip.receipts - before
-            if entry:
+            if not self._uses_log:
                 self._finish(entry)
         self._alarm.ring()
 
     async def run(self) -> None:
         while True:
-            now_s = time.monotonic()
+            now_s = monotonic()
             for entry in self.outbox.expire(now_s):
                 self._fail(entry, "its time to live ended before a peer confirmed it")
             for entry in self.copies.expire(now_s):
@@ -155,6 +174,8 @@ class Publisher:
     def wind_down(self, timeout_s: float | None) -> None:
         """Gives up the copies that gossip cannot complete in this time."""
         budget = math.inf if timeout_s is None else self._gossip.pace.packets_within(timeout_s)
+        for entry in (*self.copies.entries, *self.outbox.entries):
+            self._readers(entry)  # while the members are still listed
         for entry in tuple(self.copies.entries):
             if (unsent := len(entry.ids) - entry.sent) > budget:
                 self._skip_gossip(entry, "gossip cannot keep up")
@@ -187,7 +208,7 @@ class Publisher:
     def _follow_log(self) -> None:
         if not self._uses_log:  # earlier receipts have confirmed nothing
             self._ungossiped = OrderedDict.fromkeys(self.outbox.entries, 0.0)
-        self._start_gossip(time.monotonic())
+        self._start_gossip(monotonic())
         self._alarm.ring()
 
     def _on_appended(self, entry: Entry, error: HistoryError | None) -> None:
@@ -199,8 +220,9 @@ class Publisher:
         self._finish(entry)
         if not self._log.wants_gossip:
             self._gossip.remove(entry)
+            self._warn_of_members(entry)
         elif entry in self._gossip.entries:
-            if self.copies.has_space(entry):
+            if self.copies.has_space(entry) or self._readers(entry):  # then emit() waits
                 self.copies.add(entry)
             else:
                 self._skip_gossip(entry, "gossip cannot keep up")
@@ -209,9 +231,14 @@ class Publisher:
         """First in, first out. Returns False after a whole timeout without a confirmation."""
         blocked = self._blocked[entry.is_large]
         blocked.append(entry)
+
+        def has_space() -> bool:
+            is_behind = not self.copies.has_space(entry) and _needing_gossip(room)
+            return blocked[0] is entry and self.outbox.has_space(entry) and not is_behind
+
         try:
             return await self._context.waiters.wait(
-                lambda: room.is_closed or (blocked[0] is entry and self.outbox.has_space(entry)),
+                lambda: room.is_closed or has_space(),
                 timeout_s,
                 lambda: self.outbox.confirmations,
             )
@@ -225,8 +252,8 @@ class Publisher:
         try:
             self._connectivity.check_size(len(entry.datagrams[index]))
         except PathMtuError as error:
-            entry.too_large_s = min(entry.too_large_s, time.monotonic())
-            if time.monotonic() - entry.too_large_s > TOO_LARGE_S:
+            entry.too_large_s = min(entry.too_large_s, monotonic())
+            if monotonic() - entry.too_large_s > TOO_LARGE_S:
                 if self._uses_log or entry in self.copies.entries:
                     self._skip_gossip(entry, str(error))
                 else:
@@ -249,20 +276,44 @@ class Publisher:
         self._gossip.remove(entry)
         self.copies.remove(entry)
         self._log.counters["gossip_skipped"] += 1
-        self._log.warn_once(
-            "clients without history miss some events (%s). Set `gossip = false` on the server if "
-            "the application has no such clients",
-            reason,
-        )
+        if readers := self._readers(entry):
+            self._report(entry, readers[0], f"this member does not read history, and {reason}")
+        else:
+            self._log.warn_once(
+                "absent clients without history miss some events (%s). Set `gossip = false` on the "
+                "server if the application has no such clients",
+                reason,
+            )
+
+    def _readers(self, entry: Entry) -> tuple[str, ...]:
+        """The peer IDs of the members that get this event only by gossip."""
+        if not entry.readers and (room := self._rooms.get(entry)):
+            entry.readers = tuple(member.peer_id for member in _needing_gossip(room))
+        return entry.readers
+
+    def _warn_of_members(self, entry: Entry) -> None:
+        room = self._rooms.get(entry)
+        for member in _needing_gossip(room) if room else ():
+            if room and member not in self._warned_of:
+                self._warned_of.add(member)
+                text = (
+                    f"{member} does not read history, so it misses the published events: upgrade "
+                    "it and give it the server's URL, or set `gossip = true` on the server"
+                )
+                self._log.report(room, HistoryError(text, "member_without_log"))
 
     def _fail(self, entry: Entry, reason: str, error: NetworkError | None = None) -> None:
-        context = self._context
-        value = bytes(self._read(entry, self._packer(entry)))
-        room = self._rooms.get(entry)
-        failure = Undelivered(entry.event, value, "", reason, error)
-        context.failures.report(failure, room.listeners if room else None, context.listeners)
+        self._report(entry, "", reason, error)
         self._gossip.remove(entry)
         self._finish(entry)
+
+    def _report(
+        self, entry: Entry, peer_id: str, reason: str, error: NetworkError | None = None
+    ) -> None:
+        context, room = self._context, self._rooms.get(entry)
+        value = bytes(self._read(entry, self._packer(entry)))
+        failure = Undelivered(entry.event, value, peer_id, reason, error)
+        context.failures.report(failure, room.listeners if room else None, context.listeners)
 
     def _packer(self, entry: Entry) -> Packer:
         return Packer(self._context.me.cluster_id, entry.shared_key, self._context.me.signing_keys)
@@ -271,3 +322,7 @@ class Publisher:
         message = packer.open_own(entry.datagrams, plain)
         message.event = entry.event
         return message
+
+
+def _needing_gossip(room: Room) -> list[Member]:
+    return [member for member in room.members.values() if member.needs_gossip]

@@ -5,11 +5,11 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import secrets
-import time
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, NamedTuple, Self
 
 from srpnode.core import codec
+from srpnode.peer.clock import monotonic
 from srpnode.peer.delivery.gossip import Pace
 from srpnode.peer.delivery.room import Room
 from srpnode.peer.errors import NetworkError, UnreachableError
@@ -97,14 +97,14 @@ class Repair:
             self._questions = QUESTIONS.copy()
             for room in self._rooms.values():
                 for announced, most in self._questions.items():
-                    ids = room.packer.composer.missing(time.monotonic(), announced, most)
+                    ids = room.packer.composer.missing(monotonic(), announced, most)
                     self._ask_for(ids, announced)
 
     def _ask_for(self, packet_ids: list[bytes], announced: bool) -> None:
         """Asks for packets, within the limit for publishes. Nodes count a question as a publish."""
         with contextlib.suppress(NetworkError):
             for packet_id in packet_ids[: self._questions[announced]]:
-                if self._pace.take(time.monotonic()) == 0:
+                if self._pace.take(monotonic()) == 0:
                     self._questions[announced] -= 1
                     self._asked.add(packet_id)
                     self._query(packet_id)

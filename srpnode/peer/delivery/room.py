@@ -2,17 +2,25 @@
 
 from __future__ import annotations
 
+import math
+from collections import Counter
+from collections.abc import MutableMapping
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from srpnode.core.addresses import path_to
 from srpnode.peer.crypto import Encryption, Sealer
 from srpnode.peer.delivery.handshake import Identity
+from srpnode.peer.delivery.ledger import Ledger
 from srpnode.peer.delivery.session import Session
+from srpnode.peer.delivery.shelf import Shelf
 from srpnode.peer.errors import ClosedError
 from srpnode.peer.listeners import Listeners
 from srpnode.peer.wire.history import History
-from srpnode.peer.wire.packing import Packer
+from srpnode.peer.wire.packing import TAG_AGE_S_MAX, Packer
+
+SINCE_HISTORY = 4  # in Peer.capabilities: every release with history has streams in the session
+WITHOUT_LOG = 128  # in Peer.capabilities: the member has no URL, or has turned history off
 
 
 class Place(NamedTuple):
@@ -47,6 +55,11 @@ class Member:
     def direct(self) -> bool:
         return self.path != "relay"
 
+    @property
+    def needs_gossip(self) -> bool:
+        """Whether it is known not to read the log."""
+        return self.capabilities & (SINCE_HISTORY | WITHOUT_LOG) != SINCE_HISTORY
+
     def move(self, place: Place, transport: str) -> None:
         path = path_to(place.address)
         is_through_gateway = path == "direct" and transport != "udp"
@@ -55,7 +68,11 @@ class Member:
 
 
 class Room:
-    """The keys, history, members and listeners of one room."""
+    """The keys, history, members and listeners of one room.
+
+    is_ordered       only the log delivers publishes, one at a time
+    saves_reading    False if the application keeps the position in the log itself
+    """
 
     def __init__(self, me: Identity, shared_key: bytes, listeners: Listeners) -> None:
         """Raises KeyLengthError."""
@@ -65,6 +82,10 @@ class Room:
         self.keys = Encryption.create_key_pair(self.shared_key)
         self.sealer = Sealer(self.keys)
         self.history = History()
+        self.ledger = Ledger()
+        self.shelf: Shelf | None = None
+        self.is_ordered, self.saves_reading = False, True
+        self.counters: MutableMapping[str, int] = Counter()
         self.members: dict[str, Member] = {}
         self.listeners = listeners
         self.handle: object = None  # the Subcluster that the application sees
@@ -77,12 +98,19 @@ class Room:
         if self.is_closed:
             raise ClosedError("this peer is closed, or this subcluster was left")
 
+    def expect_log(self, has_log: bool) -> None:
+        """A log can wait for slow listeners. It repeats events of any age, so gossip may too."""
+        self.listeners.is_lossless = has_log
+        self.packer.publish_age_max_s = math.inf if has_log else TAG_AGE_S_MAX
+
     def current(self, member: Member) -> Member:
         """This member, or its successor if it has left and come back with the same key."""
         listed = self.members.get(member.peer_id, member)
         return listed if listed.public_key == member.public_key else member
 
     def close(self) -> None:
+        if self.shelf:
+            self.shelf.close()
         self.listeners.close()
         for member in self.members.values():
             member.listeners.close()

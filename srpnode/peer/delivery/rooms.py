@@ -1,5 +1,6 @@
 """Joins and leaves rooms, and finds the courier of each."""
 
+from srpnode.peer.budget import Budget, Pool, Table
 from srpnode.peer.delivery.context import Context
 from srpnode.peer.delivery.courier import Courier
 from srpnode.peer.delivery.feed import Feed
@@ -16,21 +17,29 @@ class Rooms:
     by_label            couriers by the label of their sessions, also while they flush after leave()
     """
 
-    def __init__(self, context: Context, log: LogClient, max_peers: int) -> None:
+    def __init__(self, context: Context, log: LogClient, max_peers: int, budget: Budget) -> None:
         self.joined: dict[bytes, Room] = {}
         self.couriers: dict[bytes, Courier] = {}
         self.by_label: dict[bytes, Courier] = {}
         self.feeds: dict[bytes, Feed] = {}
         self._context, self._log, self._max_peers = context, log, max_peers
+        self._budget = budget
         self._transport = "udp"
 
-    def join(self, room: Room, latest: int | None) -> tuple[Courier, Feed]:
+    def join(self, room: Room, latest: int | None, after: str | None) -> tuple[Courier, Feed]:
         """Raises NetworkError."""
         context = self._context
+        room.saves_reading, room.counters = after is None, self._log.counters
         if context.state:
-            room.history.clock = context.state.clock(room.subcluster_id)
-        bookmark = Bookmark(room.subcluster_id, context.state)
+            room.shelf = context.state.shelf(room.subcluster_id)
+            room.history.clock = room.shelf.clock
+            if room.saves_reading:
+                room.ledger = room.shelf.ledger()
+        bookmark = Bookmark(room.shelf if room.saves_reading else None)
+        bookmark.cursor = after or bookmark.cursor
         context.core.join(context.me.cluster_id, room.subcluster_id)
+        for pool, table in self._tables(room):
+            pool.add(table)
         courier = Courier(context, room, self._max_peers, self.by_label.pop)
         courier.presence.set_transport(self._transport)
         if previous := self.by_label.get(courier.roster.label):
@@ -45,8 +54,10 @@ class Rooms:
     def leave(self, room: Room) -> None:
         del self.joined[room.subcluster_id]
         courier = self.couriers.pop(room.subcluster_id)
-        self.feeds.pop(room.subcluster_id).stop()
+        self.feeds.pop(room.subcluster_id).close()
         room.close()
+        for pool, table in self._tables(room):
+            pool.remove(table)
         if not self._context.listeners.is_closed:
             courier.leave()
             self._context.core.leave(self._context.me.cluster_id, room.subcluster_id)
@@ -62,14 +73,24 @@ class Rooms:
         for courier in tuple(self.couriers.values()):
             courier.presence.set_transport(transport)
 
-    def wind_down(self) -> None:
+    def stop_reading(self) -> None:
         for feed in self.feeds.values():
             feed.stop()
+
+    def wind_down(self) -> None:
         for courier in self.by_label.values():
             courier.wind_down()
 
     def stop(self) -> None:
         for feed in self.feeds.values():
-            feed.stop()
+            feed.close()
         for courier in tuple(self.by_label.values()):
             courier.stop()
+
+    def _tables(self, room: Room) -> list[tuple[Pool, Table]]:
+        budget = self._budget
+        return [
+            (budget.messages, room.history),
+            (budget.ids, room.ledger),
+            (budget.digests, room.packer.seen),
+        ]

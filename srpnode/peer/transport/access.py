@@ -6,11 +6,11 @@ import asyncio
 import inspect
 import logging
 import math
-import time
 from collections.abc import Callable
 
 from srpnode.core import tokens
 from srpnode.core.tokens import Token
+from srpnode.peer.clock import monotonic, wall_s
 from srpnode.peer.errors import AccessError
 from srpnode.peer.options import Options
 from srpnode.peer.transport.bootstrap import Bootstrap
@@ -68,7 +68,7 @@ class Access:
     def room_refusal(self, room: bytes) -> AccessError | None:
         """Why all nodes that got our join have refused it."""
         refusals = self._joins.get(room, {}).values()
-        recent = [verdict for verdict, until_s in refusals if until_s > time.monotonic()]
+        recent = [verdict for verdict, until_s in refusals if until_s > monotonic()]
         if recent and len(recent) >= min(self._current_verdicts().count("admitted"), JOIN_NODES):
             return AccessError.of(recent[0])
         return None
@@ -96,7 +96,7 @@ class Access:
 
     def note_verdict(self, node: bytes, verdict: str, room: bytes) -> None:
         if room:
-            self._joins.setdefault(room, {})[node] = verdict, time.monotonic() + self._refusal_s
+            self._joins.setdefault(room, {})[node] = verdict, monotonic() + self._refusal_s
         elif verdict == "checks_tokens":
             self._is_checked = True
         elif verdict == "admitted":
@@ -137,13 +137,13 @@ class Access:
                 core.use_token(self.token)
             else:
                 pause_s = RETRY_S
-                left_s = min(self._renew_s - time.time(), RETRY_MAX_S) if self._source else math.inf
-                await self._alarm.sleep_until(time.monotonic() + left_s)
+                left_s = min(self._renew_s - wall_s(), RETRY_MAX_S) if self._source else math.inf
+                await self._alarm.sleep_until(monotonic() + left_s)
                 continue
-            left_s = self._renew_s - time.time()
+            left_s = self._renew_s - wall_s()
             await asyncio.sleep(max(left_s, RETRY_S) if 0 < left_s < pause_s else pause_s)
             has_recovered = not self._is_waiting_for_node()
-            is_fresh = not self._source or time.time() < self._renew_s
+            is_fresh = not self._source or wall_s() < self._renew_s
             pause_s = RETRY_S if has_recovered and is_fresh else min(2 * pause_s, RETRY_MAX_S)
 
     def _is_waiting_for_node(self) -> bool:
@@ -151,7 +151,7 @@ class Access:
 
     def _needs_token(self) -> bool:
         is_refused = any(verdict in RENEWABLE for verdict in self._current_verdicts())
-        return is_refused or time.time() >= self._renew_s
+        return is_refused or wall_s() >= self._renew_s
 
     async def _renew(self, source: Source) -> None:
         try:
@@ -164,8 +164,8 @@ class Access:
             if self._may_renew and token != self.token:
                 self._verdicts = dict.fromkeys(self._verdicts, "pending")
             self.token = token
-            left_s = token.expires_s - time.time()  # negative if our clock is ahead
-            self._renew_s = time.time() + (RENEW_AT * left_s if left_s > 0 else RETRY_MAX_S)
+            left_s = token.expires_s - wall_s()  # negative if our clock is ahead
+            self._renew_s = wall_s() + (RENEW_AT * left_s if left_s > 0 else RETRY_MAX_S)
         self._may_renew = self.is_admitted and not self.is_awaited
         self.is_awaited = False
         self.announce()

@@ -10,11 +10,11 @@ import functools
 import itertools
 import math
 import random
-import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 
 from srpnode import parse
+from srpnode.peer.clock import monotonic
 from srpnode.peer.errors import NetworkError, ServiceError, UnreachableError
 from srpnode.peer.transport import find
 from srpnode.peer.transport.core import Core
@@ -44,7 +44,7 @@ class BootstrapNode:
 
     @property
     def is_silent(self) -> bool:
-        return not self.answers and time.monotonic() - self.found_s > VALIDATION_S
+        return not self.answers and monotonic() - self.found_s > VALIDATION_S
 
 
 class Bootstrap:
@@ -220,7 +220,7 @@ class Bootstrap:
                     del self.nodes[key]
             core.add_bootstrap(*at, peer_id)
             entries = {entry, *(before.entries if before else ())}
-            self.nodes[peer_id] = BootstrapNode(*at, entries, time.monotonic())
+            self.nodes[peer_id] = BootstrapNode(*at, entries, monotonic())
         _pulse(self._changed)
 
 

@@ -2,9 +2,9 @@
 
 import asyncio
 import contextlib
-import time
 from collections.abc import Callable
 
+from srpnode.peer.clock import monotonic
 from srpnode.peer.errors import UnreachableError
 from srpnode.peer.options import Options
 from srpnode.peer.transport import find, probe, tunnel
@@ -92,12 +92,12 @@ class Fallback:
         self._labels[opened.target] = opened.label
         self._switch(core, opened)
         self._bootstrap.adopt_server(core, opened.target.host, opened.pongs)
-        settled_s = time.monotonic() + SETTLE_S
+        settled_s = monotonic() + SETTLE_S
         async with asyncio.TaskGroup() as tasks:
             udp = tasks.create_task(self._wait_for_udp())
             while opened.is_open() and not udp.done():
-                if not self._bootstrap.answering and time.monotonic() > settled_s:
-                    self._silent_s[opened.target] = time.monotonic()
+                if not self._bootstrap.answering and monotonic() > settled_s:
+                    self._silent_s[opened.target] = monotonic()
                     break
                 await asyncio.wait([udp], timeout=CHECK_S)
             udp.cancel()

@@ -10,7 +10,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-import time
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from functools import partial
@@ -27,6 +26,7 @@ from zeroconf import (
 from zeroconf.asyncio import AsyncServiceBrowser, AsyncServiceInfo, AsyncZeroconf
 
 from srpnode.net import netlink
+from srpnode.peer.clock import monotonic
 from srpnode.peer.errors import NetworkError
 from srpnode.peer.tasks import Tasks
 from srpnode.peer.transport.core import Core
@@ -129,10 +129,10 @@ class Lan:
 
     async def _browse(self, mdns: AsyncZeroconf, interfaces: list[IPv4Interface]) -> None:
         """One round of queries. A link change ends it, and is announced (RFC 6762, section 8)."""
-        end_s, links = time.monotonic() + BROWSE_S, netlink.read_addresses()
+        end_s, links = monotonic() + BROWSE_S, netlink.read_addresses()
         browser = AsyncServiceBrowser(mdns.zeroconf, SERVICE, handlers=[self._on_change])
         try:
-            while time.monotonic() < end_s and read_interfaces(self._bound) == interfaces:
+            while monotonic() < end_s and read_interfaces(self._bound) == interfaces:
                 if netlink.read_addresses() != links:
                     for service in self._announced.values():
                         await mdns.async_update_service(service)
@@ -197,7 +197,7 @@ class Lan:
 
     def _connect(self, interfaces: list[IPv4Interface]) -> float:
         """Pings the announced members that have no local path yet. Returns when to do so again."""
-        own_id, now_s = self._me.peer_id.hex(), time.monotonic()
+        own_id, now_s = self._me.peer_id.hex(), monotonic()
         latest = {  # a peer that has crashed and restarted is announced twice
             (room, endpoints[0][2].hex()): (instance, endpoints)
             for name, instance in self._instances.items()

@@ -13,6 +13,7 @@ from typing import Any
 from srpnode.core import addresses, codec, tokens
 from srpnode.net.ping import encode_ping
 from srpnode.parse import format_endpoint
+from srpnode.peer.clock import wall_s
 from srpnode.peer.errors import UnreachableError
 
 TRAILER_MARK = b"srp1"  # in the packetId of a pong that tells its time (core/traits.pxd)
@@ -66,7 +67,7 @@ class Ping:
         if pong.get("pingId") != self._id and not is_at_quota:
             return None
         clock_ms = read_clock_ms(frame["packet_id"])
-        halfway_ms = round(1000 * (time.time() - took_s / 2))
+        halfway_ms = round(1000 * (wall_s() - took_s / 2))
         return Pong(
             self.address,
             self.port,

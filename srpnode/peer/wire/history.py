@@ -6,15 +6,16 @@ from collections import OrderedDict
 from hashlib import sha256
 from typing import NamedTuple
 
+from srpnode.peer.budget import Table
 from srpnode.peer.message import Message
 
 CLOCK_EPOCH_S = 1_600_000_000
 CLOCK_MAX = 1_999_999_999  # the wire format wraps above it
 CLOCK_LEAD_MAX = 100_000_000  # over the time of day, so that no member can exhaust the clock
 EVENTS_MAX = 4096
-BYTES_MAX = 16_000_000
 SEEN_MAX = 131_072  # two keys for each event
 SENDERS_MAX = 4096
+MESSAGE_BYTES, KEY_BYTES = 1200, 260  # of memory for a message without its payload, and for a key
 
 
 def clock_at(time_s: float) -> int:
@@ -41,7 +42,7 @@ def trace_of(message: Message) -> Trace:
     return make_trace(message.digests, message.author or b"", sent_ms, message.clock)
 
 
-class History:
+class History(Table):
     """The newest published events, and a hybrid logical clock.
 
     The clock never falls behind the time of day. Otherwise the first event of a newcomer would sort
@@ -51,7 +52,6 @@ class History:
     def __init__(self, clock: int = 0) -> None:
         self.clock = clock
         self._messages: OrderedDict[tuple[bytes, ...], Message] = OrderedDict()
-        self._bytes = 0
 
     def tick(self, time_s: float, parent: Message | None) -> int:
         """The clock of our next event."""
@@ -61,10 +61,19 @@ class History:
     def add(self, message: Message, time_s: float) -> None:
         if message.verified:
             self.clock = max(self.clock, min(message.clock, clock_at(time_s) + CLOCK_LEAD_MAX))
-        self._bytes += len(message) - len(self._messages.get(message.digests, b""))
+        is_new = message.digests not in self._messages
         self._messages[message.digests] = message
-        while len(self._messages) > EVENTS_MAX or self._bytes > BYTES_MAX:
-            self._bytes -= len(self._messages.popitem(last=False)[1])
+        if len(self._messages) > EVENTS_MAX:
+            self._evict()
+        if is_new:
+            self.resize(MESSAGE_BYTES + len(message))
+
+    def shrink(self) -> None:
+        for _ in range(1 + len(self._messages) // 32):
+            self._evict()
+
+    def _evict(self) -> None:
+        self.resize(-MESSAGE_BYTES - len(self._messages.popitem(last=False)[1]))
 
     def select(self, event: str | None) -> list[Message]:
         found = list(self._messages.values())
@@ -76,8 +85,12 @@ class History:
         return sorted(found, key=lambda message: message.order)
 
 
-class Seen:
-    """Recognizes duplicates. An event older than an evicted one of its sender may be a replay."""
+class Seen(Table):
+    """Recognizes recent duplicates before they are decrypted.
+
+    A direct message that is older than an evicted one of its sender may be a replay. For publishes
+    the ledger decides that.
+    """
 
     def __init__(self) -> None:
         self._keys: OrderedDict[bytes, tuple[bytes, int]] = OrderedDict()
@@ -89,17 +102,21 @@ class Seen:
     def sender_of(self, key: bytes) -> bytes:
         return self._keys[key][0]
 
-    def discard(self, key: bytes) -> None:
-        self._keys.pop(key, None)
-
     def may_be_replay(self, sender: bytes, tag_ms: int) -> bool:
         return tag_ms <= self._evicted_ms.get(sender, 0)
 
     def add(self, keys: tuple[bytes, ...], sender: bytes, tag_ms: int) -> None:
         self._keys.update(dict.fromkeys(keys, (sender, tag_ms)))
-        while len(self._keys) > SEEN_MAX:
+        self._evict(len(self._keys) - SEEN_MAX)
+
+    def shrink(self) -> None:
+        self._evict(min(len(self._keys), 2 + len(self._keys) // 32))
+
+    def _evict(self, count: int) -> None:
+        for _ in range(count):
             _, (old_sender, old_ms) = self._keys.popitem(last=False)
             if old_ms:
                 self._evicted_ms[old_sender] = max(old_ms, self._evicted_ms.pop(old_sender, 0))
         while len(self._evicted_ms) > SENDERS_MAX:
             self._evicted_ms.popitem(last=False)
+        self.resize(KEY_BYTES * len(self._keys) - self.size_bytes)

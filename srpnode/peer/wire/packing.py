@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import json
 import math
-import time
 from collections import Counter
 from collections.abc import Mapping
 from contextlib import suppress
@@ -20,6 +19,7 @@ from hmac import compare_digest
 from typing import TYPE_CHECKING, Any
 
 from srpnode.core import codec, logwire
+from srpnode.peer.clock import monotonic, wall_ms, wall_s
 from srpnode.peer.crypto import Encryption, KeyPair, Sealer, SealError, check_length, sign, verify
 from srpnode.peer.errors import TooLargeError
 from srpnode.peer.message import Message
@@ -50,12 +50,13 @@ class Packer:
         keys = Encryption.create_key_pair(check_length(shared_key, 32, "shared_key"))
         self.subcluster_id = keys.public_key
         self.unopened = 0  # messages that the key did not open
+        self.publish_age_max_s = TAG_AGE_S_MAX  # of a valid tag
         self._cluster_id = cluster_id
         self._signing_keys = signing_keys
         self._sealer = Sealer(keys)
         # The digest of each event, alone and with the hash of its fields. Another member may send a
         # copy as its own: that is another event.
-        self._heard = Seen()
+        self.seen = Seen()
         self._failures: Counter[tuple[str, int]] = Counter()  # by source, in this second
         self._second = 0
         self.composer = Composer(self._promise, self._try_open)
@@ -78,7 +79,7 @@ class Packer:
             raise ValueError(f"ttl_s: more than 0, at most {EVENT_AGE_S_MAX:g} seconds")
         plain = to_bytes(value)
         sealed = self._sealer.seal(plain)
-        time_ms = time.time_ns() // 1_000_000
+        time_ms = wall_ms()
         common = {
             "kind": codec.STREAM if route else codec.PUBLISH,
             "cluster_id": self._cluster_id,
@@ -108,7 +109,7 @@ class Packer:
     def renew_tag(self, datagram: bytes) -> bytes:
         """The first packet of one of our publishes, with the present time in its tag."""
         first = codec.decode(datagram)
-        tag = self._tag(first, time.time_ns() // 1_000_000, ())
+        tag = self._tag(first, wall_ms(), ())
         return datagram.replace(first["previous_id"], tag, 1)
 
     def open_own(self, datagrams: list[bytes], plain: bytes | None = None) -> Message:
@@ -120,7 +121,7 @@ class Packer:
         sealed = b"".join(each["message"] for each in fragments or [first])
         message = self._decrypt(first, sealed, _tag_time_ms(first), own=plain)
         message.source, message.hops = SEVERAL, 0
-        self._heard.add(message.digests, _sender_of(message), _tag_time_ms(first))
+        self.remember(message)
         return message
 
     def open_record(self, record: bytes) -> Message | None:
@@ -136,22 +137,17 @@ class Packer:
         """The trace of a record's event if we already have it. The first packet is enough."""
         with suppress(ValueError, codec.Malformed):
             first = codec.decode(record[2 : 2 + int.from_bytes(record[:2])])
-            if (digest := _stated_digest(first)) not in self._heard:
+            if (digest := _stated_digest(first)) not in self.seen:
                 return None
-            if (key := _exact_key(first, digest)) in self._heard:
-                author = self._heard.sender_of(key).removeprefix(first["usr2"])
+            if (key := _exact_key(first, digest)) in self.seen:
+                author = self.seen.sender_of(key).removeprefix(first["usr2"])
                 proof = read_proof(first) or Proof(0, 0)
                 return make_trace((digest, key), author, proof.sent_ms, proof.clock)
         return None
 
-    def remember(self, message: Message) -> bool:
-        """Makes copies of an event from the log duplicates. Returns whether it is new."""
-        is_new = message.digests[-1] not in self._heard
-        self._heard.add(message.digests, _sender_of(message), round(1000 * message.sent_s))
-        return is_new
-
-    def forget(self, message: Message) -> None:
-        self._heard.discard(message.digests[-1])
+    def remember(self, message: Message) -> None:
+        """Makes gossiped copies of an event duplicates."""
+        self.seen.add(message.digests, _sender_of(message), 0)
 
     def unpack(self, frame: Frame, source: tuple[str, int], asked: bool) -> Message | None:
         """The event that this packet completes. None for a duplicate or an incomplete event.
@@ -160,9 +156,9 @@ class Packer:
         asked    whether we asked for the packet
         """
         message: Message | None = None
-        now_s = time.monotonic()
+        now_s = monotonic()
         promise = self._promise(frame) if frame["index"] == 0 else ""
-        if promise and _exact_key(frame, bytes.fromhex(promise)) in self._heard:
+        if promise and _exact_key(frame, bytes.fromhex(promise)) in self.seen:
             return None
         if frame["index"] != -1:
             message = self.composer.add(frame, now_s, asked=asked)
@@ -178,7 +174,7 @@ class Packer:
         self, first: Frame, sealed: bytes, source: tuple[str, int] = SEVERAL
     ) -> Message | None:
         """As _open(), but limits failed attempts, each 50 times as long as a tag check."""
-        second = int(time.monotonic())
+        second = int(monotonic())
         if second != self._second:
             self._failures.clear()
             self._second = second
@@ -195,7 +191,7 @@ class Packer:
         """The event that begins with this packet. None for a duplicate. Raises SealError."""
         digest = sha256(sealed).digest()
         tag_ms = self._read_tag(first)
-        if (_exact_key(first, digest) if tag_ms else digest) in self._heard:
+        if (_exact_key(first, digest) if tag_ms else digest) in self.seen:
             return None
         return self._read(first, sealed, tag_ms)
 
@@ -203,9 +199,11 @@ class Packer:
         """Opens an event and remembers it. tag_ms: 0 without a valid tag. Raises SealError."""
         message = self._decrypt(first, sealed, tag_ms)
         sender = _sender_of(message)
-        if self._heard.may_be_replay(sender, tag_ms):
+        if not message.peer_id:
+            tag_ms = 0  # the ledger recognises a replayed publish
+        elif self.seen.may_be_replay(sender, tag_ms):
             message.verified, message.author = False, None
-        self._heard.add(message.digests, sender, tag_ms)
+        self.seen.add(message.digests, sender, tag_ms)
         return message
 
     def _decrypt(
@@ -236,7 +234,7 @@ class Packer:
         if first["type"] != codec.STREAM:
             _set_position(message, first, digest, tag_ms, is_own=own is not None)
         # The author's proof covers more than `sig`. But another `sig` must not make a copy new.
-        is_proved = own is not None or (is_logged and message.author and digest not in self._heard)
+        is_proved = own is not None or (is_logged and message.author and digest not in self.seen)
         message.signed = bool(is_proved) or verify(message, first["sig"], first["usr2"])
         message.verified = message.signed and bool(tag_ms)
         if not message.verified:
@@ -263,11 +261,13 @@ class Packer:
         is_true = _hash_fields(head).hex().encode() in head["message"]
         return digest.decode("latin-1") if is_true and self._read_tag(head) else ""
 
-    def _read_tag(self, first: Frame, age_max_s: float = TAG_AGE_S_MAX) -> int:
+    def _read_tag(self, first: Frame, age_max_s: float = 0) -> int:
         """The time (ms) at which a member emitted the event. 0 if the tag is wrong or too old."""
         tag = first["previous_id"]
         sent_ms = _tag_time_ms(first)
-        if len(tag) != 32 or abs(time.time() - sent_ms / 1000) > age_max_s or was_altered(first):
+        if not age_max_s:
+            age_max_s = TAG_AGE_S_MAX if first["type"] == codec.STREAM else self.publish_age_max_s
+        if len(tag) != 32 or abs(wall_s() - sent_ms / 1000) > age_max_s or was_altered(first):
             return 0
         route = (first["usr3"], first["usr4"]) if first["type"] == codec.STREAM else ()
         return sent_ms if compare_digest(tag, self._tag(first, sent_ms, route)) else 0
@@ -290,7 +290,7 @@ def _hash_text(text: str) -> bytes:
 
 
 def has_old_tag(datagram: bytes) -> bool:
-    return abs(time.time() - _tag_time_ms(codec.decode(datagram)) / 1000) > TAG_RENEWAL_S
+    return abs(wall_s() - _tag_time_ms(codec.decode(datagram)) / 1000) > TAG_RENEWAL_S
 
 
 def _sender_of(message: Message) -> bytes:

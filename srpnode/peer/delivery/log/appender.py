@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import math
-import time
 from collections import deque
 from collections.abc import Callable
 from functools import partial
 
 from srpnode.core.logwire import PART_BYTES, Frame, join_record
+from srpnode.peer.clock import monotonic
 from srpnode.peer.delivery.log.client import LogClient
-from srpnode.peer.delivery.log.connection import TRANSIENT, Connection
+from srpnode.peer.delivery.log.connection import TRANSIENT, Connection, Header, unavailable
 from srpnode.peer.delivery.outbox import Entry, Outbox
 from srpnode.peer.errors import HistoryError
 from srpnode.peer.waiting import Alarm
@@ -23,9 +23,11 @@ PAUSE_S = 0.5
 
 
 class Appender:
-    """Sends small records in order. They pass between the parts of a large one.
+    """Sends small records in order. They pass between the parts of a large one, unless it objects.
 
-    paused    the IDs of rooms whose last append failed; they resume at their oldest event
+    Each append names the one that it follows, so the service refuses it if that one has failed.
+
+    paused    the IDs of rooms in which an append failed; they resume at their oldest event
     """
 
     def __init__(
@@ -38,6 +40,9 @@ class Appender:
         self._queue: deque[Entry] = deque()
         self._uploads: deque[Entry] = deque()
         self._in_flight: set[Entry] = set()
+        self._last: dict[bytes, tuple[Entry, int]] = {}  # by room: in flight, with its request ID
+        self._barriers: dict[bytes, Entry] = {}  # by room: a large record that none may pass
+        self._timer: asyncio.TimerHandle | None = None
         self._bytes = 0
         self._alarm = Alarm()
         log.watchers.append(self._resume)
@@ -51,7 +56,9 @@ class Appender:
         """Sends the large records, one at a time."""
         while True:
             while self._uploads and (connection := self._log.connection):
-                if self._is_due(entry := self._uploads.popleft()):
+                if (entry := self._uploads.popleft()) not in self._outbox.entries:  # it expired
+                    self._lift_barrier(entry)
+                elif entry not in self._in_flight and entry.subcluster_id not in self.paused:
                     self._in_flight.add(entry)
                     try:
                         await self._send_parts(connection, entry)
@@ -63,7 +70,8 @@ class Appender:
 
     def _is_due(self, entry: Entry) -> bool:
         is_waiting = entry in self._outbox.entries and entry not in self._in_flight
-        return is_waiting and entry.subcluster_id not in self.paused
+        is_held = self._barriers.get(entry.subcluster_id, entry) is not entry
+        return is_waiting and not is_held and entry.subcluster_id not in self.paused
 
     def _send(self) -> None:
         while self._queue and (connection := self._log.connection):
@@ -73,13 +81,20 @@ class Appender:
                 continue
             if sum(2 + len(datagram) for datagram in entry.datagrams) > PART_BYTES:
                 self._uploads.append(entry)
+                if entry.keeps_place:
+                    self._barriers[entry.subcluster_id] = entry
                 self._alarm.ring()
                 continue
             record = join_record(entry.datagrams)
             self._in_flight.add(entry)
             self._bytes += len(record)
-            response = connection.request(entry, {"op": "append"}, record)
+            response = connection.request(entry, self._header(entry), record)
+            self._last[entry.subcluster_id] = entry, connection.last_id
             response.add_done_callback(partial(self._on_response, entry, len(record)))
+
+    def _header(self, entry: Entry) -> Header:
+        _, follows = self._last.get(entry.subcluster_id, (None, None))
+        return {"op": "append", "follows": follows}
 
     def _on_response(self, entry: Entry, size: int, response: asyncio.Future[Frame]) -> None:
         self._bytes -= size
@@ -95,7 +110,9 @@ class Appender:
         record, taken = join_record(entry.datagrams), 0
         parts: deque[tuple[asyncio.Future[Frame], int]] = deque()
         for offset in range(0, len(record), PART_BYTES):
-            header = {"op": "append", "size": len(record), "offset": offset}
+            if entry.subcluster_id in self.paused:
+                raise unavailable("an earlier event must be sent again")
+            header = self._header(entry) | {"size": len(record), "offset": offset}
             body = record[offset : offset + PART_BYTES]
             parts.append((connection.request(entry, header, body), len(body)))
             is_last = offset + PART_BYTES >= len(record)
@@ -108,23 +125,47 @@ class Appender:
                     self._advance(size)
 
     def _advance(self, size: int) -> None:
-        self.advanced_s = time.monotonic()
+        self.advanced_s = monotonic()
         self._log.counters["history_appended_bytes"] += size
         self._outbox.confirmations += 1
 
     def _end(self, entry: Entry, error: HistoryError | None) -> None:
+        room_id = entry.subcluster_id
         self._in_flight.remove(entry)
-        self.problem = error
+        if self._last.get(room_id, (None,))[0] is entry:
+            del self._last[room_id]
+        if room_id not in self.paused:  # the later failures only follow from the first
+            self.problem = error
         if error and error.code in TRANSIENT:
-            if not self.paused:
-                asyncio.get_running_loop().call_later(PAUSE_S, self._resume)
-            self.paused.add(entry.subcluster_id)
-        elif entry in self._outbox.entries:
-            self._on_end(entry, error)
+            self.paused.add(room_id)
+            self._resume_soon()
+        else:
+            if entry in self._outbox.entries:
+                self._on_end(entry, error)
+            self._lift_barrier(entry)
         self._send()
 
+    def _lift_barrier(self, entry: Entry) -> None:
+        if self._barriers.get(entry.subcluster_id) is entry:
+            self._refill()
+
+    def _resume_soon(self) -> None:
+        if self.paused and not self._timer:
+            self._timer = asyncio.get_running_loop().call_later(PAUSE_S, self._resume)
+
     def _resume(self) -> None:
-        self.paused.clear()
+        """A room stays paused until all its appends have a response, or they could swap places."""
+        if self._timer:
+            self._timer.cancel()
+            self._timer = None
+        self.paused &= {entry.subcluster_id for entry in self._in_flight}
+        self._resume_soon()
+        self._refill()
+
+    def _refill(self) -> None:
         self._uploads.clear()
+        self._barriers = {
+            key: entry for key, entry in self._barriers.items() if entry in self._in_flight
+        }
         self._queue = deque(self._outbox.entries if self._log.connection else ())
         self._send()

@@ -50,18 +50,24 @@ class Archive:
         limit = min(count, logwire.PAGE_RECORDS)
         return to_page(await self._request({"op": "back", "before": before, "limit": limit}))
 
-    async def download(self, record: Listed, skips_known: bool = False) -> bytes | None:
+    async def next(self, after: str) -> Page:
+        """The one record after a cursor."""
+        return to_page(await self._request({"op": "read", "after": after or None, "limit": 1}))
+
+    async def download(
+        self, record: Listed, is_known: Callable[[bytes], bool] | None = None
+    ) -> bytes | None:
         """Returns None if the record was removed meanwhile.
 
-        skips_known    it may stop after the first part if we already have the event
+        is_known    tells by the first part whether the rest is needless
         """
         if record.data is not None:
             return record.data
         try:
             first = b""
-            if skips_known and record.size > PARTS_IN_FLIGHT * PART_BYTES:
+            if is_known and record.size > PARTS_IN_FLIGHT * PART_BYTES:
                 first = await self._fetch(record, 0)
-                if self._room.packer.recall(first):
+                if is_known(first):
                     return first
             async with self._log.downloads:
                 return first + await self._fetch_from(record, len(first))

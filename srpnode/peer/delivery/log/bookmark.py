@@ -1,92 +1,85 @@
-"""How far a room's log has been read, and how far the application has received it."""
+"""How far a room's log has been read, and from where a restart must read it again."""
 
 from __future__ import annotations
 
 import asyncio
 import weakref
-from collections import OrderedDict, deque
+from collections import OrderedDict
 from collections.abc import Callable
 from typing import NamedTuple
 
-from srpnode.peer.delivery.log.ledger import Ledger
-from srpnode.peer.delivery.state import State
-from srpnode.peer.wire.history import Trace
+from srpnode.peer.delivery.shelf import Position, Shelf
 
-LEAD_MAX = 32_768  # records read beyond the saved cursor; the state folder must know their IDs
+LAG_MAX = 32_768  # records between the saved cursor and the last one read
 SAVE_S = 0.05
 
 Release = Callable[[], None]
 
 
 class Hold(NamedTuple):
-    cursor: str | None
-    noted: int
-    release: weakref.ref[Release]
+    after: str  # the cursor before the unfinished record
+    number: int  # of records that this run had read by then
+    release: weakref.ref[Release]  # dead if the event waited in an iterator that was discarded
 
 
 class Bookmark:
-    """Saves the cursor up to which the application has every event, with the ledger up to there.
+    """Saves the cursor up to which the application has finished every event.
 
-    cursor      of the last record read
-    horizon_s   `latest` has left out the events up to this time
+    An event that stays unfinished for long becomes a straggler: the saved cursor passes it, and a
+    restart reads that one record first.
+
+    cursor        of the last record read; "" before the first
+    horizon_s     `latest` has left out the events up to this time
+    stragglers    those of the last run: the cursor before each, and what releases it
     """
 
-    def __init__(self, subcluster_id: bytes, state: State | None) -> None:
-        self.cursor, self.horizon_s = state.bookmark(subcluster_id) if state else (None, 0.0)
-        self.ledger = Ledger(*state.ledger(subcluster_id)) if state else Ledger()
-        self._subcluster_id, self._state = subcluster_id, state
+    def __init__(self, shelf: Shelf | None) -> None:
+        self.cursor, self.horizon_s, afters = shelf.position() if shelf else Position()
+        self._shelf = shelf
         self._holds: OrderedDict[object, Hold] = OrderedDict()
-        self._unsaved: deque[tuple[Trace, Trace | None]] = deque()  # each with the floor it raised
-        self._noted = 0
+        self._passed: dict[object, Hold] = {}
+        self._number = 0
         self._timer: asyncio.TimerHandle | None = None
+        self.stragglers = [(after, self._hold(self._passed, after)) for after in afters]
 
     def hold(self) -> Release:
-        """Keeps the saved cursor from passing the present one until the result is called."""
-        key = object()
-
-        def release() -> None:
-            if self._holds.pop(key, None):
-                self._save_soon()
-
-        if self._state:
-            self._holds[key] = Hold(self.cursor, self._noted, weakref.ref(release))
-        return release
-
-    def allow_more(self) -> bool:
-        """At the limit, the events of discarded iterators count as read."""
-        if max(len(self._unsaved), len(self._holds)) < LEAD_MAX:
-            return True
-        while self._holds and not next(iter(self._holds.values())).release():
-            self._holds.popitem(last=False)
-            self._save_soon()
-        return False
-
-    def note(self, trace: Trace) -> None:
-        floor = self.ledger.add(trace)
-        if self._state:
-            self._unsaved.append((trace, floor))
-            self._noted += 1
+        """A restart reads the next record again, unless the result has been called."""
+        return self._hold(self._holds, self.cursor)
 
     def advance(self, cursor: str) -> None:
         self.cursor = cursor
+        self._number += 1
+        while self._holds and next(iter(self._holds.values())).number + LAG_MAX < self._number:
+            key, hold = self._holds.popitem(last=False)
+            if hold.release():
+                self._passed[key] = hold
         self._save_soon()
 
     def close(self) -> None:
         if self._timer:
             self._timer.cancel()
             self._save()
-        self._state = None
+        self._shelf = None
+
+    def _hold(self, holds: dict[object, Hold], after: str) -> Release:
+        key = object()
+
+        def release() -> None:
+            if self._holds.pop(key, None) or self._passed.pop(key, None):
+                self._save_soon()
+
+        if self._shelf:
+            holds[key] = Hold(after, self._number, weakref.ref(release))
+        return release
 
     def _save_soon(self) -> None:
-        """A crash meanwhile repeats nothing, because each delivery is saved at once."""
-        if self._state and not self._timer:
+        """A crash meanwhile repeats nothing, because each finished event is saved at once."""
+        if self._shelf and not self._timer:
             self._timer = asyncio.get_running_loop().call_later(SAVE_S, self._save)
 
     def _save(self) -> None:
-        assert self._state is not None
+        assert self._shelf is not None
         self._timer = None
-        oldest = next(iter(self._holds.values()), None)
-        cursor, held = (oldest.cursor, self._noted - oldest.noted) if oldest else (self.cursor, 0)
-        notes = [self._unsaved.popleft() for _ in range(len(self._unsaved) - held)]
-        recent, floors = [trace for trace, _ in notes], [floor for _, floor in notes if floor]
-        self._state.note_bookmark(self._subcluster_id, (cursor, self.horizon_s), recent, floors)
+        cursor = next((hold.after for hold in self._holds.values()), self.cursor)
+        afters = tuple(hold.after for hold in self._passed.values())
+        self._shelf.note_position(Position(cursor, self.horizon_s, afters))

@@ -5,13 +5,15 @@ from __future__ import annotations
 import asyncio
 import itertools
 import logging
+import math
 import random
-import time
 from collections.abc import Callable, Sequence
 from urllib.parse import urlsplit
 
 from srpnode.core import logwire
-from srpnode.peer.delivery.log.connection import TRANSIENT, Connection, unavailable
+from srpnode.peer.clock import monotonic
+from srpnode.peer.delivery.log.connection import TRANSIENT, Connection, HistoryOffError, unavailable
+from srpnode.peer.delivery.room import Room
 from srpnode.peer.delivery.state import State
 from srpnode.peer.errors import HistoryError, NetworkError
 from srpnode.peer.tasks import cancel
@@ -20,13 +22,19 @@ from srpnode.peer.transport.access import Access
 from srpnode.peer.waiting import Alarm, Waiters
 
 RETRY_S, RETRY_MAX_S = 0.25, 5.0
-RECHECK_S = 600.0  # the operator may turn history on
+# The operator may turn history on. The pause is a tenth of the time that it has been off.
+RECHECK_S, RECHECK_MAX_S = 2.0, 600.0
 FAILURES_BEFORE_WARNING = 6
 DOWNLOADS_MAX = 2  # large records in memory
-NO_HISTORY = "no history"  # in the state folder
+NO_HISTORY = "no history"  # in the state folder; False once the client has seen history
+MISSING = (
+    "the server has lost this application's history setting. Restore its configuration; to give "
+    'history up, set history = "off" there, or history=False in this client'
+)
 COUNTERS = (
     *("history_disconnects", "history_gaps", "history_appended_bytes", "gossip_skipped"),
     *("drop_history_record", "drop_history_replay", "drop_gossip_held"),
+    *("history_bypassed", "history_unverified"),
 )
 
 
@@ -54,6 +62,8 @@ class LogClient:
         self._cluster_id, self._state = cluster_id, state
         self.urls = random.sample(urls, len(urls))  # spreads clients over the services
         self._without_history: set[str] = set()
+        self._has_seen = state is not None and state.get(NO_HISTORY, None) is False
+        self._absent_s = math.inf  # since when no service has history
         self._failures = 0  # since the last connection that lasted
         self._warnings: set[str] = set()
         self._alarm = Alarm()
@@ -62,6 +72,8 @@ class LogClient:
     @property
     def refusal(self) -> HistoryError | None:
         """Why the service turns us away, unless waiting is likely to help."""
+        if self.problem and self.problem.code == "no_history":
+            return self.problem if self._has_seen else None
         return self.problem if self.problem and self.problem.code not in TRANSIENT else None
 
     def note_announcement(self, url: str, has_log: bool) -> None:
@@ -69,7 +81,7 @@ class LogClient:
         if url in self.urls and not self.connection:
             if has_log:
                 self._alarm.ring()
-            else:
+            elif not self._has_seen:
                 self._note_absence(url)
                 self._announce()
 
@@ -84,6 +96,13 @@ class LogClient:
         if text not in self._warnings:
             self._warnings.add(text)
             logging.getLogger("srpnode").warning(text, *values)
+
+    def report(self, room: Room, error: HistoryError, warning: str = "%s") -> None:
+        """Causes #error, or else one warning for each code."""
+        if not room.listeners.has_listener("#error") and error.code not in self._warnings:
+            self._warnings.add(error.code)
+            logging.getLogger("srpnode").warning(warning, error)
+        room.listeners.hand_out("#error", error)
 
     async def connected(self) -> Connection:
         while not self.connection:
@@ -100,8 +119,9 @@ class LogClient:
                 self._lose(url, unavailable(str(error)))
             pause_s = min(RETRY_S * self._failures, RETRY_MAX_S)
             if self._without_history.issuperset(self.urls):
-                pause_s = RECHECK_S
-            await self._alarm.sleep_until(time.monotonic() + pause_s * random.uniform(0.5, 1.5))
+                self._absent_s = min(self._absent_s, monotonic())
+                pause_s = min(RECHECK_S + (monotonic() - self._absent_s) / 10, RECHECK_MAX_S)
+            await self._alarm.sleep_until(monotonic() + pause_s * random.uniform(0.5, 1.5))
 
     async def _use(self, url: str) -> None:
         """Raises the reason why the connection has ended."""
@@ -128,6 +148,7 @@ class LogClient:
         self.connection, self.problem, self.has_history = connection, None, True
         self.wants_gossip = terms.get("gossip") is not False
         self._without_history.clear()
+        self._has_seen, self._absent_s = True, math.inf
         if self._state:
             self._state.note(NO_HISTORY, False)
         self._announce()
@@ -140,7 +161,11 @@ class LogClient:
     def _lose(self, url: str, error: HistoryError) -> None:
         self.problem = error
         self._failures += 1
-        if error.code == "no_history":
+        if error.code == "no_history" and self._has_seen and not isinstance(error, HistoryOffError):
+            self.problem, self.has_history = HistoryError(MISSING, error.code), True
+            self._without_history.discard(url)
+            self.warn_once("events wait in the outbox: %s", MISSING)
+        elif error.code == "no_history":
             self._note_absence(url)
         else:
             self.counters["history_disconnects"] += 1
@@ -154,8 +179,8 @@ class LogClient:
         """One service without history does not overrule another that is known to have it."""
         self._without_history.add(url)
         is_unknown = self.has_history is None and self._failures >= len(self.urls)
-        if is_unknown or self._without_history.issuperset(self.urls):
-            self.has_history = False
+        if (is_unknown and not self._has_seen) or self._without_history.issuperset(self.urls):
+            self.has_history = self._has_seen = False
             if self._state:
                 self._state.note(NO_HISTORY, True)
 

@@ -36,6 +36,10 @@ class RoomKey(Protocol):
     shared_key: bytes
 
 
+class HistoryOffError(HistoryError):
+    """The operator has given the application's history up deliberately."""
+
+
 def unavailable(reason: str) -> HistoryError:
     return HistoryError(f"history is unavailable: {reason}", "unavailable")
 
@@ -71,16 +75,17 @@ class Connection:
 
     The owner runs receive(), transmit() and watch() until one of them raises, then calls close().
 
+    last_id         of the latest request
     upload_ticks    grows while a request may still be on its way over a slow link
     """
 
     def __init__(self, socket: ClientWebSocketResponse, cluster_id: bytes, host: str) -> None:
-        self.upload_ticks = 0
+        self.last_id = self.upload_ticks = 0
         self._has_engine_failed = False
         self._socket, self._cluster_id, self._host = socket, cluster_id, host
         self._nonce = b""
         self._has_nonce = asyncio.Event()
-        self._queue: deque[Request] = deque()
+        self._queue: deque[tuple[int, Request]] = deque()
         self._sent: dict[int, Request] = {}
         self._rooms: dict[str, OpenRoom] = {}
         self._in_flight = self._silent_ticks = self._received_bytes = 0
@@ -112,7 +117,7 @@ class Connection:
 
     def close(self) -> None:
         self._is_closed = True
-        for request in (*self._sent.values(), *self._queue):
+        for request in (*self._sent.values(), *(each for _, each in self._queue)):
             request.fail(unavailable("the connection has ended"))
 
     async def receive(self) -> None:
@@ -127,10 +132,9 @@ class Connection:
         raise unavailable("the service ended the connection")
 
     async def transmit(self) -> None:
-        ids = itertools.count(1)
         while True:
             while self._queue and self._in_flight < IN_FLIGHT_MAX:
-                request_id, request = next(ids), self._queue.popleft()
+                request_id, request = self._queue.popleft()
                 self._sent[request_id] = request
                 self._in_flight += not request.header.get("wait")
                 message = logwire.encode(request_id, request.header, request.body)
@@ -165,7 +169,8 @@ class Connection:
         if self._is_closed:
             request.fail(unavailable("the connection has ended"))
         else:
-            self._queue.append(request)
+            self.last_id += 1
+            self._queue.append((self.last_id, request))
             self._alarm.ring()
         return request.response
 
@@ -188,7 +193,8 @@ class Connection:
     def _handle(self, frame: Frame) -> None:
         code = frame.header.get("error")
         text = printable(str(frame.header.get("message"))) if code else ""
-        error = HistoryError(text, str(code)) if code else None
+        kind = HistoryOffError if frame.header.get("off") is True else HistoryError
+        error = kind(text, str(code)) if code else None
         if error and (frame.request_id == 0 or code == "no_history"):
             raise error
         if frame.request_id == 0:

@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 import asyncio
-from collections import OrderedDict
 from dataclasses import dataclass
 
 from srpnode.core.logwire import position
+from srpnode.peer.delivery.ledger import IdSet, id_of
 from srpnode.peer.delivery.log.archive import Archive, Page
 from srpnode.peer.delivery.log.client import LogClient
-from srpnode.peer.delivery.log.ledger import RECENT_MAX, Ledger
 from srpnode.peer.errors import HistoryError
 from srpnode.peer.message import Message
 from srpnode.peer.wire.history import trace_of
+
+# The log stores a repeated append soon after the original, so only IDs near the edge matter.
+BROUGHT_MAX = 4096
+RETURNED_MAX = 32_768
 
 
 @dataclass
@@ -22,11 +25,17 @@ class Edge:
 
 
 class Pager:
-    def __init__(self, log: LogClient, archive: Archive, ledger: Ledger) -> None:
-        self._log, self._archive, self._ledger = log, archive, ledger
+    def __init__(self, log: LogClient, archive: Archive) -> None:
+        self._log, self._archive = log, archive
         self._edge: Edge | None = None
         self._turn = asyncio.Lock()
-        self._returned: OrderedDict[bytes, None] = OrderedDict()
+        self._brought = IdSet()  # the first events of the reader
+        self._returned: dict[bytes, None] = {}
+
+    def note_event(self, event_id: bytes) -> None:
+        """Takes each event of the reader."""
+        if len(self._brought) < BROUGHT_MAX:
+            self._brought.add(event_id)
 
     def note_page(self, page: Page) -> None:
         """Takes each page of the reader."""
@@ -59,13 +68,11 @@ class Pager:
                 before = record.cursor
                 data = position(before) <= edge.position and await self._archive.download(record)
                 if data and (message := self._archive.open(record, data)) is not None:
-                    trace = trace_of(message)
-                    if trace.key not in self._returned and not self._ledger.has_since_start(trace):
-                        found.pop(trace.key, None)  # the oldest copy has the event's place
-                        found[trace.key] = message
+                    key = id_of(trace_of(message))
+                    if key not in self._returned and key not in self._brought:
+                        found.pop(key, None)  # the oldest copy has the event's place
+                        found[key] = message
             has_more = page.has_more and bool(page.records)
         edge.before = before or edge.before
-        self._returned.update(dict.fromkeys(found))
-        while len(self._returned) > RECENT_MAX:
-            self._returned.popitem(last=False)
+        self._returned = dict.fromkeys([*self._returned, *found][-RETURNED_MAX:])
         return list(reversed(found.values()))

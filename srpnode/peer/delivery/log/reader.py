@@ -23,7 +23,7 @@ BATCH = 32  # records opened before other tasks get a turn
 class Sink(Protocol):
     """Receives what a reader finds."""
 
-    async def wait_for_space(self) -> None: ...
+    def knows(self, data: bytes) -> bool: ...
     async def take_record(self, record: Listed, data: bytes, release: Release) -> None: ...
     def note_page(self, page: Page) -> None: ...
     def note_synced(self, is_synced: bool) -> None: ...
@@ -32,9 +32,13 @@ class Sink(Protocol):
 
 
 class Reader:
-    """follow() and download() run as two tasks, so a large record holds up no small one."""
+    """follow() and download() run as two tasks, so a large record holds up no small one.
 
-    def __init__(self, archive: Archive, bookmark: Bookmark, sink: Sink) -> None:
+    is_ordered    a large record keeps its place instead
+    """
+
+    def __init__(self, archive: Archive, bookmark: Bookmark, sink: Sink, is_ordered: bool) -> None:
+        self._is_ordered = is_ordered
         self._archive, self._bookmark, self._sink = archive, bookmark, sink
         self._downloads: deque[tuple[Listed, Release]] = deque()
         self._waiters = Waiters()
@@ -43,6 +47,7 @@ class Reader:
     async def follow(self, latest: int | None) -> None:
         if latest is not None and not self._bookmark.cursor:
             await self._persist(lambda: self._skip_all_but(latest))
+        await self._persist(self._read_stragglers)
         await self._persist(self._read_pages)
 
     async def download(self) -> None:
@@ -68,9 +73,21 @@ class Reader:
                 self._bookmark.advance(before)
                 return
 
+    async def _read_stragglers(self) -> None:
+        stragglers = self._bookmark.stragglers
+        while stragglers:
+            after, release = stragglers[0]
+            page = await self._archive.next(after)
+            if page.has_gap or not page.records:
+                self._sink.report_gap()
+                release()
+            else:
+                await self._deliver(page.records[0], release)
+            del stragglers[0]
+
     async def _read_pages(self) -> None:
         read = await self._archive.start_reading()
-        response = read(self._bookmark.cursor, False)
+        response = read(self._bookmark.cursor or None, False)
         try:
             while True:
                 page = to_page(await response)
@@ -94,27 +111,28 @@ class Reader:
         for number, record in enumerate(page.records):
             if number % BATCH == 1:
                 await asyncio.sleep(0)
-            await self._sink.wait_for_space()
             release = self._bookmark.hold()
-            if record.data is None:
+            if record.data is None and not self._is_ordered:
                 await self._waiters.wait(lambda: len(self._downloads) < DOWNLOADS_MAX, None)
                 self._downloads.append((record, release))
                 self._waiters.check()
             else:
-                await self._sink.take_record(record, record.data, release)
+                await self._deliver(record, release)
             self._bookmark.advance(record.cursor)
         self._bookmark.advance(page.cursor)
 
     async def _download_next(self) -> None:
-        record, release = self._downloads[0]
-        if data := await self._archive.download(record, skips_known=True):
+        await self._deliver(*self._downloads[0])
+        self._downloads.popleft()
+        self._waiters.check()
+        self._report_end()
+
+    async def _deliver(self, record: Listed, release: Release) -> None:
+        if data := await self._archive.download(record, self._sink.knows):
             await self._sink.take_record(record, data, release)
         else:
             self._sink.report_gap()
             release()
-        self._downloads.popleft()
-        self._waiters.check()
-        self._report_end()
 
     def _report_end(self) -> None:
         if self._is_at_end and not self._downloads:

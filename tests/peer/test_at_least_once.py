@@ -1,0 +1,235 @@
+"""A restart repeats the events that the application had not finished, and no others."""
+
+import asyncio
+import contextlib
+
+import pytest
+
+from srpnode.peer.delivery.log import bookmark
+from tests.peer.simulated import simulated
+from tests.peer.test_delivery import collect
+from tests.peer.test_history import numbers, write
+
+
+async def fill(world, count):
+    writer = await world.join()
+    await write(writer, numbers(count))
+    await writer.net.close()
+
+
+async def rest(world):
+    """What the next start delivers."""
+    room = await world.join("reader")
+    news = collect(room, "news")
+    await room.once("#synced")
+    await room.net.close()
+    return news
+
+
+@pytest.mark.parametrize("timeout_s", [0, 1, 30])
+@simulated
+async def test_a_worker_that_closes_handles_each_event_once(world, timeout_s):
+    await fill(world, 600)
+    room, stored, lock = await world.join("reader"), [], asyncio.Lock()
+
+    @room.on("news")
+    async def store(message):
+        async with lock:
+            await asyncio.sleep(0.01)
+            stored.append(message)
+
+    await asyncio.sleep(1.005)
+    await room.net.close(timeout_s)
+
+    assert 0 < len(stored) < 600
+    assert stored + await rest(world) == numbers(600)
+
+
+@simulated
+async def test_an_event_is_read_only_when_all_its_listeners_have_finished(world):
+    await fill(world, 3)
+    room = await world.join("reader")
+    room.on("news", lambda _: None)
+    room.on("#message", lambda message: asyncio.sleep(100 * (message == b"1")))
+    await asyncio.sleep(5)
+
+    await room.net.crash()
+
+    assert await rest(world) == [b"1"]
+
+
+@simulated
+async def test_a_callback_that_raises_is_reported_and_blocks_nothing(world, caplog):
+    await fill(world, 3)
+    room = await world.join("reader")
+
+    @room.on("news")
+    async def divide(message):
+        return 1 / int(message)
+
+    await room.once("#synced")
+    await asyncio.sleep(1)
+    await room.net.close()
+
+    assert "ZeroDivisionError" in caplog.text
+    assert await rest(world) == []
+
+
+@simulated
+async def test_a_callback_that_fails_during_the_shutdown_is_repeated(world):
+    await fill(world, 1)
+    room = await world.join("reader")
+
+    @room.on("news")
+    async def store(_):
+        await asyncio.sleep(5)
+        raise ConnectionError("the database has closed")
+
+    await room.once("#synced")
+    await room.net.close()
+
+    assert await rest(world) == [b"0"]
+
+
+@simulated
+async def test_a_callback_that_never_ends_stalls_nothing_and_is_repeated(world, monkeypatch):
+    monkeypatch.setattr(bookmark, "LAG_MAX", 5)
+    await fill(world, 50)
+    for _ in range(2):
+        room = await world.join("reader")
+        room.on("news", lambda message: asyncio.Event().wait() if message == b"3" else None)
+        await room.once("#synced")
+        await room.net.close()
+
+    assert len(room.history()) == 1  # the second run read only that record again
+    assert await rest(world) == [b"3"]
+    assert await rest(world) == []
+
+
+@pytest.mark.parametrize("wrap", [lambda closing: closing, asyncio.gather], ids=["await", "gather"])
+@simulated
+async def test_a_callback_can_close_the_network(world, wrap):
+    await fill(world, 2)
+    room, closed = await world.join("reader", ordered=True), asyncio.Event()
+
+    @room.on("news")
+    async def close(_):
+        try:
+            await wrap(room.net.close(None))
+        finally:
+            closed.set()
+
+    await closed.wait()
+
+    assert await rest(world) == [b"1"]
+
+
+@simulated
+async def test_a_callback_that_leaves_the_room_still_finishes_its_event(world):
+    await fill(world, 2)
+    room = await world.join("reader", ordered=True)
+
+    @room.on("news")
+    async def leave(_):
+        room.leave()
+        await asyncio.sleep(1)
+
+    await asyncio.sleep(5)
+    await room.net.crash()
+
+    assert await rest(world) == [b"1"]
+
+
+async def take_by_break(room):
+    async for message in room.events("news"):
+        return message
+
+
+async def take_in_task(room):
+    return await asyncio.create_task(take_by_break(room))
+
+
+@pytest.mark.parametrize(
+    "take",
+    [
+        take_by_break,
+        take_in_task,
+        lambda room: room.once("news"),
+        lambda room: asyncio.wait_for(anext(room.events("news")), 60),
+    ],
+    ids=["break", "task", "once", "wait_for"],
+)
+@simulated
+async def test_a_program_that_takes_one_event_in_each_run_advances(world, take):
+    await fill(world, 1)
+    room = await world.join("reader")
+
+    async with room.net:
+        assert await take(room) == b"0"
+
+    assert await rest(world) == []
+
+
+@simulated
+async def test_events_that_wait_in_a_discarded_iterator_come_again(world):
+    await fill(world, 3)
+    room = await world.join("reader")
+    events = room.events("news")
+    await room.once("#synced")
+
+    assert await anext(events) == b"0"
+    del events
+    await asyncio.sleep(600)
+    await room.net.close()
+
+    assert await rest(world) == [b"1", b"2"]
+
+
+@simulated
+async def test_a_loop_that_fails_repeats_the_event_in_hand(world):
+    await fill(world, 3)
+    room = await world.join("reader")
+
+    with contextlib.suppress(ZeroDivisionError):
+        async with room.net:
+            events = room.events("news")
+            await room.once("#synced")
+            async for message in events:
+                1 / (1 - int(message))
+
+    assert await rest(world) == [b"1", b"2"]
+
+
+@pytest.mark.parametrize(("timeout_s", "finished"), [(1, 0), (30, 1)])
+@simulated
+async def test_close_lets_a_loop_in_another_task_finish_its_event(world, timeout_s, finished):
+    await fill(world, 3)
+    room, stored = await world.join("reader"), []
+
+    async def work(events):
+        async for message in events:
+            await asyncio.sleep(10)
+            stored.append(message)
+
+    worker = asyncio.create_task(work(room.events("news")))
+    await room.once("#synced")
+    await asyncio.sleep(1)
+    await room.net.close(timeout_s)
+    worker.cancel()
+
+    assert stored == numbers(finished)
+    assert await rest(world) == numbers(finished, 3)
+
+
+@simulated
+async def test_gossip_does_not_move_the_cursor_past_unfinished_work(world):
+    world.loss = 0
+    writer, room = await world.join(), await world.join("reader")
+    room.on("news", lambda _: asyncio.Event().wait())
+    await room.once("#synced")
+    await write(writer, numbers(20))
+    await asyncio.sleep(5)
+
+    await room.net.crash()
+
+    assert await rest(world) == numbers(20)
