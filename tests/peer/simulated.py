@@ -1,6 +1,6 @@
 """Python clients and the real log service on SQLite, in one event loop with virtual time.
 
-Only the carriers are simulated: WebSockets are queues with a delay, and gossip is a lossy broadcast.
+Only the carriers are simulated: WebSockets are queues with a delay, and gossip is lossy broadcast.
 That needs the internals that open sockets. Everything above them is what applications run.
 """
 

@@ -143,6 +143,7 @@ async def test_a_callback_that_leaves_the_room_still_finishes_its_event(world):
 async def take_by_break(room):
     async for message in room.events("news"):
         return message
+    return None
 
 
 async def take_in_task(room):
