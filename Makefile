@@ -154,11 +154,12 @@ $(STAMPS)/sshd: | $(STAMPS)/test-packages
 	@touch $@
 
 # The tests run nats-server from here. Installing its package would leave a server running.
+# They use that of Debian 13, because the NATS 2.9 of Debian 12 can lose confirmed events.
 nats: $(STAMPS)/nats
 
-$(STAMPS)/nats: | $(STAMPS) $(if $(IS_ROOT),$(STAMPS)/sshd)
-	@rm -rf build/nats && mkdir build/nats
-	cd build/nats && apt-get -qq download nats-server && dpkg-deb --extract *.deb .
+$(STAMPS)/nats: packaging/fetch-nats | $(STAMPS) $(if $(IS_ROOT),$(STAMPS)/sshd)
+	@rm -rf build/nats
+	packaging/fetch-nats trixie build/nats
 	@touch $@
 
 # The same for proxies, whose packages would start servers.
@@ -341,6 +342,7 @@ ifeq ($(ARGS),)
 	$(call install,magic-wormhole python3-magic-wormhole-mailbox-server)
 	python -m bench.files
 	python -m bench.history
+	python -m bench.durability
 	python -m bench.documents
 	python -m bench.websocket
 	python -m bench.pages stream

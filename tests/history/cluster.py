@@ -21,24 +21,26 @@ BUILT = Path(__file__).parents[2] / "build/nats/usr/sbin"
 class Cluster:
     """Runs in a `with` statement. `url` is for history.engine; `settings` go to every server."""
 
-    def __init__(self, size=3, settings=""):
+    def __init__(self, size=3, settings="", store_bytes=None):
         self.directory = Path(tempfile.mkdtemp(prefix="nats-"))
         ports = free_ports(3 * size)
-        self.ports, routes, self._monitors = ports[::3], ports[1::3], ports[2::3]
+        self.ports, self.routes, self._monitors = ports[::3], ports[1::3], ports[2::3]
+        self.groups = {}  # the group ID of a server's process, by which a firewall can match it
         self.urls = [f"nats://127.0.0.1:{port}" for port in self.ports]
         self.url = ",".join(self.urls)
         self.processes = {}
-        peers = json.dumps([f"nats://127.0.0.1:{port}" for port in routes])
+        peers = json.dumps([f"nats://127.0.0.1:{port}" for port in self.routes])
+        limit = f", max_file_store: {store_bytes}" if store_bytes else ""
         for index in range(size):
             lines = [
                 f"server_name: n{index}",
                 f'listen: "127.0.0.1:{self.ports[index]}"',
                 f'http: "127.0.0.1:{self._monitors[index]}"',
-                f'jetstream {{ store_dir: "{self.directory}/{index}" }}',
+                f'jetstream {{ store_dir: "{self.directory}/{index}"{limit} }}',
                 settings,
             ]
             if size > 1:
-                route = f'"127.0.0.1:{routes[index]}"'
+                route = f'"127.0.0.1:{self.routes[index]}"'
                 lines.append(f"cluster {{ name: test, listen: {route}, routes: {peers} }}")
             (self.directory / f"{index}.conf").write_text("\n".join(lines))
 
@@ -64,7 +66,7 @@ class Cluster:
             pytest.skip("nats-server is missing: make nats")
         base = self.directory / str(index)
         command = [program, "-c", f"{base}.conf", "-l", f"{base}.log"]
-        self.processes[index] = subprocess.Popen(command)
+        self.processes[index] = subprocess.Popen(command, group=self.groups.get(index))
 
     def kill(self, index):
         with self.processes.pop(index) as process:
