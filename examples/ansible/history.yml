@@ -12,9 +12,53 @@
     addresses: "{{ groups['all'] | map('extract', hostvars, 'private_address') | list }}"
     password: "{{ lookup('password', playbook_dir + '/nats.password', chars=['hexdigits'], length=40) }}"
   tasks:
-    - name: Install the packages
+    - name: Take NATS from Debian 13, because that of Debian 12 can lose confirmed events
+      when: ansible_facts.distribution_release == "bookworm"
+      block:
+        - name: Find the mirror of Debian
+          ansible.builtin.command: >-
+            apt-get indextargets --format '$(REPO_URI)'
+            'Created-By: Packages' 'Label: Debian' 'Codename: bookworm'
+          register: mirrors
+          changed_when: false
+          check_mode: false
+
+        - name: Take no other package from Debian 13
+          ansible.builtin.copy:
+            content: |
+              Package: nats-server
+              Pin: release n=trixie
+              Pin-Priority: 600
+
+              Package: *
+              Pin: release n=trixie
+              Pin-Priority: -1
+            dest: /etc/apt/preferences.d/srpnode-nats
+            mode: "0644"
+
+        - name: Add Debian 13
+          ansible.builtin.copy:
+            content: "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] {{ mirrors.stdout_lines[0] }} trixie main\n"
+            dest: /etc/apt/sources.list.d/srpnode-nats.list
+            mode: "0644"
+
+    - name: Remove that source after an upgrade of Debian
+      when: ansible_facts.distribution_release != "bookworm"
+      ansible.builtin.file:
+        path: "{{ item }}"
+        state: absent
+      loop: [/etc/apt/sources.list.d/srpnode-nats.list, /etc/apt/preferences.d/srpnode-nats]
+
+    - name: Install or upgrade NATS
       ansible.builtin.apt:
-        name: [adduser, nats-server, srpnode-web]
+        name: [adduser, nats-server]
+        state: latest
+        update_cache: true
+      notify: Restart NATS
+
+    - name: Install the HTTP service
+      ansible.builtin.apt:
+        name: srpnode-web
 
     - name: Let the servers reach each other's NATS
       ansible.builtin.command: ufw allow proto tcp from {{ item }} to {{ private_address }} port 4222,6222
@@ -28,6 +72,17 @@
         state: directory
         owner: nats
         mode: "0700"
+
+    # By default NATS takes a share of what is free at its start, so a restart can leave it full.
+    - name: Measure its disk
+      ansible.builtin.command: df --block-size=1M --output=size /var/lib/nats
+      register: disk
+      changed_when: false
+
+    - name: Find out whether NATS has history already
+      ansible.builtin.stat:
+        path: /var/lib/nats/jetstream/$G/streams
+      register: streams
 
     - name: Create the drop-in directory of NATS
       ansible.builtin.file:
@@ -51,7 +106,8 @@
           server_name: "{{ inventory_hostname }}"
           listen: "{{ private_address }}:4222"
           authorization { user: srpnode, password: "{{ password }}" }
-          jetstream { store_dir: "/var/lib/nats" }
+          http: "127.0.0.1:8222"
+          jetstream { store_dir: "/var/lib/nats", max_file_store: {{ disk.stdout_lines[1] | int * 3 // 4 }}MB }
           cluster {
             name: srpnode
             listen: "{{ private_address }}:6222"
@@ -91,6 +147,16 @@
         dest: /etc/srpnode.toml.d/history.toml
         mode: "0644"
       notify: Restart srpnode
+
+  post_tasks:
+    - name: Wait until NATS has caught up, before the next server restarts
+      when: streams.stat.exists
+      ansible.builtin.uri:
+        url: http://127.0.0.1:8222/healthz
+      register: health
+      until: health.status == 200
+      retries: 60
+      delay: 5
 
   handlers:
     - name: Restart NATS
