@@ -29,6 +29,8 @@ KINDS = {
     "fallback_down": (WARNING, "change that key, then systemctl restart srpnode"),
     "quota_low": (WARNING, QUOTA_REMEDY),
     "history_down": (WARNING, "clients queue their events until the engine works again"),
+    "history_lost": (WARNING, "check the disk or the NATS servers, then import a backup"),
+    "history_unsound": (WARNING, "upgrade to NATS 2.10.27 or later, which Debian 13 has"),
     "history_at_risk": (WARNING, "check the disk, or the NATS servers"),
     "history_full": (WARNING, HISTORY_REMEDY),
     "history_low": (WARNING, HISTORY_REMEDY),

@@ -31,8 +31,14 @@ REQUESTS_MAX = 256
 NO_LEADER, NO_MESSAGE, NO_STREAM = 10008, 10037, 10059
 CONFLICTS = {10071, 10158, 10164}  # another message came first, or is being replicated
 TOO_FEW_SERVERS = {10005, 10074}
+NO_SPACE = {10002, 10023}  # in the account, or on the server
+SPACE_REMEDY = "raise max_file_store, or purge with `srpnode history`"
 
 Json = dict[str, Any]
+
+
+class NoSpaceError(EngineError):
+    """NATS refuses every message until something is removed."""
 
 
 class Message(NamedTuple):
@@ -82,6 +88,15 @@ class Broker:
             await self._update_subscription(subject)
         await self.notify_all()
 
+    @property
+    def version(self) -> tuple[int, ...]:
+        """Of the server that we are connected to. Empty if it is unknown."""
+        if self._client and self._client.is_connected:
+            with suppress(ValueError):
+                version = self._client.connected_server_version
+                return version.major, version.minor, version.patch
+        return ()
+
     async def close(self) -> None:
         if self._client:
             with suppress(NatsError, OSError):
@@ -104,6 +119,17 @@ class Broker:
         """Calls the stream API. The error code `absent` gives an empty result."""
         return await self._request(f"$JS.API.STREAM.{verb}", json.dumps(request).encode(), {absent})
 
+    async def attempt(self, verb: str, request: Json) -> Json:
+        """Calls the stream API once. Returns JetStream's error, which is empty after a success."""
+        if self._client and self._client.is_connected:
+            with suppress(NatsError, OSError):
+                data = json.dumps(request).encode()
+                reply = await self._client.request(f"$JS.API.STREAM.{verb}", data, ATTEMPT_S)
+                error: Json = json.loads(reply.data).get("error", {})
+                if error.get("err_code") != NO_LEADER:
+                    return error
+        raise EngineError("JetStream does not respond")
+
     async def get(self, stream: str, **selector: object) -> Message | None:
         if found := (await self.call(f"MSG.GET.{stream}", selector, NO_MESSAGE)).get("message"):
             data = b64decode(found.get("data", ""))
@@ -122,13 +148,18 @@ class Broker:
                     return None
         return await self.get(stream, last_by_subj=subject)
 
-    async def publish(self, subject: str, data: bytes, after: int | None = None) -> int:
-        """Returns the message's sequence, or 0 if the subject's last sequence was not `after`."""
+    async def publish(
+        self, subject: str, data: bytes, after: int | None = None, start: str = ""
+    ) -> int:
+        """Returns the message's sequence, or 0 if the subject's last sequence was not `after`.
+
+        Rivals for the first message of a subject pass the same `start`, which is never used again.
+        """
         headers = {} if after is None else {"Nats-Expected-Last-Subject-Sequence": str(after)}
-        if after:
+        if after or start:
             # NATS 2.9 compares the sequence before it replicates, so two concurrent messages can
             # both pass. It recognises a repeated ID afterwards, which lets only one of them in.
-            headers["Nats-Msg-Id"] = str(after)
+            headers["Nats-Msg-Id"] = str(after or f"{subject}.{start}")
         response = await self._request(subject, data, CONFLICTS, headers or None)
         if response and not response.get("duplicate"):
             return int(response["seq"])
@@ -199,6 +230,8 @@ class Broker:
 
 
 def _explain(error: Json) -> EngineError:
+    if error.get("err_code") in NO_SPACE:
+        return NoSpaceError(f"NATS is full; {SPACE_REMEDY}")
     remedy = "see the log of nats-server"
     if error.get("err_code") in TOO_FEW_SERVERS:
         remedy = "start more NATS servers, or lower history.replicas"

@@ -107,6 +107,7 @@ class Engine(Protocol):
 
     poll_s: float  # how often to look for changes that watch() has missed
     warning: str  # why the engine is at risk, as of the last usage()
+    defect: str  # why a confirmation may not hold, likewise
 
     async def prepare(self, clusters: list[bytes]) -> None:
         """Opens the storage and creates what these clusters need. It may be called again."""

@@ -17,6 +17,7 @@ from srpnode.core.logwire import PAGE_BYTES, PART_BYTES, LogError, position
 from srpnode.history import batches
 from srpnode.history.batches import Batch, Link
 from srpnode.history.broker import PATIENCE_S, Broker, Message
+from srpnode.history.capacity import Capacity
 from srpnode.history.engine import (
     STALE,
     START,
@@ -36,6 +37,8 @@ BATCH_OVERHEAD_BYTES = 2_000  # of Python objects
 # Repeats are looked for this far back from a room's newest record.
 REPEAT_MS, REPEAT_BATCHES, REPEAT_RECORDS = 120_000, 256, 16_384
 RECENT_IDS = 100_000
+SOUND_VERSION = 2, 10, 27  # the oldest one that has passed bench/durability.py
+LOCAL_STORE = "/var/lib/nats"  # of a server on this machine
 
 
 @dataclass(slots=True)
@@ -53,9 +56,11 @@ class JetStreamEngine:
     poll_s = 15.0
 
     def __init__(self, settings: History) -> None:
-        self.warning = ""
+        self.warning = self.defect = ""
         self._broker = Broker(settings)
         self._streams = Streams(self._broker, settings.replicas)
+        self._capacity = Capacity(self._broker, LOCAL_STORE)
+        self._is_replicated = settings.replicas > 1
         self._prepared: set[bytes] = set()
         self._cache: OrderedDict[tuple[Room, str], tuple[Batch, int]] = OrderedDict()
         self._cache_bytes = 0
@@ -72,6 +77,10 @@ class JetStreamEngine:
         await self._broker.close()
 
     async def append(self, room: Room, appends: list[Append]) -> list[Stored | None]:
+        if self._capacity.count(sum(each.record.size for each in appends)):
+            with suppress(EngineError):  # this room's stream may still work
+                await self.usage()
+        self._capacity.require_space()
         tokens: dict[bytes, bytes] = {}
         deadline_s = time.monotonic() + PATIENCE_S
         guess = await self._recall(room)
@@ -89,7 +98,8 @@ class JetStreamEngine:
             earlier = [new_floor._replace(number=0, sequence=0)]
             earlier += head.links_for_next()[1:] if head else ()
             subject, data = subject_of(room, "batch"), batches.encode(earlier, new)
-            sequence = await self._broker.publish(subject, data, earlier[-1].sequence) if new else 0
+            after = earlier[-1].sequence, floor.cursor
+            sequence = await self._broker.publish(subject, data, *after) if new else 0
             if sequence or not new:
                 self._take_notice(room, Message(subject, sequence, "", data) if new else None)
                 for append, stored in zip(appends, results, strict=True):
@@ -156,7 +166,13 @@ class JetStreamEngine:
     async def usage(self) -> dict[bytes, int]:
         sizes, offline = await self._streams.inspect()
         self._prepared &= sizes.keys()  # streams that were deleted are created again
-        self.warning = f"NATS replicas are offline: {', '.join(sorted(offline))}" if offline else ""
+        await self._capacity.check(sum(sizes.values()))
+        absent = [f"NATS replicas are offline: {', '.join(sorted(offline))}"] if offline else []
+        self.warning = "; ".join(absent + self._capacity.warnings())
+        version = self._broker.version
+        is_unsound = self._is_replicated and () < version < SOUND_VERSION
+        name = ".".join(map(str, version))
+        self.defect = f"NATS {name} can lose confirmed events in a failover" if is_unsound else ""
         return sizes
 
     def rooms(self, cluster: bytes) -> AsyncIterator[Room]:

@@ -7,8 +7,9 @@ from typing import Any
 
 from srpnode.core import logwire
 from srpnode.core.logwire import PAGE_BYTES, PAGE_RECORDS, PART_BYTES, LogError, position
-from srpnode.history.engine import Append, Bounds, Engine, Growth, Record, Room, Stored
+from srpnode.history.engine import START, Append, Bounds, Engine, Growth, Record, Room, Stored
 from srpnode.history.turns import Turn
+from srpnode.history.witness import Witness
 
 SHARED_PAGE_BYTES = 4_096
 SHARED_PAGES = 16
@@ -41,6 +42,7 @@ class RoomLog:
     def __init__(self, engine: Engine, room: Room) -> None:
         self.room = room
         self.users = 0
+        self.witness = Witness()
         self._engine = engine
         self._queue: deque[tuple[Append, Turn, asyncio.Future[Stored | None]]] = deque()
         self._writer: asyncio.Task[None] | None = None
@@ -51,6 +53,7 @@ class RoomLog:
 
     def notify(self, growth: Growth | None = None) -> None:
         """The room may have changed. Growth that continues the known bounds saves a query."""
+        self.witness.note(growth)
         task = self._bounds
         known = task.result() if task and task.done() and not task.exception() else None
         if known and growth and known.head == growth.head:
@@ -72,6 +75,16 @@ class RoomLog:
             except LogError:
                 pass
             self.notify()
+
+    async def verify(self, cursor: str) -> tuple[bool, str]:
+        """Whether a cursor is still in the log or was dropped from it, and the one to ask next."""
+        for attempt in range(ATTEMPTS):
+            bounds = await self._engine.bounds(self.room, certain=attempt > 0)
+            is_dropped = position(cursor) < position(bounds.floor)
+            if is_intact := is_dropped or await self._has_cursor(bounds, cursor):
+                break
+        # An empty room is forgotten in the end.
+        return is_intact, START if bounds.head == bounds.floor else bounds.head
 
     async def append(self, append: Append, turn: Turn) -> Stored | None:
         if append.record.is_large:  # it must not hold up the queue

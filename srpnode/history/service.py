@@ -24,6 +24,7 @@ TRIM_S = 60.0
 START_S = 3.0  # the other routes wait no longer for the engine
 WRITE_ERROR_S = 60.0  # how long a failed append shows in the status
 BYPASSED_S = 3_600.0  # the same for events that missed the log
+LOSS_S = 86_400.0  # and for a log that went backwards
 
 
 class History:
@@ -88,6 +89,8 @@ class History:
             "ready": store.engine is not None,
             "error": self._error or _if_recent(store.write_error, WRITE_ERROR_S),
             "warning": self._trim_error or (self._engine.warning if self._engine else ""),
+            "defect": self._engine.defect if self._engine else "",
+            "loss": _if_recent(store.loss, LOSS_S),
             "connections": len(self._connections),
             "open_rooms": len(store.rooms),
             "events": store.events,

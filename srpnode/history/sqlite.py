@@ -49,7 +49,7 @@ class SqliteEngine:
     poll_s = 1.0
 
     def __init__(self, path: Path) -> None:
-        self.warning = ""
+        self.warning = self.defect = ""
         self._database = Database(path)
         self._select = self._database.select
         self._watchers: dict[Room, Notify] = {}

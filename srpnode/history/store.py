@@ -2,6 +2,7 @@
 
 import asyncio
 import time
+from contextlib import suppress
 
 from srpnode.core import logwire
 from srpnode.core.logwire import LogError
@@ -9,6 +10,7 @@ from srpnode.history.engine import UNLIMITED, Append, Engine, EngineError, Recor
 from srpnode.history.quota import Quota
 from srpnode.history.room import RoomLog
 from srpnode.history.turns import Turn
+from srpnode.history.witness import ClosedRooms
 
 BUFFER_BYTES = 256_000_000  # of requests and responses in progress
 OPEN_ROOMS = 200_000  # counted once for each connection
@@ -23,7 +25,7 @@ REFUSALS = (
 )
 EVENTS = (
     *("appended", "repeated", "delivered", "gaps"),
-    *("application_full", "room_full", "source_full", "bypassed"),
+    *("application_full", "room_full", "source_full", "bypassed", "rewound"),
 )
 FULL = {
     "application": "the application's history is full; the operator can raise history_bytes",
@@ -82,6 +84,8 @@ class Store:
         self.events = dict.fromkeys(EVENTS, 0)
         self.refusals = dict.fromkeys(REFUSALS, 0)
         self.write_error = "", 0.0  # and when; cleared by the next commit
+        self.loss = "", 0.0  # the last log that went backwards, and when
+        self._closed = ClosedRooms()
         self._openings = Budget(OPEN_ROOMS, half_bytes // OPEN_ROOM_BYTES, "open rooms")
 
     def quota_of(self, cluster: bytes) -> Quota:
@@ -98,6 +102,7 @@ class Store:
         log = self.rooms[room] = self.rooms.get(room) or RoomLog(self.engine, room)
         log.users += 1
         if log.users == 1:
+            log.witness = self._closed.take(room)
             try:
                 await self.engine.watch(room, log.notify)
             except asyncio.CancelledError:  # the connection has ended, and never gets the log
@@ -110,6 +115,7 @@ class Store:
         log.users -= 1
         if self.engine and not log.users:
             del self.rooms[log.room]
+            self._closed.keep(log.room, log.witness)
             await self.engine.watch(log.room, None)
 
     def count_bypassed(self, room: Room, count: int) -> None:
@@ -150,4 +156,12 @@ class Store:
             logs = list(self.rooms.values())
             for start in range(0, len(logs), POLL_ROOMS):
                 await asyncio.sleep(POLL_S if start else 0)
-                await asyncio.gather(*(log.poll() for log in logs[start : start + POLL_ROOMS]))
+                await asyncio.gather(*map(self._poll, logs[start : start + POLL_ROOMS]))
+
+    async def _poll(self, log: RoomLog) -> None:
+        await log.poll()
+        with suppress(LogError):  # the doubt stays
+            if log.witness.has_doubt and (lost := await log.witness.check(log.verify)):
+                self.events["rewound"] += 1
+                text = f"the log of room {log.room.id.hex()} went backwards and lost event {lost}"
+                self.loss = text, time.monotonic()

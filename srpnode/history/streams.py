@@ -12,12 +12,13 @@ import re
 import time
 from collections import Counter
 from collections.abc import AsyncIterator
+from contextlib import suppress
 from datetime import datetime
 from hashlib import sha256
 
 from srpnode.history import batches
 from srpnode.history.batches import Batch, Link
-from srpnode.history.broker import NO_STREAM, Broker, Json, Message
+from srpnode.history.broker import NO_STREAM, Broker, Json, Message, NoSpaceError
 from srpnode.history.engine import FLOOR_S, EngineError, Room
 from srpnode.history.scan import is_from_future
 
@@ -110,12 +111,22 @@ class Streams:
         subject, data = subject_of(room, "floor"), json.dumps(floor).encode()
         while True:
             old, after = await self.read_floor(room)
-            if old.position >= floor.position or await self._broker.publish(subject, data, after):
+            if old.position >= floor.position:
+                return
+            if await self._broker.publish(subject, data, after, old.cursor):
                 return
 
     async def drop(self, room: Room, floor: Link) -> None:
         """Raises the floor, which drops the records. Then frees the messages that they used."""
-        await self.raise_floor(room, floor)
+        try:
+            await self.raise_floor(room, floor)
+        except NoSpaceError:  # even the floor needs space
+            await self._free(room, floor)
+            await self.raise_floor(room, floor)
+        else:
+            await self._free(room, floor)
+
+    async def _free(self, room: Room, floor: Link) -> None:
         stream, sequence = stream_of(room), 0
         last = await self._broker.get(stream, seq=floor.sequence)
         if not last or last.subject != subject_of(room, "batch"):
@@ -162,12 +173,20 @@ class Streams:
     async def _trim(self, cluster: bytes, shard: int, before_ms: int) -> None:
         """Like drop() for each room, but one request frees the messages of all."""
         stream, has_more = _name(cluster, shard), True
+        due: dict[str, Link] = {}
         while has_more:
             end, floors, has_more = await self._find_expired(stream, before_ms)
-            rooms = (Room(cluster, bytes.fromhex(name)) for name in floors)
-            await asyncio.gather(*map(self.raise_floor, rooms, floors.values()))
+            due |= floors
+            with suppress(NoSpaceError):  # the floors follow when the purge has made space
+                await self._raise_floors(cluster, due)
+                due = {}
             if end:
                 await self._broker.call(f"PURGE.{stream}", {"seq": end + 1})
+        await self._raise_floors(cluster, due)
+
+    async def _raise_floors(self, cluster: bytes, floors: dict[str, Link]) -> None:
+        rooms = (Room(cluster, bytes.fromhex(name)) for name in floors)
+        await asyncio.gather(*map(self.raise_floor, rooms, floors.values()))
 
     async def _find_expired(self, stream: str, before_ms: int) -> tuple[int, dict[str, Link], bool]:
         """A sequence up to which the stream can go without splitting a record, and the floors.
@@ -216,7 +235,8 @@ class Streams:
             else:
                 high = after
             after = (due + high) // 2
-        return math.ceil(int(state["bytes"]) * (due - start) / max(end - start, 1))
+        due_bytes: float = state["bytes"] * (due - start) / max(end - start, 1)
+        return math.ceil(due_bytes)
 
     async def _create(self, cluster: bytes, shard: object) -> None:
         name, prefix = _name(cluster, shard), _prefix(cluster, shard)
