@@ -20,8 +20,8 @@ cdef enum:
     GAUGES = 105                # Gauges
     GREET = 106                 # Endpoint of a peer that was known before a restart: pings it
     REFLECT = 107               # none: the network has changed
-    JOIN = 108                  # cluster id and subcluster id, 64 bytes
-    LEAVE = 109                 # the same
+    JOIN = 108                  # cluster id and subcluster id, 64 bytes; then perhaps our tag
+    LEAVE = 109                 # the two ids
     # These send a datagram that the application made. The result is the number of receivers.
     PUBLISH = 110
     STREAM = 111
@@ -33,6 +33,7 @@ cdef enum:
     HAND_OVER = 120             # a publish whose receipt is wanted; it may be repeated
     DEPART = 121                # none: tells the bootstrap nodes that we stop
     MEET = 122                  # lan.Neighbour
+    LOOK_UP = 123               # cluster id, subcluster id, and a member's peer ID or tag
     BURST = 129                 # stream packets of a session, end to end; as stream.carry()
     APPLICATIONS = 140          # an applications.Setting for each
     USAGE = 141                 # an applications.Usage for each slot
@@ -214,8 +215,11 @@ cdef inline int32_t execute(State *s, uint32_t kind, void *data, uint32_t size) 
         return configure(s, kind, (<BootstrapNode *>data)[0])
     elif kind == INTERFACES and size == sizeof(Interfaces):
         s.interfaces = (<Interfaces *>data)[0]
-    elif kind == JOIN and size == 64:
-        return subscriptions.subscribe(s, <uint8_t *>data, <uint8_t *>data + 32)
+    elif kind == JOIN and (size == 64 or size == 64 + state.TAG_BYTES):
+        return subscriptions.subscribe(s, <uint8_t *>data, <uint8_t *>data + 32,
+                                       <uint8_t *>data + 64 if size > 64 else NULL)
+    elif kind == LOOK_UP and (size == 96 or size == 64 + state.TAG_BYTES):
+        return subscriptions.look_up(s, <uint8_t *>data, <uint8_t *>data + 64, size - 64)
     elif kind == LEAVE and size == 64:
         return subscriptions.unsubscribe(s, <uint8_t *>data, <uint8_t *>data + 32)
     elif kind == APPLICATIONS and size % sizeof(Setting) == 0:

@@ -1,8 +1,8 @@
 """Introduces validated peers to each other, and sends deferred joins."""
 from libc.stdint cimport int64_t, uint8_t, uint16_t, uint32_t
 
-from srpnode.core cimport counters, membership, output, presence, rate, renewal, selection, srp
-from srpnode.core cimport state, traits, validation, verdicts
+from srpnode.core cimport counters, lookup, membership, output, presence, rate, renewal
+from srpnode.core cimport selection, srp, state, traits, validation, verdicts
 from srpnode.core.state cimport Choice, Deferred, Packet, State
 
 cdef enum:
@@ -215,6 +215,7 @@ cdef inline void introduce_to_members(State *s, Packet *join, bint joined_before
                                       Choice *met) noexcept nogil:
     """Introduces a joiner to members of its subcluster and cluster, and to others if these are few.
 
+    A lookup is introduced only to the members that it asks for.
     Two peers behind hard NATs cannot connect directly. Only members of one cluster are introduced
     then, because the introduction makes us their proxy.
     joined_before: the joiner is already in another subcluster. Reference peers that met there
@@ -228,13 +229,17 @@ cdef inline void introduce_to_members(State *s, Packet *join, bint joined_before
     cdef srp.Peer *other
     start(s, &x, join, False)
     choice.count = 0
-    selection.take_members(s, &choice, join, enough_introductions(s, join), met)
-    if not joiner.flags & srp.PEER_METERED:
-        selection.take_others(s, &choice, OTHERS, met)
+    if lookup.is_lookup(join):
+        lookup.take_wanted(s, &choice, join)
+    else:
+        selection.take_members(s, &choice, join, enough_introductions(s, join), met)
+        if not joiner.flags & srp.PEER_METERED:
+            selection.take_others(s, &choice, OTHERS, met)
     for i in range(choice.count):
         other = choice.peer[i]
         is_member = i < choice.members
-        if renewal.is_renewal(join) and not is_missing(s, join, other):
+        if renewal.is_renewal(join) and not lookup.is_lookup(join) \
+                and not is_missing(s, join, other):
             selection.add(met, other)
             continue
         if not is_member and srp.nat_is_hard(joiner.nat_type) and srp.nat_is_hard(other.nat_type):

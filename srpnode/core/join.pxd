@@ -7,14 +7,16 @@ relayed join   it comes from another peer. It goes on to members of its cluster.
 """
 from libc.stdint cimport int64_t, uint16_t, uint32_t, uint64_t
 
-from srpnode.core cimport applications, counters, dedup, introduce, ipv6, membership, output, peers
-from srpnode.core cimport presence, publish, punch, rate, renewal, selection, srp, state
-from srpnode.core cimport subscriptions, sync, traits, validation, verdicts
+from srpnode.core cimport applications, counters, dedup, introduce, ipv6, lookup, membership
+from srpnode.core cimport output, peers, presence, publish, punch, rate, renewal, selection, srp
+from srpnode.core cimport state, subscriptions, sync, traits, validation, verdicts
 from srpnode.core.state cimport Choice, Deferred, Packet, State, Subscription
 
 cdef enum:
     SEEN_KEEP_ALIVES = 2
     RESTART_MS = 2000
+    LOOKUP_MS = 500             # after this time a lookup may be repeated
+    LOOKUP_RELAYS = 6           # indexed peers that get a lookup: the member may have moved there
     RELAY_US = 600000           # a relayed join waits so long for the direct join of the same peer
     TO_MEMBERS = 3              # receivers of a join from its rendezvous peer
     TO_MEMBERS_AT_SECOND_HAND = 1  # receivers of a join that was relayed again
@@ -40,10 +42,13 @@ cdef inline uint64_t direct_key(State *s, const Packet *packet) noexcept nogil:
     """
     cdef const srp.Message *m = &packet.message
     cdef const srp.Peer *joiner = packet.sender
+    cdef srp.Span wanted = packet.frame.field[srp.USR4]
     cdef uint64_t words[4]
     words[0] = srp.endpoint_hash(&s.peers, packet.source) ^ m.nat_type
     words[1] = packet.cluster ^ packet.subcluster ^ renewal.is_renewal(packet)
     words[2] = srp.hash(&s.key, m.requester_peer_id, 32)
+    if lookup.is_lookup(packet):
+        words[2] ^= ~srp.hash(&s.key, packet.data + wanted.at, wanted.len)
     if srp.has(m, srp.RENDEZVOUS_REQUESTER_PEER_ID):
         words[1] ^= srp.hash(&s.key, m.rendezvous_requester_peer_id, 32)
         joiner = srp.peer_named(&s.peers, m.rendezvous_requester_peer_id)
@@ -59,6 +64,8 @@ cdef inline bint drop_repeated(State *s, const Packet *packet) noexcept nogil:
     """
     cdef uint64_t key = direct_key(s, packet)
     cdef uint32_t ttl_ms = state.keep_alives_ms(s, 1) // 4 * 5
+    if lookup.is_lookup(packet):
+        ttl_ms = LOOKUP_MS
     if is_claim_wrong(s, packet) and not dedup.was_seen(s, &s.dedup.joins, key):
         key = ~key
     if dedup.remember(s, &s.dedup.joins, key, ttl_ms):
@@ -86,7 +93,9 @@ cdef inline uint64_t relayed_key(State *s, const Packet *packet) noexcept nogil:
     other details first.
     """
     cdef srp.Span m = packet.frame.field[srp.MESSAGE]
-    return srp.hash(&s.key, packet.data + m.at, m.len) ^ packet.cluster ^ packet.subcluster
+    cdef srp.Span wanted = packet.frame.field[srp.USR4]
+    return srp.hash(&s.key, packet.data + m.at, m.len) ^ packet.cluster ^ packet.subcluster \
+        ^ srp.hash(&s.key, packet.data + wanted.at, wanted.len)
 
 cdef inline void answer_rendezvous(State *s, Packet *packet) noexcept nogil:
     """A member answers a join that we stamped: introduces the member and the joiner.
@@ -118,6 +127,24 @@ cdef inline void stamp(State *s, output.Writer *w, const Packet *packet) noexcep
     srp.copy_id(w.message.rendezvous_peer_id, s.me.peer_id)
     w.message.rendezvous_deadline = <double>(s.now.wall_ms + state.keep_alives_ms(s, 1))
 
+cdef inline void choose_relays(State *s, Choice *choice, Packet *packet,
+                               const Choice *met) noexcept nogil:
+    """Chooses the receivers of a direct join. A lookup goes only to other nodes."""
+    cdef uint32_t _
+    cdef bint quiet
+    choice.count = choice.members = 0
+    if lookup.is_lookup(packet):
+        for _ in range(LOOKUP_RELAYS):
+            selection.take_indexed(s, choice, met)
+        return
+    selection.take_members(s, choice, packet, 1, met)
+    quiet = publish.count_packet(s, packet.source)
+    if selection.allow_crossing(s, &s.selection.relayed_joins, quiet):
+        selection.take_others(s, choice, 1, met)
+    selection.take_indexed(s, choice, met)
+    # A second one, because the first may be an identity of this process, which got the join itself.
+    selection.take_indexed(s, choice, met)
+
 cdef inline void relay_direct(State *s, Packet *packet, const Choice *met) noexcept nogil:
     """Stamps a direct join and relays it, if everybody can reach us.
 
@@ -128,21 +155,14 @@ cdef inline void relay_direct(State *s, Packet *packet, const Choice *met) noexc
     cdef Choice choice
     cdef uint32_t i, share
     cdef srp.Peer *p
-    cdef bint quiet
     if packet.frame.hops >= srp.HOPS_MAX or s.me.address == 0 or srp.is_ipv6(s.me.address) \
             or s.me.nat_type != srp.NAT_UNRESTRICTED:
         return
-    choice.count = 0
-    selection.take_members(s, &choice, packet, 1, met)
-    quiet = publish.count_packet(s, packet.source)
-    if selection.allow_crossing(s, &s.selection.relayed_joins, quiet):
-        selection.take_others(s, &choice, 1, met)
-    selection.take_indexed(s, &choice, met)
-    # A second one, because the first may be an identity of this process, which got the join itself.
-    selection.take_indexed(s, &choice, met)
+    choose_relays(s, &choice, packet, met)
     output.copy_packet(&w, packet)
     w.message = packet.message
     output.set_field(&w, srp.SIG, NULL, 0)  # the filter of a renewal is for us alone
+    output.set_field(&w, srp.USR1, NULL, 0)  # and so is the tag
     # With fewer hops it would count as a direct join of ours.
     w.draft.hops = max(packet.frame.hops + 1, <uint32_t>2)
     stamp(s, &w, packet)
@@ -168,6 +188,7 @@ cdef inline void on_direct_join(State *s, Packet *packet) noexcept nogil:
     cdef bint joined_before = is_news and p.flags & srp.PEER_JOINED
     if presence.shows_membership(packet):
         membership.add_by_join(s, packet)
+        lookup.note_tag(s, packet)
     peers.connect_sender(s, packet)
     if is_news:
         sync.send_room(s, p, packet.subcluster)
@@ -238,8 +259,11 @@ cdef inline void relay_foreign(State *s, Packet *packet) noexcept nogil:
         return
     choice.count = sender.count = 0
     selection.add(&sender, packet.sender)
-    selection.take_members(s, &choice, packet,
-                           TO_MEMBERS if first_hand else TO_MEMBERS_AT_SECOND_HAND, &sender)
+    if lookup.is_lookup(packet):
+        lookup.take_wanted(s, &choice, packet)
+    else:
+        selection.take_members(s, &choice, packet,
+                               TO_MEMBERS if first_hand else TO_MEMBERS_AT_SECOND_HAND, &sender)
     if choice.count == 0 or (not first_hand and not allow_rendezvous(s, packet)):
         return
     output.copy_packet(&w, packet)

@@ -21,6 +21,7 @@ INTERFACES: int
 HAND_OVER: int
 DEPART: int
 MEET: int
+LOOK_UP: int
 APPLICATIONS: int
 USAGE: int
 EXPORT_CACHE: int

@@ -13,8 +13,8 @@ call the system: all memory is allocated at construction, and random numbers com
 from libc.stdint cimport int32_t, int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 
 from srpnode.core cimport admission, bootstrap, catchup, commands, counters, events, ipv6, join
-from srpnode.core cimport output, paths, ping, publish, punch, receive, reflection, selection, srp
-from srpnode.core cimport state, stream, subscriptions, summary, sync
+from srpnode.core cimport lookup, output, paths, ping, publish, punch, receive, reflection
+from srpnode.core cimport selection, srp, state, stream, subscriptions, summary, sync
 from srpnode.core.state cimport Attempt, Deferred, Interfaces, Limits, Packet, Parked, Prefetch
 from srpnode.core.state cimport Route, Rules, State, Subscription, SyncJob
 
@@ -87,6 +87,13 @@ cdef void take_recent(srp.Recent *t, uint8_t **at, uint32_t entries, bint place)
         srp.recent_init(t, <srp.RecentCell *>memory, cells)
 
 
+cdef void take_tags(State *s, uint8_t **at, uint32_t memberships) noexcept nogil:
+    s.tags.capacity = memberships
+    s.tags.sets = lookup.count_sets(memberships)
+    s.tags.of_member = <uint32_t *>take(at, sizeof(uint32_t) * <size_t>memberships)
+    s.tags.cell = <uint32_t *>take(at, sizeof(uint32_t) * lookup.WAYS * <size_t>s.tags.sets)
+
+
 cdef void take_gate(State *s, uint8_t **at, uint32_t peers) noexcept nogil:
     cdef uint32_t cells = srp.index_cells(peers)
     s.access.gate = <state.Gate *>take(at, sizeof(state.Gate))
@@ -144,6 +151,8 @@ cdef size_t lay_out(State *s, const Sizes *n, uint8_t *memory, bint place) noexc
     s.subscriptions.item = <Subscription *>take(&at, sizeof(Subscription) * <size_t>n.subclusters)
     s.publish.unsent_capacity = n.unsent
     s.publish.unsent = <uint8_t *>take(&at, 32 * <size_t>n.unsent)
+    if not s.events.for_program:
+        take_tags(s, &at, 3 * max(capacity + n.spare_peers, n.clusters // 2) + 16)
     if n.has_gate:
         take_gate(s, &at, capacity + n.spare_peers)
     return at - memory
@@ -262,6 +271,7 @@ cdef class Node:
         cdef State measured
         cdef Sizes n
         srp.memset(&measured, 0, sizeof(State))
+        measured.events.for_program = for_program
         take_sizes(limits, &n)
         read_limits(&measured.limits, limits)
         check_range("keep_alive", keep_alive, 0.05, 3600)
@@ -430,6 +440,7 @@ INTERFACES = commands.INTERFACES
 HAND_OVER = commands.HAND_OVER
 DEPART = commands.DEPART
 MEET = commands.MEET
+LOOK_UP = commands.LOOK_UP
 APPLICATIONS = commands.APPLICATIONS
 USAGE = commands.USAGE
 EXPORT_CACHE = commands.EXPORT_CACHE

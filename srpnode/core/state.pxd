@@ -12,6 +12,7 @@ cdef enum:
     MINUTE_US = 60000000
     MAX_INTRODUCTIONS = 64
     POOL_SOCKETS = 256
+    TAG_BYTES = 8               # of a member's public key (lookup.pxd)
     ROOMS_MAX = 256             # subscriptions of an application
     ROOM_WORDS = 4              # a bit for each
     PAGE_PACKETS = 64
@@ -234,6 +235,8 @@ ctypedef struct Subscription:
     uint32_t until              # … and before this serial number
     char text[96]               # the join's key: base64(cluster):base64(subcluster)
     uint32_t text_size
+    uint8_t tag[TAG_BYTES]      # of our public key (lookup.pxd)
+    bint has_tag
     Catchup catchup
 
 ctypedef struct Subscriptions:
@@ -256,6 +259,13 @@ ctypedef struct Introduce:
     Deferred *deferred
     uint32_t capacity
     uint32_t count
+
+# The members of all subclusters by the tags of their public keys (lookup.pxd).
+ctypedef struct Tags:
+    uint32_t *of_member         # hash of the tag of each membership; 0: none
+    uint32_t *cell              # number of a membership, from 1
+    uint32_t sets
+    uint32_t capacity           # of of_member; 0 in a client
 
 # A peer and a subcluster that it is a member of.
 ctypedef struct Names:
@@ -536,6 +546,7 @@ ctypedef struct State:
     Selection selection
     Subscriptions subscriptions
     Introduce introduce
+    Tags tags
     Punch punch
     Routing routing
     Interfaces interfaces

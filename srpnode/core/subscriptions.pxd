@@ -50,8 +50,8 @@ cdef inline void tell_known_members(State *s, const Subscription *own) noexcept 
         tell_ring(s, s.peers.cluster[cluster].ring, own)
         tell_ring(s, s.peers.cluster[cluster].crowd, own)
 
-cdef inline int subscribe(State *s, const uint8_t *cluster,
-                          const uint8_t *subcluster) noexcept nogil:
+cdef inline int subscribe(State *s, const uint8_t *cluster, const uint8_t *subcluster,
+                          const uint8_t *tag=NULL) noexcept nogil:
     """Subscribes the application to a subcluster. Returns 0, or -ENOSPC if the table is full."""
     cdef uint32_t i
     cdef Subscription *own
@@ -69,6 +69,9 @@ cdef inline int subscribe(State *s, const uint8_t *cluster,
         own.text_size = write_base64(cluster, 32, own.text)
         own.text[own.text_size] = 58  # ":"
         own.text_size += 1 + write_base64(subcluster, 32, own.text + own.text_size + 1)
+        own.has_tag = tag != NULL
+        if own.has_tag:
+            srp.memcpy(own.tag, tag, state.TAG_BYTES)
         own.used = own.is_behind = True
         own.until = s.cache.serial
         s.subscriptions.count += 1
@@ -96,6 +99,8 @@ cdef inline void start_join(State *s, output.Writer *w, const Subscription *own)
     output.start(w, srp.JOIN)
     output.set_clusters(w, own.cluster_id, own.subcluster_id)
     presence.set_claim(w, presence.SESSIONS)
+    if own.has_tag:
+        output.set_field(w, srp.USR1, own.tag, state.TAG_BYTES)
     output.describe(s, w, s.me.peer_id, s.me.nat_type, ipv6.own(s))
 
 cdef inline void send_join(State *s, Subscription *own) noexcept nogil:
@@ -126,6 +131,33 @@ cdef inline void send_join(State *s, Subscription *own) noexcept nogil:
     if choice.count != 0 and output.write(s, &w):
         for i in range(choice.count):
             output.send_join(s, choice.peer[i], w.data, w.size, output.LIVE)
+
+cdef inline int look_up(State *s, const uint8_t *ids, const uint8_t *wanted,
+                        uint32_t size) noexcept nogil:
+    """Asks a few indexed peers for one member. Returns 0, or -EAGAIN before our first join.
+
+    ids: of the cluster and the subcluster
+    Nodes that know no lookups take it for a renewal.
+    """
+    cdef Subscription *own = membership.find_subscription(s, ids, ids + 32)
+    cdef output.Writer w
+    cdef Choice choice
+    cdef uint8_t settled[renewal.BYTES]
+    cdef uint32_t _, i
+    if own == NULL or own.joins == 0:
+        return -srp.EAGAIN
+    choice.count = 0
+    for _ in range(INTRODUCERS):
+        selection.take_indexed(s, &choice, &choice)
+    start_join(s, &w, own)
+    w.draft.hops = 1
+    renewal.write(s, own, settled)
+    output.set_field(&w, srp.SIG, settled, renewal.BYTES)
+    output.set_field(&w, srp.USR4, wanted, size)
+    if output.write(s, &w):
+        for i in range(choice.count):
+            output.send_join(s, choice.peer[i], w.data, w.size, output.LIVE)
+    return 0
 
 cdef inline int64_t until_next_join(State *s, const Subscription *own) noexcept nogil:
     """Time until the next join: a second after the first join, then a keep-alive.

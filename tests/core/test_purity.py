@@ -101,6 +101,8 @@ ROOTS = (
     "wants_pool", "pool_opened", "has_events", "carry",
 )  # fmt: skip
 CONSTRUCTOR = {
+    "lookup_count_sets",
+    "node_take_tags",
     "admission_start",
     "node_begin",
     "node_derive_keys",

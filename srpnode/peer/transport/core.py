@@ -119,8 +119,12 @@ class Core:
             rows += node.unpack_peers(question)
         return rows
 
-    def join(self, cluster_id: bytes, subcluster_id: bytes) -> None:
-        self._command(node.JOIN, cluster_id + subcluster_id)
+    def join(self, cluster_id: bytes, subcluster_id: bytes, tag: bytes = b"") -> None:
+        self._command(node.JOIN, cluster_id + subcluster_id + tag)
+
+    def look_up(self, cluster_id: bytes, subcluster_id: bytes, wanted: bytes) -> bool:
+        """Asks the nodes for the member with a peer ID or tag. Returns False if it is too early."""
+        return self._ask(node.LOOK_UP, cluster_id + subcluster_id + wanted)[0] == 0
 
     def leave(self, cluster_id: bytes, subcluster_id: bytes) -> None:
         self._command(node.LEAVE, cluster_id + subcluster_id)

@@ -1,0 +1,87 @@
+"""Lookups: a joiner asks for one member by its peer ID or the tag of its public key."""
+
+import pytest
+
+from srpnode.core import codec
+from tests.core.test_introduce import introduced
+from tests.core.world import SUB, Peer, World, named, only
+
+TAG = b"12345678"
+
+
+def with_fields(datagram, **fields):
+    frame = codec.decode(datagram)
+    kept = {name: frame[name] for name in ("hops", "cluster_id", "subcluster_id", "message")}
+    return codec.encode(codec.JOIN, **kept, **fields)
+
+
+def enter(world, host, tag=None, room=SUB):
+    peer = world.connect(Peer(f"198.51.{host}.7", subcluster=room))
+    world.send(peer, with_fields(peer.join(), usr1=tag))
+    return peer
+
+
+def look_up(world, seeker, wanted):
+    world.pass_time(0.6)
+    return introduced(world.send(seeker, with_fields(seeker.join(), usr4=wanted)), seeker)
+
+
+@pytest.fixture
+def world():
+    return World()
+
+
+def test_only_the_wanted_member_of_a_large_room_is_introduced(world):
+    members = [enter(world, host, b"%8d" % host) for host in range(200)]
+    seeker = enter(world, 200)
+
+    by_tag = [look_up(world, seeker, b"%8d" % host) for host in range(0, 200, 10)]
+    by_id = [look_up(world, seeker, each.peer_id) for each in members[::10]]
+
+    assert by_tag == by_id == [[each.endpoint] for each in members[::10]]
+
+
+def test_a_lookup_finds_nobody_outside_its_room_and_not_its_sender(world):
+    outsider, seeker = enter(world, 1, TAG, named("other")), enter(world, 2, b"87654321")
+
+    assert look_up(world, seeker, TAG) == look_up(world, seeker, outsider.peer_id) == []
+    assert look_up(world, seeker, seeker.peer_id) == look_up(world, seeker, named("nobody")) == []
+
+
+def test_a_tag_ends_when_its_member_announces_another(world):
+    member, seeker = enter(world, 1, TAG), enter(world, 2)
+    world.send(member, with_fields(member.join(), usr1=b"87654321"))
+
+    assert look_up(world, seeker, TAG) == []
+    assert look_up(world, seeker, b"87654321") == [member.endpoint]
+
+
+def test_the_four_peers_with_a_tag_that_were_heard_last_are_found(world):
+    members = []
+    for host in range(20):
+        world.pass_time(0.1)
+        members.append(enter(world, host, TAG))
+
+    found = look_up(world, enter(world, 99), TAG)
+
+    assert sorted(found) == [each.endpoint for each in members[-4:]]
+
+
+def test_a_lookup_can_be_repeated_after_half_a_second(world):
+    member, seeker = enter(world, 1, TAG), enter(world, 2)
+    assert look_up(world, seeker, TAG) == [member.endpoint]
+
+    assert not only(world.send(seeker, with_fields(seeker.join(), usr4=TAG)), codec.INTRO)
+    assert look_up(world, seeker, TAG) == [member.endpoint]
+
+
+def test_lookups_keep_the_limit_of_introductions():
+    world = World(introductions_per_minute=8)
+    enter(world, 1, TAG)
+    seeker = enter(world, 2)
+
+    found = [look_up(world, seeker, TAG) for _ in range(10)]
+
+    assert found[0]
+    assert not found[-1]
+    assert world.count("introductions_full") > 0
