@@ -308,6 +308,9 @@ class Listeners:
     def has_listener(self, event: str) -> bool:
         return bool(self._callbacks.get(event) or self._iterators.get(event))
 
+    def has_message_listener(self) -> bool:
+        return any(map(self.has_listener, ("#message", *self._names.values())))
+
     def is_busy(self, event_id: bytes) -> bool:
         """Whether a callback has no room for one more such message."""
         names = self._names_for(event_id)

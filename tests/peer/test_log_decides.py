@@ -122,6 +122,21 @@ async def test_an_ordered_room_repeats_a_callback_that_fails(world):
 
 
 @simulated
+async def test_an_ordered_room_skips_nothing_while_it_has_no_listener(world):
+    room = await world.join(ordered=True)
+    await write(room, numbers(3))
+    await asyncio.sleep(5)
+
+    first = await room.once("news")
+    discarded = room.events("news")
+    await asyncio.sleep(5)
+    del discarded
+    await asyncio.sleep(5)
+
+    assert [first, await room.once("news"), await room.once("news")] == numbers(3)
+
+
+@simulated
 async def test_a_cursor_of_the_application_overrules_the_state(world):
     room = await world.join("reader", ordered=True)
     news = collect(room, "news")
@@ -157,6 +172,7 @@ async def test_events_that_bypass_the_log_are_reported(world, ordered):
     world.loss = 0
     room, current = await world.join(ordered=ordered), await world.join()
     older, errors = await world.join(options={"history": False}), collect(room, "#error")
+    collect(room, "news")
     await room.once("#synced")
 
     await write(current, numbers(5))

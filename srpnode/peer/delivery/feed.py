@@ -26,6 +26,7 @@ from srpnode.peer.waiting import Waiters
 from srpnode.peer.wire.history import Trace, trace_of
 
 STUCK_S = 10.0
+DROPPED_S = 1.0  # between checks for a discarded iterator, which nothing reports
 
 
 class Feed:
@@ -43,7 +44,7 @@ class Feed:
         self._pager = Pager(log, self._archive)
         self._waiters = Waiters()
         self._tasks: set[asyncio.Task[object]] = set()
-        self._is_stopped = False
+        self._is_stopped = self._had_listener = False
         self._is_rereading = False  # after a gap, the log may bring records that were read before
 
     @property
@@ -104,37 +105,61 @@ class Feed:
         room, inbox = self._room, self._inbox
         trace = room.packer.recall(data)
         if trace is not None and room.ledger.has(id_of(trace)):  # this saves decrypting it
-            ids: tuple[bytes, ...] = (id_of(trace),)
+            self._note_read(record, trace, (id_of(trace),), release)
         elif (message := self._archive.open(record, data)) is not None:
             await self._wait_for_space(message.event_id)
-            ids, trace = ids_of(message), trace_of(message)
+            trace = trace_of(message)
             room.packer.remember(message)
             if not self._was_forgotten(record, trace):
-                inbox.deliver_published(message, room.shelf is not None or not room.saves_reading)
+                inbox.deliver_published(message)
+            self._note_read(record, trace, ids_of(message), release)
+            if room.is_ordered:
+                await self._wait_until_finished(message, id_of(trace), release)
         else:
             release()
-            return
-        room.ledger.newer.summary.committed_ms = record.time_ms
+
+    def _note_read(
+        self, record: Listed, trace: Trace, ids: tuple[bytes, ...], release: Release
+    ) -> None:
+        self._room.ledger.newer.summary.committed_ms = record.time_ms
         self._pager.note_event(id_of(trace))
         self.preview.note_logged(ids)
-        inbox.when_finished(ids, release)
-        if room.is_ordered and inbox.is_in_progress(ids):
-            inbox.when_finished(ids, self._waiters.check)
-            while not await self._waiters.wait(lambda: not inbox.is_in_progress(ids), 1.0):
-                pass  # nothing reports that an iterator was discarded
+        self._inbox.when_finished(ids, release)
+
+    async def _wait_until_finished(self, message: Message, key: bytes, release: Release) -> None:
+        """An event that a listener has dropped goes to the next listener."""
+        inbox = self._inbox
+        while inbox.is_unfinished(key):
+            inbox.when_finished((key,), self._waiters.check)
+            while not await self._waiters.wait(lambda: not inbox.is_in_progress(key), DROPPED_S):
+                pass
+            if inbox.is_unfinished(key):
+                await self._wait_for_space(message.event_id)
+                inbox.offer(message, key)
+                inbox.when_finished((key,), release)
 
     def _was_forgotten(self, record: Listed, trace: Trace) -> bool:
         ledger = self._room.ledger
-        is_old = self._is_rereading and record.time_ms < ledger.forgotten.committed_ms
+        is_old = self._is_rereading and record.time_ms <= ledger.forgotten.committed_ms
         return is_old and ledger.is_below_floor(trace)
 
     async def _wait_for_space(self, event_id: bytes) -> None:
         """Also lets the cancellation act when a callback has left the room."""
         waited_s = 0.0
-        while self._is_stopped or self._room.listeners.is_full(event_id):
+        while self._is_stopped or self._room.listeners.is_full(event_id) or self._is_unattended():
             if (waited_s := waited_s + RETRY_S) > STUCK_S:
-                self._log.warn_once("history waits for a listener: read or discard each iterator")
+                self._log.warn_once("history waits: add a listener, and read or discard iterators")
             await asyncio.sleep(RETRY_S)
+
+    def _is_unattended(self) -> bool:
+        """An ordered room skips nothing before its first listener, or between two loops."""
+        listeners = self._room.listeners
+        if not self._room.is_ordered:
+            return False
+        if listeners.has_message_listener():
+            self._had_listener = True
+            return False
+        return self._had_listener or not listeners.has_listener("#synced")  # it wants no events
 
     # --- the state of the log ---
 

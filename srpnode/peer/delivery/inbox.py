@@ -74,32 +74,36 @@ class Inbox:
         state = self._state if self._room.saves_reading and not self._room.is_closed else None
         return state is not None and state.was_delivered_earlier(message)
 
-    def deliver_published(self, message: Message, is_durable: bool = False) -> None:
-        """Hands a new event to its listeners, and saves its ID when they have all finished.
-
-        is_durable    the log brings the event again after a restart, unless it is finished
-        """
+    def deliver_published(self, message: Message) -> None:
+        """Hands an event to its listeners, unless it is a duplicate."""
         room, trace, is_known = self._room, trace_of(message), self.knows(message)
         if not is_known and room.ledger.is_below_floor(trace):
             message.verified, message.author = False, None
             room.counters["history_unverified"] += 1
         room.history.add(message, wall_s())
-        if is_known:
-            return
-        room.ledger.add(trace)
-        receipt = None
+        if not is_known:
+            room.ledger.add(trace)
+            self.offer(message, id_of(trace))
+
+    def offer(self, message: Message, event_id: bytes) -> None:
+        """Saves the event's ID when all listeners have finished with it."""
+        room, receipt = self._room, None
         if room.shelf or room.is_ordered:
-            receipt = Receipt(is_durable, room.is_ordered)
-            receipt.actions.append(partial(self._finish, id_of(trace)))
-            self._watch(id_of(trace), receipt)
+            has_position = room.shelf is not None or not room.saves_reading
+            receipt = Receipt(has_position and message.cursor is not None, room.is_ordered)
+            receipt.actions.append(partial(self._finish, event_id))
+            self._watch(event_id, receipt)
         room.listeners.hand_out_message(message, receipt)
         room.listeners.hand_out("#message", message, receipt)
         if receipt:
             receipt.sign()
 
-    def is_in_progress(self, ids: tuple[bytes, ...]) -> bool:
-        """Whether a listener has the event with one of these IDs, or will get it."""
-        return any(self._unfinished[each]() for each in ids if each in self._unfinished)
+    def is_unfinished(self, event_id: bytes) -> bool:
+        return event_id in self._unfinished
+
+    def is_in_progress(self, event_id: bytes) -> bool:
+        """Whether a listener has the event, or will get it."""
+        return self.is_unfinished(event_id) and self._unfinished[event_id]() is not None
 
     def when_finished(self, ids: tuple[bytes, ...], action: Callable[[], None]) -> None:
         """Calls back when the application has finished the event with one of these IDs.
