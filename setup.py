@@ -14,6 +14,7 @@ else the system's. Without either they are left out, which SRPNODE_STRICT makes 
 import copy
 import multiprocessing
 import os
+import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -22,6 +23,13 @@ from Cython.Build import cythonize
 from Cython.Compiler import Errors
 from setuptools import Extension, setup
 from setuptools.command.build_ext import build_ext
+from setuptools.command.build_py import build_py
+
+if sys.platform != "linux":
+    sys.exit(
+        "srpnode's server, commands and Python client run only on Linux. On this system, use a "
+        "container or WSL 2, or srpnode.js in Node.js or a browser: see docs/install.md."
+    )
 
 sys.path.insert(0, str(Path(__file__).parent))
 from cext.declare import declare_counters, declare_headers
@@ -202,6 +210,19 @@ class ParallelBuild(build_ext):
         build_ext.build_extension(own, ext)
 
 
+class BuildWithPages(build_py):
+    """Adds srpnode.js and its pages for the HTTP service, if `make web` has built them."""
+
+    def run(self) -> None:
+        super().run()
+        if Path("web/dist/srpnode.js").exists():
+            target = Path(self.build_lib, "srpnode/service")
+            for path in (*Path("web/dist").glob("*.js"), *Path("web/examples").rglob("*")):
+                if path.suffix in (".html", ".js", ".css"):
+                    (target / path).parent.mkdir(parents=True, exist_ok=True)
+                    shutil.copyfile(path, target / path)
+
+
 def delete_stale_c(pyx: Path) -> None:
     """Deletes the generated C of a module if one of its sources is newer."""
     generated = GENERATED / pyx.with_suffix(".c")
@@ -238,6 +259,6 @@ write_if_new(CORE / "counters.pxd", declare_counters())
 declare_limits()
 setup(
     ext_modules=[] if "sdist" in sys.argv else extensions(),
-    cmdclass={"build_ext": ParallelBuild},
+    cmdclass={"build_ext": ParallelBuild, "build_py": BuildWithPages},
     options={"bdist_wheel": {"py_limited_api": "cp{}{}".format(*PYTHON_ABI)}},
 )

@@ -18,6 +18,13 @@ SHARED = {
     **dict.fromkeys(("peers", "block", "unblock", "blocks"), ("answers", "ask")),
 }
 
+# The names on PyPI of the modules that we import. Any other name there may be a stranger's.
+PROJECTS = {
+    **{name: name for name in ("aiohttp", "matplotlib", "pyroute2", "rich", "toml", "zeroconf")},
+    "nacl": "pynacl",
+    "systemd": "systemd-python",
+}
+
 
 def main(arguments: list[str] | None = None) -> int:
     """Runs one command; returns the exit status."""
@@ -51,8 +58,9 @@ def main(arguments: list[str] | None = None) -> int:
         package = str(error.name).partition(".")[0]
         if package == "srpnode":
             raise
-        project = "'srpnode[systemd]'" if package == "systemd" else "srpnode"
+        project = PROJECTS.get(package)
         remedy = f"apt install python3-{package}, or pip install {project}"
+        remedy = remedy if project else "install srpnode again, with its dependencies"
         print(f"the Python package {package} is missing: {remedy}", file=sys.stderr)
         return 1
     except KeyboardInterrupt:

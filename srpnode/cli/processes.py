@@ -49,7 +49,10 @@ def web(options: argparse.Namespace) -> int:
     try:
         from srpnode.gateway import service
     except ImportError as error:
-        remedy = "apt install srpnode-web, or SRPNODE_WEB=1 for a build from source"
+        if "libusrsctp" in str(error):
+            remedy = "apt install libusrsctp2, or your system's package of usrsctp"
+            raise OperatorError(f"the gateway for browsers needs libusrsctp: {remedy}") from error
+        remedy = "install the Debian package srpnode-web, or build with SRPNODE_WEB=1"
         raise OperatorError(f"the gateway for browsers is not installed: {remedy}") from error
     return service.run(loaded)
 
@@ -63,7 +66,9 @@ def http(options: argparse.Namespace) -> int:
     try:
         from srpnode.service import process
     except ImportError as error:
-        remedy = "apt install srpnode-web, or pip install 'srpnode[http]'"
+        if isinstance(error, ModuleNotFoundError) and not str(error.name).startswith("srpnode"):
+            raise  # main() names the missing package
+        remedy = "install the Debian package srpnode-web"
         raise OperatorError(f"the HTTP service is not installed ({error}): {remedy}") from error
     return process.run(loaded.config, options.config)
 

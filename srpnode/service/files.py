@@ -10,13 +10,18 @@ from aiohttp import web
 from srpnode.service.connections import connection_of
 from srpnode.service.counts import ANY_ORIGIN
 
-FOLDERS = (Path(__file__).parents[2] / "web", Path("/usr/share/srpnode/web"))  # clone, package
+FOLDERS = (
+    Path(__file__).with_name("web"),  # in the wheel
+    Path(__file__).parents[2] / "web",  # in a clone
+    Path("/usr/share/srpnode/web"),
+)
 LIBRARIES = ("srpnode.js", "yjs.js")
 TYPES = {".html": "text/html", ".js": "text/javascript", ".css": "text/css"}
 START = "/srp/"
 CHUNK_BYTES = 16_384
 MISSING = (
-    "srpnode.js and its pages are not installed: apt install srpnode-web, or `make web` in a clone"
+    "srpnode.js and its pages are not installed: run `make web` in the clone, or install the wheel "
+    "or the Debian package srpnode-web"
 )
 
 

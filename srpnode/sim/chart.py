@@ -29,7 +29,7 @@ svg { color: #1f2328 } .page { fill: #ffffff }
 def check(file: Path) -> None:
     """Raises OperatorError when no chart can be written there."""
     if importlib.util.find_spec("matplotlib") is None:
-        remedy = "apt install python3-matplotlib, or pip install 'srpnode[plots]'"
+        remedy = "apt install python3-matplotlib, or pip install matplotlib"
         raise OperatorError(f"charts need matplotlib: {remedy}")
     if not os.access(file.parent, os.W_OK):
         raise OperatorError(f"{file}: no directory that can be written to")

@@ -448,11 +448,16 @@ def test_pip_installs_a_peer_and_a_node_without_compiler(machine: Machine) -> No
     machine.run("ip", "address", "del", "192.0.2.9/32", "dev", "lo")
     assert {entry["address"] for entry in json.loads(said)} == {"192.0.2.9"}
 
+    pages = "from srpnode.service import files; files.FOLDERS = files.FOLDERS[:1]; "
+    pages += "assert not files.Files().are_missing"
+    machine.run("/root/env/bin/python", "-c", pages)
+    assert len([*machine.path("/root/env").glob("**/service/web/examples/start.html")]) == 1
+
     machine.run(*command[:2], "uninstall", "--yes", "toml")
     done = machine.run("/root/env/bin/srpnode", "check", "--print", check=False)
     assert done.returncode == 1
     assert done.stderr == (
-        "the Python package toml is missing: apt install python3-toml, or pip install srpnode\n"
+        "the Python package toml is missing: apt install python3-toml, or pip install toml\n"
     )
 
 

@@ -116,7 +116,7 @@ def test_figures_that_cannot_be_drawn_are_refused_before_the_run(
     monkeypatch.setitem(sys.modules, "matplotlib", None)
     assert main([small, "--svg", str(tmp_path / "figure.svg")]) == 1
     told = capsys.readouterr()
-    assert "pip install 'srpnode[plots]'" in told.err
+    assert "pip install matplotlib" in told.err
     assert told.out == ""
 
 
