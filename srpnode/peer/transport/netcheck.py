@@ -68,6 +68,8 @@ def explain_hidden_clients(service: Service) -> str | None:
         return None
     if listing.get("untrustedProxy"):
         remedy = "if that is the server's reverse proxy, add it to http.trusted_proxies"
+    elif listing.get("clientIsProxy"):
+        remedy = "make every proxy pass on X-Forwarded-For; in Caddy, set trusted_proxies"
     elif is_loopback(client) and not is_loopback(urlsplit(service.url).hostname or ""):
         remedy = "make the reverse proxy set X-Forwarded-For"
     else:

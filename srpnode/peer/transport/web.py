@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
 import importlib
 import json
 import os
 import socket
+import ssl
 import struct
 from collections.abc import AsyncIterator, Iterator
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit
 
 from srpnode import __version__
@@ -33,7 +35,7 @@ CHECK_ROUTE = "check the URL, and that the reverse proxy forwards /srp/ with its
 
 async def get(url: str, path: str) -> dict[str, Any]:
     """The JSON object at a path such as "/srp/peers". Raises ServiceError."""
-    async with await _open_session() as session:
+    async with await _open_session(url) as session:
         with _explained(url + path):
             async with asyncio.timeout(TIMEOUT_S):
                 status, body = await _request(session, url + path)
@@ -47,7 +49,7 @@ async def websocket(
     url: str, path: str, protocol: str, max_bytes: int, local: str = "0.0.0.0"
 ) -> AsyncIterator[ClientWebSocketResponse]:
     """An open WebSocket at a path such as "/srp/log". Raises ServiceError if it does not open."""
-    async with await _open_session(local) as session:
+    async with await _open_session(url, local) as session:
         with _explained(url + path):
             async with asyncio.timeout(TIMEOUT_S):
                 opened = await _upgrade(session, url + path, protocol, max_bytes)
@@ -79,7 +81,18 @@ class _Resolver:
         ]
 
 
-async def _open_session(local: str = "0.0.0.0") -> ClientSession:
+@functools.lru_cache(maxsize=1)
+def _tls_context(*_trust_variables: str | None) -> ssl.SSLContext:
+    """Accepts the authorities that curl and Node.js accept.
+
+    From version 3.13, Python alone refuses one without key usage, as `openssl req -x509` makes it.
+    """
+    context = ssl.create_default_context()
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+    return context
+
+
+async def _open_session(url: str, local: str = "0.0.0.0") -> ClientSession:
     try:
         await asyncio.to_thread(importlib.import_module, "aiohttp")  # too slow for the event loop
     except ImportError:
@@ -88,8 +101,12 @@ async def _open_session(local: str = "0.0.0.0") -> ClientSession:
     import aiohttp
 
     source = None if local == "0.0.0.0" else (local, 0)
+    options: dict[str, Any] = {"resolver": _Resolver(), "local_addr": source}
+    if url.startswith("https:"):
+        variables = map(os.environ.get, ("SSL_CERT_FILE", "SSL_CERT_DIR"))
+        options["ssl"] = await asyncio.to_thread(_tls_context, *variables)
     return aiohttp.ClientSession(
-        connector=aiohttp.TCPConnector(resolver=cast(Any, _Resolver()), local_addr=source),
+        connector=aiohttp.TCPConnector(**options),
         timeout=aiohttp.ClientTimeout(sock_connect=CONNECT_S),
         headers={"Accept-Encoding": "identity", "User-Agent": f"srpnode/{__version__}"},
         auto_decompress=False,
