@@ -31,6 +31,7 @@ _PARTS = {
     ),
     "delivery.store": ("remove_state",),
     "events": ("Events", "Message"),
+    "minting": ("mint",),
     "options": ("Options",),
     "transport.find": ("find_peers",),
     "network": ("Answer", "Info", "Network", "Reflector", "network"),

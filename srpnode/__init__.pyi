@@ -22,6 +22,7 @@ from srpnode.peer.errors import Undelivered as Undelivered
 from srpnode.peer.errors import UnreachableError as UnreachableError
 from srpnode.peer.events import Events as Events
 from srpnode.peer.events import Message as Message
+from srpnode.peer.minting import mint as mint
 from srpnode.peer.network import Answer as Answer
 from srpnode.peer.network import Info as Info
 from srpnode.peer.network import Network as Network

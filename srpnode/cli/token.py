@@ -3,13 +3,16 @@
 import argparse
 import json
 import math
+import os
+import sys
 import time
 
 from srpnode.config import issuers
 from srpnode.config.load import load
 from srpnode.config.schema import Config, Issuer
 from srpnode.core import tokens
-from srpnode.daemon.issuers import load_secret
+from srpnode.daemon.issuers import generated_files, load_secret
+from srpnode.daemon.state_dir import running_control_socket
 from srpnode.errors import OperatorError
 
 
@@ -17,18 +20,18 @@ def token(options: argparse.Namespace) -> int:
     """Prints a token. Raises OperatorError."""
     config = load(options.config).config
     issuer = _choose_issuer(config, options.issuer)
-    if options.subject in issuer.revoked:
+    if not options.subject:
+        raise OperatorError("the user ID is empty; name the user")
+    is_new = not all(map(os.path.exists, generated_files(config)))
+    secret = load_secret(config, issuer)
+    subject = tokens.subject_of(secret, issuer.name, options.subject)
+    if {options.subject, subject} & {*issuer.revoked}:
         raise OperatorError(f"{options.subject} is listed in `revoked`; choose another name")
+    if is_new and running_control_socket(config.state_dir):
+        print("warning: the secret is new; run `srpnode reload` to use it", file=sys.stderr)
     expires_s = math.ceil(time.time() + options.seconds)
-    prefix = f"{issuer.name}:{expires_s}:"
-    try:
-        if "/" in options.subject:  # would read as a guest's expiry
-            raise ValueError
-        text = tokens.derive(load_secret(config, issuer), prefix + options.subject).text
-    except ValueError:
-        most = tokens.CLAIMS_MAX - len(prefix)
-        raise OperatorError(f"the name must be 1 to {most} letters, digits, - or _") from None
-    result = {"token": text, "subject": f"{issuer.name}:{options.subject}", "expires": expires_s}
+    text = tokens.derive(secret, f"{issuer.name}:{expires_s}:{subject}").text
+    result = {"token": text, "subject": f"{issuer.name}:{subject}", "expires": expires_s}
     print(json.dumps(result, indent=2) if options.json else text)
     return 0
 

@@ -2,6 +2,7 @@
 
 import re
 
+from srpnode.config import secret_files
 from srpnode.config.schema import RULES_MAX, Config, Issuer
 from srpnode.config.validate import Validator
 
@@ -9,6 +10,7 @@ ISSUERS_MAX = 16  # core/gate.py
 REVOKED_MAX = 16_000  # the core has room for blocks besides
 NAME_MAX = 32
 SECRET = re.compile("[0-9a-fA-F]{64}")
+TOKEN = re.compile(r":[0-9]+:.*\.[0-9a-fA-F]{16}")
 PASTED = "must name a file, not hold the secret itself; move the secret to a file with mode 640"
 
 
@@ -34,6 +36,7 @@ def check(validator: Validator, config: Config) -> None:
             validator.report((*where, "secret_file"), PASTED)
         for name in sorted({*issuer.applications} - applications):
             validator.report((*where, "applications"), f"no [[application]] is named {name}")
+        _check_revoked(validator, (*where, "revoked"), issuer)
         if issuer.revoked and revoked > REVOKED_MAX:
             reason = f"more than {REVOKED_MAX} in all; remove those whose tokens have expired"
             validator.report((*where, "revoked"), reason)
@@ -42,9 +45,20 @@ def check(validator: Validator, config: Config) -> None:
         validator.report(("access", "federation_secret_file"), PASTED)
     if len(access.open_prefixes) > RULES_MAX:
         validator.report(("access", "open_prefixes"), f"more than {RULES_MAX}")
+    for name in ("credentials_file", "certificate_file"):
+        if problem := secret_files.find_exposure(getattr(config.history, name), "srpnode-http"):
+            validator.warn(("history", name), problem)
     is_restricted = access.require_token or access.only_applications or access.allow_clusters
     if config.issuer and not is_restricted:
         validator.warn(("issuer",), "the node still serves everyone; set access.require_token")
     if access.require_token and config.peer and not access.federation_secret_file:
         reason = "each [[peer]] is trusted by its address alone; set federation_secret_file"
         validator.warn(("access", "require_token"), reason)
+
+
+def _check_revoked(validator: Validator, where: tuple[str, int, str], issuer: Issuer) -> None:
+    """Any text can be a user ID, so a slip would revoke nobody."""
+    if any(not user or TOKEN.search(user) for user in issuer.revoked):
+        validator.report(where, "must list user IDs, not tokens or empty texts")
+    elif any(user.startswith(f"{issuer.name}:") or user != user.strip() for user in issuer.revoked):
+        validator.warn(where, f"a user ID usually has neither {issuer.name}: nor spaces around it")

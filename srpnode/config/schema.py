@@ -125,8 +125,8 @@ class Issuer:
     """File with 64 hexadecimal digits. All servers of a federation need the same."""
     applications: list[str] = field(default_factory=list, metadata=about(form="name"))
     """Its tokens are valid only for these [[application]] names; if empty, for every cluster."""
-    revoked: list[str] = field(default_factory=list, metadata=about(form="name"))
-    """Subjects whose tokens are refused."""
+    revoked: list[str] = field(default_factory=list, metadata=about())
+    """User IDs whose tokens are refused, or their subjects as `srpnode peers` shows them."""
     peers_per_subject: int = rate(0, 1_000_000)
     """Peers with tokens of one subject, guests included."""
 

@@ -5,6 +5,7 @@ No error and no repr() shows a key.
 
 from __future__ import annotations
 
+import base64
 import hmac
 import re
 from dataclasses import dataclass, field
@@ -13,6 +14,28 @@ from typing import NamedTuple
 CLAIMS_MAX = 52  # bytes; with a guest's expiry they fit the field `sig`
 NAME = "[A-Za-z0-9_-]+"
 CLAIMS = re.compile(f"({NAME}):([0-9]{{1,10}}):({NAME})(?:/([0-9]{{1,10}}))?")
+EXPIRY_DIGITS = 10
+HASH_CHARACTERS = 22  # of a subject: 132 bits
+HASH_LABEL = b"srp-subject1\0"  # no claims start like this, so a subject is never a token's key
+
+# What is wrong with a text that is no token: the first pattern that matches all of it.
+MISTAKES = {
+    r"(Bearer )?eyJ[^.]*\.[^.]*\.[^.]*": (
+        "this is a JWT, not an access token: mint() makes one for the user who has logged in"
+    ),
+    r"[^:]+:([0-9]{11,}|[0-9]+\.[0-9]+):.*\.[0-9a-fA-F]{64}": (
+        "the access token's expiry must be whole seconds since 1970, not milliseconds: use mint()"
+    ),
+    rf"{NAME}:[0-9]+:{NAME}(/[0-9]{{1,10}})?\.[0-9a-fA-F]{{64}}": (
+        f"the access token's ISSUER:EXPIRY:SUBJECT has more than {CLAIMS_MAX} characters: "
+        "mint() takes any user ID"
+    ),
+    r"[^:]+:[0-9]+:.+\.[0-9a-fA-F]{64}": (
+        "the access token's issuer and subject may have only letters, digits, - and _: "
+        "mint() takes any user ID"
+    ),
+}
+TRUNCATED = "the access token is truncated or mistyped: copy all of it again"
 
 # By their number on the wire, as in verdicts.pxd. The last five are findings about nodes.
 VERDICTS = (
@@ -81,11 +104,22 @@ def read_claims(text: str) -> Claims:
 
 def read(text: object) -> Token:
     """Parses the text of a token. Raises ValueError."""
-    claims, _, key = text.strip().rpartition(".") if isinstance(text, str) else ("", "", "")
-    if not claims or not re.fullmatch("[0-9a-fA-F]{64}", key):
-        raise ValueError("the access token is truncated or mistyped: copy all of it again")
-    read_claims(claims)
+    text = text.strip() if isinstance(text, str) else ""
+    claims, _, key = text.rpartition(".")
+    match = CLAIMS.fullmatch(claims)
+    if not match or match.end(3) > CLAIMS_MAX or not re.fullmatch("[0-9a-fA-F]{64}", key):
+        found = (message for pattern, message in MISTAKES.items() if re.fullmatch(pattern, text))
+        raise ValueError(next(found, TRUNCATED))
     return Token(claims, bytes.fromhex(key))
+
+
+def subject_of(secret: bytes, issuer: str, user: str) -> str:
+    """A user ID itself if it fits into a token, else its keyed hash."""
+    room = CLAIMS_MAX - len(f"{issuer}::") - EXPIRY_DIGITS
+    if len(user) <= room and re.fullmatch(NAME, user):
+        return user
+    digest = hmac.digest(secret, HASH_LABEL + user.encode(errors="surrogatepass"), "sha256")
+    return base64.urlsafe_b64encode(digest).decode()[: min(room, HASH_CHARACTERS)]
 
 
 def derive(secret: bytes, claims: str) -> Token:

@@ -11,6 +11,7 @@ from srpnode import parse
 from srpnode.config.schema import RULES_MAX, Access
 from srpnode.config.values import ID_PATTERN
 from srpnode.core import tokens
+from srpnode.core.gate import Issuer
 from srpnode.daemon.journal import Journal
 from srpnode.daemon.state_files import StateFile
 from srpnode.errors import OperatorError
@@ -81,13 +82,20 @@ class Blocks:
         """[access] with the blocks. Raises OperatorError if the core has no room for all rules."""
         return merge(access, self._blocks, has_issuers)
 
-    def subjects(self) -> frozenset[str]:
-        return frozenset(filter(is_subject, self._blocks))
+    def subjects(self, issuers: Iterable[Issuer]) -> frozenset[str]:
+        """As tokens name them. A block keeps the user ID, so it outlasts a change of the secret."""
+        secrets = {issuer.name: issuer.secret for issuer in issuers}
+        blocked = (what.split(":", 1) for what in self._blocks if is_subject(what))
+        return frozenset(
+            f"{name}:{tokens.subject_of(secrets.get(name, b''), name, user)}"
+            for name, user in blocked
+        )
 
 
 def is_subject(what: str) -> bool:
-    """Whether this is the ISSUER:SUBJECT of access tokens."""
-    return bool(re.fullmatch(f"{tokens.NAME}:{tokens.NAME}", what))
+    """Whether this is ISSUER:USER, and does not look like an IPv6 address or prefix."""
+    is_ipv6 = re.fullmatch(r"[0-9a-fA-F]{0,4}(:[0-9a-fA-F.]*){2,}(%\w+)?(/[0-9]+)?", what)
+    return not is_ipv6 and bool(re.fullmatch(f"{tokens.NAME}:(?!//).+", what))
 
 
 def merge(access: Access, blocked: Collection[str], has_issuers: bool = False) -> Access:

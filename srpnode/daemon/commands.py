@@ -98,7 +98,11 @@ class Commands:
         }
         status["processes"] = self.parts.describe(status, self.listing.configured_s)
         self._edits.look(self.identities.config)
-        self.health.pending = [*self._edits.conditions(status["processes"], self._was_refused)]
+        changed = issuers.find_changed(self.identities.config, self.identities.gate)
+        self.health.pending = [
+            *self._edits.conditions(status["processes"], self._was_refused),
+            *(("reload_pending", f"{path} is not the secret in use") for path in changed),
+        ]
         self._gateway_usage.add_to(status["identities"][0]["applications"], self.identities.config)
         self.health.is_unsaved = volume.is_unsaved or self.policy.blocks.is_unsaved
         self.health.is_refilling = self.identities.refill.is_running
@@ -154,7 +158,7 @@ class Commands:
     def _report_block(self, row: dict[str, Any], change: str) -> dict[str, Any]:
         """Logs a change of the blocks. Returns the response to the command."""
         what = row["what"]
-        if "/" in what and self.log.addresses.form != "full":
+        if "/" in what and not is_subject(what) and self.log.addresses.form != "full":
             what = self.log.addresses.show(what.partition("/")[0])
         self.log.write(journal.BLOCK, f"{what} {change}")
         return row | {"warnings": [UNSAVED]} if self.policy.blocks.is_unsaved else row

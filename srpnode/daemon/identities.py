@@ -18,6 +18,7 @@ from srpnode.daemon.interfaces import Snapshot
 from srpnode.daemon.journal import Journal
 from srpnode.daemon.policy import Policy
 from srpnode.daemon.refill import Refill
+from srpnode.daemon.refusals import log_refusal
 from srpnode.daemon.volume import volume_of
 from srpnode.daemon.worker import Start, Worker
 from srpnode.net.sockets import Inherited
@@ -142,11 +143,15 @@ class Identities:
 
     def _complete(self, gate: Gate, config: Config) -> Gate:
         is_exhausted = self._policy.volume.exceeded and config.limits.volume_action == "refuse"
-        return replace(gate, blocked=self._policy.blocks.subjects(), is_exhausted=is_exhausted)
+        blocked = self._policy.blocks.subjects(gate.issuers)
+        return replace(gate, blocked=blocked, is_exhausted=is_exhausted)
 
     def check_access(self, request: dict[str, Any]) -> dict[str, Any]:
         """Judges a client of the HTTP service. Raises OperatorError."""
-        return check(self.gate, self._rules, request)
+        result = check(self.gate, self._rules, request)
+        claims = str(request.get("claims", ""))
+        log_refusal(self._log, result["verdict"], claims, str(request["address"]))
+        return result
 
     def _tell_gateway(self, config: Config) -> None:
         self._rules, terms = self._policy.published(config)

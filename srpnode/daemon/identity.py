@@ -11,6 +11,7 @@ from dataclasses import dataclass
 
 from nacl.bindings import crypto_sign_seed_keypair
 
+from srpnode.config import secret_files
 from srpnode.daemon import state_dir
 from srpnode.errors import OperatorError
 
@@ -51,11 +52,10 @@ def load_or_make(directory: str, name: str) -> Identity:
 
 def was_replaced(directory: str, name: str, peer_id: str) -> bool:
     """Whether the next start would not find the key of this peer ID."""
-    path = state_dir.follow_secret(path_of(directory, name))
     try:
-        with open(os.open(path, state_dir.READ), "rb") as file:
-            return peer_id.encode() not in (file.read(state_dir.SECRET_MAX) or b"")
-    except OSError:
+        text = secret_files.read(path_of(directory, name), may_be_exposed=True)
+        return peer_id.encode() not in text
+    except OperatorError:
         return True
 
 

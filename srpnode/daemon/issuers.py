@@ -3,18 +3,18 @@
 import ipaddress
 import os
 import secrets
-import stat
 from collections.abc import Iterator
 
 from srpnode import parse
-from srpnode.config import issuers
+from srpnode.config import issuers, secret_files
 from srpnode.config.applications import cluster_id
 from srpnode.config.schema import Config, Issuer
-from srpnode.core import gate
+from srpnode.core import gate, tokens
 from srpnode.daemon import state_dir
 from srpnode.errors import OperatorError
 
 FEDERATION_SECRETS = 2  # the old one and the new one
+GROUP = "srpnode"
 GENERATE = "`openssl rand -hex 32` generates one"
 
 
@@ -28,10 +28,16 @@ def load_gate(config: Config) -> gate.Gate:
         return gate.Issuer(issuer.name, load_secret(config, issuer), own, issuer.peers_per_subject)
 
     path = access.federation_secret_file
+    loaded = tuple(map(load, named))
+    revoked = (
+        f"{issuer.name}:{tokens.subject_of(issuer.secret, issuer.name, user)}"
+        for settings, issuer in zip(named, loaded, strict=True)
+        for user in settings.revoked
+    )
     return gate.Gate(
         requires_token=access.require_token,
-        issuers=tuple(map(load, named)),
-        revoked=frozenset(f"{each.name}:{subject}" for each in named for subject in each.revoked),
+        issuers=loaded,
+        revoked=frozenset(revoked),
         open_prefixes=tuple(map(ipaddress.ip_network, access.open_prefixes)),
         secrets=_read(path, FEDERATION_SECRETS) if path else (),
         requires_secret=not access.federation_secret_optional,
@@ -55,33 +61,47 @@ def named_files(config: Config) -> dict[str, int]:
     return {path: most for path, most in files.items() if path}
 
 
+def generated_files(config: Config) -> list[str]:
+    """The secret files in state_dir, whether they exist or not."""
+    return [_default_path(config, at) for at in issuers.effective(config) if not at.secret_file]
+
+
 def find_problems(config: Config) -> Iterator[str]:
     """Generates nothing, and skips the files that only this user cannot read."""
-    own = [_default_path(config, at) for at in issuers.effective(config) if not at.secret_file]
-    for path, most in (dict.fromkeys(filter(os.path.exists, own), 1) | named_files(config)).items():
+    files = [(path, 1, "") for path in generated_files(config) if os.path.exists(path)]
+    files += [(path, most, GROUP) for path, most in named_files(config).items()]
+    for path, most, group in files:
         try:
-            _read(path, most)
+            _read(path, most, group)
         except OperatorError as error:
             if not isinstance(error.__cause__, PermissionError):
                 yield str(error)
+
+
+def find_changed(config: Config, running: gate.Gate) -> Iterator[str]:
+    """The files that no longer hold the secrets in use. Generates nothing."""
+    files = [(config.access.federation_secret_file, GROUP, running.secrets)]
+    for settings, issuer in zip(issuers.effective(config), running.issuers, strict=False):
+        path = settings.secret_file or _default_path(config, settings)
+        files.append((path, GROUP if settings.secret_file else "", (issuer.secret,)))
+    for path, group, in_use in files:
+        try:
+            if path and _read(path, len(in_use), group) != in_use:
+                yield path
+        except OperatorError:
+            yield path
 
 
 def _default_path(config: Config, issuer: Issuer) -> str:
     return os.path.join(config.state_dir, f"{issuer.name}.secret")
 
 
-def _read(path: str, most: int) -> tuple[bytes, ...]:
+def _read(path: str, most: int, group: str = GROUP) -> tuple[bytes, ...]:
     try:
-        with open(os.open(path, os.O_RDONLY | os.O_NONBLOCK), "rb") as file:
-            if os.fstat(file.fileno()).st_mode & stat.S_IRWXO:
-                remedy = f"chgrp srpnode {path} && chmod 640 {path}"
-                raise OperatorError(f"{path}: the secret is open to other users; {remedy}")
-            return _parse(path, file.read(state_dir.SECRET_MAX) or b"", most)
-    except OSError as error:
-        is_missing = isinstance(error, FileNotFoundError)
-        remedy = GENERATE if is_missing else "the user of the node must be able to read it"
-        problem = f"the secret cannot be read ({error.strerror})"
-        raise OperatorError(f"{path}: {problem}; {remedy}") from error
+        return _parse(path, secret_files.read(path, group), most)
+    except secret_files.MissingError:
+        problem = "the secret cannot be read, because there is no such file"
+        raise OperatorError(f"{path}: {problem}; {GENERATE}") from None
 
 
 def _parse(path: str, data: bytes, most: int) -> tuple[bytes, ...]:

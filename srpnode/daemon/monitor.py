@@ -6,6 +6,7 @@ from typing import Any
 
 from srpnode.daemon import info, journal
 from srpnode.daemon.journal import Journal, Kind, Level
+from srpnode.daemon.refusals import log_refusal
 from srpnode.daemon.worker import Worker
 from srpnode.errors import OperatorError
 from srpnode.net import filter as net_filter
@@ -57,6 +58,9 @@ class Monitor:
             kind_of_nat = info.NAT_NAMES.get(event["natType"], "of no known kind")
             text = f"{name}: NAT type {event['natType']}, {kind_of_nat}"
             self._log.write(journal.ADDRESS, text, level=Level.NOTICE)
+            return
+        verdict = (event["reason"] or "").removeprefix("drop_")
+        if log_refusal(self._log, verdict, event["claims"], event["address"]):
             return
         kind, text = EVENTS[event["event"]]
         where = self._log.addresses.show(event["address"], event["port"])

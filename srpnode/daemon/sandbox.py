@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from srpnode import parse
+from srpnode.config import secret_files
 from srpnode.config.load import Loaded
 from srpnode.config.schema import DEFAULT_FILE, Config
 from srpnode.daemon import issuers
@@ -26,7 +27,7 @@ class Needs:
     unit: str  # also the name of its user and group
     directories: dict[str, str]  # to write in, by key
     ports: dict[str, int]  # by key
-    secrets: list[str] = field(default_factory=list)
+    secrets: dict[str, str] = field(default_factory=dict)  # and how to make each readable
 
 
 def find_problems(loaded: Loaded) -> Iterator[str]:
@@ -40,12 +41,11 @@ def find_problems(loaded: Loaded) -> Iterator[str]:
             continue
         user = unit.get("User") or needs.unit
         for path in (f"{DEFAULT_FILE}.d", *loaded.files, *needs.secrets):
-            if _is_hidden(unit, path):
+            if _is_hidden(unit, path) and not _is_below(path, [*needs.directories.values()]):
                 yield f"{path}:1: file: the sandbox of {needs.unit} hides it; move it to /etc"
             elif os.path.exists(path) and _is_denied(unit, user, "-r", path):
-                for_group = f"chgrp {needs.unit} {path} && chmod 640"
-                remedy = for_group if path in needs.secrets else "chmod a+rX"
-                yield f"{path}:1: file: the user {user} cannot read it; {remedy} {path}"
+                remedy = needs.secrets.get(path, f"chmod a+rX {path}")
+                yield f"{path}:1: file: the user {user} cannot read it; {remedy}"
         yield from _unwritable(needs, unit, user)
         yield from _privileged(needs, unit)
 
@@ -63,13 +63,17 @@ def _needs(config: Config) -> Iterator[Needs]:
     ports |= {f"listen.{at.name}.probe_port": at.probe_port for at in config.listen}
     ports["metrics.listen"] = _port_of(config.metrics.listen)
     paths = {"state_dir": config.state_dir, "control.socket": _parent(config.control.socket)}
-    yield Needs("srpnode", paths, ports, [*issuers.named_files(config)])
+    secrets = {at: secret_files.hand_over(at) for at in issuers.generated_files(config)}
+    secrets |= {at: secret_files.hand_over(at, "srpnode") for at in issuers.named_files(config)}
+    yield Needs("srpnode", paths, ports, secrets)
     paths = {"web.state_dir": web.state_dir, "web.status_file": _parent(web.status_file)}
     yield Needs("srpnode-web", paths, {"web.port": web.port})
     if http.listen:
         paths = {"http.state_dir": http.state_dir, "http.status_file": _parent(http.status_file)}
         ports = {"http.listen": _port_of(http.listen)}
-        yield Needs("srpnode-http", paths, ports, [*nats_files(config).values()])
+        files = nats_files(config).values()
+        secrets = {at: secret_files.hand_over(at, "srpnode-http") for at in files}
+        yield Needs("srpnode-http", paths, ports, secrets)
 
 
 def _parent(path: str) -> str:

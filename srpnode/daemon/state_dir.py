@@ -7,10 +7,10 @@ import os
 import stat
 from collections.abc import Callable, Iterator
 
+from srpnode.config import secret_files
 from srpnode.errors import OperatorError
 
 READ = os.O_RDONLY | os.O_CLOEXEC | os.O_NOFOLLOW | os.O_NONBLOCK
-SECRET_MAX = 4_096  # bytes; keys have less than 1000
 
 
 def remedy_for(error: OSError, directory: str) -> str:
@@ -20,7 +20,7 @@ def remedy_for(error: OSError, directory: str) -> str:
     if error.errno == errno.EROFS:
         return f"create {directory}, and add ReadWritePaths={directory} with `systemctl edit`"
     if error.errno == errno.ELOOP:
-        return "use a regular file; a key may also be a link to a file on a read-only mount"
+        return "use a regular file"
     if not isinstance(error, PermissionError):
         return f"check that {directory} is a directory of regular files"
     if os.access(directory, os.W_OK):
@@ -39,19 +39,8 @@ def prepare(state_dir: str) -> None:
     except OSError as error:
         problem = f"cannot be created ({error.strerror}); {remedy_for(error, state_dir)}"
         raise OperatorError(f"{state_dir}: {problem}") from None
-    if _foreign_permissions(found, state_dir) & (stat.S_IWGRP | stat.S_IWOTH):
+    if secret_files.foreign_permissions(found, state_dir) & (stat.S_IWGRP | stat.S_IWOTH):
         raise OperatorError(f"{state_dir}: others can write to it; chmod 700 {state_dir}")
-
-
-def _foreign_permissions(found: os.stat_result, directory: str) -> int:
-    """The permission bits that other users have.
-
-    Kubernetes hands a volume to a pod through its group (fsGroup), and makes the directories
-    setgid. Elsewhere our group counts as foreign, because operators are members of it.
-    """
-    is_own_group = found.st_gid in (os.getegid(), *os.getgroups())
-    is_volume = is_own_group and os.stat(directory).st_mode & stat.S_ISGID
-    return found.st_mode & (stat.S_IRWXO if is_volume else stat.S_IRWXO | stat.S_IRWXG)
 
 
 @contextlib.contextmanager
@@ -95,10 +84,8 @@ def running_control_socket(state_dir: str) -> str:
 
 def load_or_make(path: str, make: Callable[[], bytes]) -> bytes:
     """Reads a secret file. Makes it if there is none. Raises OperatorError."""
-    try:
-        return _read_secret(path)
-    except FileNotFoundError:
-        pass
+    with contextlib.suppress(secret_files.MissingError):
+        return secret_files.read(path)
     try:
         temporary = _write_temporary(path, make())
         try:
@@ -113,29 +100,7 @@ def load_or_make(path: str, make: Callable[[], bytes]) -> bytes:
             f"cannot be written ({error.strerror}); {remedy_for(error, os.path.dirname(path))}"
         )
         raise OperatorError(f"{path}: {problem}") from None
-    return _read_secret(path)
-
-
-def follow_secret(path: str) -> str:
-    """The target of a link into a read-only file system, such as a secret volume; else `path`."""
-    with contextlib.suppress(OSError):
-        if os.statvfs(path).f_flag & os.ST_RDONLY:
-            return os.path.realpath(path)
-    return path
-
-
-def _read_secret(path: str) -> bytes:
-    path = follow_secret(path)
-    try:
-        with open(os.open(path, READ), "rb") as file:
-            if _foreign_permissions(os.fstat(file.fileno()), os.path.dirname(path) or "."):
-                raise OperatorError(f"{path}: open to other users; chmod 600 {path}")
-            return file.read(SECRET_MAX)
-    except FileNotFoundError:
-        raise
-    except OSError as error:
-        remedy = remedy_for(error, os.path.dirname(path))
-        raise OperatorError(f"{path}: cannot be read ({error.strerror}); {remedy}") from None
+    return secret_files.read(path)
 
 
 def write_over(path: str, data: bytes) -> None:

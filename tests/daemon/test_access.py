@@ -24,6 +24,7 @@ from tests.daemon.command import srpnode
 from tests.interop.waiting import DEADLINE_S, eventually
 from tests.peer.conftest import asynchronous
 
+ROOT = Path(__file__).parents[2]
 PRIVATE = "[access]", "require_token = true"
 CHAT = "[[application]]", 'name = "chat"'
 CLUSTER, KEY = Encryption.create_cluster_id("chat"), Encryption.create_shared_key("room")
@@ -85,6 +86,14 @@ async def test_each_refusal_of_a_token_is_a_typed_error(make_node):
     given = None, mint(node).replace("ann", "bob"), lambda: mint(node, "ann", -1), mint(node, "eve")
     codes = await asyncio.gather(*(refusal(node, token) for token in given))
     assert codes == ["token_missing", "token_invalid", "token_expired", "token_revoked"]
+    for line in (
+        "refused a client at 127.0.0.1: it has no access token",
+        "refused a client that claims to be node:bob at 127.0.0.1: its token was not minted",
+        r"refused node:ann at 127.0.0.1: its token expired \d+ s ago",
+        "refused node:eve at 127.0.0.1: its subject is revoked",
+    ):
+        while not re.search(line, "\n".join(node.lines)):
+            node.wait_for("refused")
 
 
 @asynchronous
@@ -208,15 +217,14 @@ def test_secrets_and_tokens_may_be_saved_on_windows(tmp_path, encoding):
         token_of(Namespace(token=str(file)))
 
 
-def test_the_node_checks_the_documented_tokens_for_the_http_service(make_node):
+def test_the_node_checks_the_documented_tokens_for_the_http_service(make_node, monkeypatch):
     issuer = "[[issuer]]", 'name = "node"', 'applications = ["chat"]'
     node = start(make_node, *PRIVATE, *CHAT, *issuer)
-    manual = (Path(__file__).parents[2] / "docs/access.md").read_text()
-    python, script = (
-        re.search(f"```{at}\n(import.*?)```", manual, re.S)[1] for at in ("python", "js")
-    )
+    manual = (ROOT / "docs/access.md").read_text()
+    python, script = (re.search(f"```{at}\n(.*?)```", manual, re.S)[1] for at in ("python", "js"))
+    monkeypatch.chdir(node.directory / "state")
     exec(python, names := {})
-    script += f"console.log(mint('{secret_of(node)}', 'ann'))"
+    script = script.replace("'srpnode'", f"'{ROOT}/web/src/node.js'") + "console.log(token)"
     from_node = subprocess.check_output(["node", "--input-type=module"], input=script, text=True)
 
     def check(text, cluster=CLUSTER, context=b"nonce"):
@@ -230,10 +238,13 @@ def test_the_node_checks_the_documented_tokens_for_the_http_service(make_node):
             sock.sendall(json.dumps(request).encode() + b"\n")
             return json.loads(sock.recv(4096))["result"]["verdict"]
 
-    assert check(from_node) == check(names["mint"](secret_of(node), "ann")) == "admitted"
+    assert check(from_node) == check(names["token"]) == "admitted"
     assert check(None) == "token_missing"
     assert check(from_node, context=b"other") == "token_invalid"
     assert check(from_node, cluster=bytes(32)) == "cluster"
     assert check(mint(node, seconds=-1)) == "token_expired"
-    control.ask(node.config, "block", what="node:ann", seconds=60)
-    assert check(from_node) == "token_revoked"
+    control.ask(node.config, "block", what="node:alice@example.org", seconds=60)
+    assert check(from_node) == check(names["token"]) == "token_revoked"
+    node.wait_for(
+        f"refused node:{tokens.read_claims(from_node.split('.')[0]).subject} at 192.0.2.1"
+    )

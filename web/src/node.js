@@ -11,6 +11,7 @@ import { openWhenFree } from './nodejs/lock.js'
 import { removeStateWith, startNetwork } from './network.js'
 
 export * from './api.js'
+export { mint } from './nodejs/mint.js'
 
 const STATE_MS = 15_000
 

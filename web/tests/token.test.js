@@ -6,6 +6,7 @@ import { after, test } from 'node:test'
 import { fromHex, toHex, toUint } from '../src/base/bytes.js'
 import { Clock } from '../src/base/clock.js'
 import { Core } from '../src/core/core.js'
+import { mint } from '../src/nodejs/mint.js'
 import { PING, PONG, decode, encode } from '../src/wire/packet.js'
 import { EXPLANATIONS, Token, VERDICTS } from '../src/wire/token.js'
 
@@ -37,6 +38,25 @@ for (const { text, ...expected } of v.tokens) {
 test('malformed tokens and verdicts match', () => {
   for (const text of v.malformed) assert.throws(() => new Token(text), RangeError, text)
   assert.deepEqual([VERDICTS, EXPLANATIONS], [v.verdicts, v.explanations])
+})
+
+for (const { text, says } of v.mistakes) {
+  test(`the error for ${text.slice(0, 30)} says "${says}"`, () => {
+    assert.throws(() => new Token(text), new RegExp(says))
+  })
+}
+
+for (const { issuer, user, subject } of v.subjects) {
+  test(`mint() gives ${JSON.stringify(user)} the subject ${subject}`, () => {
+    const token = new Token(mint(`${v.secret}\n`, user, { issuer, validForMs: '2h' }))
+    assert.equal(token.claims.split(':')[2], subject)
+    assert.equal(Math.round((token.expiresMs - Date.now()) / 3_600_000), 2)
+  })
+}
+
+test('mint() refuses a missing user or a wrong secret, which it does not quote', () => {
+  for (const user of [undefined, null, '', {}]) assert.throws(() => mint(v.secret, user), /user: /)
+  assert.throws(() => mint(v.secret.slice(1), 'ann'), /^RangeError: secret: [^01]*$/)
 })
 
 test('only a node gets a proof', () => {

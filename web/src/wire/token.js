@@ -7,10 +7,36 @@ import { isIpv6, writeEndpoint } from './address.js'
 import { readTrailer } from './pathwire.js'
 
 const TOKEN = /^(([\w-]+:(\d{1,10}):[\w-]+)(?:\/(\d{1,10}))?)\.([\da-f]{64})$/i
-const CLAIMS_MAX = 52 // without a guest's expiry
+export const CLAIMS_MAX = 52 // without a guest's expiry
 const IPV4_MAPPED = fromHex('00000000000000000000ffff')
 const CHALLENGE = 0x41
 const [MARK_AT, MARK_CHECKS, MARK_ADMITTED] = [25, 1, 2]
+
+/**
+ * What is wrong with a text that is no token: the first pattern that matches.
+ * @type {[RegExp, string][]}
+ */
+const MISTAKES = [
+  [
+    /^(Bearer )?eyJ[^.]*\.[^.]*\.[^.]*$/,
+    'this is a JWT, not an access token: mint() makes one for the user who has logged in'
+  ],
+  [
+    /^[^:]+:(\d{11,}|\d+\.\d+):.*\.[\da-f]{64}$/i,
+    "the access token's expiry must be whole seconds since 1970, not milliseconds: use mint()"
+  ],
+  [
+    /^[\w-]+:\d+:[\w-]+(\/\d{1,10})?\.[\da-f]{64}$/i,
+    `the access token's ISSUER:EXPIRY:SUBJECT has more than ${CLAIMS_MAX} characters: ` +
+      'mint() takes any user ID'
+  ],
+  [
+    /^[^:]+:\d+:.+\.[\da-f]{64}$/i,
+    "the access token's issuer and subject may have only letters, digits, - and _: " +
+      'mint() takes any user ID'
+  ],
+  [/^/, 'the access token is truncated or mistyped: copy all of it again']
+]
 
 export const READS_VERDICTS = 16 // a trait
 
@@ -55,9 +81,10 @@ export class Token {
    * @param {unknown} text
    */
   constructor(text) {
-    const match = typeof text === 'string' && TOKEN.exec(text.trim())
+    const trimmed = typeof text === 'string' ? text.trim() : ''
+    const match = TOKEN.exec(trimmed)
     if (!match || match[2].length > CLAIMS_MAX) {
-      throw new RangeError('the access token is truncated or mistyped: copy all of it again')
+      throw new RangeError(MISTAKES.find(([pattern]) => pattern.test(trimmed))[1])
     }
     const [, claims, , expiry, guestExpiry = expiry, key] = match
     this.claims = claims
