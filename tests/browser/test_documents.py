@@ -29,11 +29,12 @@ OFFLINE = f"""table inet restriction {{ chain forward {{
 REACT_MAIN = """
 import { StrictMode } from 'react'
 import { createRoot } from 'react-dom/client'
-import { Encryption, network } from 'srpnode'
+import { network } from 'srpnode'
 
 const clusterId = await Encryption.createClusterId('srpnode yjs')
 const net = await network({ clusterId, peers: 'https://node.example.org' })
-createRoot(document.body).render(<StrictMode><Notes name="notes" network={net} /></StrictMode>)
+const notes = <Notes name="notes" password={location.hash.slice(1)} network={net} />
+createRoot(document.body).render(<StrictMode>{notes}</StrictMode>)
 """
 
 
@@ -150,7 +151,7 @@ def test_fifty_documents_on_one_network_work_like_one(pages, peers, title):
         Editor(pages[1], each, peers, isShared=True).wait(text=each, cursors=2, synced=True)
 
 
-def test_the_page_and_the_react_component_of_the_manual_edit_together(manual, pages):
+def test_the_page_and_the_react_component_of_the_manual_edit_together(manual, pages, title):
     plain, react = pages
 
     def shows(page, letters):
@@ -158,7 +159,7 @@ def test_the_page_and_the_react_component_of_the_manual_edit_together(manual, pa
         eventually(lambda: sorted(page.request("edited")["text"]) == list(letters), letters)
 
     for page, name in ((plain, "page"), (react, "notes")):
-        visit(page, f"/manual/{name}.html")
+        visit(page, f"/manual/{name}.html#{title}")
         shows(page, "")
     react.request("paste", text="a", key="End")
     shows(plain, "a")

@@ -13,6 +13,7 @@ from tests.node import WEB, web_dir
 from tests.node import node as nodejs
 
 DOCS = WEB.parent / "docs"
+KEY = "5be1c09a7d43f6e28c7b10d94fa3e6c2"
 
 
 @pytest.fixture
@@ -29,7 +30,7 @@ def start(node, tmp_path):
         source, *_ = re.findall(r"```js\n(.*?)```", (DOCS / page).read_text(), re.DOTALL)
         (tmp_path / f"{word}.mjs").write_text(source)
         with (tmp_path / word).open("w") as output:
-            command = [nodejs(), f"{word}.mjs", peers, word]
+            command = [nodejs(), f"{word}.mjs", peers, *([KEY] if page == "yjs.md" else []), word]
             processes.append(subprocess.Popen(command, cwd=tmp_path, stdout=output))
         return processes[-1], (tmp_path / word).read_text
 

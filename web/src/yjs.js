@@ -1,19 +1,20 @@
-/** A Yjs provider with the interface of y-webrtc's, whose server also keeps the document. */
+/** A Yjs provider with the interfaces of y-webrtc and y-websocket. Its server keeps the document. */
 
 import { ClosedError, Encryption, StalledError, network } from 'srpnode'
 import * as presence from 'y-protocols/awareness'
 import { startTimer } from './base/clock.js'
 import { milliseconds } from './base/parse.js'
+import { warnOnce } from './base/warn.js'
 import { Binding } from './yjs/binding.js'
 import { Neighbours } from './yjs/neighbours.js'
 import { disconnected } from './yjs/tasks.js'
 
 const FLUSH_MS = 60_000
-const STATUS_EVENTS = /** @type {const} */ ({
-  connected: 'status',
-  saved: 'saved',
-  synced: 'synced'
-})
+const PASSWORD_LENGTH_MIN = 16
+
+const GUESSABLE =
+  "the password is missing or short, so the server's operator can guess the document's key: " +
+  'give new documents a random one, such as `await Encryption.createId()`'
 
 const closed = () =>
   new ClosedError("the provider's network or room was closed: destroy the provider first")
@@ -22,6 +23,8 @@ const closed = () =>
  * @typedef {object} OwnOptions
  * @property {string} [password]  part of the room key, along with the room name
  * @property {presence.Awareness} [awareness]
+ * @property {boolean} [connect]  false: wait for connect()
+ * @property {boolean} [disableBc]  true: reach other tabs only through the network
  * @property {import('srpnode').Network} [network]  a running peer to use instead of a new one
  */
 
@@ -29,11 +32,14 @@ const closed = () =>
 
 /**
  * @typedef {object} ProviderEvents
- * @property {{connected: boolean}} status
+ * @property {{connected: boolean, status: 'connected' | 'disconnected'}} status
+ * @property {{expired: boolean}} expired
  * @property {{synced: boolean}} synced
+ * @property {boolean} sync  the same, as y-websocket reports it
  * @property {{saved: boolean}} saved
  * @property {{added: string[], removed: string[], peers: string[]}} peers
  * @property {Error} error
+ * @property {{code: string, message: string}} warning
  */
 
 export class SrpProvider {
@@ -41,6 +47,8 @@ export class SrpProvider {
   binding = null
   /** @internal @type {string[]} */
   lastErrors = []
+  /** @internal @type {Set<string>} */
+  warnings = new Set()
 
   /**
    * @param {string} roomName
@@ -54,6 +62,10 @@ export class SrpProvider {
     this.awareness = this.options.awareness ?? new presence.Awareness(doc)
     this.connected = false
     this.synced = false
+    /** Whether the server once had this document, and no longer has it. */
+    this.expired = false
+    /** Whether connect() was called last, and not disconnect(). */
+    this.shouldConnect = false
     /** Whether the server has our changes, and all that they build on. */
     this.saved = !doc.store.clients.size
     /** @type {{name: string, callback: (value: any) => unknown, isOnce: boolean}[]} */
@@ -63,7 +75,16 @@ export class SrpProvider {
     this.destroy = this.destroy.bind(this)
     doc.on('destroy', this.destroy)
     doc.on('update', this.noteUpdate)
-    this.connect()
+    if (this.options.connect ?? true) this.connect()
+  }
+
+  /** The name of `connected` in y-websocket. */
+  get wsconnected() {
+    return this.connected
+  }
+
+  get wsconnecting() {
+    return this.shouldConnect && !this.connected
   }
 
   /** The subcluster, once connect() has finished. */
@@ -71,22 +92,39 @@ export class SrpProvider {
     return this.binding?.room ?? null
   }
 
-  /** Joins the room. The constructor calls it. */
+  /** Joins the room. The constructor calls it, unless the option `connect` is false. */
   connect() {
+    this.shouldConnect = true
     return this.inTurn(async () => {
       if (this.binding) return
-      const { password = '', network: given, awareness, ...options } = this.options
-      const clusterId = await Encryption.createClusterId('srpnode yjs')
+      const { password = '', network: given, disableBc } = this.options
+      if (!(password?.length >= PASSWORD_LENGTH_MIN)) this.warn('weak_password', GUESSABLE)
       const sharedKey = await Encryption.createSharedKey(JSON.stringify([this.roomName, password]))
-      const net = given ?? (await network({ clusterId, peers: [], ...options }))
+      const net = given ?? (await this.startNetwork())
       const latest = net.log ? 0 : undefined // we read the log from its newest snapshot
       let room
       do {
         if (net.isClosed) throw closed()
         room = await net.subcluster({ sharedKey, replay: true, latest })
       } while (room.isClosed) // another provider has just left it
-      this.bind(room, new Neighbours(room, sharedKey))
+      this.bind(room, new Neighbours(room, sharedKey, !disableBc))
     })
+  }
+
+  /** @internal */
+  async startNetwork() {
+    const { password, network: given, awareness, connect, disableBc, ...rest } = this.options
+    const clusterId = await Encryption.createClusterId('srpnode yjs')
+    const options = { clusterId, peers: [], ...rest }
+    try {
+      return await network(options)
+    } catch (error) {
+      const isBlocked = globalThis.location && error.name === 'StateError' && error.cause
+      if (!isBlocked) throw error
+      const remedy = 'keep this tab open until they are saved'
+      this.warn('no_storage', `this browser does not store unsent edits: ${remedy}`)
+      return network({ ...options, state: undefined })
+    }
   }
 
   /**
@@ -100,7 +138,8 @@ export class SrpProvider {
       status: status => this.setStatus(status),
       listed: (added, removed) =>
         this.emit('peers', { added, removed, peers: [...room.peers.keys()] }),
-      failed: error => this.report(error)
+      failed: error => this.report(error),
+      warned: (code, message) => this.warn(code, message)
     })
     this.binding.tasks.listen(room, '#closed', () => {
       if (!this.saved) this.report(closed())
@@ -111,6 +150,7 @@ export class SrpProvider {
 
   /** Publishes the remaining changes and leaves the room. */
   disconnect() {
+    this.shouldConnect = false
     this.binding?.saver.publishBatch() // the caller may close a shared network next
     return this.inTurn(async () => {
       const { binding, room } = this
@@ -162,8 +202,33 @@ export class SrpProvider {
     Object.assign(this, status)
     for (const name of changed) {
       if (status[name]) this.lastErrors = []
-      if (this[name] === status[name]) this.emit(STATUS_EVENTS[name], { [name]: status[name] })
+      if (this[name] === status[name]) this.announce(name, status[name])
     }
+  }
+
+  /**
+   * @param {string} name
+   * @param {boolean} value
+   * @internal
+   */
+  announce(name, value) {
+    if (name === 'connected') {
+      this.emit('status', { connected: value, status: value ? 'connected' : 'disconnected' })
+    } else this.emit(/** @type {any} */ (name), { [name]: value })
+    if (name === 'synced') this.emit('sync', value)
+  }
+
+  /**
+   * Tells once of something that needs attention, although editing and saving work.
+   * @param {string} code
+   * @param {string} message
+   * @internal
+   */
+  warn(code, message) {
+    if (this.warnings.has(code)) return
+    this.warnings.add(code)
+    if (!this.listeners.some(({ name }) => name === 'warning')) warnOnce(message)
+    this.emit('warning', { code, message })
   }
 
   /**

@@ -4,6 +4,8 @@ import { concat, toHex } from '../src/base/bytes.js'
 import * as wire from '../src/wire/logwire.js'
 
 const DELAY_MS = 20
+const GONE = { error: 'gone', message: 'the record was removed' }
+const FULL = { error: 'quota', message: 'the room is full' }
 const cursorAt = position => `${position}-0`
 
 export class LogService {
@@ -13,6 +15,11 @@ export class LogService {
   isDown = false
   isFull = false
   sentBytes = 0
+  dropped = 0 // records that snapshots have replaced
+  quotaBytes = Infinity
+  allowsSnapshots = true
+  tellsTime = true
+  wantsGossip = false
 
   constructor(lab, retentionMs = Infinity) {
     Object.assign(this, { lab, retentionMs, clock: lab.node.cores[0].clock })
@@ -59,7 +66,14 @@ export class LogService {
   }
 
   get retained() {
-    return this.records.filter(({ timeMs }) => this.clock.time() - timeMs < this.retentionMs)
+    const isKept = ({ timeMs }) => this.clock.time() - timeMs < this.retentionMs
+    return this.records.slice(this.dropped).filter(isKept)
+  }
+
+  /** The size of the retained records after a position. */
+  countBytes(position = 0) {
+    const counted = this.retained.filter(({ cursor }) => wire.positionOf(cursor) > position)
+    return counted.reduce((sum, { bytes }) => sum + bytes.length, 0)
   }
 
   page(found) {
@@ -71,11 +85,19 @@ export class LogService {
   }
 
   operations = {
-    hello: () => ({ gossip: false, retention_s: this.retentionMs / 1000 }),
+    hello: () => ({
+      gossip: this.wantsGossip,
+      retention_s: this.retentionMs / 1000,
+      snapshots: this.allowsSnapshots
+    }),
     back: () => this.page([]),
-    find: ({ event }) => this.page(this.retained.filter(each => each.marked === event).slice(-1)),
+    find: ({ event }) => ({
+      ...this.page(this.retained.filter(each => each.marked === event).slice(-1)),
+      time_ms: this.tellsTime ? Math.floor(this.clock.time()) : undefined
+    }),
     fetch: ({ cursor, offset }) => {
-      const { bytes } = this.records[wire.positionOf(cursor) - 1]
+      const { bytes } = this.retained.find(each => each.cursor === cursor) ?? {}
+      if (!bytes) return GONE
       return { body: bytes.subarray(offset, offset + wire.PART_BYTES) }
     },
     read: ({ after, limit = wire.PAGE_RECORDS_MAX }) => {
@@ -84,10 +106,16 @@ export class LogService {
       const gap = Boolean(after) && start < floor
       return { ...this.page(rest.slice(0, limit)), more: rest.length > limit, gap }
     },
-    append: ({ mark, size, offset }, body, socket) => {
-      if (this.isFull) return { error: 'quota', message: 'the room is full' }
+    snapshot: (header, ...rest) =>
+      this.operations.append({ ...header, mark: !header.partial }, ...rest),
+    append: ({ mark, size, offset, replaces, partial }, body, socket) => {
+      if (this.isFull) return FULL
       const bytes = offset ? concat(socket.upload, body) : body
       if (bytes.length < size) return void (socket.upload = bytes)
+      const replaced = wire.positionOf(replaces || undefined)
+      if (replaces && replaced < this.records.length - this.retained.length) return GONE
+      if (this.countBytes(replaced) + bytes.length > this.quotaBytes) return FULL
+      if (replaces && !partial) this.dropped = replaced
       const cursor = cursorAt(this.records.length + 1)
       const marked = mark && toHex(wire.readRecord(bytes)[0].usr1)
       this.records.push({ cursor, bytes, marked, timeMs: Math.floor(this.clock.time()) })

@@ -2,49 +2,9 @@
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { SrpProvider } from 'srpnode/yjs'
 import * as Y from 'yjs'
-import { LogService } from './logservice.js'
-import { Lab, memoryDisk, numbers } from './rooms.js'
-
-function startLab(t, { history, seed } = {}) {
-  const lab = Object.assign(new Lab(seed), { loss: 0.05 })
-  if (history) lab.log = new LogService(lab, history)
-  t.mock.method(console, 'warn', () => {})
-  t.mock.method(globalThis, 'setInterval', () => {})
-  t.mock.method(globalThis, 'clearTimeout', timer => timer && (timer.isCleared = true))
-  t.mock.method(globalThis, 'setTimeout', (callback, ms) => {
-    const timer = {}
-    lab.after(ms, () => timer.isCleared || callback())
-    return timer
-  })
-  return lab
-}
-
-async function open(lab, { password, host, disk, doc = new Y.Doc() } = {}) {
-  if (!host) {
-    host = await lab.join({ disk }, { state: disk && 'disk' })
-    host.room.leave()
-    lab.log?.serve(host)
-  }
-  const provider = new SrpProvider('draft', doc, { network: host.net, password })
-  const errors = []
-  provider.on('error', error => errors.push(error))
-  return { host, provider, errors, text: doc.getText() }
-}
-
-async function load(lab, options) {
-  const editor = await open(lab, options)
-  await lab.expect(() => editor.provider.synced)
-  return editor
-}
-
-/** What a latecomer has at the moment of `synced`. */
-async function readLate(lab) {
-  const { host, text } = await load(lab)
-  host.crash()
-  return `${text}`
-}
+import { load, open, readLate, startLab } from './editors.js'
+import { memoryDisk, numbers } from './rooms.js'
 
 test('live edits and awareness reach those with the password', async t => {
   const lab = startLab(t)
@@ -256,7 +216,7 @@ test('opening costs the size of a document, not its number of edits', async t =>
 })
 
 test('a document outlasts its first records, and then expires as a whole', async t => {
-  const lab = startLab(t, { history: 200_000 })
+  const lab = startLab(t, { history: 200_000, allowsSnapshots: false })
   const write = async (word, at) => {
     const { provider, text } = await load(lab)
     text.insert(at, word)
@@ -453,4 +413,64 @@ test("edits that have left the room's bounded history are not published again", 
   await lab.wait(provider.flush())
 
   assert.equal(provider.room.history().length, 1)
+})
+
+test('the options and events of y-websocket work', async t => {
+  const lab = startLab(t, { history: Infinity })
+  const { provider } = await open(lab, { connect: false })
+  const heard = []
+  provider.on('status', ({ status }) => heard.push(status))
+  provider.on('sync', isSynced => heard.push(isSynced))
+  await lab.pass(2000)
+  assert.deepEqual([provider.room, provider.shouldConnect, heard], [null, false, []])
+
+  provider.connect()
+  await lab.expect(() => provider.synced && provider.wsconnected)
+  await lab.wait(provider.disconnect())
+
+  assert.deepEqual(heard, ['connected', true, 'disconnected', false])
+})
+
+for (const [password, expected] of [
+  [undefined, ['weak_password']],
+  ['kitchen', ['weak_password']],
+  ['9f0c1b7e44d2a8c35e6b', []]
+]) {
+  test(`the password ${password} causes ${expected.length} warnings`, async t => {
+    const { errors, warnings } = await load(startLab(t), { password })
+
+    assert.deepEqual([warnings, errors], [expected, []])
+  })
+}
+
+test('an edit during a large upload keeps its author', async t => {
+  const lab = startLab(t, { history: Infinity })
+  const [a, b] = [await load(lab), await load(lab)]
+  const { doc } = a.provider
+  new Y.PermanentUserData(doc).setUserMapping(doc, doc.clientID, 'alice')
+  const users = new Y.PermanentUserData(b.provider.doc)
+
+  doc.getArray('images').push([new Uint8Array(100_000)])
+  a.text.insert(0, 'caption')
+
+  await lab.expect(() => b.text.length && b.provider.doc.getArray('images').length)
+  const { client } = Y.createRelativePositionFromTypeIndex(b.text, 0).item
+  assert.notEqual(client, doc.clientID)
+  assert.equal(users.getUserByClientId(client), 'alice')
+})
+
+test('a cursor that its owner does not renew stays while that member is listed', async t => {
+  const lab = startLab(t)
+  const [a, b] = [await load(lab), await load(lab)]
+  const { awareness } = b.provider
+  const checkAges = setInterval.mock.calls.at(-1).arguments[0]
+  a.provider.awareness.setLocalState({ line: 7 })
+  await lab.expect(() => awareness.getStates().get(a.provider.doc.clientID)?.line)
+  for (const meta of awareness.meta.values()) meta.lastUpdated -= 60_000
+
+  checkAges()
+
+  assert.equal(awareness.getStates().size, 2)
+  a.host.crash()
+  await lab.expect(() => awareness.getStates().size === 1, 200_000)
 })

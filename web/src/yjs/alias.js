@@ -4,10 +4,25 @@
  * Outside transactions the document keeps its own ID, by which editors recognise their cursor.
  */
 
-/** @typedef {import('yjs').Doc} Doc */
+import * as Y from 'yjs'
+
+/** @typedef {Y.Doc} Doc */
 
 /** @type {WeakMap<Doc, Alias>} */
 const aliases = new WeakMap()
+
+/**
+ * The list in which Y.PermanentUserData keeps the client IDs of our user, if it is in use.
+ * @param {Doc} doc
+ * @param {number} ownId
+ */
+function findUserIds(doc, ownId) {
+  /** @param {unknown} type */
+  const isUserIds = type =>
+    type instanceof Y.Array && type._item?.parentSub === 'ids' && type.toArray().includes(ownId)
+  const items = /** @type {Y.Item[]} */ (doc.store.clients.get(ownId) ?? [])
+  return /** @type {Y.Array<number>} */ (items.findLast(({ parent }) => isUserIds(parent))?.parent)
+}
 
 class Alias {
   uploads = 0
@@ -21,6 +36,7 @@ class Alias {
       if (!local || !this.uploads) return
       this.ownId ??= doc.clientID
       doc.clientID = this.id
+      if (!doc.store.clients.has(this.id)) findUserIds(doc, this.ownId)?.push([this.id])
     })
     doc.on('beforeObserverCalls', () => {
       doc.clientID = this.ownId ?? doc.clientID

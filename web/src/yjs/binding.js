@@ -1,9 +1,10 @@
 /** Connects a document to a room, from connect() to disconnect(), and derives its status. */
 
 import * as Y from 'yjs'
+import { isEqual } from '../base/bytes.js'
 import { Cursors } from './cursors.js'
 import { Members } from './members.js'
-import { applyRecords } from './records.js'
+import { BATCH, applyRecords } from './records.js'
 import { Saver } from './saver.js'
 import { Server } from './server.js'
 import { Tasks } from './tasks.js'
@@ -12,13 +13,14 @@ const INTRODUCTIONS_MS = 300 // after our join
 const HANDSHAKES_MS = 3000 // an introduced member may have crashed
 const LAST_SAVE_MS = 5000
 
-/** @typedef {{connected: boolean, synced: boolean, saved: boolean}} Status */
+/** @typedef {Record<'connected' | 'expired' | 'synced' | 'saved', boolean>} Status */
 
 /**
  * @typedef {object} Handlers
- * @property {(status: Status) => void} status
+ * @property {(status: Partial<Status>) => void} status
  * @property {(added: string[], removed: string[]) => void} listed
  * @property {(error: Error) => void} failed
+ * @property {(code: string, message: string) => void} warned
  */
 
 export class Binding {
@@ -35,7 +37,7 @@ export class Binding {
    * @param {Handlers} handlers
    */
   constructor({ doc, awareness, origin }, room, neighbours, handlers) {
-    const tasks = new Tasks(handlers.failed)
+    const tasks = new Tasks(handlers.failed, handlers.warned)
     const reach = { room, neighbours, tasks }
     const changed = () => this.review()
     this.doc = doc
@@ -45,8 +47,7 @@ export class Binding {
     this.handlers = handlers
     this.tasks = tasks
     this.server = new Server(room, tasks, {
-      apply: (records, isStored) =>
-        this.merge(() => applyRecords(doc, records, origin).forEach(tasks.report), isStored),
+      apply: (records, isStored) => this.merge(() => this.takeRecords(records), isStored),
       loaded: () => this.onLoaded(),
       changed
     })
@@ -80,6 +81,16 @@ export class Binding {
     this.review()
   }
 
+  /** @param {import('srpnode').Message[]} records */
+  takeRecords(records) {
+    const { doc, origin, room, saver, tasks } = this
+    const ownKey = room.network.publicKey ?? new Uint8Array() // unknown to a hosted application
+    applyRecords(doc, records, origin).forEach(tasks.report)
+    for (const record of this.knowsMembers ? [] : records) {
+      if (record.event === BATCH && isEqual(record.publicKey, ownKey)) saver.stranded.note(record)
+    }
+  }
+
   /**
    * @param {() => void} apply
    * @param {boolean} isStored  the server is known to have the change
@@ -101,6 +112,8 @@ export class Binding {
       await tasks.until(() => !members.isExpecting, HANDSHAKES_MS)
       this.knowsMembers = true
       this.review()
+      await tasks.until(() => !members.unsynced.size, HANDSHAKES_MS)
+      saver.stranded.check()
     })
   }
 
@@ -110,6 +123,7 @@ export class Binding {
     if (!this.isActive) return
     this.handlers.status({
       connected: server.isConnected,
+      ...(server.isLoaded && { expired: server.isExpired }),
       synced: server.isLoaded && this.knowsMembers && !members.unsynced.size,
       saved: saver.isSaved
     })

@@ -15,7 +15,7 @@ export class CacheStore {
   added = new WeakSet() // to the replica, which outlasts the room's bounded history
   validUntilMs = Infinity
   /** @type {WeakSet<Message>} */
-  undelivered = new WeakSet()
+  absent = new WeakSet() // in the room's history, but not in a cache
 
   /** @param {import('srpnode').Subcluster} room */
   constructor(room) {
@@ -46,7 +46,7 @@ export class CacheStore {
     const isFresh = record =>
       Math.abs(timeMs - record.sentMs) < FRESH_PART * this.lifetimeMs(record)
     const records = this.room.history().filter(isRecord)
-    return records.filter(record => isFresh(record) && !this.undelivered.has(record))
+    return records.filter(record => isFresh(record) && !this.absent.has(record))
   }
 
   /**
@@ -54,21 +54,17 @@ export class CacheStore {
    * @param {Message} record
    */
   lifetimeMs(record) {
-    return (record.cursor && record.keptMs) || this.retentionMs / 2
+    return (!this.room.network.log && record.cursor && record.keptMs) || this.retentionMs / 2
   }
 
   /** @param {Uint8Array} value  of a record of ours that nobody has confirmed */
   discard(value) {
-    for (const each of this.room.history()) if (isEqual(each, value)) this.undelivered.add(each)
+    for (const each of this.room.history()) if (isEqual(each, value)) this.absent.add(each)
     this.validUntilMs = -Infinity
   }
 
   /** Old records drop out of the replica instead, and are then published as missing. */
   needsRenewal() {
     return false
-  }
-
-  snapshotIfDue() {
-    return null
   }
 }

@@ -72,7 +72,17 @@ export class Cursors {
    */
   apply(update, owner) {
     presence.applyAwarenessUpdate(this.awareness, update, this)
-    if (owner && this.owners.has(clientOf(update))) this.owners.set(clientOf(update), owner)
+    if (!owner || !this.owners.has(clientOf(update))) return
+    this.owners.set(clientOf(update), owner)
+    this.keepWhileListed(clientOf(update))
+  }
+
+  /**
+   * Awareness drops a state after 30 s, but a hidden tab may renew its own only once a minute.
+   * @param {number} client
+   */
+  keepWhileListed(client) {
+    if (this.owners.get(client)) this.awareness.meta.get(client).lastUpdated = Infinity
   }
 
   /**
@@ -84,6 +94,7 @@ export class Cursors {
     for (const client of origin === this ? [...added, ...updated] : []) {
       if (client !== clientID && !this.owners.has(client)) this.owners.set(client, null)
     }
+    for (const client of updated) this.keepWhileListed(client)
     for (const client of removed) this.owners.delete(client)
     const isOurs = [...added, ...updated, ...removed].includes(clientID)
     if (isOurs && !this.isMuted) await this.broadcast(this.encode())

@@ -3,11 +3,10 @@
  * or else the whole log. A trimmed log without a snapshot holds only remains, which are ignored.
  */
 
-import { positionOf } from '../wire/logwire.js'
+import { positionOf, readPage } from '../wire/logwire.js'
 import { eventIdOf } from '../base/events.js'
-import { Replica, SNAPSHOT, cursorOf, isRecord, writeSnapshot } from './records.js'
+import { Replica, SNAPSHOT, cursorOf, isRecord } from './records.js'
 
-const SLACK_BYTES = 64_000
 const EDITED_AGE = 0.05 // part of the retention after which an edit renews the document
 const OPEN_AGE = 0.5 // the same for a document that is only open
 
@@ -21,9 +20,12 @@ export class LogStore {
   cursor // of the last record read
   /** @type {Listed | undefined} */
   base // the snapshot, or else the first record of the log
+  /** @type {string | undefined} */
+  start // the snapshot's cursor
   oldestMs = Infinity // commit time of the first necessary record to expire
   isTrimmed = false
-  documentBytes = 0 // when it was last encoded
+  /** @type {number | null} */
+  offsetMs = null // of the server's time from our monotonic clock
   /** @type {Promise<unknown>} */
   reading = Promise.resolve()
 
@@ -40,6 +42,16 @@ export class LogStore {
 
   get retentionMs() {
     return this.log.retentionMs
+  }
+
+  /** The server's time. A service of 0.3.0 does not tell it, so commit times correct our own. */
+  get timeMs() {
+    const { clock } = this.log
+    return this.offsetMs === null ? clock.time() : clock.now() + this.offsetMs
+  }
+
+  set timeMs(timeMs) {
+    this.offsetMs = timeMs - this.log.clock.now()
   }
 
   /** Whether the room's live events have started after the last record that we read. */
@@ -71,6 +83,7 @@ export class LogStore {
         const isRead = listed.cursor === this.base?.cursor && this.replica.bytes > 0
         if (!isRead) records.push(await load(listed))
         this.oldestMs = Math.min(this.oldestMs, listed.committedMs)
+        if (listed.committedMs > this.timeMs) this.timeMs = listed.committedMs
       }
       this.take(records.filter(Boolean))
       this.cursor = page.cursor
@@ -85,7 +98,7 @@ export class LogStore {
   async findBase(load) {
     const { archive } = this.feed
     const passed = this.feed.bookmark.cursor // a snapshot that `find` misses comes after this
-    const [newest] = (await archive.page({ op: 'find', event: eventIdOf(SNAPSHOT) })).records
+    const newest = await this.findSnapshot()
     if (newest && newest.cursor === this.base?.cursor) return
     const snapshot = newest && (await load(newest))
     if (snapshot) {
@@ -94,9 +107,31 @@ export class LogStore {
     }
     const { records, cursor } = await archive.page({ op: 'read', limit: 1 })
     if (positionOf(cursor) > records.length) {
+      // Records are also missing if another editor has just replaced them.
+      if ((await this.findSnapshot())?.cursor !== newest?.cursor) return this.findBase(load)
       this.restart(undefined, passed)
       this.isTrimmed = true
     } else if (!this.base || records[0]?.cursor !== this.base.cursor) this.restart(records[0])
+  }
+
+  async findSnapshot() {
+    const response = await this.feed.archive.request({ op: 'find', event: eventIdOf(SNAPSHOT) })
+    if (response.header.time_ms) this.timeMs = response.header.time_ms
+    return readPage(response)?.records[0]
+  }
+
+  /** Whether the log still has records that its snapshot contains. */
+  async hasLeftovers() {
+    const { start } = this
+    if (!start) return false
+    const [oldest] = (await this.feed.archive.page({ op: 'read', limit: 1 })).records
+    return Boolean(oldest) && positionOf(oldest.cursor) <= positionOf(start)
+  }
+
+  /** Reads a snapshot that we have just written, which therefore is not old. */
+  async refreshAfterSnapshot() {
+    await this.refresh()
+    if (this.base) this.timeMs = Math.min(this.timeMs, this.base.committedMs)
   }
 
   /**
@@ -105,7 +140,7 @@ export class LogStore {
    */
   restart(base, cursor) {
     this.base = base
-    this.cursor = cursor
+    this.cursor = this.start = cursor
     this.replica = new Replica()
     this.oldestMs = Infinity
     this.isTrimmed = false
@@ -122,21 +157,7 @@ export class LogStore {
    * @param {boolean} isEdited
    */
   needsRenewal(isEdited) {
-    const ageMs = this.log.clock.time() - this.oldestMs
+    const ageMs = this.timeMs - this.oldestMs
     return this.isTrimmed || ageMs > this.retentionMs * (isEdited ? EDITED_AGE : OPEN_AGE)
-  }
-
-  /**
-   * A snapshot, if the document needs renewal or if that halves a latecomer's download.
-   * @param {import('yjs').Doc} doc
-   * @param {boolean} isEdited
-   */
-  snapshotIfDue(doc, isEdited) {
-    if (this.needsRenewal(isEdited)) return writeSnapshot(doc, this.cursor ?? '')
-    const isWasteful = () => this.replica.bytes > 2 * this.documentBytes + SLACK_BYTES
-    if (!isEdited || !isWasteful()) return null
-    const snapshot = writeSnapshot(doc, this.cursor ?? '')
-    this.documentBytes = snapshot.length
-    return isWasteful() ? snapshot : null
   }
 }

@@ -4,6 +4,7 @@ import * as Y from 'yjs'
 import { NOT_MEMBER } from '../core/membership.js'
 import { AWARENESS } from './cursors.js'
 import { Forwarder } from './forwarder.js'
+import { splitUpdate } from './parts.js'
 
 const STATE = 'yjs state' // a state vector, answered by DIFFERENCE
 const HELLO = 'yjs hello' // the state vector of a new neighbour, which also asks for ours
@@ -77,7 +78,17 @@ export class Members {
   async broadcast(update) {
     this.neighbours.post(UPDATE, update)
     if (!this.room.synced) this.forwarder.spread(update) // the log reaches everybody
-    if (this.room.peers.size) await this.room.stream(UPDATE, update)
+    if (!this.room.peers.size) return
+    for (const part of splitUpdate(update)) await this.room.stream(UPDATE, part)
+  }
+
+  /**
+   * @param {Peer} peer
+   * @param {Uint8Array} [vector]  of the state that the member has
+   */
+  async sendDifference(peer, vector) {
+    const parts = splitUpdate(Y.encodeStateAsUpdate(this.doc, vector))
+    for (const part of parts) await peer.emit(part === parts.at(-1) ? DIFFERENCE : UPDATE, part)
   }
 
   /** @param {Peer} peer */
@@ -108,7 +119,7 @@ export class Members {
   resendLater(peer) {
     const resend = async () => {
       if (!this.room.peers.has(peer.peerId)) return
-      await peer.emit(DIFFERENCE, Y.encodeStateAsUpdate(this.doc))
+      await this.sendDifference(peer)
       await this.ask(peer)
     }
     if (peer) this.tasks.schedule(peer.peerId, RESEND_MS, resend)
@@ -127,7 +138,7 @@ export class Members {
       this.handlers.changed()
     } else if (peer) {
       await this.cursors.greet(peer)
-      await peer.emit(DIFFERENCE, Y.encodeStateAsUpdate(this.doc, message))
+      await this.sendDifference(peer, message)
     }
   }
 

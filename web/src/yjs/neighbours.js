@@ -16,10 +16,12 @@ export class Neighbours {
   /**
    * @param {Subcluster} room
    * @param {Uint8Array} sharedKey  names the channel, so that only holders of the password find it
+   * @param {boolean} reachesTabs
    */
-  constructor(room, sharedKey) {
+  constructor(room, sharedKey, reachesTabs) {
     if (!users.has(room)) users.set(room, new Set())
     this.users = users.get(room).add(this)
+    if (!reachesTabs) return
     if (!globalThis.location || !globalThis.BroadcastChannel || globalThis.origin === 'null') return
     const { clusterId, options } = room.network
     const name = JSON.stringify([toHex(clusterId), toHex(sharedKey), options?.peers])

@@ -3,14 +3,18 @@
  *
  * Our edits are published in batches. An audit compares the document with the server's, and
  * publishes what is missing: content from before the connection, a refused batch, or the edits of
- * a member that crashed or has no history. It also writes the snapshots.
+ * a member that crashed or has no history. It also writes the snapshots, and keeps the document in
+ * the caches of nodes for clients without history.
  */
 
 import { DeliveryError } from 'srpnode'
 import * as Y from 'yjs'
 import { isEqual } from '../base/bytes.js'
 import { useAliasDuring } from './alias.js'
+import { splitUpdate } from './parts.js'
 import { BATCH, SNAPSHOT } from './records.js'
+import { Snapshots } from './snapshots.js'
+import { Stranded } from './stranded.js'
 
 const BATCH_MS = 350 // leaves time for a retransmission within a second
 const MERGED_MAX = 100 // updates; beyond it, encoding from the document is faster and smaller
@@ -21,6 +25,16 @@ const RETRY_MAX_MS = 60_000
 const SPREAD_MS = 100 // for each member, so that they do not all publish the same
 const GRACE_MS = 2000 // for a member to save its own edits
 const POLL_MS = 500
+const UPKEEP_MS = 1000 // after loading, so that opening does not pay for it
+const GOSSIP_BYTES_MAX = 250_000 // about half a minute of gossip
+
+const NOT_CACHED =
+  'this document is too large for the caches of nodes, so a client without history, such as ' +
+  '0.2.0, gets it only from present members: upgrade such clients, then set `gossip = false`'
+
+/** @type {(reason: string, cause: unknown, all?: import('srpnode').Undelivered[]) => Error} */
+const notSaved = (reason, cause, all) =>
+  Object.assign(new DeliveryError(`the document was not saved: ${reason}`, all), { cause })
 
 export class Saver {
   /** @type {Uint8Array[]} */
@@ -40,6 +54,9 @@ export class Saver {
   /** @type {{error: Error} | null} */
   failure = null // the latest
   retryMs = 0
+  isFull = false // the log has refused a record for lack of space
+  isRepairing = false
+  cacheCheckedMs = -Infinity
 
   /**
    * @param {Y.Doc} doc
@@ -52,6 +69,8 @@ export class Saver {
     this.server = server
     this.tasks = tasks
     this.changed = changed
+    this.snapshots = new Snapshots(doc, server.log, tasks)
+    this.stranded = new Stranded(doc)
   }
 
   start() {
@@ -72,7 +91,8 @@ export class Saver {
   }
 
   get isSaved() {
-    return !this.batch.length && !this.unconfirmed && !this.hasNew('doubts')
+    const isPending = this.batch.length || this.unconfirmed || this.hasNew('doubts')
+    return !isPending && !this.stranded.exist
   }
 
   /** @param {(keyof Saver['noted'])[]} reasons */
@@ -90,9 +110,10 @@ export class Saver {
     const { batch, server, tasks } = this
     if (!local && !server.isLoaded) return this.doubt() // a local copy, which the server may have
     this.noted.edits++
+    if (local && server.isLoaded) this.stranded.forget()
     if (update.length > LARGE_BYTES) {
       this.publishBatch()
-      this.publish(BATCH, update)
+      this.publish(update)
     } else if (!batch.length) {
       batch.push(update)
       this.beforeBatch = beforeState
@@ -111,7 +132,7 @@ export class Saver {
         ? Y.encodeStateAsUpdate(this.doc, Y.encodeStateVector(this.beforeBatch))
         : Y.mergeUpdates(updates)
     this.tasks.schedule('batch', BATCH_MS, () => this.publishBatch())
-    this.publish(BATCH, update)
+    this.publish(update)
   }
 
   /** The outbox holds edits of an earlier visit, which the document may not show yet. */
@@ -129,18 +150,16 @@ export class Saver {
     if ((server.isConnected && server.isLoaded) || !server.net.options?.state) return
     const others = Y.snapshot(doc).sv
     others.delete(doc.clientID)
-    this.publish(BATCH, Y.encodeStateAsUpdate(doc, Y.encodeStateVector(others)))
+    this.publish(Y.encodeStateAsUpdate(doc, Y.encodeStateVector(others)))
   }
 
-  /**
-   * @param {string} event
-   * @param {Uint8Array} value
-   */
-  async publish(event, value) {
+  /** @param {Uint8Array} update */
+  async publish(update) {
+    const publishAll = async () =>
+      Promise.all(splitUpdate(update).map(part => this.server.publish(BATCH, part)))
     this.unconfirmed++
-    const upload = this.server.publish(event, value).catch(error => this.fail(error))
-    const isLarge = event === BATCH && value.length > LARGE_BYTES
-    await (isLarge ? useAliasDuring(this.doc, upload) : upload)
+    const upload = publishAll().catch(error => this.fail(error))
+    await (update.length > LARGE_BYTES ? useAliasDuring(this.doc, upload) : upload)
     this.unconfirmed--
     this.changed()
   }
@@ -149,9 +168,12 @@ export class Saver {
   onUndelivered(undelivered) {
     const { event, value, reason, error: cause } = undelivered
     if (event !== BATCH && event !== SNAPSHOT) return
-    const error = new DeliveryError(`the document was not saved: ${reason}`, [undelivered])
+    const { code } = /** @type {{code?: string}} */ (cause ?? {})
     this.server.cache.discard(value)
-    this.fail(Object.assign(error, { cause }))
+    this.isFull ||= code === 'quota'
+    const mayCompact = code === 'quota' && this.server.room.allowsSnapshots && !this.isRepairing
+    if (code === 'gone' || mayCompact) this.doubt()
+    else this.fail(notSaved(reason, cause, [undelivered]))
   }
 
   /** @param {Error} error */
@@ -188,7 +210,15 @@ export class Saver {
     if (this.retryMs) plan('retry', this.retryMs)
     else if (this.hasNew('doubts') || isExpiring) plan('audit now', 0)
     else if (this.hasNew('edits', 'borrowed')) plan('audit', AUDIT_MS)
-    if (store.retentionMs < Infinity) plan('renew', Math.min(AUDIT_MAX_MS, store.retentionMs / 8))
+    else if (this.needsUpkeep) plan('upkeep', UPKEEP_MS)
+    if (store.retentionMs < Infinity || this.server.net.log?.wantsGossip) {
+      plan('renew', Math.min(AUDIT_MAX_MS, store.retentionMs / 8))
+    }
+  }
+
+  get needsUpkeep() {
+    const { doc, server, snapshots } = this
+    return doc.store.clients.size > 0 && server.usesLog && snapshots.needsInspection
   }
 
   async audit() {
@@ -209,16 +239,78 @@ export class Saver {
     if (version.sv.size) {
       this.publishBatch()
       await server.settle()
-      const { store } = server
-      const isStored = await this.waitUntilStored(store, version)
-      const snapshot = store.snapshotIfDue(doc, isEdited || !isStored)
-      if (snapshot) {
-        await this.publish(SNAPSHOT, snapshot)
-        await store.refresh()
-      } else if (!isStored) await this.publish(BATCH, store.replica.findMissing(doc))
+      await this.repair(version, isEdited)
       await server.settleTabs()
     }
     this.audited = noted
+    this.changed()
+    if (version.sv.size && (isEdited || server.room.allowsSnapshots)) await this.renewCache()
+  }
+
+  /**
+   * @param {Y.Snapshot} version
+   * @param {boolean} isEdited
+   */
+  async repair(version, isEdited) {
+    const { store, usesLog } = this.server
+    const isStored = await this.waitUntilStored(store, version)
+    const situation = { isEdited: isEdited || !isStored, isFull: this.isFull && !isStored }
+    const plan = usesLog && (await this.snapshots.planIfDue(situation))
+    if (plan) {
+      if (await this.writeSnapshot(plan)) return this.repair(version, isEdited)
+      if (plan.error) throw plan.error
+    } else if (!isStored) {
+      await this.reportingRefusals(() => this.publish(store.replica.findMissing(this.doc)))
+    }
+  }
+
+  /**
+   * A full room is an error only once an audit has found no way to free space.
+   * @param {() => Promise<void>} publish
+   */
+  async reportingRefusals(publish) {
+    this.isRepairing = true
+    await publish().finally(() => (this.isRepairing = false))
+  }
+
+  /**
+   * Returns whether the log has changed in such a way that the audit must look again.
+   * @param {import('./snapshots.js').Plan} plan
+   */
+  async writeSnapshot({ records, replaces }) {
+    const { failure, server } = this
+    for (const { event, value } of records) {
+      if (replaces) {
+        try {
+          await server.room.snapshot(event, value, { replaces, partial: event === BATCH })
+        } catch (error) {
+          if (error.code === 'gone') return true // another editor was faster
+          throw notSaved(error.message, error)
+        }
+      } else {
+        await this.reportingRefusals(() => server.publish(event, value, { mark: true }))
+        if (this.failure !== failure) return false // without all its parts, it would hide edits
+      }
+    }
+    this.isFull = false
+    await server.log.refreshAfterSnapshot()
+    return false
+  }
+
+  /** Publishes what the caches lack. The log gets it again too, until the next snapshot. */
+  async renewCache() {
+    const { doc, server, tasks } = this
+    const { clock } = server.net
+    if (!server.usesLog || clock.now() - this.cacheCheckedMs < AUDIT_MAX_MS) return
+    const version = Y.snapshot(doc)
+    this.publishBatch()
+    if (!(await server.isCacheNeeded())) return
+    this.cacheCheckedMs = clock.now()
+    server.cache.refresh()
+    if (server.cache.replica.covers(version)) return
+    const missing = server.cache.replica.findMissing(doc)
+    if (missing.length > GOSSIP_BYTES_MAX) tasks.warn('not_cached', NOT_CACHED)
+    else await server.publish(BATCH, missing)
   }
 
   /**
@@ -253,6 +345,7 @@ export class Saver {
       this.flushes--
     }
     if (this.failure !== failure) throw this.failure.error
+    this.stranded.check()
   }
 
   /** Leaves whatever the server may lack to the network's outbox. */
@@ -266,6 +359,6 @@ export class Saver {
       const isOurs = isEqual(record.publicKey, this.server.net.publicKey) // so it is in the outbox
       if (isOurs || record.cursor) replica.add(record)
     }
-    if (!replica.covers(Y.snapshot(this.doc))) this.publish(BATCH, replica.findMissing(this.doc))
+    if (!replica.covers(Y.snapshot(this.doc))) this.publish(replica.findMissing(this.doc))
   }
 }

@@ -8,6 +8,7 @@ import { disconnected } from './tasks.js'
 
 const UNREPORTED_MS = 3000 // older nodes and host pages do not report the end of their cache
 const RETRY_MS = 5000
+const HARMLESS = ['bypassed', 'member_without_log']
 
 const skipped = () =>
   new PathMtuError("part of the document does not arrive from the node: check the path's MTU")
@@ -45,7 +46,8 @@ export class Server {
     }
     tasks.listen(net, '#ready', () => this.setProblem(null))
     tasks.listen(net, '#offline', error => this.setProblem(error))
-    tasks.listen(room, '#error', tasks.report)
+    // An audit saves the edits that bypass the log, and members get ours directly.
+    tasks.listen(room, '#error', error => HARMLESS.includes(error.code) || tasks.report(error))
     for (const event of ['#gap', '#history']) tasks.listen(room, event, () => this.reload())
     tasks.listen(room, '#gap', () => this.catchup.hasSkipped && tasks.report(skipped()))
     for (const event of ['#synced', '#cached']) tasks.listen(room, event, () => tasks.notify())
@@ -66,6 +68,11 @@ export class Server {
     return this.usesLog ? this.log : this.cache
   }
 
+  /** Whether the log has lost the document to its retention, or to a purge. */
+  get isExpired() {
+    return this.usesLog && this.log.isTrimmed
+  }
+
   /** How far the room has been read from the caches of nodes. */
   get catchup() {
     const unknown = { isTold: true, isComplete: false, hasSkipped: false }
@@ -82,6 +89,9 @@ export class Server {
   receive(message) {
     message.event ||= this.room.names.get(message.eventId) ?? ''
     if (!isRecord(message)) return
+    // Writers also gossip their batches, but nodes may have lost those that we read late.
+    const isOnlyLogged = message.event === SNAPSHOT || (message.cursor && !this.room.synced)
+    if (this.usesLog && isOnlyLogged) this.cache.absent.add(message)
     const isStored = this.usesLog ? Boolean(message.cursor) : !this.listTabRecords().length
     this.handlers.apply([message], isStored)
   }
@@ -151,11 +161,17 @@ export class Server {
    * Resolves once the record is confirmed, or reported as '#undelivered'.
    * @param {string} event
    * @param {Uint8Array} value
+   * @param {{mark?: boolean}} [how]  a marked record goes only to the log
    */
-  async publish(event, value) {
-    const how = event === SNAPSHOT ? { mark: true } : {}
+  async publish(event, value, how = {}) {
     await this.room.courier.feed.publish(event, value, how)
     await this.settle()
+  }
+
+  /** Whether clients without history rely on the caches, and we have seen what those hold. */
+  async isCacheNeeded() {
+    if (!this.net.log.wantsGossip || !this.isOnline) return false
+    return this.tasks.until(() => this.catchup.isComplete, UNREPORTED_MS)
   }
 
   /** Waits for the room's published events so far, but not for a slow member's direct messages. */

@@ -12,9 +12,13 @@ export class Tasks {
   /** @type {(() => unknown)[]} */
   cleanups = []
 
-  /** @param {(error: Error) => void} report */
-  constructor(report) {
+  /**
+   * @param {(error: Error) => void} report
+   * @param {(code: string, message: string) => void} warn
+   */
+  constructor(report, warn) {
     this.report = report
+    this.warn = warn
   }
 
   /** @param {() => unknown} work */

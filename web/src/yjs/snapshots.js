@@ -1,0 +1,117 @@
+/**
+ * Decides when a document's log gets a snapshot, and which records that snapshot replaces.
+ *
+ * A snapshot renews a document before its records expire, halves a latecomer's download, and frees
+ * the space of older records if the operator allows that.
+ */
+
+import * as Y from 'yjs'
+import { EVENT_BYTES_MAX, splitUpdate } from './parts.js'
+import { NO_PREFIX, findPrefix } from './prefix.js'
+import { BATCH, SNAPSHOT, writeSnapshot } from './records.js'
+
+const SLACK_BYTES = 64_000
+const PASS_BYTES = 32_000_000 // of old records that one snapshot replaces
+const MEASURE_MS = 60_000 // a document can also shrink
+
+const GROWS = 'the server keeps every edit of this document, so its room will fill up'
+const NOT_ALLOWED = `${GROWS}: ask the operator for \`history_snapshots = true\` (0.4.0 or later)`
+const SHARED = `${GROWS}: publish the application's own events in another room`
+
+/** @typedef {{event: string, value: Uint8Array}} Publish */
+
+/**
+ * @typedef {object} Plan
+ * @property {Publish[]} records  the last one is the snapshot
+ * @property {string} replaces  a cursor, or '' to replace nothing
+ * @property {Error} [error]  why the records lack unsaved edits
+ */
+
+export class Snapshots {
+  documentBytes = 0
+  measuredMs = -Infinity
+  /** @type {string | null} */
+  inspected = null // the base at which we last looked for records to replace
+
+  /**
+   * @param {Y.Doc} doc
+   * @param {import('./logstore.js').LogStore} store
+   * @param {import('./tasks.js').Tasks} tasks
+   */
+  constructor(doc, store, tasks) {
+    this.doc = doc
+    this.store = store
+    this.tasks = tasks
+  }
+
+  /** Whether the log may hold records that nobody needs, such as those left by 0.3.0. */
+  get needsInspection() {
+    const { base, room } = this.store
+    return Boolean(room.allowsSnapshots && base) && this.inspected !== base.cursor
+  }
+
+  /**
+   * @param {{isEdited: boolean, isFull: boolean}} situation
+   * @returns {Promise<Plan | null>}
+   */
+  async planIfDue({ isEdited, isFull }) {
+    const { store, tasks } = this
+    const { cursor = '', room } = store
+    const isLong = isEdited && this.isWasteful(store.replica.bytes)
+    const isNeeded = isLong || store.needsRenewal(isEdited)
+    const mayFree = room.allowsSnapshots && ((await this.inspect()) || isNeeded || isFull)
+    const bytesMax = Math.max(PASS_BYTES, 4 * this.documentBytes)
+    const prefix = mayFree ? await findPrefix(store.feed.archive, cursor, bytesMax) : NO_PREFIX
+    if (isLong && !room.allowsSnapshots) tasks.warn('no_compaction', NOT_ALLOWED)
+    if (prefix.isBlocked && (isLong || isFull)) tasks.warn('no_compaction', SHARED)
+    const isDue = isNeeded || (isFull && prefix.bytes > 0) || this.isWasteful(prefix.bytes)
+    return isDue ? { ...this.encode(cursor), replaces: prefix.cursor } : null
+  }
+
+  /** Looks once for each base. Returns whether a snapshot might free much space. */
+  async inspect() {
+    const { store } = this
+    if (!this.needsInspection) return false
+    this.inspected = store.base.cursor
+    return this.isWasteful(store.replica.bytes) || store.hasLeftovers()
+  }
+
+  /** @param {number} bytes  of records that a snapshot would make unnecessary */
+  isWasteful(bytes) {
+    const nowMs = this.store.log.clock.now()
+    const exceeds = () => bytes > 2 * this.documentBytes + SLACK_BYTES
+    if (bytes > SLACK_BYTES && (exceeds() || nowMs - this.measuredMs > MEASURE_MS)) {
+      this.documentBytes = Y.encodeStateAsUpdateV2(this.doc).length
+      this.measuredMs = nowMs
+    }
+    return exceeds()
+  }
+
+  /**
+   * If the document has a value that no event can carry, its saved part is still renewed.
+   * @param {string} cursor
+   */
+  encode(cursor) {
+    try {
+      return { records: encodeRecords(this.doc, cursor) }
+    } catch (error) {
+      const { isTrimmed, replica } = this.store
+      if (isTrimmed || !this.store.needsRenewal(true)) throw error
+      return { records: encodeRecords(replica.doc, cursor), error }
+    }
+  }
+}
+
+/**
+ * A large document becomes batches and an empty snapshot. They all follow the snapshot's cursor,
+ * so every reader gets them, also one of 0.3.0.
+ * @param {Y.Doc} doc
+ * @param {string} cursor
+ * @returns {Publish[]}
+ */
+function encodeRecords(doc, cursor) {
+  const whole = writeSnapshot(doc, cursor)
+  if (whole.length <= EVENT_BYTES_MAX) return [{ event: SNAPSHOT, value: whole }]
+  const parts = splitUpdate(Y.encodeStateAsUpdate(doc)).map(value => ({ event: BATCH, value }))
+  return [...parts, { event: SNAPSHOT, value: writeSnapshot(new Y.Doc(), cursor) }]
+}
