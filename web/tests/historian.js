@@ -1,7 +1,10 @@
 /** Members of rooms with history, for tests/history/test_clients.py, in Node.js or a page. */
 
+import { createScenes } from './stateful.js'
+
 const isPage = Boolean(globalThis.document)
-const { Encryption, network } = await import(isPage ? '../dist/srpnode.js' : '../src/node.js')
+const srpnode = await import(isPage ? '../dist/srpnode.js' : '../src/node.js')
+const { Encryption, network } = srpnode
 
 const members = new Map()
 const errors = []
@@ -39,6 +42,7 @@ const operations = {
   origins: ({ room }) =>
     room.history().map(each => [each.verified, [...each.author], [...(each.parent ?? [])]]),
   close: ({ net }) => net.close(0),
+  play: (_, { scene, ...where }) => createScenes(srpnode)[scene](where),
   fetch: async (_, { url }) => (await fetch(url)).ok,
   errors: () => errors
 }
