@@ -140,6 +140,12 @@ def test_an_application_gets_state_history_and_flush(guests: list[Guest]) -> Non
     alice.presses("Open", "Notebook")
 
     alice.sees(identity, inside=True)
+    bob.does("reload")
+    bob.presses("Open", "Notebook")
+    bob.sees("reliable member", inside=True)
+    alice.does("type", selector="input", text="bread", inside=True)
+    bob.sees("signed bread", inside=True)
+    assert "signed milk" not in bob.page.request("text", inside=True)
     for guest in guests:
         guest.goes_back()
 

@@ -4,11 +4,14 @@
  */
 
 import { toHex } from './base/bytes.js'
+import { Clock } from './base/clock.js'
 import * as errors from './base/errors.js'
 import { Emitter, Message, eventIdOf } from './base/events.js'
 import { Failures, report } from './delivery/failures.js'
 import { HOSTED_STREAM, pipeThroughHost } from './delivery/hostpipe.js'
 import { milliseconds } from './base/parse.js'
+import { Receipt } from './base/receipt.js'
+import { Waiters } from './base/waiters.js'
 import { Peer, Subcluster, TIMEOUT_MS, readRoomOptions } from './subcluster.js'
 
 export * from './base/errors.js'
@@ -142,12 +145,25 @@ class HostedNetwork extends Emitter {
 
   /** @param {number | string} [timeoutMs] */
   async close(timeoutMs = CLOSE_MS) {
+    this.jobs.noteClose(HostedNetwork.prototype.close)
     const settling = this.settle(timeoutMs).catch(() => true) // earlier host pages cannot tell
     this.end()
     for (const subcluster of this.subclusters.values()) this.leave(subcluster)
+    await this.drain(milliseconds(timeoutMs, 'timeoutMs'))
     if (!(await settling))
       console.warn('srpnode: events are unconfirmed; the host page keeps trying')
     networks.delete(this)
+  }
+
+  /** @param {number} timeoutMs  for running listeners */
+  async drain(timeoutMs) {
+    const clock = new Clock()
+    const waiters = new Waiters(clock)
+    const endMs = clock.now() + timeoutMs
+    this.jobs.changed = () => waiters.notifySoon()
+    await this.jobs.drain(waiters.until.bind(waiters), () => Math.max(0, endMs - clock.now()))
+    clock.stop()
+    setTimeout(() => this.jobs.finishLeftLoops())
   }
 
   /** @param {number | string} timeoutMs */
@@ -216,7 +232,8 @@ const subclusterEvents = {
   message(subcluster, data) {
     const { author, eventId, peerId } = data.fields
     const peer = subcluster.peers.get(peerId)
-    if (eventId !== HOSTED_STREAM_ID) subcluster.deliver(toMessage(data))
+    if (eventId !== HOSTED_STREAM_ID)
+      subcluster.deliver(toMessage(data), receiptFor(data, subcluster))
     else if (peer && author) subcluster.streams.receive(peer, data.bytes)
   },
   kept: (subcluster, data) => subcluster.keep(toMessage(data)),
@@ -226,6 +243,17 @@ const subclusterEvents = {
   },
   gap: subcluster => subcluster.handOut('#gap', subcluster),
   error: (subcluster, { error }) => subcluster.noteError(toError(error))
+}
+
+/** With a state, the host page waits until our listeners have finished a published event. */
+function receiptFor({ receipt: number, fields }, { jobs }) {
+  const isStored = Boolean(number)
+  const receipt = new Receipt({ isStored, isRepeatable: isStored && Boolean(fields.cursor) })
+  // An event that a loop has given up must not hold up the host page while we go on.
+  const report = isFinished =>
+    (isFinished || !jobs.isClosing) && request('finish', { receipt: number })
+  if (isStored) receipt.watch(report)
+  return receipt
 }
 
 const toMessage = ({ bytes, fields }) => Object.assign(new Message(bytes), fields)

@@ -86,7 +86,7 @@ const closing = new Set() // networks that still hold their port and their state
  * @property {string[]} [stun]  more servers that tell a page its public endpoint: stun:HOST:PORT
  * @property {number | string} [keepAliveMs]  30 000
  * @property {number | string} [cacheBytes]  memory for relayed packets: '16MB'
- * @property {number | string} [maxPeers]  peers that it knows at once: 256
+ * @property {number | string} [maxPeers]  peers that it knows at once: 1024
  * @property {number | string} [publishPerMinute]  packets; 900, as many as nodes take
  */
 
@@ -95,7 +95,7 @@ export const DEFAULTS = {
   keepAliveMs: 30_000,
   cacheBytes: 16_000_000,
   memoryBytes: 32_000_000,
-  maxPeers: 256,
+  maxPeers: 1024,
   publishPerMinute: PUBLISH_PER_MINUTE
 }
 
@@ -170,7 +170,7 @@ export class Network extends Emitter {
     const text = `the state '${this.state.name}' was removed, so this network is closed`
     this.state.storage = null
     this.#reportRefusal(new StateError(`${text}: start a new one`), false)
-    this.close(0)
+    queueMicrotask(() => this.close(0)) // once('#error') gets the error first
   }
 
   #forgetUnused() {

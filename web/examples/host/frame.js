@@ -4,6 +4,7 @@
  */
 
 import {
+  ClosedError,
   Encryption,
   Message,
   Peer,
@@ -89,6 +90,8 @@ class Session {
     this.manifest = manifest
     this.signingKeys = signingKeys
     this.subclusters = new Map() // by id
+    this.unfinished = new Map() // settles the callback of each event that the frame works on
+    this.receipts = 0
     this.waiting = 0
     this.last = Promise.resolve()
     this.operations = new Map([
@@ -99,6 +102,7 @@ class Session {
       ['stream', request => this.send(request)],
       ['settle', request => this.counted(() => this.settle(request))],
       ['older', request => this.counted(() => this.older(request))],
+      ['finish', ({ receipt }) => this.finish(receipt)],
       ['leave', ({ id }) => this.inTurn(() => this.leave(id))]
     ])
     this.tellReady = () => port.postMessage({ event: 'ready' })
@@ -164,7 +168,14 @@ class Session {
       peer.on('#direct', direct => tell('direct', { peerId: peer.peerId, direct }))
     })
     subcluster.on('#leave', ({ peerId }) => tell('leave', { peerId }))
-    subcluster.on('#message', message => tell('message', describeMessage(message)))
+    subcluster.on('#message', message => {
+      const receipt = this.own && !message.peerId ? ++this.receipts : undefined
+      tell('message', { ...describeMessage(message), receipt })
+      return (
+        receipt &&
+        new Promise((resolve, reject) => this.unfinished.set(receipt, { resolve, reject }))
+      )
+    })
     subcluster.on('#kept', message => tell('kept', describeMessage(message)))
     subcluster.on('#undelivered', undelivered =>
       this.port.postMessage({
@@ -214,6 +225,12 @@ class Session {
     return (await this.find(id).older(count, timeoutMs)).map(describeMessage)
   }
 
+  /** The application has finished an event, so the state may record it. */
+  finish(receipt) {
+    this.unfinished.get(receipt)?.resolve()
+    this.unfinished.delete(receipt)
+  }
+
   leave(id) {
     this.subclusters.get(id)?.leave()
     this.subclusters.delete(id)
@@ -223,7 +240,11 @@ class Session {
     this.port.close()
     this.network.off('#ready', this.tellReady).off('#offline', this.tellOffline)
     for (const id of this.subclusters.keys()) this.leave(id)
-    this.last.then(() => this.own?.close())
+    this.last.then(() => {
+      this.own?.close()
+      for (const { reject } of this.unfinished.values())
+        reject(new ClosedError('the frame is gone'))
+    })
   }
 }
 

@@ -92,7 +92,8 @@ export class Callback {
   async judge(error, receipt, failures) {
     const { jobs } = this
     if (receipt.isOrdered) return (await receipt.terms.pause(error, failures)) ? undefined : false
-    if (!(error instanceof ClosedError && jobs.isPostponed(receipt))) reportError(error)
+    const isInterrupted = error instanceof ClosedError && jobs.isClosing && receipt.terms.isStored
+    if (!isInterrupted) reportError(error)
     return !jobs.isClosing
   }
 

@@ -12,7 +12,7 @@ import { Gossip, isLarge } from './gossip.js'
 import { Appender } from './log/appender.js'
 
 const EVENTS_MAX = 4096
-const PACKETS_MAX = 16_384
+const PACKETS_MAX = 16_384 // of small events, and again of large ones
 const STALLED_MS = 60_000
 const LOG_PATIENCE_MS = 2000 // without a commit, after which members get events by gossip
 const TICK_MS = 100
@@ -50,12 +50,15 @@ const TICK_MS = 100
  * @property {(error: Error) => void} reject
  */
 
+/** @param {Pick<Entry, 'packets'>} entry */
+const laneOf = entry => (isLarge(entry) ? 'large' : 'small')
+
 export class Outbox {
   /** @type {Set<Blocked>} */
   blocked = new Set()
   /** @type {Set<Entry>} */
   entries = new Set()
-  size = 0 // packets
+  sizes = { small: 0, large: 0 } // packets
   /** @type {Set<Entry>} */
   copies = new Set() // committed, but still to be gossiped
   copiesSize = 0
@@ -120,8 +123,8 @@ export class Outbox {
   }
 
   /** @param {Publish} publish */
-  hasSpace({ packets }) {
-    return this.entries.size < EVENTS_MAX && this.size + packets.length <= PACKETS_MAX
+  hasSpace(publish) {
+    return this.entries.size < EVENTS_MAX && this.sizes[laneOf(publish)] < PACKETS_MAX
   }
 
   /** Resumes small and large events, each in order, and rejects those that see no progress. */
@@ -182,7 +185,7 @@ export class Outbox {
   reserve(fields) {
     const entry = { ...fields, release() {} }
     this.entries.add(entry)
-    this.size += entry.packets.length
+    this.sizes[laneOf(entry)] += entry.packets.length
     return entry
   }
 
@@ -393,7 +396,7 @@ export class Outbox {
   /** @param {Entry} entry */
   remove(entry) {
     if (!this.entries.delete(entry)) return
-    this.size -= entry.packets.length
+    this.sizes[laneOf(entry)] -= entry.packets.length
     this.appender.remove(entry)
     this.spool.remove(entry)
     this.progress.notify()
