@@ -1,6 +1,7 @@
 """The command `srpnode reload`: it succeeds only when every process has applied the change."""
 
 import argparse
+import os
 import sys
 import time
 
@@ -38,11 +39,15 @@ def _await_parts(config: Config) -> list[str]:
         parts: dict[str, Part] = control.ask(config, "status").get("processes", {})
         due |= {name for name, part in parts.items() if part["reloading"] or part["failure"]}
         due -= {name for name, part in parts.items() if _has_followed(part)}
-        if not due or time.monotonic() > end_s:
+        # During `systemctl reload`, systemd starts no part.
+        awaited = [
+            at for at in due if "MAINPID" not in os.environ or parts[at]["state"] == "running"
+        ]
+        if not awaited or time.monotonic() > end_s:
             break
         time.sleep(POLL_S)
     problems = [
-        f"{TITLES[name]} has not: {part['failure'] or part['refusal'] or 'it does not respond'}"
+        f"{TITLES[name]} has not: {_explain(part)}"
         for name, part in parts.items()
         if name in due or part["refusal"]
     ]
@@ -51,6 +56,12 @@ def _await_parts(config: Config) -> list[str]:
         lines = ["the node has applied the configuration, but", *problems, remedy]
         raise OperatorError(printable("\n".join(lines)))
     return [f"{TITLES[name]} is not running" for name, at in parts.items() if at["state"] == "down"]
+
+
+def _explain(part: Part) -> str:
+    if part["failure"]:
+        return f"it is not running, and tries again every few seconds ({part['failure']})"
+    return part["refusal"] or "it does not respond"
 
 
 def _has_followed(part: Part) -> bool:

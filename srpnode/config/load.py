@@ -249,7 +249,7 @@ def _check_access(validator: Validator, access: Access) -> None:
         validator.report(("access", "deny_clusters"), f"{cluster} is also in allow_clusters")
 
 
-def _all_keys(table: Any, prefix: str = "") -> Iterator[tuple[str, Any, Entry]]:
+def all_keys(table: Any, prefix: str = "") -> Iterator[tuple[str, Any, Entry]]:
     """(table.key, the table's object, the key) for every key.
 
     A table of an array is named by its `name`, else by its position.
@@ -260,11 +260,11 @@ def _all_keys(table: Any, prefix: str = "") -> Iterator[tuple[str, Any, Entry]]:
             yield prefix + entry.name, table, entry
         elif entry.array:
             for position, item in enumerate(value):
-                yield from _all_keys(
+                yield from all_keys(
                     item, f"{prefix}{entry.name}.{getattr(item, 'name', position)}."
                 )
         else:
-            yield from _all_keys(value, f"{prefix}{entry.name}.")
+            yield from all_keys(value, f"{prefix}{entry.name}.")
 
 
 def take_over(running: Config, new: Config) -> tuple[list[str], list[str]]:
@@ -278,8 +278,8 @@ def take_over(running: Config, new: Config) -> tuple[list[str], list[str]]:
         if getattr(running, tables) != getattr(new, tables):
             setattr(running, tables, getattr(new, tables))
             taken.append(tables)
-    old = {name: table for name, table, _ in _all_keys(running)}
-    for name, source, entry in _all_keys(new):
+    old = {name: table for name, table, _ in all_keys(running)}
+    for name, source, entry in all_keys(new):
         table = old.pop(name, None)
         value = getattr(source, entry.name)
         if table is None:

@@ -3,7 +3,7 @@
 from fnmatch import fnmatchcase
 from typing import Any
 
-from srpnode.config.load import _all_keys
+from srpnode.config.load import all_keys
 from srpnode.config.schema import Config
 
 Settings = dict[str, Any]  # values by the full names of their keys
@@ -26,7 +26,7 @@ def fixed_at_start(config: Config, process: str) -> Settings:
     """The values that this process cannot change while it runs."""
     return {
         name: getattr(table, entry.name)
-        for name, table, entry in _all_keys(config)
+        for name, table, entry in all_keys(config)
         if entry.known and entry.known.restart and is_used_by(process, name)
     }
 

@@ -628,8 +628,10 @@ def test_the_journal_of_the_server_says_why_a_part_cannot_start(machine):
     failure = "the HTTP service failed: http.listen"
     eventually(lambda: failure in journal_of(machine), failure, nap_s=0.5)
     assert "http.listen" in conditions_of(machine)["http_down"]
+    assert machine.run("systemctl", "reload", "srpnode", check=False).returncode == 1
     drop_in.unlink()
-    assert all(systemctl(machine, "restart", "srpnode"))
+    machine.run("srpnode", "reload")  # it waits for the next attempt
+    assert all(process_ids(machine))
 
 
 def test_a_file_that_only_the_node_can_read_fails_check_and_reload(machine):
@@ -775,12 +777,19 @@ def test_the_previous_release_upgrades_and_keeps_serving(machine, repository, ol
     hands_over_cache = old is not release.BEST_EFFORT
     if hands_over_cache:
         publish_event(machine, "before the upgrade")
+    is_gateway_disabled = old is release.RELEASES[1]
+    if is_gateway_disabled:
+        machine.run("systemctl", "disable", "--now", "srpnode-web")
 
     publish(machine, repository, package(), package("srpnode-web"))
     apt(machine, "-o", "DPkg::Options::=--force-confold", "--with-new-pkgs", "upgrade")
     wait_active(machine, other_than=pid)
     assert package().name.split("_")[1] in machine.run("dpkg", "-s", "srpnode").stdout
     assert conf.read_text() == edited
+    assert [*map(bool, process_ids(machine))] == [True, not is_gateway_disabled, True]
+    if is_gateway_disabled:
+        assert started_at_boot(machine) == {"srpnode", "srpnode-http"}
+        machine.run("systemctl", "enable", "--now", "srpnode-web")
     status = json.loads(machine.run("srpnode", "status", "--json").stdout)
     assert [each["peerId"] for each in status["identities"]] == [each["peerId"] for each in before]
     assert status["identities"][0]["gauges"]["cache_max_bytes"] == 20_000_000
@@ -797,20 +806,6 @@ def test_the_previous_release_upgrades_and_keeps_serving(machine, repository, ol
     assert started_at_boot(machine) == set()
     apt(machine, "purge", "srpnode", "srpnode-web")
     assert not list(machine.path("/etc/systemd/system").glob("*.wants/srpnode*"))
-
-
-def test_an_upgrade_does_not_start_a_disabled_gateway(machine, repository):
-    publish(machine, repository, *release.RELEASES[-1].packages())
-    apt(machine, "install", "srpnode", "srpnode-web")
-    machine.run("systemctl", "disable", "--now", "srpnode-web")
-
-    publish(machine, repository, package(), package("srpnode-web"))
-    apt(machine, "--with-new-pkgs", "upgrade")
-
-    assert [*map(bool, process_ids(machine))] == [True, False, True]
-    assert [*map(bool, systemctl(machine, "restart", "srpnode"))] == [True, False, True]
-    assert status_of(machine)["processes"]["web"]["state"] == "off"
-    apt(machine, "purge", "srpnode", "srpnode-web")
 
 
 def test_a_package_for_another_architecture_is_refused(machine: Machine, tmp_path: Path) -> None:
