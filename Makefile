@@ -27,7 +27,7 @@ EXTENSION_SOURCES := setup.py pyproject.toml srpnode/config/keys.py srpnode/conf
 PACKAGE_SOURCES   := $(EXTENSION_SOURCES) MANIFEST.in $(wildcard *.md) \
                      $(shell find conf docs packaging srpnode systemd web/examples web/src -type f ! -name '*.so' ! -name '*.pyc')
 
-.PHONY: all build run conf generated docs layers lint quick test prepared inside build-root test-tools reference sshd nats proxies web sdist deb emulate-arm64 repo image release released wheel wheelhouse machines hostile soak fuzz memcheck lab bench pictures clean
+.PHONY: all build run conf generated docs layers lint quick repeat test prepared inside build-root test-tools reference sshd nats proxies web sdist deb emulate-arm64 repo image release released wheel wheelhouse machines hostile soak fuzz memcheck lab bench pictures clean
 .DELETE_ON_ERROR:
 
 all: build
@@ -189,7 +189,18 @@ endif
 quick: build web $(STAMPS)/test-tools
 	python -m pytest -q --timeout=600 --numprocesses=auto -m 'not end_to_end and not alone' \
 	  --ignore=tests/core/test_cost.py --ignore=tests/core/test_fuzz.py \
-	  tests/browser/test_units.py tests/config tests/core tests/peer $(ARGS)
+	  tests/browser/test_units.py tests/cext/test_codec.py tests/config tests/core tests/peer \
+	  tests/history/test_engines.py tests/history/test_order.py tests/history/test_wire.py \
+	  tests/service/test_deadlines.py tests/service/test_peers.py tests/transfer $(ARGS)
+
+# Runs the tests in ARGS with a new seed each time, until one fails. LOSS is that of the link.
+TIMES := 20
+repeat: build web $(STAMPS)/test-tools
+	$(if $(ARGS),,$(error name the tests, as in: make repeat ARGS=tests/peer/test_delivery.py))
+	@for run in $$(seq $(TIMES)); do \
+	  echo "run $$run of $(TIMES)"; \
+	  SRPNODE_LOSS=$(LOSS) python -m pytest -q --timeout=600 --numprocesses=2 --dist=loadgroup $(ARGS) || exit; \
+	done
 
 # Tests cannot install anything: each process of theirs has a network of its own.
 test: | $(STAMPS)

@@ -13,6 +13,7 @@ from tests.daemon.node import Node
 from tests.lab import link as links
 
 Report = TypeVar("Report", pytest.TestReport, pytest.CollectReport)
+END_TO_END = {"cluster", "laboratory", "link", "make_node", "shared_net", "start_node"}  # fixtures
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -48,7 +49,7 @@ def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, object, object
 
 
 def pytest_itemcollected(item):
-    if {"link", "make_node", "shared_net", "start_node", "laboratory"} & set(item.fixturenames):
+    if END_TO_END & set(item.fixturenames):
         item.add_marker("end_to_end")
 
 

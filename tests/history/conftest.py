@@ -5,6 +5,8 @@ import pytest
 from tests.history.cluster import Cluster
 from tests.history.stage import Stage
 
+ON_NATS = [pytest.mark.xdist_group("nats"), pytest.mark.end_to_end]
+
 
 @pytest.fixture(scope="module")
 def cluster():
@@ -23,6 +25,6 @@ def jetstream(tmp_path, cluster):
     return Stage(tmp_path / "nats", engine=cluster.url)
 
 
-@pytest.fixture(params=["sqlite", pytest.param("jetstream", marks=pytest.mark.xdist_group("nats"))])
+@pytest.fixture(params=["sqlite", pytest.param("jetstream", marks=ON_NATS)])
 def stage(request):
     return request.getfixturevalue(request.param)
