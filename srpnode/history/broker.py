@@ -12,14 +12,16 @@ import time
 from base64 import b64decode
 from collections.abc import Callable
 from contextlib import suppress
-from pathlib import Path
 from typing import Any, NamedTuple
 
 from nats.aio.client import Client
 from nats.aio.subscription import Subscription
 from nats.errors import Error as NatsError
 
+from srpnode import parse
+from srpnode.config import secret_files
 from srpnode.config.schema import History
+from srpnode.errors import OperatorError
 from srpnode.history.engine import EngineError
 
 ATTEMPT_S = 2
@@ -217,12 +219,17 @@ class Broker:
         options: Json = {}
         try:
             if path := settings.credentials_file:
-                user, colon, password = Path(path).read_text().strip().partition(":")
+                data = secret_files.read(path, "srpnode-http", may_be_exposed=True)
+                user, colon, password = parse.file_text(data).strip().partition(":")
                 options = {"user": user, "password": password} if colon else {"token": user}
             if (path := settings.ca_file) or settings.certificate_file or "tls:" in settings.engine:
                 options["tls"] = ssl.create_default_context(cafile=path or None)
+                # Python 3.13 would refuse an authority that nats-server and curl accept.
+                options["tls"].verify_flags &= ~ssl.VERIFY_X509_STRICT
             if path := settings.certificate_file:
                 options["tls"].load_cert_chain(path, password="")
+        except OperatorError as error:
+            raise EngineError(str(error)) from None
         except (OSError, UnicodeError) as error:
             reason = getattr(error, "strerror", "not text")
             raise EngineError(f"cannot read {path}: {reason}") from None

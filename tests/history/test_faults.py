@@ -243,7 +243,7 @@ async def test_nats_works_with_tls_and_a_password_and_after_an_outage(sqlite, mo
     await until(lambda: "Authorization" in history.status()["error"], history.status)
     assert history.status()["error"].endswith("check history.credentials_file")
 
-    secret.write_text("log:sesame\n")
+    secret.write_text("log:sesame\r\n", "utf-16")
     await until(lambda: history.status()["ready"], history.status)
     room = await (await stage.connect()).open()
     records, cursors = await room.fill(2)

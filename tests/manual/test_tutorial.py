@@ -25,10 +25,16 @@ TUTORIAL = "docs/tutorial.md"
 CLUSTER = Encryption.create_cluster_id("hello")
 BLOCK = re.compile(r"sudo (srpnode block .*)")
 CADDY = shutil.which("caddy", path=PATH)
-# A visitor who responds to the stored note, and then reports what the page said of its response.
+# A visitor who first tries a truncated link. Then they respond to the stored note, and report what
+# the page said of the response.
 VISITOR = """<script type="module">
 const until = async test => { while (!test()) await new Promise(go => setTimeout(go, 50)) }
 const type = text => { line.value = text; line.onchange() }
+await until(() => window === top)
+const frame = document.createElement('iframe')
+frame.src = `?truncated${location.hash.slice(0, -9)}`
+document.body.append(frame)
+await until(() => frame.contentWindow.report?.textContent.includes('truncated'))
 await until(() => notes.textContent === 'welcome\\n')
 type('thanks')
 await until(() => report.textContent === 'Saved')

@@ -4,14 +4,18 @@ import contextlib
 import random
 import socket
 
+import aiohttp
 import pytest
 
+from srpnode.core.logwire import LogError
 from srpnode.daemon import machine
 from srpnode.service.framing import QUEUED_BYTES, Framing, OversizedError
 from srpnode.service.memory import Memory
 from tests.gateway.browser import TIMEOUT_S, is_refusal
 from tests.gateway.server import Page
+from tests.history.client import Client as LogClient
 from tests.interop.waiting import eventually
+from tests.peer.conftest import asynchronous
 from tests.service.client import BINARY, CLOSE, HANDSHAKE, PING, Client, WebSocket, header
 from tests.service.site import Site
 
@@ -22,7 +26,8 @@ SHORT_PING = bytes([0x80 | PING, 0x81, 0, 0, 0, 0]) + b"?"
 
 @pytest.fixture(scope="module")
 def small():
-    with Site(http=SMALL, web={**SMALL, "sessions_per_address": 0}) as running:
+    application = "[[application]]", 'name = "chat"', 'history = "1d"'
+    with Site(*application, http=SMALL, web={**SMALL, "sessions_per_address": 0}) as running:
         yield running
         assert running.count("errors") == 0
 
@@ -79,6 +84,17 @@ def test_a_full_service_refuses_websockets_but_serves_bootstrap_entries(small):
 
         assert (last.status, small.get("/srp/peers").status) == (503, 200)
     assert small.count("drop_memory") == before
+
+
+@asynchronous
+async def test_a_small_budget_limits_open_rooms_but_admits_the_largest_event(small):
+    async with aiohttp.ClientSession() as session:
+        client = await LogClient.connect(session, small.url, "chat")
+        rooms = [await client.open(str(number)) for number in range(25)]
+        with pytest.raises(LogError, match=r"open rooms.*http\.memory_bytes"):
+            await client.open("one more")
+        assert await rooms[0].append(rooms[0].make(8_000_000))
+        await client.socket.close()
 
 
 def test_the_gateway_refuses_sessions_at_its_budget_and_recovers(small):
