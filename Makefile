@@ -354,6 +354,8 @@ ifeq ($(ARGS),)
 	python -m bench.files
 	python -m bench.history
 	python -m bench.durability
+	python -m bench.aging python
+	python -m bench.aging node
 	python -m bench.documents
 	python -m bench.websocket
 	python -m bench.pages stream

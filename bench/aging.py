@@ -1,4 +1,4 @@
-"""Measures what a long life costs srpnode.js in Node.js: python -m bench.aging_js
+"""Measures what a long life costs a client: python -m bench.aging python|node
 
 A reader with `state` reads ten rooms of 40 000 events of 200 bytes from a real server, and starts
 again. Another client joins 5000 rooms, publishes in each, and forgets it.
@@ -10,6 +10,7 @@ import subprocess
 import tempfile
 from pathlib import Path
 
+from tests.compat.release import TODAY, WITH_HISTORY
 from tests.history.members import Room
 from tests.node import node, web_dir
 from tests.service.site import Site
@@ -23,21 +24,29 @@ def measure(title: str, command: list[str], state: Path, *step: object) -> None:
     words = [*command, str(state), *map(str, step)]
     cost = json.loads(subprocess.run(words, stdout=subprocess.PIPE, check=True).stdout)
     stored = sum(path.stat().st_size for path in state.rglob("*") if path.is_file())
-    megabytes = (f"{size / MB:.2f} MB" for size in (cost["rss"], cost["live"], stored))
+    sizes = cost["rss"], cost.get("live"), stored  # only Node.js tells the size of its heap
+    megabytes = ("" if size is None else f"{size / MB:.2f} MB" for size in sizes)
     print(f"| {title} | {cost['cpu_s']:.2f} s | {' | '.join(megabytes)} |", flush=True)
+
+
+def make_command(client: str, is_released: bool) -> list[str]:
+    here = Path(__file__).parent
+    if client == "python":
+        return [*(WITH_HISTORY if is_released else TODAY).python, str(here / "aging_reader.py")]
+    module = (WITH_HISTORY.web if is_released else web_dir()) / "src/node.js"
+    return [node(), "--expose-gc", str(here / "aging.mjs"), str(module)]
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("client", choices=["python", "node"])
     parser.add_argument("--rooms", type=int, default=10)
     parser.add_argument("--events", type=int, default=40_000, help="in each room")
     parser.add_argument("--forgotten", type=int, default=5000, help="rooms")
-    parser.add_argument("--web", type=Path, help="the web folder of another version")
+    parser.add_argument("--released", action="store_true", help="measure the client of 0.3.0")
     options = parser.parse_args()
-    module = (options.web or web_dir()).resolve() / "src/node.js"
     with Site(APPLICATION) as site, tempfile.TemporaryDirectory() as folder:
-        program = Path(__file__).with_name("aging.mjs")
-        command = [node(), "--expose-gc", str(program), str(module), site.url, "chat"]
+        command = [*make_command(options.client, options.released), site.url, "chat"]
         reader, worker = Path(folder, "reader"), Path(folder, "worker")
         print("| client | CPU time | resident | live objects | state |\n|---|---|---|---|---|")
         measure("new", command, worker, "read", options.rooms, 0)
@@ -48,7 +57,7 @@ def main() -> None:
         measure("has read everything", command, reader, "read", options.rooms, options.events)
         measure("starts again", command, reader, "read", options.rooms, 0)
         measure("new, in no room", command, worker, "read", 0)
-        if options.forgotten:
+        if options.forgotten and not options.released:
             measure("has forgotten its rooms", command, worker, "forget", options.forgotten)
             measure("starts again, in no room", command, worker, "read", 0)
 
