@@ -47,7 +47,8 @@ test('generations and floors survive a restart, and the files stay bounded', asy
   const open = async () =>
     new Ledger(await (await openState('x', async () => disk)).openRoom('r', 1))
   const before = Object.assign(await open(), { generationMax: 10 })
-  for (let i = 1; i <= 35; i++) before.add({ id: BigInt(i), author: 'a', sentMs: i }, 100 + i)
+  for (let i = 1; i <= 35; i++)
+    before.add({ id: BigInt(i), author: 'a', clock: 1, sentMs: i }, 100 + i)
   before.saveTimes()
   await null
 
@@ -58,11 +59,11 @@ test('generations and floors survive a restart, and the files stay bounded', asy
     [false, true, true]
   )
   assert.deepEqual(
-    [20, 21].map(sentMs => ledger.isBelowFloor({ author: 'a', sentMs })),
+    [20, 21].map(sentMs => ledger.isBelowFloor({ author: 'a', clock: 1, sentMs })),
     [true, false]
   )
   assert.deepEqual(
-    [120, 121].map(ms => ledger.wasPassed({ author: 'a', sentMs: 1 }, ms)),
+    [120, 121].map(ms => ledger.wasPassed({ author: 'a', clock: 1, sentMs: 1 }, ms)),
     [true, false]
   )
   assert.deepEqual([...disk.files.get('r').keys()].sort(), ['3', '4', 'authors'])
@@ -71,7 +72,7 @@ test('generations and floors survive a restart, and the files stay bounded', asy
 test('a late event of a device with the same key is delivered', async () => {
   const { service, writer, reader, commit } = await start(0)
   reader.room.courier.feed.inbox.ledger.generationMax = 2
-  for (const text of numbers(7)) await commit([text])
+  await commit(numbers(7))
   const { signingKeys } = writer.net
   const late = await service.join({ skewMs: -DAY_MS }, { signingKeys })
 

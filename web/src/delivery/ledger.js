@@ -2,8 +2,8 @@
  * What a room remembers of the events that the application has finished, whatever brought them.
  *
  * It keeps their IDs in two generations. When the older one is forgotten, each author's newest time
- * in it becomes that author's floor. An unknown event at or below the floor may be a replay, or a
- * late event of another device with the same key, so it is delivered, but as unverified.
+ * and logical clock in it become that author's floor. An unknown event at or below the floor may be
+ * a replay, or a late event of another device with the same key, so it is delivered as unverified.
  *
  * Files of the room: a generation's IDs under its number, `authors` with the times, and `legacy`.
  */
@@ -16,24 +16,35 @@ import { LEGACY_FILE, legacyIdOf } from './migration.js'
 const GENERATION_MAX = 131_072
 const KEPT_MIN = 1024 // IDs that no memory budget takes
 const AUTHORS_MAX = 4096
+const AUTHOR_BYTES = 160 // of memory for each
 const AUTHORS_FILE = 'authors'
 
 /** @typedef {import('../wire/packing.js').Trace} Trace */
 
-/** The newest time of each author, and of any commit. */
+/** @typedef {Pick<Trace, 'author' | 'sentMs' | 'clock'>} Stamp */
+
+/** The newest time and logical clock of each author, and the newest time of a commit. */
 class Times {
-  /** @type {Map<string, number>} */
+  /** @type {Map<string, [number, number]>} */
   authors = new BoundedMap(AUTHORS_MAX)
   committedMs = 0
 
-  /** @param {{authors: Iterable<[string, number]>, committedMs: number}} [other] */
-  merge({ authors, committedMs } = new Times()) {
-    for (const [author, sentMs] of authors) {
-      const newestMs = Math.max(sentMs, this.authors.get(author) ?? 0)
-      this.authors.delete(author) // the author that was silent longest is evicted
-      if (author) this.authors.set(author, newestMs)
-    }
+  /** @param {Stamp} stamp */
+  note({ author, sentMs, clock }) {
+    const [lastMs, lastClock] = this.authors.get(author) ?? [0, 0]
+    this.authors.delete(author) // the author that was silent longest is evicted
+    if (author) this.authors.set(author, [Math.max(sentMs, lastMs), Math.max(clock, lastClock)])
+  }
+
+  /** @param {number} committedMs */
+  noteCommit(committedMs) {
     this.committedMs = Math.max(this.committedMs, committedMs)
+  }
+
+  /** @param {{authors: Iterable<[string, [number, number]]>, committedMs: number}} [other] */
+  merge({ authors, committedMs } = new Times()) {
+    for (const [author, [sentMs, clock]] of authors) this.note({ author, sentMs, clock })
+    this.noteCommit(committedMs)
     return this
   }
 
@@ -74,8 +85,13 @@ export class Ledger {
     for (const number of numbers) if (number < this.older.number) store.replace(`${number}`, null)
   }
 
+  get size() {
+    return this.newer.ids.size + this.older.ids.size + this.legacy.size
+  }
+
   get bytes() {
-    return ID_BYTES * (this.newer.ids.size + this.older.ids.size + this.legacy.size)
+    const authors = this.newer.times.authors.size + this.older.times.authors.size
+    return ID_BYTES * this.size + AUTHOR_BYTES * (authors + this.floors.authors.size)
   }
 
   /** @param {bigint} id */
@@ -93,14 +109,15 @@ export class Ledger {
     return this.legacy.size > 0 && this.legacy.has(legacyIdOf(message))
   }
 
-  /** @param {Pick<Trace, 'author' | 'sentMs'>} trace */
-  isBelowFloor({ author, sentMs }) {
-    return sentMs <= this.floors.authors.get(author)
+  /** @param {Stamp} trace */
+  isBelowFloor({ author, sentMs, clock }) {
+    const floor = this.floors.authors.get(author)
+    return Boolean(floor) && sentMs <= floor[0] && clock <= floor[1]
   }
 
   /**
    * Whether a record was read before its ID was forgotten.
-   * @param {Pick<Trace, 'author' | 'sentMs'>} trace
+   * @param {Stamp} trace
    * @param {number} committedMs
    */
   wasPassed(trace, committedMs) {
@@ -108,21 +125,23 @@ export class Ledger {
   }
 
   /**
-   * @param {Pick<Trace, 'id' | 'author' | 'sentMs'>} trace  of a finished event
+   * @param {Stamp & {id: bigint}} trace  of a finished event
    * @param {number} [committedMs]
    */
-  add({ id, author, sentMs }, committedMs = 0) {
+  add(trace, committedMs = 0) {
+    const { id } = trace
     if (this.has(id)) return
     if (this.newer.ids.size >= this.generationMax) this.rotate()
     this.newer.ids.add(id)
-    this.newer.times.merge({ authors: [[author, sentMs]], committedMs })
+    this.newer.times.note(trace)
+    this.noteCommit(committedMs)
     this.areTimesSaved = false
     this.store.append(`${this.newer.number}`, writeIds([id]))
   }
 
-  /** @param {number} committedMs  of a record whose event was known already */
+  /** @param {number} committedMs  of a record that was read */
   noteCommit(committedMs) {
-    this.newer.times.merge({ authors: [], committedMs })
+    this.newer.times.noteCommit(committedMs)
   }
 
   /** Forgets the older generation. */
@@ -141,7 +160,7 @@ export class Ledger {
   }
 
   shrink() {
-    const mayShrink = this.bytes > ID_BYTES * KEPT_MIN
+    const mayShrink = this.size > KEPT_MIN
     if (mayShrink) this.rotate()
     return mayShrink
   }

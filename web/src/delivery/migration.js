@@ -9,11 +9,12 @@
 import { sha256 } from '@noble/hashes/sha2.js'
 import { concat, toBytes } from '../base/bytes.js'
 import { readId, writeIds } from '../base/ids.js'
+import { clockAt } from '../wire/stamp.js'
 
 export const LEGACY_FILE = 'legacy'
 const OLD_KEY = /^room\/(\w+)\/(logged|delivered|floor|logFloor)\/([\da-f]{16,})$/
 
-/** @typedef {{kind: string, name: string, note: {sentMs: number, sender: string}}} Old */
+/** @typedef {{kind: string, name: string, note: {sentMs: number, sender: string, clock?: number}}} Old */
 
 /** @param {import('../base/events.js').Message} message */
 export function legacyIdOf({ eventId, packetId, publicKey, clock, verified }) {
@@ -56,17 +57,17 @@ function fillLedger(ledger, entries) {
   const gossiped = []
   let [forgottenMs, oldestMs] = [0, Infinity]
   for (const { kind, name, note } of entries) {
-    const { sender: author, sentMs } = note
+    const { sender: author, sentMs, clock = clockAt(sentMs) } = note
     const id = BigInt(`0x${name.slice(0, 16)}`)
-    const times = kind.endsWith('loor') ? ledger.floors : ledger.newer.times
-    if (sentMs) times.merge({ authors: [[author, sentMs]], committedMs: 0 })
+    const times = ['floor', 'logFloor'].includes(kind) ? ledger.floors : ledger.newer.times
+    if (sentMs) times.note({ author, sentMs, clock })
     if (kind === 'delivered') gossiped.push(id)
-    if (kind === 'logged') ledger.add({ id, author, sentMs })
+    if (kind === 'logged') ledger.add({ id, author, sentMs, clock })
     if (kind === 'logged' && sentMs) oldestMs = Math.min(oldestMs, sentMs)
     if (kind === 'logFloor') forgottenMs = Math.max(forgottenMs, sentMs)
   }
   // No commit times were stored. An estimate that is too early repeats events, but loses none.
-  ledger.floors.merge({ authors: [], committedMs: Math.min(forgottenMs, oldestMs) })
+  ledger.floors.noteCommit(Math.min(forgottenMs, oldestMs))
   ledger.areTimesSaved = false
   return gossiped
 }

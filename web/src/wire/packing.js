@@ -47,6 +47,7 @@ const RENEW_TAG_MS = 3_600_000
  * @property {bigint} payloadId  the same for all events with this sealed payload
  * @property {string} author  the start of its key, or ''
  * @property {number} sentMs
+ * @property {number} clock
  */
 
 /** Packs and unpacks the events of one subcluster. */
@@ -346,7 +347,14 @@ function toMessage(plain, first, digest, sentMs, stamp) {
   const provedId = idOf(digest, authorOf(first))
   const id = stamp ? provedId : idOf(digest, sentMs ? identify(first) : '')
   const author = message.verified ? authorOf(first) : ''
-  message.trace = { id, provedId, payloadId: readId(digest), author, sentMs: message.sentMs }
+  message.trace = {
+    id,
+    provedId,
+    payloadId: readId(digest),
+    author,
+    sentMs: message.sentMs,
+    clock: message.clock
+  }
   return message
 }
 
