@@ -22,7 +22,7 @@ async function start({ gossip = false, hasUrl = true } = {}) {
 }
 
 test('missing history is an outage, also after a restart, and its return is noticed', async () => {
-  const { lab, service, writer } = await start()
+  const { lab, service, writer, errors } = await start()
   service.override = () => MISSING
   await writer.room.emit('news', 'waiting')
   await lab.pass(20_000)
@@ -30,7 +30,7 @@ test('missing history is an outage, also after a restart, and its return is noti
   const { room } = await service.join({ disk: writer.disk })
 
   await assert.rejects(lab.wait(room.flush('100s')), { name: 'StalledError' })
-  assert.equal(room.hasHistory, true)
+  assert.deepEqual([room.hasHistory, errors], [true, ['no_history']])
   service.override = () => undefined
 
   await lab.wait(room.flush(), 6000)

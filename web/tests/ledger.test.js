@@ -7,7 +7,6 @@ import { randomBytes } from '../src/base/bytes.js'
 import { IdSet, readId, writeIds } from '../src/base/ids.js'
 import { Ledger } from '../src/delivery/ledger.js'
 import { openState } from '../src/delivery/state.js'
-import { Encryption } from '../src/wire/seal.js'
 import { Lab, memoryDisk, numbers } from './rooms.js'
 import { Service } from './scripted.js'
 
@@ -119,20 +118,24 @@ test('forget() deletes all of a room, and still sends its events', async () => {
   assert.deepEqual(writer.heard, ['last'])
 })
 
-for (const [days, rooms] of [
-  [399, 2],
-  [401, 1]
+for (const [visits, rooms] of [
+  [[4000], 2],
+  [numbers(13).map(i => 30 * i + 30), 2],
+  [numbers(14).map(i => 30 * i + 30), 1]
 ]) {
-  test(`after ${days} days without a join, ${rooms} of 2 rooms remain`, async () => {
-    const { lab, service, reader } = await start(1)
-    const other = await reader.net.subcluster({ sharedKey: await Encryption.createSharedKey() })
-    await lab.wait(other.emit('news', ''))
-    await lab.wait(reader.net.close())
+  test(`${rooms} of 2 rooms remain after ${visits.length} visits to one of them`, async () => {
+    const disk = memoryDisk()
+    const visit = async (day, ...ids) => {
+      const state = await openState('disk', async () => disk)
+      for (const id of ids) (await state.openRoom(id, day * DAY_MS)).append('1', new Uint8Array(8))
+      state.forgetUnused(day * DAY_MS)
+      state.close()
+    }
+    await visit(0, 'used', 'unused')
 
-    const later = await service.join({ disk: reader.disk, skewMs: days * DAY_MS })
-    await lab.wait(later.net.close())
+    for (const day of visits) await visit(day, 'used')
 
-    assert.equal(reader.disk.files.size, rooms)
+    assert.equal(disk.files.size, rooms)
   })
 }
 

@@ -303,18 +303,26 @@ export class Feed {
   followLog = () => {
     const { room } = this
     const { connection, hasHistory, problem, refusal } = this.log
-    if (room.ordered && hasHistory === false && !this.hasToldOfAbsence) {
-      const error = new HistoryError(
-        'an ordered room delivers nothing without history: turn it on for this application',
-        'no_history'
-      )
-      this.core.clock.after(0, () => room.noteProblem(error)) // the program first adds its listeners
-    }
-    this.hasToldOfAbsence = hasHistory === false
+    this.reportAbsence()
     room.noteHistory(hasHistory)
     if (!connection) room.noteSynced(false)
     if (refusal) room.noteError(refusal)
     if (problem || hasHistory === false) this.releaseGossip()
+  }
+
+  /** Tells the application once that the history which it relies on is not there. */
+  reportAbsence() {
+    const { log, room } = this
+    const isAbsent = log.isMissing || (room.ordered && log.hasHistory === false)
+    if (log.connection) this.hasToldOfAbsence = false
+    if (!isAbsent || this.hasToldOfAbsence) return
+    this.hasToldOfAbsence = true
+    const text = log.isMissing
+      ? 'the server has lost the history of this application, so events wait: ' +
+        'restore its configuration, set `history = "off"` there, or pass `history: false`'
+      : 'an ordered room delivers nothing without history: turn it on for this application'
+    // The program first adds its listeners.
+    this.core.clock.after(0, () => room.noteProblem(new HistoryError(text, 'no_history')))
   }
 
   /** @param {boolean} isSynced */

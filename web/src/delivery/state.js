@@ -4,7 +4,8 @@
  *   identity            {format, clusterId, peerId, seed}
  *   peers               endpoints of nodes and members (acquaintances.js)
  *   outbox/NUMBER       an unconfirmed event of ours; the decimals name its tab (spool.js)
- *   room/ID/…           clock (logical.js), cursor (log/bookmark.js), and the time it was last used
+ *   room/ID/…           clock (logical.js), cursor (log/bookmark.js), and the age when it was last used
+ *   age                 how long the state has been in use
  *   hasHistory          the application has history, and has not given it up (log/client.js)
  *   noHistory           the service said so at the last contact (log/client.js)
  *
@@ -18,6 +19,7 @@ import { Encryption } from '../wire/seal.js'
 const FORMAT = 1
 const SEED_BYTES = 32
 const UNUSED_MS = 400 * 86_400_000 // after which a room is forgotten
+const ABSENCE_MAX_MS = 30 * 86_400_000 // counts towards that, so a wrong clock expires nothing
 const ROOM_KEYS = ['clock', 'cursor', 'used']
 
 /** @typedef {[key: string, value: any]} Change  null deletes the key */
@@ -182,6 +184,17 @@ export class State {
   }
 
   /**
+   * Returns for how many milliseconds the state has been in use.
+   * @param {number} timeMs  since 1970
+   */
+  advanceAge(timeMs) {
+    const { ms = 0, atMs = timeMs } = this.entries.get('age') ?? {}
+    const ageMs = Math.round(ms + Math.min(Math.max(0, timeMs - atMs), ABSENCE_MAX_MS))
+    this.note('age', { ms: ageMs, atMs: Math.round(timeMs) })
+    return ageMs
+  }
+
+  /**
    * Loads what is stored of a room. Throws StateError.
    * @param {string} id
    * @param {number} timeMs  since 1970
@@ -190,8 +203,7 @@ export class State {
     if (!this.storage) return new RoomState(this, id)
     this.saveNotes()
     const files = await this.attempt(() => this.storage.readFiles(id))
-    const key = `room/${id}/used`
-    this.note(key, Math.max(Math.round(timeMs), this.entries.get(key) ?? 0))
+    this.note(`room/${id}/used`, this.advanceAge(timeMs))
     return new RoomState(this, id, files)
   }
 
@@ -211,10 +223,11 @@ export class State {
    * @param {number} timeMs  since 1970
    */
   forgetUnused(timeMs) {
+    const ageMs = this.advanceAge(timeMs)
     for (const id of new Set(this.list('room/').map(([key]) => key.split('/')[0]))) {
       const usedMs = this.entries.get(`room/${id}/used`)
-      if (usedMs === undefined) this.note(`room/${id}/used`, Math.round(timeMs))
-      else if (timeMs - usedMs > UNUSED_MS) this.forgetRoom(id).catch(() => {}) // next time, then
+      if (usedMs === undefined) this.note(`room/${id}/used`, ageMs)
+      else if (ageMs - usedMs > UNUSED_MS) this.forgetRoom(id).catch(() => {}) // next time, then
     }
   }
 
@@ -315,7 +328,7 @@ export class RoomState {
 
   /** @param {number} timeMs  since 1970, at which the room was in use */
   touch(timeMs) {
-    if (timeMs > this.get('used')) this.note('used', Math.round(timeMs))
+    this.note('used', this.state.advanceAge(timeMs))
   }
 
   /**

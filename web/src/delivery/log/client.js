@@ -4,7 +4,6 @@
  */
 
 import { Waiters } from '../../base/waiters.js'
-import { warnOnce } from '../../base/warn.js'
 import { EXPLANATIONS } from '../../wire/token.js'
 import { Connection, isTransient, unavailable } from './connection.js'
 import { Patience } from './patience.js'
@@ -40,6 +39,7 @@ export class LogClient {
   lacking = new Set() // URLs that have responded with no_history since the last connection
   /** @type {number | undefined} */
   offSinceMs // when one of them said that the operator has turned history off
+  isMissing = false // the services deny the history that the application had
   isUsed = false // whether we have a URL, and may use history
   patience = new Patience()
   turn = 0
@@ -114,6 +114,7 @@ export class LogClient {
     this.allowsSnapshots = terms.snapshots === true
     this.retentionMs = 1000 * terms.retention_s || Infinity
     this.offSinceMs = undefined
+    this.isMissing = false
     if (!this.isExpected) this.state.note(NO_HISTORY_KEY, null)
     if (!this.state.entries.has(HISTORY_KEY)) this.state.note(HISTORY_KEY, true)
     this.isExpected = true
@@ -136,12 +137,7 @@ export class LogClient {
     if (this.waiters.isClosed) return
     if (isAbsent) this.giveUp()
     else this.core.count('history_disconnects')
-    if (isLackingAll && !isAbsent) {
-      warnOnce(
-        'the server has lost the history of this application, so events wait. ' +
-          'Restore its configuration, or set `history = "off"` for the application.'
-      )
-    }
+    this.isMissing = isLackingAll && !isAbsent
     // A service that is down counts as having history only if we know that it has.
     const isUnlikely = !this.hasHistory && this.lacking.size && turn >= this.urls.length
     if (isAbsent || isUnlikely || state.entries.has(NO_HISTORY_KEY)) this.hasHistory = false
