@@ -54,7 +54,7 @@ CLIENT_BELOW = {
 }
 PYTHON_BASE = {
     *("errors", "crypto", "frames", "options", "compat"),
-    *("message", "listeners", "events", "waiting", "tasks"),
+    *("message", "listeners", "events", "home", "waiting", "tasks"),
     *("budget", "clock", "jobs"),
 }
 JAVASCRIPT_COMMENT = re.compile(r"/\*\*.*?\*/", re.DOTALL)

@@ -11,6 +11,8 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+import random
+import sqlite3
 import sys
 from functools import partial
 from typing import TYPE_CHECKING, Any, Self, Unpack
@@ -39,8 +41,10 @@ from srpnode.peer.errors import (
     HistoryError,
     NetworkError,
     NoPeersError,
+    StateError,
 )
 from srpnode.peer.events import Emitter
+from srpnode.peer.home import Home
 from srpnode.peer.listeners import Listeners, Runner
 from srpnode.peer.options import Options, complete
 from srpnode.peer.streams import Streams, own_capabilities
@@ -59,6 +63,7 @@ if TYPE_CHECKING:
 
 __all__ = ["Answer", "Info", "Network", "Reflector", "network"]
 
+BUSY_STATE_S = 0.05, 0.15  # between attempts; two peers that start together may both fail
 ABORT_S = 1.0  # to flush when an exception leaves `async with`
 PUBLISH_PER_MINUTE = 900  # for each indexed peer; nodes accept 1024 from one endpoint
 
@@ -73,7 +78,7 @@ class Network(Emitter):
     def __init__(self, options: Options | None = None, **keywords: Any) -> None:
         """Starts the peer; it becomes ready by itself. Raises NetworkError, ValueError."""
         self._runner = Runner()
-        super().__init__(Listeners(self._runner))
+        super().__init__(Listeners(self._runner), Home())
         self._options = options = compat.read_options(options, keywords)
         self.cluster_id = check_length(options["cluster_id"], 32, "cluster_id")
         self.peer_id = _read_peer_id(options["peer_id"]).hex()
@@ -118,6 +123,7 @@ class Network(Emitter):
         """The part of construction that needs a running event loop."""
         saved_peers = self._state.get("peers", []) if self._state else []
         me = self._me
+        self._home.enter()
         self._core = core = Core(me.peer_id, self._bootstrap.known, self._options)
         self._context = context = Context(me, core, self._state, self._runner, self._listeners)
         self._connectivity = Connectivity(core, self._bootstrap, self._options)
@@ -224,6 +230,7 @@ class Network(Emitter):
 
         Raises NotReadyError, AccessError, ClosedError.
         """
+        self._home.check()
         timeout_s = parse.seconds(timeout_s, "timeout_s")
         return await self._status.wait(timeout_s)
 
@@ -252,6 +259,7 @@ class Network(Emitter):
 
         Raises KeyLengthError, NetworkError; HistoryError if `ordered` lacks a server's URL.
         """
+        self._home.check()
         if self._listeners.is_closed:
             raise ClosedError("this peer is closed")
         if latest is not None:
@@ -263,7 +271,9 @@ class Network(Emitter):
             if ordered and (after is not None or not joined.is_ordered):
                 raise ValueError("this room is joined already: leave() it to change how it is read")
         else:
-            services = Services(self._publisher, self._flusher, self._streams, self._leave)
+            services = Services(
+                self._publisher, self._flusher, self._streams, self._leave, self._home
+            )
             courier, feed = self._rooms.join(room, latest, after)
             self.subclusters[room.subcluster_id] = Subcluster(courier, feed, services)
             self._publisher.restore_history(room)
@@ -292,6 +302,7 @@ class Network(Emitter):
 
         Raises KeyLengthError, StateError, ClosedError.
         """
+        self._home.check()
         if self._listeners.is_closed:
             raise ClosedError("this peer is closed")
         room_id = Encryption.create_key_pair(check_length(shared_key, 32, "shared_key")).public_key
@@ -322,6 +333,7 @@ class Network(Emitter):
 
     def reconnect(self) -> None:
         """Tests all paths and discovers the NAT type anew, as the peer does after any change."""
+        self._home.check_leniently()
         self._connectivity.recover()
         self._log.recheck()
 
@@ -330,6 +342,7 @@ class Network(Emitter):
 
         Raises UnreachableError if nobody has it.
         """
+        self._home.check()
         timeout_s = parse.seconds(timeout_s, "timeout_s")
         check_length(packet_id, 32, "packet_id")
         return await self._repair.fetch(packet_id, timeout_s)
@@ -340,6 +353,7 @@ class Network(Emitter):
         Raises DeliveryError for failures since the last flush, StalledError after the timeout,
         AccessError if the nodes refuse us, and StateError if the state folder could not be written.
         """
+        self._home.check()
         if self._is_started:
             members, entries = self._rooms.members(), self._publisher.unsettled()
             await self._flusher.flush(self._listeners, members, entries, timeout_s)
@@ -356,6 +370,8 @@ class Network(Emitter):
         if not self._is_started:
             self._end()
             return
+        if not self._home.has_ended:
+            self._home.check()
         self._runner.jobs.note_closer(sys.exc_info()[1])
         if self._is_closing:
             await self._context.waiters.wait(lambda: self._listeners.is_closed, None)
@@ -398,7 +414,8 @@ class Network(Emitter):
     def _remaining(self) -> tuple[int, ...]:
         """Changes with each confirmation, and is empty when nothing is left to send."""
         count = self._unconfirmed() + len(self._publisher.copies.entries)
-        return (count, self._outbox.confirmations, self._gossip.receipts) if count else ()
+        uploads = self._log.connection.upload_ticks if self._log.connection else 0
+        return (count, self._outbox.confirmations, self._gossip.receipts, uploads) if count else ()
 
     def _warn_if_abandoned(self, _: object) -> None:
         if not self._is_closing and self._remaining():
@@ -426,6 +443,7 @@ class Network(Emitter):
     def _end(self) -> None:
         self._listeners.close()
         self._status.close()
+        self._home.leave()
         if self._state:
             self._state.close()
 
@@ -487,16 +505,32 @@ def _read_peer_id(text: str | None) -> bytes:
     return check_length(peer_id, 32, "peer_id (64 hex digits)")
 
 
+async def _start_when_free(options: Options) -> Network:
+    """Waits for a state folder that is in use, as by the process that we replace."""
+    loop = asyncio.get_running_loop()
+    end_s = loop.time() + float(options["timeout_s"])
+    while True:
+        try:
+            return Network(options)
+        except StateError as error:
+            code = getattr(error.__cause__, "sqlite_errorcode", 0) & 0xFF
+            if code != sqlite3.SQLITE_BUSY or loop.time() >= end_s:
+                raise
+        await asyncio.sleep(random.uniform(*BUSY_STATE_S))
+
+
 async def network(**options: Unpack[Options]) -> Network:
     """Starts a peer. Options describes its settings. Wait for ready() or #ready.
 
     With `state` or `lan` it returns at once, and looks for bootstrap nodes in the background.
+    While another peer has the `state` folder, it waits up to `timeout_s`.
+    The peer belongs to the running event loop: calls from elsewhere raise RuntimeError.
 
     Raises NoPeersError, UnreachableError (no two bootstrap nodes respond), KeyLengthError,
-    NetworkError.
+    StateError, NetworkError.
     """
     options = complete(options)
-    net = Network(options)
+    net = await _start_when_free(options)
     try:
         await net.wait_for_nodes(float(options["timeout_s"]))
     except BaseException:

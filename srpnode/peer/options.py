@@ -29,7 +29,7 @@ class Options(TypedDict, total=False):
     max_peers           how many peers it lists in each room
     publish_per_minute  packets; by default as many as the bootstrap nodes accept. 0: no limit
     privileged_ports    whether peers may be on ports below 1024
-    timeout_s           for two bootstrap nodes to resolve and respond
+    timeout_s           for two bootstrap nodes to respond, or for another peer to release `state`
     metered             True: carry only the packets of our own rooms
     local_addresses     False: do not offer members our LAN and IPv6 addresses as further paths
     tcp_fallback        False: never use a gateway over TCP or WebSocket, even if UDP is blocked

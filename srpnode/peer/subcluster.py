@@ -18,6 +18,7 @@ from srpnode.peer.delivery.outbox import Entry
 from srpnode.peer.delivery.publisher import Publisher
 from srpnode.peer.delivery.room import Member, Room
 from srpnode.peer.events import Emitter, Message
+from srpnode.peer.home import Home
 from srpnode.peer.server import Handler, Server
 from srpnode.peer.streams import OPEN_TIMEOUT_S, Streams
 from srpnode.peer.wire.packing import Value, hash_name, to_bytes
@@ -32,6 +33,7 @@ class Services(NamedTuple):
     flusher: Flusher
     streams: Streams
     leave: Callable[[Room], None]
+    home: Home
 
 
 class Peer(Emitter):
@@ -43,7 +45,7 @@ class Peer(Emitter):
     """
 
     def __init__(self, member: Member, courier: Courier, services: Services) -> None:
-        super().__init__(member.listeners)
+        super().__init__(member.listeners, services.home)
         self.peer_id = member.peer_id
         self._member, self._room, self._sender = member, courier.room, courier.sender
         self._services = services
@@ -111,6 +113,7 @@ class Peer(Emitter):
 
         Raises TooLargeError, StalledError, ClosedError; UnreachableError for a best-effort peer.
         """
+        self._home.check()
         record, timeout_s = _record(event, value), parse.seconds(timeout_s, "timeout_s")
         await self._sender.send(self._member, record, reliable, timeout_s)
 
@@ -119,6 +122,7 @@ class Peer(Emitter):
 
         Raises DeliveryError for failures since the last flush, StalledError after the timeout.
         """
+        self._home.check()
         member = self._room.current(self._member)
         await self._services.flusher.flush(self._listeners, [member], [], timeout_s)
 
@@ -129,6 +133,7 @@ class Peer(Emitter):
 
         Raises StreamRefusedError, StreamsUnsupportedError, UnreachableError, ClosedError.
         """
+        self._home.check()
         timeout_s = parse.seconds(timeout_s, "timeout_s")
         member = self._room.current(self._member)
         return await self._services.streams.open(self._room, member, name, timeout_s)
@@ -145,7 +150,7 @@ class Subcluster(Emitter):
     """
 
     def __init__(self, courier: Courier, feed: Feed, services: Services) -> None:
-        super().__init__(courier.room.listeners)
+        super().__init__(courier.room.listeners, services.home)
         self.peers: dict[str, Peer] = {}
         self.subcluster_id = courier.room.subcluster_id
         self._courier, self._room, self._services = courier, courier.room, services
@@ -200,6 +205,7 @@ class Subcluster(Emitter):
 
         Raises TooLargeError, OutboxFullError, StateError, ClosedError: the event is not accepted.
         """
+        self._home.check()
         if parent is not None and (not isinstance(parent, Message) or len(parent.packet_id) != 32):
             raise TypeError("parent: pass a Message from a listener or from history()")
         ttl_s, timeout_s = parse.seconds(ttl_s, "ttl_s"), parse.seconds(timeout_s, "timeout_s")
@@ -225,6 +231,7 @@ class Subcluster(Emitter):
         It waits for the fastest member only, and stops waiting after timeout_s without progress.
         A member that is 8 MB behind causes #undelivered.
         """
+        self._home.check()
         record, timeout_s = _record(event, value), parse.seconds(timeout_s, "timeout_s")
         return await self._courier.sender.send_to_all(record, reliable, timeout_s)
 
@@ -233,9 +240,25 @@ class Subcluster(Emitter):
 
         Raises DeliveryError for failures since the last flush, StalledError after the timeout.
         """
+        self._home.check()
         entries = self._services.publisher.unsettled(self.subcluster_id)
         members = self._room.members.values()
         await self._services.flusher.flush(self._listeners, members, entries, timeout_s)
+
+    async def find(
+        self, member: str | bytes, timeout_s: float | str | None = OPEN_TIMEOUT_S
+    ) -> Peer:
+        """Returns a known member, also in a room that is too large to list everyone.
+
+        It then stays in `peers`. If the member is not there yet, this waits for it.
+
+        member  its peer ID, or its public key (32 bytes), which it then has proved
+
+        Raises UnreachableError after the timeout, ClosedError.
+        """
+        self._home.check()
+        found = await self._courier.find(member, parse.seconds(timeout_s, "timeout_s"))
+        return self.peers[found.peer_id]
 
     def start_server(self, name: str, handler: Handler) -> Server:
         """Calls handler(reader, writer) for each byte stream that a member opens to this name.
@@ -244,6 +267,7 @@ class Subcluster(Emitter):
 
         Raises StreamsUnsupportedError, ClosedError; ValueError if the name is in use.
         """
+        self._home.check()
         return self._services.streams.start_server(self._room, name, handler)
 
     def history(self, event: str | None = None) -> list[Message]:
@@ -262,12 +286,14 @@ class Subcluster(Emitter):
         The first call starts where this room began to read. The list is empty at the start of the
         log, and without history. Raises HistoryError, StalledError, ClosedError.
         """
+        self._home.check()
         check_count(count, "count")
         self._room.check_open()
         return await self._feed.older(count, parse.seconds(timeout_s, "timeout_s"))
 
     def leave(self) -> None:
         """Leaves the room, and ends its iterators. Queued events are still sent."""
+        self._home.check()
         self._services.leave(self._room)
 
     def _add_peer(self, member: Member) -> Peer:

@@ -20,10 +20,10 @@ pytestmark = pytest.mark.end_to_end
 KEY = Encryption.create_shared_key("room")
 CALLER = """
 import { network, Encryption } from 'srpnode'
-const peers = JSON.parse(process.argv[1])
+const [peers, key] = JSON.parse(process.argv[1])
 const net = await network({ clusterId: await Encryption.createClusterId('test'), peers })
 const room = await net.subcluster({ sharedKey: await Encryption.createSharedKey('room') })
-console.log(await call(await room.once('#join'), 'sum', [20, 22]))
+console.log(await call(await room.find(Uint8Array.from(key)), 'sum', [20, 22]))
 await net.close()
 """
 
@@ -76,10 +76,10 @@ async def test_a_request_gets_its_response_or_the_documented_error():
 async def test_node_js_calls_the_python_server():
     (call,) = blocks("docs/requests.md", "js")
     async with private_node() as node:
-        define("docs/requests.md")["serve"](
-            await (await node.network()).subcluster(KEY), "sum", add
-        )
-        words = ("--input-type=module", "-e", CALLER + call, json.dumps(node.peers))
+        service = await node.network()
+        define("docs/requests.md")["serve"](await service.subcluster(KEY), "sum", add)
+        arguments = json.dumps([node.peers, list(service.public_key)])
+        words = ("--input-type=module", "-e", CALLER + call, arguments)
         caller = await asyncio.create_subprocess_exec(
             nodejs(), *words, cwd=web_dir(), stdout=asyncio.subprocess.PIPE
         )

@@ -193,7 +193,7 @@ async def test_a_folder_belongs_to_one_peer(tmp_path):
     await stored(tmp_path)
     async with await offline(tmp_path):
         with pytest.raises(StateError, match="in use"):
-            await offline(tmp_path)
+            await offline(tmp_path, timeout_s=0.1)
     with pytest.raises(StateError, match="cluster_id"):
         await offline(tmp_path, cluster_id=os.urandom(32))
     with pytest.raises(StateError, match="signing_keys"):

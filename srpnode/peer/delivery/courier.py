@@ -11,6 +11,7 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
 from srpnode.peer.clock import monotonic
+from srpnode.peer.delivery import finder
 from srpnode.peer.delivery.channel import Receiver
 from srpnode.peer.delivery.context import Context
 from srpnode.peer.delivery.direct import DirectSender
@@ -58,6 +59,10 @@ class Courier:
 
     def queued_bytes(self) -> int:
         return sum(session.sender.queued_bytes for session in self.roster.sessions())
+
+    async def find(self, member: str | bytes, timeout_s: float | None) -> Member:
+        """See Subcluster.find()."""
+        return await finder.find(self._context, self.room, member, timeout_s)
 
     # --- input from the core ---
 

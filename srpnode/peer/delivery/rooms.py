@@ -4,6 +4,7 @@ from srpnode.peer.budget import Budget, Pool, Table
 from srpnode.peer.delivery.context import Context
 from srpnode.peer.delivery.courier import Courier
 from srpnode.peer.delivery.feed import Feed
+from srpnode.peer.delivery.finder import tag_of
 from srpnode.peer.delivery.log.bookmark import Bookmark
 from srpnode.peer.delivery.log.client import LogClient
 from srpnode.peer.delivery.room import Member, Room
@@ -37,7 +38,8 @@ class Rooms:
                 room.ledger = room.shelf.ledger()
         bookmark = Bookmark(room.shelf if room.saves_reading else None)
         bookmark.cursor = after or bookmark.cursor
-        context.core.join(context.me.cluster_id, room.subcluster_id)
+        tag = tag_of(room, context.me.signing_keys.public_key)
+        context.core.join(context.me.cluster_id, room.subcluster_id, tag)
         for pool, table in self._tables(room):
             pool.add(table)
         courier = Courier(context, room, self._max_peers, self.by_label.pop)

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import logging
 from collections.abc import Callable
 
 from srpnode.peer.clock import monotonic
@@ -105,7 +106,9 @@ class Fallback:
 
     def _switch(self, core: Core, opened: Tunnel | None) -> None:
         core.use_tunnel(*((opened.socket, opened.endpoint) if opened else (None, tunnel.GATEWAY)))
-        self.transport = opened.target.transport if opened else "udp"
+        before, self.transport = self.transport, opened.target.transport if opened else "udp"
+        text = "the transport changed from %s to %s"
+        logging.getLogger("srpnode").info(text, before, self.transport)
         self._on_switch()
 
     async def _wait_for_udp(self) -> None:
