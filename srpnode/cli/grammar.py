@@ -171,7 +171,7 @@ COMMANDS: dict[str, tuple[str, tuple[Option, ...]]] = {
         "mint an access token for a client of a private node",
         (
             *NODE,
-            option("subject NAME", "whom it is for; visible on the wire"),
+            option("subject NAME", "any user ID; a short name is visible on the wire"),
             option("--for TIME", "validity (default: 30d)", TOKEN_TIME, "30d", dest="seconds"),
             option("--issuer NAME", "the issuer, if there are several"),
         ),
@@ -181,7 +181,7 @@ COMMANDS: dict[str, tuple[str, tuple[Option, ...]]] = {
         "temporarily block an address, a prefix, a cluster or the subject of a token",
         (
             *NODE,
-            option("what WHAT", "an IP address, prefix, cluster ID, peer ID or ISSUER:SUBJECT"),
+            option("what WHAT", "an IP address, prefix, cluster ID, peer ID or ISSUER:USER"),
             option("--for TIME", "duration (default: 1h)", BLOCK_TIME, 3600, dest="seconds"),
         ),
     ),

@@ -25,7 +25,7 @@ def read(path: str, group: str = "", *, may_be_exposed: bool = False) -> bytes:
 
     group   of the service that reads a file of the operator; "" for a private file
     """
-    follows = group or _is_mounted_read_only(path)
+    follows = group or _is_read_only(path)
     flags = os.O_RDONLY | os.O_CLOEXEC | os.O_NONBLOCK | (0 if follows else os.O_NOFOLLOW)
     try:
         with open(os.open(path, flags), "rb") as file:
@@ -70,7 +70,11 @@ def foreign_permissions(found: os.stat_result, directory: str) -> int:
 def _is_mounted_read_only(path: str) -> bool:
     """To a service of systemd the whole disk looks read-only, which protects nothing."""
     if "INVOCATION_ID" in os.environ and os.path.realpath(path).startswith(SANDBOXED):
-        return os.path.ismount(path)
+        return os.path.ismount(path) and _is_read_only(path)
+    return _is_read_only(path)
+
+
+def _is_read_only(path: str) -> bool:
     with contextlib.suppress(OSError):
         return bool(os.statvfs(path).f_flag & os.ST_RDONLY)
     return False

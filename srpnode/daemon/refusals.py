@@ -13,6 +13,7 @@ REASONS = {
     "token_revoked": "its subject is revoked or blocked",
     "subject_peers": "its subject has reached issuer.peers_per_subject",
 }
+UNPROVEN_LINES = 16  # a minute for each reason: anybody can cause these
 UNITS_S = {"days": 86_400, "hours": 3_600, "minutes": 60, "s": 1}
 
 
@@ -31,8 +32,7 @@ def log_refusal(log: Journal, verdict: str, claims: str, address: str) -> bool:
     )
     where = log.addresses.show(address)
     reason = REASONS[verdict].format(_describe(time.time() - expires_s))
-    # Anybody can invent subjects, or connect without a token.
-    source = subject if is_proven else address if subject else ""
+    source = subject if is_proven else hash(address) % UNPROVEN_LINES
     log.write(
         TOKEN,
         f"refused {who} at {where}: {reason}",

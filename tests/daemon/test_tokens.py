@@ -1,8 +1,10 @@
 """Tokens for any user ID, and the files that hold secrets."""
 
 import json
+import os
 import uuid
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -124,3 +126,16 @@ def test_likely_slips_cause_warnings(tmp_path):
     (tmp_path / "node.toml").write_text("\n".join([*lines, 'revoked = ["shop:ann"]']))
     revoked, credentials = sorted(load(str(tmp_path / "node.toml")).warnings, key=len)
     assert ("neither shop:" in revoked, "chgrp srpnode-http" in credentials) == (True, True)
+
+
+def test_the_sandbox_of_systemd_follows_links_but_excuses_no_open_secret(tmp_path, monkeypatch):
+    """ProtectSystem=strict makes every file look read-only to the service."""
+    monkeypatch.setenv("INVOCATION_ID", "1")
+    monkeypatch.setattr(secret_files, "SANDBOXED", (str(tmp_path),))
+    monkeypatch.setattr(os, "statvfs", lambda _: SimpleNamespace(f_flag=os.ST_RDONLY))
+    (tmp_path / "secret").touch(0o600)
+    (tmp_path / "link").symlink_to("secret")
+    assert secret_files.read(str(tmp_path / "link")) == b""
+    (tmp_path / "secret").chmod(0o644)
+    with pytest.raises(OperatorError, match="open to other users"):
+        secret_files.read(str(tmp_path / "secret"), "srpnode")
