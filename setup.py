@@ -19,17 +19,17 @@ import subprocess
 import sys
 from pathlib import Path
 
-from Cython.Build import cythonize
-from Cython.Compiler import Errors
-from setuptools import Extension, setup
-from setuptools.command.build_ext import build_ext
-from setuptools.command.build_py import build_py
-
 if sys.platform != "linux":
     sys.exit(
         "srpnode's server, commands and Python client run only on Linux. On this system, use a "
         "container or WSL 2, or srpnode.js in Node.js or a browser: see docs/install.md."
     )
+
+from Cython.Build import cythonize
+from Cython.Compiler import Errors
+from setuptools import Extension, setup
+from setuptools.command.build_ext import build_ext
+from setuptools.command.build_py import build_py
 
 sys.path.insert(0, str(Path(__file__).parent))
 from cext.declare import declare_counters, declare_headers

@@ -51,7 +51,7 @@ COUNTERS = {
     "carried_bytes": "bytes of history and files that count towards the monthly quota",
     "delayed": "responses that waited for `bandwidth_out_bytes_per_second`",
     "forwarded_ignored": "requests with X-Forwarded-For addresses that were not believed",
-    "forwarded_proxy": "requests whose client address is that of a trusted proxy",
+    "forwarded_proxy": "requests whose client address is in `http.trusted_proxies`",
     "errors": "failures of the service itself; see its journal",
     "drop_malformed": "invalid requests and WebSocket messages",
     "drop_oversized": "connections closed for an oversized request or message",

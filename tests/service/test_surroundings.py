@@ -120,7 +120,7 @@ def test_no_text_advises_installing_our_name_from_a_registry():
 
 
 def test_a_build_on_another_system_says_what_is_supported():
-    script = "import runpy, sys, Cython.Build, setuptools; sys.platform = 'darwin'; "
+    script = "import runpy, sys, multiprocessing, shutil, subprocess; sys.platform = 'darwin'; "
     command = [sys.executable, "-c", script + "runpy.run_path('setup.py')"]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True)
     assert (done.returncode, "only on Linux" in done.stderr) == (1, True)
