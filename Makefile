@@ -13,7 +13,7 @@ unexport PYTHONDONTWRITEBYTECODE
 
 # Debian packages by purpose. Only what is missing is installed.
 BUILD_PACKAGES   := build-essential debian-archive-keyring libgnutls28-dev libssl-dev libsystemd-dev libusrsctp-dev pkg-config python3 python3-dev python3-venv
-TEST_PACKAGES    := chromium clang e2fsprogs firefox-esr fish iproute2 libclang-rt-dev mmdebstrap nftables openssh-client prometheus systemd-container tayga zsh
+TEST_PACKAGES    := chromium clang e2fsprogs firefox-esr fish iproute2 libclang-rt-dev mmdebstrap nftables openssh-client prometheus systemd-container tayga unzip zsh
 DEB_PACKAGES     := gnupg lintian mmdebstrap
 MACHINE_PACKAGES := dbus,iproute2,libusrsctp2,procps,python3-aiohttp,python3-nacl,python3-pyroute2,python3-rich,python3-systemd,python3-toml,systemd,systemd-sysv
 # The runner of debian/tests, and what the examples for a first server run with: one on each release.

@@ -4,6 +4,7 @@ import os
 import random
 import re
 import subprocess
+from urllib.parse import urlencode
 
 import pytest
 
@@ -66,29 +67,45 @@ def title():
 
 
 @pytest.fixture
-def manual(internet, tmp_path, monkeypatch):
-    """Bundles the manual's code as a project would, and serves /manual/page.html and notes.html."""
-    text = (WEB.parent / "docs/yjs.md").read_text()
-    _, page, component = re.findall(r"```jsx?\n(.*?)```", text, re.DOTALL)
-    imports = "".join(re.findall(r"import .*\n", page))
-    for name, source in {"page": page, "notes": imports + component + REACT_MAIN}.items():
-        local = source.replace("https://node.example.org", internet.url)
-        (tmp_path / f"{name}.jsx").write_text(local)
-        (tmp_path / f"{name}.html").write_text(
-            f'<body><script type="module" src="{name}.js"></script>'
-        )
-    (tmp_path / "srpnode").symlink_to(web_dir())
-    options = ["--bundle", "--format=esm", "--jsx=automatic", "--outdir=."]
-    command = [WEB / "node_modules/.bin/esbuild", "page.jsx", "notes.jsx", *options]
-    modules = {**os.environ, "NODE_PATH": f"{tmp_path}:{WEB}/node_modules"}
-    subprocess.run(command, cwd=tmp_path, env=modules, check=True)
+def bundle(tmp_path, monkeypatch):
+    """Bundles sources as a project would, and serves each as /manual/NAME.html."""
     serve = Handler.translate_path
 
     def translate(handler, path):
         folder, _, name = path.rpartition("/")
         return str(tmp_path / name) if folder == "/manual" else serve(handler, path)
 
+    def build(**sources):
+        for name, source in sources.items():
+            (tmp_path / f"{name}.jsx").write_text(source)
+            (tmp_path / f"{name}.html").write_text(
+                f'<meta charset="utf-8"><body><script type="module" src="{name}.js"></script>'
+            )
+        (tmp_path / "srpnode").symlink_to(web_dir())
+        options = [
+            "--bundle",
+            "--minify",
+            "--define:process.env.NODE_ENV='development'",
+            "--format=esm",
+            "--jsx=automatic",
+            "--outdir=.",
+        ]
+        command = [WEB / "node_modules/.bin/esbuild", *tmp_path.glob("*.jsx"), *options]
+        modules = {**os.environ, "NODE_PATH": f"{tmp_path}:{WEB}/node_modules"}
+        subprocess.run(command, cwd=tmp_path, env=modules, check=True)
+
     monkeypatch.setattr(Handler, "translate_path", translate)
+    return build
+
+
+@pytest.fixture
+def manual(internet, bundle):
+    text = (WEB.parent / "docs/yjs.md").read_text()
+    text = text.replace("https://node.example.org", internet.url)
+    _, page, component = re.findall(r"```jsx?\n(.*?)```", text, re.DOTALL)
+    imports = "".join(re.findall(r"import .*\n", page))
+    main = REACT_MAIN.replace("https://node.example.org", internet.url)
+    bundle(page=page, notes=imports + component + main)
 
 
 def renew(page):
@@ -167,6 +184,24 @@ def test_the_page_and_the_react_component_of_the_manual_edit_together(manual, pa
 
     shows(react, "ab")
     eventually(lambda: react.request("edited")["names"] == ["Alice"], "a named cursor")
+
+
+@pytest.mark.parametrize("editor", ["lexical", "tiptap"])
+def test_a_rich_text_editor_starts_with_its_content_and_edits_along(
+    internet, bundle, pages, title, editor
+):
+    bundle(rich=(WEB / "tests/rich-editors.jsx").read_text())
+    settings = {"editor": editor, "peers": internet.url, "password": title}
+    for page in pages:
+        visit(page, f"/manual/rich.html#{urlencode({**settings, 'name': page.name})}")
+        sees(page, "Welcome")
+
+    for i, page in enumerate(pages):
+        page.request("desk", text=f"line {i}")
+
+    for page in pages:
+        sees(page, "line 0")
+        assert sees(page, "line 1").count("Welcome") == 1
 
 
 def test_a_released_provider_edits_along_and_its_document_enters_history(internet, pages, title):

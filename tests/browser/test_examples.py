@@ -35,6 +35,9 @@ class Visitor:
     def sees(self, text: str) -> None:
         eventually(lambda: text in self._page.request("text"), text)
 
+    def passes_audit(self) -> None:
+        assert self._page.request("audit")["found"] == []
+
     def does(self, what: str, **how: object) -> None:
         self._page.request(what, **how)
 
@@ -77,6 +80,7 @@ def test_two_pages_and_a_terminal_chat(internet: Internet) -> None:
         while "(bob): psst" not in heard:
             heard += carol.stdout.readline()
         assert "alice: good morning" in heard
+        alice.passes_audit()
     finally:
         carol.kill()
         carol.wait()
@@ -90,23 +94,27 @@ def test_files_go_from_page_to_page_and_to_a_terminal(internet: Internet, tmp_pa
     bob.sees("from alice")
     bob.does("click", selector="#files button")
     bob.sees("Save")
-    alice.sees("has the file")
+    alice.sees("bob has the file")
+    alice.passes_audit()
+    bob.passes_audit()
     target = tmp_path / "target"
     assert start(internet, "file_transfer.py", "get", "lobby", str(target)).wait(DEADLINE_S) == 0
     assert target.read_bytes() == 333_333 * b"\x07"
 
 
-def test_the_page_of_the_manual_chats(internet: Internet) -> None:
-    pages = [internet.page("chromium", "/tests/visitor.html") for _ in range(2)]
-    for page in pages:
-        page.request("visit", url="/examples/hello.html", **{"as": ""})
-        eventually(partial(page.request, "has", selector="#line"), "the page")
+def test_the_page_of_the_manual_chats_in_a_random_room(internet: Internet) -> None:
+    writer, reader = (internet.page("chromium", "/tests/visitor.html") for _ in range(2))
+    writer.request("visit", url="/examples/hello.html", **{"as": ""})
+    eventually(lambda: re.search("#[0-9a-f]{64}", writer.request("address")), "a key")
+    reader.request("visit", url=writer.request("address"), **{"as": ""})
+    eventually(partial(writer.request, "handles", selector="#say", event="submit"), "the form")
 
-    def heard() -> bool:
-        pages[0].request("change", selector="#line", text="hello")
-        return "hello" in pages[1].request("text")
+    for text in ("good morning", "second"):
+        writer.request("type", selector="#line", text=text)
 
-    eventually(heard, "hello", nap_s=0.5)
+    eventually(lambda: "good morning\nsecond\n" in writer.request("text"), "the own lines")
+    eventually(lambda: {"morning", "second"} <= set(reader.request("text").split()), "both lines")
+    assert writer.request("audit")["found"] == []
 
 
 def test_the_manual_shows_that_page() -> None:

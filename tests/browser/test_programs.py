@@ -30,7 +30,7 @@ def start(node, tmp_path):
         source, *_ = re.findall(r"```js\n(.*?)```", (DOCS / page).read_text(), re.DOTALL)
         (tmp_path / f"{word}.mjs").write_text(source)
         with (tmp_path / word).open("w") as output:
-            command = [nodejs(), f"{word}.mjs", peers, *([KEY] if page == "yjs.md" else []), word]
+            command = [nodejs(), f"{word}.mjs", peers, KEY, word]
             processes.append(subprocess.Popen(command, cwd=tmp_path, stdout=output))
         return processes[-1], (tmp_path / word).read_text
 
@@ -45,7 +45,7 @@ def test_the_note_of_the_manual_arrives(start, node, scripts):
     assert process.wait(DEADLINE_S) == 0
 
     reader = scripts(node, cluster="hello")
-    reader.listen("lobby", "said")
+    reader.listen(KEY, "said")
 
     reader.wait_message(b"milk")
     reader.close()

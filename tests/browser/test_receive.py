@@ -64,9 +64,11 @@ def test_chromium_saves_a_file_without_rendering_it(internet, send, tmp_path):
     (tmp_path / name).write_bytes(data)
     sender = send(name)
     page = visit(internet, "chromium", sender, is_local=False)
-    sees(page, rf"up to 500.0 MB, in memory.\s+{name} \(700.0 kB\)")
+    sees(page, rf"(?s){name}\s+1 file, 700.0 kB.*up to 500.0 MB, in memory")
+    assert page.request("audit")["found"] == []
     page.request("click", selector="#save")
-    sees(page, "SHA-256 verified")
+    sees(page, f"(?s)Received {name}.*SHA-256 verified")
+    assert page.request("audit")["found"] == []
     assert saved(internet, "*größe.txt").read_bytes() == data
     assert sender.finish() == 0
     assert "relayed, SHA-256 verified" in sender.log
@@ -77,7 +79,7 @@ def test_chromium_streams_into_the_file_that_the_user_picks(internet, send, tmp_
     text = os.urandom(50_000).hex()
     (tmp_path / "file").write_text(text)
     page = visit(internet, "chromium", send("file"), is_local=True)
-    sees(page, r"Save\s+file \(100.0 kB\)")
+    sees(page, r"1 file, 100.0 kB\s+Save")
     page.request("answerPicker")
     page.request("click", selector="#save")
     sees(page, "SHA-256 verified")
@@ -91,7 +93,7 @@ def test_firefox_streams_a_folder_to_disk_across_a_restart_of_the_sender(interne
     (tmp_path / "root/link").symlink_to("a")
     first = send("root")
     page = visit(internet, "firefox", first, is_local=True)
-    sees(page, "(?s)root.tar: 4 files, 6.0 MB.*on disk")
+    sees(page, r"(?s)root.zip\s+4 files, 6.0 MB.*on disk")
     page.request("click", selector="#save")
     sees(page, "[kM]B of 6.0 MB")
     first.terminate()
@@ -99,5 +101,5 @@ def test_firefox_streams_a_folder_to_disk_across_a_restart_of_the_sender(interne
     sees(page, "SHA-256 verified")
     assert second.finish() == 0
     assert "from an earlier attempt" in second.log
-    script = 'mkdir in; tar -C in -xf "$0"; diff -r --no-dereference root in/root'
-    subprocess.run(["sh", "-ec", script, saved(internet, "root.tar")], cwd=tmp_path, check=True)
+    script = 'LC_ALL=C.UTF-8 unzip -q -d in "$0"; diff -r --no-dereference root in/root'
+    subprocess.run(["sh", "-ec", script, saved(internet, "root.zip")], cwd=tmp_path, check=True)

@@ -57,7 +57,12 @@ def test_the_start_page_connects_two_tabs_chat_and_a_refused_page_says_why(visit
     bob.request("visit", url=f"{url}/srp/examples/chat.html#100%", **{"as": "bob"})
     see(alice, "connected by")
     see(alice, f"const peers = '{url}'")
+    see(alice, "off for chat, editor, first page")
     assert "failed" not in alice.request("text")
+    assert alice.request("audit")["found"] == []
+    alice.request("click", selector="a[href*=tutorial]")
+    see(alice, "Install the server")
+    assert alice.request("audit")["found"] == []
 
     alice.request("visit", url=f"{url}/srp/examples/chat.html#100%25", **{"as": "alice"})
     see(alice, "bob is here")

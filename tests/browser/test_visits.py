@@ -1,6 +1,7 @@
 """Pages that reload, go offline and come late, in Chromium and Firefox on a realistic link."""
 
 import os
+import re
 
 import pytest
 
@@ -48,6 +49,30 @@ def test_a_strict_content_security_policy_is_explained(pages):
 def test_an_empty_host_page_says_how_to_publish(pages):
     visit(pages[0], "/examples/host/")
     assert "publish.js" in sees(pages[0], "No applications yet")
+    assert pages[0].request("audit")["found"] == []
+
+
+def test_a_room_without_a_key_gets_a_random_one_and_namesakes_are_two_people(pages):
+    alice, namesake = pages
+    visit(alice, "/examples/chat.html", "alice")
+    assert "guesses" not in sees(alice, "nobody else")
+    link = alice.request("address")
+    assert re.search("#([a-z2-7]{5}-?){5}$", link)
+    visit(namesake, link, "alice")
+    sees(namesake, "alice · direct")
+
+    alice.request("type", selector="#say input", text="good morning")
+
+    for page in pages:
+        sees(page, "good morning")
+    assert [page.request("has", selector=".mine") for page in pages] == [True, False]
+
+
+def test_a_provider_works_without_storage_and_says_so(pages):
+    visit(pages[0], "/tests/blocked.html")
+
+    sees(pages[0], "no_storage")
+    sees(pages[0], "saved")
 
 
 def test_a_reloaded_chat_has_left_and_lists_no_former_self(pages):
@@ -114,8 +139,8 @@ def test_the_editor_merges_edits_and_keeps_the_text_for_a_latecomer(pages):
     alice, bob = pages
     visit(alice, "/examples/editor.html#draft", "alice")
     visit(bob, "/examples/editor.html#draft", "bob")
-    sees(alice, "with bob")
-    sees(bob, "with alice")
+    sees(alice, "bob · ")
+    sees(bob, "alice · ")
     alice.request("paste", text="😀", key="Home")
     reads(bob, "😀")
     bob.request("paste", text=" world", key="End")
@@ -124,6 +149,7 @@ def test_the_editor_merges_edits_and_keeps_the_text_for_a_latecomer(pages):
         reads(page, "😁 hello 😀 world")
         sees(page, "saved")
     eventually(lambda: bob.request("edited")["names"] == ["alice"], "a named cursor")
+    assert alice.request("audit")["found"] == []
 
     leave(alice)
     assert "alice" not in sees(bob, "nobody else")

@@ -29,6 +29,7 @@ DOCUMENTS = {
     if path.name != "CHANGELOG.md"
 }
 ENTRIES = "[/* the output of `srpnode info --json` */]"  # in the program of docs/javascript.md
+PYTHON_IN_LOBBY = [sys.executable, "-", "lobby"]
 URL = "http://127.0.0.1:3516"
 FOLDERS = [ROOT / name for name in (".", "tests", "srpnode", "srpnode/peer", "web")]
 
@@ -122,7 +123,7 @@ def test_the_programs_of_the_manual_hear_each_other(node: Node) -> None:
     javascript = [program(), f"--import={reference_dir()}/register.mjs", "--input-type=module"]
     with running(javascript, "docs/javascript.md", ENTRIES, entries) as one:
         assert "hello from JavaScript\n" in one
-        with running([sys.executable], "README.md", f'"{URL}"', places) as other:
+        with running(PYTHON_IN_LOBBY, "README.md", f'"{URL}"', places) as other:
             assert "hello from JavaScript\n" in other
             assert "hello from Python\n" in one
 
@@ -137,5 +138,5 @@ def test_the_readme_client_and_the_commands_share_a_room_with_history():
         srpnode(*publish, check=True)
 
         assert '"data": "hello"' in srpnode(*listen, "-n", "1", check=True).stdout
-        with running([sys.executable], "README.md", f'"{URL}"', site.url) as client:
+        with running(PYTHON_IN_LOBBY, "README.md", f'"{URL}"', site.url) as client:
             assert client.readline() == "hello\n"

@@ -1,7 +1,7 @@
 /** A chat room for pages, and for examples/chat.py in a terminal. */
 
 import { compareMessages } from '../dist/srpnode.js'
-import { enter } from './room.js'
+import { enter, visitor } from './room.js'
 
 const PAGE_MESSAGES = 50
 const NEAR_PX = 100
@@ -10,12 +10,10 @@ const RETRY_MS = 5000
 const talk = document.getElementById('talk')
 const scroller = talk.parentElement
 const say = /** @type {HTMLFormElement} */ (document.getElementById('say'))
-const { room, name } = await enter('srpnode chat', PAGE_MESSAGES)
-const names = new Map() // by peer
+const { room, nameOf } = await enter('srpnode chat', PAGE_MESSAGES)
+const announced = new Set() // members
 const shown = [] // {message, line}, in the order that every member sees
 let mayLoadOlder = true
-
-const nameOf = peer => names.get(peer) ?? peer.peerId.slice(0, 8)
 
 function show(kind, who, text, ms = Date.now(), before = null) {
   const line = document.createElement('li')
@@ -39,7 +37,7 @@ function showSaid(message) {
   if (!message.verified || (at >= 0 && !compareMessages(shown[at].message, message))) return
   try {
     const said = message.json()
-    const kind = said.name === name ? 'mine' : ''
+    const kind = said.visitor === visitor.id ? 'mine' : ''
     const line = show(kind, said.name, said.text, message.sentMs, shown[at + 1]?.line)
     shown.splice(at + 1, 0, { message, line })
   } catch (error) {
@@ -70,32 +68,30 @@ scroller.onscroll = loadOlder
 room.on('#join', peer => {
   peer.on('whisper', message => show('', `${nameOf(peer)}, to you alone`, String(message)))
   peer.on('name', message => {
-    if (!names.has(peer)) show('news', '', `${message} is here`)
-    names.set(peer, String(message))
+    if (!announced.has(peer)) show('news', '', `${message} is here`)
+    announced.add(peer)
   })
-  peer.emit('name', name)
 })
 
-room.on('#leave', peer => {
-  if (names.has(peer)) show('news', '', `${names.get(peer)} left`)
-  names.delete(peer)
-})
+room.on('#leave', peer => announced.delete(peer) && show('news', '', `${nameOf(peer)} left`))
 
 room.on('#undelivered', ({ event, value, reason }) => {
   if (event !== 'whisper') return
   show('news', '', `“${new TextDecoder().decode(value)}” may not have arrived: ${reason}`)
 })
 
+say.line.focus()
 say.onsubmit = async () => {
+  const { id: self, name } = visitor
   const line = say.line.value.trim()
   say.reset()
   if (!line) return
   scroller.scrollTop = scroller.scrollHeight
   const [, to, whispered] = line.match(/^\/(\S+)\s+(.*)/s) ?? []
-  const peer = [...names.keys()].findLast(each => names.get(each) === to)
+  const peer = [...announced].findLast(each => nameOf(each) === to)
   if (!to) {
     try {
-      const [id] = await room.emit('said', { name, text: line })
+      const [id] = await room.emit('said', { name, text: line, visitor: self })
       showSaid(room.history('said').findLast(({ packetId }) => `${packetId}` === `${id}`))
     } catch (error) {
       show('news', '', error.message)

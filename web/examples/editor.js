@@ -5,19 +5,22 @@ import { EditorView, keymap, placeholder } from '@codemirror/view'
 import { SrpProvider } from 'srpnode/yjs'
 import { yCollab, yUndoManagerKeymap } from 'y-codemirror.next'
 import * as Y from 'yjs'
-import { askForRoom, showError, showState } from './room.js'
+import { chooseRoom, isRandom, showError, showMembers, showNotice, visitor } from './room.js'
 
-const { title, name, peers } = await askForRoom()
+const { key, peers } = await chooseRoom()
 const doc = new Y.Doc()
-const provider = new SrpProvider(title, doc, { peers, state: 'srpnode editor' })
+// A room with a chosen name has no password, so that its stored document keeps opening.
+const [title, password] = isRandom(key) ? ['editor', key] : [key, '']
+const provider = new SrpProvider(title, doc, { peers, password, state: 'srpnode editor' })
 const { awareness } = provider
 const hue = doc.clientID % 360
 
-awareness.setLocalStateField('user', {
-  name,
-  color: `hsl(${hue} 70% 36%)`,
-  colorLight: `hsl(${hue} 70% 50% / 25%)`
-})
+function showCursor() {
+  const colors = { color: `hsl(${hue} 70% 27%)`, colorLight: `hsl(${hue} 70% 50% / 25%)` }
+  awareness.setLocalStateField('user', { name: visitor.name, ...colors })
+}
+showCursor()
+document.getElementById('name').addEventListener('change', showCursor)
 
 new EditorView({
   parent: document.getElementById('text'),
@@ -26,7 +29,7 @@ new EditorView({
     keymap.of([...yUndoManagerKeymap, ...standardKeymap]),
     placeholder('Write together'),
     EditorView.lineWrapping,
-    EditorView.contentAttributes.of({ 'aria-label': 'Shared text' })
+    EditorView.contentAttributes.of({ 'aria-label': 'Shared text', tabindex: '0' })
   ]
 }).focus()
 
@@ -40,15 +43,15 @@ for (const event of ['status', 'synced', 'saved']) {
   provider.on(event, () => (document.getElementById('saving').textContent = describeSaving()))
 }
 provider.on('error', showError)
+provider.on('warning', ({ code, message }) => {
+  if (code !== 'weak_password') showNotice(`${message[0].toUpperCase()}${message.slice(1)}.`)
+})
+provider.on('expired', ({ expired }) => {
+  if (expired && !doc.getText().length) showNotice('The text of this room has expired.')
+})
 addEventListener('beforeunload', event => provider.saved || event.preventDefault())
 
-awareness.on('change', () => {
-  const others = [...awareness.getStates()].filter(([client]) => client !== doc.clientID)
-  const names = others.map(([, state]) => state.user?.name ?? state.name).join(', ')
-  document.getElementById('people').textContent = names && `with ${names}`
-})
-
 await provider.connect()
-const clearError = showState(provider.room.network, provider.room)
+const { redraw: clearError } = showMembers(provider.room.network, provider.room)
 provider.on('status', ({ connected }) => connected && clearError())
 provider.on('saved', ({ saved }) => saved && clearError())

@@ -1,11 +1,11 @@
 /** Files from page to page, and to examples/file_transfer.py in a terminal. */
 
 import { Encryption } from '../dist/srpnode.js'
-import { enter } from './room.js'
+import { enter, visitor } from './room.js'
 
 const list = document.getElementById('files')
 const drop = document.getElementById('drop')
-const { room, name: ownName } = await enter('srpnode files')
+const { room, nameOf } = await enter('srpnode files')
 const ours = new Map() // offers, by hash
 const theirs = new Map() // who offers each file, and its row, by hash
 
@@ -30,6 +30,7 @@ const hashOf = async blob => Encryption.createId(new Uint8Array(await blob.array
 /** Shows a progress bar in a line while `consume` reads the stream. */
 async function withProgress({ text }, size, readable, consume) {
   const bar = Object.assign(document.createElement('progress'), { max: size, value: 0 })
+  bar.ariaLabel = 'Transferred'
   const transform = (chunk, controller) => {
     if (bar.value + chunk.length > size) throw new Error('the file is larger than offered')
     bar.value += chunk.length
@@ -53,9 +54,9 @@ async function give(file) {
   room.startServer(sha256, async ({ readable, writable, peer }) => {
     await withProgress(row, file.size, file.stream(), bytes => bytes.pipeTo(writable))
     const isConfirmed = (await new Response(readable).text()) === 'ok'
-    if (isConfirmed) row.detail.append(` · ${peer.peerId.slice(0, 8)} has the file`)
+    if (isConfirmed) row.detail.append(` · ${nameOf(peer)} has the file`)
   })
-  ours.set(sha256, { name: file.name, from: ownName, size: file.size, sha256 })
+  ours.set(sha256, { name: file.name, from: visitor.name, size: file.size, sha256 })
   await room.stream('offer', ours.get(sha256))
 }
 
@@ -69,8 +70,9 @@ room.on('offer', message => {
   if (!message.verified || !peer || theirs.has(offer.sha256)) return
   const button = document.createElement('button')
   button.textContent = 'Get'
+  button.ariaLabel = `Get ${offer.name}`
   const row = addLine(offer.name, offer.size, button)
-  const sender = offer.from ?? peer.peerId.slice(0, 8)
+  const sender = offer.from ?? nameOf(peer)
   row.detail.append(` · from ${sender}`)
   theirs.set(offer.sha256, { peer, sender, button, ...row })
   button.onclick = () => {
@@ -107,6 +109,7 @@ async function take(peer, offer, row) {
 
 // --- choosing ---
 
+drop.querySelector('input').focus()
 drop.querySelector('input').onchange = ({ target }) => [...target.files].forEach(give)
 drop.ondragover = event => {
   event.preventDefault()

@@ -1,8 +1,14 @@
-/** What the examples share: the door to a room, and the line that tells how we are connected. */
+/** What the examples share: a room with a random key, its link, and who is there. */
 
 import { Encryption, network } from '../dist/srpnode.js'
+import { offerCopy } from './copy.js'
+
+const KEY_LETTERS = 'abcdefghijklmnopqrstuvwxyz234567'
+const RANDOM_KEY = /^[a-z2-7]{5}(-[a-z2-7]{5}){4}$/
+const ANIMALS = 'Badger Crane Falcon Gecko Heron Ibis Koala Lynx Otter Panda Robin Seal'.split(' ')
 
 const $ = id => document.getElementById(id)
+const isHosted = origin === 'null' // in a frame of host/, without address, storage and server
 
 /**
  * For what a visitor can do without: a browser may block storage, and a link may be malformed.
@@ -17,47 +23,94 @@ function attempt(step) {
   }
 }
 
+/** 125 random bits, in groups that can be read aloud. */
+function createKey() {
+  const bytes = crypto.getRandomValues(new Uint8Array(25))
+  const letters = Array.from(bytes, byte => KEY_LETTERS[byte % KEY_LETTERS.length])
+  return letters.join('').match(/.{5}/g).join('-')
+}
+
+function createName() {
+  const [animal, number] = crypto.getRandomValues(new Uint32Array(2))
+  return `${ANIMALS[animal % ANIMALS.length]}${10 + (number % 90)}`
+}
+
 /**
- * Lets the visitor in, and returns the room. Its name is its key, and stands in the page's address:
- * who gets the link gets in.
+ * A value that lasts as long as this tab, so that a second tab is a second person.
+ * @param {string} item
+ * @param {() => string} create
+ */
+const keepInTab = (item, create) => attempt(() => (sessionStorage[item] ||= create())) ?? create()
+
+/** The person in front of this tab. */
+export const visitor = {
+  id: (isHosted && window.name) || keepInTab('visitor', createKey),
+  name: (isHosted && window.name) || keepInTab('name', createName)
+}
+
+/** @param {string} key */
+export const isRandom = key => RANDOM_KEY.test(key)
+
+/**
+ * Joins the room whose key is in the page's address: whoever gets the link gets in.
  * @param {string} cluster  the application
  * @param {number} [latest]  how many events of the room's history to start with
  */
 export async function enter(cluster, latest) {
-  const { title, name, peers } = await askForRoom()
+  const { key, peers } = await chooseRoom()
   try {
     const net = await network({ clusterId: await Encryption.createClusterId(cluster), peers })
-    const sharedKey = await Encryption.createSharedKey(title)
+    const sharedKey = await Encryption.createSharedKey(key)
     const room = await net.subcluster({ sharedKey, latest })
-    showState(net, room)
-    return { room, name }
+    return { room, ...showMembers(net, room) }
   } catch (error) {
     showError(error)
     throw error
   }
 }
 
-/** The room's title, the visitor's name, and the bootstrap entries. */
-export async function askForRoom() {
-  const door = /** @type {HTMLFormElement} */ ($('door'))
-  const isHosted = origin === 'null' // in a frame of host/, without address, storage and server
-  const hash = location.hash.slice(1)
-  door.room.value = attempt(() => decodeURIComponent(hash)) ?? hash
-  door.name.value = (isHosted ? window.name : attempt(() => localStorage.name)) ?? ''
-  if (!door.room.value || !door.name.value) {
-    door.hidden = false
-    await new Promise(resolve => {
-      door.onsubmit = resolve
-    })
+/** The room's key and the bootstrap entries. A page without a key opens a new room. */
+export async function chooseRoom() {
+  const key = isHosted ? await askForKey() : keepKeyInAddress()
+  if (!isRandom(key)) {
+    const link = Object.assign(document.createElement('a'), { href: '#' })
+    link.append('Open a random room')
+    showNotice(`Anybody who guesses “${key}” can enter this room. `, isHosted ? '' : link)
   }
-  const [title, name] = [door.room.value, door.name.value]
-  door.hidden = true
-  $('room').hidden = false
-  $('title').textContent = title
-  if (isHosted) $('invite').remove()
-  else keepInAddress(title, name)
+  $('name').value = visitor.name
+  $('name').addEventListener('change', () => {
+    $('name').value = visitor.name = $('name').value.trim() || visitor.name
+    attempt(() => (sessionStorage.name = visitor.name))
+  })
+  return { key, peers: isHosted ? [] : await findPeers() }
+}
 
-  return { title, name, peers: isHosted ? [] : await findPeers() }
+function keepKeyInAddress() {
+  const hash = location.hash.slice(1)
+  const key = (attempt(() => decodeURIComponent(hash)) ?? hash) || createKey()
+  history.replaceState(null, '', `#${encodeURIComponent(key)}`)
+  addEventListener('hashchange', () => location.reload())
+  $('second').href = location.href
+  offerCopy($('invite'), () => location.href)
+  return key
+}
+
+/** A hosted page has no link to share, so its visitors exchange the key itself. */
+async function askForKey() {
+  const door = Object.assign(document.createElement('form'), { id: 'door', action: 'javascript:' })
+  door.innerHTML = `<label>Share this room key, or enter one that you were given
+    <input name="room" required autocomplete="off" /></label><button>Enter</button>`
+  door.room.value = createKey()
+  $('room').hidden = true
+  document.body.append(door)
+  door.room.select()
+  await new Promise(resolve => (door.onsubmit = resolve))
+  door.remove()
+  $('room').hidden = false
+  $('second').remove()
+  offerCopy($('invite'), () => door.room.value)
+  $('invite').textContent = 'Copy key'
+  return door.room.value
 }
 
 /** On another web server than the node's, peers.json holds the node's URL or its entries. */
@@ -78,33 +131,53 @@ export function showError(error) {
   $('state').textContent = error.message
 }
 
-function keepInAddress(title, name) {
-  attempt(() => (localStorage.name = name))
-  history.replaceState(null, '', `#${encodeURIComponent(title)}`)
-  addEventListener('hashchange', () => location.reload())
-  $('invite').onclick = () =>
-    navigator.share?.({ url: location.href }) ?? prompt('Link', location.href)
+/** @param {...(string | Node)} content  about something that lasts, but stops nothing */
+export function showNotice(...content) {
+  const notice = Object.assign(document.createElement('p'), { className: 'notice' })
+  notice.append(...content)
+  $('notices').append(notice)
 }
 
-/** Keeps the status line up to date. Returns the function that redraws it. */
-export function showState(net, room) {
-  const show = () => {
+/**
+ * Exchanges names, and keeps the status line and the list of members up to date.
+ * Returns the name of a member, and the function that redraws.
+ */
+export function showMembers(net, room) {
+  const names = new WeakMap()
+  const nameOf = peer => names.get(peer) ?? `Guest ${peer.peerId.slice(0, 4)}`
+  const describe = peer => {
+    const [item, path] = ['li', 'span'].map(tag => document.createElement(tag))
+    path.append(peer.direct ? ' · direct' : ' · relayed')
+    item.append(nameOf(peer), path)
+    item.className = peer.direct ? 'direct' : ''
+    return item
+  }
+  const redraw = () => {
     const people = [...room.peers.values()]
     const direct = people.filter(peer => peer.direct).length
+    $('people').replaceChildren(...people.map(describe))
     $('state').className = 'faint'
     $('state').textContent = people.length
       ? `${people.length} other${people.length > 1 ? 's' : ''} here, ${direct} directly connected`
-      : 'nobody else is here'
+      : 'nobody else is here yet'
   }
-  net.on('#ready', show)
-  if (net.isReady) show()
+  const greet = peer => {
+    peer.on('#direct', redraw)
+    peer.on('name', message => {
+      names.set(peer, String(message))
+      redraw()
+    })
+    peer.emit('name', visitor.name)
+    redraw()
+  }
   const showProblem = error => room.peers.size || showError(error)
+  net.on('#ready', redraw)
   net.on('#offline', showProblem)
   net.on('#error', showProblem) // the node may refuse only this application
-  room.on('#leave', show)
-  room.on('#join', peer => {
-    peer.on('#direct', show)
-    show()
-  })
-  return show
+  room.on('#leave', redraw)
+  room.on('#join', greet)
+  room.peers.forEach(greet)
+  $('name').addEventListener('change', () => room.stream('name', visitor.name))
+  if (net.isReady) redraw()
+  return { nameOf, redraw }
 }

@@ -1,5 +1,7 @@
 /** The start page: checks each step of a connection, and shows a first page for this server. */
 
+import { offerCopy } from './copy.js'
+
 const TIMEOUT_MS = 15_000
 const SERVER = new URL('..', location.href).href.slice(0, -1) // a proxy may add a path
 const TRANSPORTS = {
@@ -23,6 +25,7 @@ async function check(title, step) {
   try {
     detail.textContent = await step()
     mark.textContent = 'OK'
+    mark.className = 'good'
   } catch (error) {
     detail.textContent = error.message
     mark.textContent = 'failed'
@@ -83,11 +86,41 @@ async function checkNode() {
   }
 }
 
+/** History is set for each application, so this asks as each example does. */
+async function checkHistory() {
+  const { log } = await get('peers')
+  const examples = { chat: 'srpnode chat', editor: 'srpnode yjs', 'first page': 'hello' }
+  const answers = await Promise.all(Object.values(examples).map(name => log && hasHistory(name)))
+  const listOf = isOn => Object.keys(examples).filter((_, i) => Boolean(answers[i]) === isOn)
+  const remedy = 'to keep them, set `history` in an [[application]] on the server'
+  const on = listOf(true).length && `on for ${listOf(true).join(', ')}`
+  const off = listOf(false).length && `off for ${listOf(false).join(', ')}`
+  return [on, off && `${off}, whose events last a few hours: ${remedy}`].filter(Boolean).join('; ')
+}
+
+/** @param {string} cluster */
+async function hasHistory(cluster) {
+  const { Encryption, network } = await import('../dist/srpnode.js')
+  const clusterId = await Encryption.createClusterId(cluster)
+  const net = await network({ clusterId, peers: SERVER, direct: false })
+  try {
+    const room = await net.subcluster({ sharedKey: await Encryption.createSharedKey() })
+    const refused = room.once('#error', TIMEOUT_MS).then(error => Promise.reject(error))
+    refused.catch(() => {})
+    return room.hasHistory ?? (await Promise.race([room.once('#history', TIMEOUT_MS), refused]))
+  } finally {
+    net.close()
+  }
+}
+
 check('Server', checkEntries)
 check('WebSocket', checkWebSocket)
-check('Node', checkNode)
+const connected = check('Node', checkNode)
+check('History', () => connected.then(checkHistory))
 
 const page = await (await fetch('examples/hello.html')).text()
-document.getElementById('snippet').textContent = page
+const snippet = document.getElementById('snippet')
+offerCopy(document.getElementById('copy'), () => snippet.textContent)
+snippet.textContent = page
   .replace('../dist/', `${SERVER}/srp/`)
   .replace(/const peers = .*/, `const peers = '${SERVER}'`)

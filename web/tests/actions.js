@@ -8,6 +8,7 @@ export function makeActions(findPage) {
   return {
     text: () => findPage()?.body?.innerText ?? '',
     has: ({ selector }) => find(selector) !== null,
+    handles: ({ selector, event }) => Boolean(find(selector)?.[`on${event}`]),
     change({ selector, text }) {
       find(selector).value = text
       find(selector).dispatchEvent(new Event('change'))

@@ -20,7 +20,7 @@ async function save(shown, wire) {
 
 test('a folder may change after it was shown', async () => {
   const archive = await save(offer(entry('a')), offer(entry('a'), entry('a/new 😀')))
-  assert.match(archive, /path=a\/new 😀\n/)
+  assert.match(archive, /a\/new 😀\//)
 })
 
 test('a top-level name that was not shown is refused', async () => {

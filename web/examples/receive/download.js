@@ -3,13 +3,13 @@
 import { sha256 } from '@noble/hashes/sha2.js'
 import { bytesToHex } from '@noble/hashes/utils.js'
 
-import * as tar from './tar.js'
 import { Interrupted, INVALID, isSize } from './wire.js'
+import * as zip from './zip.js'
 
 /**
  * @typedef {import('./wire.js').Entry} Entry
  * @typedef {import('./wire.js').Wire} Wire
- * @typedef {{at: number, size: number, stored: number, hash: any}} Part  a file in the output
+ * @typedef {{at: number, size: number, stored: number, hash: any, crc: number}} Part  a file
  */
 
 /** @param {Entry[]} entries */
@@ -29,6 +29,8 @@ export class Download {
   leftOut = []
   /** @type {Map<string, Part>} */
   #parts = new Map()
+  /** @type {import('./zip.js').Member[]} */
+  #members = [] // of the archive
   #listing = ''
   #position = 0 // behind #length while an attempt passes over what is already there
   #length = 0
@@ -53,6 +55,7 @@ export class Download {
       throw new Error('The sender now offers other files: reload this page to see them.')
     }
     this.#position = this.received = 0
+    this.#members = []
     const listing = JSON.stringify(entries.map(({ path, kind, text }) => [path, kind, text]))
     if (listing !== this.#listing) await this.#truncate(0)
     this.#listing = listing
@@ -62,9 +65,24 @@ export class Download {
     await wire.write([['hello', { gateway: true }], ...requests])
     for (const entry of entries) {
       if (entry.kind === 'file') await this.#receiveFile(wire, entry)
-      else if (entry.kind !== 'omitted') await this.#write(tar.header(entry))
+      else if (entry.kind !== 'omitted') await this.#writeWithoutTransfer(entry)
     }
-    if (this.#isArchive) await this.#write(tar.END)
+    if (this.#isArchive) await this.#write(zip.directory(this.#members, this.#position))
+  }
+
+  /** @param {Entry} entry  a folder, or a link, whose content is its target */
+  async #writeWithoutTransfer(entry) {
+    const content = new TextEncoder().encode(entry.kind === 'link' ? entry.text : '')
+    const member = { ...entry, at: this.#position, size: content.length, crc: zip.crc32(content) }
+    await this.#write(zip.header(member))
+    await this.#write(content)
+    await this.#endMember(member)
+  }
+
+  /** @param {import('./zip.js').Member} member */
+  async #endMember(member) {
+    this.#members.push(member)
+    await this.#write(zip.trailer(member))
   }
 
   /**
@@ -77,7 +95,8 @@ export class Download {
     for (; typeof message !== 'string'; message = await wire.read()) {
       if (message?.[0] === 'start' && isSize(message[2])) {
         const [, offset, size, modifiedNs] = message
-        part = await this.#start({ ...entry, size, modifiedNs }, at, offset)
+        entry = { ...entry, size, modifiedNs }
+        part = await this.#start(entry, at, offset)
       } else if (message?.[0] === 'skip' && this.#isArchive) {
         this.leftOut.push({ ...entry, kind: 'omitted', text: `${message[1]}` })
         return this.#truncate(at)
@@ -88,7 +107,7 @@ export class Download {
     if (!part || part.stored !== part.size || message !== digestOf(part)) {
       throw new Error(`${entry.path} has the wrong checksum, so nothing was saved.`)
     }
-    if (this.#isArchive) await this.#write(tar.padding(part.size))
+    if (this.#isArchive) await this.#endMember({ ...entry, at, crc: part.crc })
   }
 
   /**
@@ -101,11 +120,11 @@ export class Download {
     if (part?.at !== at || part.stored !== offset || part.size !== entry.size) {
       await this.#truncate(at)
       if (offset) throw new Interrupted('The files keep changing.')
-      part = { at, size: entry.size, stored: 0, hash: sha256.create() }
+      part = { at, size: entry.size, stored: 0, hash: sha256.create(), crc: 0 }
       this.#parts.set(entry.path, part)
     }
     this.#position = at
-    if (this.#isArchive) await this.#write(tar.header(entry))
+    if (this.#isArchive) await this.#write(zip.header(entry))
     this.#position += part.stored
     this.received += part.stored
     return part
@@ -120,6 +139,7 @@ export class Download {
     while (part.stored < end) {
       const bytes = await wire.readBytes(end - part.stored)
       part.hash.update(bytes)
+      if (this.#isArchive) part.crc = zip.crc32(bytes, part.crc)
       part.stored += bytes.length
       this.received += bytes.length
       await this.#write(bytes)

@@ -7,6 +7,8 @@ import { Interrupted, Wire } from './wire.js'
 
 const [HOST_MS, RESUME_MS, REFRESH_MS] = [60_000, 600_000, 1000]
 const [ROWS_MAX, FRUITLESS_MAX] = [1000, 3]
+const SAVED = 'It is saved. You can close this page.'
+const DOWNLOADED = 'Your browser puts it into your downloads. Then you can close this page.'
 const UNITS = ['B', 'kB', 'MB', 'GB', 'TB', 'PB']
 
 /**
@@ -25,10 +27,40 @@ function amount(bytes) {
   return `${(bytes / 1000 ** power).toFixed(power && 1)} ${UNITS[power]}`
 }
 
-/** @param {string | Error} state */
-function show(state) {
-  $('state').classList.toggle('alarm', state instanceof Error)
-  $('state').textContent = printable(state.message ?? state)
+/** @param {number} seconds */
+function duration(seconds) {
+  if (seconds < 60) return `${Math.ceil(seconds)} s`
+  return seconds < 5400 ? `${Math.round(seconds / 60)} min` : `${(seconds / 3600).toFixed(1)} h`
+}
+
+/**
+ * @param {'offered' | 'receiving' | 'received' | 'failed'} stage
+ * @param {{title: string, state: string, detail?: string}} texts
+ */
+function show(stage, { title, state, detail = '' }) {
+  $('transfer').className = stage
+  document.title = $('title').textContent = title
+  $('state').textContent = printable(state)
+  $('detail').textContent = detail
+  $('progress').hidden = stage !== 'receiving'
+  $('save').hidden = true
+}
+
+/**
+ * @param {string} label
+ * @param {() => unknown} act
+ */
+function showButton(label, act) {
+  Object.assign($('save'), { textContent: label, onclick: act, hidden: false }).focus()
+}
+
+/**
+ * @param {Error} error
+ * @param {() => unknown} retry
+ */
+function showFailure(error, retry) {
+  show('failed', { title: 'Nothing was saved', state: error.message })
+  showButton('Try again', retry)
 }
 
 /** @param {Entry[]} entries */
@@ -37,11 +69,16 @@ function list(entries) {
   const shown = [...entries].sort((one, other) => rank(one) - rank(other)).slice(0, ROWS_MAX)
   const rows = shown.map(({ path, kind, size, text }) => {
     const detail = { file: amount(size), link: `link to ${text}`, omitted: `left out: ${text}` }
-    return printable(`${path} (${detail[kind] ?? kind})`)
+    return [path, detail[kind] ?? kind].map(printable)
   })
-  if (entries.length > ROWS_MAX) rows.push(`and ${entries.length - ROWS_MAX} more`)
-  const item = textContent => Object.assign(document.createElement('li'), { textContent })
-  $('files').replaceChildren(...rows.map(item))
+  if (entries.length > ROWS_MAX) rows.push([`and ${entries.length - ROWS_MAX} more`, ''])
+  const items = rows.map(([path, textContent]) => {
+    const item = document.createElement('li')
+    item.append(path, Object.assign(document.createElement('span'), { textContent }))
+    return item
+  })
+  $('files').replaceChildren(...items)
+  $('files').hidden = !items.length
 }
 
 /**
@@ -53,9 +90,10 @@ function followProgress(download, total) {
   const refresh = () => {
     const value = download.received
     const speed = Math.ceil((1000 * (value - before)) / (Date.now() - beforeMs))
-    const state = speed > 0 ? `${amount(speed)}/s` : 'waiting for the sender'
-    show(`${amount(value)} of ${amount(total)}, ${state}`)
-    Object.assign($('progress'), { hidden: false, max: total || 1, value })
+    const left = `${duration(Math.max(0, total - value) / speed)} left`
+    const state = speed > 0 ? `${amount(speed)}/s, ${left}` : 'waiting for the sender'
+    $('detail').textContent = `${amount(value)} of ${amount(total)}, ${state}`
+    Object.assign($('progress'), { max: total || 1, value })
     before = value
     beforeMs = Date.now()
   }
@@ -89,24 +127,29 @@ async function fetchAll(dial, download, sink) {
  * @param {import('./storage.js').Storage} storage
  * @param {{name: string, total: number, entries: Entry[]}} offer
  */
-async function save(dial, storage, { name, total, entries }) {
+async function save(dial, storage, offer) {
+  const { name, total, entries } = offer
   let sink, timer
   $('save').hidden = true
   try {
     sink = await storage.open(name)
     const download = new Download(sink, entries)
+    show('receiving', { title: `Receiving ${name}`, state: 'Keep this page open.' })
     timer = followProgress(download, total)
     await fetchAll(dial, download, sink)
     const leftOut = download.leftOut.length
-    if (leftOut) list(download.leftOut)
-    show(`Received ${name}, SHA-256 verified${leftOut ? `, ${leftOut} left out` : ''}.`)
+    list(download.leftOut)
+    show('received', {
+      title: `Received ${name}`,
+      state: storage.place ? DOWNLOADED : SAVED,
+      detail: `${amount(download.received)}, SHA-256 verified${leftOut ? `, ${leftOut} left out` : ''}`
+    })
   } catch (error) {
-    if (sink || error.name !== 'AbortError') show(error)
-    $('save').hidden = false
+    if (sink || error.name !== 'AbortError') showFailure(error, () => save(dial, storage, offer))
+    else showButton('Save', () => save(dial, storage, offer)) // the user closed the file picker
     await sink?.abort()
   } finally {
     clearInterval(timer)
-    $('progress').hidden = true
   }
 }
 
@@ -119,19 +162,21 @@ async function main() {
   const total = files.reduce((sum, file) => sum + file.size, 0)
   const isArchive = needsArchive(entries)
   const title = entries.slice(1).every(it => it.path.includes('/')) ? entries[0].path : 'files'
-  const name = printable(title).replace(/^\./, '_') + (isArchive ? '.tar' : '')
-  list(entries)
-  if (storage.limitBytes < Infinity) {
-    const limit = amount(storage.limitBytes)
-    $('limit').textContent = `This browser can receive up to ${limit}, ${storage.place}.`
-  }
+  const name = printable(title).replace(/^\./, '_') + (isArchive ? '.zip' : '')
+  const limit = () =>
+    `This browser can receive up to ${amount(storage.limitBytes)}, ${storage.place}.`
+  if (isArchive) list(entries.filter(entry => entry.path !== title))
   if (total > storage.limitBytes) {
-    throw new Error(`${amount(total)} is too much here: pass this link to \`srpnode receive\`.`)
+    throw new Error(`${limit()} For ${amount(total)}, pass this link to \`srpnode receive\`.`)
   }
-  show(`${name}: ${files.length} file${files.length === 1 ? '' : 's'}, ${amount(total)}`)
-  $('save').onclick = () => save(dial, storage, { name, total, entries })
-  $('save').hidden = false
+  const count = `${files.length} file${files.length === 1 ? '' : 's'}`
+  const detail = storage.limitBytes < Infinity ? limit() : ''
+  show('offered', { title: name, state: `${count}, ${amount(total)}`, detail })
+  showButton('Save', () => save(dial, storage, { name, total, entries }))
 }
 
 addEventListener('hashchange', () => location.reload())
-main().catch(show)
+addEventListener('beforeunload', event => {
+  if ($('transfer').className === 'receiving') event.preventDefault()
+})
+main().catch(error => showFailure(error, () => location.reload()))

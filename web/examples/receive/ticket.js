@@ -2,11 +2,11 @@
 
 import { blake2b } from '@noble/hashes/blake2.js'
 import { network } from 'srpnode'
+import { crc32 } from './zip.js'
 
 const BASE32 = 'abcdefghijklmnopqrstuvwxyz234567'
 const [VERSION, RECEIVE, NODES, TOKEN] = [2, 1, 1, 2]
 const [SECRET_AT, FINGERPRINT_AT, FIELDS_AT, FIELD_HEAD, CRC_BYTES] = [2, 18, 34, 3, 4]
-const CRC_POLYNOMIAL = 0xedb88320
 const [SIDE_ROOMS, SIDE_ROOM_MS, POLL_MS] = [12, 2000, 100]
 const SERVER = 'srpnode files 2'
 
@@ -16,23 +16,13 @@ const derive = (purpose, key, dkLen = 32) => {
   return blake2b(new TextEncoder().encode(purpose), { key, dkLen, personalization })
 }
 
-/** @param {Uint8Array} bytes */
-function crc32(bytes) {
-  let crc = ~0
-  for (const byte of bytes) {
-    crc ^= byte
-    for (let bit = 0; bit < 8; bit++) crc = (crc >>> 1) ^ (crc & 1 ? CRC_POLYNOMIAL : 0)
-  }
-  return ~crc
-}
-
 /** @param {string} text */
 export function readTicket(text) {
   const digits = /^srp([a-z2-7]+)$/.exec(text.toLowerCase())?.[1] ?? ''
   const bits = [...digits].map(digit => BASE32.indexOf(digit).toString(2).padStart(5, '0'))
   const bytes = Uint8Array.from(bits.join('').match(/.{8}/g) ?? [], byte => parseInt(byte, 2))
   const [view, end] = [new DataView(bytes.buffer), bytes.length - CRC_BYTES]
-  if (end < FIELDS_AT || view.getInt32(end) !== crc32(bytes.subarray(0, end))) {
+  if (end < FIELDS_AT || view.getUint32(end) !== crc32(bytes.subarray(0, end))) {
     throw new Error('The link is truncated or mistyped: copy all of it again.')
   }
   if (bytes[0] !== VERSION || bytes[1] !== RECEIVE) {
