@@ -161,6 +161,28 @@ test('part of an ID from a full disk spoils no later ID', async t => {
   storage.close()
 })
 
+test('the entries of 0.3.0 for each event migrate, and the journal shrinks at once', async t => {
+  const folder = newFolder(t)
+  const { id, network } = await enter(folder)
+  await network.close(0)
+  const note = { sentMs: 1, clock: 1, sender: 'a'.repeat(32) }
+  const keyOf = i => `room/${id}/logged/${i.toString(16).padStart(16, '0').padEnd(32, 'f')}`
+  const storage = await openFolder(folder)
+  await storage.write(
+    Array.from({ length: 10_000 }, (_, i) => [keyOf(i), note]),
+    true
+  )
+  storage.close()
+
+  await visit(folder)
+
+  assert.ok(fs.statSync(join(folder, 'journal')).size < 20_000)
+  const room = await enter(folder)
+  await room.network.close(0)
+  const { ledger } = room.courier.feed.inbox
+  assert.deepEqual([ledger.size, ledger.has(9999n)], [10_000, true])
+})
+
 test('an identity option must match the state', async t => {
   const folder = newFolder(t)
   const { network } = await enter(folder)

@@ -166,6 +166,7 @@ export class State {
    * @param {string[]} keys
    */
   async delete(keys) {
+    this.saveNotes()
     for (const key of keys) this.entries.delete(key)
     await this.write(
       keys.map(key => [key, null]),

@@ -92,6 +92,9 @@ class Journal {
     fs.appendFileSync(this.file, line)
     if (isDurable) fs.fdatasyncSync(this.file)
     this.size += line.length
+    // Mass deletion, as in a migration, leaves far less than the last compaction did.
+    if (line.length > SLACK_BYTES && changes.every(([, value]) => value === null))
+      this.compactedSize = 0
     this.compactBeyond(SLACK_BYTES)
   }
 
