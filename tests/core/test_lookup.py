@@ -4,6 +4,7 @@ import pytest
 
 from srpnode.core import codec
 from tests.core.test_introduce import introduced
+from tests.core.test_join import passed_on, stamped
 from tests.core.world import SUB, Peer, World, named, only
 
 TAG = b"12345678"
@@ -85,3 +86,27 @@ def test_lookups_keep_the_limit_of_introductions():
     assert found[0]
     assert not found[-1]
     assert world.count("introductions_full") > 0
+
+
+def test_a_lookup_goes_on_to_other_nodes_without_the_tag_of_its_sender():
+    sibling = Peer("203.0.113.50", 3511, cluster=None)
+    world = World(siblings=(sibling,))
+    world.advance(1)
+    enter(world, 1)
+    seeker = enter(world, 2)
+
+    sent = world.send(seeker, with_fields(seeker.join(), usr1=b"87654321", usr4=TAG))
+
+    (relayed,) = only(sent, codec.JOIN)
+    assert (relayed.to, relayed.frame["usr4"]) == (sibling.endpoint, TAG)
+    assert b"87654321" not in relayed.data
+
+
+def test_a_lookup_from_another_node_reaches_only_the_wanted_member(world):
+    members = [enter(world, host, b"%8d" % host) for host in range(20)]
+    relay = world.connect(Peer("203.0.113.50", 3511, cluster=None))
+    join = stamped(Peer("192.0.2.77", subcluster=SUB), relay)
+
+    sent = passed_on(world, relay, with_fields(join, usr4=b"%8d" % 7))
+
+    assert [each.to for each in sent] == [members[7].endpoint]

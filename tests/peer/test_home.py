@@ -3,10 +3,13 @@
 import asyncio
 import logging
 import os
+from unittest.mock import Mock
 
 import pytest
 
 from srpnode import ClosedError, StateError, network
+from srpnode.peer.options import complete
+from srpnode.peer.transport.fallback import Fallback
 from srpnode.testing import private_node
 from tests.peer.conftest import asynchronous, eventually
 
@@ -117,3 +120,13 @@ async def test_an_outage_is_two_lines_in_the_log(caplog):
         await eventually(lambda: net.online, "online")
 
     assert [line.split()[0] for line in caplog.messages[:2]] == ["offline:", "online"]
+
+
+def test_a_change_of_transport_is_one_line_in_the_log(caplog):
+    """A real switch needs blocked UDP, which only the NAT laboratory has."""
+    caplog.set_level(logging.INFO, "srpnode")
+    tunnel = Mock(**{"target.transport": "websocket"})
+
+    Fallback(Mock(), complete(OFFLINE), Mock())._switch(Mock(), tunnel)
+
+    assert caplog.messages == ["the transport changed from udp to websocket"]

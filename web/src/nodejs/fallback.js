@@ -12,6 +12,7 @@ import { UdpLink } from './udp.js'
 
 const TCP_PORTS = [3515, 443] // where a server with default ports may have its gateway
 const DIAL_MS = 5000
+const WEBSOCKET_MS = 15_000 // a proxy, TLS and the upgrade add up to four round trips
 const STAGGER_MS = 250 // between attempts at several ports and hosts (RFC 8305)
 const TCP_HEAD_START_MS = 600 // before the first WebSocket
 const UDP_HEAD_START_MS = 300 // at least, after a URL has listed the first entries
@@ -184,7 +185,8 @@ export class FallbackLink extends UdpLink {
       else if (probe.isAnsweredBy(datagram)) this.clock.after(GRACE_MS, win)
       else if (probe.isRefusedBy(datagram)) this.refusedForQuota()
     }
-    this.clock.after(DIAL_MS, () => tunnel === this.tunnel || tunnel.close())
+    const limitMs = target.entry ? DIAL_MS : WEBSOCKET_MS
+    this.clock.after(limitMs, () => tunnel === this.tunnel || tunnel.close())
     await new Promise(resolve => (tunnel.closed = () => resolve(null)))
     if (tunnel === this.tunnel && !this.isClosed) this.switchTo(null)
     return tunnel
