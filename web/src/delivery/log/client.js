@@ -75,9 +75,8 @@ export class LogClient {
    */
   use(urls, dial) {
     this.isUsed = true
-    if (this.isExpected) this.hasHistory = true
-    else if (urls?.length === 0) this.hasHistory = false
-    else if (!this.urls.length) this.hasHistory = null
+    if (urls?.length === 0 && !this.isExpected) this.hasHistory = false
+    else if (!this.urls.length && !this.hasHistory) this.hasHistory = null
     this.urls = urls ?? []
     this.dial = dial
     if (!this.urls.length) this.attempt?.end(unavailable('no service offers it any more'))
@@ -140,7 +139,9 @@ export class LogClient {
     this.isMissing = isLackingAll && !isAbsent
     // A service that is down counts as having history only if we know that it has.
     const isUnlikely = !this.hasHistory && this.lacking.size && turn >= this.urls.length
-    if (isAbsent || isUnlikely || state.entries.has(NO_HISTORY_KEY)) this.hasHistory = false
+    if (this.isMissing) this.hasHistory = true
+    const isOff = isAbsent || isUnlikely || state.entries.has(NO_HISTORY_KEY)
+    if (isOff && !this.isExpected) this.hasHistory = false
     const waitMs = (isAbsent ? this.recheckMs : this.retryMs) * (0.5 + Math.random() / 2)
     this.retryMs = Math.min(2 * this.retryMs, RETRY_MAX_MS)
     clock.after(waitMs, () => this.turn === turn && this.connect())
