@@ -11,7 +11,7 @@ import pytest
 from tests.browser.internet import CLUSTER, Internet
 from tests.browser.pages import PORT, Handler
 from tests.browser.test_visits import leave, sees, visit
-from tests.compat.release import LATEST
+from tests.compat.release import WITHOUT_HISTORY
 from tests.interop.waiting import eventually
 from tests.lab.conftest import laboratory
 from tests.lab.networks import allow_udp
@@ -205,8 +205,8 @@ def test_a_rich_text_editor_starts_with_its_content_and_edits_along(
 
 
 def test_a_released_provider_edits_along_and_its_document_enters_history(internet, pages, title):
-    LATEST.require()
-    terminal = start_terminal(internet, LATEST.web)
+    WITHOUT_HISTORY.require()
+    terminal = start_terminal(internet, WITHOUT_HISTORY.web)
     old = Editor(terminal, title, internet.server.entries)
     old.do("type", text="stored")
     old.do("flush")
