@@ -215,7 +215,8 @@ export class Feed {
     /** @param {number} timeMs */
     const isBefore = timeMs => message.sentMs > 0 && message.sentMs < timeMs
     if (room.ordered) {
-      if (!isBefore(this.joinedMs)) this.bypass.expect(message.trace)
+      const isLogged = this.paged.has(message.trace.id) || inbox.ledger.knows(message)
+      if (!isLogged && !isBefore(this.joinedMs)) this.bypass.expect(message.trace)
     } else if (isBefore(this.bookmark.horizonMs)) room.keep(message)
     else if (inbox.deliver(message)) this.bypass.expect(message.trace)
   }
