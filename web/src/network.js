@@ -39,6 +39,7 @@ const CLOSE_MS = 30_000
 const COPIES_MS = 3000 // to gossip committed events when closing
 const LATE_MS = 5000 // for listeners that end after close() to be recorded
 const DAY_MS = 86_400_000
+const SAVE_MS = 5000 // for the state to store its last notes
 const GOODBYE_MS = 100 // for the last datagrams to leave
 
 /** @type {Set<Promise<void>>} */
@@ -397,7 +398,9 @@ export class Network extends Emitter {
     const until = this.progress.until.bind(this.progress)
     await this.jobs.drain(until, () => Math.max(0, endMs - this.clock.now()))
     this.#forgetUnused()
-    if (!this.#hasLateListeners) this.state.close()
+    if (!this.#hasLateListeners) {
+      await Promise.race([this.state.close(), this.progress.sleep(SAVE_MS)])
+    }
     await goodbye
     this.progress.close()
     this.direct?.close()

@@ -122,6 +122,40 @@ for (const hasUrl of [false, true]) {
   })
 }
 
+test('an ordered reader whose clock was set back reports no logged event as bypassed', async () => {
+  const { lab, service, writer } = await start({ gossip: true })
+  const reading = { disk: memoryDisk(), joining: { ordered: true } }
+  const reader = await service.join(reading)
+  await lab.wait(writer.room.emit('news', 'logged'))
+  await lab.expect(() => reader.heard.length)
+  await lab.wait(reader.net.close())
+
+  const { net } = await service.join({ ...reading, skewMs: -3_600_000 })
+  await lab.pass(60_000)
+
+  assert.equal(net.counters.history_bypassed, undefined)
+})
+
+test('close() waits until the state has stored which events are finished', async () => {
+  const { lab, service, writer } = await start()
+  const disk = memoryDisk()
+  const reader = await service.join({ disk })
+  const { writeFiles } = disk
+  disk.writeFiles = async changes => {
+    await new Promise(resolve => lab.after(1000, resolve))
+    await writeFiles.call(disk, changes)
+  }
+  disk.write = () => new Promise(resolve => lab.after(1000, resolve)) // the cursor stays behind
+  await lab.wait(writer.room.emit('news', 'finished'))
+  await lab.expect(() => reader.heard.length)
+
+  await lab.wait(reader.net.close())
+  const again = await service.join({ disk: disk.copy() })
+  await lab.expect(() => again.room.synced)
+
+  assert.deepEqual(again.heard, [])
+})
+
 test('an answer sorts after a question whose clock is a week ahead', async () => {
   const { lab, service, writer } = await start()
   const asker = await service.join({ skewMs: 7 * 86_400_000 })

@@ -71,6 +71,7 @@ export class State {
     this.unsaved = new Map()
     /** @type {Map<string, FileChange & {parts: Uint8Array[]}>} */
     this.unsavedFiles = new Map()
+    this.saved = Promise.resolve() // the notes so far
     this.isScheduled = false
     this.hasWarned = false
   }
@@ -135,8 +136,9 @@ export class State {
       if (!this.hasWarned) console.warn(`srpnode: events may repeat after a restart: ${error}`)
       this.hasWarned = true
     }
-    if (this.unsavedFiles.size) this.writeFiles(false).catch(warn)
-    if (this.unsaved.size) this.write([], false).catch(warn)
+    // A storage finishes its writes in order.
+    if (this.unsavedFiles.size) this.saved = this.writeFiles(false).catch(warn)
+    if (this.unsaved.size) this.saved = this.write([], false).catch(warn)
   }
 
   /** @param {boolean} isDurable */
@@ -283,10 +285,12 @@ export class State {
     )
   }
 
+  /** Resolves once the notes are stored. Until then, leaving a page could lose them. */
   close() {
     this.saveNotes()
     this.storage?.close()
     this.storage = null
+    return this.saved
   }
 }
 
