@@ -8,7 +8,8 @@ from typing import Any, Protocol
 
 import nats
 from nats.aio.client import Client
-from nats.js.errors import NotFoundError
+from nats.js.api import StreamConfig
+from nats.js.errors import APIError, NotFoundError
 
 from srpnode.core import logwire
 from srpnode.history.engine import Room
@@ -59,7 +60,13 @@ class Plain:
         clients = [await connect(each, stack) for each in nearest_first(urls)]
         self._contexts = [client.jetstream(timeout=REQUEST_S) for client in clients]
         creator = clients[0].jetstream(timeout=30)
-        await creator.add_stream(name=self.stream, subjects=[self.stream], num_replicas=len(urls))
+        config = StreamConfig(self.stream, subjects=[self.stream], num_replicas=len(urls))
+        async with asyncio.timeout(60):
+            while True:
+                with suppress(APIError):  # a new cluster takes some servers for offline
+                    await creator.add_stream(config)
+                    return
+                await asyncio.sleep(1)
 
     def make(self) -> bytes:
         return os.urandom(500)
