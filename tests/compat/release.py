@@ -60,7 +60,6 @@ BEST_EFFORT = Release("bd12910")  # it has no sessions, byte streams or client s
 WITHOUT_HISTORY = Release("7aa20e3")  # 0.2.0
 WITH_HISTORY = Release("b94926e")  # 0.3.0
 RELEASES = [BEST_EFFORT, WITHOUT_HISTORY, WITH_HISTORY]
-LATEST = WITHOUT_HISTORY  # deprecated: name the release by what it offers
 
 # The default release is the one that differs most from today's code.
 WEB, PYTHON, require = BEST_EFFORT.web, BEST_EFFORT.python, BEST_EFFORT.require

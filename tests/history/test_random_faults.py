@@ -1,64 +1,43 @@
-"""Clients write on the lossy link while services, the engine and clients fail by a seed.
+"""Python, Node.js and a page write and read on the lossy link while faults strike by a seed.
 
-SRPNODE_SEED chooses the order and the victims. SRPNODE_ROUNDS repeats and lengthens the faults.
+SRPNODE_SEED chooses their order and their victims. SRPNODE_LONG=1 repeats and lengthens them, and
+SRPNODE_ROUNDS sets by how much.
 """
 
 import asyncio
-import json
+import contextlib
+import itertools
 import os
-import random
+import shutil
 import signal
 import sqlite3
 import subprocess
-import sys
 import time
 from contextlib import ExitStack, closing, contextmanager, nullcontext
-from pathlib import Path
+from functools import partial
 
 import pytest
 
 from srpnode import Encryption, network
 from srpnode.config.load import load
 from srpnode.history.engines import database_path
+from tests.history import writers
 from tests.history.cluster import Cluster
-from tests.interop.waiting import eventually
+from tests.interop.waiting import DEADLINE_S, IS_LONG, eventually
 from tests.lab.link import OUTAGE
-from tests.node import node, web_dir
+from tests.replay import dice
 from tests.service.site import Site
 
-SEED = int(os.environ.get("SRPNODE_SEED", 1))
-ROUNDS = int(os.environ.get("SRPNODE_ROUNDS", 1))
-APPLICATION = "[[application]]", 'name = "chat"', 'history = "7d"', "gossip = false"
-DEADLINE_S = 120
-HERE = Path(__file__).parent
-
-
-class Client:
-    """A writer's process, with one output file for each of its runs."""
-
-    def __init__(self, folder, program, peers):
-        self.name, self.runs = folder.name, []
-        self._folder, self._program, self._peers = folder, program, peers
-        self.start()
-
-    def start(self):
-        self.runs.append(self._folder.with_suffix(f".{len(self.runs)}"))
-        with self.runs[-1].open("w") as output:
-            argv = [*self._program, self._folder, self.runs[-1].name, *self._peers]
-            self.process = subprocess.Popen(argv, stdout=output)
-
-    def close(self):
-        self.process.kill()
-        self.process.wait()
-
-    def said(self, kind, runs=None):
-        assert self.process.poll() is None, f"{self.name} has ended"
-        lines = (line for run in runs or self.runs for line in run.read_text().split("\n")[:-1])
-        return [facts for first, *facts in map(json.loads, lines) if first == kind]
-
-    def lacks(self, texts):
-        received = {text for text, _ in self.said("received")}
-        return {text for text in texts if not text.startswith(self.name)} - received
+ROUNDS = int(os.environ.get("SRPNODE_ROUNDS", 3 if IS_LONG else 1))
+DISK_BYTES = 1_000_000_000
+SKEWS_S = -2 * 86_400, -3600, 3600, 2 * 86_400
+# Each kind of client reads one room in strict log order, and the other room as events arrive.
+CLIENTS = {
+    "python": (writers.Python, {"one": True, "two": False}),
+    "nodejs": (writers.Nodejs, {"one": False, "two": True}),
+    "page": (writers.Page, {"one": True, "two": False}),
+}
+ROOMS = "one", "two"
 
 
 @contextmanager
@@ -74,6 +53,25 @@ def shell(*argv):
     return lambda: subprocess.run(argv, check=True)
 
 
+def own_disk(folder):
+    folder.mkdir(parents=True, exist_ok=True)
+    mount = shell("mount", "-t", "tmpfs", "-o", f"size={DISK_BYTES},mode=700", "none", folder)
+    return between(mount, shell("umount", "--lazy", folder))
+
+
+@contextmanager
+def full(disk):
+    """Shrinks the disk first, so that little memory fills it."""
+    shell("mount", "-o", f"remount,size={shutil.disk_usage(disk).used + 4_000_000}", disk)()
+    with contextlib.suppress(OSError):
+        (disk / "filler").write_bytes(bytes(8_000_000))
+    try:
+        yield
+    finally:
+        (disk / "filler").unlink()
+        shell("mount", "-o", f"remount,size={DISK_BYTES}", disk)()
+
+
 @contextmanager
 def locked(path):
     with closing(sqlite3.connect(path, timeout=DEADLINE_S)) as database:
@@ -81,110 +79,228 @@ def locked(path):
         yield
 
 
-def faults_of_client(client):
-    def send(number):
-        return lambda: client.process.send_signal(number)
+class Servers(ExitStack):
+    """One site on SQLite, or two on NATS. Their TCP with clients takes the lossy link too."""
 
-    yield between(client.close, client.start)
-    yield between(send(signal.SIGSTOP), send(signal.SIGCONT))
+    def start(self, engine):
+        self.nats = Cluster() if engine == "jetstream" else None
+        self.engine = ["[history]", f'engine = "{self.nats.url}"'] if self.nats else []
+        self.gossip = dice.choice(["true", "false"])
+        self.sites = [Site() for _ in range(2 if self.nats else 1)]
+        self.configure("chat")
+        if self.nats:
+            self.disks = [self.nats.directory / str(index) for index in range(3)]
+        else:
+            self.database = database_path(load(str(self.sites[0].node.file)).config)
+            self.database.parent.parent.mkdir(0o700)
+            self.disks = [self.database.parent]
+        for each in [self.nats, *self.sites] if self.nats else self.sites:
+            self.push(each)
+        for disk in self.disks:
+            self.enter_context(own_disk(disk))
+        for each in [self.nats, *self.sites] if self.nats else self.sites:
+            each.__enter__()
+
+        mtu = "ip", "link", "set", "lo", "mtu"
+        self.enter_context(between(shell(*mtu, "1500"), shell(*mtu, "65536")))
+        for site, end in itertools.product(self.sites, ("sport", "dport")):
+            rule = f"tcp {end} {site.port} meta mark 0 fwd to emulator"
+            shell("nft", f"add rule netdev link divert {rule}")()
+
+    def configure(self, name):
+        application = f'name = "{name}"', 'history = "7d"', f"gossip = {self.gossip}"
+        for site in self.sites:
+            site.configure(*self.engine, *(["[[application]]", *application] if name else []))
+
+    def reload(self, name):
+        self.configure(name)
+        for site in self.sites:
+            site.node.ask("reload")
+            site.service.wait_for("applied: application")
+
+    def faults(self):
+        site = dice.choice(self.sites)
+        service = site.service
+        # Requests arrive and responses are lost, so clients cannot know what was committed.
+        chain = f"chain cut {{ type filter hook input priority 0; tcp sport {site.port} drop; }}"
+        cut = shell("nft", f"table ip cut {{ {chain}; }}")
+        return {
+            "service killed": between(partial(service.end, signal.SIGKILL), service.start),
+            "service restarted": between(service.end, service.start),
+            "responses lost": between(cut, shell("nft", "delete table ip cut")),
+            "application missing": between(partial(self.reload, ""), partial(self.reload, "chat")),
+            **(self.faults_of_nats() if self.nats else self.faults_of_sqlite()),
+        }
+
+    def faults_of_sqlite(self):
+        return {"database locked": locked(self.database), "disk full": full(self.disks[0])}
+
+    def faults_of_nats(self):
+        nats, index = self.nats, dice.randrange(3)
+
+        @contextmanager
+        def killed(*victims):
+            for victim in victims:
+                nats.kill(victim)
+            yield
+            for victim in victims:
+                nats.start(victim)
+
+        @contextmanager
+        def full_until_restart():
+            with full(self.disks[index]):
+                yield
+            with killed(index):
+                pass
+
+        return {
+            "NATS server killed": killed(index),
+            "all NATS servers killed": killed(0, 1, 2),
+            "NATS server paused": between(partial(nats.pause, index), partial(nats.resume, index)),
+            "disk full": full_until_restart(),
+        }
 
 
-def faults_of_service(site):
-    yield between(lambda: site.service.end(signal.SIGKILL), site.service.start)
-    # Requests arrive and responses are lost, so clients cannot know what was committed.
-    chain = f"chain cut {{ type filter hook input priority 0; tcp sport {site.port} drop; }}"
-    yield between(shell("nft", f"table ip cut {{ {chain}; }}"), shell("nft", "delete table ip cut"))
-
-
-def faults_of_engine(nats, site, index):
-    if nats:
-        yield between(lambda: nats.kill(index), lambda: nats.start(index))
-        yield between(lambda: nats.pause(index), lambda: nats.resume(index))
-    else:  # SQLite is killed with its service
-        yield locked(database_path(load(str(site.node.file)).config))
-
-
-def start_sites(stack, nats):
-    """Their TCP with clients takes the lossy link too."""
-    engine = ["[history]", f'engine = "{nats.url}"'] if nats else []
-    count = 2 if nats else 1
-    sites = [stack.enter_context(Site(*APPLICATION, *engine, gateway=False)) for _ in range(count)]
-    mtu = "ip", "link", "set", "lo", "mtu"
-    stack.enter_context(between(shell(*mtu, "1500"), shell(*mtu, "65536")))
-    for match in (f"tcp {end} {site.port}" for site in sites for end in ("sport", "dport")):
-        shell("nft", f"add rule netdev link divert {match} meta mark 0 fwd to emulator")()
-    return sites
+def faults_of_clients(clients, link):
+    """After an orderly restart, a client has a wrong clock until it is killed."""
+    paused = dice.choice([each for each in clients if isinstance(each, writers.Process)])
+    stop, resume = (partial(paused.send_signal, each) for each in (signal.SIGSTOP, signal.SIGCONT))
+    faults = {"outage": link.changed(OUTAGE), f"{paused.name} paused": between(stop, resume)}
+    for client in clients:
+        skew_s = dice.choice(SKEWS_S)
+        faults[f"{client.name} killed"] = between(partial(client.end, False), client.start)
+        faults[f"{client.name} restarted, {skew_s} s off"] = between(
+            partial(client.end, True), partial(client.start, skew_s)
+        )
+    return faults
 
 
 def wait_for_commits(clients):
     before = {client: len(client.said("confirmed")) for client in clients}
-
-    def have_advanced():
-        return all(len(client.said("confirmed")) > before[client] for client in clients)
-
-    eventually(have_advanced, "each client commits again", DEADLINE_S)
-
-
-async def read_log(site):
-    """All events in log order, as a newcomer gets them."""
-    cluster_id = Encryption.create_cluster_id("chat")
-    async with await network(cluster_id=cluster_id, peers=site.url) as net:
-        room = await net.subcluster(Encryption.create_shared_key("faults"), latest=0)
-        messages = await room.older(1_000_000, DEADLINE_S)
-    assert all(message.author for message in messages)
-    return [message.decode().strip() for message in messages]
+    for client in clients:
+        eventually(
+            lambda each=client: len(each.said("confirmed")) > before[each] or each.said("problem"),
+            f"{client.name} commits again",
+        )
+        assert client.said("problem") == [], client.name
 
 
-def check_reader(client, log):
-    """Gossip during an outage has no cursor, and small events may pass a large one."""
-    eventually(lambda: not client.lacks(log), f"{client.name} has every event", DEADLINE_S)
-    assert (client.said("gap"), client.said("done")) == ([], [[0]])
-    places = {text: place for place, text in enumerate(log)}
+def strike(servers, clients, link):
+    """Each fault of a client happens during a fault of the servers, if one is left."""
+    near, far = (
+        dice.sample(list(faults.items()), len(faults))
+        for faults in (faults_of_clients(clients, link), servers.faults())
+    )
+    for (name, fault), (far_name, far_fault) in itertools.zip_longest(
+        near, far, fillvalue=("nothing", nullcontext())
+    ):
+        wait_for_commits(clients)
+        print(f"{time.strftime('%X')} {far_name}; {name}")
+        with far_fault:
+            time.sleep(dice.uniform(0.2, 1))
+            with fault:
+                time.sleep(dice.uniform(0.3, min(ROUNDS, 5) ** 2))
+
+
+async def read_logs(site):
+    """The texts and cursors of each room in log order, as a newcomer gets them."""
+    logs = {}
+    async with await network(
+        cluster_id=Encryption.create_cluster_id("chat"), peers=site.url
+    ) as net:
+        for name in ROOMS:
+            room = await net.subcluster(Encryption.create_shared_key(name), latest=0)
+            messages = await room.older(1_000_000, DEADLINE_S)
+            assert all(message.author for message in messages)
+            logs[name] = [(message.decode().strip(), message.cursor) for message in messages]
+    return logs
+
+
+def check_writer(client, room, texts):
+    """A text is "CLIENT RUN BATCH NUMBER SIZE". Small events may pass a large one."""
+    confirmed = {text for _, batch in client.said("confirmed", room) for text in batch}
+    assert confirmed - set(texts) == set(), "flushed, but not in the log"
+    own = [[*map(int, text.split()[1:])] for text in texts if text.startswith(client.name)]
+    in_order = own if client.strict[room] else [each for each in own if each[-1] < 70_000]
+    assert in_order == sorted(in_order), f"the events of {client.name} changed their order"
+
+
+def check_all_handled(client, room, texts):
+    """Only a strict reader gets its own events."""
+    wanted = {text for text in texts if client.strict[room] or not text.startswith(client.name)}
+
+    def missing():
+        return wanted - {text for _, text, _ in client.said("handled", room)}
+
+    with contextlib.suppress(AssertionError):
+        eventually(lambda: not missing(), "every event is handled")
+    assert missing() == set(), f"{client.name} skipped these in room {room}"
+
+
+def settled_events(run, room):
+    """The handled events that must not come again.
+
+    A killed client may not have saved the last ones. Before it confirms two further batches, it has
+    saved their events, and so all that it had finished earlier.
+    """
+    reports = run.reports
+    if run.was_killed:
+        marks = [i for i, (kind, _) in enumerate(reports) if kind == "confirmed"]
+        reports = reports[: marks[-3]] if len(marks) >= 3 else []
+    handled = {facts[1] for kind, facts in reports if kind == "handled" and facts[0] == room}
+    return handled - {text for _, text, _ in run.said("unfinished", room)}
+
+
+def check_only_unfinished_repeated(client, room):
+    settled = set()
     for run in client.runs:
-        received = client.said("received", [run])
-        order = [places[text] for text, cursor in received if cursor and "-70000" not in text]
-        assert order == sorted(order)
-        assert len(received) == len(dict(received))
-    assert any(cursor for _, cursor in client.said("received"))
+        started = [text for _, text, _ in run.said("started", room)]
+        assert len(started) == len(set(started)), f"{run.name} got an event twice in room {room}"
+        assert settled & set(started) == set(), f"{run.name} repeated these in room {room}"
+        settled |= settled_events(run, room)
 
 
-@pytest.mark.parametrize("engine", ["sqlite", "jetstream"])
-def test_every_confirmed_event_reaches_every_reader_in_log_order(link, tmp_path, engine):
-    dice = random.Random(SEED)
-    python = sys.executable, "-P", HERE / "writer.py"
-    programs = {
-        "a": python,
-        "b": python,
-        "c": (node(), HERE / "writer.mjs", web_dir() / "src/node.js"),
-    }
-    with ExitStack() as stack:
-        nats = stack.enter_context(Cluster()) if engine == "jetstream" else None
-        sites = start_sites(stack, nats)
-        urls = [site.url for site in sites]
-        clients = [
-            stack.enter_context(closing(Client(tmp_path / name, program, urls)))
-            for name, program in programs.items()
+def check_strict_order(client, room, log):
+    """Each run handles a stretch of the log, one event at a time."""
+    for run in client.runs:
+        steps = [
+            (kind, *facts[1:])
+            for kind, facts in run.reports
+            if kind in ("started", "handled") and facts[0] == room
         ]
+        first = log.index(steps[0][1:]) if steps else 0
+        expected = [(kind, *event) for event in log[first:] for kind in ("started", "handled")]
+        assert steps == expected[: len(steps)], f"{run.name} in room {room}"
+
+
+@pytest.mark.timeout(600 * ROUNDS)
+@pytest.mark.parametrize("engine", ["sqlite", "jetstream"])
+def test_every_flushed_event_is_handled_and_strict_readers_agree(link, tmp_path, engine):
+    with Servers() as servers, ExitStack() as stack:
+        servers.start(engine)
+        urls = [site.url for site in servers.sites]
+        clients = [
+            stack.enter_context(closing(kind(tmp_path / name, urls, strict)))
+            for name, (kind, strict) in CLIENTS.items()
+        ]
+        for client in clients:
+            client.start()
+            stack.push(client.describe_failure)
 
         for _ in range(ROUNDS):
-            site, client = dice.choice(sites), dice.choice(clients)
-            near = [*faults_of_client(client), link.changed(OUTAGE)]
-            far = [*faults_of_service(site), *faults_of_engine(nats, site, dice.randrange(3))]
-            near += [nullcontext()] * (len(far) - len(near))
-            dice.shuffle(near)
-            dice.shuffle(far)
-            for of_client, of_server in zip(near, far, strict=True):
-                wait_for_commits(clients)
-                with of_server:
-                    time.sleep(dice.uniform(0.2, 1))
-                    with of_client:
-                        time.sleep(dice.uniform(0.5, 2 * min(ROUNDS, 10)))
-        (tmp_path / "stop").touch()
-        eventually(lambda: all(each.said("done") for each in clients), "all flushed", DEADLINE_S)
-
-        logs = [asyncio.run(read_log(site)) for site in sites]
-        confirmed = {text for each in clients for texts in each.said("confirmed") for text in texts}
-        assert confirmed <= set(logs[0])
-        assert logs[0] == logs[-1]
+            strike(servers, clients, link)
+        wait_for_commits(clients)
         for client in clients:
-            check_reader(client, logs[0])
+            client.driver.request("finish")
+
+        logs = [asyncio.run(read_logs(site)) for site in servers.sites]
+        assert logs[0] == logs[-1]
+        for client, (room, log) in itertools.product(clients, logs[0].items()):
+            texts = [text for text, _ in log]
+            assert len(texts) == len(set(texts))
+            check_writer(client, room, texts)
+            check_all_handled(client, room, texts)
+            check_only_unfinished_repeated(client, room)
+            if client.strict[room]:
+                check_strict_order(client, room, log)
+            assert client.said("problem") == [], client.name

@@ -1,24 +1,111 @@
-/** writer.py for Node.js: writer.mjs MODULE FOLDER RUN PEER... */
+/** writer.py for Node.js and pages: writer.mjs LIBRARY */
 
-import { existsSync } from 'node:fs'
-import { setTimeout as sleep } from 'node:timers/promises'
+const PAUSE_MS = 500
+const WORK_MS = 20
 
-const [module, folder, run, ...peers] = process.argv.slice(2)
-const { Encryption, network } = await import(module)
-const say = (...facts) => console.log(JSON.stringify(facts))
-setTimeout(() => process.exit(1), 3_600_000)
+const isPage = Boolean(globalThis.document)
+const sleep = ms => new Promise(resolve => setTimeout(resolve, ms))
+let posted = Promise.resolve()
 
-const clusterId = await Encryption.createClusterId('chat')
-const net = await network({ clusterId, peers, state: folder })
-const room = await net.subcluster({ sharedKey: await Encryption.createSharedKey('faults') })
-room.on('said', message => say('received', Buffer.from(message).toString().trim(), message.cursor))
-room.on('#gap', () => say('gap'))
-for (let batch = 0; !existsSync(`${folder}/../stop`); batch++) {
-  const texts = [1, 2, batch % 16 === 1 ? 70_000 : 2000].map(size => `${run}-${batch}-${size}`)
-  for (const text of texts) await room.emit('said', text.padEnd(Number(text.split('-').at(-1))))
-  await room.flush('1h')
-  say('confirmed', ...texts)
-  await sleep(300)
+/** Resolves once the test has the message. Messages keep their order. */
+function send(message) {
+  const body = JSON.stringify(message)
+  if (!isPage) return console.log(body)
+  const post = () => fetch('/say?page=page', { method: 'POST', body })
+  // An unread response would keep its resources until the next garbage collection.
+  return (posted = posted.then(post).then(response => response.text()))
 }
-await room.flush('1h')
-say('done', 0)
+
+const say = (event, ...facts) => send({ event, client: '', facts })
+
+class Writer {
+  rooms = new Map()
+  running = new Set() // the events of unfinished callbacks
+
+  async start({ run, peers, state, strict, skew_s: skewS }) {
+    const realNow = Date.now
+    Date.now = () => realNow() + 1000 * skewS
+    const { Encryption, network } = await import(isPage ? '/dist/srpnode.js' : process.argv[2])
+    const clusterId = await Encryption.createClusterId('chat')
+    this.net = await network({ clusterId, peers, state })
+    this.net.on('#undelivered', lost => say('problem', `undelivered: ${lost.reason}`))
+    for (const [name, ordered] of Object.entries(strict)) {
+      const sharedKey = await Encryption.createSharedKey(name)
+      this.listen(name, await this.net.subcluster({ sharedKey, ordered }))
+    }
+    this.isWriting = true
+    this.writing = this.write(run).catch(error => this.isClosing || say('problem', error.stack))
+  }
+
+  listen(name, room) {
+    this.rooms.set(name, room)
+    room.on('said', async message => {
+      const facts = [name, String(message).trim(), message.cursor ?? null]
+      this.running.add(facts)
+      say('started', ...facts)
+      await sleep(WORK_MS)
+      await say('handled', ...facts)
+      this.running.delete(facts)
+    })
+    room.on('#gap', () => say('problem', `a gap in ${name}`))
+  }
+
+  async write(run) {
+    for (let batch = 0; this.isWriting; batch++) {
+      const [name, room] = [...this.rooms][batch % 2]
+      const sizes = [1, batch % 15 === 1 ? 70_000 : 2000, 1]
+      const texts = sizes.map((size, i) => `${run} ${batch} ${i} ${size}`)
+      for (const [i, text] of texts.entries()) await room.emit('said', text.padEnd(sizes[i]))
+      await room.flush('1h')
+      say('confirmed', name, texts)
+      await sleep(PAUSE_MS)
+    }
+  }
+
+  async finish() {
+    this.isWriting = false
+    await this.writing
+    await this.net.flush('1h')
+  }
+
+  async close({ timeout_s: timeoutS }) {
+    this.isClosing = true
+    await this.net.close(1000 * timeoutS)
+    for (const facts of this.running) say('unfinished', ...facts)
+  }
+
+  describe() {
+    const { counters, online } = this.net
+    const rooms = [...this.rooms.values()].map(({ synced, peers }) => [synced, peers.size])
+    return { counters, online, rooms }
+  }
+
+  ping() {
+    say('pong', '')
+  }
+
+  /** The page gets no chance to finish or save anything. */
+  reload() {
+    location.reload()
+  }
+}
+
+const writer = new Writer()
+
+async function handle({ id, op, ...request }) {
+  try {
+    send({ id, result: (await writer[op](request)) ?? null })
+  } catch (error) {
+    send({ id, error: error.stack })
+  }
+}
+
+if (isPage) {
+  const { serve } = await import('/tests/driven.js')
+  addEventListener('unhandledrejection', ({ reason }) => say('problem', reason.stack))
+  serve(handle)
+} else {
+  const { createInterface } = await import('node:readline')
+  for await (const line of createInterface({ input: process.stdin })) handle(JSON.parse(line))
+  process.exit(0)
+}
