@@ -148,7 +148,7 @@ export class Network extends Emitter {
     this.isReady = false
     this.clock = clock
     this.progress = new Progress(clock)
-    this.jobs.changed = () => this.progress.notifySoon()
+    this.jobs.changed = () => this.isClosed && this.progress.notifySoon()
     const spool = new Spool(
       state,
       keys => new Packer(this.clusterId, keys, this.signingKeys, clock)

@@ -37,6 +37,15 @@ test('missing history is an outage, also after a restart, and its return is noti
   assert.equal(service.records.length, 1)
 })
 
+test('#history also fires after a restart', async () => {
+  const { lab, service, writer } = await start()
+  await lab.wait(writer.net.close())
+
+  const { room } = await service.join({ disk: writer.disk })
+
+  assert.equal(await lab.wait(room.once('#history')), true)
+})
+
 test('after "off", receipts confirm, and a quick return is noticed', async () => {
   const { lab, service, writer, member } = await start()
   service.override = () => ({ ...MISSING, off: true })
