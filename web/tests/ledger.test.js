@@ -1,12 +1,13 @@
 /** What rooms remember, what that costs, and how it ends. */
 
 import assert from 'node:assert/strict'
+import { readFileSync } from 'node:fs'
 import { mock, test } from 'node:test'
 import { randomOf } from '../sim/world.js'
 import { randomBytes } from '../src/base/bytes.js'
 import { IdSet, readId, writeIds } from '../src/base/ids.js'
 import { Ledger } from '../src/delivery/ledger.js'
-import { openState } from '../src/delivery/state.js'
+import { RoomState, openState } from '../src/delivery/state.js'
 import { Lab, memoryDisk, numbers } from './rooms.js'
 import { Service } from './scripted.js'
 
@@ -40,6 +41,25 @@ test('a set of IDs has exactly what was added, also when it is loaded', () => {
     assert.deepEqual([set.size, ids.filter(id => set.has(id))], [2000, added])
   }
 })
+
+const policy = JSON.parse(readFileSync(new URL('../../tests/policy/ledger.json', import.meta.url)))
+for (const [name, { finished, known, below, above }] of Object.entries(policy.cases)) {
+  test(name, () => {
+    const ledger = Object.assign(new Ledger(new RoomState()), { generationMax: 2 })
+    const stamp = ([author, sentMs, clock]) => ({ author, sentMs, clock })
+
+    for (const [id, ...rest] of finished) ledger.add({ id: BigInt(id), ...stamp(rest) })
+
+    assert.deepEqual(
+      finished.map(([id]) => id).filter(id => ledger.has(BigInt(id))),
+      known
+    )
+    assert.deepEqual(
+      [...below, ...above].filter(each => ledger.isBelowFloor(stamp(each))),
+      below
+    )
+  })
+}
 
 test('generations and floors survive a restart, and the files stay bounded', async () => {
   const disk = memoryDisk()
