@@ -20,6 +20,7 @@ PAGE_RECORDS = 256
 REQUESTS_MAX = 256  # in flight on one connection, besides one waiting read for each room
 ROOMS_MAX = 1_024  # open on one connection
 ID_BYTES = 16
+START = "0-0000000000000000"  # the cursor before a room's first record
 RETRYABLE = frozenset({"busy", "unavailable"})
 
 _PREFIX = struct.Struct(">IH")

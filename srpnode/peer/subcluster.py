@@ -8,7 +8,7 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from srpnode import parse
-from srpnode.core import codec
+from srpnode.core import codec, logwire
 from srpnode.peer.clock import monotonic, wall_ms, wall_s
 from srpnode.peer.delivery.channel import Record
 from srpnode.peer.delivery.courier import LINGER_S, Courier
@@ -169,6 +169,11 @@ class Subcluster(Emitter):
         return self._feed.is_synced
 
     @property
+    def allows_snapshots(self) -> bool:
+        """Whether the operator allows snapshot(). It is False until the server has responded."""
+        return self._services.publisher.allows_snapshots
+
+    @property
     def unopened(self) -> int:
         packer = self._room.packer
         return packer.unopened + packer.composer.refused + self._courier.roster.refused
@@ -209,14 +214,31 @@ class Subcluster(Emitter):
         if parent is not None and (not isinstance(parent, Message) or len(parent.packet_id) != 32):
             raise TypeError("parent: pass a Message from a listener or from history()")
         ttl_s, timeout_s = parse.seconds(ttl_s, "ttl_s"), parse.seconds(timeout_s, "timeout_s")
-        clock = self._room.history.tick(wall_s(), parent)
-        position = clock, b"" if parent is None else parent.packet_id
-        plain = to_bytes(value)
-        packets = self._room.packer.pack(event, plain, ttl_s, position=position)
-        datagrams = [codec.encode(**packet) for packet in packets]
-        entry = Entry(event, self._room.shared_key, datagrams, monotonic() + (ttl_s or math.inf))
+        entry = self._pack(event, plain := to_bytes(value), ttl_s, parent)
         await self._services.publisher.publish(self._room, entry, plain, timeout_s)
         return list(entry.ids)
+
+    async def snapshot(
+        self, event: str, value: Value, *, replaces: str, partial: bool = False
+    ) -> str:
+        """Adds an event to history, and drops all events up to a cursor in the same commit.
+
+        It returns the event's cursor after the commit, so it waits while history is unreachable.
+        It works in a full room, and never drops an event after the cursor.
+
+        replaces  the cursor of a message; in an ordered room, every message has one
+        partial   for all but the last part of a snapshot: it fits likewise, but drops nothing
+
+        Raises HistoryError with the code `gone` if history has already dropped more, or with
+        `denied`, `quota` or `no_history`. Also raises what emit() raises.
+        """
+        try:
+            logwire.position(cursor := logwire.START if replaces == "" else replaces)
+        except logwire.LogError:
+            raise ValueError(f"replaces: pass the cursor of a message, not {replaces!r}") from None
+        entry = self._pack(event, plain := to_bytes(value), None, None)
+        entry.replaces, entry.is_partial = cursor, partial
+        return await self._services.publisher.publish_snapshot(self._room, entry, plain)
 
     async def stream(
         self,
@@ -295,6 +317,13 @@ class Subcluster(Emitter):
         """Leaves the room, and ends its iterators. Queued events are still sent."""
         self._home.check()
         self._services.leave(self._room)
+
+    def _pack(self, event: str, plain: bytes, ttl_s: float | None, parent: Message | None) -> Entry:
+        clock = self._room.history.tick(wall_s(), parent)
+        position = clock, b"" if parent is None else parent.packet_id
+        packets = self._room.packer.pack(event, plain, ttl_s, position=position)
+        datagrams = [codec.encode(**packet) for packet in packets]
+        return Entry(event, self._room.shared_key, datagrams, monotonic() + (ttl_s or math.inf))
 
     def _add_peer(self, member: Member) -> Peer:
         self.peers[member.peer_id] = Peer(member, self._courier, self._services)

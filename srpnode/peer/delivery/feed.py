@@ -41,7 +41,7 @@ class Feed:
         self.preview = Preview(room, inbox, log, bookmark)
         self._room, self._inbox, self._log, self._bookmark = room, inbox, log, bookmark
         self._archive = Archive(log, room)
-        self._pager = Pager(log, self._archive)
+        self._pager = Pager(log, self._archive, self.report_gap)
         self._waiters = Waiters()
         self._tasks: set[asyncio.Task[object]] = set()
         self._is_stopped = self._had_listener = False

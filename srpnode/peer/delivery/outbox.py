@@ -28,6 +28,9 @@ class Entry:
     too_large_s: float = math.inf  # since when no path carries its packets
     readers: tuple[str, ...] = ()  # peer IDs of members that get it only by gossip
     keeps_place: bool = False  # it is not passed by later events, even if it is large
+    replaces: str | None = None  # the cursor of a snapshot, which only the log takes
+    is_partial: bool = False
+    cursor: str = ""  # once it is committed
 
     def __post_init__(self) -> None:
         self.ids = [codec.decode(datagram)["packet_id"] for datagram in self.datagrams]

@@ -23,6 +23,7 @@ from srpnode.peer.delivery.log.client import LogClient
 from srpnode.peer.delivery.outbox import Entry, Outbox
 from srpnode.peer.delivery.room import Member, Room
 from srpnode.peer.errors import (
+    ClosedError,
     HistoryError,
     NetworkError,
     OutboxFullError,
@@ -39,6 +40,7 @@ from srpnode.peer.wire.packing import Packer, has_old_tag
 TOO_LARGE_S = 15.0  # for the peer to find a path with a larger MTU
 BURST = 32  # unconfirmed events, after which further appends share a turn of the event loop
 LOG_PATIENCE_S = 2.0  # without a commit, after which members get events by gossip
+NEEDS_HISTORY = "a snapshot needs history: turn it on for this application"
 
 log = logging.getLogger("srpnode")
 pace_log = log.getChild("pace")
@@ -67,12 +69,17 @@ class Publisher:
         self._blocked: list[deque[Entry]] = [deque(), deque()]  # not accepted yet, by is_large
         self._ungossiped = OrderedDict.fromkeys(outbox.entries, monotonic())  # since when
         self._rooms: WeakKeyDictionary[Entry, Room] = WeakKeyDictionary()  # also left ones
+        self._awaited: dict[Entry, NetworkError | None] = {}  # snapshots, and why they failed
         self._warned_of: WeakSet[Member] = WeakSet()
         self._log.watchers.append(self._follow_log)
 
     @property
     def _uses_log(self) -> bool:
         return self._log.has_history is not False
+
+    @property
+    def allows_snapshots(self) -> bool:
+        return self._uses_log and self._log.allows_snapshots
 
     def explain_stall(self) -> str:
         if not self.outbox.entries and any(map(self._readers, self.copies.entries)):
@@ -132,6 +139,22 @@ class Publisher:
             ),
             None,
         )
+
+    async def publish_snapshot(self, room: Room, entry: Entry, plain: bytes) -> str:
+        """Waits for the commit. A refusal is raised here, and not reported as undelivered."""
+        if not self._uses_log:
+            raise HistoryError(NEEDS_HISTORY, "no_history")
+        self._awaited[entry] = None
+        try:
+            await self.publish(room, entry, plain, None)
+            await self._context.waiters.wait(
+                lambda: self._context.listeners.is_closed or entry not in self.outbox.entries, None
+            )
+        finally:
+            error = self._awaited.pop(entry)
+        if error or entry in self.outbox.entries:
+            raise error or ClosedError("this peer was closed before the snapshot was committed")
+        return entry.cursor
 
     def restore_history(self, room: Room) -> None:
         for entry in self.pending(room.subcluster_id):
@@ -202,7 +225,10 @@ class Publisher:
             if not is_wanted and now_s < since_s + LOG_PATIENCE_S:
                 return since_s + LOG_PATIENCE_S
             del self._ungossiped[entry]
-            self._gossip.add(entry)
+            if not entry.replaces:
+                self._gossip.add(entry)
+            elif not self._uses_log:
+                self._fail(entry, NEEDS_HISTORY, HistoryError(NEEDS_HISTORY, "no_history"))
         return math.inf
 
     def _follow_log(self) -> None:
@@ -303,7 +329,10 @@ class Publisher:
                 self._log.report(room, HistoryError(text, "member_without_log"))
 
     def _fail(self, entry: Entry, reason: str, error: NetworkError | None = None) -> None:
-        self._report(entry, "", reason, error)
+        if entry in self._awaited:
+            self._awaited[entry] = error or ClosedError(reason)
+        else:
+            self._report(entry, "", reason, error)
         self._gossip.remove(entry)
         self._finish(entry)
 

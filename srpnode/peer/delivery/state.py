@@ -68,15 +68,19 @@ class State(Store):
                     [bytes.fromhex(datagram) for datagram in datagrams],
                     expires_s - wall_s() + monotonic(),
                     keeps_place=True,  # the room may be ordered
+                    **dict(*snapshot),
                 )
-                for event, shared_key, datagrams, expires_s in (load(row[0]) for row in rows)
+                for event, shared_key, datagrams, expires_s, *snapshot in (load(v) for (v,) in rows)
             ]
 
     def add(self, entry: Entry, event_id: bytes, clock: int) -> None:
         """Stores an event of our own. With its ID it counts as read, because it will come back."""
         datagrams = [datagram.hex() for datagram in entry.datagrams]
         expires_s = entry.expires_s - monotonic() + wall_s()
-        value = dump([entry.event, entry.shared_key.hex(), datagrams, expires_s])
+        fields: list[object] = [entry.event, entry.shared_key.hex(), datagrams, expires_s]
+        if entry.replaces:
+            fields.append({"replaces": entry.replaces, "is_partial": entry.is_partial})
+        value = dump(fields)
         room = self._shelves.get(entry.subcluster_id) or self.shelf(entry.subcluster_id)
         with self.explained(), self.db:
             self.db.execute("INSERT INTO outbox VALUES (?, ?)", [entry.ids[0], value])

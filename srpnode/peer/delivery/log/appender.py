@@ -20,6 +20,10 @@ RECORDS_IN_FLIGHT = 128
 PARTS_IN_FLIGHT = 4
 BYTES_IN_FLIGHT = PARTS_IN_FLIGHT * PART_BYTES  # of small records
 PAUSE_S = 0.5
+NO_SNAPSHOTS = (
+    "this server allows no snapshots: the operator can set `history_snapshots = true` on "
+    "srpnode 0.4.0 or later"
+)
 
 
 class Appender:
@@ -79,6 +83,9 @@ class Appender:
                 return
             if not self._is_due(entry := self._queue.popleft()):
                 continue
+            if entry.replaces and not self._log.allows_snapshots:
+                self._on_end(entry, HistoryError(NO_SNAPSHOTS, "denied"))
+                continue
             if sum(2 + len(datagram) for datagram in entry.datagrams) > PART_BYTES:
                 self._uploads.append(entry)
                 if entry.keeps_place:
@@ -94,12 +101,15 @@ class Appender:
 
     def _header(self, entry: Entry) -> Header:
         _, follows = self._last.get(entry.subcluster_id, (None, None))
-        return {"op": "append", "follows": follows}
+        if not entry.replaces:
+            return {"op": "append", "follows": follows}
+        kind = "partial" if entry.is_partial else "mark"
+        return {"op": "snapshot", "follows": follows, "replaces": entry.replaces, kind: True}
 
     def _on_response(self, entry: Entry, size: int, response: asyncio.Future[Frame]) -> None:
         self._bytes -= size
         try:
-            response.result()
+            entry.cursor = str(response.result().header.get("cursor"))
         except HistoryError as error:
             self._end(entry, error)
         else:
@@ -118,7 +128,7 @@ class Appender:
             is_last = offset + PART_BYTES >= len(record)
             while len(parts) >= (1 if is_last else PARTS_IN_FLIGHT):
                 response, size = parts.popleft()
-                await response
+                entry.cursor = str((await response).header.get("cursor"))
                 taken += size
                 if taken > entry.uploaded:  # a repeated upload is no progress
                     entry.uploaded = taken

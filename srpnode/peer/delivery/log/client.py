@@ -51,7 +51,7 @@ class LogClient:
         self, cluster_id: bytes, state: State | None, urls: Sequence[str], access: Access
     ) -> None:
         self.has_history: bool | None = None if urls else False
-        self.wants_gossip = False
+        self.wants_gossip = self.allows_snapshots = False
         self.connection: Connection | None = None
         self.problem: HistoryError | None = None
         self.endpoint = ("", 0)  # of the last service
@@ -147,6 +147,7 @@ class LogClient:
         terms = await connection.greet(token)
         self.connection, self.problem, self.has_history = connection, None, True
         self.wants_gossip = terms.get("gossip") is not False
+        self.allows_snapshots = terms.get("snapshots") is True
         self._without_history.clear()
         self._has_seen, self._absent_s = True, math.inf
         if self._state:

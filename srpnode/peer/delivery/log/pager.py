@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
 from dataclasses import dataclass
 
 from srpnode.core.logwire import position
@@ -25,8 +26,8 @@ class Edge:
 
 
 class Pager:
-    def __init__(self, log: LogClient, archive: Archive) -> None:
-        self._log, self._archive = log, archive
+    def __init__(self, log: LogClient, archive: Archive, report_gap: Callable[[], None]) -> None:
+        self._log, self._archive, self._report_gap = log, archive, report_gap
         self._edge: Edge | None = None
         self._turn = asyncio.Lock()
         self._brought = IdSet()  # the first events of the reader
@@ -67,11 +68,15 @@ class Pager:
             for record in reversed(page.records):
                 before = record.cursor
                 data = position(before) <= edge.position and await self._archive.download(record)
+                if data is None:
+                    self._report_gap()
                 if data and (message := self._archive.open(record, data)) is not None:
                     key = id_of(trace_of(message))
                     if key not in self._returned and key not in self._brought:
                         found.pop(key, None)  # the oldest copy has the event's place
                         found[key] = message
+            if page.has_gap:
+                self._report_gap()
             has_more = page.has_more and bool(page.records)
         edge.before = before or edge.before
         self._returned = dict.fromkeys([*self._returned, *found][-RETURNED_MAX:])
