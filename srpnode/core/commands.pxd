@@ -7,6 +7,7 @@ from libc.stdint cimport int32_t, uint8_t, uint16_t, uint32_t, uint64_t
 from srpnode.core cimport access, admission, applications, bootstrap, cache_records, custody
 from srpnode.core cimport events, ipv6, lan, membership, output, paths, presence, publish, query
 from srpnode.core cimport reflection, srp, state, stream, subscriptions, validation
+from srpnode.core cimport forget
 from srpnode.core.applications cimport Setting, Usage
 from srpnode.core.state cimport Gate, Interfaces, Limits, Packet, Rules, State, Token
 
@@ -41,6 +42,7 @@ cdef enum:
     IMPORT_CACHE = 143
     GATE = 144                  # Gate
     TOKEN = 145                 # Token
+    FORGET = 146                # forget.Question; 1: more follows
 
 cdef enum:
     PEERS_AT_ONCE = 64
@@ -226,6 +228,8 @@ cdef inline int32_t execute(State *s, uint32_t kind, void *data, uint32_t size) 
         return applications.configure(s, <Setting *>data, size // sizeof(Setting))
     elif kind == USAGE:
         return applications.read_usage(s, <Usage *>data, size // sizeof(Usage))
+    elif kind == FORGET and size == sizeof(forget.Question):
+        return forget.forget_some(s, <forget.Question *>data)
     elif kind == EXPORT_CACHE:
         return cache_records.export_records(s, <uint8_t *>data, size)
     elif kind == IMPORT_CACHE:

@@ -26,6 +26,7 @@ APPLICATIONS: int
 USAGE: int
 EXPORT_CACHE: int
 IMPORT_CACHE: int
+FORGET: int
 GATE: int
 TOKEN: int
 ROOMS_MAX: int

@@ -27,6 +27,7 @@ from srpnode.daemon.identities import Identities
 from srpnode.daemon.journal import Journal
 from srpnode.daemon.parts import Parts
 from srpnode.daemon.policy import Policy
+from srpnode.daemon.purges import Purges
 from srpnode.daemon.service import ListingFile
 from srpnode.daemon.service import read_status as read_http_status
 from srpnode.daemon.terms import configured_terms
@@ -57,6 +58,7 @@ class Commands:
         self.parts = Parts(self.identities.config, self.log)
         self._edits = Edits(self.path, self.identities.config)
         self._was_refused = False  # the last reload
+        self.purges = Purges(self.identities, self.log)
         self._gateway_usage = GatewayUsage()
 
     def table(self) -> dict[str, Command]:
@@ -69,6 +71,7 @@ class Commands:
             "reload": self.reload,
             "block": self.block,
             "unblock": self.unblock,
+            "purge": self.purges.purge,
             "blocks": lambda _request: self.policy.blocks.rows(),
         }
 

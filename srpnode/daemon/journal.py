@@ -65,6 +65,7 @@ REFUSAL = Kind("refusal", "d1cb9ed190974366bfd19ee8c5b8f22b", Level.DEBUG, limit
 BLOCK = Kind("block", "29796c82c5104c7886f3b9ac1304200a", Level.NOTICE)
 DROPS = Kind("drops", "69aa7b50aff54bc7a9a1cde3bb29f5bc", Level.INFO)
 PEER = Kind("peer", "2cf7bf9a064f48f386f51a02fa5da739", Level.DEBUG, limited=True)
+REMOVED = Kind("history-removed", "c1f7a0d95b2e4c68a3d41e07f9b6528d", Level.NOTICE)
 VOLUME = Kind("volume", "004b6f0c0002436da6921e817e2cecdf", Level.WARNING)
 
 

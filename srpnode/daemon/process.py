@@ -209,6 +209,7 @@ class Daemon:
         try:
             self._identities.federate()
             self._addresses.follow(self._identities)
+            self._commands.purges.expire()
             self._commands.listing.update()
             if self._policy.update(self._identities.config, self._identities.traffic()):
                 self._identities.apply_policy(self._identities.config)

@@ -4,6 +4,7 @@ import contextlib
 import ipaddress
 import os
 import socket
+import struct
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -31,6 +32,7 @@ CACHE_WALK_S = 10.0
 EVENT_BYTES = 65_536  # of events taken at once
 RETRY_S = 5.0  # between pings to configured peers, until one has told us our address
 NAT_UNKNOWN = 0
+FORGETTING = struct.Struct("32s32s4I")  # Question of core/forget.pxd
 
 
 @dataclass(frozen=True, slots=True)
@@ -203,6 +205,17 @@ class Worker:
         if applications != self._applications:
             self._ask(node.APPLICATIONS, pack_settings(applications), timeout_s=CACHE_WALK_S)
             self._applications = applications
+
+    def forget(self, cluster: bytes, room: bytes | None, age_s: float) -> int:
+        """Takes the packets of a cluster or room that are this old out of the cache.
+
+        Returns their number. Asks in steps, like each_peer(). Raises OperatorError.
+        """
+        question = FORGETTING.pack(cluster, room or b"", room is not None, int(age_s), 0, 0)
+        more = 1
+        while more:
+            more, question = self._ask(node.FORGET, question)
+        return int(FORGETTING.unpack(question)[-1])
 
     def views(self) -> dict[str, str]:
         """Our address as configured peers see it, by peerId."""

@@ -1,0 +1,48 @@
+"""Takes the packets that history has removed out of the cache.
+
+Their packetIds stay until the packets would have expired, so the cache refuses a member's copy.
+"""
+from libc.stdint cimport int32_t, int64_t, uint8_t, uint32_t
+
+from srpnode.core cimport srp
+from srpnode.core.state cimport State
+
+cdef enum:
+    ENTRIES_AT_ONCE = 4096
+
+# The data of the command FORGET. daemon/worker.py packs it.
+ctypedef struct Question:
+    uint8_t cluster_id[32]
+    uint8_t room_id[32]
+    uint32_t has_room           # 0: all rooms of the cluster
+    uint32_t age_s              # younger packets stay
+    uint32_t next               # 0 at first
+    uint32_t count              # forgotten so far
+
+cdef inline bint has_id(const uint8_t *data, const srp.Frame *frame, uint32_t field,
+                        const uint8_t *id) noexcept nogil:
+    return frame.field[field].len == 32 and srp.memcmp(data + frame.field[field].at, id, 32) == 0
+
+cdef inline bint is_meant(State *s, uint32_t entry, const Question *q) noexcept nogil:
+    cdef uint8_t data[srp.DATAGRAM_MAX]
+    cdef srp.Frame frame
+    cdef uint32_t size = srp.store_copy(&s.cache, entry, data)
+    cdef int64_t arrived_s = <int64_t>s.cache.entry[entry].expires_s - 1
+    if size == 0 or srp.decode(data, size, &frame) != srp.OK:
+        return False
+    arrived_s -= min(frame.ttl // 1000, s.publish.ttl_s)  # the cache keeps the ttl of the arrival
+    return (q.age_s == 0 or arrived_s + q.age_s < s.now.s) \
+        and has_id(data, &frame, srp.CLUSTER_ID, q.cluster_id) \
+        and (not q.has_room or has_id(data, &frame, srp.SUBCLUSTER_ID, q.room_id))
+
+cdef inline int32_t forget_some(State *s, Question *q) noexcept nogil:
+    """Looks at a part of the cache. Returns 1 if more follows."""
+    cdef uint32_t _
+    for _ in range(ENTRIES_AT_ONCE):
+        if q.next >= s.cache.high:
+            return 0
+        if is_meant(s, q.next, q):
+            srp.store_forget(&s.cache, q.next)
+            q.count += 1
+        q.next += 1
+    return 1
