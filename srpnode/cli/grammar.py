@@ -162,9 +162,12 @@ COMMANDS: dict[str, tuple[str, tuple[Option, ...]]] = {
         (
             *NODE,
             option("action ACTION", "usage (the default), purge, export or import", **ACTIONS),
-            option("file FILE", "the file to export to or import from", Path, nargs="?"),
+            option(
+                "file FILE", "the file to export to or import from; - is a pipe", Path, nargs="?"
+            ),
             option("--application NAME", "name or cluster ID; usage then lists its largest rooms"),
-            option("--room ID", "purge only the room with this ID", reader(parse.hex_id)),
+            option("--room ID", "purge or import only the room with this ID", reader(parse.hex_id)),
+            option("--older-than TIME", "purge only events of this age, such as 90d", TOKEN_TIME),
         ),
     ),
     "token": (

@@ -74,7 +74,8 @@ def parse_words(words: list[str]) -> argparse.Namespace:
     """argparse misses an optional argument after an option: `history import -c CONFIG FILE`."""
     grammar = add_old_options(parser())
     options, rest = grammar.parse_known_args(words)
-    if rest and options.command == "history" and not options.file and rest[0][:1] != "-":
+    is_file = rest and (rest[0] == "-" or rest[0][:1] != "-")
+    if is_file and options.command == "history" and not options.file:
         options.file = Path(rest.pop(0))
     if rest:
         grammar.error(f"unrecognized arguments: {' '.join(rest)}")

@@ -4,6 +4,7 @@ import dataclasses
 import hashlib
 import re
 
+from srpnode import parse
 from srpnode.config.schema import Access, Application, Config
 from srpnode.config.validate import Validator
 from srpnode.errors import OperatorError
@@ -13,12 +14,20 @@ APPLICATIONS_MAX = 63  # cext/applications.h
 CACHE_BYTES_MIN = 64_000  # of a reservation, and of the shared rest
 RELOAD_CACHE_BYTES_MAX = 500_000_000  # reassigning a larger cache could trip the watchdog
 LEAST = {"cache_bytes": CACHE_BYTES_MIN, "bytes_per_second": 2_000}
+SHORT_RETENTION_S = 3_600
+YJS_CLUSTER_ID = hashlib.sha256(b"srpnode yjs").hexdigest()  # the default of web/src/yjs.js
 
 
 def cluster_id(application: Application) -> str:
     """Returns the ID in hexadecimal, derived as by Encryption.create_cluster_id()."""
     text = application.cluster or application.name
     return application.cluster_id or hashlib.sha256(text.encode()).hexdigest()
+
+
+def retention_s(application: Application) -> int:
+    """0 if its history is off, or kept forever."""
+    text = application.history
+    return 0 if text in ("off", "forever") else round(parse.seconds(text))
 
 
 def effective_access(config: Config) -> Access:
@@ -53,6 +62,9 @@ def check(validator: Validator, config: Config) -> None:
     for position, application in enumerate(config.application):
         is_given = validator.is_given(("application", position, "history"))
         application.has_given_up_history = is_given and application.history == "off"
+        if not validator.is_given(("application", position, "history_snapshots")):
+            application.history_snapshots = cluster_id(application) == YJS_CLUSTER_ID
+        _warn_of_retention(validator, application, position)
         if application.name:  # else that has been reported
             _check_entry(validator, config, position)
     if (needed := cache_bytes_needed(config)) > config.cache.max_bytes:
@@ -65,6 +77,19 @@ def check(validator: Validator, config: Config) -> None:
             validator.report(where, "no cluster would be served; add an [[application]]")
         if config.access.allow_clusters:
             validator.report(where, "replaces allow_clusters; list those as [[application]]")
+
+
+def _warn_of_retention(validator: Validator, application: Application, position: int) -> None:
+    text, seconds = application.history, retention_s(application)
+    if seconds and not text[-1].isalpha():
+        reason = f'"{text}" has no unit, so it means seconds; for days, write "{text}d"'
+    elif re.fullmatch(r"[\d. ]+m", text):
+        reason = f'"{text}" means minutes; write "{text}in" for minutes, or "{text}o" for months'
+    elif 0 < seconds < SHORT_RETENTION_S:
+        reason = f"a member that is away for {text} misses events; consider a longer time"
+    else:
+        return
+    validator.warn(("application", position, "history"), reason)
 
 
 def _check_entry(validator: Validator, config: Config, position: int) -> None:

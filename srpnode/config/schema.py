@@ -98,6 +98,7 @@ class Application:
     """Published packets, relayed streams and queries sent for this application."""
     history: str = key("off", form="retention")
     """How long the HTTP service keeps the events of each room on disk: "7d", "forever" or "off".
+    A shorter time takes effect after a grace period.
     To give history up, write "off": without this key, clients that have used it wait for it.
     """
     history_bytes: int = key(2_000_000_000, low=0, high=10**15, unit="bytes")
@@ -106,6 +107,8 @@ class Application:
     """History of one room. A full room refuses new events."""
     history_source_bytes: int = key(200_000_000, low=0, high=10**15, unit="bytes")
     """History that one IPv4 address or IPv6 /64 may add in a day, at each HTTP service."""
+    history_snapshots: bool = key(False, derived='true only for the cluster "srpnode yjs"')
+    """Any member of a room may replace its history by a snapshot, and thereby also erase it."""
     gossip: bool = key(True)
     """Clients that use history also publish each event to peers, for clients that do not."""
     has_given_up_history: bool = field(default=False, init=False)  # not a key

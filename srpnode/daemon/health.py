@@ -16,7 +16,7 @@ from srpnode.daemon.units import amount
 
 CRITICAL, WARNING = "critical", "warning"  # critical: clients are not being served
 PROXIED_CLIENTS = 4  # fewer at one private address may be the operator's own
-HISTORY_REMEDY = "raise history_bytes and reload, or purge with `srpnode history`"
+HISTORY_REMEDY = "raise that setting and reload, or purge with `srpnode history`"
 QUOTA_REMEDY = "raise limits.volume_bytes_per_month and reload, or wait for the next month"
 
 # name: (severity, remedy)
@@ -34,6 +34,10 @@ KINDS = {
     "history_at_risk": (WARNING, "check the disk, or the NATS servers"),
     "history_full": (WARNING, HISTORY_REMEDY),
     "history_low": (WARNING, HISTORY_REMEDY),
+    "history_busy": (WARNING, "check http.trusted_proxies and http.memory_bytes, or block it"),
+    "history_expiring": (WARNING, "correct a mistake now; else wait, or purge with --older-than"),
+    "history_clock": (WARNING, "correct the clock; if it is right, this ends within a week"),
+    "history_damaged": (WARNING, "check the disk; readers get #gap for that record"),
     "history_bypassed": (WARNING, "give every writer this server's URL, and version 0.3 or later"),
     "peer_silent": (WARNING, "check its [[peer]] entry, that it runs, and both firewalls"),
     "peer_wrong_id": (WARNING, "compare peer_id with `srpnode info` on that server"),

@@ -1,7 +1,10 @@
 """Conditions and metrics of the room log, from the status that the HTTP service reports."""
 
+import time
 from collections.abc import Iterator
 from typing import Any
+
+from srpnode.daemon.units import amount, duration
 
 LOW_PERCENT = 80
 FULL_MARGIN_BYTES = 2_000  # too little for another event
@@ -35,11 +38,37 @@ def conditions(status: Figures) -> Iterator[tuple[str, str]]:
     for name, usage in figures["applications"].items():
         used, limit = usage["bytes"], usage["max_bytes"]
         if limit and used + FULL_MARGIN_BYTES > limit:
-            yield "history_full", f"the history of {name} is full"
+            yield "history_full", f"the history of {name} is full: it has reached history_bytes"
         elif limit and 100 * used >= LOW_PERCENT * limit:
             yield "history_low", f"{name} uses more than {LOW_PERCENT} % of history_bytes"
         if room := usage.get("bypassed_room"):
             yield "history_bypassed", f"members of {name} got events that room {room} did not store"
+        yield from _limits(name, usage)
+        yield from _losses(name, usage)
+    for problem in figures.get("crowded", ()):
+        yield "history_busy", problem
+
+
+def _limits(name: str, usage: Figures) -> Iterator[tuple[str, str]]:
+    for setting, who, is_full in usage.get("crowded", ()):
+        if is_full:
+            yield "history_full", f"{who} of {name} has reached {setting}"
+        else:
+            yield "history_low", f"{who} of {name} uses more than {LOW_PERCENT} % of {setting}"
+
+
+def _losses(name: str, usage: Figures) -> Iterator[tuple[str, str]]:
+    if held := usage.get("held"):
+        cause = f"history is now {duration(held['retention_s'])}"
+        if lead_s := held["clock_lead_s"]:
+            cause = f"the clock has jumped, or the service was down, by {duration(lead_s)}"
+        until = time.strftime("%Y-%m-%d %H:%M UTC", time.gmtime(held["until"]))
+        what = f"about {amount(held['bytes'], 'B')} of {name}"
+        yield "history_expiring", f"{cause}, so {what} will be removed at once on {until}"
+    if lag_s := usage.get("clock_lag_s"):
+        yield "history_clock", f"the clock went back by {duration(lag_s)}; {name} expires late"
+    if room := usage.get("damaged_room"):
+        yield "history_damaged", f"room {room} of {name} has a damaged record"
 
 
 def metrics(status: Figures) -> Iterator[tuple[str, list[tuple[str, float]]]]:

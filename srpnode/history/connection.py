@@ -238,7 +238,7 @@ class Connection:
 
     async def _execute(self, request: Request, log: RoomLog, turn: Turn | None) -> Page:
         if turn:
-            cursor = await self._store.append(log, self._source, request.body, request.mark, turn)
+            cursor = await self._store.append(log, self._source, request, turn)
             return Page({"cursor": cursor})
         match request.op:
             case "read":

@@ -41,6 +41,10 @@ Result = TypeVar("Result")
 Write = Callable[[sqlite3.Connection], Any]
 
 
+class DamageError(EngineError):
+    """SQLite cannot read the file, but rescue.py may."""
+
+
 class Database:
     """Reads in the caller's thread, which a commit never blocks. Raises EngineError."""
 
@@ -54,7 +58,7 @@ class Database:
 
     async def open(self) -> None:
         if self._damage:
-            raise EngineError(self._damage)
+            raise DamageError(self._damage)
         if not self._connections:
             try:
                 await asyncio.wrap_future(self._thread.submit(self._open))
@@ -141,12 +145,15 @@ class Database:
                 raise
 
     def _check_usable(self) -> None:
-        if self._damage or not self._connections:
-            raise EngineError(self._damage or f"{self.path} is not open")
+        if self._damage:
+            raise DamageError(self._damage)
+        if not self._connections:
+            raise EngineError(f"{self.path} is not open")
 
     def _mark_damaged(self) -> EngineError:
-        self._damage = f"{self.path} is damaged; move it away, restart, and import a backup"
-        return EngineError(self._damage)
+        remedy = "export what is readable, move the file away, import, and restart"
+        self._damage = f"{self.path} is damaged; {remedy}"
+        return DamageError(self._damage)
 
     def _explain(self, error: Exception) -> EngineError:
         if getattr(error, "sqlite_errorname", "").startswith(("SQLITE_CORRUPT", "SQLITE_NOTADB")):

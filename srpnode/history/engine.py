@@ -3,9 +3,10 @@
 from collections.abc import AsyncIterator, Callable
 from typing import NamedTuple, Protocol
 
+from srpnode.core import logwire
 from srpnode.core.logwire import PART_BYTES, LogError
 
-START = "0-0000000000000000"  # the cursor before a room's first record
+START = logwire.START
 UNLIMITED = 1 << 62
 FLOOR_S = 366 * 86_400  # how long an empty room remembers its last cursor
 SKEW_MS = 3_600_000  # a time that is further ahead comes from a wrong clock

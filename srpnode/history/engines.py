@@ -14,6 +14,10 @@ def database_path(config: Config) -> Path:
     return Path(config.http.state_dir, "history.sqlite")
 
 
+def engine_name(config: Config) -> str:
+    return "sqlite" if config.history.engine == "sqlite" else "nats"
+
+
 def create_engine(config: Config) -> Engine:
     """Returns an engine that is not prepared yet. Raises EngineError."""
     if config.history.engine == "sqlite":

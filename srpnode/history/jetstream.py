@@ -30,6 +30,7 @@ from srpnode.history.engine import (
     Room,
     Stored,
 )
+from srpnode.history.scan import drop_older
 from srpnode.history.streams import NOTICES, Streams, stream_of, subject_of
 
 CACHE_BYTES = 32_000_000
@@ -37,6 +38,7 @@ BATCH_OVERHEAD_BYTES = 2_000  # of Python objects
 # Repeats are looked for this far back from a room's newest record.
 REPEAT_MS, REPEAT_BATCHES, REPEAT_RECORDS = 120_000, 256, 16_384
 RECENT_IDS = 100_000
+SWEEP_MS = 86_400_000
 SOUND_VERSION = 2, 10, 27  # the oldest one that has passed bench/durability.py
 LOCAL_STORE = "/var/lib/nats"  # of a server on this machine
 
@@ -62,6 +64,7 @@ class JetStreamEngine:
         self._capacity = Capacity(self._broker, LOCAL_STORE)
         self._is_replicated = settings.replicas > 1
         self._prepared: set[bytes] = set()
+        self._swept_ms: dict[bytes, int] = {}  # by cluster: the time up to which rooms were checked
         self._cache: OrderedDict[tuple[Room, str], tuple[Batch, int]] = OrderedDict()
         self._cache_bytes = 0
         self._recent: OrderedDict[bytes, int] = OrderedDict()  # positions by record ID
@@ -154,7 +157,13 @@ class JetStreamEngine:
         return floor is not None
 
     async def trim(self, cluster: bytes, before_ms: int) -> None:
+        """A stream expires in order of arrival, so imported records need a look at each room."""
         await self._streams.trim(cluster, before_ms)
+        swept_ms = self._swept_ms[cluster] = min(before_ms, self._swept_ms.get(cluster, before_ms))
+        if before_ms - swept_ms >= SWEEP_MS:
+            self._swept_ms[cluster] = before_ms
+            async for room in self.rooms(cluster):
+                await drop_older(self, room, before_ms)
 
     async def estimate_due(self, cluster: bytes, before_ms: int) -> int:
         return await self._streams.estimate_due(cluster, before_ms)

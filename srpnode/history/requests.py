@@ -11,6 +11,7 @@ REQUIRED = {
     "open": ("room", "proof"),
     "close": ("room",),
     "append": ("room",),
+    "snapshot": ("room", "replaces"),
     "read": ("room",),
     "back": ("room",),
     "find": ("room", "event"),
@@ -38,6 +39,7 @@ class Request:
     after: str | None = None
     before: str | None = None
     cursor: str = ""
+    replaces: str | None = None  # with it, the op "append" stands for "snapshot"
     limit: int = logwire.PAGE_RECORDS
     size: int = 0
     offset: int = 0
@@ -45,6 +47,7 @@ class Request:
     bypassed: int = 0
     mark: bool = False
     wait: bool = False
+    partial: bool = False
 
 
 def parse(frame: Frame) -> Request:
@@ -52,7 +55,9 @@ def parse(frame: Frame) -> Request:
     op = frame.header.get("op")
     if not isinstance(op, str) or op not in REQUIRED:
         raise LogError("malformed", f"op must be one of {', '.join(REQUIRED)}")
-    request = Request(frame.request_id, op, frame.body if op == "append" else b"")
+    request = Request(frame.request_id, op, b"")
+    if op in ("append", "snapshot"):
+        request.op, request.body = "append", frame.body
     for key in REQUIRED[op]:
         if frame.header.get(key) is None:
             raise LogError("malformed", f"{op} needs the key {key}")
@@ -67,6 +72,8 @@ def parse(frame: Frame) -> Request:
         raise LogError("too_large", f"a record has at most {limits}")
     if op == "read" and not request.limit:
         raise LogError("malformed", "read needs a limit of at least 1")
+    if op != "snapshot":
+        request.replaces, request.partial = None, False
     request.limit = min(request.limit, logwire.PAGE_RECORDS)
     request.size = request.size or len(request.body)
     return request
@@ -77,9 +84,9 @@ def _convert(key: str, value: Any) -> object:
     if key in HEX_BYTES:
         value = bytes.fromhex(value)
         is_valid = len(value) == HEX_BYTES[key]
-    elif key in ("after", "before", "cursor"):
+    elif key in ("after", "before", "cursor", "replaces"):
         is_valid = logwire.position(value) >= 0
-    elif key in ("mark", "wait"):
+    elif key in ("mark", "wait", "partial"):
         is_valid = isinstance(value, bool)
     elif key in ("limit", "size", "offset", "follows", "bypassed"):
         is_valid = type(value) is int and value >= 0

@@ -2,12 +2,14 @@
 
 import asyncio
 from collections import deque
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
 from srpnode.core import logwire
 from srpnode.core.logwire import PAGE_BYTES, PAGE_RECORDS, PART_BYTES, LogError, position
 from srpnode.history.engine import START, Append, Bounds, Engine, Growth, Record, Room, Stored
+from srpnode.history.scan import find_readable, is_intact, load
 from srpnode.history.turns import Turn
 from srpnode.history.witness import Witness
 
@@ -39,11 +41,12 @@ def make_page(records: list[Record], **more: object) -> Page:
 class RoomLog:
     """Shared by the connections that have the room open. Raises LogError."""
 
-    def __init__(self, engine: Engine, room: Room) -> None:
+    def __init__(self, engine: Engine, room: Room, on_damage: Callable[[Room], None]) -> None:
         self.room = room
         self.users = 0
         self.witness = Witness()
-        self._engine = engine
+        self._engine, self._on_damage = engine, on_damage
+        self._checked = ""  # the cursor of the large record that was last found intact
         self._queue: deque[tuple[Append, Turn, asyncio.Future[Stored | None]]] = deque()
         self._writer: asyncio.Task[None] | None = None
         # What waiting readers share until the next change.
@@ -97,6 +100,11 @@ class RoomLog:
         self._writer = self._writer or asyncio.create_task(self._write())
         return await done
 
+    async def drop(self, cursor: str) -> None:
+        """Removes the records up to a cursor."""
+        if not await self._engine.drop(self.room, cursor):
+            raise LogError("gone", "the room has no record with that cursor; read the room again")
+
     async def read(self, after: str | None, limit: int) -> Page:
         return await self._read(await self._engine.bounds(self.room), after, limit)
 
@@ -125,24 +133,27 @@ class RoomLog:
             older = range(min(last, head), floor, -1)
             records = await self._engine.read(self.room, bounds, older[:limit])
             if records or not older[:limit]:
-                return make_page(records[::-1], cursor=bounds.head, more=len(records) < len(older))
-        raise LogError("busy", "the room is being trimmed; try again")
+                return self._page(records[::-1], cursor=bounds.head, more=len(records) < len(older))
+        await self._confirm_damage(bounds)
+        return self._page([], cursor=bounds.head, more=False, gap=True)
 
     async def find(self, mark: bytes) -> Page:
         at = await self._engine.find(self.room, mark)
         record = await self._get(await self._engine.bounds(self.room), at)
-        return make_page([record] if record and record.mark == mark else [])
+        return self._page([record] if record and record.mark == mark else [])
 
     async def fetch(self, cursor: str, offset: int) -> bytes:
         for certain in (False, True):
             loading = self._engine.bounds(self.room, True) if certain else self._shared_bounds()
             record = await self._get(await loading, position(cursor))
             if record and record.cursor == cursor:
+                if not await self._is_intact(record):
+                    break
                 if not record.is_large or offset % PART_BYTES or offset >= record.size:
                     raise LogError("malformed", "the record has no part at this offset")
                 if part := await self._engine.read_part(self.room, record, offset):
                     return part
-        raise LogError("gone", "the record has expired or was purged")
+        raise LogError("gone", "the record has expired, was removed, or is damaged")
 
     async def _shared_bounds(self) -> Bounds:
         task = self._bounds
@@ -162,8 +173,35 @@ class RoomLog:
             records = await self._engine.read(self.room, bounds, newer[:limit]) if newer else []
             if records or not newer:
                 cursor = records[-1].cursor if records else start
-                return make_page(records, cursor=cursor, more=cursor != bounds.head, gap=gap)
-        raise LogError("busy", "the room is being trimmed; try again")
+                return self._page(records, cursor=cursor, more=cursor != bounds.head, gap=gap)
+        await self._confirm_damage(bounds)
+        rest = range(await find_readable(self._engine, self.room, bounds, newer[0]), newer.stop)
+        records = await self._engine.read(self.room, bounds, rest[:limit]) if rest else []
+        cursor = records[-1].cursor if records else bounds.head
+        return self._page(records, cursor=cursor, more=cursor != bounds.head, gap=True)
+
+    async def _confirm_damage(self, bounds: Bounds) -> None:
+        """A record within the bounds is missing. That is damage, unless it was dropped."""
+        if (await self._engine.bounds(self.room, certain=True)).floor != bounds.floor:
+            raise LogError("busy", "the room is being trimmed; try again")
+        self._on_damage(self.room)
+
+    def _page(self, records: list[Record], **more: object) -> Page:
+        """Lists a damaged record as a large one. Clients fetch it, get `gone`, and report a gap."""
+        for index, record in enumerate(records):
+            if not record.is_large and not is_intact(self.room, record):
+                self._on_damage(self.room)
+                records[index] = record._replace(size=PART_BYTES + 1)
+        return make_page(records, **more)
+
+    async def _is_intact(self, record: Record) -> bool:
+        if record.cursor != self._checked:
+            if not is_intact(self.room, await load(self._engine, self.room, record)):
+                if position((await self._engine.bounds(self.room)).floor) < record.position:
+                    self._on_damage(self.room)
+                return False
+            self._checked = record.cursor
+        return True
 
     async def _has_cursor(self, bounds: Bounds, cursor: str) -> bool:
         if cursor in (bounds.floor, bounds.head):

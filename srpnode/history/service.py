@@ -3,6 +3,8 @@
 import asyncio
 import random
 import time
+from collections.abc import Iterator
+from contextlib import suppress
 from typing import Any
 
 from aiohttp import WSMsgType, web
@@ -14,16 +16,21 @@ from srpnode.core import logwire
 from srpnode.history.admission import Admission
 from srpnode.history.connection import Connection
 from srpnode.history.engine import UNLIMITED, Engine, EngineError
-from srpnode.history.engines import create_engine
-from srpnode.history.quota import Quota
+from srpnode.history.engines import create_engine, engine_name
+from srpnode.history.keeper import Keeper
+from srpnode.history.quota import LOW_PERCENT, Quota, address_of
+from srpnode.history.retention import Retention
 from srpnode.history.store import Store
 
 CHECK_S = 2.0
 REVIEW_S = 0.5
+CANCEL_S = 0.1
 TRIM_S = 60.0
 START_S = 3.0  # the other routes wait no longer for the engine
 WRITE_ERROR_S = 60.0  # how long a failed append shows in the status
 BYPASSED_S = 3_600.0  # the same for events that missed the log
+DAMAGED_S = 86_400.0  # and for a damaged record
+CROWDED_S = 300.0  # and for a source near its share of a budget
 LOSS_S = 86_400.0  # and for a log that went backwards
 
 
@@ -34,11 +41,19 @@ class History:
     MESSAGE_MAX = logwire.REQUEST_BYTES_MAX
 
     def __init__(
-        self, config: Config, admission: Admission | None = None, memory_bytes: int = UNLIMITED
+        self,
+        config: Config,
+        admission: Admission | None = None,
+        memory_bytes: int = UNLIMITED,
+        keeper: Keeper | None = None,
     ) -> None:
         self._config = config
         self._admission = admission or Admission()
-        self._store = Store(memory_bytes)
+        self._keeper = keeper or Keeper()
+        self._retention = Retention(self._keeper)
+        self._trim_due_s: dict[bytes, float] = {}  # by cluster
+        self._trimming = asyncio.Lock()
+        self._store = Store(self._retention.now_ms, memory_bytes)
         self._engine: Engine | None = None
         self._error = self._trim_error = ""
         self._connections: dict[Connection, asyncio.Timeout] = {}
@@ -51,10 +66,9 @@ class History:
         self._tasks = [*map(asyncio.create_task, (*jobs, self._review_forever()))]
 
     async def close(self) -> None:
-        tasks = [task for task in (*self._tasks, self._checker) if task]
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        # Before Python 3.12, a request to NATS loses a cancellation that comes with its response.
+        while tasks := [task for task in (*self._tasks, self._checker) if task and task.cancel()]:
+            await asyncio.wait(tasks, timeout=CANCEL_S)
         if self._engine:
             await self._engine.close()
 
@@ -68,6 +82,8 @@ class History:
                 cluster = bytes.fromhex(cluster_id(application))
                 quotas[cluster] = old.get(cluster) or Quota(application)
                 quotas[cluster].application = application
+        self._retention.configure(list(quotas))
+        self._trim_due_s.clear()
         given_up = (each for each in config.application if each.has_given_up_history)
         self._store.given_up = {bytes.fromhex(cluster_id(each)) for each in given_up}
         self._store.hosts = {parse.ascii_host(parse.endpoint(at)[0]) for at in config.history.hosts}
@@ -85,7 +101,7 @@ class History:
         if not store.quotas:
             return None
         return {
-            "engine": "sqlite" if self._config.history.engine == "sqlite" else "nats",
+            "engine": engine_name(self._config),
             "ready": store.engine is not None,
             "error": self._error or _if_recent(store.write_error, WRITE_ERROR_S),
             "warning": self._trim_error or (self._engine.warning if self._engine else ""),
@@ -95,14 +111,18 @@ class History:
             "open_rooms": len(store.rooms),
             "events": store.events,
             "refusals": store.refusals,
+            "crowded": list(self._describe_budgets()),
             "applications": {
                 quota.application.name: {
                     "bytes": quota.stored_bytes,
                     "max_bytes": quota.application.history_bytes,
                     "retention_s": quota.retention_s,
                     "bypassed_room": _if_recent(quota.bypassed, BYPASSED_S),
+                    "damaged_room": _if_recent(quota.damaged, DAMAGED_S),
+                    "crowded": list(self._describe_crowded(quota)),
+                    **self._retention.status(cluster),
                 }
-                for quota in store.quotas.values()
+                for cluster, quota in store.quotas.items()
             },
         }
 
@@ -122,6 +142,31 @@ class History:
         finally:
             del self._connections[connection]
             await connection.close()
+
+    async def trim(self, cluster: bytes) -> None:
+        """Removes what has expired. The service does this by itself about every minute."""
+        try:
+            async with self._trimming:
+                if self._store.engine and (quota := self._store.quotas.get(cluster)):
+                    await self._retention.trim(self._store.engine, cluster, quota)
+            self._trim_error = ""
+        except EngineError as error:
+            self._trim_error = f"expired history cannot be removed: {error}"
+
+    def _describe_source(self, source: bytes) -> str:
+        return f"address {self._keeper.show_address(address_of(source))}"
+
+    def _describe_crowded(self, quota: Quota) -> Iterator[tuple[str, str, bool]]:
+        for setting, key, is_full in quota.find_crowded(time.monotonic()):
+            is_room = setting == "history_room_bytes"
+            yield setting, f"room {key.hex()}" if is_room else self._describe_source(key), is_full
+
+    def _describe_budgets(self) -> Iterator[str]:
+        for budget in self._store.budgets:
+            source, at_s = budget.crowded
+            if source and time.monotonic() - at_s < CROWDED_S:
+                share = f"more than {LOW_PERCENT} % of its share of {budget.name}"
+                yield f"{self._describe_source(source)} uses {share}"
 
     def _end(self, connection: Connection) -> None:
         if not (timeout := self._connections[connection]).expired():
@@ -149,6 +194,8 @@ class History:
         for cluster, quota in quotas.items():
             quota.stored_bytes, quota.is_prepared = usage.get(cluster, 0), True
         self._store.engine, self._error = self._engine, ""
+        with suppress(EngineError):  # a request for that room reports it
+            await self._store.measure_crowded(self._engine)
 
     async def _tick_forever(self) -> None:
         while True:
@@ -171,24 +218,15 @@ class History:
                     self._end(connection)
 
     async def _trim_forever(self) -> None:
-        due_s: dict[bytes, float] = {}
+        due_s = self._trim_due_s
         while True:
-            for cluster in list(self._store.quotas):
-                quota = self._store.quotas.get(cluster)
-                if quota and quota.retention_s and time.monotonic() >= due_s.get(cluster, 0):
-                    await self._trim(cluster, quota.retention_s)
+            for cluster, quota in list(self._store.quotas.items()):
+                if quota.is_prepared and time.monotonic() >= due_s.get(cluster, 0):
                     # Random, so that the services of one engine rarely do the same work.
-                    pause_s = min(TRIM_S, quota.retention_s) * random.uniform(0.5, 1)
+                    pause_s = min(TRIM_S, quota.retention_s or TRIM_S) * random.uniform(0.5, 1)
                     due_s[cluster] = time.monotonic() + pause_s
+                    await self.trim(cluster)
             await asyncio.sleep(CHECK_S)
-
-    async def _trim(self, cluster: bytes, retention_s: int) -> None:
-        try:
-            if self._store.engine:
-                await self._store.engine.trim(cluster, int(1000 * (time.time() - retention_s)))
-            self._trim_error = ""
-        except EngineError as error:
-            self._trim_error = f"expired history cannot be removed: {error}"
 
 
 def _if_recent(finding: tuple[str, float], limit_s: float) -> str:

@@ -2,12 +2,14 @@
 
 import asyncio
 import time
+from collections.abc import Callable
 from contextlib import suppress
 
 from srpnode.core import logwire
 from srpnode.core.logwire import LogError
-from srpnode.history.engine import UNLIMITED, Append, Engine, EngineError, Record, Room
-from srpnode.history.quota import Quota
+from srpnode.history.engine import STALE, UNLIMITED, Append, Engine, EngineError, Record, Room
+from srpnode.history.quota import LOW_PERCENT, Quota
+from srpnode.history.requests import Request
 from srpnode.history.room import RoomLog
 from srpnode.history.turns import Turn
 from srpnode.history.witness import ClosedRooms
@@ -25,13 +27,23 @@ REFUSALS = (
 )
 EVENTS = (
     *("appended", "repeated", "delivered", "gaps"),
-    *("application_full", "room_full", "source_full", "bypassed", "rewound"),
+    *(
+        "application_full",
+        "room_full",
+        "source_full",
+        "snapshots",
+        "damaged",
+        "bypassed",
+        "rewound",
+    ),
 )
 FULL = {
     "application": "the application's history is full; the operator can raise history_bytes",
     "room": "the room's history is full; the operator can raise history_room_bytes",
     "source": "this address has stored too much today; the operator can raise history_source_bytes",
 }
+NO_SNAPSHOTS = "this application has no snapshots; the operator can set history_snapshots = true"
+STALE_SNAPSHOT = "the room no longer has the cursor to replace; read on, and make a new snapshot"
 
 
 class HistoryOffError(LogError):
@@ -47,6 +59,8 @@ class Budget:
     def __init__(self, most: int, affordable: int, name: str, least_share: int = 0) -> None:
         """`most` applies if memory is plentiful. A source can always have `least_share` of that."""
         self.used = 0
+        self.name = name
+        self.crowded = b"", 0.0  # the last source that came near its share, and when
         self._limit = min(most, max(affordable, least_share))
         self._share = min(most // SOURCE_SHARE, max(affordable // SOURCE_SHARE, least_share))
         remedy = ", or have the operator raise http.memory_bytes" if affordable < most else ""
@@ -56,6 +70,8 @@ class Budget:
     def take(self, source: bytes, amount: int) -> None:
         """Raises LogError."""
         share = self._by_source.get(source, 0) + amount
+        if 100 * share >= LOW_PERCENT * self._share:
+            self.crowded = source, time.monotonic()
         if self.used + amount > self._limit or share > self._share:
             raise LogError("busy", self._refusal)
         self.used += amount
@@ -70,8 +86,9 @@ class Budget:
 class Store:
     """The service sets `engine` once it is prepared, and keeps its configuration current."""
 
-    def __init__(self, memory_bytes: int = UNLIMITED) -> None:
-        """Transfers and open rooms get half of the memory each."""
+    def __init__(self, now_ms: Callable[[bytes], int], memory_bytes: int = UNLIMITED) -> None:
+        """Transfers and open rooms get half of the memory each. `now_ms` takes a cluster."""
+        self._now_ms = now_ms
         half_bytes = memory_bytes // 2
         self.engine: Engine | None = None
         self.quotas: dict[bytes, Quota] = {}  # by cluster
@@ -88,6 +105,10 @@ class Store:
         self._closed = ClosedRooms()
         self._openings = Budget(OPEN_ROOMS, half_bytes // OPEN_ROOM_BYTES, "open rooms")
 
+    @property
+    def budgets(self) -> tuple[Budget, Budget]:
+        return self.buffers, self._openings
+
     def quota_of(self, cluster: bytes) -> Quota:
         if cluster in self.given_up:
             raise HistoryOffError
@@ -99,7 +120,9 @@ class Store:
         if not self.engine or not self.quota_of(room.cluster).is_prepared:
             raise EngineError("the engine has not started")
         self._openings.take(source, 1)
-        log = self.rooms[room] = self.rooms.get(room) or RoomLog(self.engine, room)
+        log = self.rooms[room] = self.rooms.get(room) or RoomLog(
+            self.engine, room, self._note_damage
+        )
         log.users += 1
         if log.users == 1:
             log.witness = self._closed.take(room)
@@ -123,32 +146,52 @@ class Store:
         self.quota_of(room.cluster).bypassed = room.id.hex(), time.monotonic()
         self.events["bypassed"] += min(count, BYPASSED_MAX)
 
-    async def append(
-        self, log: RoomLog, source: bytes, data: bytes, is_marked: bool, turn: Turn
-    ) -> str:
+    def _note_damage(self, room: Room) -> None:
+        self.events["damaged"] += 1
+        self.quota_of(room.cluster).damaged = room.id.hex(), time.monotonic()
+
+    async def append(self, log: RoomLog, source: bytes, request: Request, turn: Turn) -> str:
         """Checks and commits a record, and returns its cursor."""
-        quota = self.quota_of(log.room.cluster)
+        quota, data = self.quota_of(log.room.cluster), request.body
+        if (is_snapshot := bool(request.replaces)) and not quota.application.history_snapshots:
+            raise LogError("denied", NO_SNAPSHOTS)
         record_id, event_id = logwire.check_record(data, *log.room)
-        mark = event_id if is_marked else b""
-        record = Record(0, record_id, time.time_ns() // 1_000_000, len(data), mark, data)
+        mark = event_id if request.mark else b""
+        record = Record(0, record_id, self._now_ms(log.room.cluster), len(data), mark, data)
         # Also over a limit the engine is asked, because a repeat must still be confirmed.
-        exceeded = quota.find_exceeded(source, record.size, time.monotonic())
+        exceeded = quota.find_exceeded(source, record.size, time.monotonic(), is_snapshot)
         limit = 0 if exceeded else quota.application.history_room_bytes or UNLIMITED
         reserved, stored = 0 if exceeded else record.size, None
         quota.reserve(source, reserved, time.monotonic())
         try:
-            stored = await log.append(Append(record, limit), turn)
+            stored = await log.append(
+                Append(record, limit, request.replaces, request.partial), turn
+            )
         except EngineError as error:
             self.write_error = str(error), time.monotonic()
             raise
         finally:
             quota.settle(source, reserved, time.monotonic(), bool(stored and stored.is_new))
+        if stored is STALE:
+            raise LogError("gone", STALE_SNAPSHOT)
+        refused_bytes = 0 if stored else record.size
+        quota.note_source(source, refused_bytes if exceeded == "source" else 0, time.monotonic())
+        if stored.is_new if stored else not exceeded:
+            used_bytes = stored.room_bytes if stored else limit
+            quota.note_room(log.room.id, used_bytes, refused_bytes, time.monotonic())
         if not stored:
             self.events[f"{exceeded or 'room'}_full"] += 1
             raise LogError("quota", FULL[exceeded or "room"])
         self.write_error = "", 0.0
+        self.events["snapshots"] += is_snapshot and stored.is_new and not request.partial
         self.events["appended" if stored.is_new else "repeated"] += 1
         return stored.cursor
+
+    async def measure_crowded(self, engine: Engine) -> None:
+        """Lets the condition of a full room end when records were dropped. Raises EngineError."""
+        for cluster, quota in list(self.quotas.items()):
+            for room_id, crowding in list(quota.crowded_rooms.items()):
+                crowding.used_bytes = (await engine.glance(Room(cluster, room_id))).size
 
     async def poll_forever(self) -> None:
         while True:

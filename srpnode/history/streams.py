@@ -11,7 +11,7 @@ import math
 import re
 import time
 from collections import Counter
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterable
 from contextlib import suppress
 from datetime import datetime
 from hashlib import sha256
@@ -29,6 +29,7 @@ FORMAT = f"srpnode history {batches.VERSION}"
 UPLOAD_S = 600  # parts whose record has not followed by then were abandoned
 CONFLICT_S = 30  # longer than a message can take to replicate
 TRIM_STEP = 256  # messages
+SUBJECTS_AT_ONCE = 2_000  # their list fits into one response
 # The tokens of a subject: srp.CLUSTER.SHARD.BUCKET.ROOM.KIND, and .TOKEN.OFFSET for a part.
 ROOM, KIND, TOKEN = 4, 5, 6
 
@@ -81,9 +82,14 @@ class Streams:
         return dict(sizes), offline
 
     async def rooms(self, cluster: bytes) -> AsyncIterator[Room]:
-        for bucket in range(256):
+        names = (_name(cluster, shard) for shard in (*range(SHARDS), FLOORS))
+        infos = await asyncio.gather(*(self._broker.call(f"INFO.{name}", {}) for name in names))
+        portions: list[tuple[object, Iterable[int]]] = [("*", range(SHARDS))]
+        if sum(info["state"].get("num_subjects", 0) for info in infos) > SUBJECTS_AT_ONCE:
+            portions = [(bucket, [bucket % SHARDS]) for bucket in range(256)]
+        for bucket, shards in portions:
             found = set()
-            for shard in (bucket % SHARDS, FLOORS):
+            for shard in (*shards, FLOORS):
                 request = {"subjects_filter": f"{_prefix(cluster, shard)}.{bucket}.*.*"}
                 info = await self._broker.call(f"INFO.{_name(cluster, shard)}", request)
                 subjects = info["state"].get("subjects", ())

@@ -16,6 +16,7 @@ from srpnode.service.clients import Clients
 from srpnode.service.connections import Connections, client_of, connection_of
 from srpnode.service.counts import ANY_ORIGIN, RefusedError, new_counts
 from srpnode.service.files import Files
+from srpnode.service.keeper import ServiceKeeper
 from srpnode.service.memory import Memory
 from srpnode.service.tunnel import Tunnels
 from srpnode.service.websocket import WebSocket
@@ -36,7 +37,8 @@ class Server:
         self._admission = NodeAdmission(config, self.counts)
         memory_bytes = machine.budget_bytes(config.http.memory_bytes, machine.HTTP_SHARE)
         history_bytes = int(HISTORY_SHARE * memory_bytes)
-        self.history = History(config, self._admission, history_bytes)
+        keeper = ServiceKeeper(config.http, log)
+        self.history = History(config, self._admission, history_bytes, keeper)
         self.files = Files()
         self.listing: service.Listing | None = None
         self._web: gateway.Figures | None = None

@@ -46,9 +46,12 @@ class Stage(contextlib.AsyncExitStack):
         self.config = load(str(self.file)).config
         return self.config
 
+    def make_keeper(self):
+        """None: a service remembers nothing of an earlier one."""
+
     async def serve(self, ready=True):
         """Starts one more service. Returns its History, with `url`."""
-        service = self.service = History(self.config)
+        service = self.service = History(self.config, keeper=self.make_keeper())
 
         async def handle(request):
             socket = web.WebSocketResponse(protocols=[History.PROTOCOL])

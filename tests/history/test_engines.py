@@ -141,6 +141,7 @@ async def test_trimming_is_a_gap_only_for_a_reader_that_missed_records(stage):
 
 @staged
 async def test_a_quiet_room_whose_records_expire_reports_no_gap(stage):
+    await stage.trim(await stage.room(), await next_ms())  # or older records start a grace period
     stage.configure(history="1s")
     room = await stage.room()
     cursor = await room.append(room.make())

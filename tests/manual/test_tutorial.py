@@ -85,7 +85,7 @@ async def read_notes(url, room, token, count):
 @pytest.mark.skipif(not CADDY, reason="caddy is missing: make proxies")
 @pytest.mark.usefixtures("link")  # its namespace also keeps the browser off the Internet
 def test_the_invited_visitor_saves_notes_that_a_backup_restores(tmp_path):
-    _, export, _, restore = (
+    _, export, restore = (
         each.replace("/root", str(tmp_path)) for each in blocks("docs/backup.md", "sh")
     )
     written = {"welcome", "thanks", "saved"}
@@ -101,5 +101,5 @@ def test_the_invited_visitor_saves_notes_that_a_backup_restores(tmp_path):
         shell(export, site.node)
 
     with Site("[[application]]", 'name = "hello"', 'history = "30d"', gateway=False) as fresh:
-        shell(restore, fresh.node)
+        shell(re.sub(r"(?m)^tar .*", "", restore), fresh.node)
         assert asyncio.run(read_notes(fresh.url, room, None, 2)) == {"welcome", "thanks"}

@@ -393,7 +393,8 @@ def test_keys_restored_by_root_are_adopted(machine):
 @pytest.mark.usefixtures("repository")
 def test_the_manual_moves_a_node_to_a_fresh_installation(machine):
     guide = (ROOT / "docs/backup.md").read_text()  # tests/manual runs its steps for history
-    archive, _, restore, _ = re.findall(r"```sh\n(.*?)```", guide, re.S)
+    archive, _, restore = re.findall(r"```sh\n(.*?)```", guide, re.S)
+    restore = re.sub(r"srpnode history .*", "", restore)
     info, conf = machine.run("srpnode", "info").stdout, machine.path(CONF).read_text()
     machine.run("sh", "-ec", archive)
     apt(machine, "purge", "srpnode")

@@ -1,0 +1,20 @@
+"""What the log asks of the process around it: a small file, and the operator's journal."""
+
+from typing import Any
+
+
+class Keeper:
+    """Keeps nothing. The HTTP service substitutes its state directory and its journal."""
+
+    def read(self) -> Any:
+        """What write() got before the restart, or None."""
+
+    def write(self, data: Any) -> None:
+        """Saves JSON data, with best effort."""
+
+    def log_removal(self, text: str) -> None:
+        """Records that much history was removed."""
+
+    def show_address(self, address: str) -> str:
+        """A client's address, as far as the operator wants it shown."""
+        return address

@@ -1,0 +1,152 @@
+"""Reads what is left of a damaged SQLite file.
+
+SQLite reaches rows through its header and its trees, so one bad page can hide all of them. This
+module reads each leaf page by itself, as https://sqlite.org/fileformat.html describes it.
+"""
+
+import os
+import struct
+from collections import defaultdict
+from collections.abc import Iterator
+from contextlib import ExitStack, suppress
+from pathlib import Path
+from typing import Any
+
+from srpnode.core import codec, logwire
+from srpnode.core.logwire import PART_BYTES, LogError, position
+from srpnode.history.engine import START, Record, Room
+from srpnode.history.scan import is_intact
+
+PAGE_BYTES = 4_096  # SQLite's default, which the engine keeps
+TABLE_LEAF = 13
+WAL_HEADER = struct.Struct(">16x8s8x")  # the salt
+WAL_FRAME = struct.Struct(">II8s8x")  # the page, the file's pages after a commit or 0, the salt
+INTEGER_BYTES = (0, 1, 2, 3, 4, 6, 8)  # by serial type
+ZERO, ONE, FIRST_STRING = 8, 9, 12  # serial types
+MALFORMED = (LookupError, ValueError, struct.error, LogError, OSError)
+
+Cell = tuple[int, int]  # page and offset
+
+
+class Wreck(ExitStack):
+    """Changes no file. Use it in a `with` statement."""
+
+    def __init__(self, path: Path) -> None:
+        super().__init__()
+        self._file = self.enter_context(path.open("rb")).fileno()
+        self._pages = os.fstat(self._file).st_size // PAGE_BYTES
+        self._logged: dict[int, tuple[int, int]] = {}  # file and offset of pages in the WAL
+        wal = Path(f"{path}-wal")
+        with suppress(FileNotFoundError, struct.error):
+            self._read_wal(self.enter_context(wal.open("rb")).fileno())
+        self._parts: dict[tuple[int, int], Cell] = {}  # by record and offset
+
+    def rooms(self) -> Iterator[tuple[Room, str, Iterator[Record]]]:
+        """Each room with its floor and its records, which may have holes or be damaged."""
+        floors: dict[int, str] = {}
+        places: dict[int, dict[int, Cell]] = defaultdict(dict)  # by room and position
+        for cell in self._cells():
+            with suppress(*MALFORMED):
+                match self._row(cell):
+                    case [int(key), None, int(), bytes(), str(floor), str(), int(), int()]:
+                        position(floor)
+                        floors[key] = floor
+                    case [_, None, int(), int(key), int(at), bytes(), int(), int(), bytes(), _]:
+                        places[key][at] = cell
+                    case [_, int(key), int(offset), bytes()]:
+                        self._parts[key, offset] = cell
+        for key, by_position in places.items():
+            floor = floors.get(key) or f"{max(min(by_position) - 1, 0)}{START[1:]}"
+            cells = [by_position[at] for at in sorted(by_position) if at > position(floor)]
+            if room := next(filter(None, map(_room_of, self._records(cells))), None):
+                yield room, floor, self._records(cells)
+
+    def _records(self, cells: list[Cell]) -> Iterator[Record]:
+        for cell in cells:
+            with suppress(*MALFORMED, TypeError):
+                key, _, _, _, *fields = self._row(cell)
+                if (record := Record(*fields)).is_large:
+                    offsets = range(0, record.size, PART_BYTES)
+                    parts = (self._row(self._parts[key, offset])[-1] for offset in offsets)
+                    record = record._replace(data=b"".join(parts))
+                yield record
+
+    def _read_wal(self, file: int) -> None:
+        (salt,) = WAL_HEADER.unpack(os.pread(file, WAL_HEADER.size, 0))
+        uncommitted, step = {}, WAL_FRAME.size + PAGE_BYTES
+        for offset in range(WAL_HEADER.size, os.fstat(file).st_size - step + 1, step):
+            page, pages, frame_salt = WAL_FRAME.unpack(os.pread(file, WAL_FRAME.size, offset))
+            if frame_salt != salt:
+                return
+            uncommitted[page] = file, offset + WAL_FRAME.size
+            if pages:
+                self._logged |= uncommitted
+                self._pages, uncommitted = min(pages, self._pages + len(uncommitted) + 1), {}
+
+    def _page(self, number: int) -> bytes:
+        file, offset = self._logged.get(number, (self._file, (number - 1) * PAGE_BYTES))
+        return os.pread(file, PAGE_BYTES, offset)
+
+    def _cells(self) -> Iterator[Cell]:
+        for number in range(2, self._pages + 1):
+            with suppress(*MALFORMED):
+                if (page := self._page(number))[0] == TABLE_LEAF:
+                    count = int.from_bytes(page[3:5])
+                    yield from ((number, at) for at in struct.unpack_from(f">{count}H", page, 8))
+
+    def _row(self, cell: Cell) -> list[Any]:
+        """The row ID, then the columns."""
+        page = self._page(cell[0])
+        size, at = _varint(page, cell[1])
+        key, at = _varint(page, at)
+        if size > 2 * PART_BYTES:
+            raise ValueError(size)
+        end = at + _local_bytes(size)
+        payload, link = page[at:end], page[end : end + 4]
+        for _ in range(len(payload), size, PAGE_BYTES - 4):
+            page = self._page(int.from_bytes(link))
+            payload, link = payload + page[4:], page[:4]
+        return [key, *_columns(payload)]
+
+
+def _local_bytes(size: int) -> int:
+    """The part of a row that is in its leaf page. The rest is in a chain of overflow pages."""
+    most, least = PAGE_BYTES - 35, (PAGE_BYTES - 12) * 32 // 255 - 23
+    if size <= most:
+        return size
+    local = least + (size - least) % (PAGE_BYTES - 4)
+    return local if local <= most else least
+
+
+def _varint(data: bytes, start: int) -> tuple[int, int]:
+    """A number and the offset after it."""
+    value = 0
+    for at in range(start, start + 8):
+        value = value << 7 | data[at] & 0x7F
+        if data[at] < 0x80:
+            return value, at + 1
+    raise ValueError(value)
+
+
+def _columns(payload: bytes) -> Iterator[object]:
+    header_end, at = _varint(payload, 0)
+    end = header_end
+    while at < header_end:
+        kind, at = _varint(payload, at)
+        if kind in (ZERO, ONE):
+            yield kind - ZERO
+        elif kind >= FIRST_STRING:
+            data = payload[end : (end := end + (kind - FIRST_STRING) // 2)]
+            yield data.decode() if kind % 2 else data
+        else:
+            data = payload[end : (end := end + INTEGER_BYTES[kind])]
+            yield int.from_bytes(data, signed=True) if kind else None
+
+
+def _room_of(record: Record) -> Room | None:
+    """An intact record names its room, so the table of rooms is not needed."""
+    with suppress(LogError, codec.Malformed, TypeError):
+        packet = codec.decode(logwire.split_record(record.data)[0])
+        room = Room(packet["cluster_id"], packet["subcluster_id"])
+        return room if is_intact(room, record) else None
+    return None
