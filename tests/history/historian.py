@@ -6,7 +6,7 @@ import sys
 import traceback
 from collections import defaultdict
 
-from srpnode import DeliveryError, Encryption, StalledError, network
+from srpnode import DeliveryError, Encryption, HistoryError, StalledError, network
 
 ERRORS = []
 
@@ -44,6 +44,20 @@ class Member:
         except StalledError:
             return "StalledError"
         return ""
+
+    async def snapshot(self, text, replaces, size=0, partial=False, wait=True):
+        """Returns the error code. Without `wait`, it returns once the outbox has the snapshot."""
+        call = self.room.snapshot("said", text.ljust(size), replaces=replaces, partial=partial)
+        try:
+            await asyncio.wait_for(call, None if wait else 0.1)
+        except HistoryError as error:
+            return error.code
+        except TimeoutError:
+            pass
+        return ""
+
+    async def cursors(self):
+        return [message.cursor for message in self.room.history()]
 
     async def take(self, count):
         return [label(await anext(self.iterator)) for _ in range(count)]

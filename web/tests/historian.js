@@ -27,6 +27,14 @@ const operations = {
       () => '',
       error => error.undelivered?.[0].error.code ?? error.name
     ),
+  async snapshot({ room }, { text, replaces, size = 0, partial, wait = true }) {
+    const result = room.snapshot('said', text.padEnd(size), { replaces, partial }).then(
+      () => '',
+      error => error.code
+    )
+    return wait ? result : ''
+  },
+  cursors: ({ room }) => room.history().map(message => message.cursor),
   async take({ iterator }, { count }) {
     const texts = []
     while (texts.length < count) texts.push(label((await iterator.next()).value))

@@ -1,0 +1,91 @@
+"""Servers with an empty engine each, and a clock that tests set."""
+
+import contextlib
+import itertools
+import time
+
+import pytest
+
+from srpnode.daemon import history
+from srpnode.daemon.journal import Journal
+from srpnode.service.keeper import ServiceKeeper
+from tests.history.cluster import Cluster
+from tests.history.stage import Stage
+
+DAY_S = 86_400
+CLOCK_USERS = "srpnode.history.retention", "srpnode.history.scan", "srpnode.cli.history"
+
+
+class Clock:
+    """Stands in for the module `time`. `error_s` makes the time of day wrong."""
+
+    def __init__(self):
+        self.passed_s = self.error_s = 0
+
+    def time(self):
+        return time.time() + self.passed_s + self.error_s
+
+    def monotonic(self):
+        return time.monotonic() + self.passed_s
+
+
+@pytest.fixture
+def clock(monkeypatch):
+    virtual = Clock()
+    for module in CLOCK_USERS:
+        monkeypatch.setattr(f"{module}.time", virtual)
+    return virtual
+
+
+class Machine(Stage):
+    """A stage whose test decides when records expire."""
+
+    def make_keeper(self):
+        return ServiceKeeper(self.config.http, Journal())
+
+    async def join(self):
+        """The test's room, at a new service, which has made its first round."""
+        self.opened = await self.room()
+        await self.expire()
+        return self.opened
+
+    async def restart(self):
+        await self.aclose()
+        return await self.join()
+
+    async def change(self, **application):
+        await self.service.reload(self.configure(**application))
+        await self.expire()
+        self.opened = await (await self.connect()).open(self.room_name)
+        return self.opened
+
+    async def expire(self):
+        await self.service.trim(self.opened.client.cluster)
+
+    def conditions(self):
+        """The texts by name, except what the tested release of NATS causes."""
+        found = history.conditions({"http": {"history": self.service.status()}})
+        return {name: text for name, text in found if "NATS" not in text}
+
+
+@pytest.fixture(params=["sqlite", "nats"])
+def new_machine(request, tmp_path):
+    """All machines of a test have the same room."""
+    numbers = itertools.count()
+    with contextlib.ExitStack() as servers:
+
+        def make():
+            machine = Machine(tmp_path / f"machine{next(numbers)}")
+            if request.param == "nats":
+                machine.nats = servers.enter_context(Cluster(1))
+                machine.history |= {"engine": machine.nats.url, "replicas": 1}
+                machine.configure()
+            machine.room_name = "room"
+            return machine
+
+        yield make
+
+
+@pytest.fixture
+def machine(new_machine):
+    return new_machine()

@@ -1,0 +1,147 @@
+"""No single mistake destroys history, and every limit warns first."""
+
+import pytest
+
+from srpnode.config.applications import retention_s
+from srpnode.config.load import load
+from srpnode.history.pace import GRACE_S, Pace
+from tests.history.machines import DAY_S, clock, machine, new_machine
+from tests.history.stage import Stage, refusal, staged, until
+
+__all__ = ["clock", "machine", "new_machine"]
+
+YEAR_S = 365 * DAY_S
+
+
+async def wait(machine, clock, days):
+    clock.passed_s += days * DAY_S
+    await machine.expire()
+
+
+@pytest.mark.parametrize(
+    ("text", "days", "warning"),
+    [
+        ("30", 0, "no unit"),
+        ("6m", 0, "means minutes"),
+        ("10s", 0, "longer time"),
+        ("6M", 182, None),
+        ("6 months", 182, None),
+        ("1y", 365, None),
+    ],
+)
+def test_a_doubtful_retention_is_valid_with_a_warning(tmp_path, text, days, warning):
+    stage = Stage(tmp_path)
+    (application,) = stage.configure(history=text).application
+    warnings = [each for each in load(str(stage.file)).warnings if "history" in each]
+    assert retention_s(application) // DAY_S == days
+    assert [warning in each for each in warnings] == [True] * bool(warning)
+
+
+@staged
+async def test_a_shorter_retention_takes_effect_after_the_grace_period(machine, clock, capsys):
+    machine.configure(history="30d")
+    room = await machine.join()
+    old, _ = await room.fill(3)
+    await wait(machine, clock, 10)
+    new, _ = await room.fill(1)
+    await machine.change(history="9d")
+    assert "history is now 9 d, so about" in machine.conditions()["history_expiring"]
+    await wait(machine, clock, 6.9)
+    assert await (await machine.restart()).read_all() == old + new
+    await wait(machine, clock, 0.2)
+    assert await machine.opened.read_all() == new
+    assert not machine.conditions()
+    assert "of expired history of chat" in capsys.readouterr().err
+
+
+@staged
+async def test_purging_by_age_acts_at_once_and_ends_the_grace_period(machine, clock):
+    machine.configure(history="forever")
+    room = await machine.join()
+    old, _ = await room.fill(3)
+    await wait(machine, clock, 10)
+    new, _ = await room.fill(1)
+    room = await machine.change(history="5d")
+    result = await machine.command("purge", "--application=chat", "--older-than=5d")
+    assert result == {"purged_bytes": sum(map(len, old))}
+    assert await room.read_all() == new
+    await machine.expire()
+    assert not machine.conditions()
+    await wait(machine, clock, 5.1)
+    assert await room.read_all() == []
+
+
+@staged
+async def test_a_mistake_at_the_first_start_of_this_release_is_held_back_too(machine, clock):
+    records, _ = await (await machine.join()).fill(3)
+    await machine.aclose()
+    (machine.directory / "retention.json").unlink()
+    clock.passed_s += DAY_S
+    machine.configure(history="30")
+    assert await (await machine.join()).read_all() == records
+    assert "history_expiring" in machine.conditions()
+
+
+@staged
+async def test_purge_removes_records_from_the_future(machine, clock):
+    room = await machine.join()
+    clock.error_s = YEAR_S
+    await room.fill(1)
+    clock.error_s = 0
+    await room.fill(1)
+    await machine.command("purge", "--application=chat")
+    assert await room.read_all() == []
+
+
+@staged
+async def test_events_that_arrive_while_the_clock_is_behind_keep_their_time(machine, clock):
+    await machine.join()
+    await wait(machine, clock, 1)
+    clock.error_s = -YEAR_S
+    records, _ = await (await machine.restart()).fill(2)
+    assert "history_clock" in machine.conditions()
+    clock.error_s = 0
+    await wait(machine, clock, 6.9)
+    assert (await machine.opened.read_all(), machine.conditions()) == (records, {})
+
+
+def test_a_second_mistake_starts_the_grace_period_again():
+    pace = Pace(0, 30 * DAY_S)
+    pace.advance(0, 0, 7 * DAY_S)
+    pace.advance(6 * DAY_S, 6 * DAY_S, 7 * DAY_S)
+    pace.advance(6 * DAY_S, 0, 7)
+    assert (pace.grace_left_s, pace.retention_s) == (GRACE_S, 30 * DAY_S)
+
+
+@pytest.mark.parametrize("key", ["history_room_bytes", "history_source_bytes"])
+@staged
+async def test_a_limit_warns_first_and_names_the_setting_and_who_reached_it(machine, key):
+    machine.configure(**{key: 7_000})
+    room = await machine.join()
+    who = f"room {room.id.hex()}" if "room" in key else "address 192.0.2.1"
+    await room.fill(7)
+    assert not machine.conditions()
+    await room.fill(3)
+    assert machine.conditions() == {"history_low": f"{who} of chat uses more than 80 % of {key}"}
+    assert await refusal(room.append(room.make())) == "quota"
+    assert machine.conditions() == {"history_full": f"{who} of chat has reached {key}"}
+    assert (await machine.command())[0]["largest_rooms"][0]["room"] == room.id.hex()
+    await machine.change(**{key: 70_000})
+    assert not machine.conditions()
+
+
+@staged
+async def test_the_condition_of_a_full_room_ends_with_a_purge(machine):
+    machine.configure(history_room_bytes=1_000)
+    room = await machine.join()
+    assert await refusal(room.fill(2)) == "quota"
+    assert "history_full" in machine.conditions()
+    await machine.command("purge", "--application=chat")
+    await until(lambda: not machine.conditions())
+
+
+@staged
+async def test_an_address_near_its_share_of_open_rooms_is_named(machine, monkeypatch):
+    monkeypatch.setattr("srpnode.history.store.OPEN_ROOMS", 8)
+    await (await machine.join()).client.open("another")
+    assert machine.conditions()["history_busy"].startswith("address 192.0.2.1 uses")
