@@ -1,8 +1,8 @@
 """Measures history beside plain JetStream clients: python -m bench.history [ROW ...]
 
 Everything runs on loopback, with all clients in this process. Events have 200 bytes, and NATS has
-three servers. `missed`, `bulk` and `crowd` use the Python client, and `node` repeats `bulk` in
-Node.js. `process` and `servers` measure the service with bare protocol clients.
+three servers. `missed`, `latest`, `bulk` and `crowd` use the Python client, and `node` repeats
+`bulk` in Node.js. `process` and `servers` measure the service with bare protocol clients.
 """
 
 import argparse
@@ -30,6 +30,7 @@ from tests.node import node, web_dir
 SYSTEMS = {"sqlite": Sqlite, "nats": Nats, "plain": Plain}
 EVENTS = IDLE_CLIENTS = 10_000
 MEMBERS = 300
+LATEST = 50
 
 Rows = AsyncIterator[tuple[str, str]]
 System = Sqlite | Plain
@@ -61,6 +62,24 @@ async def missed(system: System, clients: AsyncExitStack) -> Rows:
         rooms, join = total, await system.connect(clients)
         taken_s = median([await time_reading(join, name, 20) for name in names])
         yield f"20 missed events among {total} rooms", f"{taken_s:.3f} s"
+
+
+async def latest(system: System, _: AsyncExitStack) -> Rows:
+    """The median of newcomers that alternate between the two rooms, each with its own client."""
+    if isinstance(system, Plain):
+        return
+    times: dict[int, list[float]] = {1_000: [], 1_000_000: []}
+    async with AsyncExitStack() as writer:
+        join = await system.connect(writer)
+        for count in times:
+            await system.add_records(f"latest-{count}", count - LATEST)
+            await (await join(f"latest-{count}", None))(make_events(LATEST))
+    for count in [*times] * 15:
+        async with AsyncExitStack() as newcomer:
+            join = await system.connect(newcomer, latest=LATEST)
+            times[count].append(await time_reading(join, f"latest-{count}", LATEST))
+    for count, taken_s in times.items():
+        yield f"the latest {LATEST} of {count} events in a room", f"{median(taken_s):.3f} s"
 
 
 async def bulk(system: System, clients: AsyncExitStack) -> Rows:
@@ -191,6 +210,7 @@ SCENARIOS = {
     "crowd": crowd,
     "process": process,
     "missed": missed,
+    "latest": latest,
 }
 
 

@@ -16,8 +16,8 @@ import nats
 from srpnode import Encryption, network
 from srpnode.config.load import load
 from srpnode.history import batches
-from srpnode.history.engine import START, Record, Room
-from srpnode.history.engines import database_path
+from srpnode.history.engine import START, Append, Record, Room
+from srpnode.history.engines import create_engine, database_path
 from srpnode.history.streams import subject_of
 from tests.history.cluster import Cluster
 from tests.history.stage import until
@@ -27,6 +27,7 @@ NAME = "bench"
 CLUSTER_ID = Encryption.create_cluster_id(NAME)
 EVENT_BYTES, RECORD_BYTES = 200, 760  # before and after sealing
 WINDOW = 256
+FILL_RECORDS = 100  # in one commit
 
 Listener = Callable[[bytes], object]
 Send = Callable[[list[bytes]], Awaitable[None]]
@@ -38,16 +39,17 @@ class Sqlite(AsyncExitStack):
 
     async def start(self, engine: str = "sqlite") -> None:
         lines = f'[history]\nengine = "{engine}"', f'[[application]]\nname = "{NAME}"'
-        site = Site(*lines, 'history = "7d"', "gossip = false", gateway=False)
+        limits = "gossip = false", "history_bytes = 0", "history_room_bytes = 0"
+        site = Site(*lines, 'history = "7d"', *limits, gateway=False)
         self.site = self.enter_context(site)
         await until(lambda: site.status()["history"]["ready"])
 
-    async def connect(self, stack: AsyncExitStack) -> Join:
+    async def connect(self, stack: AsyncExitStack, latest: int | None = None) -> Join:
         net = await network(cluster_id=CLUSTER_ID, peers=self.site.url)
         await stack.enter_async_context(net)
 
         async def join(name: str, listener: Listener | None) -> Send:
-            room = await net.subcluster(Encryption.create_shared_key(name))
+            room = await net.subcluster(Encryption.create_shared_key(name), latest=latest)
             if listener:
                 room.on("event", listener)
 
@@ -74,6 +76,16 @@ class Sqlite(AsyncExitStack):
                 INSERT INTO records SELECT NULL, 1, key, 1, zeroblob(16), time_ms, size, x'',
                     zeroblob(size) FROM rooms WHERE key > {last};
             """)
+
+    async def add_records(self, name: str, count: int) -> None:
+        """Fills a room through the engine. Nobody could open these records."""
+        room = Room(CLUSTER_ID, Encryption.create_key_pair(name).public_key)
+        engine, record = create_engine(load(str(self.site.node.file)).config), _filler()
+        await engine.prepare([])
+        for start in range(0, count, FILL_RECORDS):
+            numbers = range(start, min(start + FILL_RECORDS, count))
+            await engine.append(room, [Append(record._replace(id=n.to_bytes(16))) for n in numbers])
+        await engine.close()
 
 
 class Nats(Sqlite):
