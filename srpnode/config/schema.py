@@ -376,6 +376,10 @@ class Config:
     the bound address or that of the default route; if that is private, the one that [[peer]] see.
     Append :PORT if the first identity is published under another port; the others shift alike.
     """
+    private_network: bool = key(False)
+    """All clients are on this machine or its private network, so a private address causes no
+    warning. `srpnode run --web` then prints its start page instead of the bootstrap entries.
+    """
     state_dir: str = key(DEFAULT_STATE_DIR, form="path", restart=True)
     """Directory of identity keys, token secrets and saved peers. It holds no packets."""
     keep_alive: float = key(30.0, low=0.1, high=3_600, unit="seconds", restart=True)

@@ -179,7 +179,7 @@ def _addresses(status: Status, config: Config, clients: Sequence[str]) -> Found:
     if private == {interfaces.LOOPBACK} and identities[0].get("address6", "::1") != "::1":
         yield "no_ipv4", "only clients with IPv6 can reach this server"
         return
-    for address in sorted(private):
+    for address in () if config.private_network else sorted(private):
         yield "private_address", f"the advertised address {address} is not public"
     share_address = len(clients) >= PROXIED_CLIENTS and len(set(clients)) == 1
     if share_address and not private and interfaces.is_private(clients[0]):

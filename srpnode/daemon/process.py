@@ -148,7 +148,8 @@ class Daemon:
 
     def announce(self, files: tuple[str, ...]) -> None:
         """Prints or logs the identities, then tells systemd that the node is ready."""
-        entries = self._identities.entries()
+        entries, config = self._identities.entries(), self._identities.config
+        http = read_status(config.http) if config.http.pages else None
         if self._log.structured:
             for entry in entries:
                 text = (
@@ -156,12 +157,8 @@ class Daemon:
                     f"probe port {entry['probePort']}, peerId {entry['peerId']}"
                 )
                 self._log.write(journal.IDENTITY, text, fields={"peer": entry["peerId"]})
-        else:
-            print("Bootstrap entries for applications:", info.text(entries), sep="\n")
-            http = self._identities.config.http
-            if http.pages and (status := read_status(http)):
-                print(f"\nStart page: {status['url']}/srp/\n")
-            sys.stdout.flush()
+        elif not (http and config.private_network):
+            print("Bootstrap entries for applications:", info.text(entries), sep="\n", flush=True)
         for worker in self._identities.workers:
             if worker.ipv6_problem:
                 text = f"{worker.name}: serves IPv4 only: {worker.ipv6_problem}"
@@ -171,6 +168,9 @@ class Daemon:
         origin = ", ".join(files) or "embedded defaults"
         text = f"srpnode {__version__} serves {len(entries)} {what} after {took_s:.2f} s"
         self._log.write(journal.READY, f"{text}, configuration: {origin}")
+        if http and not self._log.structured:
+            self._tidy()  # warnings come first, so that the address is the last line
+            print(f"\nStart page: {http['url']}/srp/", flush=True)
         service.ready(self._identities.summary())
 
     def serve(self) -> None:
