@@ -35,3 +35,8 @@ def test_the_bundle_has_the_licences_of_its_libraries():
 
     assert (web_dir() / "node_modules/libsodium/LICENSE").read_text() in bundle
     assert (web_dir() / "node_modules/@noble/hashes/LICENSE").read_text() in bundle
+
+
+@pytest.mark.parametrize("name", ["hosted.js", "yjs.js", "receive.js"])
+def test_only_the_main_bundle_carries_libsodium(name):
+    assert "WebAssembly" not in (web_dir() / "dist" / name).read_text()

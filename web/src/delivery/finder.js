@@ -3,8 +3,8 @@
 import { fromHex, isEqual, toBytes } from '../base/bytes.js'
 import { startTimer } from '../base/clock.js'
 import { ClosedError, UnreachableError } from '../base/errors.js'
+import { checkLength } from '../base/keys.js'
 import { hexId } from '../base/parse.js'
-import { checkLength } from '../wire/seal.js'
 
 const TAG_BYTES = 8
 const EARLY_MS = 100 // until our first join has left

@@ -7,7 +7,8 @@ import { blake2b } from '@noble/hashes/blake2.js'
 import { sha256 } from '@noble/hashes/sha2.js'
 import sodium from 'libsodium-wrappers'
 import { concat, fromHex, randomBytes, toBytes, toHex, toText, toUint } from '../base/bytes.js'
-import { KeyLengthError, PlatformError } from '../base/errors.js'
+import { PlatformError } from '../base/errors.js'
+import { checkLength } from '../base/keys.js'
 import { Box } from './box.js'
 
 const SIGNATURE_BYTES = 64
@@ -34,17 +35,7 @@ sodiumReady.catch(() => {}) // the first call that needs it throws
 /** @param {Seed} [seed] */
 const seedBytes = (seed = randomBytes(32)) => (typeof seed === 'string' ? toBytes(seed) : seed)
 
-/**
- * @param {unknown} value
- * @param {number} size
- * @param {string} name
- */
-export function checkLength(value, size, name) {
-  if (!(value instanceof Uint8Array) || value.length !== size) {
-    throw new KeyLengthError(`${name}: ${size} bytes wanted; make one with Encryption`)
-  }
-  return value
-}
+export { checkLength }
 
 /** Makes ids and keys: always the same from one seed, random without a seed. */
 export class Encryption {
