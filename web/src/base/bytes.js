@@ -13,9 +13,9 @@ export function toHex(bytes) {
 
 /** @param {string} text an even number of hex digits */
 export function fromHex(text) {
-  return Uint8Array.from({ length: text.length / 2 }, (_, i) =>
-    parseInt(text.slice(2 * i, 2 * i + 2), 16)
-  )
+  const bytes = new Uint8Array(text.length >> 1)
+  for (let i = 0; i < bytes.length; i++) bytes[i] = parseInt(text.slice(2 * i, 2 * i + 2), 16)
+  return bytes
 }
 
 /** @param {string} text */
