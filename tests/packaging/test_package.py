@@ -551,7 +551,7 @@ def check_container_command(machine):
 
 @pytest.mark.usefixtures("repository")
 def test_a_gateway_for_browsers_comes_with_its_package(machine: Machine) -> None:
-    assert "apt install srpnode-web" in machine.run("srpnode", "web", check=False).stderr
+    assert "package srpnode-web" in machine.run("srpnode", "web", check=False).stderr
     apt(machine, "install", "srpnode-web")
     told = gateway(machine)
     assert told["port"] == 3515
