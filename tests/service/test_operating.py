@@ -1,0 +1,152 @@
+"""The three processes as one server: reload, pending restarts, status and doctor."""
+
+import json
+
+import pytest
+
+from tests.daemon.command import srpnode
+from tests.daemon.node import free_ports
+from tests.interop.waiting import eventually
+from tests.service.site import Site
+
+CHAT = "[[application]]", 'name = "chat"', 'history = "7d"'
+PRIVATE = "[access]", "require_token = true"
+LOCAL = "private_network = true"
+
+pytestmark = pytest.mark.xdist_group("operating")
+
+
+def configure(site, *lines, listen=""):
+    site.configure(*lines, top=LOCAL)
+    text = site.node.file.read_text()
+    site.node.file.write_text(text.replace("[[listen]]", f'[[listen]]\naddress6 = "::1"\n{listen}'))
+    return site
+
+
+@pytest.fixture(scope="module")
+def running():
+    with configure(Site()) as site:
+        yield site
+
+
+@pytest.fixture
+def site(running):
+    yield running
+    configure(running)
+    running.node.ask("reload")
+
+
+def run(site, *words):
+    return srpnode(*words, "-c", str(site.node.file))
+
+
+def conditions(site):
+    return {item["name"]: item["text"] for item in site.node.ask("status")["conditions"]}
+
+
+def findings(site, *words):
+    return {at["check"]: at for at in json.loads(run(site, "doctor", "--json", *words).stdout)}
+
+
+def test_reload_returns_when_every_process_has_the_change(site):
+    configure(site, *CHAT, *PRIVATE)
+    assert "application" in conditions(site)["reload_pending"]
+    assert site.node.http("/readyz?strict")[0] == 200
+
+    site.node.ask("reload")
+
+    assert "log" in json.loads(site.get("/srp/peers").body)
+    lines = run(site, "status").stdout.splitlines()
+    rows = dict(line.split(None, 1) for line in lines[1:])
+    assert len(lines) <= 10
+    assert (rows["health"], rows["URL"], rows["access"]) == ("healthy", site.url, "tokens required")
+    assert rows["clients"] == "0 peers, 0 gateway sessions"
+    assert rows["history"].startswith("sqlite, 0 B in 1 application")
+
+
+def test_the_gateway_follows_a_reload(site):
+    configure(site, listen='advertise6 = "2001:db8::9"')
+
+    site.node.ask("reload")
+
+    assert site.node.ask("status")["web"]["entry"]["address6"] == "2001:db8::9"
+
+
+def test_a_restart_stays_pending_until_the_process_that_uses_the_key_has_had_it():
+    with configure(Site(gateway=False)) as site:
+        (site.port,) = free_ports(1)
+        configure(site)
+        assert conditions(site) == {"restart_pending": "not in effect: http.listen"}
+
+        site.node.end()
+        site.node.start()
+        assert site.node.ask("reload")["restart"] == ["http.listen"]
+        assert conditions(site) == {"restart_pending": "not in effect: http.listen"}
+
+        site.service.end()
+        site.service.start()
+        assert conditions(site) == {}
+
+
+def test_reload_fails_while_one_process_cannot_read_the_file():
+    with Site(top=LOCAL, gateway=False) as site:
+        link = site.node.directory / "link.toml"
+        link.symlink_to(site.node.file)
+        site.service.end()
+        site.service.file = link
+        site.service.start()
+        link.unlink()
+
+        done = run(site, "reload")
+
+        assert done.returncode == 1
+        assert f"the HTTP service has not: {link}" in done.stderr
+        assert str(link) in conditions(site)["reload_failed"]
+        link.symlink_to(site.node.file)
+        site.node.ask("reload")
+        assert conditions(site) == {}
+
+
+def test_doctor_tries_history_under_each_name_and_a_new_token(site):
+    configure(site, *CHAT, *PRIVATE, "[history]", 'hosts = ["node.example.org"]')
+    site.node.ask("reload")
+    eventually(lambda: site.status()["history"]["ready"], "the engine")
+
+    found = findings(site)
+    assert (found["history of chat"]["state"], found["tokens of node"]["state"]) == ("fine", "fine")
+
+    history = findings(site, "--via", site.url)["history of chat"]
+    assert history["state"] == "bad"
+    assert "add 127.0.0.1 to history.hosts" in history["remedy"]
+
+    (site.node.directory / "state/node.secret").write_text("ab" * 32)
+    assert findings(site)["tokens of node"]["state"] == "bad"
+
+
+def test_publish_without_a_url_warns_that_history_has_nothing(site):
+    configure(site, *CHAT)
+    site.node.ask("reload")
+    publish = "publish", "news", "text", "--cluster=chat", "--subcluster=room"
+    hosts = ",".join(f"127.0.0.1:{port}" for port in site.node.ports[:2])
+
+    assert "nothing was stored in history" in srpnode(*publish, "--via", hosts, check=True).stderr
+    assert srpnode(*publish, "--via", hosts, "--no-history", check=True).stderr == ""
+    assert srpnode(*publish, "--via", site.url, check=True).stderr == ""
+
+
+def test_a_server_for_development_ends_its_output_with_the_start_page():
+    site = Site(top=LOCAL)
+    node, command = site.node, site.node.command
+    node.command = lambda *words: command(*words, "--web")
+    try:
+        node.start()
+        node.wait_for(f"Start page: {site.url}/srp/")
+        shown = len(node.lines)
+        assert node.ask("status")["conditions"] == []
+        node.end()
+    finally:
+        site.close()
+
+    assert "peerId" not in str(node.lines)
+    assert "not public" not in str(node.lines)
+    assert " stop: " in node.lines[shown]
