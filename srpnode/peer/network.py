@@ -21,6 +21,7 @@ from srpnode import parse
 from srpnode.core import logwire
 from srpnode.peer import compat
 from srpnode.peer.budget import Budget
+from srpnode.peer.clock import monotonic
 from srpnode.peer.crypto import Encryption, check_length
 from srpnode.peer.delivery import known
 from srpnode.peer.delivery.context import Context
@@ -30,7 +31,7 @@ from srpnode.peer.delivery.gossip import Gossip, Pace
 from srpnode.peer.delivery.handshake import Identity
 from srpnode.peer.delivery.log.client import LogClient
 from srpnode.peer.delivery.outbox import Outbox
-from srpnode.peer.delivery.publisher import Channels, Publisher
+from srpnode.peer.delivery.publisher import LOG_PATIENCE_S, Channels, Publisher
 from srpnode.peer.delivery.repair import Answer, Repair
 from srpnode.peer.delivery.room import WITHOUT_LOG, Room
 from srpnode.peer.delivery.rooms import Rooms
@@ -132,6 +133,7 @@ class Network(Emitter):
         self._rooms = rooms = Rooms(context, self._log, self.max_peers, self._budget)
         channels = Channels(self._log, self._gossip, self._connectivity, self._fallback)
         self._publisher = Publisher(context, self._outbox, channels)
+        self._gossip.is_log_stalled = self._is_log_stalled
         self._flusher = Flusher(context, self._publisher, self.access)
         self._repair = Repair(core, me.cluster_id, self._gossip.pace, rooms.joined)
         self._streams = Streams(me, core, rooms.joined)
@@ -476,6 +478,10 @@ class Network(Emitter):
 
     def _on_listing(self, service: Service) -> None:
         self._log.note_announcement(service.url, "log" in (service.listing or {}))
+
+    def _is_log_stalled(self) -> bool:
+        is_due = self._log.has_history is not False and bool(self._outbox.entries)
+        return is_due and monotonic() - self._publisher.appender.advanced_s > LOG_PATIENCE_S
 
     def _on_transport(self) -> None:
         self._rooms.set_transport(self.transport)

@@ -11,13 +11,15 @@ import pytest
 from aiohttp import web as server
 
 from srpnode import HistoryError, __version__
-from srpnode.core import logwire
+from srpnode.core import codec, logwire
+from srpnode.peer.delivery.gossip import Gossip, Pace
 from srpnode.peer.delivery.log.connection import PATIENCE_TICKS, TICK_S, Connection
 from srpnode.peer.delivery.outbox import Entry
 from srpnode.peer.tasks import cancel
 from srpnode.peer.transport import web
 from srpnode.peer.transport.proxy import proxy_for
 from tests.peer.conftest import asynchronous, eventually
+from tests.peer.test_packing import packer
 
 PROXIES = json.loads((Path(__file__).parents[1] / "policy/proxies.json").read_text())
 FRAME_OF_65535_BYTES = b"\x82\x7e\xff\xff"
@@ -96,3 +98,34 @@ async def test_a_part_gets_the_time_that_it_needs_at_16_kbit():
 
         assert link.count_ticks_until_timeout() * TICK_S == 15 + 32.5
         assert link.connection.upload_ticks * TICK_S == 32.5
+
+
+def gossip_for(seconds, receipt_s, is_log_stalled):
+    """The times at which the packets of a large event leave. receipt_s: None if none comes."""
+    gossip, sent, receipts = Gossip(Pace(1800)), [], []
+    packets = packer().pack("news", bytes(150_000))
+    gossip.add(Entry("news", bytes(32), [codec.encode(**packet) for packet in packets]))
+    gossip.is_log_stalled = lambda: is_log_stalled
+    for step in range(100 * seconds):
+        while receipts and receipts[0][0] <= step / 100:
+            gossip.confirm(receipts.pop(0)[1])
+        for entry, index in gossip.transmit(step / 100):
+            sent.append(step / 100)
+            if receipt_s and len(sent) % 20:
+                receipts.append((step / 100 + receipt_s, entry.ids[index]))
+    return gossip, sent
+
+
+def test_unconfirmed_gossip_leaves_the_link_to_a_stalled_log():
+    _, alone = gossip_for(30, None, is_log_stalled=False)
+    _, beside_log = gossip_for(30, None, is_log_stalled=True)
+
+    assert sum(at_s >= 10 for at_s in alone) == 10 * 32
+    assert sum(at_s >= 10 for at_s in beside_log) == 10
+
+
+@pytest.mark.parametrize("receipt_s", [0.04, 0.6])
+def test_gossip_completes_beside_a_stalled_log_while_receipts_come(receipt_s):
+    gossip, _ = gossip_for(8, receipt_s, is_log_stalled=True)
+
+    assert not gossip.entries

@@ -100,3 +100,19 @@ for (const size of [886, 887, 1816, 200_000]) {
     assert.deepEqual(b.heard, [text])
   })
 }
+
+test('unconfirmed gossip leaves the link to a stalled log', async () => {
+  const lab = new Lab()
+  const [a] = await lab.gather({})
+  const silent = () => Object.assign(new EventTarget(), { send() {}, close() {} })
+  a.net.log.use(['ws://one'], silent)
+  a.net.outbox.confirm = () => {} // all receipts are lost
+  a.room.emit('news', new Uint8Array(150_000))
+  await lab.pass(20_000)
+  const before = a.net.counters.publishes_retransmitted
+
+  await lab.pass(20_000)
+
+  const repeated = a.net.counters.publishes_retransmitted - before
+  assert.ok(repeated > 0 && repeated <= 10, `${repeated} retransmissions`)
+})

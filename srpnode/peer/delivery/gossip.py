@@ -3,12 +3,16 @@
 Packets leave at the pace that nodes accept. Small and large events have a queue each, and the
 queues take turns. When the oldest packet stays unconfirmed, the oldest few are sent again, and each
 confirmation makes room for the next.
+
+That pace is far above a slow link's, where it would starve the TCP connection of the log. So while
+the log is stalled, gossip keeps to a window: a timeout halves it, and a prompt receipt widens it.
 """
 
 from __future__ import annotations
 
 import math
 from collections import OrderedDict
+from collections.abc import Callable
 from itertools import islice
 
 from srpnode.peer.delivery.outbox import Entry
@@ -16,6 +20,7 @@ from srpnode.peer.delivery.outbox import Entry
 BURST = 32  # packets sent or repeated at once
 BURST_PAUSE_S = 0.008
 RETRY_S, RETRY_MAX_S = 0.5, 2.0
+PROMPT_S = 1.0
 
 
 class Pace:
@@ -55,9 +60,12 @@ class Gossip:
         self.entries: set[Entry] = set()
         self.receipts = 0
         self.was_throttled = False
+        self.is_log_stalled: Callable[[], bool] = lambda: False
+        self._window = BURST
         self._queues: list[OrderedDict[Entry, None]] = [OrderedDict(), OrderedDict()]  # by is_large
         self._was_large = True  # the last new packet
         self._in_flight: OrderedDict[bytes, tuple[Entry, int, float]] = OrderedDict()
+        self._answered_s: list[float] = []  # when the packets of the latest receipts were sent
         self._retry_s = RETRY_S
         self._overdue_s = -math.inf  # packets sent until then are repeated
         self._resume_s = -math.inf
@@ -65,7 +73,7 @@ class Gossip:
 
     @property
     def due_s(self) -> float:
-        return min(self._timeout_s(), self._resume_s if any(self._queues) else math.inf)
+        return min(self._timeout_s(), self._resume_s if self._may_send_new() else math.inf)
 
     def add(self, entry: Entry) -> None:
         if entry not in self.entries:
@@ -83,10 +91,12 @@ class Gossip:
         """Another peer has a packet. Returns and removes the event that this completes."""
         if packet_id not in self._in_flight:
             return None
-        entry = self._in_flight.pop(packet_id)[0]
+        entry, _, sent_s = self._in_flight.pop(packet_id)
+        self._answered_s.append(sent_s)
         entry.confirmed += 1
         self.receipts += 1
-        self._retry_s = RETRY_S
+        if not self._is_yielding():
+            self._retry_s = RETRY_S
         if entry.confirmed < len(entry.ids):
             return None
         self.remove(entry)
@@ -94,22 +104,34 @@ class Gossip:
 
     def transmit(self, now_s: float) -> list[tuple[Entry, int]]:
         """The packets to send now, each as its event and its index."""
+        prompt = sum(now_s - sent_s < PROMPT_S for sent_s in self._answered_s)
+        self._window = min(self._window + prompt, BURST)
+        self._answered_s.clear()
         if now_s >= self._timeout_s():
+            self._window = max(self._window // 2, 1)
             self._overdue_s = now_s - RETRY_S / 2
             self._retry_s = min(2 * self._retry_s, RETRY_MAX_S)
-        oldest = islice(self._in_flight.values(), BURST)
+        oldest = islice(self._in_flight.values(), self._window if self._is_yielding() else BURST)
         due = [(entry, index) for entry, index, sent_s in oldest if sent_s <= self._overdue_s]
-        while any(self._queues) and self._take_turn(now_s):
+        while self._may_send_new() and self._take_turn(now_s):
             queue = self._queues[not self._was_large] or self._queues[self._was_large]
             entry = next(iter(queue))
             self._was_large = entry.is_large
             due.append((entry, entry.sent))
+            self._in_flight[entry.ids[entry.sent]] = entry, entry.sent, now_s
             entry.sent += 1
             if entry.sent == len(entry.ids):
                 del queue[entry]
         for entry, index in due:
             self._in_flight[entry.ids[index]] = entry, index, now_s
         return due
+
+    def _is_yielding(self) -> bool:
+        return self._window < BURST and self.is_log_stalled()
+
+    def _may_send_new(self) -> bool:
+        is_full = self._is_yielding() and len(self._in_flight) >= self._window
+        return any(self._queues) and not is_full
 
     def _take_turn(self, now_s: float) -> bool:
         if now_s < self._resume_s:

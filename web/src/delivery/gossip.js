@@ -4,6 +4,10 @@
  * A packet waits for its turn in the publish rate, is sent along with a query for a receipt, and is
  * sent again until a receipt comes. Small and large events have a lane each, and the lanes take
  * turns, so a large event holds up no small one.
+ *
+ * That rate is far above a slow link's, where it would starve the TCP connection of the log. So
+ * while the log is stalled, retransmissions keep to a window: a timeout halves it, and a prompt
+ * receipt widens it.
  */
 
 import { toHex } from '../base/bytes.js'
@@ -14,6 +18,7 @@ const SMALL_PACKETS_MAX = 8
 const IN_FLIGHT_MAX = 32
 const RETRY_MS = 500
 const RETRY_MAX_MS = 2000
+const PROMPT_MS = 1000
 const RETRY_PART = 0.9 // of the rate limit: retransmissions cannot starve new packets
 const SUSPECT_TRIES = 4 // without a receipt, after which the MTU is measured again
 const SUSTAINED_PART = 0.6 // of a minute's packets; the rest is the burst
@@ -37,6 +42,9 @@ export class Gossip {
   turns = [this.small, this.large]
   /** @type {Set<Slot>} */
   inFlight = new Set()
+  window = IN_FLIGHT_MAX // retransmissions in RETRY_MAX_MS
+  repeatedMs = -Infinity
+  isLogStalled = () => false
 
   /**
    * @param {import('../core/core.js').Core} core
@@ -89,12 +97,17 @@ export class Gossip {
   confirm(packetId) {
     const slot = this.small.unconfirmed.get(packetId) ?? this.large.unconfirmed.get(packetId)
     if (slot) this.forget(slot)
+    if (this.clock.now() - slot?.sentMs < PROMPT_MS) {
+      this.window = Math.min(this.window + 1, IN_FLIGHT_MAX)
+    }
     return slot?.entry
   }
 
   work() {
     const now = this.clock.now()
+    const { size } = this.inFlight
     for (const slot of this.inFlight) if (now - slot.sentMs >= RETRY_MS) this.inFlight.delete(slot)
+    if (this.inFlight.size < size) this.window = Math.max(this.window >> 1, 1)
     this.retransmit(this.small, now)
     this.admit(now)
     this.retransmit(this.large, now)
@@ -107,6 +120,8 @@ export class Gossip {
   retransmit({ unconfirmed }, now) {
     for (const slot of unconfirmed.values()) {
       if (this.inFlight.size >= IN_FLIGHT_MAX || this.transmissions.wait(now)) return
+      const isEarly = now - this.repeatedMs < RETRY_MAX_MS / this.window
+      if (slot.tries && this.window < IN_FLIGHT_MAX && isEarly && this.isLogStalled()) continue
       if (!this.transmitIfDue(slot, now)) return
     }
   }
@@ -143,6 +158,7 @@ export class Gossip {
     if (packet.index <= 0) entry.packer.renewTag(packet)
     if (entry.expiresMs) packet.ttl = Math.max(1, Math.ceil(entry.expiresMs - clock.time()))
     if (tries) core.count('publishes_retransmitted')
+    if (tries) this.repeatedMs = now
     if (tries >= SUSPECT_TRIES) core.mtu.expireNodes()
     core.relay.publish(encode(packet), tries > 0)
     slot.tries++

@@ -84,6 +84,8 @@ export class Outbox {
     this.spool = spool
     this.failed = failed
     this.gossip = new Gossip(core, perMinute, () => this.warnOfThrottling())
+    this.gossip.isLogStalled = () =>
+      log.hasHistory !== false && this.entries.size > 0 && this.idleMs(-Infinity) > LOG_PATIENCE_MS
     this.appender = new Appender(log, {
       started: entry => this.isOwed(entry) || entry.release(),
       committed: (entry, cursor) => this.commit(entry, cursor),
