@@ -28,11 +28,13 @@ type Common = 'on' | 'off' | 'once' | 'events' | 'flush' | 'isClosed'
 declare function listMembers<T>(members: Record<Exclude<keyof T, Common>, 1>): void
 listMembers<Network>({
     ...{ clusterId: 1, peerId: 1, publicKey: 1, signingKeys: 1, subcluster: 1, subclusters: 1 },
-    ...{ close: 1, counters: 1, info: 1, isReady: 1, online: 1, ready: 1, transport: 1 }
+    ...{ close: 1, counters: 1, info: 1, isReady: 1, online: 1, ready: 1, transport: 1 },
+    forget: 1
 })
 listMembers<Subcluster>({
     ...{ id: 1, network: 1, peers: 1, emit: 1, stream: 1, startServer: 1, leave: 1 },
-    ...{ history: 1, hasHistory: 1, synced: 1, older: 1 }
+    ...{ history: 1, hasHistory: 1, synced: 1, older: 1, ordered: 1 },
+    ...{ allowsSnapshots: 1, snapshot: 1, find: 1 }
 })
 listMembers<Peer>({
     ...{ peerId: 1, publicKey: 1, capabilities: 1, reliable: 1, subcluster: 1 },
