@@ -246,7 +246,9 @@ class Connection:
             case "back":
                 return await log.back(request.before, request.limit)
             case "find":
-                return await log.find(request.event)
+                page = await log.find(request.event)
+                page.header["time_ms"] = self._store.now_ms(log.room.cluster)
+                return page
         return Page({}, await log.fetch(request.cursor, request.offset))
 
     def _refuse(self, error: LogError) -> Page:

@@ -88,7 +88,7 @@ class Store:
 
     def __init__(self, now_ms: Callable[[bytes], int], memory_bytes: int = UNLIMITED) -> None:
         """Transfers and open rooms get half of the memory each. `now_ms` takes a cluster."""
-        self._now_ms = now_ms
+        self.now_ms = now_ms
         half_bytes = memory_bytes // 2
         self.engine: Engine | None = None
         self.quotas: dict[bytes, Quota] = {}  # by cluster
@@ -157,7 +157,7 @@ class Store:
             raise LogError("denied", NO_SNAPSHOTS)
         record_id, event_id = logwire.check_record(data, *log.room)
         mark = event_id if request.mark else b""
-        record = Record(0, record_id, self._now_ms(log.room.cluster), len(data), mark, data)
+        record = Record(0, record_id, self.now_ms(log.room.cluster), len(data), mark, data)
         # Also over a limit the engine is asked, because a repeat must still be confirmed.
         exceeded = quota.find_exceeded(source, record.size, time.monotonic(), is_snapshot)
         limit = 0 if exceeded else quota.application.history_room_bytes or UNLIMITED

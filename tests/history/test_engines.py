@@ -120,7 +120,9 @@ async def test_find_returns_the_newest_marked_record_of_an_event(stage):
     for record in (old, new, old, room.make(event=bytes([1]) * 32)):
         await room.append(record, mark=True)
     await room.fill(3)
-    assert (await room.page("find", event=EVENT.hex()))["data"] == [new]
+    found = await room.page("find", event=EVENT.hex())
+    assert found["data"] == [new]
+    assert found["time_ms"] >= found["records"][0][1]
     assert (await room.page("find", event="ab" * 32))["data"] == []
     await stage.trim(room, await next_ms())
     assert (await room.page("find", event=EVENT.hex()))["data"] == []
