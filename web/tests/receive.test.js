@@ -1,9 +1,14 @@
 /** What the page that receives files makes of a listing. */
 
 import assert from 'node:assert/strict'
+import { execFileSync } from 'node:child_process'
+import { closeSync, mkdtempSync, openSync, rmSync, writeSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
 import { test } from 'node:test'
 import { Download } from '../examples/receive/download.js'
 import { Wire } from '../examples/receive/wire.js'
+import * as zip from '../examples/receive/zip.js'
 
 const entry = (path, kind = 'folder', text = '') => [path, kind, 0, 0o755, 0, text]
 
@@ -48,4 +53,28 @@ test('nothing can be unpacked through a link, even where case does not count', a
       assert.equal(links.map(it => it.path).join(), 'a/b/other', link)
     }
   }
+})
+
+test("Python's zipfile reads what follows a file above 4 GB", t => {
+  const folder = mkdtempSync(join(tmpdir(), 'zip-'))
+  t.after(() => rmSync(folder, { recursive: true }))
+  const file = openSync(`${folder}/a.zip`, 'w')
+  let position = 0
+  const write = bytes => (position += writeSync(file, bytes, 0, bytes.length, position))
+  const members = Object.entries({ large: 2 ** 32 + 5, small: 3 }).map(([path, size]) => {
+    const crc = zip.crc32(new Uint8Array(3))
+    const member = { path, kind: 'file', mode: 0o644, size, crc, at: position }
+    write(zip.header(member))
+    position += size // a hole, which takes no space
+    write(zip.trailer(member))
+    return member
+  })
+  write(zip.directory(members, position))
+  closeSync(file)
+
+  const program = `import zipfile; z = zipfile.ZipFile("a.zip")
+print(z.getinfo("large").file_size, z.read("small").hex())`
+  const printed = execFileSync('python3', ['-c', program], { cwd: folder })
+
+  assert.equal(`${printed}`, '4294967301 000000\n')
 })
