@@ -21,7 +21,7 @@ from srpnode.history.store import HistoryOffError, Store
 from srpnode.history.turns import Turn, Turns
 from srpnode.parse import ascii_host
 
-HELLO_S, IDLE_S, PART_S = 10, 120, 30
+HELLO_S, IDLE_S, PART_S = 10, 120, 120  # on a slow link, a part waits behind other records
 REQUEST_OVERHEAD_BYTES = 4_000  # of its task
 ROW_BYTES = 200  # of a record in the header of a page
 SPARE_TASKS = 8  # of a connection, which no budget counts
@@ -268,3 +268,5 @@ class Connection:
                 self._admission.count(len(message))
             with suppress(ConnectionError):
                 await self._send(message)
+            if self.cluster:  # on a slow link, the next request waits for this response
+                self.deadline_s = time.monotonic() + IDLE_S
