@@ -177,12 +177,14 @@ def faults_of_clients(clients, link):
 
 def wait_for_commits(clients):
     before = {client: len(client.said("confirmed")) for client in clients}
+    start_s = time.monotonic()
     for client in clients:
         eventually(
             lambda each=client: len(each.said("confirmed")) > before[each] or each.said("problem"),
             f"{client.name} commits again",
         )
         assert client.said("problem") == [], client.name
+        print(f"  {client.name} has committed after {time.monotonic() - start_s:.0f} s")
 
 
 def strike(servers, clients, link):
