@@ -146,7 +146,8 @@ class SqliteEngine:
 
     async def usage(self) -> dict[bytes, int]:
         is_low = self._free_bytes() < LOW_BYTES
-        self.warning = f"the disk of {self._database.path} is nearly full" if is_low else ""
+        where = f"{self._database.path}, in http.state_dir,"
+        self.warning = f"the disk of {where} is nearly full" if is_low else ""
         return dict(self._select("SELECT id, size FROM clusters"))
 
     async def rooms(self, cluster: bytes) -> AsyncIterator[Room]:

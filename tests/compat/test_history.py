@@ -58,3 +58,24 @@ def test_every_member_gets_each_committed_event_once(drivers, server, gossip):
         for name, driver in drivers.items():
             assert hear_all(room.join(driver), everything) == everything, name
             assert driver.errors() == []
+
+
+@pytest.mark.parametrize("name", ["old python", "old node"])
+def test_a_released_client_keeps_reading_a_room_that_a_snapshot_trims(drivers, name, tmp_path):
+    settings = "gossip = false", "history_snapshots = true"
+    with Site(*APPLICATION, *settings, gateway=False) as site, Room(site, drivers[name]) as room:
+        room.append("read")
+        present, absent = room.join(), room.join(state=str(tmp_path))
+        absent.hear("read")
+        absent.close()
+        room.append("missed")
+        present.hear("missed")
+        writer = room.join(drivers["new python"])
+        writer.hear("missed")
+
+        assert writer.snapshot(text="all", replaces=max(writer.cursors())) == ""
+        writer.commit("later")
+
+        assert hear_all(present, ["later"]) == ["all", "later", "missed", "read"]
+        assert hear_all(room.join(state=str(tmp_path)), ["later"]) == ["#gap", "all", "later"]
+        assert hear_all(room.join(), ["later"]) == ["all", "later"]

@@ -1,11 +1,13 @@
 """What history has removed, the real server gives to nobody; and clients can remove it."""
 
+import asyncio
 import signal
 import sqlite3
 from contextlib import closing
 
 import pytest
 
+from srpnode import network
 from srpnode.config.load import load
 from srpnode.core.logwire import position
 from srpnode.history.engines import database_path
@@ -13,6 +15,7 @@ from srpnode.peer.crypto import Encryption
 from tests.daemon.command import srpnode
 from tests.history.members import Room, start_driver
 from tests.interop.waiting import eventually
+from tests.manual.pages import blocks
 from tests.service.site import Site
 
 pytestmark = pytest.mark.xdist_group("history removed")  # they share a server
@@ -146,3 +149,23 @@ def test_a_damaged_record_is_a_gap(site, room):
     newcomer.hear()
     assert newcomer.older(count=5) == ["before"]
     newcomer.hear("#gap")
+
+
+def test_the_sample_of_the_manual_compacts_its_room(site):
+    (sample,) = (each for each in blocks("docs/history.md", "python") if "snapshot" in each)
+    exec(sample, names := {})
+
+    async def run():
+        cluster_id, key = Encryption.create_cluster_id("board"), Encryption.create_shared_key()
+        async with await network(cluster_id=cluster_id, peers=site.url) as net:
+            room = await net.subcluster(key, ordered=True)
+            keeping = asyncio.create_task(names["keep_total"](room))
+            for number in range(1, 102):
+                await room.emit("add", str(number))
+            await keeping
+        async with await network(cluster_id=cluster_id, peers=site.url) as net:
+            room = await net.subcluster(key)
+            await room.once("#synced")
+            return sorted(map(int, room.history()))
+
+    assert asyncio.run(run()) == [101, 5050]
