@@ -5,8 +5,6 @@ from srpnode.daemon.worker import FORGETTING
 from tests.core import inside
 from tests.core.world import World, only
 
-TTL_MS = 21_600_000
-
 
 def forget(world: World, data: bytes, age_s: int = 0) -> int:
     """Forgets the cluster of this packet."""
@@ -16,20 +14,17 @@ def forget(world: World, data: bytes, age_s: int = 0) -> int:
     return int(FORGETTING.unpack(question)[-1])
 
 
-def test_a_forgotten_packet_is_refused_hours_later_and_a_younger_one_stays() -> None:
+def test_a_forgotten_packet_is_refused_much_later_and_a_younger_one_stays() -> None:
     world = World()
-    sender, *_ = world.connect_many(4)
-    old = sender.publish(b"old", ttl=TTL_MS)
-    world.send(sender, old)
-    world.pass_time(3_600)
-    member, *_ = world.connect_many(4)
-    world.send(member, member.publish(b"young", ttl=TTL_MS))
+    sender, member, *_ = world.connect_many(4)
+    world.send(sender, old := sender.publish(b"old"))
+    world.advance(200)
+    world.send(member, member.publish(b"young"))
 
-    assert forget(world, old, age_s=1_800) == 1
-    world.advance(100)
-    world.pass_time(7_200)
-    member, *_ = world.connect_many(4)
+    assert forget(world, old, age_s=100) == 1
+    world.advance(1_800)
+    before = world.count("drop_duplicate")
 
     assert only(world.send(member, old), codec.PUBLISH) == []
-    assert world.cached() == 1
+    assert (world.cached(), world.count("drop_duplicate")) == (1, before + 1)
     inside.check(world.node)
