@@ -62,6 +62,8 @@ OVERRUN = Kind("overrun", "1b46c194672846cab54ea925c6924147", Level.WARNING, lim
 KERNEL = Kind("kernel", "d4fc82b6ff2543d696caafa37476886a", Level.WARNING)
 CLAIM = Kind("claim", "bfac3c15b4774b208a1f04e1ea95ab1d", Level.WARNING, limited=True)
 REFUSAL = Kind("refusal", "d1cb9ed190974366bfd19ee8c5b8f22b", Level.DEBUG, limited=True)
+TOKEN = Kind("token", "6c1f0b7e52d94a38b4e7a90d3f85c216", Level.INFO, limited=True)
+PROXY = Kind("proxy", "e3a85d19c4b7406f8d2a61f7b09c53e4", Level.WARNING, limited=True)
 BLOCK = Kind("block", "29796c82c5104c7886f3b9ac1304200a", Level.NOTICE)
 DROPS = Kind("drops", "69aa7b50aff54bc7a9a1cde3bb29f5bc", Level.INFO)
 PEER = Kind("peer", "2cf7bf9a064f48f386f51a02fa5da739", Level.DEBUG, limited=True)

@@ -3,9 +3,9 @@
 import time
 
 from srpnode.core import tokens
-from srpnode.daemon.journal import Journal, Kind, Level
+from srpnode.daemon import journal
+from srpnode.daemon.journal import Journal
 
-TOKEN = Kind("token", "6c1f0b7e52d94a38b4e7a90d3f85c216", Level.INFO, limited=True)
 REASONS = {
     "token_missing": "it has no access token",
     "token_invalid": "its token was not minted with the secret of one of this server's issuers",
@@ -34,7 +34,7 @@ def log_refusal(log: Journal, verdict: str, claims: str, address: str) -> bool:
     reason = REASONS[verdict].format(_describe(time.time() - expires_s))
     source = subject if is_proven else hash(address) % UNPROVEN_LINES
     log.write(
-        TOKEN,
+        journal.TOKEN,
         f"refused {who} at {where}: {reason}",
         source=f"{verdict} {source}",
         fields={"subject": subject, "address": where, "reason": verdict},

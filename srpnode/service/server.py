@@ -98,7 +98,7 @@ class Server:
             f"a client's address is that of the trusted proxy {client_of(request)}, so clients may "
             "share one limit: make every proxy pass on X-Forwarded-For (in Caddy: trusted_proxies)"
         )
-        self._log.write(journal.TROUBLE, text, "proxy", journal.Level.WARNING)
+        self._log.write(journal.PROXY, text)
 
     async def _serve_peers(self, request: web.BaseRequest) -> web.Response:
         if not (self.listing and self._web):
