@@ -124,10 +124,8 @@ class SqliteEngine:
         for start in range(0, len(rooms), ROOMS_AT_ONCE):
             group = rooms[start : start + ROOMS_AT_ONCE]
             await asyncio.gather(*(drop_older(self, room, before_ms) for room in group))
-        if time.monotonic() >= self._sweep_due_s:  # for drops that a crash has interrupted
-            query = f"SELECT key FROM rooms WHERE EXISTS (SELECT 1 FROM records WHERE {IS_DROPPED})"
-            for (key,) in await self._search(query):
-                await self._sweep(key)
+        if time.monotonic() >= self._sweep_due_s:
+            await self._sweep_all()
             self._sweep_due_s = time.monotonic() + SWEEP_S
         forgotten = cluster, min(before_ms, 1000 * time.time()) - 1000 * FLOOR_S
         is_swept = "NOT EXISTS (SELECT 1 FROM records WHERE room = rooms.key)"
@@ -160,6 +158,16 @@ class SqliteEngine:
     async def _search(self, query: str, *values: object) -> list[Any]:
         """Runs a query that may take too long for the event loop."""
         return await self._database.write(lambda db: db.execute(query, values).fetchall())
+
+    async def _sweep_all(self) -> None:
+        """Finishes the drops that a crash has interrupted. Commits pass between its steps."""
+        has_rows = f"EXISTS (SELECT 1 FROM records WHERE {IS_DROPPED})"
+        query = f"SELECT key, {has_rows} FROM rooms WHERE key > ? ORDER BY key LIMIT ?"
+        key = 0
+        while rows := await self._search(query, key, STEP_RECORDS):
+            for key, is_unfinished in rows:
+                if is_unfinished:
+                    await self._sweep(key)
 
     async def _sweep(self, room: int) -> None:
         while await self._database.write(lambda db: _delete_dropped(db, room)):
