@@ -15,7 +15,13 @@ from tests.history.members import Room
 from tests.node import node, web_dir
 from tests.service.site import Site
 
-APPLICATION = '[[application]]\nname = "chat"\nhistory = "30d"\ngossip = false'
+APPLICATION = """
+[[application]]
+name = "chat"
+history = "30d"
+history_source_bytes = "1GB"
+gossip = false
+"""
 EVENT_BYTES = 200
 MB = 1e6
 
