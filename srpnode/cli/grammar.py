@@ -1,6 +1,7 @@
 """The grammar of the command line: every command with its options."""
 
 import argparse
+import re
 import shutil
 import textwrap
 from collections.abc import Callable
@@ -50,6 +51,13 @@ def integer(low: int, high: int, kind: Callable[[str], int] = parse.count) -> Ca
 
 
 @reader
+def age(text: str) -> float:
+    """A duration whose unit is beyond doubt, because a slip would purge far too much."""
+    if not re.search(r"[A-Za-z]\s*$", text) or re.search(r"[\d\s]m\s*$", text):
+        raise parse.InputError('a time with a clear unit, like "30min", "90d" or "6mo"', text)
+    return float(TOKEN_TIME(text))
+
+
 def endpoint(text: str) -> tuple[str, int]:
     """(host, port) of HOST[:PORT]."""
     host, port = parse.endpoint(text)
@@ -167,7 +175,7 @@ COMMANDS: dict[str, tuple[str, tuple[Option, ...]]] = {
             ),
             option("--application NAME", "name or cluster ID; usage then lists its largest rooms"),
             option("--room ID", "purge or import only the room with this ID", reader(parse.hex_id)),
-            option("--older-than TIME", "purge only events of this age, such as 90d", TOKEN_TIME),
+            option("--older-than TIME", "purge only events of this age, such as 90d", reader(age)),
         ),
     ),
     "token": (

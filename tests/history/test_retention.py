@@ -2,6 +2,7 @@
 
 import pytest
 
+from srpnode.cli.main import parse_words
 from srpnode.config.applications import retention_s
 from srpnode.config.load import load
 from srpnode.history.pace import GRACE_S, Pace
@@ -69,6 +70,13 @@ async def test_purging_by_age_acts_at_once_and_ends_the_grace_period(machine, cl
     assert not machine.conditions()
     await wait(machine, clock, 5.1)
     assert await room.read_all() == []
+
+
+@pytest.mark.parametrize("age", ["90", "6m"])
+def test_purge_refuses_an_age_without_a_clear_unit(age, capsys):
+    with pytest.raises(SystemExit):
+        parse_words(["history", "purge", "--application=chat", "--older-than", age])
+    assert "a clear unit" in capsys.readouterr().err
 
 
 @staged
