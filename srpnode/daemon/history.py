@@ -35,6 +35,10 @@ def conditions(status: Figures) -> Iterator[tuple[str, str]]:
         yield "history_down", f"history is unavailable: {figures['error']}"
     elif figures["warning"]:
         yield "history_at_risk", figures["warning"]
+    if loss := figures.get("loss"):
+        yield "history_lost", loss
+    if defect := figures.get("defect"):
+        yield "history_unsound", defect
     for name, usage in figures["applications"].items():
         used, limit = usage["bytes"], usage["max_bytes"]
         if limit and used + FULL_MARGIN_BYTES > limit:

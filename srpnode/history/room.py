@@ -82,7 +82,9 @@ class RoomLog:
     async def verify(self, cursor: str) -> tuple[bool, str]:
         """Whether a cursor is still in the log or was dropped from it, and the one to ask next."""
         for attempt in range(ATTEMPTS):
-            bounds = await self._engine.bounds(self.room, certain=attempt > 0)
+            if attempt:  # only to end a failover: this floor would pass over missing records
+                await self._engine.bounds(self.room, certain=True)
+            bounds = await self._engine.bounds(self.room)
             is_dropped = position(cursor) < position(bounds.floor)
             if is_intact := is_dropped or await self._has_cursor(bounds, cursor):
                 break

@@ -1,0 +1,91 @@
+"""A service tells its operator when confirmations may not hold, or did not."""
+
+import asyncio
+import sqlite3
+from contextlib import closing
+
+import pytest
+
+from srpnode.daemon.history import conditions
+from srpnode.history.broker import Broker
+from srpnode.history.engine import Room
+from srpnode.history.jetstream import JetStreamEngine
+from srpnode.history.sqlite import SqliteEngine
+from srpnode.history.streams import stream_of, subject_of
+from tests.history.stage import next_ms, staged, until
+
+
+@pytest.fixture(autouse=True)
+def quick_polls(monkeypatch):
+    for engine in SqliteEngine, JetStreamEngine:
+        monkeypatch.setattr(engine, "poll_s", 0.1)
+
+
+def active(stage):
+    return dict(conditions({"http": {"history": stage.service.status()}}))
+
+
+async def lose_all(stage, room):
+    """Removes a room behind the service's back, as an engine that forgets would."""
+    if not stage.history:
+        with closing(sqlite3.connect(stage.directory / "history.sqlite")) as database:
+            database.executescript("DELETE FROM records; DELETE FROM rooms")
+        return
+    broker, key = Broker(stage.config.history), Room(room.client.cluster, room.id)
+    stage.push_async_callback(broker.close)
+    await broker.connect()
+    await broker.call(f"PURGE.{stream_of(key)}", {"filter": subject_of(key, ">")})
+
+
+@pytest.mark.parametrize("is_reopened", [False, True], ids=["reading", "reopened"])
+@staged
+async def test_a_log_that_goes_backwards_raises_a_condition(stage, is_reopened):
+    room = await stage.room()
+    _, cursors = await room.fill(3)
+    if is_reopened:
+        await room.ask("close")
+        await lose_all(stage, room)
+        await room.client.open(stage.room_name)
+    else:
+        waiting = asyncio.create_task(room.page(after=cursors[-1], wait=True))
+        await room.page()
+        await lose_all(stage, room)
+        assert (await waiting)["gap"]
+    await until(lambda: "history_lost" in active(stage))
+    assert f"{room.id.hex()} went backwards and lost event 3" in active(stage)["history_lost"]
+
+
+@staged
+async def test_a_log_that_regrows_after_a_loss_raises_it_too(sqlite):
+    room = await sqlite.room()
+    await room.fill(3)
+    await lose_all(sqlite, room)
+    await room.fill(5)
+    await until(lambda: "history_lost" in active(sqlite))
+
+
+@staged
+async def test_trimming_purging_and_unknown_cursors_are_no_loss(stage):
+    """Only the room's witness shows that the service has looked."""
+    room = await stage.room()
+    await room.fill(3)
+    await room.ask("close")
+    await stage.trim(room, await next_ms())
+    await room.client.open(stage.room_name)
+    await room.fill(2)
+    await stage.command("purge", "--application=chat", "--room", room.id.hex())
+    await room.page(after="9-0123456789abcdef")
+    (log,) = stage.service._store.rooms.values()
+    log.notify()
+    await until(lambda: log.witness.cursor.startswith("0-"))
+    assert not stage.service.status()["events"]["rewound"]
+
+
+@pytest.mark.xdist_group("nats")
+@staged
+async def test_an_old_version_of_nats_raises_a_condition(jetstream, monkeypatch):
+    await jetstream.serve()
+    assert "history_unsound" not in active(jetstream)
+    monkeypatch.setattr("srpnode.history.jetstream.SOUND_VERSION", (99,))
+    await jetstream.serve()
+    assert active(jetstream)["history_unsound"].startswith("NATS 2.")
