@@ -16,7 +16,10 @@ from srpnode.daemon.units import amount
 
 CRITICAL, WARNING = "critical", "warning"  # critical: clients are not being served
 PROXIED_CLIENTS = 4  # fewer at one private address may be the operator's own
-HISTORY_REMEDY = "raise that setting and reload, or purge with `srpnode history`"
+HISTORY_REMEDY = (
+    "raise that setting and reload, or purge with `srpnode history`; "
+    "Yjs documents need history_snapshots"
+)
 QUOTA_REMEDY = "raise limits.volume_bytes_per_month and reload, or wait for the next month"
 
 # name: (severity, remedy)
