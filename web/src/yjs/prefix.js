@@ -31,8 +31,7 @@ export async function findPrefix(archive, end, bytesMax) {
   for await (const record of listRecords(archive)) {
     if (positionOf(record.cursor) > positionOf(end) || prefix.bytes > bytesMax) break
     const eventId = await readEventId(archive, record)
-    if (eventId === null) return NO_PREFIX
-    prefix.isBlocked = !OURS.includes(eventId)
+    prefix.isBlocked = eventId !== null && !OURS.includes(eventId)
     if (prefix.isBlocked) break
     prefix.cursor = record.cursor
     prefix.bytes += record.size
@@ -53,7 +52,7 @@ async function* listRecords(archive) {
 }
 
 /**
- * Reads only the first packet, and decrypts nothing. Returns null if the record is gone.
+ * Reads only the first packet, and decrypts nothing. Returns null if the record is gone or damaged.
  * @param {Archive} archive
  * @param {import('../wire/logwire.js').Listed} record
  */

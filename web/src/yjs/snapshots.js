@@ -1,7 +1,7 @@
 /**
  * Decides when a document's log gets a snapshot, and which records that snapshot replaces.
  *
- * A snapshot renews a document before its records expire, halves a latecomer's download, and frees
+ * A snapshot renews a document before its records expire, shortens a latecomer's download, and frees
  * the space of older records if the operator allows that.
  */
 
@@ -76,12 +76,19 @@ export class Snapshots {
     return this.isWasteful(store.replica.bytes) || store.hasLeftovers()
   }
 
+  /** A snapshot that replaces nothing takes space itself, so it must be rarer. */
+  get wasteBytesMax() {
+    const { documentBytes, store } = this
+    if (!store.room.allowsSnapshots) return documentBytes + SLACK_BYTES
+    return Math.max(documentBytes / 2, SLACK_BYTES)
+  }
+
   /** @param {number} bytes  of records that a snapshot would make unnecessary */
   isWasteful(bytes) {
     const nowMs = this.store.log.clock.now()
-    const exceeds = () => bytes > 2 * this.documentBytes + SLACK_BYTES
+    const exceeds = () => bytes > this.documentBytes + this.wasteBytesMax
     if (bytes > SLACK_BYTES && (exceeds() || nowMs - this.measuredMs > MEASURE_MS)) {
-      this.documentBytes = Y.encodeStateAsUpdateV2(this.doc).length
+      this.documentBytes = measure(this.doc)
       this.measuredMs = nowMs
     }
     return exceeds()
@@ -100,6 +107,12 @@ export class Snapshots {
       return { records: encodeRecords(replica.doc, cursor), error }
     }
   }
+}
+
+/** @param {Y.Doc} doc  Its parts have the older encoding, which can be several times larger. */
+function measure(doc) {
+  const { length } = Y.encodeStateAsUpdateV2(doc)
+  return length < EVENT_BYTES_MAX ? length : Y.encodeStateAsUpdate(doc).length
 }
 
 /**
