@@ -75,7 +75,7 @@ export class SrpProvider {
     this.destroy = this.destroy.bind(this)
     doc.on('destroy', this.destroy)
     doc.on('update', this.noteUpdate)
-    if (this.options.connect ?? true) this.connect()
+    if (this.options.connect !== false) this.connect()
   }
 
   /** The name of `connected` in y-websocket. */
@@ -92,9 +92,21 @@ export class SrpProvider {
     return this.binding?.room ?? null
   }
 
-  /** Joins the room. The constructor calls it, unless the option `connect` is false. */
+  /**
+   * Joins the room. The constructor calls it, unless the option `connect` is false.
+   *
+   * With that option it returns nothing, as in y-websocket. Given a promise, Lexical puts off its
+   * disconnect() until after its next connect(), and stays offline.
+   * @returns {Promise<void>}
+   */
   connect() {
     this.shouldConnect = true
+    const joining = this.join()
+    return this.options.connect === false ? undefined : joining
+  }
+
+  /** @internal */
+  join() {
     return this.inTurn(async () => {
       if (this.binding) return
       const { password = '', network: given, disableBc } = this.options

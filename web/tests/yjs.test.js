@@ -424,7 +424,7 @@ test('the options and events of y-websocket work', async t => {
   await lab.pass(2000)
   assert.deepEqual([provider.room, provider.shouldConnect, heard], [null, false, []])
 
-  provider.connect()
+  assert.equal(provider.connect(), undefined)
   await lab.expect(() => provider.synced && provider.wsconnected)
   await lab.wait(provider.disconnect())
 
