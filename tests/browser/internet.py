@@ -117,16 +117,25 @@ class Server:
         for name in ("state", "web"):
             shutil.rmtree(self._directory / name)
 
-    def keep_history(self, *clusters: str) -> str:
-        """Restarts with a public HTTP service that has history, and returns its URL."""
+    def keep_history(self, *clusters: str, last: str = "") -> str:
+        """Restarts with a public HTTP service that has history, and returns its URL.
+
+        `last` has further settings of the last application.
+        """
         listen = f"{self.address}:3516"
         with self._config.open("a") as config:
             config.write(f'[http]\nlisten = "{listen}"\n')
             for i, name in enumerate(clusters):
                 config.write(f'[[application]]\nname = "a{i}"\ncluster = "{name}"\n')
                 config.write('history = "7d"\n')
+            config.write(f"{last}\n")
         self.serve_http()
         return f"http://{listen}"
+
+    def run(self, *words: str) -> None:
+        """Runs a command of srpnode on this server."""
+        command = self.namespace.enter([executable(), *words, "-c", str(self._config)])
+        subprocess.run(command, capture_output=True, timeout=60, check=True)
 
     def move(self, address: str) -> None:
         """Restarts with the same identities at a new address of the interface `wan`."""

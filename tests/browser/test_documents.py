@@ -11,7 +11,7 @@ import pytest
 from tests.browser.internet import CLUSTER, Internet
 from tests.browser.pages import PORT, Handler
 from tests.browser.test_visits import leave, sees, visit
-from tests.compat.release import WITHOUT_HISTORY
+from tests.compat.release import WITH_HISTORY, WITHOUT_HISTORY
 from tests.interop.waiting import eventually
 from tests.lab.conftest import laboratory
 from tests.lab.networks import allow_udp
@@ -27,6 +27,10 @@ OFFLINE = f"""table inet restriction {{ chain forward {{
     tcp dport {PORT} accept; tcp sport {PORT} accept
 }}; }}
 """
+TIGHT = "tight"  # the cluster of an application whose rooms hold only a few scribbles
+TIGHT_SETTINGS = "history_room_bytes = 100_000\nhistory_snapshots = true\ngossip = false"
+SCRIBBLE_BYTES = 12_000
+HOUR_MS = 3_600_000
 REACT_MAIN = """
 import { StrictMode } from 'react'
 import { createRoot } from 'react-dom/client'
@@ -42,7 +46,8 @@ createRoot(document.body).render(<StrictMode>{notes}</StrictMode>)
 @pytest.fixture(scope="module")
 def internet(laboratory):
     with Internet() as made:
-        made.url = made.server.keep_history(CLUSTER, "srpnode chat", "srpnode yjs")
+        clusters = CLUSTER, "srpnode chat", "srpnode yjs", TIGHT
+        made.url = made.server.keep_history(*clusters, last=TIGHT_SETTINGS)
         yield made
 
 
@@ -224,24 +229,35 @@ def test_a_released_provider_edits_along_and_its_document_enters_history(interne
     internet.server.start()
 
     assert Editor(pages[1], title, internet.url).load() == "stored new old"
+    # The restart has emptied the cache, and this edit refills it.
+    editor = Editor(renew(pages[1]), title, internet.url).wait(synced=True)
+    editor.do("type", text=" more")
+    editor.do("flush")
+    editor.do("close")
+    terminal = start_terminal(internet, WITHOUT_HISTORY.web)
+    Editor(terminal, title, internet.server.entries).wait(text="stored new old more")
+    terminal.close()
 
 
-def test_a_latecomer_has_all_that_was_shown_as_saved(internet, pages, title):
+def edit_through_faults(internet, pages, open_editor, released):
+    """Returns the words that were shown as saved."""
     draw = random.Random(int(os.environ.get("SEED", "1")))
-    editors = [Editor(page, title, internet.url).wait(synced=True) for page in pages]
+    editors = [*(open_editor(page).wait(synced=True) for page in pages), released]
     faults = ["close", "wait", "none", "none"] * 3 + ["server", "offline"] * 2
-    typed, saved, is_down, offline = [[], []], set(), False, None
+    typed, saved, is_down, offline = [[], [], []], set(), False, None
     for step, fault in enumerate(draw.sample(faults, len(faults))):
         i = draw.randrange(2)
-        typed[i].append(f"<{step}>")
-        editors[i].do("type", text=typed[i][-1])
+        for writer, word in ((i, f"<{step}>"), (2, f"<{100 + step}>")):
+            typed[writer].append(word)
+            editors[writer].do("type", text=word)
+        editors[i].do("scribble", size=SCRIBBLE_BYTES)
         home = internet.homes[pages[i].name]
         if fault == "wait" and not is_down and home is not offline:
             editors[i].wait(saved=True)
         for editor, words in zip(editors, typed, strict=True):
             saved.update(words if editor.do("look")["saved"] else [])
         if fault == "close":
-            editors[i], typed[i] = Editor(renew(pages[i]), title, internet.url), []
+            editors[i], typed[i] = open_editor(renew(pages[i])), []
         elif fault == "server":
             (internet.server.start if is_down else internet.server.kill)()
             is_down = not is_down
@@ -252,13 +268,40 @@ def test_a_latecomer_has_all_that_was_shown_as_saved(internet, pages, title):
             home.edge.run("nft", "-f", "-", stdin=OFFLINE)
             offline = home
     editors[0].wait(saved=True)
-    saved.update(typed[0])
-    leave(pages[1])
+    return saved | set(typed[0])
 
-    text = Editor(renew(pages[0]), title, internet.url).load()
 
-    assert saved
-    assert saved <= set(re.findall(r"<\d+>", text))
+def test_a_latecomer_has_all_that_was_shown_as_saved(internet, pages, title):
+    """The edits exceed the quota, the pages' clocks are wrong, and a provider of 0.3.0 joins in."""
+
+    def open_editor(page):
+        skew_ms = 9 * HOUR_MS * (1 if page is pages[0] else -1)
+        return Editor(page, title, internet.url, cluster=TIGHT, skewMs=skew_ms)
+
+    WITH_HISTORY.require()
+    terminal = start_terminal(internet, WITH_HISTORY.web)
+    released = Editor(terminal, title, internet.url, cluster=TIGHT).wait(synced=True)
+    saved = edit_through_faults(internet, pages, open_editor, released)
+    for page in pages:
+        renew(page)
+    released.do("close")
+
+    keeper = open_editor(pages[0])
+    assert saved <= set(re.findall(r"<\d+>", keeper.load()))
+    keeper.do("disconnect")
+    released = Editor(terminal, title, internet.url, cluster=TIGHT)
+    assert saved <= set(re.findall(r"<\d+>", released.load()))
+    terminal.close()
+
+    # A purge removes records as the end of their retention does.
+    internet.server.run("history", "purge", "--application", "a3")
+    latecomer = open_editor(pages[1])
+    assert (latecomer.load(), latecomer.do("look")["expired"]) == ("", True)
+    latecomer.do("close")
+    keeper.do("connect")
+    keeper.wait(synced=True).do("flush")
+    leave(pages[0])
+    assert saved <= set(re.findall(r"<\d+>", open_editor(pages[1]).load()))
 
 
 def test_the_chat_loads_older_messages_on_scrolling(internet, pages, title, monkeypatch):

@@ -2,10 +2,12 @@
 
 export function makeDesk({ Doc, Encryption, SrpProvider, network }) {
   const providers = new Map()
+  const { now } = Date
   let shared
   const actions = {
-    async open(_, { title, tab = title, isShared, peers, state }) {
-      const options = { clusterId: await Encryption.createClusterId('cluster'), peers, state }
+    async open(_, { title, tab = title, cluster = 'cluster', isShared, peers, state, skewMs }) {
+      if (skewMs) Date.now = () => now() + skewMs
+      const options = { clusterId: await Encryption.createClusterId(cluster), peers, state }
       const given = isShared ? { network: await (shared ??= network(options)) } : options
       const provider = new SrpProvider(title, new Doc(), given)
       provider.on('error', error => (provider.error = error.name))
@@ -16,11 +18,15 @@ export function makeDesk({ Doc, Encryption, SrpProvider, network }) {
       for (const title of titles) await actions.open(null, { title, ...how })
     },
     type: ({ doc }, { text }) => doc.getText().insert(doc.getText().length, text),
+    /** Makes the log grow, but not the document. */
+    scribble: ({ doc }, { size }) => void doc.getMap('sketch').set('lines', 'x'.repeat(size)),
+    disconnect: provider => provider.disconnect(),
+    connect: provider => provider.connect(),
     flush: provider => provider.flush(),
     close: provider => provider.destroy(),
-    look({ awareness, connected, doc, error = '', loaded = null, saved, synced }) {
+    look({ awareness, connected, doc, error = '', expired, loaded = null, saved, synced }) {
       const cursors = awareness.getStates().size
-      return { connected, cursors, error, loaded, saved, synced, text: `${doc.getText()}` }
+      return { connected, cursors, error, expired, loaded, saved, synced, text: `${doc.getText()}` }
     },
     async chat(_, { title, peers, count }) {
       const net = await network({
