@@ -1,6 +1,6 @@
 """Yjs documents with history, beside y-websocket, in Node.js on a used node. Needs root.
 
-python -m bench.documents [open] [paste] [crowd]
+python -m bench.documents [open] [aged] [paste] [crowd]
 """
 
 import subprocess
@@ -11,14 +11,15 @@ from tests.browser.internet import CLUSTER, Internet
 from tests.lab.link import REALISTIC
 from tests.node import installed, node, web_dir
 
-TIMEOUT_S = 300
+TIMEOUT_S = 900
 
 
 def main(names: list[str]) -> None:
     web_dir()
     with Internet(link=REALISTIC) as internet:
         server = internet.server
-        urls = [server.keep_history(CLUSTER), f"ws://{server.address}:{PORT}"]
+        url = server.keep_history(CLUSTER, last="history_snapshots = true")
+        urls = [url, f"ws://{server.address}:{PORT}"]
         settings = ["env", f"HOST={server.address}", f"PORT={PORT}"]
         rival = subprocess.Popen(
             server.namespace.enter([*settings, node(), "node_modules/y-websocket/bin/server.cjs"]),
@@ -38,4 +39,4 @@ def main(names: list[str]) -> None:
 
 
 if __name__ == "__main__":
-    main(sys.argv[1:] or ["open", "paste", "crowd"])
+    main(sys.argv[1:] or ["open", "aged", "paste", "crowd"])
