@@ -21,7 +21,14 @@ BUILT = Path(__file__).parents[2] / "build/nats/usr/sbin"
 class Cluster:
     """Runs in a `with` statement. `url` is for history.engine; `settings` go to every server."""
 
-    def __init__(self, size=3, settings="", store_bytes=None):
+    def __init__(self, size=3, settings="", store_bytes=None, pooling=False):
+        name = os.environ.get("SRPNODE_NATS", "nats-server")
+        self._program = shutil.which(name, path=f"{BUILT}:/usr/sbin")
+        if not self._program:
+            pytest.skip("nats-server is missing: make nats")
+        # With pooled routes, busy 2.10 servers that start at once may never see each other online.
+        has_pools = b"v2.9." not in subprocess.check_output([self._program, "-v"])
+        pool = ", pool_size: -1" if has_pools and not pooling else ""
         self.directory = Path(tempfile.mkdtemp(prefix="nats-"))
         ports = free_ports(3 * size)
         self.ports, self.routes, self._monitors = ports[::3], ports[1::3], ports[2::3]
@@ -41,7 +48,7 @@ class Cluster:
             ]
             if size > 1:
                 route = f'"127.0.0.1:{self.routes[index]}"'
-                lines.append(f"cluster {{ name: test, listen: {route}, routes: {peers} }}")
+                lines.append(f"cluster {{ name: test, listen: {route}, routes: {peers}{pool} }}")
             (self.directory / f"{index}.conf").write_text("\n".join(lines))
 
     def __enter__(self):
@@ -60,12 +67,8 @@ class Cluster:
         shutil.rmtree(self.directory)
 
     def start(self, index):
-        name = os.environ.get("SRPNODE_NATS", "nats-server")
-        program = shutil.which(name, path=f"{BUILT}:/usr/sbin")
-        if not program:
-            pytest.skip("nats-server is missing: make nats")
         base = self.directory / str(index)
-        command = [program, "-c", f"{base}.conf", "-l", f"{base}.log"]
+        command = [self._program, "-c", f"{base}.conf", "-l", f"{base}.log"]
         self.processes[index] = subprocess.Popen(command, group=self.groups.get(index))
 
     def kill(self, index):
