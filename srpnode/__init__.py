@@ -15,7 +15,7 @@ sys.meta_path.insert(0, MovedModules())
 
 # What programs use, by file of srpnode/peer. Each file is loaded when a program first uses it.
 _PARTS = {
-    "crypto": ("Encryption", "KeyPair"),
+    "crypto": ("Encryption", "KeyPair", "SealError"),
     "errors": (
         *("ClosedError", "KeyLengthError", "NetworkError", "NoPeersError", "NotReadyError"),
         *(

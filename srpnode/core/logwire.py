@@ -22,6 +22,7 @@ ROOMS_MAX = 1_024  # open on one connection
 ID_BYTES = 16
 START = "0-0000000000000000"  # the cursor before a room's first record
 RETRYABLE = frozenset({"busy", "unavailable"})
+ROLES = WRITER, READER = "writer", "reader"  # what only the owner of a room is
 
 _PREFIX = struct.Struct(">IH")
 _CURSOR = re.compile(r"(0|[1-9][0-9]{0,14})-[0-9a-f]{16}")
@@ -82,6 +83,16 @@ def decode(message: bytes) -> Frame:
 def room_challenge(nonce: bytes, cluster_id: bytes, room_id: bytes, host: str) -> bytes:
     """What a client signs with the room's private key."""
     return b"srp-log-open1" + nonce + cluster_id + room_id + host.encode()
+
+
+def owner_challenge(challenge: bytes) -> bytes:
+    """What the owner of a room signs."""
+    return b"srpnode\0" + challenge
+
+
+def owned_room_id(role: str, owner: bytes, room_key: bytes) -> bytes:
+    """It contains the room's rule, so nobody can open the room under another."""
+    return sha256(b"srpnode\0" + role.encode() + owner + room_key).digest()
 
 
 def position(cursor: object) -> int:

@@ -7,15 +7,13 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass
 
-from nacl.bindings import crypto_sign_open
-from nacl.exceptions import CryptoError
-
 from srpnode.core import logwire, tokens
 from srpnode.core.logwire import PART_BYTES, LogError
 from srpnode.history.admission import Admission, Applicant, Grant
 from srpnode.history.engine import EngineError, Room
 from srpnode.history.quota import source_of
 from srpnode.history.requests import Request, parse
+from srpnode.history.rights import Rights, prove
 from srpnode.history.room import Page, RoomLog
 from srpnode.history.store import HistoryOffError, Store
 from srpnode.history.turns import Turn, Turns
@@ -51,6 +49,7 @@ class Connection:
         self._nonce = os.urandom(32)
         self._host = ""
         self._rooms: dict[bytes, RoomLog] = {}
+        self._rights: dict[bytes, Rights] = {}  # in the open rooms
         self._tasks: set[asyncio.Task[None]] = set()
         self._waiting: dict[bytes, tuple[int, asyncio.Task[None]]] = {}  # by room
         self._upload: Upload | None = None
@@ -118,10 +117,12 @@ class Connection:
         elif request.op == "close":
             await self._end_wait(request.room)
             if request.room in self._rooms:
+                del self._rights[request.room]
                 await self._store.release(self._rooms.pop(request.room), self._source)
         elif request.op != "ping" or request.bypassed:
             if request.room not in self._rooms:
                 raise LogError("closed", "open the room first")
+            self._rights[request.room].check(request)
             if request.op == "ping":
                 self._store.count_bypassed(Room(self.cluster, request.room), request.bypassed)
             elif request.op != "append" or self._assemble(request):
@@ -146,15 +147,14 @@ class Connection:
             raise LogError("closed", "no hello has been accepted")
         challenge = logwire.room_challenge(self._nonce, self.cluster, request.room, self._host)
         await asyncio.sleep(0)  # a burst of signatures must not hold up other clients
-        try:
-            crypto_sign_open(request.proof + challenge, request.room)
-        except CryptoError:
-            raise LogError("denied", "the proof is wrong; check the room key") from None
+        rights = prove(request, challenge)
         if request.room not in self._rooms:
             if len(self._rooms) >= logwire.ROOMS_MAX:
                 raise LogError("quota", f"{logwire.ROOMS_MAX} rooms are open; leave one first")
             room = Room(self.cluster, request.room)
             self._rooms[request.room] = await self._store.open(room, self._source)
+        if rights.is_owner or request.room not in self._rights:
+            self._rights[request.room] = rights
 
     def _assemble(self, request: Request) -> bool:
         """Returns True once the request's body is a whole record."""
@@ -205,6 +205,7 @@ class Connection:
         else:
             self._store.buffers.take(self._source, len(request.body) + REQUEST_OVERHEAD_BYTES)
         turn = self._turns.start(request.id, request.follows) if request.op == "append" else None
+        request.is_letter = self._rights[request.room].writes_letters
         task = asyncio.create_task(self._run(request, log, is_waiting, turn))
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
@@ -245,6 +246,9 @@ class Connection:
                 return await (log.wait if request.wait else log.read)(request.after, request.limit)
             case "back":
                 return await log.back(request.before, request.limit)
+            case "erase":
+                await self._store.erase(log, request.cursor)
+                return EMPTY
             case "find":
                 page = await log.find(request.event)
                 page.header["time_ms"] = self._store.now_ms(log.room.cluster)

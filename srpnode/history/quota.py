@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from srpnode.config.applications import retention_s
 from srpnode.config.schema import Application
 from srpnode.history.engine import UNLIMITED
+from srpnode.history.shares import SOURCES_PER_INBOX
 
 DAY_S = 86_400
 SOURCES_MAX = 65_536  # beyond these, the source that has been idle longest is forgotten
@@ -63,12 +64,19 @@ class Quota:
         """0 means forever."""
         return retention_s(self.application)
 
+    @property
+    def share_bytes(self) -> int:
+        """What one source may hold in one inbox."""
+        limits = self.application
+        return (limits.history_room_bytes or limits.history_bytes or UNLIMITED) // SOURCES_PER_INBOX
+
     def terms(self) -> dict[str, int]:
         """The response to hello."""
         return {
             "retention_s": self.retention_s,
             "gossip": self.application.gossip,
             "snapshots": self.application.history_snapshots,
+            "owners": True,
         }
 
     def find_exceeded(

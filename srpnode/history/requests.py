@@ -12,6 +12,7 @@ REQUIRED = {
     "close": ("room",),
     "append": ("room",),
     "snapshot": ("room", "replaces"),
+    "erase": ("room", "cursor"),
     "read": ("room",),
     "back": ("room",),
     "find": ("room", "event"),
@@ -19,6 +20,7 @@ REQUIRED = {
     "ping": (),
 }
 HEX_BYTES = {"cluster": 32, "room": 32, "event": 32, "proof": 64}
+HEX_BYTES |= {"owner": 32, "key": 32, "owner_proof": 64}
 HOST_MAX = 253
 ACCESS_MAX = 64
 
@@ -35,6 +37,10 @@ class Request:
     access: tuple[str, bytes] = ("", b"")  # claims and proof
     room: bytes = b""
     proof: bytes = b""
+    role: str = ""
+    owner: bytes = b""
+    key: bytes = b""
+    owner_proof: bytes = b""
     event: bytes = b""
     after: str | None = None
     before: str | None = None
@@ -48,6 +54,7 @@ class Request:
     mark: bool = False
     wait: bool = False
     partial: bool = False
+    is_letter: bool = False  # no key: the service notes that the inbox is another's
 
 
 def parse(frame: Frame) -> Request:
@@ -72,6 +79,9 @@ def parse(frame: Frame) -> Request:
         raise LogError("too_large", f"a record has at most {limits}")
     if op == "read" and not request.limit:
         raise LogError("malformed", "read needs a limit of at least 1")
+    rule = request.role, request.owner, request.key
+    if op == "open" and (any(rule) or request.owner_proof) and not all(rule):
+        raise LogError("malformed", "a room with an owner needs the keys role, owner and key")
     if op != "snapshot":
         request.replaces, request.partial = None, False
     request.limit = min(request.limit, logwire.PAGE_RECORDS)
@@ -93,6 +103,8 @@ def _convert(key: str, value: Any) -> object:
     elif key == "access":
         value = value["claims"], bytes.fromhex(value["proof"])
         is_valid = isinstance(value[0], str) and max(map(len, value)) <= ACCESS_MAX
+    elif key == "role":
+        is_valid = value in logwire.ROLES
     elif key == "host":
         is_valid = isinstance(value, str) and len(value.encode()) <= HOST_MAX
     else:

@@ -11,6 +11,7 @@ from srpnode.history.engine import STALE, UNLIMITED, Append, Engine, EngineError
 from srpnode.history.quota import LOW_PERCENT, Quota
 from srpnode.history.requests import Request
 from srpnode.history.room import RoomLog
+from srpnode.history.shares import Share, Shares
 from srpnode.history.turns import Turn
 from srpnode.history.witness import ClosedRooms
 
@@ -31,7 +32,9 @@ EVENTS = (
         "application_full",
         "room_full",
         "source_full",
+        "share_full",
         "snapshots",
+        "erased",
         "damaged",
         "bypassed",
         "rewound",
@@ -41,6 +44,7 @@ FULL = {
     "application": "the application's history is full; the operator can raise history_bytes",
     "room": "the room's history is full; the operator can raise history_room_bytes",
     "source": "this address has stored too much today; the operator can raise history_source_bytes",
+    "share": "this address has filled its share of the inbox; try again when its owner erases it",
 }
 NO_SNAPSHOTS = "this application has no snapshots; the operator can set history_snapshots = true"
 STALE_SNAPSHOT = "the room no longer has the cursor to replace; read on, and make a new snapshot"
@@ -103,6 +107,7 @@ class Store:
         self.write_error = "", 0.0  # and when; cleared by the next commit
         self.loss = "", 0.0  # the last log that went backwards, and when
         self._closed = ClosedRooms()
+        self._shares = Shares()
         self._openings = Budget(OPEN_ROOMS, half_bytes // OPEN_ROOM_BYTES, "open rooms")
 
     @property
@@ -150,6 +155,16 @@ class Store:
         self.events["damaged"] += 1
         self.quota_of(room.cluster).damaged = room.id.hex(), time.monotonic()
 
+    async def erase(self, log: RoomLog, cursor: str) -> None:
+        """It may be repeated, also after a later cursor was erased."""
+        if logwire.position(cursor) > await self._floor_of(log):
+            await log.drop(cursor)
+            self.events["erased"] += 1
+
+    async def _floor_of(self, log: RoomLog) -> int:
+        assert self.engine is not None  # the room is open
+        return logwire.position((await self.engine.bounds(log.room)).floor)
+
     async def append(self, log: RoomLog, source: bytes, request: Request, turn: Turn) -> str:
         """Checks and commits a record, and returns its cursor."""
         quota, data = self.quota_of(log.room.cluster), request.body
@@ -158,11 +173,18 @@ class Store:
         record_id, event_id = logwire.check_record(data, *log.room)
         mark = event_id if request.mark else b""
         record = Record(0, record_id, self.now_ms(log.room.cluster), len(data), mark, data)
+        is_letter = request.is_letter
+        share = self._shares.of(log.room, source) if is_letter else Share()
+        if is_letter and share.used_bytes + record.size > quota.share_bytes:
+            share.drop(await self._floor_of(log))
         # Also over a limit the engine is asked, because a repeat must still be confirmed.
         exceeded = quota.find_exceeded(source, record.size, time.monotonic(), is_snapshot)
+        if is_letter and share.used_bytes + record.size > quota.share_bytes:
+            exceeded = exceeded or "share"
         limit = 0 if exceeded else quota.application.history_room_bytes or UNLIMITED
         reserved, stored = 0 if exceeded else record.size, None
         quota.reserve(source, reserved, time.monotonic())
+        share.pending_bytes += reserved
         try:
             stored = await log.append(
                 Append(record, limit, request.replaces, request.partial), turn
@@ -172,8 +194,11 @@ class Store:
             raise
         finally:
             quota.settle(source, reserved, time.monotonic(), bool(stored and stored.is_new))
+            share.pending_bytes -= reserved
         if stored is STALE:
             raise LogError("gone", STALE_SNAPSHOT)
+        if is_letter and stored and stored.is_new:
+            share.add(logwire.position(stored.cursor), record.size, quota.share_bytes)
         refused_bytes = 0 if stored else record.size
         quota.note_source(source, refused_bytes if exceeded == "source" else 0, time.monotonic())
         if stored.is_new if stored else not exceeded:

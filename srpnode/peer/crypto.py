@@ -74,6 +74,46 @@ class Encryption:
             seed = Encryption.create_shared_key(seed)
         return KeyPair(*bindings.crypto_sign_seed_keypair(check_length(seed, 32, "seed")))
 
+    @staticmethod
+    def seal(data: bytes | str, public_key: bytes) -> bytes:
+        """Encrypts for the owner of an Ed25519 key: libsodium's sealed box, 48 bytes longer.
+
+        Anybody can make such a box, so it does not tell who did. Raises KeyLengthError.
+        """
+        plain = data.encode() if isinstance(data, str) else bytes(memoryview(data))
+        return bytes(bindings.crypto_box_seal(plain, _to_x25519(public_key, "public_key")))
+
+    @staticmethod
+    def open(box: bytes, keys: KeyPair) -> bytes:
+        """The reverse of seal(). Raises SealError, KeyLengthError."""
+        private_key = check_length(getattr(keys, "private_key", b""), 64, "keys.private_key")
+        public = _to_x25519(keys.public_key, "keys.public_key")
+        secret = bindings.crypto_sign_ed25519_sk_to_curve25519(private_key)
+        try:
+            return bytes(bindings.crypto_box_seal_open(bytes(memoryview(box)), public, secret))
+        except CryptoError as error:
+            raise SealError("the box was sealed for another key, or was changed") from error
+
+
+def check_public_key(value: bytes, name: str) -> bytes:
+    """Returns the value as bytes. Raises KeyLengthError if it is no Ed25519 public key."""
+    _to_x25519(value, name)
+    return bytes(value)
+
+
+def check_key_pair(keys: KeyPair) -> KeyPair:
+    """Raises KeyLengthError if its two keys do not belong together."""
+    if Encryption.create_key_pair(check_length(keys.private_key, 64, "private_key")[:32]) != keys:
+        raise KeyLengthError("not a key pair; make one with srpnode.Encryption")
+    return keys
+
+
+def _to_x25519(public_key: bytes, name: str) -> bytes:
+    try:
+        return bindings.crypto_sign_ed25519_pk_to_curve25519(check_length(public_key, 32, name))
+    except CryptoError:
+        raise KeyLengthError(f"{name}: not a public key; pass that of a key pair") from None
+
 
 def _to_bytes(seed: str | bytes | None) -> bytes:
     if seed is None:

@@ -51,6 +51,18 @@ class Client:
         await room.ask("open", proof=self.prove(room.id, keys))
         return room
 
+    async def open_owned(self, role, owner, name="room", signer=None):
+        """`signer` makes the owner's proof."""
+        keys = Encryption.create_key_pair(name)
+        room = OpenRoom(self, logwire.owned_room_id(role, owner, keys.public_key))
+        header = {"role": role, "owner": owner.hex(), "key": keys.public_key.hex()}
+        if signer:
+            challenge = logwire.room_challenge(self.nonce, self.cluster, room.id, self.host)
+            proof = sign_whole(logwire.owner_challenge(challenge), signer.private_key)
+            header["owner_proof"] = proof.hex()
+        await room.ask("open", proof=self.prove(room.id, keys), **header)
+        return room
+
     async def _read(self):
         async for message in self.socket:
             frame = logwire.decode(message.data)

@@ -30,7 +30,12 @@ async def test_nothing_is_stored_until_an_application_asks(sqlite):
     assert "does not exist" in await sqlite.command()
     assert list(sqlite.directory.iterdir()) == [sqlite.file]
     await history.reload(sqlite.configure(history="forever", gossip=False))
-    assert (await sqlite.connect()).terms == {"retention_s": 0, "gossip": False, "snapshots": False}
+    assert (await sqlite.connect()).terms == {
+        "retention_s": 0,
+        "gossip": False,
+        "snapshots": False,
+        "owners": True,
+    }
 
 
 @staged

@@ -20,17 +20,28 @@ from typing import TYPE_CHECKING, Any
 
 from srpnode.core import codec, logwire
 from srpnode.peer.clock import monotonic, wall_ms, wall_s
-from srpnode.peer.crypto import Encryption, KeyPair, Sealer, SealError, check_length, sign, verify
+from srpnode.peer.crypto import (
+    SIGNATURE_BYTES,
+    Encryption,
+    KeyPair,
+    Sealer,
+    SealError,
+    check_length,
+    sign,
+    verify,
+)
 from srpnode.peer.errors import TooLargeError
 from srpnode.peer.message import Message
 from srpnode.peer.wire.authorship import Proof, read_proof, tagged_part, was_altered
 from srpnode.peer.wire.history import Seen, Trace, clock_at, make_trace
+from srpnode.peer.wire.ownership import Rule
 from srpnode.peer.wire.reassembly import Composer
 
 if TYPE_CHECKING:
     from srpnode.core.codec import Frame
 
 PACKET_BYTES = codec.FRAGMENT_BYTES  # of an event in one packet
+SEAL_BYTES = 160  # two sealed boxes and a signature
 MESSAGE_BYTES_MAX = 8_000_000  # half of a default cache, which must hold a whole message
 EVENT_AGE_S_MAX = 21_600.0  # peers keep a packet for six hours
 TAG_AGE_S_MAX = EVENT_AGE_S_MAX + 86_400  # clocks may be a day apart
@@ -46,13 +57,16 @@ Value = bytes | bytearray | memoryview | str | dict[str, Any] | list[Any]
 class Packer:
     """Packs and unpacks the events of one subcluster."""
 
-    def __init__(self, cluster_id: bytes, shared_key: bytes, signing_keys: KeyPair) -> None:
+    def __init__(
+        self, cluster_id: bytes, shared_key: bytes, signing_keys: KeyPair, rule: Rule | None = None
+    ) -> None:
         keys = Encryption.create_key_pair(check_length(shared_key, 32, "shared_key"))
-        self.subcluster_id = keys.public_key
+        self.subcluster_id = rule.room_id(keys.public_key) if rule else keys.public_key
         self.unopened = 0  # messages that the key did not open
         self.publish_age_max_s = TAG_AGE_S_MAX  # of a valid tag
         self._cluster_id = cluster_id
-        self._signing_keys = signing_keys
+        self._signing_keys = rule.keys if rule and rule.keys else signing_keys
+        self._rule = rule
         self._sealer = Sealer(keys)
         # The digest of each event, alone and with the hash of its fields. Another member may send a
         # copy as its own: that is another event.
@@ -68,16 +82,21 @@ class Packer:
         ttl_s: float | None = None,
         route: tuple[bytes, ...] = (),
         position: tuple[int, bytes] = (1, b""),
+        *,
+        signs_constant: bool = False,
     ) -> list[dict[str, Any]]:
         """The packets of an event, as arguments of codec.encode().
 
         route    the peerIds of receiver and sender, if the event is streamed and not published
         position the clock of a published event, and the packetId of its parent if it has one
+        signs_constant   `sig` does not depend on the payload, so it confirms no guess of it
         """
         event_id = hash_name(event)
         if ttl_s is not None and not 0 < ttl_s <= EVENT_AGE_S_MAX:
             raise ValueError(f"ttl_s: more than 0, at most {EVENT_AGE_S_MAX:g} seconds")
         plain = to_bytes(value)
+        if self._rule:
+            plain = self._rule.wrap(plain, self._signing_keys.public_key)
         sealed = self._sealer.seal(plain)
         time_ms = wall_ms()
         common = {
@@ -86,7 +105,9 @@ class Packer:
             "subcluster_id": self.subcluster_id,
             "usr1": event_id,
             "usr2": self._signing_keys.public_key,
-            "sig": sign(plain, self._signing_keys.private_key),
+            "sig": sign(
+                b"" if signs_constant or self._rule else plain, self._signing_keys.private_key
+            ),
             "ttl": codec.TTL_MS if ttl_s is None else max(1, round(1000 * ttl_s)),
             **(
                 {"usr3": route[0], "usr4": route[1], "hops": 1} if route else {"clock": position[0]}
@@ -125,13 +146,24 @@ class Packer:
         return message
 
     def open_record(self, record: bytes) -> Message | None:
-        """The event in a record of the log, however old. None if no member has made it."""
+        """The event in a record of the log, however old. None if its maker had no right to."""
         with suppress(logwire.LogError, ValueError, codec.Malformed):
             first, *fragments = map(codec.decode, logwire.split_record(record))
             sealed = b"".join(each["message"] for each in fragments or [first])
             if self._vouched_digest(first) == sha256(sealed).digest():
-                return self._decrypt(first, sealed, _tag_time_ms(first), is_logged=True)
+                message = self._decrypt(first, sealed, _tag_time_ms(first), is_logged=True)
+                return self._apply(self._rule, message) if self._rule else message
         return None
+
+    def _apply(self, rule: Rule, message: Message) -> Message:
+        """Raises SealError."""
+        try:
+            opened = Message(rule.unwrap(message, message.author))
+        except SealError:
+            self.unopened += 1
+            raise
+        opened.__dict__ = message.__dict__
+        return opened
 
     def recall(self, record: bytes) -> Trace | None:
         """The trace of a record's event if we already have it. The first packet is enough."""
@@ -235,7 +267,11 @@ class Packer:
             _set_position(message, first, digest, tag_ms, is_own=own is not None)
         # The author's proof covers more than `sig`. But another `sig` must not make a copy new.
         is_proved = own is not None or (is_logged and message.author and digest not in self.seen)
-        message.signed = bool(is_proved) or verify(message, first["sig"], first["usr2"])
+        message.signed = (
+            bool(is_proved)
+            or verify(message, first["sig"], first["usr2"])
+            or bool(message.author and verify(b"", first["sig"], first["usr2"]))
+        )
         message.verified = message.signed and bool(tag_ms)
         if not message.verified:
             message.author = None
@@ -287,6 +323,13 @@ def hash_name(event: str) -> bytes:
 @lru_cache
 def _hash_text(text: str) -> bytes:
     return sha256(text.encode()).digest()
+
+
+def has_constant_signature(datagrams: list[bytes]) -> bool:
+    """Whether `sig` fails for a reader that checks it against the payload."""
+    first = codec.decode(datagrams[0])
+    is_long = len(datagrams) > 1 or len(first["message"]) > SEAL_BYTES + SIGNATURE_BYTES
+    return is_long and verify(b"", first["sig"], first["usr2"])
 
 
 def has_old_tag(datagram: bytes) -> bool:
