@@ -285,7 +285,8 @@ def test_expose_waits_for_its_node(srpnode, service):
         assert patient.line().startswith("srp")
 
 
-def test_the_program_of_the_manual_talks_to_itself(via):
+def test_the_program_of_the_manual_talks_to_itself(via, monkeypatch):
+    monkeypatch.setenv("ROOM_KEY", "lobby")
     page = (Path(__file__).parents[2] / "docs/streams.md").read_text()
     program = re.findall(r"```python\n(.*?)```", page, re.DOTALL)[0]
     assert '["127.0.0.1:3511", "127.0.0.1:3512"]' in program

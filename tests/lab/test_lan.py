@@ -93,7 +93,9 @@ async def test_members_of_a_lan_need_no_server_and_announce_no_room():
         late = await srpnode(stack, one, "listen", "--lan")
         await late.prints("data", "stored")
         page = (Path(__file__).parents[2] / "docs/lan.md").read_text()
-        await Command().start(stack, two, "-c", re.search(r"```python\n(.*?)```", page, re.S)[1])
+        program = re.search(r"```python\n(.*?)```", page, re.S)[1]
+        program = program.replace('os.environ["ROOM_KEY"]', repr(ROOM))
+        await Command().start(stack, two, "-c", program)
         await listener.prints("data", "hello, neighbour")
         late.process.terminate()
         await listener.prints("leave", late.values("peerId")[0])

@@ -17,6 +17,11 @@ pytestmark = pytest.mark.end_to_end
 HELLO, LOBBY = Encryption.create_cluster_id("hello"), Encryption.create_shared_key("lobby")
 
 
+@pytest.fixture(autouse=True)
+def room_key(monkeypatch):
+    monkeypatch.setenv("ROOM_KEY", "lobby")
+
+
 def save(number, node, path):
     code = blocks("docs/embedding.md", "python")[number]
     path.write_text(code.replace('["http://127.0.0.1:3516"]', repr(node.peers)))
