@@ -261,11 +261,14 @@ const seeds = numbers(Number(process.env.SEEDS ?? 1))
 for (const [seed, history] of seeds.flatMap(seed => [100_000, 0].map(ms => [seed, ms]))) {
   const kind = history ? 'with history' : 'in caches'
   test(`a latecomer has all that was shown as saved, ${kind}, seed ${seed}`, async t => {
-    const lab = startLab(t, { history, seed: Number(seed) + 1 })
+    const lab = startLab(t, { history, seed: Number(seed) + 1, quotaBytes: 12_000 })
     const draw = count => Math.floor(lab.random() * count)
     const saved = []
     const start = async () => {
-      const editor = { ...(await open(lab)), typed: [] }
+      const editor = {
+        ...(await open(lab, { skewMs: history && (draw(19) - 9) * 3_600_000 })),
+        typed: []
+      }
       editor.provider.on('saved', now => now.saved && saved.push(...editor.typed.splice(0)))
       return editor
     }
