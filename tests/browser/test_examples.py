@@ -21,6 +21,7 @@ from tests.node import WEB
 __all__ = ["laboratory"]
 
 EXAMPLES = Path(__file__).parents[2] / "examples"
+KEY = "k7qzm-x3fda-w5nrt-b2yhe-u6pcv"
 
 
 class Visitor:
@@ -28,7 +29,7 @@ class Visitor:
 
     def __init__(self, page: Page, example: str, name: str) -> None:
         self._page = page
-        page.request("visit", url=f"/examples/{example}#lobby", **{"as": name})
+        page.request("visit", url=f"/examples/{example}#{KEY}", **{"as": name})
         connected = re.compile("nobody else|directly connected")
         eventually(lambda: connected.search(page.request("text")), f"{example} connected")
 
@@ -63,7 +64,7 @@ def start(internet: Internet, script: str, *words: str) -> subprocess.Popen[str]
 def test_two_pages_and_a_terminal_chat(internet: Internet) -> None:
     alice = Visitor(internet.page("chromium", "/tests/visitor.html"), "chat.html", "alice")
     bob = Visitor(internet.page("firefox", "/tests/visitor.html"), "chat.html", "bob")
-    carol = start(internet, "chat.py", "lobby", "carol")
+    carol = start(internet, "chat.py", KEY, "carol")
     assert carol.stdin is not None
     assert carol.stdout is not None
     try:
@@ -98,7 +99,7 @@ def test_files_go_from_page_to_page_and_to_a_terminal(internet: Internet, tmp_pa
     alice.passes_audit()
     bob.passes_audit()
     target = tmp_path / "target"
-    assert start(internet, "file_transfer.py", "get", "lobby", str(target)).wait(DEADLINE_S) == 0
+    assert start(internet, "file_transfer.py", "get", KEY, str(target)).wait(DEADLINE_S) == 0
     assert target.read_bytes() == 333_333 * b"\x07"
 
 

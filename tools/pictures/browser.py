@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from tests.browser.internet import Internet
-from tests.browser.test_examples import Visitor, start
+from tests.browser.test_examples import KEY, Visitor, start
 from tests.lab.nat import NatKind
 
 DOCS = Path(__file__).parents[2] / "docs"
@@ -48,7 +48,7 @@ class Camera:
         self._session = attached["sessionId"]
         self._ask("Emulation.setDeviceMetricsOverride", **PHONE)
         self._ask("Page.enable")
-        known = "localStorage.name = 'Bob'"
+        known = "sessionStorage.name = 'Bob'"
         self._ask("Page.addScriptToEvaluateOnNewDocument", source=known)
 
     def _ask(self, method: str, **parameters: Any) -> Any:
@@ -67,7 +67,7 @@ class Camera:
         """A picture of an example, in light or dark."""
         colours = [{"name": "prefers-color-scheme", "value": scheme}]
         self._ask("Emulation.setEmulatedMedia", features=colours)
-        self._ask("Page.navigate", url=f"{self._origin}/examples/{example}#lobby")
+        self._ask("Page.navigate", url=f"{self._origin}/examples/{example}#{KEY}")
         time.sleep(SETTLE_S)
         picture = self._ask("Page.captureScreenshot")["data"]
         (DOCS / name).write_bytes(base64.b64decode(picture))
@@ -81,7 +81,7 @@ class Camera:
 def main() -> None:
     with Internet() as internet:
         alice = Visitor(internet.page("chromium", "/tests/visitor.html"), "chat.html", "Alice")
-        carol = start(internet, "chat.py", "lobby", "Carol")
+        carol = start(internet, "chat.py", KEY, "Carol")
         assert carol.stdin is not None
         alice.sees("Carol is here")
         for who, text in SAID:
