@@ -770,9 +770,14 @@ def test_the_previous_release_upgrades_and_keeps_serving(machine, repository, ol
     apt(machine, "install", "srpnode", "srpnode-web")
     conf = machine.path(CONF)
     edited = re.sub(r"^#max_bytes = .*", "max_bytes = 20_000_000", conf.read_text(), flags=re.M)
+    has_history = old is release.WITH_HISTORY
+    edited += '[[application]]\nname = "kept"\nhistory = "1d"\n' * has_history
     conf.write_text(edited)
-    machine.run("systemctl", "restart", "srpnode")
+    machine.run("systemctl", "restart", "srpnode", *["srpnode-http"] * has_history)
     pid = wait_active(machine)
+    logged = "--cluster=kept", "--subcluster=room", "--via=http://127.0.0.1:3516"
+    if has_history:
+        assert "committed" in machine.run("srpnode", "publish", "news", "kept", *logged).stdout
     machine.run("srpnode", "block", "127.9.0.0/16")
     before = json.loads(machine.run("srpnode", "info", "--json").stdout)
     hands_over_cache = old is not release.BEST_EFFORT
@@ -801,6 +806,10 @@ def test_the_previous_release_upgrades_and_keeps_serving(machine, repository, ol
         with reference_peers(machine, 1, cluster="stored") as (late,):
             late.listen("room", "news")
             late.wait_message(b"before the upgrade")
+    if has_history:
+        lines = machine.run("srpnode", "listen", "news", "-n1", *logged).stdout.splitlines()
+        event = json.loads(lines[-1])
+        assert (event["data"], bool(event["cursor"])) == ("kept", True)
     check_introduction(machine)
     assert started_at_boot(machine) == set(UNITS)
     assert systemctl(machine, "disable", "--now", "srpnode") == [0, 0, 0]
