@@ -587,8 +587,12 @@ def systemctl(machine, *words):
 
 
 def started_at_boot(machine):
-    said = machine.run("systemctl", "list-dependencies", "--all", "--plain", "multi-user.target")
-    return {unit for unit in UNITS if f"{unit}.service" in said.stdout}
+    def wanted_by(unit):
+        names = machine.run("systemctl", "show", "--property=Wants", "--value", unit).stdout.split()
+        return {name for name in UNITS if f"{name}.service" in names}
+
+    first = wanted_by("multi-user.target")
+    return first.union(*map(wanted_by, first))
 
 
 def journal_of(machine):
