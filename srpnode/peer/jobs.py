@@ -1,13 +1,16 @@
 """Knows which events the application is working on, and when it has finished with each.
 
 A callback has finished when it returns or raises. A loop has finished when it asks for the next
-event, or when its task closes the network or ends without an exception.
+event, or when its task closes the network or ends, unless an exception or a cancellation has
+interrupted it.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import signal
+import traceback
 import weakref
 from collections.abc import Callable
 from contextvars import ContextVar
@@ -47,6 +50,7 @@ class Job:
     task: Task | None
     receipt: Receipt | None = None
     iterator: weakref.ref[Any] | None = None  # None for a callback
+    cancellations: int = 0  # of the task, before this job
 
     def finish(self) -> None:
         receipt, self.receipt = self.receipt, None
@@ -59,9 +63,20 @@ class Job:
 
     @property
     def has_failed(self) -> bool:
-        task = self.task
+        """A cancellation counts even if the task has caught it, as many do to shut down."""
+        if not (task := self.task):
+            return False
         # exception() would suppress asyncio's report of an exception that nobody retrieves.
-        return bool(task and task.done() and (task.cancelled() or task.get_stack(limit=1)))
+        has_raised = task.done() and (task.cancelled() or task.get_stack(limit=1))
+        return bool(has_raised) or task.cancelling() > self.cancellations
+
+
+def is_deliberate_exit(error: BaseException | None) -> bool:
+    """Whether this is sys.exit(0), except in a signal handler, which may interrupt any work."""
+    if not isinstance(error, SystemExit) or error.code:
+        return False
+    handlers = {getattr(signal.getsignal(n), "__code__", None) for n in signal.valid_signals()}
+    return handlers.isdisjoint(frame.f_code for frame, _ in traceback.walk_tb(error.__traceback__))
 
 
 # Tasks inherit it, so close() can tell that a job has called it through gather() or wait_for().
@@ -96,7 +111,8 @@ class Jobs:
 
     def ask(self, iterator: object) -> Job:
         """The calling task wants an event, so it has finished the last one of this iterator."""
-        new = Job(asyncio.current_task(), None, weakref.ref(iterator))
+        task = asyncio.current_task()
+        new = Job(task, None, weakref.ref(iterator), task.cancelling() if task else 0)
         current_job.set(new)
         if last := self._loops.get((new.iterator, new.task)):
             self.end(last, True)
@@ -109,8 +125,7 @@ class Jobs:
 
     def note_closer(self, error: BaseException | None) -> None:
         """The calling task is in close(), perhaps because it handles this exception."""
-        is_exit = isinstance(error, SystemExit) and not error.code
-        is_normal = error is None or is_exit or isinstance(error, GeneratorExit)
+        is_normal = error is None or is_deliberate_exit(error) or isinstance(error, GeneratorExit)
         self._closers[asyncio.current_task()] = is_normal
         if job := current_job.get():
             self._parents.add(job)
@@ -143,7 +158,5 @@ class Jobs:
         """Ends the jobs that wait for close(), and those of loops whose task has ended."""
         is_orderly = all(self._closers.values())
         for job in (*self._callbacks, *self._loops.values()):
-            if job.task in self._closers:
-                self.end(job, is_orderly)
-            elif job.iterator and not job.is_running:
+            if job.task in self._closers or (job.iterator and not job.is_running):
                 self.end(job, is_orderly and not job.has_failed)

@@ -16,7 +16,7 @@ from weakref import WeakSet
 
 from srpnode.peer.clock import monotonic
 from srpnode.peer.errors import Undelivered
-from srpnode.peer.jobs import Job, Jobs, Receipt, current_job
+from srpnode.peer.jobs import Job, Jobs, Receipt, current_job, is_deliberate_exit
 from srpnode.peer.message import Message
 
 EVENTS_MAX = 1024  # waiting events of one iterator
@@ -54,6 +54,10 @@ class Runner:
         except (Exception, asyncio.CancelledError) as error:  # it may read a cancelled future
             _report(error)
             return None
+        except SystemExit as error:
+            if job and is_deliberate_exit(error):
+                job.finish()
+            raise
         if result is None or not inspect.iscoroutine(result):
             return None
         context = contextvars.copy_context()
@@ -89,6 +93,10 @@ class Runner:
             await call
         except Exception:
             if not self.closing.is_set():  # else its database may just have closed first
+                job.finish()
+            raise
+        except SystemExit as error:
+            if is_deliberate_exit(error):
                 job.finish()
             raise
         job.finish()

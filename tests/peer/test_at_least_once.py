@@ -2,11 +2,13 @@
 
 import asyncio
 import contextlib
+import signal
+import sys
 
 import pytest
 
 from srpnode.peer.delivery.log import bookmark
-from tests.peer.simulated import simulated
+from tests.peer.simulated import simulate, simulated
 from tests.peer.test_delivery import collect
 from tests.peer.test_history import numbers, write
 
@@ -199,6 +201,72 @@ async def test_a_loop_that_fails_repeats_the_event_in_hand(world):
                 1 / (1 - int(message))
 
     assert await rest(world) == [b"1", b"2"]
+
+
+@pytest.mark.parametrize("closes_itself", [False, True])
+@simulated
+async def test_a_loop_that_catches_its_cancellation_repeats_the_event_in_hand(world, closes_itself):
+    await fill(world, 1)
+    room = await world.join("reader")
+
+    async def work():
+        with contextlib.suppress(asyncio.CancelledError):
+            async for _ in room.events("news"):
+                await asyncio.sleep(100)
+        if closes_itself:
+            await room.net.close()
+
+    worker = asyncio.create_task(work())
+    await asyncio.sleep(5)
+    worker.cancel()
+    await worker
+    await room.net.close()
+
+    assert await rest(world) == [b"0"]
+
+
+async def handle_in_loop(room, handle):
+    async for _ in room.events("news"):
+        handle()
+
+
+async def handle_in_function(room, handle):
+    room.on("news", lambda _: handle())
+    await asyncio.sleep(10)
+
+
+async def handle_in_coroutine(room, handle):
+    @room.on("news")
+    async def call(_):
+        handle()
+
+    await asyncio.sleep(10)
+
+
+@pytest.mark.parametrize("listen", [handle_in_loop, handle_in_function, handle_in_coroutine])
+@pytest.mark.parametrize(
+    ("handle", "repeated"),
+    [(sys.exit, []), (lambda: signal.raise_signal(signal.SIGUSR1), [b"0"])],
+    ids=["listener", "signal handler"],
+)
+def test_an_exit_finishes_an_event_unless_a_signal_causes_it(tmp_path, listen, handle, repeated):
+    async def first_run(world):
+        await fill(world, 1)
+        room = await world.join("reader")
+        async with room.net:
+            await listen(room, handle)
+
+    async def second_run(world):
+        assert await rest(world) == repeated
+
+    previous = signal.signal(signal.SIGUSR1, lambda *_: sys.exit(0))
+    try:
+        with pytest.raises(SystemExit):
+            simulate(first_run, tmp_path)
+    finally:
+        signal.signal(signal.SIGUSR1, previous)
+
+    simulate(second_run, tmp_path)
 
 
 @pytest.mark.parametrize(("timeout_s", "finished"), [(1, 0), (30, 1)])

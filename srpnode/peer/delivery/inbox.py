@@ -11,7 +11,7 @@ from srpnode.peer.clock import wall_s
 from srpnode.peer.delivery.ledger import id_of, ids_of
 from srpnode.peer.delivery.room import Room
 from srpnode.peer.delivery.state import State
-from srpnode.peer.jobs import Receipt
+from srpnode.peer.jobs import Receipt, is_deliberate_exit
 from srpnode.peer.listeners import Listeners
 from srpnode.peer.message import Message
 from srpnode.peer.wire.history import trace_of
@@ -69,9 +69,11 @@ class Inbox:
 
     def knows(self, message: Message) -> bool:
         """Whether a published event was delivered, in this run or an earlier one."""
-        if any(map(self._room.ledger.has, ids_of(message))):
+        room = self._room
+        if any(map(room.ledger.has, ids_of(message))):
             return True
-        state = self._state if self._room.saves_reading and not self._room.is_closed else None
+        is_migrated = room.shelf and room.shelf.is_migrated and room.saves_reading
+        state = self._state if is_migrated and not room.is_closed else None
         return state is not None and state.was_delivered_earlier(message)
 
     def deliver_published(self, message: Message) -> None:
@@ -93,8 +95,13 @@ class Inbox:
             receipt = Receipt(has_position and message.cursor is not None, room.is_ordered)
             receipt.actions.append(partial(self._finish, event_id))
             self._watch(event_id, receipt)
-        room.listeners.hand_out_message(message, receipt)
-        room.listeners.hand_out("#message", message, receipt)
+        try:
+            room.listeners.hand_out_message(message, receipt)
+            room.listeners.hand_out("#message", message, receipt)
+        except SystemExit as error:
+            if receipt and is_deliberate_exit(error):
+                receipt.sign()
+            raise
         if receipt:
             receipt.sign()
 

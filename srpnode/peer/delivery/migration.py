@@ -29,6 +29,7 @@ def migrate(store: Store, day: int) -> None:
         names = db.execute("SELECT name FROM settings WHERE name GLOB 'c[lu]* *'").fetchall()
         for hex_id in {name.split()[1] for (name,) in names}:  # each has a clock or a cursor
             room = shelf.register(store, bytes.fromhex(hex_id), day)
+            room.put_migrated()
             if has_log:
                 _convert_log(store, bytes.fromhex(hex_id), room)
         db.execute("DROP TABLE IF EXISTS logged")

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import NamedTuple
 
 from srpnode.peer.delivery.ledger import Generation, IdSet, Ledger, Summary
 from srpnode.peer.delivery.store import Store
 
-SETTINGS = ("clock", "cursor", "stragglers", "ledger")  # each followed by the room's ID
+SETTINGS = ("clock", "cursor", "stragglers", "ledger", "migrated")  # each followed by the room's ID
 MERGE_ROWS = 512  # of one ID each, after which they become a chunk
 CHUNK_BYTES = 32_768  # a chunk that has reached this size is not written again
 
@@ -23,16 +25,19 @@ class Position(NamedTuple):
 class Shelf:
     """The `put_` methods are part of the caller's transaction; `note_` methods have their own.
 
-    is_deleted    callbacks that outlive forget() must store nothing
+    is_deleted     callbacks that outlive forget() must store nothing
+    is_migrated    the IDs that 0.2.0 or 0.3.0 kept for all rooms together apply to this room
     """
 
     def __init__(self, store: Store, subcluster_id: bytes, number: int) -> None:
         self.clock = int(store.get(f"clock {subcluster_id.hex()}", 0))
         self.is_deleted = False
+        self.is_migrated = bool(store.get(f"migrated {subcluster_id.hex()}", False))
         self._store, self._hex_id, self._number = store, subcluster_id.hex(), number
         self._ledger: Ledger | None = None
         self._stragglers: tuple[str, ...] = ()
         self._loose_rows = 0
+        self._unsaved: Position | None = None  # after a failed write
 
     @property
     def is_open(self) -> bool:
@@ -60,26 +65,45 @@ class Shelf:
 
     def note_position(self, position: Position) -> None:
         if self.is_open:
+            self._unsaved = position
             with self._store.in_background():
-                self._put("cursor", [position.cursor or None, position.horizon_s])
-                if position.stragglers or self._stragglers:
-                    self._put("stragglers", position.stragglers)
+                with self.transaction():
+                    self._put("cursor", [position.cursor or None, position.horizon_s])
+                    if position.stragglers or self._stragglers:
+                        self._put("stragglers", position.stragglers)
+                self._unsaved = None
             self._stragglers = self._stragglers or position.stragglers
 
     def note_finished(self, event_id: bytes, clock: int) -> None:
         if self.is_open:
-            with self._store.in_background():
+            with self._store.in_background(), self.transaction():
                 self.put_finished(event_id, clock)
 
     def note_ledger(self) -> None:
         if self.is_open:
-            with self._store.in_background():
+            with self._store.in_background(), self.transaction():
                 self.put_ledger()
 
     def close(self) -> None:
         """The room is left. Its callbacks may still finish events."""
+        if self._unsaved:
+            self.note_position(self._unsaved)
         if self._loose_rows:
             self.note_ledger()
+
+    @contextmanager
+    def transaction(self) -> Iterator[None]:
+        """After a rollback, as on a full disk, the next write saves the clock and the ledger."""
+        clock = self.clock
+        try:
+            with self._store.db:
+                yield
+        except BaseException:
+            self.clock, self._loose_rows = clock, MERGE_ROWS
+            raise
+
+    def put_migrated(self) -> None:
+        self._put("migrated", True)
 
     def put_finished(self, ids: bytes, clock: int) -> None:
         if ids:
