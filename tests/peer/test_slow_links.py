@@ -16,7 +16,7 @@ from srpnode.peer.delivery.gossip import Gossip, Pace
 from srpnode.peer.delivery.log.connection import PATIENCE_TICKS, TICK_S, Connection
 from srpnode.peer.delivery.outbox import Entry
 from srpnode.peer.tasks import cancel
-from srpnode.peer.transport import web
+from srpnode.peer.transport import find, web
 from srpnode.peer.transport.proxy import proxy_for
 from tests.peer.conftest import asynchronous, eventually
 from tests.peer.test_packing import packer
@@ -29,6 +29,43 @@ FRAME_OF_65535_BYTES = b"\x82\x7e\xff\xff"
 def test_the_environment_chooses_the_proxy(case):
     with mock.patch.dict(os.environ, case["env"], clear=True):
         assert (proxy_for(case["url"]) or "") == case["proxy"]
+
+
+@contextlib.asynccontextmanager
+async def serving(handle):
+    """The port of an HTTP server on loopback."""
+    runner = server.ServerRunner(server.Server(handle))
+    await runner.setup()
+    try:
+        await server.TCPSite(runner, "127.0.0.1", 0).start()
+        yield runner.addresses[0][1]
+    finally:
+        await runner.cleanup()
+
+
+@pytest.mark.parametrize(
+    ("scheme", "status", "route"),
+    [
+        ("http", 200, "proxy"),
+        ("http", 403, "direct"),
+        ("http", 502, "direct"),
+        ("https", 200, "direct"),  # the proxy does not speak TLS
+        ("socks5h", 200, "direct"),
+    ],
+)
+@asynchronous
+async def test_an_all_proxy_that_fails_leaves_the_direct_route(scheme, status, route, monkeypatch):
+    async def direct(_):
+        return server.json_response({"route": "direct"})
+
+    async def proxy(_):
+        return server.json_response({"route": "proxy"}, status=status)
+
+    monkeypatch.setattr(find, "resolve", mock.AsyncMock(return_value=["127.0.0.1"]))
+    async with serving(direct) as port, serving(proxy) as proxy_port:
+        variables = {"all_proxy": f"{scheme}://127.0.0.1:{proxy_port}"}
+        with mock.patch.dict(os.environ, variables, clear=True):
+            assert await web.get(f"http://node.test:{port}", "/") == {"route": route}
 
 
 class Link:
@@ -46,17 +83,17 @@ class Link:
 
     @contextlib.asynccontextmanager
     async def open(self):
-        runner = server.ServerRunner(server.Server(self.handle))
-        await runner.setup()
-        await server.TCPSite(runner, "127.0.0.1", 0).start()
-        url = f"http://127.0.0.1:{runner.addresses[0][1]}"
-        async with web.websocket(url, "/", logwire.SUBPROTOCOL, 100_000) as self.socket:
+        async with (
+            serving(self.handle) as port,
+            web.websocket(
+                f"http://127.0.0.1:{port}", "/", logwire.SUBPROTOCOL, 100_000
+            ) as self.socket,
+        ):
             self.connection = Connection(self.socket, bytes(32), "127.0.0.1")
             sending = asyncio.create_task(self.connection.transmit())
             yield self
             await cancel([sending])
             self.request.transport.abort()
-        await runner.cleanup()
 
     async def trickle(self, data):
         before = web.count_received(self.socket)

@@ -26,6 +26,21 @@ def proxy_for(url: str) -> str | None:
     return _add_scheme(general) if general and not general.lower().startswith("socks") else None
 
 
+def routes_to(url: str) -> list[str | None]:
+    """The proxies to try in turn; None is a direct connection.
+
+    The second is the choice of urllib, on which programs written for 0.3.0 may depend. It differs
+    mainly in ignoring all_proxy.
+    """
+    from urllib.request import getproxies, proxy_bypass
+
+    parts = urlsplit(url)
+    other = getproxies().get(parts.scheme)
+    if other and (is_loopback(parts.hostname or "") or proxy_bypass(parts.netloc)):
+        other = None
+    return list(dict.fromkeys([proxy_for(url), _add_scheme(other) if other else None]))
+
+
 def _read_variable(name: str) -> str:
     # Under CGI, a visitor sets HTTP_PROXY with the header Proxy.
     is_forgeable = name == "http_proxy" and "REQUEST_METHOD" in os.environ

@@ -11,16 +11,16 @@ import os
 import socket
 import ssl
 import struct
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeVar
 from urllib.parse import urlsplit
 
 from srpnode import __version__
 from srpnode.peer.errors import ServiceError
 from srpnode.peer.options import TIMEOUT_S
 from srpnode.peer.transport import find
-from srpnode.peer.transport.proxy import proxy_for
+from srpnode.peer.transport.proxy import routes_to
 
 if TYPE_CHECKING:
     from aiohttp import ClientSession, ClientWebSocketResponse
@@ -30,18 +30,16 @@ TEXT_MAX = 300  # characters of a server's explanation
 CONNECT_S = 7.0  # for one address, including TLS: three round trips and the certificates
 CLOSE_S = 1.0
 TCP_BYTES_RECEIVED = struct.Struct("=128xQ")  # in struct tcp_info
+ROUTE_ERRORS = ("proxy", "connection", "certificate", "content", "status", "unavailable")
 CHECK_ROUTE = "check the URL, and that the reverse proxy forwards /srp/ with its path unchanged"
+
+T = TypeVar("T")
 
 
 async def get(url: str, path: str) -> dict[str, Any]:
     """The JSON object at a path such as "/srp/peers". Raises ServiceError."""
     async with await _open_session(url) as session:
-        with _explained(url + path):
-            async with asyncio.timeout(TIMEOUT_S):
-                status, body = await _request(session, url + path)
-    if status != HTTPStatus.OK or body is None:
-        raise _refusal(url + path, status, body)
-    return body
+        return await _try_routes(url + path, functools.partial(_request, session, url + path))
 
 
 @contextlib.asynccontextmanager
@@ -50,9 +48,8 @@ async def websocket(
 ) -> AsyncIterator[ClientWebSocketResponse]:
     """An open WebSocket at a path such as "/srp/log". Raises ServiceError if it does not open."""
     async with await _open_session(url, local) as session:
-        with _explained(url + path):
-            async with asyncio.timeout(TIMEOUT_S):
-                opened = await _upgrade(session, url + path, protocol, max_bytes)
+        upgrade = functools.partial(_upgrade, session, url + path, protocol, max_bytes)
+        opened = await _try_routes(url + path, upgrade)
         try:
             yield opened
         finally:
@@ -113,13 +110,31 @@ async def _open_session(url: str, local: str = "0.0.0.0") -> ClientSession:
     )
 
 
-async def _request(session: ClientSession, url: str) -> tuple[int, dict[str, Any] | None]:
-    """The status, and the body if it is a JSON object. Redirects are not followed."""
+async def _try_routes(url: str, attempt: Callable[[str | None], Awaitable[T]]) -> T:
+    """Raises the error of the first route, unless a later one has reached the server."""
+    errors = []
+    for proxy in routes_to(url):
+        try:
+            with _explained(url, proxy):
+                async with asyncio.timeout(TIMEOUT_S):
+                    return await attempt(proxy)
+        except ServiceError as error:
+            if error.code not in ROUTE_ERRORS:
+                raise
+            errors.append(error)
+    raise errors[0]
+
+
+async def _request(session: ClientSession, url: str, proxy: str | None) -> dict[str, Any]:
+    """Redirects are not followed."""
     data = b""
-    async with session.get(url, proxy=proxy_for(url), allow_redirects=False) as response:
+    async with session.get(url, proxy=proxy, allow_redirects=False) as response:
         while part := await response.content.read(BODY_BYTES - len(data)):
             data += part
-    return response.status, _read_object(data)
+    body = _read_object(data)
+    if response.status != HTTPStatus.OK or body is None:
+        raise _refusal(url, response.status, body)
+    return body
 
 
 def _read_object(text: bytes | str) -> dict[str, Any] | None:
@@ -131,13 +146,13 @@ def _read_object(text: bytes | str) -> dict[str, Any] | None:
 
 
 async def _upgrade(
-    session: ClientSession, url: str, protocol: str, max_bytes: int
+    session: ClientSession, url: str, protocol: str, max_bytes: int, proxy: str | None
 ) -> ClientWebSocketResponse:
     from aiohttp import WSServerHandshakeError
 
     try:
         return await session.ws_connect(
-            url, protocols=[protocol], max_msg_size=max_bytes + 1, proxy=proxy_for(url)
+            url, protocols=[protocol], max_msg_size=max_bytes + 1, proxy=proxy
         )
     except WSServerHandshakeError as error:
         body = _read_object(error.headers.get("SRP-Refusal", "") if error.headers else "")
@@ -158,11 +173,11 @@ def _refusal(url: str, status: int, body: dict[str, Any] | None) -> ServiceError
 
 
 @contextlib.contextmanager
-def _explained(url: str) -> Iterator[None]:
+def _explained(url: str, proxy: str | None) -> Iterator[None]:
     """No text quotes the URL of the proxy, which may hold a password."""
     import aiohttp
 
-    variable = f"{urlsplit(url).scheme}_proxy"
+    variable = f"{urlsplit(url).scheme}_proxy or all_proxy"
     try:
         yield
     except aiohttp.ClientConnectorCertificateError as error:
@@ -177,7 +192,7 @@ def _explained(url: str) -> Iterator[None]:
         text = f"the proxy refused {url} with status {error.status}: check {variable} and the URL"
         raise ServiceError(text, "proxy") from None
     except (aiohttp.ClientError, OSError, ValueError) as error:
-        if proxy_for(url):
+        if proxy:
             text = f"cannot reach {url} through the proxy ({_describe(error)}): check {variable}"
             raise ServiceError(text, "proxy") from None
         text = f"cannot reach {url} ({_describe(error)}): check the URL and the network"
