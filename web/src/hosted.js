@@ -12,7 +12,7 @@ import { HOSTED_STREAM, pipeThroughHost } from './delivery/hostpipe.js'
 import { milliseconds } from './base/parse.js'
 import { Receipt } from './base/receipt.js'
 import { Waiters } from './base/waiters.js'
-import { Peer, Subcluster, TIMEOUT_MS, readRoomOptions } from './subcluster.js'
+import { Peer, Subcluster, TIMEOUT_MS, readRoomOptions, readRules } from './subcluster.js'
 
 export * from './base/errors.js'
 export { compareMessages } from './delivery/history.js'
@@ -62,7 +62,9 @@ export const Encryption = {
   createId: encrypt('createId'),
   createClusterId: encrypt('createClusterId'),
   createSharedKey: encrypt('createSharedKey'),
-  createKeyPair: encrypt('createKeyPair')
+  createKeyPair: encrypt('createKeyPair'),
+  seal: async () => refuse('Encryption.seal()'),
+  open: async () => refuse('Encryption.open()')
 }
 
 /**
@@ -73,6 +75,7 @@ const remoteCourier = ({ id, peers, streams }) => ({
   pipeTo: peer => (peer.reliable ? pipeThroughHost(peer, streams) : null),
   feed: {
     publish: (event, value, how) => request('emit', { id, event, value, ...how }),
+    erase: async () => refuse('erase()'),
     publishSnapshot: async () => refuse('snapshot()'),
     older: async (count, timeoutMs) =>
       (await request('older', { id, count, timeoutMs })).map(toMessage),
@@ -109,11 +112,12 @@ class HostedNetwork extends Emitter {
     return { peerId: this.peerId }
   }
 
-  /** @param {{sharedKey: Uint8Array, replay?: boolean, latest?: number}} options */
+  /** @param {{key?: Uint8Array, sharedKey?: Uint8Array, replay?: boolean, latest?: number}} options */
   async subcluster(options) {
-    const { sharedKey } = options
+    const sharedKey = options.key ?? options.sharedKey
     const { latest, ordered, replay } = readRoomOptions(options)
     if (ordered) refuse('the option `ordered`')
+    if (readRules(options)) refuse('a room with `writer`, `sessionsOnly` or `presence: false`')
     const subclusterId = await request('join', {
       clusterId: this.clusterId,
       sharedKey,
@@ -132,6 +136,10 @@ class HostedNetwork extends Emitter {
     early.delete(id)
     this.subclusters.set(id, subcluster)
     return subcluster
+  }
+
+  async inbox() {
+    refuse('inbox()')
   }
 
   async forget() {

@@ -1,7 +1,7 @@
 /** A peer for programs: the draft's API. */
 
 import { Budget } from './base/budget.js'
-import { toHex } from './base/bytes.js'
+import { isEqual } from './base/bytes.js'
 import { Clock, startTimer } from './base/clock.js'
 import { Core } from './core/core.js'
 import {
@@ -18,29 +18,42 @@ import { Failures, report } from './delivery/failures.js'
 import { Ledger } from './delivery/ledger.js'
 import { migrate } from './delivery/migration.js'
 import { sendLeave } from './core/membership.js'
-import { LogClient } from './delivery/log/client.js'
+import { LogClient, TERMS_MS } from './delivery/log/client.js'
 import { Outbox } from './delivery/outbox.js'
 import { Progress } from './delivery/progress.js'
 import { Repair } from './delivery/repair.js'
 import { Rooms } from './delivery/rooms.js'
 import { Siblings } from './delivery/siblings.js'
 import { Spool } from './delivery/spool.js'
+import { INBOX_KEY } from './wire/ownership.js'
 import { Packer } from './wire/packing.js'
-import { parseOptions } from './options.js'
+import { parseOptions, warnOfUnknown } from './options.js'
 import { bootstrap, milliseconds, urls } from './base/parse.js'
-import { Encryption, checkLength, sodiumReady } from './wire/seal.js'
+import { Encryption, checkKeyPair, checkLength, checkPublicKey, sodiumReady } from './wire/seal.js'
 import { isSessionFrame } from './wire/session.js'
 import { RoomState, State, checkStateName, explain, openState } from './delivery/state.js'
-import { Subcluster, TIMEOUT_MS, WITHOUT_LOG, checkOrdered, readRoomOptions } from './subcluster.js'
+import {
+  Subcluster,
+  TIMEOUT_MS,
+  WITHOUT_LOG,
+  checkSameOptions,
+  readRoomOptions,
+  readRules
+} from './subcluster.js'
 
 const PUBLISH_PER_MINUTE = 900 // nodes take 1024 packets from an endpoint
 const ROOMS_MANY = 256
+const ROOMS_READ_MAX = 1020 // the log serves 1024, and writing to an inbox needs one
 const CLOSE_MS = 30_000
 const COPIES_MS = 3000 // to gossip committed events when closing
 const LATE_MS = 5000 // for listeners that end after close() to be recorded
 const DAY_MS = 86_400_000
 const SAVE_MS = 5000 // for the state to store its last notes
 const GOODBYE_MS = 100 // for the last datagrams to leave
+
+const USE_KEY =
+  'srpnode.js 0.3.0 would ignore the restrictions of this room: write `key` for `sharedKey`, ' +
+  'so that it throws instead'
 
 /** @type {Set<Promise<void>>} */
 const closing = new Set() // networks that still hold their port and their state
@@ -89,6 +102,31 @@ const closing = new Set() // networks that still hold their port and their state
  * @property {number | string} [cacheBytes]  memory for relayed packets: '16MB'
  * @property {number | string} [maxPeers]  peers that it knows at once: 1024
  * @property {number | string} [publishPerMinute]  packets; 900, as many as nodes take
+ */
+
+/** @typedef {import('./wire/seal.js').KeyPair} KeyPair */
+
+/**
+ * @typedef {object} RoomOptions
+ * @property {Uint8Array} [sharedKey]  32 bytes
+ * @property {Uint8Array} [key]  the same. Use this name with the three restrictions below: earlier
+ *   versions, which would ignore them, then throw
+ * @property {boolean} [presence]  false: only history is used, and members learn no addresses.
+ *   true by default, unless the room has a writer
+ * @property {Uint8Array | KeyPair} [writer]  the only key that publishes
+ * @property {boolean} [sessionsOnly]  no direct messages under the room key, so older peers are not
+ *   listed
+ * @property {KeyPair} [signingKeys]  those of the network by default
+ */
+
+/**
+ * @typedef {object} ReadOptions
+ * @property {boolean} [replay]  also deliver the events that `state` lists as delivered
+ * @property {number} [latest]  without a saved cursor, history starts with so many events
+ * @property {boolean} [ordered]  only history delivers: one event at a time, in its order, each
+ *   with its cursor, ours included. Throws HistoryError without the server's URL
+ * @property {string} [after]  an ordered room starts after this cursor, whatever `state` says; ''
+ *   is the start of history
  */
 
 export const DEFAULTS = {
@@ -151,7 +189,8 @@ export class Network extends Emitter {
     this.jobs.changed = () => this.isClosed && this.progress.notifySoon()
     const spool = new Spool(
       state,
-      keys => new Packer(this.clusterId, keys, this.signingKeys, clock)
+      (keys, rules, ownerKeys) =>
+        new Packer(this.clusterId, keys, ownerKeys ?? this.signingKeys, clock, rules)
     )
     const unsent = spool.load() // a damaged state must not leave a socket open
     this.link = openLink(options, clock)
@@ -286,34 +325,66 @@ export class Network extends Emitter {
   }
 
   /**
-   * Joins the subcluster of a key.
-   * @param {object} options
-   * @param {Uint8Array} options.sharedKey  32 bytes
-   * @param {import('./wire/seal.js').KeyPair} [options.signingKeys]  those of the network by default
-   * @param {boolean} [options.replay]  also deliver the events that `state` lists as delivered
-   * @param {number} [options.latest]  without a saved cursor, history starts with so many events
-   * @param {boolean} [options.ordered]  only history delivers: one event at a time, in its order,
-   *   each with its cursor, ours included. Throws HistoryError without the server's URL
-   * @param {string} [options.after]  an ordered room starts after this cursor, whatever `state`
-   *   says; '' is the start of history
+   * Joins the subcluster of a key. A room without presence or with a writer needs history.
+   * @param {RoomOptions & ReadOptions} options
    */
   async subcluster(options) {
-    const { sharedKey, signingKeys = this.signingKeys } = options
-    const { after, latest, ordered, replay } = readRoomOptions(options)
-    const keys = await Encryption.createKeyPair(checkLength(sharedKey, 32, 'sharedKey'))
-    const id = toHex(keys.publicKey)
-    if (ordered && !this.log.isUsed) {
-      const remedy = "pass the server's URL as `peers`, and leave the option `history` on"
-      throw new HistoryError(`an ordered room needs history: ${remedy}`, 'no_history')
+    const reading = readRoomOptions(options)
+    const rules = readRules(options)
+    if (rules && options.sharedKey) warnOnce(USE_KEY)
+    const key = checkLength(options.key ?? options.sharedKey, 32, options.key ? 'key' : 'sharedKey')
+    const packer = await this.#createPacker(key, rules, options.writer, options.signingKeys)
+    return this.#join(packer, reading)
+  }
+
+  /**
+   * The inbox of a public key: anybody writes to it, and only its owner reads. It needs history.
+   * @param {Uint8Array | KeyPair} owner  the key pair, to read an inbox other than the network's
+   * @param {ReadOptions} [options]
+   */
+  async inbox(owner, options = {}) {
+    warnOfUnknown(options, ['replay', 'latest', 'ordered', 'after'])
+    const reading = readRoomOptions(options ?? {})
+    const packer = await this.#createPacker(INBOX_KEY, { presence: false, role: 'reader' }, owner)
+    return this.#join(packer, reading)
+  }
+
+  /**
+   * The owner's key pair signs in its room, if we have it.
+   * @param {Uint8Array} key
+   * @param {import('./wire/ownership.js').Rules | null} rules
+   * @param {any} owner  a public key or a key pair
+   */
+  async #createPacker(key, rules, owner, signingKeys = this.signingKeys) {
+    const keys = await Encryption.createKeyPair(key)
+    if (rules?.role) {
+      const name = rules.role === 'writer' ? 'writer' : 'owner'
+      if (owner?.privateKey) signingKeys = checkKeyPair(owner, name)
+      rules.owner = Uint8Array.from(
+        checkPublicKey(owner?.privateKey ? owner.publicKey : owner, name)
+      )
+      if (isEqual(rules.owner, this.publicKey)) signingKeys = this.signingKeys
     }
-    const isStored = !replay && after === undefined && !this.subclusters.has(id)
+    return new Packer(this.clusterId, keys, signingKeys, this.clock, rules ?? {})
+  }
+
+  /**
+   * @param {Packer} packer
+   * @param {ReturnType<typeof readRoomOptions>} reading
+   */
+  async #join(packer, { after, latest, ordered, replay }) {
+    const id = packer.roomId
+    if ((ordered || packer.isLogOnly) && !this.log.isUsed) {
+      const remedy = "pass the server's URL as `peers`, and leave the option `history` on"
+      const kind = ordered ? 'an ordered' : 'this'
+      throw new HistoryError(`${kind} room needs history: ${remedy}`, 'no_history')
+    }
+    const isRead = packer.isOwner || packer.rules.role !== 'reader'
+    const isStored = isRead && !replay && after === undefined && !this.subclusters.has(id)
     const store = isStored ? await this.state.openRoom(id, this.clock.time()) : new RoomState()
     const known = this.subclusters.get(id)
-    if (known) return checkOrdered(known, options.ordered)
-    if (this.subclusters.size >= ROOMS_MANY) {
-      warnOnce(`nodes may not serve a peer in more than ${ROOMS_MANY} rooms: leave unused ones`)
-    }
-    const packer = new Packer(this.clusterId, keys, signingKeys, this.clock)
+    if (known) return checkSameOptions(known, { ordered, packer })
+    if (isRead) this.#checkRoomCount(packer)
     const subcluster = new Subcluster(this, packer, ordered)
     subcluster.courier = this.rooms.join(subcluster, packer, { store, after })
     subcluster.courier.feed.start(latest)
@@ -322,14 +393,29 @@ export class Network extends Emitter {
     return subcluster
   }
 
+  /** @param {Packer} packer  of a further room */
+  #checkRoomCount({ rules }) {
+    const countRead = () =>
+      [...this.subclusters.values()].filter(room => room.courier.feed.mayRead).length
+    if (rules.presence !== false) {
+      if (this.rooms.couriers.size < ROOMS_MANY) return
+      warnOnce(`nodes may not serve a peer in more than ${ROOMS_MANY} rooms: leave unused ones`)
+    } else if (this.subclusters.size >= ROOMS_READ_MAX && countRead() >= ROOMS_READ_MAX) {
+      throw new HistoryError(`a client reads at most ${ROOMS_READ_MAX} rooms: leave one`, 'quota')
+    }
+  }
+
   /**
    * Leaves a room, and deletes what `state` has of it. Its unconfirmed events are still sent.
    * Throws StateError, ClosedError.
    * @param {Uint8Array} sharedKey
+   * @param {Pick<RoomOptions, 'writer'>} [options]  as when the room was joined
    */
-  async forget(sharedKey) {
-    const keys = await Encryption.createKeyPair(checkLength(sharedKey, 32, 'sharedKey'))
-    const id = toHex(keys.publicKey)
+  async forget(sharedKey, options = {}) {
+    warnOfUnknown(options, ['writer'])
+    const { writer } = options ?? {}
+    checkLength(sharedKey, 32, 'sharedKey')
+    const { roomId: id } = await this.#createPacker(sharedKey, readRules({ writer }), writer)
     if (this.isClosed) throw new ClosedError('this peer is closed: call forget() before close()')
     this.subclusters.get(id)?.leave()
     await this.state.forgetRoom(id)
@@ -381,6 +467,10 @@ export class Network extends Emitter {
   async #shutDown(timeoutMs) {
     const isDrained = () => this.rooms.dismissDrained() && !this.outbox.isPending(Infinity)
     const endMs = this.clock.now() + timeoutMs
+    if (timeoutMs <= TERMS_MS && this.log.awaitsTerms) {
+      this.log.termsDueMs = -Infinity
+      this.outbox.unblock()
+    }
     const isUploading = () => this.log.connection?.isUploading
     if (!isDrained()) await this.progress.linger(isDrained, timeoutMs, isUploading)
     const { copies } = this.outbox

@@ -1,6 +1,7 @@
 /** A subcluster as a program sees it, and the other peers in it. */
 
 import { toHex } from './base/bytes.js'
+import { NetworkError } from './base/errors.js'
 import { Emitter, eventIdOf } from './base/events.js'
 import { Receipt } from './base/receipt.js'
 import { Failures } from './delivery/failures.js'
@@ -16,6 +17,10 @@ import { START, isCursor } from './wire/logwire.js'
 export const TIMEOUT_MS = 60_000
 export const WITHOUT_LOG = 1 << 7 // the capability of a peer that reads no history
 const OPEN_MS = 30_000
+const ROOM_OPTIONS = [
+  ...['key', 'sharedKey', 'signingKeys', 'replay', 'latest', 'ordered', 'after'],
+  ...['presence', 'writer', 'sessionsOnly']
+]
 const SIGNALLING = ['signal', 'mesh', 'stream'].map(name => eventIdOf(`srpnode.js ${name}`))
 
 /** @typedef {import('./wire/packing.js').Value} Value */
@@ -62,7 +67,7 @@ function readCount(value, name) {
 
 /** @param {Record<string, any>} options  of Network.subcluster() */
 export function readRoomOptions(options) {
-  warnOfUnknown(options, ['sharedKey', 'signingKeys', 'replay', 'latest', 'ordered', 'after'])
+  warnOfUnknown(options, ROOM_OPTIONS)
   const [after, ordered] = [options.after ?? undefined, Boolean(options.ordered)]
   if (after !== undefined && !ordered) throw new TypeError('after: needs `ordered: true`')
   if (after !== undefined && after !== '' && !isCursor(after)) {
@@ -72,14 +77,31 @@ export function readRoomOptions(options) {
 }
 
 /**
- * @param {Subcluster} room  which is joined already
- * @param {boolean} [ordered]
+ * The restrictions among the options of Network.subcluster(), without the owner's key.
+ * @param {Record<string, any>} options
+ * @returns {import('./wire/ownership.js').Rules | null}
  */
-export function checkOrdered(room, ordered = false) {
-  if (room.ordered === Boolean(ordered)) return room
-  throw new TypeError(
-    `ordered: the room is joined with \`ordered: ${room.ordered}\`; leave it first`
-  )
+export function readRules({ presence, sessionsOnly, writer }) {
+  const hasWriter = writer !== undefined && writer !== null
+  presence = Boolean(presence ?? !hasWriter)
+  if (presence && !sessionsOnly && !hasWriter) return null
+  return { presence, sessionsOnly: true, ...(hasWriter && { role: 'writer' }) }
+}
+
+/**
+ * @param {Subcluster} room  which is joined already
+ * @param {Pick<Subcluster, 'ordered' | 'packer'>} wanted
+ */
+export function checkSameOptions(room, wanted) {
+  /** @param {typeof wanted} each */
+  const describe = ({ ordered, packer: { isOwner, rules } }) => {
+    const { presence = true, sessionsOnly = false } = rules
+    return { ordered, presence, sessionsOnly, isOwner }
+  }
+  const [has, wants] = [describe(room), describe(wanted)]
+  const name = Object.keys(has).find(each => has[each] !== wants[each])
+  if (!name) return room
+  throw new TypeError(`${name}: the room is joined with \`${name}: ${has[name]}\`; leave it first`)
 }
 
 /** @param {Parent} parent */
@@ -205,6 +227,10 @@ export class Subcluster extends Emitter {
     super()
     /** Whether only history delivers its events, one at a time. */
     this.ordered = ordered
+    /** @type {Uint8Array | null} the public key of its only writer, or of an inbox's reader */
+    this.owner = packer.rules?.owner ?? null
+    /** Whether we have the owner's private key. */
+    this.isOwner = Boolean(packer.isOwner)
     this.jobs = network.jobs
     this.network = network
     this.packer = packer
@@ -259,6 +285,26 @@ export class Subcluster extends Emitter {
   }
 
   /**
+   * Deletes events from the log of a room that we own: all of a writer's, or the letters that the
+   * listeners of an inbox have finished. Throws HistoryError, StalledError.
+   * @param {{through?: string, timeoutMs?: number | string}} [how]  `through`: only up to a cursor
+   */
+  async erase(how = {}) {
+    warnOfUnknown(how, ['through', 'timeoutMs'])
+    const through = how?.through ?? undefined
+    if (through !== undefined && !isCursor(through)) {
+      throw new RangeError(`through: pass the cursor of a message from the log, not '${through}'`)
+    }
+    await this.courier.feed.erase(through, milliseconds(how?.timeoutMs ?? TIMEOUT_MS, 'timeoutMs'))
+  }
+
+  /** @param {string} method */
+  #checkPresence(method) {
+    if (this.packer.rules?.presence !== false) return
+    throw new NetworkError(`${method}() needs a room with presence: use emit(), or another room`)
+  }
+
+  /**
    * Sends an event to all present members, like Peer.emit(). Returns for how many it was queued.
    * @param {string} event
    * @param {Value} value
@@ -266,6 +312,7 @@ export class Subcluster extends Emitter {
    * @returns {Promise<number>}
    */
   async stream(event, value, how = {}) {
+    this.#checkPresence('stream')
     return this.courier.broadcast(event, value, readSendOptions(how))
   }
 
@@ -310,6 +357,7 @@ export class Subcluster extends Emitter {
    * @returns {Promise<Peer>}
    */
   async find(member, timeoutMs = OPEN_MS) {
+    this.#checkPresence('find')
     const waitMs = milliseconds(timeoutMs, 'timeoutMs')
     return find(this, member, waitMs, (...what) => this.courier.lookUp?.(...what)) // not in a frame
   }
@@ -321,6 +369,7 @@ export class Subcluster extends Emitter {
    * @returns {{close: () => void}}
    */
   startServer(name, handler) {
+    this.#checkPresence('startServer')
     return this.streams.serve(name, handler)
   }
 

@@ -10,6 +10,11 @@ export class KeyLengthError extends NetworkError {
   name = 'KeyLengthError'
 }
 
+/** A sealed box is for another key, or was changed. */
+export class SealError extends NetworkError {
+  name = 'SealError'
+}
+
 /** No peers are given, or an entry describes none. */
 export class NoPeersError extends NetworkError {
   name = 'NoPeersError'

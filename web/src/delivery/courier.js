@@ -65,6 +65,7 @@ export class Courier {
    */
   unpack(packet, isAsked) {
     const { room } = this
+    if (this.packer.rules.sessionsOnly) return this.core.count('drop_sessionless')
     const message = this.feed.unpack(packet, isAsked)
     if (!message) return
     const { peerId } = message

@@ -5,11 +5,13 @@
  * and in an ordered room it delivers nothing.
  */
 
-import { ClosedError, HistoryError } from '../base/errors.js'
+import { HistoryError, StalledError } from '../base/errors.js'
 import { RecentIds } from '../base/ids.js'
 import { BoundedMap } from '../base/limits.js'
 import { warnOnce } from '../base/warn.js'
 import { checkFit, largestOf } from '../core/mtu.js'
+import { START, positionOf } from '../wire/logwire.js'
+import { UNSIGNED_BYTES } from '../wire/packing.js'
 import { Inbox } from './inbox.js'
 import { Archive } from './log/archive.js'
 import { Bookmark } from './log/bookmark.js'
@@ -36,6 +38,9 @@ const PAGED_MAX = 32_768
  * @property {string} [after]  the cursor to start after, if the application keeps it
  */
 
+/** @param {string} text */
+const denied = text => new HistoryError(text, 'denied')
+
 export class Feed {
   /** @type {[Packet, boolean][] | null} */
   held = []
@@ -50,7 +55,7 @@ export class Feed {
    * @param {Audience} room
    * @param {import('../wire/packing.js').Packer} packer
    * @param {Reading} reading
-   * @param {Pick<import('./rooms.js').Parts, 'core' | 'log' | 'memory' | 'outbox'>} parts
+   * @param {Pick<import('./rooms.js').Parts, 'core' | 'log' | 'memory' | 'outbox' | 'progress'>} parts
    */
   constructor(room, packer, { store, after }, parts) {
     const { core, log, memory, outbox } = parts
@@ -61,6 +66,7 @@ export class Feed {
     this.log = log
     this.memory = memory
     this.outbox = outbox
+    this.progress = parts.progress
     this.joinedMs = core.clock.time()
     this.inbox = new Inbox(room, store, parts)
     this.bypass = new BypassWatch(room, log)
@@ -92,7 +98,22 @@ export class Feed {
     this.log.watchers.add(this.followLog)
     this.followLog()
     if (this.held) this.holdWhileReading()
-    this.reader.run(latest)
+    if (this.mayRead) this.reader.run(latest)
+  }
+
+  get mayRead() {
+    return this.packer.rules.role !== 'reader' || this.packer.isOwner
+  }
+
+  /**
+   * Throws unless we may change the log, and the server can serve this room as far as we know.
+   * @param {boolean} isAllowed
+   */
+  checkWrite(isAllowed) {
+    this.archive.checkOpen()
+    if (!isAllowed) throw denied("only a room's owner may do this: join with the owner's key pair")
+    const obstacle = this.log.findObstacle(this.packer)
+    if (obstacle) throw obstacle
   }
 
   close() {
@@ -113,17 +134,30 @@ export class Feed {
    */
   async publish(event, value, { ttlMs, parent, mark }) {
     const { packer, room } = this
-    if (room.isClosed) throw new ClosedError('this peer is closed, or this subcluster was left')
+    this.checkWrite(packer.isOwner || packer.rules.role !== 'writer')
     const clock = this.inbox.logical.tick(parent?.clock)
-    const how = { ttlMs, clock, parent: parent?.packetId }
-    const { packets, message } = packer.packOwn(event, value, how)
-    if (this.log.hasHistory === false)
+    const how = {
+      ttlMs,
+      clock,
+      parent: parent?.packetId,
+      signsConstant: this.outbox.avoidsGossip(room)
+    }
+    let { packets, message } = packer.packOwn(event, value, how)
+    if (this.log.hasHistory === false && !packer.isLogOnly)
       checkFit(this.core.mtu.checkNodes(), () => largestOf(packets))
     else if (!this.log.wantsGossip) this.reportMembersWithoutLog()
+    const hide = () => {
+      if (!this.outbox.avoidsGossip(room)) return packets
+      const hidden = packer.packOwn(event, message, { ...how, signsConstant: true })
+      message = hidden.message
+      return (packets = hidden.packets)
+    }
+    const mayHide = this.log.awaitsTerms && !packer.isLogOnly && message.length > UNSIGNED_BYTES
+    const repack = mayHide ? hide : undefined
     /** @param {string} cursor */
     const committed = cursor => this.noteCommit(cursor, packets, message)
     const mayBePassed = !room.ordered
-    const publish = { event, room, packer, packets, ttlMs, mark, mayBePassed, committed }
+    const publish = { event, room, packer, packets, ttlMs, mark, mayBePassed, committed, repack }
     await this.outbox.add(publish, () => this.keepOwn(packets, message))
     return packets.map(({ packetId }) => packetId)
   }
@@ -136,11 +170,13 @@ export class Feed {
    */
   async publishSnapshot(event, value, snapshot) {
     const { packer, room } = this
-    if (room.isClosed) throw new ClosedError('this peer is closed, or this subcluster was left')
-    if (this.log.hasHistory === false) {
+    this.checkWrite(packer.isOwner || !packer.rules.role)
+    if (this.log.hasHistory === false && !packer.isLogOnly) {
       throw new HistoryError('a snapshot needs history: turn it on', 'no_history')
     }
-    const { packets, message } = packer.packOwn(event, value, { clock: this.inbox.logical.tick() })
+    const signsConstant = !this.log.connection || !this.log.wantsGossip // it is never gossiped
+    const clock = this.inbox.logical.tick()
+    const { packets, message } = packer.packOwn(event, value, { clock, signsConstant })
     return new Promise((resolve, rejected) => {
       /** @param {string} cursor */
       const committed = cursor => {
@@ -186,6 +222,46 @@ export class Feed {
     return this.outbox.isPending(ticket, this.room.id)
   }
 
+  /**
+   * @param {string | undefined} through  a cursor
+   * @param {number} timeoutMs
+   */
+  async erase(through, timeoutMs) {
+    const endMs = this.core.clock.now() + timeoutMs
+    this.checkWrite(this.packer.isOwner)
+    await this.reachLog(endMs)
+    const cursor = (through ?? (await this.findErasable(endMs))) || START
+    await this.archive.request({ op: 'erase', cursor }, endMs)
+    this.room.kept.erase(each => each.cursor && positionOf(each.cursor) <= positionOf(cursor))
+  }
+
+  /**
+   * The end of a writer's log, or the last letter that the listeners have finished.
+   * @param {number} endMs
+   */
+  async findErasable(endMs) {
+    if (this.packer.rules.role === 'reader') {
+      await this.archive.until(() => this.room.synced, endMs)
+      return this.bookmark.finished
+    }
+    const leftMs = endMs - this.core.clock.now()
+    if (!(await this.progress.settle(ticket => this.isPending(ticket), leftMs))) {
+      throw new StalledError('events are still unconfirmed: check the connection, then erase again')
+    }
+    return (await this.archive.page({ op: 'back', limit: 0 }, endMs)).cursor
+  }
+
+  /**
+   * Waits until the server has responded. Throws if it does not serve this room.
+   * @param {number} endMs
+   */
+  async reachLog(endMs) {
+    const { log, packer } = this
+    await this.archive.until(() => log.connection || log.isAbsent || log.refusal, endMs)
+    const error = log.findObstacle(packer) ?? log.refusal
+    if (error) throw error
+  }
+
   // --- events from peers ---
 
   /**
@@ -204,7 +280,7 @@ export class Feed {
    */
   takeGossip(packet, isAsked) {
     const { inbox, room } = this
-    if (room.isClosed) return
+    if (room.isClosed || this.packer.isLogOnly) return
     if (!this.held && this.log.hasHistory && room.isBehind) {
       this.held = []
       inbox.ready().then(() => this.releaseGossip())
@@ -292,8 +368,11 @@ export class Feed {
    * @param {number} timeoutMs
    */
   async older(count, timeoutMs) {
+    if (!this.mayRead) throw denied("only an inbox's owner reads it: pass the owner's key pair")
+    const endMs = this.core.clock.now() + timeoutMs
+    if (this.packer.isLogOnly) await this.reachLog(endMs)
     const isNew = (/** @type {Message} */ each) => !this.paged.has(each.trace.id)
-    const messages = await this.reader.older(count, timeoutMs, isNew)
+    const messages = await this.reader.older(count, endMs - this.core.clock.now(), isNew)
     for (const message of messages) {
       this.noteLogged(message.trace.id)
       this.room.keep(message)
@@ -314,14 +393,15 @@ export class Feed {
   /** Tells the application once that the history which it relies on is not there. */
   reportAbsence() {
     const { log, room } = this
-    const isAbsent = log.isMissing || (room.ordered && log.hasHistory === false)
+    const isNeeded = this.packer.isLogOnly ? log.isAbsent : room.ordered && log.hasHistory === false
+    const isAbsent = log.isMissing || isNeeded
     if (log.connection) this.hasToldOfAbsence = false
     if (!isAbsent || this.hasToldOfAbsence) return
     this.hasToldOfAbsence = true
     const text = log.isMissing
       ? 'the server has lost the history of this application, so events wait: ' +
         'restore its configuration, set `history = "off"` there, or pass `history: false`'
-      : 'an ordered room delivers nothing without history: turn it on for this application'
+      : `${room.ordered ? 'an ordered' : 'this'} room delivers nothing without history: turn it on for this application`
     // The program first adds its listeners.
     this.core.clock.after(0, () => room.noteProblem(new HistoryError(text, 'no_history')))
   }
@@ -330,6 +410,7 @@ export class Feed {
   noteSynced(isSynced) {
     this.releaseGossip()
     this.room.noteSynced(isSynced)
+    if (this.packer.rules.role === 'reader') this.log.waiters.notifySoon() // erase() may wait
   }
 
   reportGap() {

@@ -57,6 +57,14 @@ export class History {
     return this.messages.delete(key)
   }
 
+  /** @param {(message: Message) => boolean} isErased */
+  erase(isErased) {
+    for (const [key, message] of this.messages) {
+      if (isErased(message) && this.messages.delete(key))
+        this.bytes -= message.length + OVERHEAD_BYTES
+    }
+  }
+
   /** @param {string} [eventId] */
   list(eventId) {
     const all = [...this.messages.values()]

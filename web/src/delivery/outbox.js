@@ -34,11 +34,15 @@ const TICK_MS = 100
  * @property {number} [queuedMs]  once it is stored
  * @property {number} [largest]  datagram size in bytes
  * @property {boolean} [wasGossiped]
+ * @property {boolean} [hidesPayload]
  * @property {string[]} [dependents]  peer IDs of the members that only gossip reaches
  */
 
 /** @typedef {Spooled & Origin & Status} Entry */
-/** @typedef {Omit<Spooled, 'expiresMs'> & Origin & {ttlMs?: number}} Publish */
+/**
+ * With `repack`, the event waits for the terms of the log, which decide how it is signed.
+ * @typedef {Omit<Spooled, 'expiresMs'> & Origin & {ttlMs?: number, repack?: () => Spooled['packets']}} Publish
+ */
 
 /**
  * An emit() that waits for space. Its event is not accepted yet.
@@ -116,7 +120,7 @@ export class Outbox {
   add(publish, accepted) {
     const ticket = this.progress.issueTicket()
     if (!this.blocked.size && this.hasSpace(publish)) return this.accept(ticket, publish, accepted)
-    this.core.count('outbox_full')
+    if (!this.log.awaitsTerms) this.core.count('outbox_full')
     return new Promise((resolve, reject) => {
       const resume = () => resolve(this.accept(ticket, publish, accepted))
       this.blocked.add({ ticket, publish, sinceMs: this.clock.now(), resume, reject })
@@ -126,6 +130,7 @@ export class Outbox {
 
   /** @param {Publish} publish */
   hasSpace(publish) {
+    if (publish.repack && this.log.awaitsTerms) return false
     return this.entries.size < EVENTS_MAX && this.sizes[laneOf(publish)] < PACKETS_MAX
   }
 
@@ -160,7 +165,8 @@ export class Outbox {
    * @param {Publish} publish
    * @param {() => void} accepted
    */
-  async accept(ticket, { ttlMs, ...publish }, accepted) {
+  async accept(ticket, { ttlMs, repack, ...publish }, accepted) {
+    if (repack) publish.packets = repack()
     const expiresMs = ttlMs ? this.clock.time() + ttlMs : null
     const entry = this.reserve({ ...publish, ticket, expiresMs })
     this.findDependents(entry)
@@ -176,7 +182,8 @@ export class Outbox {
       this.enqueue(entry)
       this.work()
       accepted()
-      if (this.log.hasHistory !== false && !this.log.connection) entry.release()
+      const needsLog = this.log.hasHistory !== false || entry.packer.isLogOnly
+      if (needsLog && !this.log.connection) entry.release()
     })
   }
 
@@ -228,13 +235,30 @@ export class Outbox {
   gossipIfDue(entry) {
     const { hasHistory, problem, wantsGossip } = this.log
     if (entry.queuedMs === undefined || (entry.wasGossiped && hasHistory !== false)) return
-    if (entry.snapshot) return
+    if (entry.snapshot || entry.packer.isLogOnly) return
     if (entry.mark && hasHistory !== false) return // it serves only readers of the log
     const isWanted = hasHistory === false || (hasHistory && wantsGossip)
     const isStuck = problem || this.appender.paused.has(entry.packer.roomId)
     if (!isWanted && !isStuck && this.idleMs(entry.queuedMs) < LOG_PATIENCE_MS) return
+    // Python peers of 0.3.0 would deliver the gossip copy of such an event without its author.
+    if (!isWanted && (entry.hidesPayload ??= entry.packer.hidesPayload(entry.packets))) return
     entry.wasGossiped = true
     this.gossip.add(entry)
+  }
+
+  /**
+   * Whether a new event of a room will travel only through the log, so needs no readable `sig`.
+   * @param {import('./feed.js').Audience} room
+   */
+  avoidsGossip({ id, peers }) {
+    const { hasHistory, problem, wantedGossip } = this.log
+    const isStuck = () => problem || this.appender.paused.has(id) || this.isLogStalled
+    return wantedGossip === false && hasHistory !== false && !(peers.size && isStuck())
+  }
+
+  get isLogStalled() {
+    const [oldest] = this.entries
+    return this.idleMs(oldest?.queuedMs ?? Infinity) > LOG_PATIENCE_MS
   }
 
   work() {
@@ -262,6 +286,7 @@ export class Outbox {
       this.findDependents(entry, dependents)
       if (this.copies.has(entry) && !this.isOwed(entry)) entry.release()
       if (entry.expiresMs && entry.expiresMs < timeMs) this.fail(entry, 'its ttl ran out')
+      else if (entry.packer.isLogOnly) this.failIfUnserved(entry)
       else if (entry.snapshot) this.failWithoutLog(entry)
       else this.gossipIfDue(entry)
     }
@@ -269,6 +294,12 @@ export class Outbox {
     if (this.copies.size) this.progress.notifySoon()
     this.unblock()
     this.work()
+  }
+
+  /** @param {Entry} entry  which only the log may carry */
+  failIfUnserved(entry) {
+    const error = entry.queuedMs !== undefined && this.log.findObstacle(entry.packer)
+    if (error) this.fail(entry, error.message, { error })
   }
 
   /** @param {Entry} entry  a snapshot. After a restart, the log needs a moment to be found. */

@@ -52,6 +52,7 @@ export class Rooms {
     if (couriers.has(room.id)) this.dismiss(couriers.get(room.id))
     const feed = new Feed(room, packer, reading, parts)
     const courier = new Courier(room, packer, feed, { ...parts, pace })
+    if (packer.rules.presence === false) return courier // no packet is routed to it
     couriers.set(room.id, courier)
     core.subscribe(packer.subclusterId, tagOf(packer, packer.signingKeys.publicKey))
     return courier

@@ -149,7 +149,7 @@ export class Roster {
     const { id, channel, place } = candidate
     const claim = this.claims.get(id)
     if (channel || claim === NOT_MEMBER || this.room.isClosed) return
-    if (claim === BEST_EFFORT) this.room.meet(id, place)
+    if (claim === BEST_EFFORT && !this.packer.rules.sessionsOnly) this.room.meet(id, place)
     else if (claim === HAS_SESSIONS || !this.room.peers.has(id)) this.offer(candidate, NO_ECHO)
   }
 
@@ -206,7 +206,8 @@ export class Roster {
     if (candidate.offer !== offer) return
     const { id, channel, hasLeft, place } = candidate
     const claim = this.claims.get(id)
-    if (tries >= PATIENCE && claim === UNKNOWN) this.room.meet(id, place)
+    const mayBeOlder = claim === UNKNOWN && !this.packer.rules.sessionsOnly
+    if (tries >= PATIENCE && mayBeOlder) this.room.meet(id, place)
     if (tries === RETRY_MS.length) {
       candidate.offer = null
       if (claim === HAS_SESSIONS && !channel && !hasLeft) this.offer(candidate, NO_ECHO)

@@ -8,6 +8,10 @@
  *   age                 how long the state has been in use
  *   hasHistory          the application has history, and has not given it up (log/client.js)
  *   noHistory           the service said so at the last contact (log/client.js)
+ *   gossip              whether the service wanted gossip at the last contact (log/client.js)
+ *
+ * The format is 2 while the outbox has an event that only the log may carry, because earlier
+ * versions would gossip it.
  *
  * A room also has files (ledger.js), which are read only when it is joined.
  */
@@ -17,6 +21,7 @@ import { StateError } from '../base/errors.js'
 import { Encryption } from '../wire/seal.js'
 
 const FORMAT = 1
+const RESTRICTED_FORMAT = 2
 const SEED_BYTES = 32
 const UNUSED_MS = 400 * 86_400_000 // after which a room is forgotten
 const ABSENCE_MAX_MS = 30 * 86_400_000 // counts towards that, so a wrong clock expires nothing
@@ -267,7 +272,7 @@ export class State {
    * @param {string} clusterId
    */
   check(identity, clusterId) {
-    if (identity?.format > FORMAT) {
+    if (identity?.format > RESTRICTED_FORMAT) {
       throw new StateError(`a newer version wrote the state '${this.name}': upgrade srpnode.js`)
     }
     if (![identity?.peerId, identity?.seed].every(hex => /^[\da-f]{64}$/.test(hex))) {
@@ -276,6 +281,12 @@ export class State {
     if (identity.clusterId !== clusterId) {
       throw new StateError(`the state '${this.name}' belongs to another cluster: use a new one`)
     }
+  }
+
+  /** @param {boolean} isRestricted  whether earlier versions must refuse this state */
+  noteFormat(isRestricted) {
+    const format = isRestricted ? RESTRICTED_FORMAT : FORMAT
+    this.note('identity', { ...this.entries.get('identity'), format })
   }
 
   /** @param {string} key */

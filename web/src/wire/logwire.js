@@ -100,6 +100,29 @@ export function readRecord(bytes) {
  * @param {string} host
  */
 export function prove({ publicKey, privateKey }, nonce, clusterId, host) {
-  const statement = concat(toBytes('srp-log-open1'), nonce, clusterId, publicKey, toBytes(host))
-  return toHex(sodium.crypto_sign_detached(statement, privateKey))
+  return signHex(challengeOf(publicKey, nonce, clusterId, host), privateKey)
 }
+
+/**
+ * The fields of `open`, with the owner's proof if we are the owner.
+ * @param {import('./packing.js').Packer} packer
+ * @param {Uint8Array} nonce
+ * @param {string} host
+ */
+export function writeOpen(packer, nonce, host) {
+  const { clusterId, isOwner, roomId, rules, sealer, signingKeys, subclusterId } = packer
+  const challenge = challengeOf(subclusterId, nonce, clusterId, host)
+  const fields = { room: roomId, proof: signHex(challenge, sealer.keys.privateKey) }
+  if (!rules.role) return fields
+  const rule = { role: rules.role, owner: toHex(rules.owner), key: toHex(sealer.keys.publicKey) }
+  const statement = concat(toBytes('srpnode\0'), challenge)
+  const proof = isOwner && { owner_proof: signHex(statement, signingKeys.privateKey) }
+  return { ...fields, ...rule, ...proof }
+}
+
+/** @type {(room: Uint8Array, nonce: Uint8Array, cluster: Uint8Array, host: string) => Uint8Array} */
+const challengeOf = (room, nonce, cluster, host) =>
+  concat(toBytes('srp-log-open1'), nonce, cluster, room, toBytes(host))
+
+/** @type {(statement: Uint8Array, privateKey: Uint8Array) => string} */
+const signHex = (statement, privateKey) => toHex(sodium.crypto_sign_detached(statement, privateKey))

@@ -23,6 +23,7 @@ import { Message } from '../base/events.js'
 import { RecentIds, readId } from '../base/ids.js'
 import { BoundedMap, Bucket } from '../base/limits.js'
 import { encodeValue } from '../base/values.js'
+import { openLetter, sealLetter, subclusterIdOf } from './ownership.js'
 import { PUBLISH, QUERY, STREAM, TTL_MS, decode, encode, split } from './packet.js'
 import { Composer } from './reassembly.js'
 import { Sealer, sign, verify } from './seal.js'
@@ -35,8 +36,14 @@ const TAG_BYTES = 32
 const AUTHOR_BYTES = 16
 const TIME_BYTES = 8
 const RENEW_TAG_MS = 3_600_000
+const CONSTANT = new Uint8Array() // signed in place of a payload, so that nobody can test a guess
+export const UNSIGNED_BYTES = 64 // `sig` never covers a payload of up to this size
+const SEAL_BYTES = 160
 
-/** @typedef {import('./packet.js').Packet} Packet */
+/**
+ * The author cannot open a letter, so the first packet of ours keeps its `value`.
+ * @typedef {import('./packet.js').Packet & {value?: Uint8Array}} Packet
+ */
 /** @typedef {string | number | boolean | Uint8Array | object | null} Value  bytes, a text, or what JSON can hold */
 
 /**
@@ -59,11 +66,15 @@ export class Packer {
    * @param {import('./seal.js').KeyPair} keys  of the subcluster
    * @param {import('./seal.js').KeyPair} signingKeys
    * @param {import('../base/clock.js').Clock} clock
+   * @param {import('./ownership.js').Rules} [rules]
    */
-  constructor(clusterId, keys, signingKeys, clock) {
+  constructor(clusterId, keys, signingKeys, clock, rules = {}) {
     this.clusterId = clusterId
-    this.subclusterId = keys.publicKey
-    this.roomId = toHex(keys.publicKey)
+    this.subclusterId = subclusterIdOf(keys.publicKey, rules)
+    this.roomId = toHex(this.subclusterId)
+    this.rules = rules
+    this.isLogOnly = Boolean(rules.role) || rules.presence === false
+    this.isOwner = Boolean(rules.role) && isEqual(rules.owner, signingKeys.publicKey)
     this.signingKeys = signingKeys
     this.clock = clock
     this.sealer = new Sealer(keys)
@@ -86,9 +97,10 @@ export class Packer {
    * @param {number} [how.ttlMs]
    * @param {number} [how.clock]  logical; with it, the whole event is signed
    * @param {Uint8Array} [how.parent]  a packetId
+   * @param {boolean} [how.signsConstant]  then only the stamp proves the payload
    * @returns {Partial<Packet>[]}
    */
-  pack(event, value, { route = [], ttlMs = TTL_MS, clock, parent } = {}) {
+  pack(event, value, { route = [], ttlMs = TTL_MS, clock, parent, signsConstant } = {}) {
     const usr1 = hashName(event)
     if (!(ttlMs > 0 && ttlMs <= TTL_MS)) {
       throw new RangeError(`ttlMs: more than 0, at most ${TTL_MS} milliseconds`)
@@ -103,7 +115,7 @@ export class Packer {
       clock,
       usr1,
       usr2: this.signingKeys.publicKey,
-      sig: sign(plain, this.signingKeys.privateKey),
+      sig: sign(signsConstant || this.isLogOnly ? CONSTANT : plain, this.signingKeys.privateKey),
       ttl: ttlMs,
       ...(usr3 && { usr3, usr4, hops: 1 })
     }
@@ -133,12 +145,16 @@ export class Packer {
    * The packets of a publish, and the message that other members will see.
    * @param {string} event
    * @param {Value} value
-   * @param {{ttlMs?: number, clock: number, parent?: Uint8Array}} how
+   * @param {{ttlMs?: number, clock: number, parent?: Uint8Array, signsConstant?: boolean}} how
    */
   packOwn(event, value, how) {
     const plain = toPayload(value)
-    const packets = this.pack(event, plain, how).map(part => decode(encode(part)))
+    const { owner, role } = this.rules
+    const letter = role === 'reader' && sealLetter(plain, this.signingKeys.publicKey, owner)
+    /** @type {Packet[]} */
+    const packets = this.pack(event, letter || plain, how).map(part => decode(encode(part)))
     const [first] = packets
+    if (letter) first.value = Uint8Array.from(plain)
     const sentMs = readUint(first.previousId, 0, TIME_BYTES)
     const stamp = { clock: how.clock, sentMs, parent: how.parent ?? null }
     return { packets, message: toMessage(plain, first, sha256(sealedOf(packets)), sentMs, stamp) }
@@ -194,7 +210,16 @@ export class Packer {
 
   /** @param {Packet[]} packets  all of one event, in order */
   payloadOf(packets) {
-    return this.sealer.open(sealedOf(packets))
+    return packets[0].value ?? this.sealer.open(sealedOf(packets))
+  }
+
+  /**
+   * Whether an event of ours has the constant signature where older peers expect its payload's.
+   * @param {Packet[]} packets
+   */
+  hidesPayload(packets) {
+    const [{ sig, usr2 }] = packets
+    return sealedOf(packets).length > SEAL_BYTES + UNSIGNED_BYTES && verify(CONSTANT, sig, usr2)
   }
 
   /**
@@ -252,8 +277,19 @@ export class Packer {
   decrypt(first, sealed, digest, sentMs) {
     const isStamped = sentMs > 0 && first.type !== STREAM
     const stamp = isStamped ? verifyStamp(findStamp(first), first, digest) : null
-    const plain = this.sealer.open(sealed, Boolean(stamp))
+    const opened = this.sealer.open(sealed, Boolean(stamp))
+    const plain = opened && (this.rules.role ? stamp && this.applyRule(opened, first) : opened)
     return plain && toMessage(plain, first, digest, sentMs, stamp)
+  }
+
+  /**
+   * The value of an event in a room with an owner, or null. Readers do not rely on the service.
+   * @param {Uint8Array} payload
+   * @param {Packet} first  whose author is proved
+   */
+  applyRule(payload, { usr2: author, value }) {
+    if (this.rules.role === 'writer') return isEqual(author, this.rules.owner) ? payload : null
+    return value ?? openLetter(payload, author, this.signingKeys)
   }
 
   /**

@@ -6,9 +6,19 @@
 import { blake2b } from '@noble/hashes/blake2.js'
 import { sha256 } from '@noble/hashes/sha2.js'
 import sodium from 'libsodium-wrappers'
-import { concat, fromHex, randomBytes, toBytes, toHex, toText, toUint } from '../base/bytes.js'
-import { PlatformError } from '../base/errors.js'
+import {
+  concat,
+  fromHex,
+  isEqual,
+  randomBytes,
+  toBytes,
+  toHex,
+  toText,
+  toUint
+} from '../base/bytes.js'
+import { KeyLengthError, PlatformError, SealError } from '../base/errors.js'
 import { checkLength } from '../base/keys.js'
+import { encodeValue } from '../base/values.js'
 import { Box } from './box.js'
 
 const SIGNATURE_BYTES = 64
@@ -78,6 +88,82 @@ export class Encryption {
     const value = () => ({ publicKey })
     return Object.defineProperty({ publicKey, privateKey }, INSPECT, { value })
   }
+
+  /**
+   * Encrypts a value for the holder of a signing key: libsodium's sealed box, 48 bytes longer.
+   * It does not say who made it.
+   * @param {import('./packing.js').Value} value
+   * @param {Uint8Array} publicKey
+   * @returns {Promise<Uint8Array>}
+   */
+  static async seal(value, publicKey) {
+    await sodiumReady
+    return sealBox(encodeValue(value), checkPublicKey(publicKey, 'publicKey'))
+  }
+
+  /**
+   * The bytes in a sealed box. Throws SealError.
+   * @param {Uint8Array} box
+   * @param {KeyPair} keys
+   * @returns {Promise<Uint8Array>}
+   */
+  static async open(box, keys) {
+    await sodiumReady
+    const plain = openBox(box, checkKeyPair(keys, 'keys'))
+    if (plain) return plain
+    throw new SealError('the box is for another key, or was changed: check the key pair')
+  }
+}
+
+/**
+ * @param {any} key
+ * @param {string} name
+ * @returns {Uint8Array}
+ */
+export function checkPublicKey(key, name) {
+  checkLength(key, 32, name)
+  try {
+    sodium.crypto_sign_ed25519_pk_to_curve25519(key)
+  } catch {
+    throw new KeyLengthError(`${name}: is no public key; pass the publicKey of a key pair`)
+  }
+  return key
+}
+
+/**
+ * @param {any} keys
+ * @param {string} name
+ * @returns {KeyPair}
+ */
+export function checkKeyPair(keys, name) {
+  const seed = checkLength(keys?.privateKey, 64, `${name}.privateKey`).subarray(0, 32)
+  const publicKey = checkLength(keys.publicKey, 32, `${name}.publicKey`)
+  if (isEqual(sodium.crypto_sign_seed_keypair(seed).publicKey, publicKey)) return keys
+  throw new KeyLengthError(`${name}: the two keys are no pair; make one with Encryption`)
+}
+
+/**
+ * @param {Uint8Array} plain
+ * @param {Uint8Array} publicKey  Ed25519
+ */
+export const sealBox = (plain, publicKey) =>
+  sodium.crypto_box_seal(plain, sodium.crypto_sign_ed25519_pk_to_curve25519(publicKey))
+
+/**
+ * @param {Uint8Array} box
+ * @param {KeyPair} keys
+ * @returns {Uint8Array | null} null: it is not for us, or was changed
+ */
+export function openBox(box, { publicKey, privateKey }) {
+  try {
+    return sodium.crypto_box_seal_open(
+      box,
+      sodium.crypto_sign_ed25519_pk_to_curve25519(publicKey),
+      sodium.crypto_sign_ed25519_sk_to_curve25519(privateKey)
+    )
+  } catch {
+    return null
+  }
 }
 
 /** @param {Uint8Array} part */
@@ -113,22 +199,18 @@ export function verify(message, signature, publicKey) {
  * @param {string} text
  * @param {Uint8Array} publicKey  Ed25519
  */
-export const sealFor = (text, publicKey) =>
-  toHex(sodium.crypto_box_seal(text, sodium.crypto_sign_ed25519_pk_to_curve25519(publicKey)))
+export const sealFor = (text, publicKey) => toHex(sealBox(toBytes(text), publicKey))
 
 /**
  * The reverse. Throws if it is not for us.
  * @param {string} sealed
  * @param {KeyPair} keys
  */
-export const openOwn = (sealed, { publicKey, privateKey }) =>
-  toText(
-    sodium.crypto_box_seal_open(
-      fromHex(sealed),
-      sodium.crypto_sign_ed25519_pk_to_curve25519(publicKey),
-      sodium.crypto_sign_ed25519_sk_to_curve25519(privateKey)
-    )
-  )
+export function openOwn(sealed, keys) {
+  const plain = openBox(fromHex(sealed), keys)
+  if (!plain) throw new SealError('the text is sealed for another key')
+  return toText(plain)
+}
 
 /** Seals, opens and authenticates for the members of one subcluster. */
 export class Sealer {

@@ -66,6 +66,12 @@ export class Bookmark {
     this.save()
   }
 
+  /** The cursor up to which every event is finished. */
+  get finished() {
+    const [{ cursor } = this] = this.stragglers.size ? this.stragglers : this.holds
+    return cursor
+  }
+
   save() {
     const { horizonMs, isAfterGap, store } = this
     const [{ cursor } = this] = this.holds

@@ -3,6 +3,7 @@
  * Once it has had history, only the operator's explicit "off" ends that. Anything else is an outage.
  */
 
+import { HistoryError } from '../../base/errors.js'
 import { Waiters } from '../../base/waiters.js'
 import { EXPLANATIONS } from '../../wire/token.js'
 import { Connection, isTransient, unavailable } from './connection.js'
@@ -16,14 +17,18 @@ const OFF_RECHECK_PART = 0.1 // of the time for which history has been off
 const LOYALTY_MS = 10_000 // to a service whose engine is failing
 const HISTORY_KEY = 'hasHistory'
 const NO_HISTORY_KEY = 'noHistory'
+const GOSSIP_KEY = 'gossip'
+export const TERMS_MS = 2000 // after the start, for which events wait to learn how to be signed
 
-/** @typedef {import('../../base/errors.js').HistoryError} HistoryError */
+const NO_LOG = 'this room needs history, and the server has none: turn it on for this application'
+const NO_OWNERS = 'this server does not know rooms with an owner: upgrade it to 0.4.0 or later'
 
 export class LogClient {
   /** @type {boolean | null} */
   hasHistory = false
   wantsGossip = true
   allowsSnapshots = false
+  knowsOwners = false
   retentionMs = Infinity
   /** @type {Connection | null} */
   connection = null // once the service has accepted it
@@ -39,6 +44,7 @@ export class LogClient {
   lacking = new Set() // URLs that have responded with no_history since the last connection
   /** @type {number | undefined} */
   offSinceMs // when one of them said that the operator has turned history off
+  isAbsent = false // the server has said in this run that the application has no history
   isMissing = false // the services deny the history that the application had
   isUsed = false // whether we have a URL, and may use history
   patience = new Patience()
@@ -60,6 +66,9 @@ export class LogClient {
     /** Whether only a commit confirms an event, whatever a service says. */
     this.isExpected =
       !state.entries.has(NO_HISTORY_KEY) && (state.entries.has(HISTORY_KEY) || hasCursor)
+    /** @type {boolean | undefined} `wantsGossip` at the last contact, also in an earlier run */
+    this.wantedGossip = state.entries.get(GOSSIP_KEY)
+    this.termsDueMs = core.clock.now() + TERMS_MS
     core.credential.watchers.add(() => this.showToken())
   }
 
@@ -75,6 +84,8 @@ export class LogClient {
    */
   use(urls, dial) {
     this.isUsed = true
+    if (urls?.length === 0 && !this.isExpected) this.isAbsent = true
+    else if (!this.urls.length) this.isAbsent = false
     if (urls?.length === 0 && !this.isExpected) this.hasHistory = false
     else if (!this.urls.length && !this.hasHistory) this.hasHistory = null
     this.urls = urls ?? []
@@ -110,10 +121,13 @@ export class LogClient {
     this.problem = null
     this.hasHistory = true
     this.wantsGossip = terms.gossip !== false
+    if (this.wantedGossip !== this.wantsGossip) this.state.note(GOSSIP_KEY, this.wantsGossip)
+    this.wantedGossip = this.wantsGossip
+    this.knowsOwners = terms.owners === true
     this.allowsSnapshots = terms.snapshots === true
     this.retentionMs = 1000 * terms.retention_s || Infinity
     this.offSinceMs = undefined
-    this.isMissing = false
+    this.isAbsent = this.isMissing = false
     if (!this.isExpected) this.state.note(NO_HISTORY_KEY, null)
     if (!this.state.entries.has(HISTORY_KEY)) this.state.note(HISTORY_KEY, true)
     this.isExpected = true
@@ -149,6 +163,7 @@ export class LogClient {
   }
 
   giveUp() {
+    this.isAbsent = true
     this.isExpected = false
     if (this.state.entries.has(NO_HISTORY_KEY)) return
     this.state.note(HISTORY_KEY, null)
@@ -171,10 +186,28 @@ export class LogClient {
     return this.problem && !isTransient(this.problem) ? this.problem : null
   }
 
+  /** Whether the first response of a service is about to say if it wants gossip. */
+  get awaitsTerms() {
+    const isUnknown = this.wantedGossip === undefined && this.hasHistory === null
+    return isUnknown && !this.problem && this.clock.now() < this.termsDueMs
+  }
+
+  /**
+   * Why the server is known not to serve a room that only the log carries.
+   * @param {import('../../wire/packing.js').Packer} packer
+   */
+  findObstacle({ isLogOnly, rules }) {
+    if (isLogOnly && this.isAbsent) return new HistoryError(NO_LOG, 'no_history')
+    const isUnknown = rules.role && this.connection && !this.knowsOwners
+    return isUnknown ? new HistoryError(NO_OWNERS, 'unsupported') : null
+  }
+
   /** @type {Connection['request']} */
   async request(packer, header, body) {
     const { connection } = this
     if (!connection) throw unavailable('there is no connection; check the network')
+    const obstacle = this.findObstacle(packer)
+    if (obstacle) throw obstacle
     try {
       return await connection.request(packer, header, body)
     } catch (error) {

@@ -2,7 +2,7 @@
 
 import { fromHex, toHex } from '../../base/bytes.js'
 import { HistoryError } from '../../base/errors.js'
-import { PROTOCOL, prove, readMessage, writeMessage } from '../../wire/logwire.js'
+import { PROTOCOL, readMessage, writeMessage, writeOpen } from '../../wire/logwire.js'
 import { Patience, uploadTicks } from './patience.js'
 
 const IN_FLIGHT_MAX = 200 // the service takes 256, besides waiting reads
@@ -40,7 +40,7 @@ export class Connection {
   queue = []
   /** @type {Map<number, Request>} */
   sent = new Map()
-  /** @type {Map<string, {requests: number, refusal?: HistoryError}>} */
+  /** @type {Map<string, {requests: number, isOwner: boolean, refusal?: HistoryError}>} */
   rooms = new Map()
   /** @type {Uint8Array | null} */
   nonce = null
@@ -102,7 +102,8 @@ export class Connection {
    * @param {Uint8Array} [body]
    */
   async request(packer, header, body) {
-    const room = this.rooms.get(packer.roomId) ?? this.openRoom(packer)
+    let room = this.rooms.get(packer.roomId)
+    if (!room || (packer.isOwner && !room.isOwner)) room = this.openRoom(packer)
     room.requests++
     try {
       return await this.send({ ...header, room: packer.roomId }, body)
@@ -114,11 +115,12 @@ export class Connection {
   }
 
   /** @param {Packer} packer */
-  openRoom({ roomId, sealer }) {
-    const room = { requests: 0, refusal: undefined }
-    const proof = prove(sealer.keys, this.nonce, this.clusterId, this.host)
+  openRoom(packer) {
+    const { isOwner, roomId } = packer
+    /** @type {{requests: number, isOwner: boolean, refusal?: HistoryError}} */
+    const room = Object.assign(this.rooms.get(roomId) ?? { requests: 0 }, { isOwner })
     this.rooms.set(roomId, room)
-    this.send({ op: 'open', room: roomId, proof }).catch(error => {
+    this.send({ op: 'open', ...writeOpen(packer, this.nonce, this.host) }).catch(error => {
       room.refusal = error
       this.rooms.delete(roomId)
     })
