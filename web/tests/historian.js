@@ -1,5 +1,6 @@
 /** Members of rooms with history, for tests/history/test_clients.py, in Node.js or a page. */
 
+import * as owners from './owners.js'
 import { createScenes } from './stateful.js'
 
 const isPage = Boolean(globalThis.document)
@@ -51,6 +52,7 @@ const operations = {
     room.history().map(each => [each.verified, [...each.author], [...(each.parent ?? [])]]),
   close: ({ net }) => net.close(0),
   play: (_, { scene, ...where }) => createScenes(srpnode)[scene](where),
+  playOwners: (_, { scene, ...where }) => owners.createScenes(srpnode)[scene](where),
   fetch: async (_, { url }) => (await fetch(url)).ok,
   errors: () => errors
 }

@@ -5,6 +5,7 @@ import { readFileSync } from 'node:fs'
 import { mock, test } from 'node:test'
 import { fromHex, toHex } from '../src/base/bytes.js'
 import * as wire from '../src/wire/logwire.js'
+import { Packer } from '../src/wire/packing.js'
 import { Encryption } from '../src/wire/seal.js'
 import { Lab, memoryDisk, numbers } from './rooms.js'
 import { Service } from './scripted.js'
@@ -31,7 +32,8 @@ test('messages, records and proofs match the shared vectors', async () => {
   assert.deepEqual(wire.readRecord(fromHex(bytes.slice(0, -2))), [])
   const { sharedKey, nonce, cluster, host, proof } = vectors.proof
   const keys = await Encryption.createKeyPair(fromHex(sharedKey))
-  assert.equal(wire.prove(keys, fromHex(nonce), fromHex(cluster), host), proof)
+  const packer = new Packer(fromHex(cluster), keys, keys, null)
+  assert.equal(wire.writeOpen(packer, fromHex(nonce), host).proof, proof)
 })
 
 for (const [kind, response] of Object.entries({

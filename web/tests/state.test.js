@@ -118,7 +118,7 @@ test('a state that is in use, foreign or newer is refused', async t => {
   await assert.rejects(enter(folder, new Uint8Array(32).fill(1)), /StateError.*another cluster/)
   const storage = await openFolder(folder)
   await assert.rejects(enter(folder), /StateError.*in use/)
-  await storage.write([['identity', { format: 2 }]], true)
+  await storage.write([['identity', { format: 3 }]], true)
   storage.close()
   await assert.rejects(enter(folder), /StateError.*newer version/)
 })

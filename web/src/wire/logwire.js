@@ -93,36 +93,21 @@ export function readRecord(bytes) {
 }
 
 /**
- * Proves to one service, on one connection, that we hold the room key.
- * @param {import('./seal.js').KeyPair} keys  of the room
- * @param {Uint8Array} nonce
- * @param {Uint8Array} clusterId
- * @param {string} host
- */
-export function prove({ publicKey, privateKey }, nonce, clusterId, host) {
-  return signHex(challengeOf(publicKey, nonce, clusterId, host), privateKey)
-}
-
-/**
- * The fields of `open`, with the owner's proof if we are the owner.
+ * The fields of `open`. They prove to one service, on one connection, that we hold the room key,
+ * and the owner's key if we do.
  * @param {import('./packing.js').Packer} packer
  * @param {Uint8Array} nonce
  * @param {string} host
  */
 export function writeOpen(packer, nonce, host) {
   const { clusterId, isOwner, roomId, rules, sealer, signingKeys, subclusterId } = packer
-  const challenge = challengeOf(subclusterId, nonce, clusterId, host)
-  const fields = { room: roomId, proof: signHex(challenge, sealer.keys.privateKey) }
+  const challenge = concat(toBytes('srp-log-open1'), nonce, clusterId, subclusterId, toBytes(host))
+  const fields = { room: roomId, proof: sign(challenge, sealer.keys) }
   if (!rules.role) return fields
   const rule = { role: rules.role, owner: toHex(rules.owner), key: toHex(sealer.keys.publicKey) }
   const statement = concat(toBytes('srpnode\0'), challenge)
-  const proof = isOwner && { owner_proof: signHex(statement, signingKeys.privateKey) }
-  return { ...fields, ...rule, ...proof }
+  return { ...fields, ...rule, ...(isOwner && { owner_proof: sign(statement, signingKeys) }) }
 }
 
-/** @type {(room: Uint8Array, nonce: Uint8Array, cluster: Uint8Array, host: string) => Uint8Array} */
-const challengeOf = (room, nonce, cluster, host) =>
-  concat(toBytes('srp-log-open1'), nonce, cluster, room, toBytes(host))
-
-/** @type {(statement: Uint8Array, privateKey: Uint8Array) => string} */
-const signHex = (statement, privateKey) => toHex(sodium.crypto_sign_detached(statement, privateKey))
+/** @type {(statement: Uint8Array, keys: import('./seal.js').KeyPair) => string} */
+const sign = (statement, keys) => toHex(sodium.crypto_sign_detached(statement, keys.privateKey))

@@ -1,0 +1,148 @@
+"""Rooms with an owner in srpnode.js, against the real service. The scenes are in web/tests."""
+
+import os
+import subprocess
+
+import pytest
+
+from srpnode import mint
+from tests import replay
+from tests.compat.release import WITH_HISTORY
+from tests.history.members import start_driver
+from tests.interop.waiting import DEADLINE_S
+from tests.lab.conftest import laboratory
+from tests.node import node, web_dir
+from tests.service.site import Site
+
+__all__ = ["laboratory"]
+
+pytestmark = pytest.mark.xdist_group("owners javascript")  # they share servers and a browser
+
+APPLICATIONS = """
+[[application]]
+name = "chat"
+history = "30d"
+gossip = false
+[[application]]
+name = "gossip"
+history = "30d"
+"""
+PRIVATE = '[access]\nrequire_token = true\n[[issuer]]\nname = "node"'
+RELEASED = """
+const [source, url, state] = process.argv.slice(1)
+const { network } = await import(source)
+const [clusterId, key] = [new Uint8Array(32), new Uint8Array(32)]
+const net = await network({ clusterId, peers: url })
+await net.subcluster({ key, writer: net.publicKey }).catch(({ name }) => console.log(name))
+await network({ clusterId, peers: url, state }).catch(({ message }) => console.log(message))
+await net.close(0)
+"""
+
+everywhere = pytest.mark.parametrize(
+    ("driver", "server"),
+    [("node", "public"), ("node", "private"), ("chromium", "public")],
+    indirect=["driver"],
+)
+
+
+@pytest.fixture(scope="module")
+def public():
+    with Site(APPLICATIONS) as site:
+        yield {"url": site.url}
+
+
+@pytest.fixture(scope="module")
+def private():
+    with Site(PRIVATE, APPLICATIONS, gateway=False) as site:
+        secret = (site.node.directory / "state/node.secret").read_text()
+        yield {"url": site.url, "token": mint(secret, "user")}
+
+
+@pytest.fixture(scope="module")
+def driver(request):
+    kind = getattr(request, "param", "node")
+    if kind != "node":
+        request.getfixturevalue("laboratory")
+    with start_driver(kind) as running:
+        yield running
+
+
+def play(driver, scene, **options):
+    defaults = {"application": "chat", "key": os.urandom(8).hex()}
+    return driver.request("playOwners", scene=scene, **defaults | options)
+
+
+@everywhere
+def test_only_the_writer_publishes_and_erases(driver, server, request):
+    seen = play(driver, "feed", **request.getfixturevalue(server))
+
+    denied = dict.fromkeys(["emit", "snapshot", "erase", "append", "rawErase"], "denied")
+    assert seen == {
+        "refused": denied | {"stream": "NetworkError", "presence": "TypeError"},
+        "before": ["first", "second"],
+        "authors": True,
+        "after": ["after"],
+        "kept": ["after"],
+        "joins": [0, 0],
+    }
+
+
+@everywhere
+def test_only_the_owner_reads_an_inbox_and_erases_no_unfinished_letter(driver, server, request):
+    seen = play(driver, "inbox", **request.getfixturevalue(server))
+
+    assert seen == {
+        "refused": dict.fromkeys(["older", "erase", "read", "back", "fetch", "rawErase"], "denied"),
+        "letters": [True, "long"],
+        "authors": True,
+        "unfinished": ["long"],
+    }
+
+
+@pytest.mark.parametrize(("application", "is_constant"), [("chat", True), ("gossip", False)])
+def test_the_payload_is_signed_only_where_gossip_needs_it(driver, public, application, is_constant):
+    seen = play(driver, "signatures", application=application, **public)
+
+    assert seen == {"isConstant": [is_constant, True], "isProved": True, "isInOrder": True}
+
+
+def test_a_restored_outbox_keeps_its_restrictions_and_no_release_drops_them(
+    driver, public, tmp_path
+):
+    WITH_HISTORY.require()
+    where = {"key": os.urandom(8).hex(), "state": str(tmp_path / "state")}
+    source = WITH_HISTORY.web / "src/node.js"
+    command = [node(), "--input-type=module", "-e", RELEASED, source, public["url"], where["state"]]
+    with Site(APPLICATIONS, gateway=False) as gone:
+        gone.service.end()
+        play(driver, "restart", url=gone.url, **where)
+
+    refusals = subprocess.check_output(command, text=True, timeout=DEADLINE_S)
+    assert refusals.startswith("KeyLengthError\na newer version wrote the state")
+    assert play(driver, "restart", isSent=True, **public, **where) == [["a post"], ["a letter"]]
+    assert "another cluster" in subprocess.check_output(command, text=True, timeout=DEADLINE_S)
+
+
+def test_a_server_without_history_is_an_error(driver, public):
+    assert play(driver, "unserved", application="other", **public) == ["no_history"] * 6
+
+
+def test_a_service_that_knows_no_owners_is_an_error(driver):
+    WITH_HISTORY.require()
+    with WITH_HISTORY.runs(Site(APPLICATIONS, gateway=False)) as site:
+        assert play(driver, "unserved", url=site.url) == ["unsupported"] * 5 + ["no_history"]
+
+
+def test_a_client_counts_the_unread_events_of_a_thousand_rooms(driver, public):
+    seen = play(driver, "manyRooms", count=40, **public)
+
+    print(f"1020 rooms were synced after {seen['ms']} ms")
+    assert (seen["unread"], seen["beyond"]) == (40, "quota")
+
+
+@pytest.mark.parametrize("server", ["public", "private"])
+def test_two_admin_devices_and_restarts_never_split_a_group(server, request):
+    url, *token = request.getfixturevalue(server).values()
+    command = [node(), web_dir() / "tests/groups.js", url, str(replay.dice.getrandbits(32)), *token]
+
+    assert subprocess.check_output(command, text=True, timeout=DEADLINE_S) == "agreed\n"

@@ -1,0 +1,120 @@
+/** Seeded changes to a group at a real server. Usage: node groups.js URL SEED [TOKEN] */
+
+import assert from 'node:assert/strict'
+import { createHash } from 'node:crypto'
+import { Encryption, network } from 'srpnode'
+import { Group, toHex } from '../examples/group.js'
+
+const ROUNDS = 6
+const [peers, seed, token] = process.argv.slice(2)
+const clusterId = await Encryption.createClusterId('chat')
+const [adminKeys, ...memberKeys] = await Promise.all(
+  Array.from({ length: 4 }, () => Encryption.createKeyPair())
+)
+const address = { admin: toHex(adminKeys.publicKey), key: await Encryption.createId() }
+
+let draws = 0
+const draw = most => createHash('sha256').update(`${seed} ${draws++}`).digest()[0] % most
+
+class Device {
+  constructor(signingKeys) {
+    this.signingKeys = signingKeys
+    this.key = toHex(signingKeys.publicKey)
+  }
+
+  async start() {
+    if (this.net) return
+    this.net = await network({ clusterId, peers, token, signingKeys: this.signingKeys })
+    this.group = await Group.join(this.net, address)
+    this.group.addEventListener('error', ({ error }) => assert.fail(error))
+  }
+
+  async stop() {
+    await this.net?.close()
+    this.net = null
+  }
+
+  get texts() {
+    return this.group.lines.map(String)
+  }
+
+  async until(isMet) {
+    while (!isMet(this.group)) {
+      await new Promise(resolve => this.group.addEventListener('change', resolve, { once: true }))
+    }
+  }
+}
+
+const admins = [new Device(adminKeys), new Device(adminKeys)]
+const members = memberKeys.map(keys => new Device(keys))
+const everybody = [...admins, ...members]
+const invited = new Set()
+const said = []
+
+async function say(device, text) {
+  await device.group.say(text)
+  said.push(text)
+}
+
+function toggle({ group }, member) {
+  if (invited.delete(member)) return group.remove(member.key)
+  invited.add(member)
+  return group.invite(member.key)
+}
+
+// Both admins change the group at once, while a member talks and another device stops.
+for (let round = 0; round < ROUNDS; round++) {
+  await Promise.all(admins.map(admin => admin.start()))
+  const first = draw(3)
+  const [one, other, bystander] = [0, 1, 2].map(i => members[(first + i) % 3])
+  if (draw(3)) await bystander.start()
+  const talks = bystander.net && invited.has(bystander)
+  await Promise.all([
+    toggle(admins[0], one),
+    toggle(admins[1], other),
+    talks && say(bystander, `member ${round}`)
+  ])
+  await say(admins[draw(2)], `admin ${round}`)
+  // A line that its author's removal overtakes would not count.
+  for (const admin of admins) await admin.until(() => admin.texts.length === said.length)
+  await everybody[draw(everybody.length)].stop()
+}
+
+// A member is removed, and goes on with all that it has.
+await Promise.all(everybody.map(device => device.start()))
+const [admin] = admins
+const removed = members[draw(3)]
+await admin.group.invite(removed.key)
+await removed.until(({ number }) => number === 2 * ROUNDS + 1)
+await removed.until(({ epochs, rooms }) => rooms.has(epochs.at(-1).key))
+await admin.group.remove(removed.key)
+invited.delete(removed)
+await removed.until(({ isMember }) => !isMember)
+await assert.rejects(removed.group.say('refused'), /not a member/)
+await assert.rejects(removed.group.invite(removed.key), { code: 'denied' })
+const old = removed.group.epochs.at(-1).key
+const { room } = removed.group.rooms.get(old)
+await room.emit('line', 'after my removal')
+await room.flush()
+await say(admin, 'last')
+await admin.until(({ rooms }) => rooms.get(old).lines.length)
+
+// All agree, also those that start while the admin is offline.
+await admin.until(() => admin.texts.includes('last'))
+const { epochs, number } = admin.group
+const { texts } = admin
+assert.equal(number, 2 * ROUNDS + 2)
+assert.deepEqual(texts.toSorted(), said.toSorted())
+assert.deepEqual(new Set(admin.group.members), new Set([admin, ...invited].map(({ key }) => key)))
+async function checkAgreement(device) {
+  await device.until(group => group.number === number && device.texts.length >= texts.length)
+  assert.deepEqual([device.group.epochs, device.texts], [epochs, texts])
+}
+await Promise.all([...admins, ...invited].map(checkAgreement))
+await Promise.all(everybody.map(device => device.stop()))
+await Promise.all(members.map(device => device.start()))
+await Promise.all([...invited].map(checkAgreement))
+await removed.until(group => group.number === number)
+assert.ok(!removed.group.rooms.has(epochs.at(-1).key) && !removed.texts.includes('last'))
+await Promise.all(members.map(device => device.stop()))
+console.log('agreed')
