@@ -70,7 +70,7 @@ async def latest(system: System, _: AsyncExitStack) -> Rows:
         return
     times: dict[int, list[float]] = {1_000: [], 1_000_000: []}
     async with AsyncExitStack() as writer:
-        join = await system.connect(writer)
+        join = await system.connect(writer, latest=0)
         for count in times:
             await system.add_records(f"latest-{count}", count - LATEST)
             await (await join(f"latest-{count}", None))(make_events(LATEST))
