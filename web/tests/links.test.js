@@ -21,6 +21,17 @@ test('the environment chooses the proxy', () => {
   assert.deepEqual(wrong, [])
 })
 
+test("npm's variables count where the usual ones name no proxy", () => {
+  const [npm, usual] = ['http://npm.test:3128', 'http://proxy.test:3128']
+  const choose = env => proxyFor('wss://node.test', env)
+
+  assert.equal(choose({ npm_config_https_proxy: npm, npm_config_proxy: usual }), npm)
+  assert.equal(choose({ NPM_CONFIG_PROXY: npm, all_proxy: 'socks5://proxy.test' }), npm)
+  assert.equal(choose({ npm_config_https_proxy: npm, https_proxy: usual }), usual)
+  assert.equal(choose({ npm_config_proxy: npm, no_proxy: 'node.test' }), '')
+  assert.equal(choose({ https_proxy: usual, no_proxy: 'a', npm_config_no_proxy: 'node.test' }), '')
+})
+
 test('requests name the release, and a WebSocket counts an incomplete message', async t => {
   const agent = `srpnode/${load('../package.json').version}`
   const server = createServer((request, response) => response.end(request.headers['user-agent']))

@@ -1,4 +1,8 @@
-/** Chooses the HTTP proxy for a URL by the rules of curl. tests/policy/proxies.json has cases. */
+/**
+ * Chooses the HTTP proxy for a URL by the rules of curl. tests/policy/proxies.json has cases.
+ *
+ * Where those name no proxy, npm's variables count too, because released programs rely on them.
+ */
 
 import { BlockList, isIP } from 'node:net'
 
@@ -13,13 +17,15 @@ export function proxyFor(url, env = process.env) {
   const scheme = parts.protocol.slice(0, -1)
   const host = parts.hostname.replace(/[[\]]|\.$/g, '')
   const port = parts.port || (scheme === 'https' ? '443' : '80')
-  const exceptions = readVariable('no_proxy', env).match(/[^\s,]+/g) ?? []
+  const read = (/** @type {string} */ name) => readVariable(name, env)
+  const exceptions = `${read('no_proxy')},${read('npm_config_no_proxy')}`.match(/[^\s,]+/g) ?? []
   if (LOOPBACK.test(host) || exceptions.some(entry => matches(entry.toLowerCase(), host, port))) {
     return ''
   }
   // all_proxy often names a SOCKS proxy, which we cannot use.
-  const general = readVariable('all_proxy', env).replace(/^socks.*/i, '')
-  const proxy = readVariable(`${scheme}_proxy`, env) || general
+  const general = read('all_proxy').replace(/^socks.*/i, '')
+  const fallback = read(`npm_config_${scheme}_proxy`) || read('npm_config_proxy')
+  const proxy = read(`${scheme}_proxy`) || general || fallback
   return !proxy || proxy.includes('://') ? proxy : `http://${proxy}`
 }
 
