@@ -158,6 +158,40 @@ test('close() from elsewhere lets a loop finish the event in hand', async () => 
   assert.deepEqual([stored, await unread()], [['0'], ['1', '2']])
 })
 
+test('close() does not count the event in hand of a loop around next() as read', async () => {
+  const { lab, disk, run, unread } = await start(3)
+  const { net, room } = await run()
+  const events = room.events('news')
+  const consume = async () => {
+    for (;;) if (text((await events.next()).value) === '1') await never()
+  }
+  consume()
+  await lab.pass(1000)
+
+  await lab.wait(net.close())
+
+  assert.deepEqual(await unread(disk.copy()), ['1', '2'])
+})
+
+test('a loop is not taken for the caller of close() because it shares its function', async () => {
+  const { lab, sleep, run, unread } = await start(1)
+  const { net, room } = await run()
+  const other = await net.subcluster({ sharedKey: new Uint8Array(32).fill(1) })
+  const stored = []
+  const consume = async events => {
+    for await (const message of events) stored.push(await sleep(8000).then(() => text(message)))
+    await net.close()
+  }
+  consume(room.events('news'))
+  const first = consume(other.events('other'))
+  await lab.pass(1000)
+
+  other.leave()
+  await lab.wait(first)
+
+  assert.deepEqual([stored, await unread()], [['0'], []])
+})
+
 test('a callback that ends after leave() is recorded, but not after forget()', async () => {
   for (const [isForgotten, expected] of [
     [false, []],

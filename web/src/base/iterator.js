@@ -14,9 +14,10 @@ export class EventIterator {
   inHand = [] // several after concurrent calls of next()
   /** @type {(() => void)[]} */
   sleepers = []
-  /** @type {string | undefined} */
-  site // of the function that reads
+  /** @type {import('./jobs.js').Loop | undefined} */
+  loop
   isBare = true
+  isFirst = true
   isEnded = false
   /** @type {Error | null} */
   error = null
@@ -49,6 +50,7 @@ export class EventIterator {
   /** Ends the iteration after the queued events. */
   end() {
     this.isEnded = true
+    this.jobs.endLoop(this.loop)
     this.detach()
     this.wake()
     this.advanced()
@@ -61,7 +63,8 @@ export class EventIterator {
   /** @returns {Promise<IteratorResult<T>>} */
   async next() {
     const { backlog, jobs } = this
-    this.site ??= listCallers(this.next, 1)?.[0]?.site ?? ''
+    this.loop ??= { ...listCallers(this.next, 1)?.[0] }
+    if (!this.isEnded) jobs.loops.add(this.loop)
     for (const job of this.inHand.splice(0)) jobs.end(job, true)
     for (;;) {
       while (jobs.isPostponed(backlog.first?.receipt)) backlog.shift().receipt.settle(false)
@@ -71,7 +74,9 @@ export class EventIterator {
       await new Promise(resolve => this.sleepers.push(() => resolve(null)))
     }
     const { value, receipt } = backlog.shift()
-    if (receipt) this.inHand.push(jobs.start({ receipt, site: this.site, isBare: this.isBare }))
+    const { isBare, isFirst, loop } = this
+    if (receipt) this.inHand.push(jobs.start({ receipt, loop, isBare, isFirst }))
+    this.isFirst = false
     this.advanced()
     return { done: false, value }
   }

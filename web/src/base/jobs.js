@@ -10,10 +10,17 @@ const BLIND_MS = 1000 // for close() to wait if the engine hides its caller
 const BARE_MS = 5000 // for close() to wait for a caller of next(), which may never call again
 
 /**
+ * The code that reads an iterator. `hasTwin`: another call of its function has left the same loop,
+ * and a stack trace cannot tell the two calls apart.
+ * @typedef {Partial<import('./stack.js').Frame> & {hasTwin?: boolean}} Loop
+ */
+
+/**
  * @typedef {object} Job
  * @property {import('./receipt.js').Receipt} receipt
  * @property {string} [name]  of the function that awaits the callback
- * @property {string} [site]  of the function with the loop
+ * @property {Loop} [loop]
+ * @property {boolean} [isFirst]  it has the first message of its iterator
  * @property {boolean} [isBare]  the message came from next(), outside a `for await`
  * @property {boolean} [isCloser]  its listener has called close()
  * @property {boolean} [hasLeftLoop]  by `break` or by an exception, which look the same
@@ -22,6 +29,8 @@ const BARE_MS = 5000 // for close() to wait for a caller of next(), which may ne
 export class Jobs {
   /** @type {Set<Job>} */
   running = new Set()
+  /** @type {Set<Loop>} */
+  loops = new Set()
   scheduled = 0 // callbacks that start in a later microtask
   isClosing = false
   isBlind = false
@@ -61,6 +70,12 @@ export class Jobs {
     this.changed()
   }
 
+  /** @param {Loop | undefined} ended */
+  endLoop(ended) {
+    if (!this.loops.delete(ended)) return
+    for (const loop of this.loops) loop.hasTwin ||= loop.call === ended.call
+  }
+
   /** The program has survived the end of its loops. */
   finishLeftLoops() {
     for (const job of this.running) if (job.hasLeftLoop) this.end(job, true)
@@ -74,8 +89,9 @@ export class Jobs {
     this.isBlind = !callers
     const jobs = [...this.running]
     for (const { name, site } of callers ?? []) {
-      const found = jobs.filter(job => (job.name ? job.name === name : job.site === site))
-      if (found.length === 1) found[0].isCloser = true // several loops can share a function
+      const found = jobs.filter(job => (job.name ? job.name === name : job.loop.site === site))
+      // Several loops can share a function.
+      if (found.length === 1 && !found[0].loop?.hasTwin) found[0].isCloser = true
     }
     this.changed()
   }
@@ -99,7 +115,8 @@ export class Jobs {
     for (const job of this.running) {
       if (job.hasLeftLoop) continue
       if (isBrief(job) && !job.isCloser && job.receipt.terms.isRepeatable) {
-        warnOnce('the last event from next() counts as read: use `for await` to have it repeated')
+        if (!job.isFirst) continue // the program has advanced, so the event can come again
+        warnOnce('the only event from next() counts as read: use `for await` to have it repeated')
       }
       if (job.isCloser || isBrief(job)) this.end(job, true)
     }

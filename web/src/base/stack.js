@@ -3,7 +3,12 @@
  * stack traces of V8 (Node.js, Chromium) follow `await`, and cost nothing until one is taken.
  */
 
-/** @typedef {{name: string, site: string}} Frame  `site` is where its function is defined */
+/**
+ * @typedef {object} Frame
+ * @property {string} name
+ * @property {string} site  where its function is defined
+ * @property {string} call  where in that function it calls or waits
+ */
 
 /**
  * The callers of a running function, innermost first; null if the engine does not list them.
@@ -20,6 +25,7 @@ export function listCallers(callee, limit = Infinity) {
     engine.captureStackTrace(holder, callee)
     return holder.stack.map(each => ({
       name: each.getFunctionName(),
+      call: [each.getFileName(), each.getLineNumber(), each.getColumnNumber()].join(),
       site: [
         each.getFileName(),
         each.getEnclosingLineNumber(),
