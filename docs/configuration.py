@@ -15,8 +15,8 @@ WIDTH = 100
 # Long or rarely changed tables go last.
 ORDER = {"application": 1, "limits": 2, "listen": 3, "web": 4, "control": 5}
 INTRODUCTION = (
-    "srpnode configuration; see srpnode.toml(5). Most servers need only advertise, [[peer]], "
-    "[cache] and [access], which come first, and perhaps the quota at the top of [limits].",
+    "srpnode configuration; see srpnode.toml(5). Most servers need only advertise, [access], an "
+    "[[application]] with [history], and perhaps [[peer]] or the quota at the top of [limits].",
     'Keys are shown with their defaults: remove the # to change one. Units work: "64MB", "2h", '
     '"100Mbit/s". `srpnode check` validates this file and `systemctl reload srpnode` applies it. '
     f"Drop-ins in {DEFAULT_FILE}.d/*.toml are read afterwards, in name order: a later value wins, "

@@ -119,14 +119,9 @@ TICKET_HOST = (
     option("--via HOST", VIA, required=True, **NODES),
     option("--key-file FILE", "keep the same ticket across restarts; created if missing", Path),
 )
-GUEST_TIMEOUT = (
-    "how long to wait for the other machine (default: 1m; 10m if a transfer is interrupted; "
-    "no limit at the start of --listen)"
-)
-TICKET_GUEST = (
-    option("ticket TICKET", "as the other machine printed it, or @FILE to read it from a file"),
-    option("--timeout TIME", GUEST_TIMEOUT, seconds),
-)
+RECEIVE_TIMEOUT = "how long to wait for the sender (default: 1m, or 10m after an interruption)"
+CONNECT_TIMEOUT = "how long to wait for the other machine (default: 1m, or no limit with --listen)"
+TICKET = option("ticket TICKET", "as the other machine printed it, or @FILE to read it from a file")
 SEND_TIMEOUT = "how long to wait for a receiver (default: no limit, but 10m after a failed attempt)"
 LISTEN = "accept TCP connections on PORT of 127.0.0.1, or on ADDRESS:PORT"
 ACTIONS: dict[str, Any] = {
@@ -249,7 +244,8 @@ COMMANDS: dict[str, tuple[str, tuple[Option, ...]]] = {
     "receive": (
         "fetch the files of a ticket, or resume fetching them",
         (
-            *TICKET_GUEST,
+            TICKET,
+            option("--timeout TIME", RECEIVE_TIMEOUT, seconds),
             option("--into FOLDER", "where to save them (default: here)", Path, Path()),
             option("--hidden", "accept top-level names that start with a dot, without asking"),
         ),
@@ -264,7 +260,11 @@ COMMANDS: dict[str, tuple[str, tuple[Option, ...]]] = {
     ),
     "connect": (
         "connect standard input and output, or a local port, to the port of a ticket",
-        (*TICKET_GUEST, option("--listen PORT", LISTEN, listener)),
+        (
+            TICKET,
+            option("--timeout TIME", CONNECT_TIMEOUT, seconds),
+            option("--listen PORT", LISTEN, listener),
+        ),
     ),
     "nat": (
         "report on this network: UDP, TCP, IPv6, NAT type, MTU, clock skew and latency",

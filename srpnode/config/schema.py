@@ -151,8 +151,8 @@ class History:
     certificate_file: str = key("", restart=True)
     """Client certificate and its private key for NATS, in one PEM file."""
     hosts: list[str] = field(default_factory=list, metadata=about(form="remote"))
-    """Host names in the URLs of this service. If set, a proof of a room key that a client gave to
-    another server is refused here.
+    """Host names in this server's URLs. Set them, so that a malicious server cannot open a room
+    here by forwarding the signature of a client that also contacts it.
     """
 
 
@@ -163,7 +163,9 @@ class Cache:
     max_bytes: int = key(16_000_000, low=65_536, high=64_000_000_000, unit="bytes", restart=True)
     """Memory for cached packets."""
     ttl: int = key(21_600, low=1, high=604_800, unit="seconds", restart=True)
-    """Maximum time that a packet stays cached. A publisher can ask for less."""
+    """Maximum time that a packet stays cached. Clients ask for six hours at most, so a higher value
+    has no effect; use an application's history to keep events longer.
+    """
 
 
 @dataclass(slots=True)
@@ -193,10 +195,9 @@ class Limits:
     sync_jobs: int = size(256, 1, 65_535)
     """Concurrent cache synchronisations."""
     sync_per_minute: int = rate(511)
-    """Cached packets synchronised to one peer, at most half of them from other rooms. A peer can
-    receive twice as many in its first minute; if that exceeds its replicated_per_minute, it drops
-    live packets. A [[peer]] may receive the whole cache in ten minutes. A client from 0.2.0 on gets
-    the rooms that it joins without this limit.
+    """Cached packets that the node sends to one peer to fill that peer's cache. It does not limit a
+    [[peer]], or the rooms that a client from 0.2.0 on joins. Keep it below half of
+    replicated_per_minute, or other peers may drop live packets while they catch up.
     """
     sync_summaries_per_minute: int = rate(2_048)
     """Cache summaries sent to one peer."""
@@ -215,8 +216,8 @@ class Limits:
     deferred_joins_per_peer: int = rate(64)
     """Deferred joins of one peer."""
     probes_per_minute: int = rate(65_536)
-    """Datagrams to unvalidated addresses that other peers reported. A sixteenth may go to one /24.
-    Three quarters of both limits are reserved for addresses reported by a [[peer]].
+    """Datagrams to addresses that another peer reported, but that have not responded yet. The limit
+    keeps forged reports from directing the node's traffic at a third party.
     """
     introductions: int = key(16, low=1, high=64)
     """Peers introduced to the sender of one join. In a room with up to twice as many other
@@ -225,9 +226,8 @@ class Limits:
     introductions_per_minute: int = rate(600)
     """Introductions of one peer. At most a sixteenth are to peers of other rooms."""
     unvalidated_per_second: int = rate(40_000)
-    """Responses to pings and joins from all unvalidated sources. Three eighths are open to any
-    source, half is for sources refused three times in the last seconds, and one eighth for
-    addresses of validated peers. Under overload the node lowers the limit, down to 1/32.
+    """Responses to clients that have not proved their address yet. Raise it if
+    drop_rate_unvalidated grows without an attack.
     """
     bandwidth_out_bytes_per_second: int = rate(0, 100_000_000_000, "bytes per second")
     """UDP payload sent to all peers."""
@@ -238,8 +238,8 @@ class Limits:
     fan_out_packets_per_second: int = rate(5_000)
     """Published packets relayed with the full fan-out. The rest go to three members."""
     cross_cluster_per_minute: int = rate(120)
-    """Packets sent to peers of other rooms, which relay them to all their peers. Joins and
-    queries have separate limits of this size. Half of each is reserved for low-traffic networks.
+    """Packets passed to peers outside their room, so that they reach members that this node does
+    not know. Keep it low, because each receiver relays them to all its peers.
     """
     privileged_ports: bool = key(False)
     """Whether to send to ports below 1024 that another peer reported."""
@@ -372,9 +372,10 @@ class Config:
     """The whole file."""
 
     advertise: str = key("auto", form="advertise")
-    """Public IPv4 address of this server. Set it behind a 1:1 NAT, as on most cloud machines. auto:
-    the bound address or that of the default route; if that is private, the one that [[peer]] see.
-    Append :PORT if the first identity is published under another port; the others shift alike.
+    """Public IPv4 address or host name of this server. Set it behind a 1:1 NAT, as on most cloud
+    machines. auto uses the bound address or that of the default route; if that is private, it uses
+    the address that a [[peer]] sees. If the first identity has another public port, append :PORT;
+    the ports of the other identities shift by the same amount.
     """
     private_network: bool = key(False)
     """All clients are on this machine or its private network, so a private address causes no
@@ -383,7 +384,7 @@ class Config:
     state_dir: str = key(DEFAULT_STATE_DIR, form="path", restart=True)
     """Directory of identity keys, token secrets and saved peers. It holds no packets."""
     keep_alive: float = key(30.0, low=0.1, high=3_600, unit="seconds", restart=True)
-    """Interval between keep-alive pings. A peer silent for four intervals is removed."""
+    """Interval between keep-alive pings. A peer silent for three intervals is removed."""
     listen: list[Listen] = field(default_factory=list)
     peer: list[Peer] = field(default_factory=list)
     application: list[Application] = field(default_factory=list)

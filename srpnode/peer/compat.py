@@ -8,7 +8,7 @@ from typing import Any, cast
 
 from srpnode.compat import OLD_COUNTERS, OLD_PEER_KEYS, add_aliases, add_retired
 from srpnode.peer.errors import NoPeersError
-from srpnode.peer.options import Options, complete
+from srpnode.peer.options import NO_PEERS, Options, complete
 
 OLD_CLIENT_COUNTERS = {**OLD_COUNTERS, "drop_attempt_budget": "drop_probe_budget"}
 
@@ -25,7 +25,7 @@ def read_options(options: Options | None, keywords: Mapping[str, Any]) -> Option
     """Completes the arguments of Network(), which are a dictionary or keywords."""
     merged = complete(cast(Options, {**(options or {}), **keywords}))
     if options is None and not merged["peers"] and not merged["lan"]:
-        raise NoPeersError("no peers given: name at least two, as `srpnode info --json` does")
+        raise NoPeersError(NO_PEERS)
     return merged
 
 

@@ -27,6 +27,15 @@ class SealError(ValueError):
     """These keys do not open the message, or somebody changed it."""
 
 
+REMEDIES = {  # for an argument of the wrong type or length
+    "cluster_id": 'call Encryption.create_cluster_id("name")',
+    "shared_key": "call Encryption.create_shared_key(), with your secret if you have one",
+    "seed": "pass a str to derive the keys from a text",
+    "packet_id": "pass the packet_id of a Message",
+    "peer_id (64 hex digits)": "call Encryption.create_id()",
+}
+
+
 @dataclass(frozen=True)
 class KeyPair:
     """An Ed25519 key pair: public_key has 32 bytes, private_key 64 (seed and public key)."""
@@ -38,21 +47,23 @@ class KeyPair:
 def check_length(value: bytes, size: int, name: str) -> bytes:
     """Returns the value as bytes. Raises KeyLengthError if it has another size."""
     if not isinstance(value, bytes | bytearray) or len(value) != size:
-        raise KeyLengthError(f"{name}: {size} bytes wanted; make one with srpnode.Encryption")
+        given = len(value) if isinstance(value, bytes | bytearray) else type(value).__name__
+        remedy = REMEDIES.get(name, "use the keys of Encryption.create_key_pair()")
+        raise KeyLengthError(f"{name} must be {size} bytes, not {given}: {remedy}")
     return bytes(value)
 
 
 class Encryption:
-    """Makes ids and keys. The same seed gives the same key. Without a seed they are random."""
+    """Makes IDs and keys. The same seed gives the same key. Without a seed they are random."""
 
     @staticmethod
     def create_id(seed: str | bytes | None = None) -> str:
-        """A peerId: 64 hex digits, SHA-256 of the seed."""
+        """A peer ID: 64 hex digits, SHA-256 of the seed."""
         return hashlib.sha256(_to_bytes(seed)).hexdigest()
 
     @staticmethod
     def create_cluster_id(seed: str | bytes | None = None) -> bytes:
-        """A clusterId: 32 bytes, SHA-256 of the seed."""
+        """A cluster ID: 32 bytes, SHA-256 of the seed."""
         return hashlib.sha256(_to_bytes(seed)).digest()
 
     @staticmethod
@@ -104,7 +115,7 @@ def check_public_key(value: bytes, name: str) -> bytes:
 def check_key_pair(keys: KeyPair) -> KeyPair:
     """Raises KeyLengthError if its two keys do not belong together."""
     if Encryption.create_key_pair(check_length(keys.private_key, 64, "private_key")[:32]) != keys:
-        raise KeyLengthError("not a key pair; make one with srpnode.Encryption")
+        raise KeyLengthError("the two keys do not match: call Encryption.create_key_pair()")
     return keys
 
 

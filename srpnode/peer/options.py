@@ -10,6 +10,7 @@ from srpnode import parse
 from srpnode.peer.crypto import KeyPair
 
 TIMEOUT_S = 15.0  # glibc waits five seconds for each dead name server
+NO_PEERS = 'peers is empty: pass the server\'s URL, such as "https://node.example.org"'
 
 TokenOption = str | Callable[[], str | Awaitable[str]] | None
 
@@ -17,25 +18,28 @@ TokenOption = str | Callable[[], str | Awaitable[str]] | None
 class Options(TypedDict, total=False):
     """The settings of a peer. Quantities may have a unit: "30s", "16MB", "10/s".
 
-    cluster_id          32 bytes: the application; Encryption.create_cluster_id()
-    peers               bootstrap nodes: "https://HOST", "HOST[:PORT]", or `srpnode info --json`
-    token               for a private node: its text, or a function that returns a fresh one
-    signing_keys        sign this peer's events; new ones by default
-    peer_id             64 hex digits; a new one by default. Keep both to be the same peer next time
-    address, port       to listen on; by default all addresses and a free port
+    cluster_id          identifies the application: 32 bytes from Encryption.create_cluster_id()
+    peers               the server's URL, or a list of URLs. "HOST[:PORT]" and the entries of
+                        `srpnode info --json` also work, but give no access to history
+    token               the access token for a private node, or a function that returns a fresh one
+    signing_keys        the key pair that signs this peer's events; by default from `state`, or new
+    peer_id             this peer's ID, as 64 hex digits; by default from `state`, or new
+    address, port       the local UDP endpoint; by default all addresses and a free port
     keep_alive_s        the heartbeat interval; NAT mappings are refreshed a little more often
-    cache_bytes         memory for packets of other peers, which this peer relays
-    memory_bytes        for what all rooms together remember: history() and the IDs of past events
-    max_peers           how many peers it lists in each room
-    publish_per_minute  packets; by default as many as the bootstrap nodes accept. 0: no limit
-    privileged_ports    whether peers may be on ports below 1024
-    timeout_s           for two bootstrap nodes to respond, or for another peer to release `state`
-    metered             True: carry only the packets of our own rooms
-    local_addresses     False: do not offer members our LAN and IPv6 addresses as further paths
-    tcp_fallback        False: never use a gateway over TCP or WebSocket, even if UDP is blocked
+    cache_bytes         memory for the published packets that this peer caches for others
+    memory_bytes        memory that all rooms share for history() and the IDs of past events
+    max_peers           the most members that a room has in `peers`
+    publish_per_minute  the rate limit for published packets, or 0 for none; by default the rate
+                        that the bootstrap nodes accept
+    privileged_ports    whether to contact peers on ports below 1024
+    timeout_s           how long network() waits for two bootstrap nodes to respond, or for
+                        another peer to release `state`
+    metered             whether to save traffic by carrying no packets of other rooms
+    local_addresses     whether to offer members this peer's LAN and IPv6 addresses as paths
+    tcp_fallback        whether to use a gateway over TCP or a WebSocket while UDP is blocked
     state               a folder that keeps identity, known peers, outbox and delivered event IDs
-    lan                 True: also find members by multicast DNS; `peers` is then optional
-    history             False: do not use the history of a server whose URL is in `peers`
+    lan                 whether to also discover members by multicast DNS; `peers` is then optional
+    history             whether to use the history of a server whose URL is in `peers`
     """
 
     cluster_id: Required[bytes]
@@ -96,19 +100,19 @@ def complete(options: Options) -> Options:
     """Adds the defaults. Raises TypeError for an unknown name, ValueError for a wrong value."""
     settings = {**DEFAULTS, **options}
     if unknown := sorted(settings.keys() - Options.__annotations__.keys()):
-        raise TypeError(f"no option {unknown[0]!r}; options: cluster_id and {', '.join(DEFAULTS)}")
+        raise TypeError(f"unknown option {unknown[0]!r}: use cluster_id, {', '.join(DEFAULTS)}")
     if len(settings) != len(DEFAULTS) + 1:
-        raise TypeError(f"options: cluster_id and {', '.join(DEFAULTS)}")
+        raise TypeError('cluster_id is missing: pass Encryption.create_cluster_id("name")')
     for name, (read, least, most) in RANGES.items():
         if isinstance(settings[name], str):
             settings[name] = read(settings[name], name)
         value = settings[name]
         is_number = isinstance(value, int | float)
         if value != DEFAULTS[name] and not (is_number and least <= value <= most):
-            raise ValueError(f"{name}: {least} to {most}, not {value!r}")
+            raise ValueError(f"{name}: must be from {least} to {most}, not {value!r}")
     if settings["state"] == "" or not isinstance(settings["state"], str | os.PathLike | None):
-        raise ValueError(f"state: the path of a folder, not {settings['state']!r}")
+        raise ValueError(f"state: must be the path of a folder, not {settings['state']!r}")
     for name in ("lan", "history", "metered", "tcp_fallback", "local_addresses"):
         if settings[name] not in (True, False):
-            raise ValueError(f"{name}: True or False, not {settings[name]!r}")
+            raise ValueError(f"{name}: must be True or False, not {settings[name]!r}")
     return cast(Options, settings)

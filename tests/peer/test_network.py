@@ -337,7 +337,7 @@ class TestBadInput:
     async def test_keys_of_the_wrong_length_are_refused(self) -> None:
         entry = {"address": "127.0.0.1", "port": 9, "peerId": Encryption.create_id()}
         good = Encryption.create_cluster_id("x")
-        with pytest.raises(srpnode.KeyLengthError, match=r"cluster_id: 32 bytes.*Encryption"):
+        with pytest.raises(srpnode.KeyLengthError, match=r"32 bytes, not 5.*create_cluster_id"):
             await network(cluster_id=b"short", peers=[entry])
         with pytest.raises(srpnode.KeyLengthError, match="peer_id"):
             await network(cluster_id=good, peers=[entry], peer_id="no hex")
@@ -373,7 +373,7 @@ class TestBadInput:
             "address": "127.0.0.1",
             name: value,
         }
-        expected = "must be an integer" if value == "any" else r"\S+ to \S+"
+        expected = "must be an integer" if value == "any" else r"must be from \S+ to \S+"
         with pytest.raises(ValueError, match=f"{name}: {expected}, not "):
             asyncio.run(network(**options))
 

@@ -22,7 +22,7 @@ const SIGNATURE_BYTES = 64 // sign() signs what follows them
 const MANIFEST_BYTES_MAX = 20_000
 const FILES_MAX = 100
 const BUNDLE_BYTES_MAX = 4_000_000
-const TOO_LARGE = `an application has at most ${BUNDLE_BYTES_MAX} bytes`
+const TOO_LARGE = `an application has at most ${BUNDLE_BYTES_MAX} bytes: make its files smaller`
 const KNOWN_MAX = 500 // applications
 const FRESH_MS = 0.4 * TTL_MS // peers forget events after TTL_MS
 const TURN_MS = 600_000
@@ -69,20 +69,20 @@ export function signManifest({ name, version, files }, keys) {
 export function readManifest(signed) {
   const { name, version, author, files } = parse(signed)
   if (!isText(name, NAME))
-    throw new BundleError('name: up to 40 letters, digits, spaces and hyphens')
+    throw new BundleError('name must have 1 to 40 ASCII letters, digits, inner spaces or hyphens')
   if (!(Number.isSafeInteger(version) && version > 0)) {
-    throw new BundleError('version: a whole number from 1')
+    throw new BundleError('version must be an integer of at least 1')
   }
   if (!files.has('index.html') || files.size > FILES_MAX) {
-    throw new BundleError(`files: index.html and at most ${FILES_MAX - 1} others`)
+    throw new BundleError(`files must include index.html, and at most ${FILES_MAX - 1} others`)
   }
   for (const [path, hash] of files) {
     if (!isText(path, PATH) || !isText(hash, HEX))
-      throw new BundleError(`${path}: not a name of a file`)
+      throw new BundleError(`${path} must be a relative path of letters, digits, _, - and dots`)
   }
   const signature = signed.subarray(0, SIGNATURE_BYTES)
   if (!isText(author, HEX) || !verify(signed, signature, fromHex(author))) {
-    throw new BundleError('the signature is not that of the author')
+    throw new BundleError("the manifest's signature does not match its author: sign it again")
   }
   const id = toHex(sha256(concat(fromHex(author), toBytes(name))))
   return { name, version, author, files, id, signed: Uint8Array.from(signed) }
@@ -93,12 +93,13 @@ const isText = (value, pattern) => typeof value === 'string' && pattern.test(val
 
 /** @param {Uint8Array} signed */
 function parse(signed) {
-  if (signed.length > MANIFEST_BYTES_MAX) throw new BundleError('the manifest is too large')
+  if (signed.length > MANIFEST_BYTES_MAX)
+    throw new BundleError('the manifest is too large: use fewer files or shorter paths')
   try {
     const { files, ...fields } = JSON.parse(toText(signed.subarray(SIGNATURE_BYTES)))
     return { ...fields, files: new Map(Object.entries(files)) }
   } catch {
-    throw new BundleError('this is no manifest')
+    throw new BundleError('the manifest is malformed: pass the `signed` bytes of signManifest()')
   }
 }
 
@@ -111,7 +112,8 @@ export function checkFiles(manifest, files) {
   const isComplete =
     files.size === manifest.files.size &&
     [...files].every(([path, bytes]) => toHex(sha256(bytes)) === manifest.files.get(path))
-  if (!isComplete) throw new BundleError('the files are not those that the author has signed')
+  if (!isComplete)
+    throw new BundleError('the files differ from the manifest: sign it again after a change')
   if ([...files.values()].reduce((size, { length }) => size + length, 0) > BUNDLE_BYTES_MAX) {
     throw new BundleError(TOO_LARGE)
   }
@@ -128,7 +130,7 @@ export function checkUpdate(installed, offered) {
   }
   if (offered.version <= installed.version) {
     throw new BundleError(
-      `version ${installed.version} is here, and ${offered.version} is no update`
+      `version ${offered.version} is no update: it must be above the installed ${installed.version}`
     )
   }
 }
@@ -268,7 +270,7 @@ export class Catalog extends Emitter {
     const count = new Set(manifest.files.values()).size
     if (found.size < count) {
       const lacking = `${count - found.size} of ${count} files of ${manifest.name}`
-      throw new SilentError(`${lacking} did not come: try later, when more peers are there`)
+      throw new SilentError(`${lacking} did not arrive: try again when more peers are online`)
     }
     const files = new Map([...manifest.files].map(([path, hash]) => [path, found.get(hash)]))
     checkFiles(manifest, files)

@@ -174,7 +174,7 @@ async def find_peers(
     if parse.urls(places or ()):
         raise NoPeersError("find_peers() takes HOST[:PORT]: pass a URL to network() as `peers`")
     if not entries:
-        raise NoPeersError("no peers given: name at least two, HOST:PORT each")
+        raise NoPeersError('places is empty: pass a host name, such as ["node.example.org"]')
     answers = await asyncio.gather(*(_first_answer(entry, timeout_s) for entry in entries))
     found = {pong.peer_id: pong for pong in answers if pong}
     if len(found) < min(2, len(entries)):

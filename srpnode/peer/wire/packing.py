@@ -93,7 +93,9 @@ class Packer:
         """
         event_id = hash_name(event)
         if ttl_s is not None and not 0 < ttl_s <= EVENT_AGE_S_MAX:
-            raise ValueError(f"ttl_s: more than 0, at most {EVENT_AGE_S_MAX:g} seconds")
+            raise ValueError(
+                "ttl_s must be positive and at most 6 hours; use history to keep events longer"
+            )
         plain = to_bytes(value)
         if self._rule:
             plain = self._rule.wrap(plain, self._signing_keys.public_key)
@@ -316,7 +318,7 @@ class Packer:
 def hash_name(event: str) -> bytes:
     """The ID of an event name. Raises ValueError."""
     if not isinstance(event, str) or not event or event.startswith("#"):
-        raise ValueError("event: a name is wanted, and only the peer's own ones begin with #")
+        raise ValueError('the event name must be a non-empty string that does not start with "#"')
     return _hash_text(event)
 
 

@@ -2,6 +2,20 @@
 
 import { KeyLengthError } from './errors.js'
 
+/** @type {Record<string, string>} */
+const REMEDIES = {
+  clusterId: "pass await Encryption.createClusterId('name')",
+  sharedKey: 'pass await Encryption.createSharedKey(), with your secret if you have one',
+  key: 'pass await Encryption.createSharedKey(), with your secret if you have one',
+  seed: 'pass a string to derive the keys from a text'
+}
+
+/** @param {unknown} value */
+function describe(value) {
+  if (value instanceof Uint8Array) return value.length
+  return value?.constructor?.name ?? String(value)
+}
+
 /**
  * @param {unknown} value
  * @param {number} size
@@ -9,7 +23,8 @@ import { KeyLengthError } from './errors.js'
  */
 export function checkLength(value, size, name) {
   if (!(value instanceof Uint8Array) || value.length !== size) {
-    throw new KeyLengthError(`${name}: ${size} bytes wanted; make one with Encryption`)
+    const remedy = REMEDIES[name] ?? 'use the keys of await Encryption.createKeyPair()'
+    throw new KeyLengthError(`${name} must be ${size} bytes, not ${describe(value)}: ${remedy}`)
   }
   return value
 }
