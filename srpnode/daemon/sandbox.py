@@ -34,7 +34,9 @@ def find_problems(loaded: Loaded) -> Iterator[str]:
     """Nothing unless this is the configuration of the installed services."""
     if loaded.files[:1] != (DEFAULT_FILE,):
         return
-    for needs in _needs(loaded.config):
+    # Without the unit, as in a container, the node may run as any user, who then owns state_dir.
+    owns_state = _show("srpnode").get("LoadState") == "loaded"
+    for needs in _needs(loaded.config, owns_state):
         unit = _show(needs.unit)
         is_part = needs.unit != "srpnode"
         if is_part and unit.get("UnitFileState") != "enabled" and unit.get("MainPID", "0") == "0":
@@ -57,13 +59,15 @@ def nats_files(config: Config) -> dict[str, str]:
     return {key: at for key, at in files.items() if at and config.history.engine != "sqlite"}
 
 
-def _needs(config: Config) -> Iterator[Needs]:
+def _needs(config: Config, owns_state: bool) -> Iterator[Needs]:
     web, http = config.web, config.http
     ports = {f"listen.{at.name}.port": at.port for at in config.listen}
     ports |= {f"listen.{at.name}.probe_port": at.probe_port for at in config.listen}
     ports["metrics.listen"] = _port_of(config.metrics.listen)
     paths = {"state_dir": config.state_dir, "control.socket": _parent(config.control.socket)}
-    secrets = {at: secret_files.hand_over(at) for at in issuers.generated_files(config)}
+    secrets = {
+        at: secret_files.hand_over(at) for at in issuers.generated_files(config) if owns_state
+    }
     secrets |= {at: secret_files.hand_over(at, "srpnode") for at in issuers.named_files(config)}
     yield Needs("srpnode", paths, ports, secrets)
     paths = {"web.state_dir": web.state_dir, "web.status_file": _parent(web.status_file)}
