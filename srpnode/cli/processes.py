@@ -1,6 +1,7 @@
 """The commands run, web, http, check and info. They need no running node."""
 
 import argparse
+import contextlib
 import dataclasses
 import json
 import os
@@ -9,7 +10,6 @@ import sys
 from srpnode.config import load as configuration
 from srpnode.config.locations import SUPERVISED
 from srpnode.config.schema import DEFAULT_FILE, Config, Peer
-from srpnode.config.values import HTTP_PORT
 from srpnode.errors import OperatorError
 from srpnode.terminal import printable
 
@@ -31,9 +31,14 @@ def run(options: argparse.Namespace) -> int:
 
 def _avoid_taken_http_port(loaded: configuration.Loaded, path: str | None) -> configuration.Loaded:
     """Turns the HTTP service off if nobody asked for it and another program has its port."""
-    from srpnode.daemon.preflight import has_tcp_listener
+    from srpnode.daemon import http_server, service
 
-    if not (loaded.is_http_optional and loaded.config.http.listen and has_tcp_listener(HTTP_PORT)):
+    http = loaded.config.http
+    # The service of a node that was just killed may still have the port.
+    if not (loaded.is_http_optional and http.listen) or service.read_status(http):
+        return loaded
+    with contextlib.suppress(OperatorError):
+        http_server.listen(http.listen).close()
         return loaded
     configuration.override(['http.listen=""'])
     warnings = (*loaded.warnings, configuration.HTTP_IS_OFF)

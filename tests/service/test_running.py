@@ -83,6 +83,20 @@ def test_the_default_http_port_gives_way_to_a_configuration_without_http(make_no
     assert "the HTTP service stays off" in str(node.lines)
 
 
+@needs.root("a network of its own")
+def test_a_proxy_at_another_address_may_have_the_default_http_port(make_node):
+    node = make_node()
+    command = node.command
+    node.command = lambda *words: command(*words, "--web")
+    node.write("[web]", f"port = {free_ports(1)[0]}")
+    with socket.create_server(("127.0.0.2", HTTP_PORT)):
+        node.start()
+        node.wait_for(" identities after ")
+        assert "stays off" not in str(node.lines)
+        eventually(lambda: node.ask("status")["http"], "the HTTP service runs")
+        assert node.end() == 0
+
+
 async def meet(lists):
     async with contextlib.AsyncExitStack() as stack, asyncio.timeout(DEADLINE_S):
         rooms = []
