@@ -623,6 +623,19 @@ def test_a_crashed_part_restarts_alone_and_the_journal_of_the_server_says_so(mac
     eventually(lambda: text in journal_of(machine), text)
 
 
+def test_a_restart_of_all_three_keeps_the_cache_and_a_crash_of_the_node_ends_no_part(machine):
+    publish_event(machine, "before the restart of all three")
+    packets, before = sum(cached_packets(machine)), process_ids(machine)
+
+    after = systemctl(machine, "restart", "srpnode")
+
+    assert not set(after) & {0, *before}
+    assert sum(cached_packets(machine)) >= packets > 0
+    machine.run("kill", "-KILL", str(after[0]))
+    wait_active(machine, other_than=str(after[0]))
+    eventually(lambda: all(process_ids(machine)), "all three processes")
+
+
 def test_the_journal_of_the_server_says_why_a_part_cannot_start(machine):
     drop_in = machine.path(f"{CONF}.d/taken.toml")
     drop_in.write_text('http.listen = "127.0.0.1:8000"')  # the repository has this port
