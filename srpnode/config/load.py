@@ -82,6 +82,17 @@ def override(settings: list[str]) -> None:
     os.environ[SETTINGS] = "\n".join([os.environ.get(SETTINGS, ""), *settings])
 
 
+def source(path: str | None) -> list[str]:
+    """The file and the --set options. Processes with the same source load the same values."""
+    settings = filter(str.strip, os.environ.get(SETTINGS, "").split("\n"))
+    return [os.path.realpath(path or schema.DEFAULT_FILE), *settings]
+
+
+def is_pipe(path: str | None) -> bool:
+    """Whether a second load() would find nothing, or wait for ever."""
+    return path is not None and os.path.exists(path) and not os.path.isfile(path)
+
+
 def embedded() -> Config:
     """The defaults without a file. All state stands under .srpnode/ of the working directory."""
     home = Path.cwd() / ".srpnode"

@@ -55,7 +55,7 @@ class Commands:
     def __post_init__(self) -> None:
         self.health = Health(self.log)
         self.listing = ListingFile(self.identities, self.log)
-        self.parts = Parts(self.identities.config, self.log)
+        self.parts = Parts(self.identities.config, configuration.source(self.path), self.log)
         self._edits = Edits(self.path, self.identities.config)
         self._was_refused = False  # the last reload
         self.purges = Purges(self.identities, self.log)

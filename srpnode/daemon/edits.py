@@ -26,7 +26,10 @@ class Edits:
 
     def awaiting_restart(self, processes: dict[str, Part]) -> list[str]:
         """The keys whose value in the last valid files is not the one in use."""
-        found = (differences(at["settings"], self._wanted[name]) for name, at in processes.items())
+        found = (
+            at.get("pending", differences(at["settings"], self._wanted[name]))
+            for name, at in processes.items()
+        )
         return list(dict.fromkeys(key for keys in found for key in keys))
 
     def conditions(
@@ -45,7 +48,7 @@ class Edits:
     def look(self, running: Config) -> None:
         """Notices changes of the files, and reloads."""
         stamp = _stamp(self._path or DEFAULT_FILE)
-        if stamp == self._stamp and running is self._running:
+        if (stamp == self._stamp and running is self._running) or configuration.is_pipe(self._path):
             return
         self._stamp, self._running = stamp, running
         try:

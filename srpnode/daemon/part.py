@@ -12,7 +12,7 @@ from pathlib import Path
 
 from srpnode.config import load as configuration
 from srpnode.config.schema import Config
-from srpnode.config.settings import fixed_at_start
+from srpnode.config.settings import differences, fixed_at_start
 from srpnode.daemon import journal
 from srpnode.daemon.gateway import Figures
 from srpnode.daemon.journal import Journal
@@ -26,10 +26,11 @@ class Follower:
     """Reads the configuration again whenever the node has done so."""
 
     def __init__(self, name: str, config: Config, path: str | None, log: Journal) -> None:
-        self._title = TITLES[name]
-        self._path = path
+        self._name, self._title = name, TITLES[name]
+        self._path, self._source = path, configuration.source(path)
         self._log = log
         self._settings = fixed_at_start(config, name)
+        self._pending: list[str] = []
         self._configured_s = 0.0
         self._error = ""
 
@@ -41,6 +42,8 @@ class Follower:
         """The configuration to apply; None if it is unchanged or unusable. May resolve names."""
         if listing:
             self._configured_s = listing.configured_s
+        if configuration.is_pipe(self._path):
+            return None
         try:
             loaded = configuration.load(self._path)
         except OperatorError as error:
@@ -48,6 +51,7 @@ class Follower:
             self._log.write(journal.REFUSED, f"keeping the previous configuration: {self._error}")
             return None
         self._error = ""
+        self._pending = differences(self._settings, fixed_at_start(loaded.config, self._name))
         config = copy.deepcopy(running)
         if not (applied := configuration.take_over(config, loaded.config)[0]):
             return None
@@ -59,7 +63,13 @@ class Follower:
 
     def report(self) -> Figures:
         """The key "configuration" of the status file."""
-        return {"settings": self._settings, "loaded": self._configured_s, "error": self._error}
+        return {
+            "settings": self._settings,
+            "source": self._source,
+            "pending": self._pending,
+            "loaded": self._configured_s,
+            "error": self._error,
+        }
 
 
 @contextlib.contextmanager

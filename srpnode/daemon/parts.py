@@ -7,7 +7,7 @@ import json
 import os
 import time
 from collections.abc import Iterator
-from typing import Literal, TypedDict
+from typing import Literal, NamedTuple, NotRequired, TypedDict
 
 from srpnode.config.locations import SUPERVISED
 from srpnode.config.schema import Config
@@ -35,12 +35,24 @@ class Part(TypedDict):
     settings: Settings  # the keys that need a restart, with the values in use
     reloading: bool  # it has not yet followed the node's last reload
     refusal: str  # why it could not
+    pending: NotRequired[list[str]]  # keys awaiting a restart, if it has its own file or options
+
+
+class Report(NamedTuple):
+    """What part.Follower reports."""
+
+    settings: Settings
+    source: list[str]
+    pending: list[str]
+    loaded_s: float
+    error: str
 
 
 class Parts:
     """Reads the files of both parts."""
 
-    def __init__(self, config: Config, log: Journal) -> None:
+    def __init__(self, config: Config, source: list[str], log: Journal) -> None:
+        self._source = source
         self._log = log
         self._files = {"web": config.web.status_file, "http": config.http.status_file}
         self._has_http = bool(config.http.listen)
@@ -58,10 +70,17 @@ class Parts:
                 part["failure"] = failure if time.time() - failed_s < FAILURE_S else ""
                 part["state"] = "down" if part["failure"] else self._judge(name, status["uptime"])
             elif name != "node" and (report := _read_report(self._files[name])):
-                part["settings"], loaded_s, part["refusal"] = report
-                part["reloading"] = loaded_s != configured_s
+                self._add_report(part, report, configured_s)
             processes[name] = part
         return processes
+
+    def _add_report(self, part: Part, report: Report, configured_s: float) -> None:
+        if report.source != self._source:
+            if report.settings.get("control.socket") != part["settings"]["control.socket"]:
+                return  # it follows another node, with the same status file
+            part["pending"] = report.pending
+        part["settings"], part["refusal"] = report.settings, report.error
+        part["reloading"] = report.loaded_s != configured_s
 
     def log_failures(self) -> None:
         """Copies to the node's journal why a part has ended, even if it already runs again."""
@@ -98,12 +117,18 @@ def _one_line(text: str) -> str:
     return printable("; ".join(text.splitlines()))
 
 
-def _read_report(path: str) -> tuple[Settings, float, str] | None:
+def _read_report(path: str) -> Report | None:
     """None for a process of an earlier release."""
     try:
         with open(path, "rb") as file:
             report = json.loads(file.read(gateway.FILE_MAX))["configuration"]
-        return dict(report["settings"]), float(report["loaded"]), _one_line(report["error"])
+        return Report(
+            settings=dict(report["settings"]),
+            source=report["source"],
+            pending=[*map(_one_line, report["pending"])],
+            loaded_s=float(report["loaded"]),
+            error=_one_line(report["error"]),
+        )
     except (OSError, ValueError, KeyError, TypeError, AttributeError, RecursionError):
         return None
 

@@ -1,11 +1,12 @@
 """The three processes as one server: reload, pending restarts, status and doctor."""
 
+import contextlib
 import json
 
 import pytest
 
 from tests.daemon.command import srpnode
-from tests.daemon.node import free_ports
+from tests.daemon.node import Node, free_ports
 from tests.interop.waiting import eventually
 from tests.service.site import Site
 
@@ -104,6 +105,38 @@ def test_reload_fails_while_one_process_cannot_read_the_file():
         assert str(link) in conditions(site)["reload_failed"]
         link.symlink_to(site.node.file)
         site.node.ask("reload")
+        assert conditions(site) == {}
+
+
+def test_a_part_with_its_own_options_needs_a_restart_only_after_an_edit():
+    with Site(top=LOCAL, gateway=False) as site:
+        site.service.end()
+        site.service.start(environment={"SRPNODE_SET": "http.connections=99"})
+        assert site.node.ask("reload")["restart"] == []
+        assert site.node.http("/readyz?strict")[0] == 200
+
+        site.configure(top=LOCAL, http={"memory_bytes": 50_000_000})
+        site.node.ask("reload")
+
+        assert conditions(site) == {"restart_pending": "not in effect: http.memory_bytes"}
+
+
+def test_a_second_node_does_not_wait_for_the_gateway_of_the_first(site):
+    """Both name one status file, as they do by default on a machine with the packages."""
+    with contextlib.closing(Node()) as second:
+        second.write("[web]", f'status_file = "{site.gateway.directory}/web.json"', top=LOCAL)
+        second.start()
+
+        assert second.ask("reload") == {"applied": [], "restart": []}
+        assert second.ask("status")["conditions"] == []
+
+
+def test_a_configuration_from_a_pipe_is_read_once():
+    site = Site(top=LOCAL)
+    script = 'exec "$0" "$1" -c <(cat "$3")'
+    with contextlib.closing(site):
+        site.node.start(through=["bash", "-c", script])
+
         assert conditions(site) == {}
 
 
