@@ -15,6 +15,7 @@ from srpnode.peer.crypto import Encryption
 from srpnode.peer.delivery.log.connection import Connection
 from srpnode.peer.tasks import cancel
 from srpnode.peer.transport import web
+from srpnode.peer.wire.ownership import Rule
 
 SUBJECT = "doctor"
 TOKEN_S = 300
@@ -26,6 +27,7 @@ class Room:
 
     subcluster_id: bytes
     shared_key: bytes
+    rule: Rule | None = None
 
 
 def mint(config: Config, issuer: Issuer) -> tokens.Token:

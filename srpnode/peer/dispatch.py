@@ -110,10 +110,13 @@ class Dispatcher:
         courier = self.rooms.couriers.get(frame["subcluster_id"])
         if courier is None or frame["cluster_id"] != self.me.cluster_id:
             return
-        feed = self.rooms.feeds[frame["subcluster_id"]]
+        room, feed = courier.room, self.rooms.feeds[frame["subcluster_id"]]
+        if room.is_sessions_only if frame["type"] == codec.STREAM else room.is_log_only:
+            room.packer.unopened += 1
+            return
         if frame["type"] != codec.STREAM and feed.uses_log:
             feed.preview.take((frame, source, asked))
-        elif (message := courier.room.packer.unpack(frame, source, asked)) is not None:
+        elif (message := room.packer.unpack(frame, source, asked)) is not None:
             await courier.receive(message)
         if asked:
-            self.repair.ask_for_next(courier.room, frame)
+            self.repair.ask_for_next(room, frame)

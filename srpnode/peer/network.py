@@ -22,7 +22,7 @@ from srpnode.core import logwire
 from srpnode.peer import compat
 from srpnode.peer.budget import Budget
 from srpnode.peer.clock import monotonic
-from srpnode.peer.crypto import Encryption, check_length
+from srpnode.peer.crypto import Encryption, KeyPair, check_length
 from srpnode.peer.delivery import known
 from srpnode.peer.delivery.context import Context
 from srpnode.peer.delivery.courier import LINGER_S
@@ -33,7 +33,7 @@ from srpnode.peer.delivery.log.client import LogClient
 from srpnode.peer.delivery.outbox import Outbox
 from srpnode.peer.delivery.publisher import LOG_PATIENCE_S, Channels, Publisher
 from srpnode.peer.delivery.repair import Answer, Repair
-from srpnode.peer.delivery.room import WITHOUT_LOG, Room
+from srpnode.peer.delivery.room import WITHOUT_LOG, Restrictions, Room
 from srpnode.peer.delivery.rooms import Rooms
 from srpnode.peer.delivery.state import State
 from srpnode.peer.dispatch import Dispatcher
@@ -58,6 +58,7 @@ from srpnode.peer.transport.core import Core
 from srpnode.peer.transport.fallback import Fallback
 from srpnode.peer.transport.service import Service
 from srpnode.peer.transport.status import Info, Reflector, Status
+from srpnode.peer.wire.ownership import INBOX_KEY, Rule
 
 if TYPE_CHECKING:
     from srpnode.peer.transport.lan import Lan
@@ -135,8 +136,8 @@ class Network(Emitter):
         self._publisher = Publisher(context, self._outbox, channels)
         self._gossip.is_log_stalled = self._is_log_stalled
         self._flusher = Flusher(context, self._publisher, self.access)
-        self._repair = Repair(core, me.cluster_id, self._gossip.pace, rooms.joined)
-        self._streams = Streams(me, core, rooms.joined)
+        self._repair = Repair(core, me.cluster_id, self._gossip.pace, rooms.present)
+        self._streams = Streams(me, core, rooms.present)
         self._dispatcher = Dispatcher(
             me=me,
             core=core,
@@ -150,7 +151,7 @@ class Network(Emitter):
         )
         if self._lan_type:
             self._lan = self._lan_type(
-                me, core, rooms.joined, self._options["address"], context.tasks
+                me, core, rooms.present, self._options["address"], context.tasks
             )
         self._is_started = True
         self._start_tasks()
@@ -250,34 +251,84 @@ class Network(Emitter):
         latest: int | None = None,
         ordered: bool = False,
         after: str | None = None,
+        writer: bytes | KeyPair | None = None,
+        presence: bool | None = None,
+        sessions_only: bool = False,
     ) -> Subcluster:
-        """Joins the room of this key (32 bytes). A peer can be in 256 rooms.
+        """Joins the room of this key (32 bytes). A peer can be in 1020 rooms, 256 with presence.
 
         latest    with history and no saved cursor: start with this many events instead of all
         ordered   deliver all publishes, our own too, in the order of history: one at a time, each
                   with its cursor. A callback that raises is called again
         after     with `ordered`: continue after this Message.cursor, which the application has
                   stored itself, instead of the one in `state`. "" starts at the oldest event
+        writer    the only public key that may publish. It is part of the room's ID. The owner may
+                  pass its key pair instead, which then signs the events
+        presence  False: use only history, so there are no peers and nobody learns our address.
+                  That is the default with `writer`
+        sessions_only  list only peers with a session, so that no direct message is ever sent or
+                  accepted under the room key
 
-        Raises KeyLengthError, NetworkError; HistoryError if `ordered` lacks a server's URL.
+        Raises KeyLengthError, NetworkError; ValueError if the room is joined with other options;
+        HistoryError if `ordered`, `writer` or `presence=False` lacks a server's URL.
         """
+        if presence is not None and not isinstance(presence, bool):
+            raise TypeError(f"presence: True or False, not {presence!r}")
+        rule = self._writer_rule(writer)
+        has_presence = rule is None if presence is None else presence
+        restrictions = Restrictions(rule, has_presence, bool(sessions_only))
+        return self._join(shared_key, restrictions, latest, ordered, after)
+
+    async def inbox(
+        self,
+        owner: bytes | KeyPair,
+        *,
+        latest: int | None = None,
+        ordered: bool = False,
+        after: str | None = None,
+    ) -> Subcluster:
+        """Opens the inbox of a public key: anybody can emit() there, and only its owner reads.
+
+        We are the owner if it is our `public_key`, or if a key pair is passed. Message.author tells
+        who wrote. An inbox has no presence. The options and errors are those of subcluster().
+        """
+        rule = Rule.of(logwire.READER, owner, self._me.signing_keys)
+        return self._join(INBOX_KEY, Restrictions(rule, False), latest, ordered, after)
+
+    def _writer_rule(self, writer: bytes | KeyPair | None) -> Rule | None:
+        return None if writer is None else Rule.of(logwire.WRITER, writer, self._me.signing_keys)
+
+    def _join(
+        self,
+        shared_key: bytes,
+        restrictions: Restrictions,
+        latest: int | None,
+        ordered: bool,
+        after: str | None,
+    ) -> Subcluster:
         self._home.check()
         if self._listeners.is_closed:
             raise ClosedError("this peer is closed")
         if latest is not None:
             check_count(latest, "latest")
         self._check_order(ordered, after)
-        room = Room(self._me, shared_key, Listeners(self._runner))
+        room = Room(self._me, shared_key, Listeners(self._runner), restrictions)
         room.is_ordered = bool(ordered)
+        if room.is_log_only and not self._urls:
+            text = "this room needs history: pass the server's URL as peers, without history=False"
+            raise HistoryError(text, "no_history")
         if joined := self._rooms.joined.get(room.subcluster_id):
+            if joined.restrictions != room.restrictions:
+                raise ValueError("this room is joined already with other options: leave() it first")
             if ordered and (after is not None or not joined.is_ordered):
                 raise ValueError("this room is joined already: leave() it to change how it is read")
         else:
             services = Services(
                 self._publisher, self._flusher, self._streams, self._leave, self._home
             )
-            courier, feed = self._rooms.join(room, latest, after)
-            self.subclusters[room.subcluster_id] = Subcluster(courier, feed, services)
+            feed = self._rooms.join(room, latest, after)
+            courier = self._rooms.couriers.get(room.subcluster_id)
+            self.subclusters[room.subcluster_id] = Subcluster(room, courier, feed, services)
             self._publisher.restore_history(room)
             if self._is_closing:
                 feed.stop()
@@ -297,7 +348,7 @@ class Network(Emitter):
             text = "ordered needs history: pass the server's URL as peers, without history=False"
             raise HistoryError(text, "no_history")
 
-    async def forget(self, shared_key: bytes) -> None:
+    async def forget(self, shared_key: bytes, *, writer: bytes | KeyPair | None = None) -> None:
         """Leaves the room of this key if it is joined, and deletes what `state` keeps of it.
 
         Its unconfirmed events are still sent. Joining it again starts as a newcomer does.
@@ -308,6 +359,8 @@ class Network(Emitter):
         if self._listeners.is_closed:
             raise ClosedError("this peer is closed")
         room_id = Encryption.create_key_pair(check_length(shared_key, 32, "shared_key")).public_key
+        if rule := self._writer_rule(writer):
+            room_id = rule.room_id(room_id)
         if room_id in self.subclusters:
             self.subclusters[room_id].leave()
         if self._state:
@@ -357,6 +410,7 @@ class Network(Emitter):
         """
         self._home.check()
         if self._is_started:
+            await self._publisher.wait_for_signatures()
             members, entries = self._rooms.members(), self._publisher.unsettled()
             await self._flusher.flush(self._listeners, members, entries, timeout_s)
 
@@ -401,6 +455,9 @@ class Network(Emitter):
         self._runner.closing.set()
         self._rooms.stop_reading()
         await self._runner.jobs.wait(timeout_s)  # they may still need their members
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(left_s()):
+                await self._publisher.wait_for_signatures()
         streams_s = loop.time()
         await self._streams.close(left_s())  # our goodbye would end the members' streams
         started_s += loop.time() - streams_s

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import math
 from collections.abc import Callable
+from functools import partial
 from typing import NamedTuple
 
 from srpnode import parse
@@ -17,6 +18,7 @@ from srpnode.peer.delivery.flush import Flusher
 from srpnode.peer.delivery.outbox import Entry
 from srpnode.peer.delivery.publisher import Publisher
 from srpnode.peer.delivery.room import Member, Room
+from srpnode.peer.errors import NetworkError
 from srpnode.peer.events import Emitter, Message
 from srpnode.peer.home import Home
 from srpnode.peer.server import Handler, Server
@@ -140,23 +142,27 @@ class Peer(Emitter):
 
 
 class Subcluster(Emitter):
-    """A room: the peers that have one shared key. Made by Network.subcluster().
+    """A room: the peers that have one shared key. Made by Network.subcluster() or inbox().
 
     subcluster_id   32 bytes
-    peers           by peer_id
+    owner           the public key that alone writes this room, or reads this inbox; else None
+    is_owner        whether we have that key
+    peers           by peer_id; empty without presence
     unopened        number of messages that the key did not open, and of packets without a message
 
     It is an async context manager.
     """
 
-    def __init__(self, courier: Courier, feed: Feed, services: Services) -> None:
-        super().__init__(courier.room.listeners, services.home)
+    def __init__(self, room: Room, courier: Courier | None, feed: Feed, services: Services) -> None:
+        super().__init__(room.listeners, services.home)
         self.peers: dict[str, Peer] = {}
-        self.subcluster_id = courier.room.subcluster_id
-        self._courier, self._room, self._services = courier, courier.room, services
+        self.subcluster_id = room.subcluster_id
+        self.owner, self.is_owner = room.rule.owner if room.rule else None, room.is_owner
+        self._courier, self._room, self._services = courier, room, services
         self._feed, self._room.handle = feed, self
-        courier.presence.on_join, courier.presence.on_leave = self._add_peer, self._remove_peer
-        courier.on_stream_frame = services.streams.receive_in_session
+        if courier:
+            courier.presence.on_join, courier.presence.on_leave = self._add_peer, self._remove_peer
+            courier.on_stream_frame = services.streams.receive_in_session
 
     @property
     def has_history(self) -> bool | None:
@@ -176,7 +182,8 @@ class Subcluster(Emitter):
     @property
     def unopened(self) -> int:
         packer = self._room.packer
-        return packer.unopened + packer.composer.refused + self._courier.roster.refused
+        refused = self._courier.roster.refused if self._courier else 0
+        return packer.unopened + packer.composer.refused + refused
 
     async def __aenter__(self) -> Subcluster:
         return self
@@ -209,12 +216,13 @@ class Subcluster(Emitter):
         parent     the published message that this event replies to
 
         Raises TooLargeError, OutboxFullError, StateError, ClosedError: the event is not accepted.
+        So does HistoryError: only the owner writes here, or the server cannot carry this room.
         """
         self._home.check()
         if parent is not None and (not isinstance(parent, Message) or len(parent.packet_id) != 32):
             raise TypeError("parent: pass a Message from a listener or from history()")
         ttl_s, timeout_s = parse.seconds(ttl_s, "ttl_s"), parse.seconds(timeout_s, "timeout_s")
-        entry = self._pack(event, plain := to_bytes(value), ttl_s, parent)
+        entry = await self._pack(event, plain := to_bytes(value), ttl_s, parent)
         await self._services.publisher.publish(self._room, entry, plain, timeout_s)
         return list(entry.ids)
 
@@ -232,13 +240,31 @@ class Subcluster(Emitter):
         Raises HistoryError with the code `gone` if history has already dropped more, or with
         `denied`, `quota` or `no_history`. Also raises what emit() raises.
         """
-        try:
-            logwire.position(cursor := logwire.START if replaces == "" else replaces)
-        except logwire.LogError:
-            raise ValueError(f"replaces: pass the cursor of a message, not {replaces!r}") from None
-        entry = self._pack(event, plain := to_bytes(value), None, None)
+        cursor = _read_cursor(replaces, "replaces")
+        if self._room.rule:
+            self._room.check_owner("replace its events")
+        entry = await self._pack(event, plain := to_bytes(value), None, None)
         entry.replaces, entry.is_partial = cursor, partial
         return await self._services.publisher.publish_snapshot(self._room, entry, plain)
+
+    async def erase(
+        self, through: str | None = None, timeout_s: float | str | None = EMIT_TIMEOUT_S
+    ) -> None:
+        """Removes events from the server's history. Only the room's owner can.
+
+        A room with a writer loses all events so far. An inbox first catches up, and then loses the
+        letters that its listeners have finished, so none that is unread.
+
+        through  the cursor of a message: remove the events up to and including it instead
+
+        Raises HistoryError with the code `denied` or `gone`, StalledError, ClosedError.
+        """
+        self._home.check()
+        cursor = None if through is None else _read_cursor(through, "through")
+        self._room.check_open()
+        self._room.check_owner("erase it")
+        settle = partial(self._services.publisher.settle, self._room)
+        await self._feed.erase(cursor, parse.seconds(timeout_s, "timeout_s"), settle)
 
     async def stream(
         self,
@@ -255,7 +281,7 @@ class Subcluster(Emitter):
         """
         self._home.check()
         record, timeout_s = _record(event, value), parse.seconds(timeout_s, "timeout_s")
-        return await self._courier.sender.send_to_all(record, reliable, timeout_s)
+        return await self._present().sender.send_to_all(record, reliable, timeout_s)
 
     async def flush(self, timeout_s: float | str | None = EMIT_TIMEOUT_S) -> None:
         """Waits until all publishes and reliable messages emitted here so far are confirmed.
@@ -263,6 +289,7 @@ class Subcluster(Emitter):
         Raises DeliveryError for failures since the last flush, StalledError after the timeout.
         """
         self._home.check()
+        await self._services.publisher.wait_for_signatures()
         entries = self._services.publisher.unsettled(self.subcluster_id)
         members = self._room.members.values()
         await self._services.flusher.flush(self._listeners, members, entries, timeout_s)
@@ -279,7 +306,7 @@ class Subcluster(Emitter):
         Raises UnreachableError after the timeout, ClosedError.
         """
         self._home.check()
-        found = await self._courier.find(member, parse.seconds(timeout_s, "timeout_s"))
+        found = await self._present().find(member, parse.seconds(timeout_s, "timeout_s"))
         return self.peers[found.peer_id]
 
     def start_server(self, name: str, handler: Handler) -> Server:
@@ -290,6 +317,7 @@ class Subcluster(Emitter):
         Raises StreamsUnsupportedError, ClosedError; ValueError if the name is in use.
         """
         self._home.check()
+        self._present()
         return self._services.streams.start_server(self._room, name, handler)
 
     def history(self, event: str | None = None) -> list[Message]:
@@ -311,6 +339,8 @@ class Subcluster(Emitter):
         self._home.check()
         check_count(count, "count")
         self._room.check_open()
+        if self._room.is_inbox:
+            self._room.check_owner("read it")
         return await self._feed.older(count, parse.seconds(timeout_s, "timeout_s"))
 
     def leave(self) -> None:
@@ -318,15 +348,31 @@ class Subcluster(Emitter):
         self._home.check()
         self._services.leave(self._room)
 
-    def _pack(self, event: str, plain: bytes, ttl_s: float | None, parent: Message | None) -> Entry:
-        clock = self._room.history.tick(wall_s(), parent)
+    def _present(self) -> Courier:
+        if self._courier is None:
+            raise NetworkError("a room without presence has no peers: use emit(), or another room")
+        return self._courier
+
+    async def _pack(
+        self, event: str, plain: bytes, ttl_s: float | None, parent: Message | None
+    ) -> Entry:
+        room = self._room
+        if room.rule and not room.is_inbox:
+            room.check_owner("publish in it")
+        is_constant = await self._services.publisher.choose_signature(room, len(plain))
+        clock = room.history.tick(wall_s(), parent)
         position = clock, b"" if parent is None else parent.packet_id
-        packets = self._room.packer.pack(event, plain, ttl_s, position=position)
+        packets = room.packer.pack(
+            event, plain, ttl_s, position=position, signs_constant=is_constant
+        )
         datagrams = [codec.encode(**packet) for packet in packets]
-        return Entry(event, self._room.shared_key, datagrams, monotonic() + (ttl_s or math.inf))
+        entry = Entry(event, room.shared_key, datagrams, monotonic() + (ttl_s or math.inf))
+        entry.is_log_only, entry.rule = room.is_log_only, room.rule
+        entry.value = plain if room.is_inbox else None
+        return entry
 
     def _add_peer(self, member: Member) -> Peer:
-        self.peers[member.peer_id] = Peer(member, self._courier, self._services)
+        self.peers[member.peer_id] = Peer(member, self._present(), self._services)
         return self.peers[member.peer_id]
 
     def _remove_peer(self, member: Member) -> None:
@@ -337,6 +383,14 @@ class Subcluster(Emitter):
 def check_count(count: int, name: str) -> None:
     if type(count) is not int or count < 0:
         raise ValueError(f"{name}: a whole number of events, not {count!r}")
+
+
+def _read_cursor(cursor: str, name: str) -> str:
+    try:
+        logwire.position(cursor := logwire.START if cursor == "" else cursor)
+    except logwire.LogError:
+        raise ValueError(f"{name}: pass the cursor of a message, not {cursor!r}") from None
+    return cursor
 
 
 def _record(event: str, value: Value) -> Record:

@@ -171,7 +171,7 @@ async def test_a_full_disk_refuses_an_event_and_keeps_the_others(tmp_path):
         (lambda data: data[: len(data) // 2], "damaged"),
         ("UPDATE outbox SET value = substr(value, 1, 99)", "damaged"),
         ("DROP TABLE settings", "damaged"),
-        ("PRAGMA user_version = 2", "upgrade"),
+        ("PRAGMA user_version = 3", "upgrade"),
     ],
 )
 @asynchronous

@@ -45,7 +45,8 @@ class Courier:
         """on_stop gets the roster's label."""
         self.room = room
         me = context.me._replace(capabilities=context.me.capabilities | TAKES_PARTS)
-        self.roster = Roster(Handshake(me, room.shared_key), max_peers)
+        self.roster = Roster(Handshake(me, room.shared_key, room.subcluster_id), max_peers)
+        self.roster.is_sessions_only = room.is_sessions_only
         self._has_warned = False
         self.alarm = Alarm()
         self.inbox = Inbox(room, context.state)

@@ -6,9 +6,11 @@ The log decides what was read and in which order. Gossip only makes an event arr
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Awaitable, Callable, Coroutine
 from functools import partial
+from typing import Any, TypeVar
 
-from srpnode.core.logwire import Listed
+from srpnode.core.logwire import START, Listed, position
 from srpnode.peer.clock import wall_s
 from srpnode.peer.delivery.inbox import Inbox
 from srpnode.peer.delivery.ledger import id_of, ids_of
@@ -28,6 +30,8 @@ from srpnode.peer.wire.history import Trace, trace_of
 STUCK_S = 10.0
 DROPPED_S = 1.0  # between checks for a discarded iterator, which nothing reports
 
+T = TypeVar("T")
+
 
 class Feed:
     """Takes the records that its Reader finds, and reports the state of the log.
@@ -41,10 +45,11 @@ class Feed:
         self.preview = Preview(room, inbox, log, bookmark)
         self._room, self._inbox, self._log, self._bookmark = room, inbox, log, bookmark
         self._archive = Archive(log, room)
-        self._pager = Pager(log, self._archive, self.report_gap)
+        self._pager = Pager(log, self._archive, self.report_gap, room.is_log_only)
         self._waiters = Waiters()
         self._tasks: set[asyncio.Task[object]] = set()
         self._is_stopped = self._had_listener = False
+        self._obstacle = ""  # the code that was reported last
         self._is_rereading = False  # after a gap, the log may bring records that were read before
 
     @property
@@ -55,13 +60,13 @@ class Feed:
         reader = Reader(self._archive, self._bookmark, self, self._room.is_ordered)
         self._room.expect_log(self.has_history is not False)
         self._log.watchers.append(self._follow_log)
-        self._tasks = {
-            tasks.start("history", partial(reader.follow, latest)),
-            tasks.start("history download", reader.download),
-            tasks.start("gossip", self.preview.run),
-        }
-        if self._room.is_ordered:  # after the application has added its listeners
-            asyncio.get_running_loop().call_soon(self._require_history)
+        self._tasks = {tasks.start("history download", reader.download)}
+        if self._room.is_owner or not self._room.is_inbox:
+            self._tasks.add(tasks.start("history", partial(reader.follow, latest)))
+        if not self._room.is_log_only:
+            self._tasks.add(tasks.start("gossip", self.preview.run))
+        # After the application has added its listeners.
+        asyncio.get_running_loop().call_soon(self._require_history)
 
     def stop(self) -> None:
         """Delivers nothing more. The bookmark stays open for the events that are unfinished."""
@@ -77,21 +82,53 @@ class Feed:
 
     async def older(self, count: int, timeout_s: float | None) -> list[Message]:
         """See Subcluster.older()."""
-        paging = asyncio.create_task(self._pager.older(count))
-        try:  # our tasks end when the room is left
-            either = [paging, *self._tasks]
-            await asyncio.wait(either, timeout=timeout_s, return_when=asyncio.FIRST_COMPLETED)
-            if not paging.done() and self._is_stopped:
-                raise ClosedError("this peer is closed, or this subcluster was left")
-            if not paging.done():
-                reason = self._log.problem or "check the network"
-                raise StalledError(f"no older events arrived within {timeout_s:g} s: {reason}")
-        finally:
-            paging.cancel()
-        for message in paging.result():
+        messages = await self._run(self._pager.older(count), timeout_s, "no older events arrived")
+        for message in messages:
             message.event = self._room.listeners.name_of(message.event_id)
             self._room.history.add(message, wall_s())
-        return paging.result()
+        return messages
+
+    async def erase(
+        self, through: str | None, timeout_s: float | None, settle: Callable[[], Awaitable[None]]
+    ) -> None:
+        """See Subcluster.erase(). `settle` waits for our queued events."""
+        room, is_whole = self._room, through is None and not self._room.is_inbox
+
+        async def erase() -> int:
+            cursor = through
+            if is_whole:
+                await settle()
+                cursor = (await self._archive.back(None, 0)).cursor
+            elif through is None:
+                await self._waiters.wait(lambda: self.is_synced, None)
+                cursor = self._bookmark.finished
+            await self._archive.erase(cursor := cursor or START)
+            return position(cursor)
+
+        own = [each for each in room.history.select(None) if is_whole and not each.cursor]
+        last = await self._run(erase(), timeout_s, "the server did not confirm erasing")
+        read = [m for m in room.history.select(None) if m.cursor and position(m.cursor) <= last]
+        room.history.discard([*own, *read])
+
+    async def _run(self, work: Coroutine[Any, Any, T], timeout_s: float | None, failure: str) -> T:
+        """Gives up when the room is left, or the server turns out not to carry it."""
+        working = asyncio.create_task(work)
+        failing = asyncio.create_task(self._log.waiters.wait(self._find_obstacle, None))
+        try:  # our tasks end when the room is left
+            either = [working, failing, *self._tasks]
+            await asyncio.wait(either, timeout=timeout_s, return_when=asyncio.FIRST_COMPLETED)
+            if obstacle := self._find_obstacle():
+                raise obstacle
+            if not working.done() and self._is_stopped:
+                raise ClosedError("this peer is closed, or this subcluster was left")
+            if not working.done():
+                reason = self._log.problem or "check the network"
+                raise StalledError(f"{failure} within {timeout_s:g} s: {reason}")
+            return working.result()
+        finally:
+            failing.cancel()
+            if not working.cancel() and not working.cancelled():
+                working.exception()  # the obstacle is raised instead
 
     # --- events from the log ---
 
@@ -175,6 +212,7 @@ class Feed:
         self.preview.note_idle(is_synced)
         if is_synced != self.is_synced and not self._is_stopped:
             self.is_synced = is_synced
+            self._waiters.check()
             self._room.listeners.hand_out(
                 "#synced" if is_synced else "#unsynced", self._room.handle
             )
@@ -204,13 +242,21 @@ class Feed:
             self.has_history = bool(log.has_history)
             self._room.expect_log(self.has_history)
             self._room.listeners.hand_out("#history", self.has_history)
-            self._require_history()
+        self._require_history()
         if log.refusal:
             self.report_error(log.refusal)
         if not log.connection:
             self.preview.hold(0)
 
+    def _find_obstacle(self) -> HistoryError | None:
+        return self._log.obstacle(self._room.rule) if self._room.is_log_only else None
+
     def _require_history(self) -> None:
-        if self._room.is_ordered and self.has_history is False:
+        """Reports each change for the worse once."""
+        error = self._find_obstacle()
+        if self._room.is_ordered and self.has_history is False and not self._room.is_log_only:
             text = "an ordered room needs history: turn it on for the application on the server"
-            self.report_error(HistoryError(text, "no_history"))
+            error = HistoryError(text, "no_history")
+        reported, self._obstacle = self._obstacle, error.code if error else ""
+        if error and error.code != reported:
+            self.report_error(error)

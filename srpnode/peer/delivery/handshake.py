@@ -50,12 +50,14 @@ class Hello(NamedTuple):
 class Handshake:
     """Our credentials in one subcluster."""
 
-    def __init__(self, identity: Identity, shared_key: bytes) -> None:
+    def __init__(self, identity: Identity, shared_key: bytes, room_id: bytes = b"") -> None:
+        """The ID of a room without an owner is its public key."""
         keys = Encryption.create_key_pair(shared_key)
-        self.label = keys.public_key[:LABEL_BYTES]
+        room_id = room_id or keys.public_key
+        self.label = room_id[:LABEL_BYTES]
         self._identity = identity
         self._sealer = Sealer(keys)
-        self._context = b"srpnode hello" + identity.cluster_id + keys.public_key
+        self._context = b"srpnode hello" + identity.cluster_id + room_id
 
     def write(self, to: bytes, keys: tuple[bytes, bytes], is_done: bool, salt: bytes) -> Envelope:
         """A HELLO. keys: our ephemeral key and the echo."""

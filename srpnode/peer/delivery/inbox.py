@@ -90,7 +90,7 @@ class Inbox:
     def offer(self, message: Message, event_id: bytes) -> None:
         """Saves the event's ID when all listeners have finished with it."""
         room, receipt = self._room, None
-        if room.shelf or room.is_ordered:
+        if room.shelf or room.is_ordered or room.is_inbox:
             has_position = room.shelf is not None or not room.saves_reading
             receipt = Receipt(has_position and message.cursor is not None, room.is_ordered)
             receipt.actions.append(partial(self._finish, event_id))

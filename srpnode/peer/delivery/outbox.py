@@ -6,6 +6,7 @@ import math
 from dataclasses import dataclass, field
 
 from srpnode.core import codec
+from srpnode.peer.wire.ownership import Rule
 
 EVENTS_MAX = 4096
 PACKETS_MAX = 16_384  # of small events, and again of large ones
@@ -30,6 +31,9 @@ class Entry:
     keeps_place: bool = False  # it is not passed by later events, even if it is large
     replaces: str | None = None  # the cursor of a snapshot, which only the log takes
     is_partial: bool = False
+    is_log_only: bool = False
+    rule: Rule | None = None
+    value: bytes | None = None  # of a letter, which its author cannot open
     cursor: str = ""  # once it is committed
 
     def __post_init__(self) -> None:

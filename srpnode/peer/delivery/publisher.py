@@ -3,6 +3,9 @@
 If the application has or may have history, only the log's commit confirms an event, and gossip
 carries a copy. If a member needs that copy, flush() waits for it too. Without history, the receipts
 of another peer confirm an event.
+
+The protocol's signature lets a server test guesses of a payload, so an event that needs no gossip
+signs a constant instead. Python clients of 0.3.0 accept that only from the log.
 """
 
 from __future__ import annotations
@@ -15,6 +18,7 @@ from typing import NamedTuple
 from weakref import WeakKeyDictionary, WeakSet
 
 from srpnode.peer.clock import monotonic, wall_s
+from srpnode.peer.crypto import SIGNATURE_BYTES
 from srpnode.peer.delivery.context import Context
 from srpnode.peer.delivery.gossip import Gossip
 from srpnode.peer.delivery.ledger import id_of
@@ -35,7 +39,7 @@ from srpnode.peer.transport.connectivity import Connectivity
 from srpnode.peer.transport.fallback import Fallback
 from srpnode.peer.waiting import Alarm
 from srpnode.peer.wire.history import trace_of
-from srpnode.peer.wire.packing import Packer, has_old_tag
+from srpnode.peer.wire.packing import Packer, has_constant_signature, has_old_tag
 
 TOO_LARGE_S = 15.0  # for the peer to find a path with a larger MTU
 BURST = 32  # unconfirmed events, after which further appends share a turn of the event loop
@@ -67,7 +71,10 @@ class Publisher:
         self._warns_of_throttling = True
         self._alarm = Alarm()
         self._blocked: list[deque[Entry]] = [deque(), deque()]  # not accepted yet, by is_large
-        self._ungossiped = OrderedDict.fromkeys(outbox.entries, monotonic())  # since when
+        self._ungossiped = self._gossipable(monotonic())  # since when
+        self._is_stalled = False  # an event has waited too long for the log
+        self._terms_due_s = monotonic() + LOG_PATIENCE_S
+        self._turn = asyncio.Lock()  # of the events that wait for the server's terms
         self._rooms: WeakKeyDictionary[Entry, Room] = WeakKeyDictionary()  # also left ones
         self._awaited: dict[Entry, NetworkError | None] = {}  # snapshots, and why they failed
         self._warned_of: WeakSet[Member] = WeakSet()
@@ -84,7 +91,10 @@ class Publisher:
     def explain_stall(self) -> str:
         if not self.outbox.entries and any(map(self._readers, self.copies.entries)):
             return "history has them, but a member without history gets them only at gossip's rate"
-        if not self._uses_log or not self.outbox.entries:
+        needs_log = any(entry.is_log_only for entry in self.outbox.entries)
+        if needs_log and not self._log.urls:
+            return "they need history: pass the server's URL as peers, without history=False"
+        if not (self._uses_log or needs_log) or not self.outbox.entries:
             return "check the network"
         return str(self._log.problem or self.appender.problem or "history has not committed them")
 
@@ -100,6 +110,26 @@ class Publisher:
         is_copy_due = entry in self.copies.entries and self._readers(entry)
         return entry not in self.outbox.entries and not is_copy_due
 
+    async def choose_signature(self, room: Room, size: int) -> bool:
+        """Whether the next event signs a constant. It may wait once, and keeps the calls' order."""
+        log = self._log
+        if room.is_log_only:
+            return True
+
+        def is_known() -> bool:
+            return log.refuses_gossip is not None or bool(log.problem) or not self._uses_log
+
+        async with self._turn:
+            if size > SIGNATURE_BYTES and not is_known() and monotonic() < self._terms_due_s:
+                await log.waiters.wait(is_known, self._terms_due_s - monotonic())
+        is_gossip_needed = room.members and (log.problem or self._is_stalled)
+        return self._uses_log and bool(log.refuses_gossip) and not is_gossip_needed
+
+    async def wait_for_signatures(self) -> None:
+        """Returns when the events emitted so far have passed choose_signature()."""
+        async with self._turn:
+            pass
+
     async def publish(
         self, room: Room, entry: Entry, plain: bytes, timeout_s: float | None
     ) -> None:
@@ -111,7 +141,10 @@ class Publisher:
                 f"{self.explain_stall()}. Emit this event again; earlier events are kept"
             )
         room.check_open()
-        if not self._uses_log and not self._fallback.is_available:  # else it waits for TCP
+        uses_log = self._uses_log or entry.is_log_only
+        if entry.is_log_only and (obstacle := self._log.obstacle(entry.rule)):
+            raise obstacle
+        if not uses_log and not self._fallback.is_available:  # else it waits for TCP
             self._connectivity.check_size(max(map(len, entry.datagrams)))
         message = self._read(entry, room.packer, plain)
         trace = trace_of(message)
@@ -123,11 +156,12 @@ class Publisher:
         entry.keeps_place = room.is_ordered
         outbox.add(entry)
         self._rooms[entry] = room
-        self._ungossiped[entry] = monotonic()
+        if not entry.is_log_only:
+            self._ungossiped[entry] = monotonic()
         self._start_gossip(monotonic())
         self.appender.add(entry)
         self._alarm.ring()
-        if self._uses_log:
+        if uses_log:
             if len(outbox.entries) < BURST or len(outbox.entries) % BURST == 0:
                 await asyncio.sleep(0)
             return
@@ -142,7 +176,7 @@ class Publisher:
 
     async def publish_snapshot(self, room: Room, entry: Entry, plain: bytes) -> str:
         """Waits for the commit. A refusal is raised here, and not reported as undelivered."""
-        if not self._uses_log:
+        if not self._uses_log and not entry.is_log_only:
             raise HistoryError(NEEDS_HISTORY, "no_history")
         self._awaited[entry] = None
         try:
@@ -155,6 +189,11 @@ class Publisher:
         if error or entry in self.outbox.entries:
             raise error or ClosedError("this peer was closed before the snapshot was committed")
         return entry.cursor
+
+    async def settle(self, room: Room) -> None:
+        """Waits until the room's events so far are committed or have failed."""
+        entries = self.pending(room.subcluster_id)
+        await self._context.waiters.wait(lambda: all(map(self.is_settled, entries)), None)
 
     def restore_history(self, room: Room) -> None:
         for entry in self.pending(room.subcluster_id):
@@ -225,21 +264,31 @@ class Publisher:
             if not is_wanted and now_s < since_s + LOG_PATIENCE_S:
                 return since_s + LOG_PATIENCE_S
             del self._ungossiped[entry]
-            if not entry.replaces:
+            self._is_stalled |= not is_wanted
+            is_stopgap = self._uses_log and not self._log.wants_gossip
+            if not entry.replaces and not (is_stopgap and has_constant_signature(entry.datagrams)):
                 self._gossip.add(entry)
             elif not self._uses_log:
                 self._fail(entry, NEEDS_HISTORY, HistoryError(NEEDS_HISTORY, "no_history"))
         return math.inf
 
+    def _gossipable(self, since_s: float) -> OrderedDict[Entry, float]:
+        entries = (entry for entry in self.outbox.entries if not entry.is_log_only)
+        return OrderedDict.fromkeys(entries, since_s)
+
     def _follow_log(self) -> None:
         if not self._uses_log:  # earlier receipts have confirmed nothing
-            self._ungossiped = OrderedDict.fromkeys(self.outbox.entries, 0.0)
+            self._ungossiped = self._gossipable(0.0)
+            for entry in self.pending():
+                if entry.is_log_only and (error := self._log.obstacle(entry.rule)):
+                    self._fail(entry, str(error), error)
         self._start_gossip(monotonic())
         self._alarm.ring()
 
     def _on_appended(self, entry: Entry, error: HistoryError | None) -> None:
         if self._context.listeners.is_closed:
             return
+        self._is_stalled = False
         if error:
             self._fail(entry, str(error), error)
             return
@@ -345,10 +394,11 @@ class Publisher:
         context.failures.report(failure, room.listeners if room else None, context.listeners)
 
     def _packer(self, entry: Entry) -> Packer:
-        return Packer(self._context.me.cluster_id, entry.shared_key, self._context.me.signing_keys)
+        me = self._context.me
+        return Packer(me.cluster_id, entry.shared_key, me.signing_keys, entry.rule)
 
     def _read(self, entry: Entry, packer: Packer, plain: bytes | None = None) -> Message:
-        message = packer.open_own(entry.datagrams, plain)
+        message = packer.open_own(entry.datagrams, entry.value if plain is None else plain)
         message.event = entry.event
         return message
 

@@ -14,9 +14,10 @@ from srpnode.peer.delivery.handshake import Identity
 from srpnode.peer.delivery.ledger import Ledger
 from srpnode.peer.delivery.session import Session
 from srpnode.peer.delivery.shelf import Shelf
-from srpnode.peer.errors import ClosedError
+from srpnode.peer.errors import ClosedError, HistoryError
 from srpnode.peer.listeners import Listeners
 from srpnode.peer.wire.history import History
+from srpnode.peer.wire.ownership import Rule
 from srpnode.peer.wire.packing import TAG_AGE_S_MAX, Packer
 
 SINCE_HISTORY = 4  # in Peer.capabilities: every release with history has streams in the session
@@ -30,6 +31,17 @@ class Place(NamedTuple):
     direct: bool
     address: str
     port: int
+
+
+class Restrictions(NamedTuple):
+    """How a room differs from an ordinary one."""
+
+    rule: Rule | None = None
+    has_presence: bool = True
+    is_sessions_only: bool = False
+
+
+ORDINARY = Restrictions()
 
 
 @dataclass(eq=False)
@@ -72,11 +84,23 @@ class Room:
 
     is_ordered       only the log delivers publishes, one at a time
     saves_reading    False if the application keeps the position in the log itself
+    is_log_only      its publishes are never gossiped, and gossip for it is dropped
     """
 
-    def __init__(self, me: Identity, shared_key: bytes, listeners: Listeners) -> None:
+    def __init__(
+        self,
+        me: Identity,
+        shared_key: bytes,
+        listeners: Listeners,
+        restrictions: Restrictions = ORDINARY,
+    ) -> None:
         """Raises KeyLengthError."""
-        self.packer = Packer(me.cluster_id, shared_key, me.signing_keys)
+        self.rule, self.has_presence, is_sessions_only = restrictions
+        self.is_log_only = self.rule is not None or not self.has_presence
+        self.is_sessions_only = is_sessions_only or self.is_log_only
+        self.is_inbox = self.rule is not None and self.rule.is_inbox
+        self.is_owner = self.rule is not None and self.rule.keys is not None
+        self.packer = Packer(me.cluster_id, shared_key, me.signing_keys, self.rule)
         self.subcluster_id = self.packer.subcluster_id
         self.shared_key = bytes(shared_key)
         self.keys = Encryption.create_key_pair(self.shared_key)
@@ -94,13 +118,22 @@ class Room:
     def is_closed(self) -> bool:
         return self.listeners.is_closed
 
+    @property
+    def restrictions(self) -> Restrictions:
+        return Restrictions(self.rule, self.has_presence, self.is_sessions_only)
+
+    def check_owner(self, action: str) -> None:
+        if not self.is_owner:
+            remedy = "open it with the owner's key pair" if self.rule else "this one has none"
+            raise HistoryError(f"only the owner of a room can {action}: {remedy}", "denied")
+
     def check_open(self) -> None:
         if self.is_closed:
             raise ClosedError("this peer is closed, or this subcluster was left")
 
     def expect_log(self, has_log: bool) -> None:
         """A log can wait for slow listeners. It repeats events of any age, so gossip may too."""
-        self.listeners.is_lossless = has_log
+        self.listeners.is_lossless = has_log or self.is_log_only
         self.packer.publish_age_max_s = math.inf if has_log else TAG_AGE_S_MAX
 
     def current(self, member: Member) -> Member:

@@ -1,25 +1,31 @@
 """Joins and leaves rooms, and finds the courier of each."""
 
+from srpnode.core import logwire
 from srpnode.peer.budget import Budget, Pool, Table
 from srpnode.peer.delivery.context import Context
 from srpnode.peer.delivery.courier import Courier
 from srpnode.peer.delivery.feed import Feed
 from srpnode.peer.delivery.finder import tag_of
+from srpnode.peer.delivery.inbox import Inbox
 from srpnode.peer.delivery.log.bookmark import Bookmark
 from srpnode.peer.delivery.log.client import LogClient
 from srpnode.peer.delivery.room import Member, Room
+from srpnode.peer.errors import HistoryError
+
+ROOMS_MAX = logwire.ROOMS_MAX - 4  # the events of left rooms need to open some too
 
 
 class Rooms:
     """The rooms of one peer.
 
-    joined, couriers    by subcluster ID
-    feeds               by subcluster ID
+    joined, feeds       by subcluster ID
+    present, couriers   the same for the rooms with presence
     by_label            couriers by the label of their sessions, also while they flush after leave()
     """
 
     def __init__(self, context: Context, log: LogClient, max_peers: int, budget: Budget) -> None:
         self.joined: dict[bytes, Room] = {}
+        self.present: dict[bytes, Room] = {}
         self.couriers: dict[bytes, Courier] = {}
         self.by_label: dict[bytes, Courier] = {}
         self.feeds: dict[bytes, Feed] = {}
@@ -27,40 +33,49 @@ class Rooms:
         self._budget = budget
         self._transport = "udp"
 
-    def join(self, room: Room, latest: int | None, after: str | None) -> tuple[Courier, Feed]:
+    def join(self, room: Room, latest: int | None, after: str | None) -> Feed:
         """Raises NetworkError."""
         context = self._context
+        if room.is_log_only and len(self.joined) >= ROOMS_MAX:
+            raise HistoryError(f"{ROOMS_MAX} rooms are joined: leave() one first", "quota")
         room.saves_reading, room.counters = after is None, self._log.counters
         if context.state:
             room.shelf = context.state.shelf(room.subcluster_id)
             room.history.clock = room.shelf.clock
             if room.saves_reading:
                 room.ledger = room.shelf.ledger()
-        bookmark = Bookmark(room.shelf if room.saves_reading else None)
+        bookmark = Bookmark(room.shelf if room.saves_reading else None, room.is_inbox)
         bookmark.cursor = after or bookmark.cursor
-        tag = tag_of(room, context.me.signing_keys.public_key)
-        context.core.join(context.me.cluster_id, room.subcluster_id, tag)
+        inbox = self._appear(room).inbox if room.has_presence else Inbox(room, context.state)
         for pool, table in self._tables(room):
             pool.add(table)
+        self.joined[room.subcluster_id] = room
+        feed = self.feeds[room.subcluster_id] = Feed(room, inbox, self._log, bookmark)
+        if self._log.urls:
+            feed.start(context.tasks, latest)
+        return feed
+
+    def _appear(self, room: Room) -> Courier:
+        context = self._context
+        tag = tag_of(room, context.me.signing_keys.public_key)
+        context.core.join(context.me.cluster_id, room.subcluster_id, tag)
         courier = Courier(context, room, self._max_peers, self.by_label.pop)
         courier.presence.set_transport(self._transport)
         if previous := self.by_label.get(courier.roster.label):
             previous.stop()
-        self.joined[room.subcluster_id] = room
+        self.present[room.subcluster_id] = room
         self.couriers[room.subcluster_id] = self.by_label[courier.roster.label] = courier
-        feed = self.feeds[room.subcluster_id] = Feed(room, courier.inbox, self._log, bookmark)
-        if self._log.urls:
-            feed.start(context.tasks, latest)
-        return courier, feed
+        return courier
 
     def leave(self, room: Room) -> None:
         del self.joined[room.subcluster_id]
-        courier = self.couriers.pop(room.subcluster_id)
+        self.present.pop(room.subcluster_id, None)
+        courier = self.couriers.pop(room.subcluster_id, None)
         self.feeds.pop(room.subcluster_id).close()
         room.close()
         for pool, table in self._tables(room):
             pool.remove(table)
-        if not self._context.listeners.is_closed:
+        if courier and not self._context.listeners.is_closed:
             courier.leave()
             self._context.core.leave(self._context.me.cluster_id, room.subcluster_id)
 

@@ -111,6 +111,7 @@ class Roster:
         self.has_overflowed = False  # a member found the list full
         self.due_s = math.inf  # of the next transmit()
         self.is_leaving = False  # each session closes as soon as its messages are acknowledged
+        self.is_sessions_only = False  # whatever a peer or a node claims
         self._handshake = handshake
         self._max_peers = max_peers
         self._random = random
@@ -249,6 +250,8 @@ class Roster:
         self, contact: Contact, hello: Hello | None = None, session: Session | None = None
     ) -> None:
         """Lists a member. Anybody can send a join, so in a full room a proof evicts a claim."""
+        if self.is_sessions_only and session is None:
+            return
         if contact.peer_id not in self.members and len(self.members) >= self._max_peers:
             self.refused += 1
             self.has_overflowed = True
@@ -282,7 +285,8 @@ class Roster:
         if contact.place is None or contact.session or self.is_leaving:
             return
         is_listed = contact.peer_id in self.members
-        if contact.claim == Claim.SESSIONS or not (contact.claim or is_listed):
+        is_doubted = self.is_sessions_only and contact.claim == Claim.BEST_EFFORT
+        if contact.claim == Claim.SESSIONS or is_doubted or not (contact.claim or is_listed):
             self._offer(contact, NO_ECHO)
         elif contact.claim == Claim.BEST_EFFORT and not is_listed:
             self._add(contact)

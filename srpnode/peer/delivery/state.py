@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from typing import Any
 from weakref import WeakValueDictionary
 
 from srpnode.peer.clock import monotonic, wall_s
@@ -11,9 +12,10 @@ from srpnode.peer.delivery import migration, shelf
 from srpnode.peer.delivery.ledger import IdSet
 from srpnode.peer.delivery.outbox import Entry
 from srpnode.peer.delivery.shelf import Shelf
-from srpnode.peer.delivery.store import Store, dump, load
+from srpnode.peer.delivery.store import EXTENDED_VERSION, VERSION, Store, dump, load
 from srpnode.peer.errors import StateError
 from srpnode.peer.message import Message
+from srpnode.peer.wire.ownership import Rule
 
 DAY_S = 86_400
 UNUSED_DAYS = 400  # after which a room is forgotten
@@ -27,6 +29,7 @@ class State(Store):
         super().__init__(folder)
         self._shelves: WeakValueDictionary[bytes, Shelf] = WeakValueDictionary()
         self._earlier: IdSet | None = None
+        self._extended: set[Entry] = set()  # the events that need EXTENDED_VERSION
         try:
             self._day, self._date = self.get("age", (0, None))  # days of use, and when counted
             with self.explained():
@@ -61,34 +64,43 @@ class State(Store):
     def outbox(self) -> list[Entry]:
         with self.explained():
             rows = self.db.execute("SELECT value FROM outbox ORDER BY rowid")
-            return [
+            entries = [
                 Entry(
                     event,
                     bytes.fromhex(shared_key),
                     [bytes.fromhex(datagram) for datagram in datagrams],
                     expires_s - wall_s() + monotonic(),
                     keeps_place=True,  # the room may be ordered
-                    **dict(*snapshot),
+                    **_load_extras(dict(*extras)),
                 )
-                for event, shared_key, datagrams, expires_s, *snapshot in (load(v) for (v,) in rows)
+                for event, shared_key, datagrams, expires_s, *extras in (load(v) for (v,) in rows)
             ]
+        self._extended = set(filter(_is_extended, entries))
+        return entries
 
     def add(self, entry: Entry, event_id: bytes, clock: int) -> None:
         """Stores an event of our own. With its ID it counts as read, because it will come back."""
         datagrams = [datagram.hex() for datagram in entry.datagrams]
         expires_s = entry.expires_s - monotonic() + wall_s()
         fields: list[object] = [entry.event, entry.shared_key.hex(), datagrams, expires_s]
-        if entry.replaces:
-            fields.append({"replaces": entry.replaces, "is_partial": entry.is_partial})
+        if _is_extended(entry):
+            fields.append(_dump_extras(entry))
         value = dump(fields)
         room = self._shelves.get(entry.subcluster_id) or self.shelf(entry.subcluster_id)
         with self.explained(), self.db:
             self.db.execute("INSERT INTO outbox VALUES (?, ?)", [entry.ids[0], value])
             room.put_finished(event_id, clock)
+            if _is_extended(entry) and not self._extended:
+                self.db.execute(f"PRAGMA user_version = {EXTENDED_VERSION}")
+        if _is_extended(entry):
+            self._extended.add(entry)
 
     def note_done(self, entry: Entry) -> None:
         with self.in_background():
             self.db.execute("DELETE FROM outbox WHERE packet_id = ?", [entry.ids[0]])
+            if self._extended == {entry}:
+                self.db.execute(f"PRAGMA user_version = {VERSION}")
+            self._extended.discard(entry)
 
     # --- rooms ---
 
@@ -124,3 +136,28 @@ class State(Store):
             query = "SELECT id FROM rooms WHERE used_day < ?"
             for (subcluster_id,) in self.db.execute(query, [self._day - UNUSED_DAYS]).fetchall():
                 shelf.delete(self, subcluster_id)
+
+
+def _is_extended(entry: Entry) -> bool:
+    return entry.is_log_only or bool(entry.replaces)
+
+
+def _dump_extras(entry: Entry) -> dict[str, Any]:
+    extras: dict[str, Any] = {"replaces": entry.replaces, "is_partial": entry.is_partial}
+    extras["is_log_only"] = entry.is_log_only
+    if rule := entry.rule:
+        seed = rule.keys.private_key[:32].hex() if rule.keys else None
+        extras["rule"] = rule.role, rule.owner.hex(), seed
+    if entry.value is not None:
+        extras["value"] = entry.value.hex()
+    return extras
+
+
+def _load_extras(extras: dict[str, Any]) -> dict[str, Any]:
+    if "rule" in extras:
+        role, owner, seed = extras["rule"]
+        keys = Encryption.create_key_pair(bytes.fromhex(seed)) if seed else None
+        extras["rule"] = Rule(role, bytes.fromhex(owner), keys)
+    if "value" in extras:
+        extras["value"] = bytes.fromhex(extras["value"])
+    return extras

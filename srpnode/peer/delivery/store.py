@@ -16,6 +16,7 @@ from srpnode.peer.errors import StateError
 
 FILE_NAME = "state.sqlite"
 VERSION = 1
+EXTENDED_VERSION = 2  # while the outbox has events that earlier releases would send wrongly
 FREE_PAGES_MIN = 16  # before closing gives them back to the file system
 SCHEMA = f"""
 BEGIN;
@@ -66,7 +67,7 @@ class Store:
     def _prepare(self) -> None:
         self.db.execute("PRAGMA locking_mode = EXCLUSIVE")
         (version,) = self.db.execute("PRAGMA user_version").fetchone()
-        if version > VERSION:
+        if version > EXTENDED_VERSION:
             raise StateError(f"{self.path} has the newer format {version}: upgrade srpnode")
         if self.db.execute("PRAGMA quick_check").fetchall() != [("ok",)]:
             raise ValueError("integrity check failed")

@@ -68,6 +68,11 @@ class History(Table):
         if is_new:
             self.resize(MESSAGE_BYTES + len(message))
 
+    def discard(self, messages: list[Message]) -> None:
+        for message in messages:
+            if self._messages.pop(message.digests, None) is not None:
+                self.resize(-MESSAGE_BYTES - len(message))
+
     def shrink(self) -> None:
         for _ in range(1 + len(self._messages) // 32):
             self._evict()

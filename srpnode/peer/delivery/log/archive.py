@@ -54,6 +54,9 @@ class Archive:
         """The one record after a cursor."""
         return to_page(await self._request({"op": "read", "after": after or None, "limit": 1}))
 
+    async def erase(self, cursor: str) -> None:
+        await self._request({"op": "erase", "cursor": cursor})
+
     async def download(
         self, record: Listed, is_known: Callable[[bytes], bool] | None = None
     ) -> bytes | None:

@@ -6,6 +6,7 @@ import asyncio
 import weakref
 from collections import OrderedDict
 from collections.abc import Callable
+from itertools import chain
 from typing import NamedTuple
 
 from srpnode.peer.delivery.shelf import Position, Shelf
@@ -33,7 +34,9 @@ class Bookmark:
     stragglers    those of the last run: the cursor before each, and what releases it
     """
 
-    def __init__(self, shelf: Shelf | None) -> None:
+    def __init__(self, shelf: Shelf | None, is_watched: bool = False) -> None:
+        """is_watched: `finished` is needed, also without a shelf."""
+        self._is_watched = is_watched
         self.cursor, self.horizon_s, afters = shelf.position() if shelf else Position()
         self._shelf = shelf
         self._holds: OrderedDict[object, Hold] = OrderedDict()
@@ -41,6 +44,12 @@ class Bookmark:
         self._number = 0
         self._timer: asyncio.TimerHandle | None = None
         self.stragglers = [(after, self._hold(self._passed, after)) for after in afters]
+
+    @property
+    def finished(self) -> str:
+        """The cursor up to which no event is unfinished, not even a straggler."""
+        holds = chain(self._passed.values(), self._holds.values())
+        return next((hold.after for hold in holds), self.cursor)
 
     def hold(self) -> Release:
         """A restart reads the next record again, unless the result has been called."""
@@ -68,7 +77,7 @@ class Bookmark:
             if self._holds.pop(key, None) or self._passed.pop(key, None):
                 self._save_soon()
 
-        if self._shelf:
+        if self._shelf or self._is_watched:
             holds[key] = Hold(after, self._number, weakref.ref(release))
         return release
 

@@ -12,7 +12,13 @@ from urllib.parse import urlsplit
 
 from srpnode.core import logwire
 from srpnode.peer.clock import monotonic
-from srpnode.peer.delivery.log.connection import TRANSIENT, Connection, HistoryOffError, unavailable
+from srpnode.peer.delivery.log.connection import (
+    TRANSIENT,
+    Connection,
+    HistoryOffError,
+    unavailable,
+    unsupported,
+)
 from srpnode.peer.delivery.room import Room
 from srpnode.peer.delivery.state import State
 from srpnode.peer.errors import HistoryError, NetworkError
@@ -20,6 +26,7 @@ from srpnode.peer.tasks import cancel
 from srpnode.peer.transport import web
 from srpnode.peer.transport.access import Access
 from srpnode.peer.waiting import Alarm, Waiters
+from srpnode.peer.wire.ownership import Rule
 
 RETRY_S, RETRY_MAX_S = 0.25, 5.0
 # The operator may turn history on. The pause is a tenth of the time that it has been off.
@@ -27,6 +34,11 @@ RECHECK_S, RECHECK_MAX_S = 2.0, 600.0
 FAILURES_BEFORE_WARNING = 6
 DOWNLOADS_MAX = 2  # large records in memory
 NO_HISTORY = "no history"  # in the state folder; False once the client has seen history
+NO_GOSSIP = "no gossip"  # in the state folder
+LOG_ONLY = (
+    "a room with an owner or without presence needs history: turn it on for the application on "
+    "the server"
+)
 MISSING = (
     "the server has lost this application's history setting. Restore its configuration; to give "
     'history up, set history = "off" there, or history=False in this client'
@@ -43,6 +55,7 @@ class LogClient:
 
     has_history     None until it is known
     wants_gossip    whether committed events are gossiped too
+    refuses_gossip  the opposite, but remembered from earlier runs; None until it is known
     connection      once the service has accepted it
     problem         why there is no connection
     """
@@ -52,6 +65,7 @@ class LogClient:
     ) -> None:
         self.has_history: bool | None = None if urls else False
         self.wants_gossip = self.allows_snapshots = False
+        self.refuses_gossip: bool | None = state.get(NO_GOSSIP, None) if state else None
         self.connection: Connection | None = None
         self.problem: HistoryError | None = None
         self.endpoint = ("", 0)  # of the last service
@@ -75,6 +89,14 @@ class LogClient:
         if self.problem and self.problem.code == "no_history":
             return self.problem if self._has_seen else None
         return self.problem if self.problem and self.problem.code not in TRANSIENT else None
+
+    def obstacle(self, rule: Rule | None) -> HistoryError | None:
+        """Why the server cannot carry a log-only room. An outage is no such reason."""
+        if self.has_history is False and self._without_history:
+            return HistoryError(LOG_ONLY, "no_history")
+        return (
+            unsupported() if rule and self.connection and not self.connection.has_owners else None
+        )
 
     def note_announcement(self, url: str, has_log: bool) -> None:
         """Takes what /srp/peers says, which also passes a proxy that blocks WebSockets."""
@@ -147,11 +169,13 @@ class LogClient:
         terms = await connection.greet(token)
         self.connection, self.problem, self.has_history = connection, None, True
         self.wants_gossip = terms.get("gossip") is not False
+        self.refuses_gossip = not self.wants_gossip
         self.allows_snapshots = terms.get("snapshots") is True
         self._without_history.clear()
         self._has_seen, self._absent_s = True, math.inf
         if self._state:
             self._state.note(NO_HISTORY, False)
+            self._state.note(NO_GOSSIP, self.refuses_gossip)
         self._announce()
         while True:
             if await self._access.wait_for_renewal(token, RETRY_MAX_S if self._failures else None):

@@ -15,6 +15,7 @@ from srpnode.peer.crypto import Encryption, sign_whole
 from srpnode.peer.errors import HistoryError
 from srpnode.peer.transport import web
 from srpnode.peer.waiting import Alarm
+from srpnode.peer.wire.ownership import Rule
 from srpnode.terminal import printable
 
 if TYPE_CHECKING:
@@ -34,6 +35,7 @@ Header = dict[str, Any]
 class RoomKey(Protocol):
     subcluster_id: bytes
     shared_key: bytes
+    rule: Rule | None
 
 
 class HistoryOffError(HistoryError):
@@ -44,12 +46,18 @@ def unavailable(reason: str) -> HistoryError:
     return HistoryError(f"history is unavailable: {reason}", "unavailable")
 
 
+def unsupported() -> HistoryError:
+    text = "this server has no rooms with an owner: upgrade it to srpnode 0.4.0 or later"
+    return HistoryError(text, "unsupported")
+
+
 def malformed() -> HistoryError:
     return HistoryError("the history service sent a bad response: check its version", "malformed")
 
 
 @dataclass
 class OpenRoom:
+    is_owner: bool = False
     requests: int = 0  # that somebody still awaits
     error: HistoryError | None = None  # why it did not open
 
@@ -81,7 +89,7 @@ class Connection:
 
     def __init__(self, socket: ClientWebSocketResponse, cluster_id: bytes, host: str) -> None:
         self.last_id = self.upload_ticks = 0
-        self._has_engine_failed = False
+        self.has_owners = self._has_engine_failed = False
         self._socket, self._cluster_id, self._host = socket, cluster_id, host
         self._nonce = b""
         self._has_nonce = asyncio.Event()
@@ -99,12 +107,17 @@ class Connection:
             await asyncio.wait_for(self._has_nonce.wait(), TICK_S * PATIENCE_TICKS)
             proof = token.prove(tokens.log_context(self._nonce, self._cluster_id, self._host))
             hello["access"] = {"claims": token.claims, "proof": proof.hex()}
-        return (await self._enqueue(Request(hello))).header
+        terms = (await self._enqueue(Request(hello))).header
+        self.has_owners = terms.get("owners") is True
+        return terms
 
     def request(self, key: RoomKey, header: Header, body: bytes = b"") -> asyncio.Future[Frame]:
+        if key.rule and not self.has_owners:
+            (refused := Request(header)).fail(unsupported())
+            return refused.response
         room_id = key.subcluster_id.hex()
         room = self._rooms.get(room_id)
-        if room is None or room.error:
+        if room is None or room.error or (key.rule and key.rule.keys and not room.is_owner):
             room = self._open(key)
         given = {name: value for name, value in header.items() if value is not None}
         response = self._enqueue(Request({**given, "room": room_id}, body, room))
@@ -179,9 +192,17 @@ class Connection:
             self._close_idle_rooms()
         room_id = key.subcluster_id
         challenge = logwire.room_challenge(self._nonce, self._cluster_id, room_id, self._host)
-        proof = sign_whole(challenge, Encryption.create_key_pair(key.shared_key).private_key)
-        room = self._rooms[room_id.hex()] = OpenRoom()
+        keys = Encryption.create_key_pair(key.shared_key)
+        proof = sign_whole(challenge, keys.private_key)
+        room = self._rooms.get(room_id.hex())
+        if room is None or room.error:
+            room = self._rooms[room_id.hex()] = OpenRoom()
         header = {"op": "open", "room": room_id.hex(), "proof": proof.hex()}
+        if rule := key.rule:
+            header |= {"role": rule.role, "owner": rule.owner.hex(), "key": keys.public_key.hex()}
+            if rule.keys:
+                proof = sign_whole(logwire.owner_challenge(challenge), rule.keys.private_key)
+                header["owner_proof"], room.is_owner = proof.hex(), True
         self._enqueue(Request(header, room=room))
         return room
 

@@ -26,7 +26,14 @@ class Edge:
 
 
 class Pager:
-    def __init__(self, log: LogClient, archive: Archive, report_gap: Callable[[], None]) -> None:
+    def __init__(
+        self,
+        log: LogClient,
+        archive: Archive,
+        report_gap: Callable[[], None],
+        needs_log: bool = False,
+    ) -> None:
+        self._needs_log = needs_log  # so there is no empty result without history
         self._log, self._archive, self._report_gap = log, archive, report_gap
         self._edge: Edge | None = None
         self._turn = asyncio.Lock()
@@ -50,14 +57,15 @@ class Pager:
         """Concurrent calls get consecutive pages. Raises HistoryError."""
         log = self._log
         async with self._turn:
-            await log.waiters.wait(
-                lambda: self._edge or log.has_history is False or log.refusal, None
-            )
+            await log.waiters.wait(lambda: self._edge or self._is_absent() or log.refusal, None)
             if refusal := log.refusal:
                 raise HistoryError(str(refusal), refusal.code)
-            return (
-                await self._page_back(self._edge, count) if self._edge and log.has_history else []
-            )
+            if self._edge is None or self._is_absent():
+                return []
+            return await self._page_back(self._edge, count)
+
+    def _is_absent(self) -> bool:
+        return self._log.has_history is False and not self._needs_log
 
     async def _page_back(self, edge: Edge, count: int) -> list[Message]:
         """A failure leaves the edge where it was, so the next call skips nothing."""

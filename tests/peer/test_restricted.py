@@ -1,0 +1,328 @@
+"""Feeds, inboxes and rooms without presence, through the public API in virtual time."""
+
+import asyncio
+import sqlite3
+from contextlib import closing
+
+import pytest
+
+from srpnode import DeliveryError, Encryption, HistoryError, NetworkError, StalledError
+from srpnode.core import codec, logwire
+from srpnode.history.quota import Quota
+from srpnode.history.rights import Rights
+from srpnode.history.store import Store
+from srpnode.peer.crypto import verify
+from srpnode.peer.delivery.room import Place
+from srpnode.peer.delivery.roster import Claim, Joined
+from srpnode.peer.wire.packing import Packer
+from tests.peer.simulated import KEY, Core, simulated
+from tests.peer.test_delivery import collect
+from tests.peer.test_history import numbers, write
+
+OWNER = Encryption.create_key_pair("owner")
+READING = b'{"sensor": "the boiler in the cellar of the old house", "unit": "celsius", "value": 71}'
+KINDS = {
+    "feed": lambda net: net.subcluster(KEY, writer=OWNER),
+    "inbox": lambda net: net.inbox(OWNER.public_key),
+    "quiet": lambda net: net.subcluster(KEY, presence=False),
+}
+READERS = KINDS | {
+    "feed": lambda net: net.subcluster(KEY, writer=OWNER.public_key),
+    "inbox": lambda net: net.inbox(OWNER),
+}
+
+
+async def client(world, state=None, **options):
+    room = await world.join(state, options=options)
+    room.leave()
+    return room.net
+
+
+async def read(world, kind):
+    async with await READERS[kind](await client(world)) as room:
+        news = collect(room, "news")
+        await room.once("#synced")
+        return news
+
+
+async def code_of(call):
+    with pytest.raises((HistoryError, DeliveryError)) as caught:
+        await call
+    error = caught.value
+    return (error if isinstance(error, HistoryError) else error.undelivered[0].error).code
+
+
+def format_of(world, state):
+    with closing(sqlite3.connect(world.folder / state / "state.sqlite")) as db:
+        return db.execute("PRAGMA user_version").fetchone()[0]
+
+
+@pytest.fixture
+def gossiped(monkeypatch):
+    datagrams, hand_over = [], Core.hand_over
+    monkeypatch.setattr(Core, "hand_over", lambda *a: (datagrams.append(a[1]), hand_over(*a)))
+    return datagrams
+
+
+@pytest.fixture
+def stored(monkeypatch):
+    """The first packet of each record that reaches the service."""
+    packets, append = [], Store.append
+
+    def note(store, log, source, request, turn):
+        packets.append(codec.decode(logwire.split_record(request.body)[0]))
+        return append(store, log, source, request, turn)
+
+    monkeypatch.setattr(Store, "append", note)
+    return packets
+
+
+def confirms(packet, guess=READING):
+    return verify(guess, packet["sig"], packet["usr2"])
+
+
+@pytest.mark.parametrize("kind", KINDS)
+@simulated
+async def test_a_restored_event_keeps_its_restrictions(world, kind, gossiped, stored):
+    await world.configure(history="off")
+    net = await client(world, "author")
+    await asyncio.sleep(1)
+    await net.close()  # its state now says that there is no history
+    await world.configure()
+    world.is_down = True
+    net = await client(world, "author")
+    await asyncio.sleep(1)
+    await (await KINDS[kind](net)).emit("news", READING)
+    await net.crash()
+    assert format_of(world, "author") == 2
+    for options in {"history": False}, {}:
+        net = await client(world, "author", **options)
+        with pytest.raises(StalledError, match="history"):
+            await net.flush(30)
+        if options:
+            await net.close(0)
+    world.is_down = False
+    await net.flush()
+    await net.close()
+    (message,) = await read(world, kind)
+    assert (message, message.verified) == (READING, True)
+    assert message.author == (OWNER if kind == "feed" else net).public_key
+    assert not gossiped
+    assert not any(map(confirms, stored))
+    assert format_of(world, "author") == 1
+
+
+@pytest.mark.parametrize("kind", KINDS)
+@simulated
+async def test_gossip_is_not_delivered_and_nobody_is_joined(world, kind, monkeypatch):
+    net, author = await client(world), await KINDS[kind](await client(world))
+    monkeypatch.setattr(Core, "join", None)
+    news = collect(room := await READERS[kind](net), "news")
+    for packet in author._room.packer.pack("news", b"gossip"):
+        net._core.queue.put_nowait(("packet", codec.encode(**packet), ("", 0)))
+    await write(author, [b"logged", large := bytes(200_000)])
+    await asyncio.sleep(10)
+    assert news == [b"logged", large]
+    assert [bytes(each) for each in author.history()] == news
+    with pytest.raises(NetworkError, match="presence"):
+        await room.stream("news", b"")
+    with pytest.raises(NetworkError, match="presence"):
+        await room.find(bytes(32))
+    with pytest.raises(NetworkError, match="presence"):
+        room.start_server("web", print)
+
+
+@pytest.mark.parametrize("kind", KINDS)
+@simulated
+async def test_a_server_without_history_is_an_error(world, kind, gossiped):
+    with pytest.raises(HistoryError, match="URL"):
+        await KINDS[kind](await client(world, history=False))
+    await world.configure(history="off")
+    room = await KINDS[kind](await client(world))
+    errors, failures = collect(room, "#error"), collect(room, "#undelivered")
+    await room.emit("news", b"queued")
+    assert await code_of(room.flush()) == await code_of(room.emit("news", b"")) == "no_history"
+    assert await code_of((await READERS[kind](await client(world))).older()) == "no_history"
+    await asyncio.sleep(60)
+    assert [each.code for each in errors] == ["no_history"]
+    assert [each.value for each in failures] == [b"queued"]
+    assert not gossiped
+
+
+@simulated
+async def test_an_older_service_is_an_error(world, monkeypatch):
+    monkeypatch.setattr(Quota, "terms", lambda _: {"retention_s": 0, "gossip": True})
+    net = await client(world)
+    feed, inbox = await KINDS["feed"](net), await KINDS["inbox"](net)
+    errors = collect(inbox, "#error")
+    await inbox.emit("news", b"queued")
+    for call in inbox.flush(), feed.emit("news", b""), feed.older(), feed.erase():
+        assert await code_of(call) == "unsupported"
+    assert [each.code for each in errors] == ["unsupported"]
+
+
+@simulated
+async def test_only_the_owner_may(world):
+    net = await client(world)
+    follower, inbox = await READERS["feed"](net), await KINDS["inbox"](net)
+    assert (follower.owner, follower.is_owner) == (OWNER.public_key, False)
+    for call in (
+        *(follower.emit("news", b""), inbox.older()),
+        *(each.snapshot("news", b"", replaces="") for each in (follower, inbox)),
+        *(each.erase() for each in (follower, inbox, await net.subcluster(KEY))),
+    ):
+        assert await code_of(call) == "denied"
+    assert (await net.inbox(net.public_key)).is_owner
+
+
+@simulated
+async def test_readers_do_not_rely_on_the_service(world, monkeypatch):
+    monkeypatch.setattr(Rights, "check", lambda *_: None)
+    await write(await KINDS["feed"](await client(world)), [b"post"])
+    forger = await READERS["feed"](await client(world))
+    forger._room.is_owner = True
+    await write(forger, [b"forged"])
+    assert await read(world, "feed") == [b"post"]
+    newcomer = await (await client(world)).subcluster(KEY, writer=OWNER.public_key, latest=0)
+    assert await newcomer.older() == [b"post"]
+    assert newcomer.unopened == 1
+
+
+@simulated
+async def test_a_joined_room_never_changes_its_restrictions(world):
+    net = await client(world)
+    variants = [{}, {"presence": False}, {"sessions_only": True}]
+    feeds = [{"writer": OWNER}, {"writer": OWNER.public_key}, {"writer": OWNER, "presence": True}]
+    for group in variants, feeds:
+        for first in group:
+            async with await net.subcluster(KEY, **first) as room:
+                assert await net.subcluster(KEY, **first) is room
+                for second in (each for each in group if each is not first):
+                    with pytest.raises(ValueError, match="leave"):
+                        await net.subcluster(KEY, **second)
+
+
+@simulated
+async def test_a_follower_that_becomes_the_owner_publishes(world):
+    net = await client(world, "owner")
+    async with await READERS["feed"](net) as room:
+        await room.once("#synced")
+    await write(await KINDS["feed"](net), [b"post"])
+    await net.forget(KEY, writer=OWNER.public_key)
+    assert not net.subclusters
+    assert await (await READERS["feed"](net)).once("news") == b"post"
+
+
+@simulated
+async def test_erasing_a_feed_includes_its_queued_events_and_survives_an_outage(world):
+    feed = await KINDS["feed"](await client(world))
+    await write(feed, [bytes(300_000)])
+    world.is_down = True
+    world.cut()
+    await feed.emit("news", b"queued")
+    with pytest.raises(StalledError):
+        await feed.erase(timeout_s=5)
+    world.is_down = False
+    await feed.erase()
+    assert await read(world, "feed") == feed.history() == []
+    await write(feed, numbers(3))
+    assert await code_of(feed.erase("99-0000000000000000")) == "gone"
+    await feed.erase((await read(world, "feed"))[1].cursor)
+    assert await read(world, "feed") == [b"2"]
+
+
+@pytest.mark.parametrize("state", [None, "owner"])
+@simulated
+async def test_erasing_an_inbox_keeps_the_unread_letters(world, state):
+    await write(await KINDS["inbox"](await client(world)), numbers(5))
+    inbox = await READERS["inbox"](await client(world, state))
+    letters = inbox.events("news")
+    await inbox.erase()
+    assert [await anext(letters) for _ in range(3)] == numbers(3)
+    await inbox.erase()
+    assert await read(world, "inbox") == inbox.history() == numbers(2, 5)
+
+
+@simulated
+async def test_a_full_share_returns_the_letter(world):
+    await world.configure(history_room_bytes=160_000)
+    inbox = await KINDS["inbox"](await client(world))
+    failures = collect(inbox, "#undelivered")
+    assert await code_of(write(inbox, numbers(30))) == "quota"
+    assert [*await read(world, "inbox"), *(each.value for each in failures)] == numbers(30)
+
+
+@simulated
+async def test_a_client_follows_a_thousand_rooms_on_one_idle_connection(world):
+    net, keys = await client(world), [number.to_bytes(32) for number in range(1021)]
+    rooms = [await net.subcluster(key, presence=False) for key in keys[:-1]]
+    assert await code_of(net.subcluster(keys[-1], presence=False)) == "quota"
+    await asyncio.sleep(3)
+    assert all(room.synced for room in rooms)
+    before = net._log.connection.last_id
+    await asyncio.sleep(60)
+    assert net._log.connection.last_id - before == 3  # pings
+    await write(await world.join(key=keys[999]), [b"from an ordinary member"])
+    await asyncio.sleep(1)
+    assert rooms[999].history() == [b"from an ordinary member"]
+
+
+@pytest.mark.parametrize("gossip", [False, True])
+@simulated
+async def test_an_ordinary_room_signs_a_constant_from_the_start(world, gossip, stored):
+    await world.configure(gossip=gossip)
+    room = await world.join("sensor")
+    emits = [room.run(room.emit("news", value)) for value in (READING, b"short")]
+    await asyncio.sleep(0)
+    await room.flush()
+    assert all(each.done() for each in emits)
+    await room.net.close()
+    world.is_down = True
+    room = await world.join("sensor")
+    await room.emit("news", READING)
+    await asyncio.sleep(10)
+    world.is_down = False
+    await room.flush()
+    assert [confirms(each) for each in stored] == [gossip, False, gossip]
+    news = await read(world, "quiet")
+    assert news == [READING, b"short", READING]
+    assert {each.author for each in news} == {room.net.public_key}
+
+
+@simulated
+async def test_members_get_events_in_an_outage_but_never_a_gossiped_constant(world, gossiped):
+    world.loss = 0
+    await world.configure(gossip=False)
+    room, member = await world.join(), await world.join()
+    news = collect(member, "news")
+    await room.once("#synced")
+    world.is_down = True
+    world.cut()
+    await room.emit("news", b"before " + READING)
+    await asyncio.sleep(5)
+    room._courier.presence.add(Joined(bytes(32), Place(0, False, "192.0.2.7", 9), None, None))
+    await room.emit("news", READING)
+    await asyncio.sleep(5)
+    assert news == [READING]
+    assert all(confirms(codec.decode(each)) for each in gossiped)
+    world.is_down = False
+    await asyncio.sleep(20)
+    assert news == [READING, b"before " + READING]
+    assert {each.author for each in news} == {room.net.public_key}
+
+
+@pytest.mark.parametrize("how", [{}, {"sessions_only": True}, {"writer": OWNER, "presence": True}])
+@simulated
+async def test_a_peer_that_seems_to_have_no_sessions(world, how, monkeypatch):
+    offers = []
+    monkeypatch.setattr(Core, "offer", lambda _, datagram: offers.append(datagram), raising=False)
+    room, other = await world.join(**how), bytes(range(32))
+    news, put = collect(room, "news"), room.net._core.queue.put_nowait
+    packer = Packer(room.net.cluster_id, KEY, OWNER, room._room.rule)
+    (packet,) = packer.pack("news", b"direct", route=(bytes.fromhex(room.net.peer_id), other))
+    put(("claim", other, room.subcluster_id, Claim.BEST_EFFORT))
+    put(("join", other, room.net.cluster_id, room.subcluster_id, 31, True, ("192.0.2.7", 9)))
+    put(("packet", codec.encode(**packet), ("192.0.2.7", 9)))
+    await asyncio.sleep(120)
+    assert (len(room.peers), news) == ((0, []) if how else (1, [b"direct"]))
+    assert bool(offers) == bool(how)
