@@ -242,3 +242,27 @@ test('with gossip, opening stores nothing while the caches have the document', a
 
   assert.equal(lab.log.records.length, 1)
 })
+
+test('a provider that ends while it reads the log replaces no edit', async t => {
+  const lab = startLab(t, { history: Infinity, allowsSnapshots: false })
+  const writer = await load(lab)
+  await rewrite(lab, writer, 20)
+  await lab.pass(10_000)
+  lab.log.allowsSnapshots = true // for later connections
+  const leaver = await open(lab)
+  await lab.expect(() => leaver.provider.binding?.server.isLoaded)
+  t.mock.method(lab.log.operations, 'find', () => lab.isolate(leaver.host), { times: 1 })
+  await lab.expect(() => !leaver.provider.connected) // in the middle of its first audit
+  const sibling = await open(lab, { host: leaver.host }) // keeps the room open
+  await lab.wait(leaver.provider.destroy())
+  writer.text.insert(0, 'saved')
+  await lab.wait(writer.provider.flush())
+  writer.host.crash()
+  sibling.provider.binding.saver.audit = () => {} // it would repair the loss if it stayed open
+
+  lab.mend()
+  await lab.pass(20_000)
+
+  leaver.host.crash()
+  assert.equal((await readLate(lab)).slice(0, 7), 'saved19')
+})

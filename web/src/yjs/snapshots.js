@@ -32,6 +32,7 @@ export class Snapshots {
   measuredMs = -Infinity
   /** @type {string | null} */
   inspected = null // the base at which we last looked for records to replace
+  isBlocked = false // by an event of the application, which stays with all later records
 
   /**
    * @param {Y.Doc} doc
@@ -56,16 +57,18 @@ export class Snapshots {
    */
   async planIfDue({ isEdited, isFull }) {
     const { store, tasks } = this
-    const { cursor = '', room } = store
-    const isLong = isEdited && this.isWasteful(store.replica.bytes)
+    const { cursor = '', replica, room } = store
+    const isLong = isEdited && this.isWasteful(replica.bytes)
     const isNeeded = isLong || store.needsRenewal(isEdited)
     const mayFree = room.allowsSnapshots && ((await this.inspect()) || isNeeded || isFull)
     const bytesMax = Math.max(PASS_BYTES, 4 * this.documentBytes)
     const prefix = mayFree ? await findPrefix(store.feed.archive, cursor, bytesMax) : NO_PREFIX
+    tasks.checkOpen() // after the end, the document no longer gets the records that are read
+    if (mayFree) this.isBlocked = prefix.isBlocked
     if (isLong && !room.allowsSnapshots) tasks.warn('no_compaction', NOT_ALLOWED)
     if (prefix.isBlocked && (isLong || isFull)) tasks.warn('no_compaction', SHARED)
     const isDue = isNeeded || (isFull && prefix.bytes > 0) || this.isWasteful(prefix.bytes)
-    return isDue ? { ...this.encode(cursor), replaces: prefix.cursor } : null
+    return isDue ? { ...this.encode(cursor, replica), replaces: prefix.cursor } : null
   }
 
   /** Looks once for each base. Returns whether a snapshot might free much space. */
@@ -79,7 +82,7 @@ export class Snapshots {
   /** A snapshot that replaces nothing takes space itself, so it must be rarer. */
   get wasteBytesMax() {
     const { documentBytes, store } = this
-    if (!store.room.allowsSnapshots) return documentBytes + SLACK_BYTES
+    if (!store.room.allowsSnapshots || this.isBlocked) return documentBytes + SLACK_BYTES
     return Math.max(documentBytes / 2, SLACK_BYTES)
   }
 
@@ -97,13 +100,13 @@ export class Snapshots {
   /**
    * If the document has a value that no event can carry, its saved part is still renewed.
    * @param {string} cursor
+   * @param {import('./records.js').Replica} replica  as it was read up to that cursor
    */
-  encode(cursor) {
+  encode(cursor, replica) {
     try {
       return { records: encodeRecords(this.doc, cursor) }
     } catch (error) {
-      const { isTrimmed, replica } = this.store
-      if (isTrimmed || !this.store.needsRenewal(true)) throw error
+      if (this.store.isTrimmed || !this.store.needsRenewal(true)) throw error
       return { records: encodeRecords(replica.doc, cursor), error }
     }
   }

@@ -70,8 +70,12 @@ export class Tasks {
    */
   async until(isMet, timeoutMs = Infinity) {
     const isDone = await this.waiters.until(() => Boolean(isMet()), timeoutMs)
-    if (this.waiters.isClosed) throw disconnected()
+    this.checkOpen()
     return isDone
+  }
+
+  checkOpen() {
+    if (this.waiters.isClosed) throw disconnected()
   }
 
   notify() {
