@@ -21,7 +21,7 @@ from srpnode import parse
 from srpnode.core import logwire
 from srpnode.peer import compat
 from srpnode.peer.budget import Budget
-from srpnode.peer.clock import monotonic
+from srpnode.peer.closing import Closing
 from srpnode.peer.crypto import Encryption, KeyPair, check_length
 from srpnode.peer.delivery import known
 from srpnode.peer.delivery.context import Context
@@ -31,7 +31,7 @@ from srpnode.peer.delivery.gossip import Gossip, Pace
 from srpnode.peer.delivery.handshake import Identity
 from srpnode.peer.delivery.log.client import LogClient
 from srpnode.peer.delivery.outbox import Outbox
-from srpnode.peer.delivery.publisher import LOG_PATIENCE_S, Channels, Publisher
+from srpnode.peer.delivery.publisher import Channels, Publisher
 from srpnode.peer.delivery.repair import Answer, Repair
 from srpnode.peer.delivery.room import WITHOUT_LOG, Restrictions, Room
 from srpnode.peer.delivery.rooms import Rooms
@@ -134,10 +134,10 @@ class Network(Emitter):
         self._rooms = rooms = Rooms(context, self._log, self.max_peers, self._budget)
         channels = Channels(self._log, self._gossip, self._connectivity, self._fallback)
         self._publisher = Publisher(context, self._outbox, channels)
-        self._gossip.is_log_stalled = self._is_log_stalled
         self._flusher = Flusher(context, self._publisher, self.access)
         self._repair = Repair(core, me.cluster_id, self._gossip.pace, rooms.present)
         self._streams = Streams(me, core, rooms.present)
+        self._closing = Closing(context, rooms, self._publisher, self._streams)
         self._dispatcher = Dispatcher(
             me=me,
             core=core,
@@ -435,7 +435,7 @@ class Network(Emitter):
         self._is_closing = True
         failed = self._context.failures.count
         try:
-            await self._wind_down(timeout_s)
+            await self._closing.wind_down(timeout_s)
             self._runner.stop()
             await asyncio.sleep(0)  # a callback that counts as called must at least start
         finally:
@@ -445,39 +445,8 @@ class Network(Emitter):
                     "closed with %d undelivered event(s): call flush() first to wait longer", count
                 )
 
-    async def _wind_down(self, timeout_s: float | None) -> None:
-        loop = asyncio.get_running_loop()
-
-        def left_s() -> float | None:
-            return None if timeout_s is None else max(0.0, started_s + timeout_s - loop.time())
-
-        started_s = loop.time()
-        self._runner.closing.set()
-        self._rooms.stop_reading()
-        await self._runner.jobs.wait(timeout_s)  # they may still need their members
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(left_s()):
-                await self._publisher.wait_for_signatures()
-        streams_s = loop.time()
-        await self._streams.close(left_s())  # our goodbye would end the members' streams
-        started_s += loop.time() - streams_s
-        self._publisher.wind_down(left_s())
-        self._rooms.wind_down()
-        while self._runner.jobs.running() and left_s() != 0:  # calls that were still waiting
-            await self._runner.jobs.wait(left_s())
-        await self._context.waiters.drain(self._remaining, left_s())
-
-    def _unconfirmed(self) -> int:
-        return self._rooms.queued_bytes() + len(self._outbox.entries)
-
-    def _remaining(self) -> tuple[int, ...]:
-        """Changes with each confirmation, and is empty when nothing is left to send."""
-        count = self._unconfirmed() + len(self._publisher.copies.entries)
-        uploads = self._log.connection.upload_ticks if self._log.connection else 0
-        return (count, self._outbox.confirmations, self._gossip.receipts, uploads) if count else ()
-
     def _warn_if_abandoned(self, _: object) -> None:
-        if not self._is_closing and self._remaining():
+        if not self._is_closing and self._closing.remaining():
             logging.getLogger("srpnode").warning(
                 "the event loop ended with unconfirmed events: await close() or use `async with`"
             )
@@ -535,10 +504,6 @@ class Network(Emitter):
 
     def _on_listing(self, service: Service) -> None:
         self._log.note_announcement(service.url, "log" in (service.listing or {}))
-
-    def _is_log_stalled(self) -> bool:
-        is_due = self._log.has_history is not False and bool(self._outbox.entries)
-        return is_due and monotonic() - self._publisher.appender.advanced_s > LOG_PATIENCE_S
 
     def _on_transport(self) -> None:
         self._rooms.set_transport(self.transport)

@@ -240,6 +240,7 @@ class Subcluster(Emitter):
         Raises HistoryError with the code `gone` if history has already dropped more, or with
         `denied`, `quota` or `no_history`. Also raises what emit() raises.
         """
+        self._home.check()
         cursor = _read_cursor(replaces, "replaces")
         if self._room.rule:
             self._room.check_owner("replace its events")

@@ -22,6 +22,8 @@ CALLS = {
     "net.flush": lambda net, room: net.flush(),
     "forget": lambda net, room: net.forget(KEY),
     "emit": lambda net, room: room.emit("note", "x"),
+    "snapshot": lambda net, room: room.snapshot("note", "x", replaces=""),
+    "erase": lambda net, room: room.erase(),
     "stream": lambda net, room: room.stream("note", "x"),
     "flush": lambda net, room: room.flush(),
     "older": lambda net, room: room.older(),

@@ -79,6 +79,7 @@ class Publisher:
         self._awaited: dict[Entry, NetworkError | None] = {}  # snapshots, and why they failed
         self._warned_of: WeakSet[Member] = WeakSet()
         self._log.watchers.append(self._follow_log)
+        self._gossip.is_log_stalled = self._is_log_stalled
 
     @property
     def _uses_log(self) -> bool:
@@ -87,6 +88,17 @@ class Publisher:
     @property
     def allows_snapshots(self) -> bool:
         return self._uses_log and self._log.allows_snapshots
+
+    @property
+    def unsent(self) -> int:
+        """The number of events that lack a confirmation, or whose copy does."""
+        return len(self.outbox.entries) + len(self.copies.entries)
+
+    @property
+    def progress(self) -> tuple[int, ...]:
+        """Changes with each confirmation, and while an upload may be crossing a slow link."""
+        uploads = self._log.connection.upload_ticks if self._log.connection else 0
+        return self.outbox.confirmations, self._gossip.receipts, uploads
 
     def explain_stall(self) -> str:
         if not self.outbox.entries and any(map(self._readers, self.copies.entries)):
@@ -275,6 +287,10 @@ class Publisher:
     def _gossipable(self, since_s: float) -> OrderedDict[Entry, float]:
         entries = (entry for entry in self.outbox.entries if not entry.is_log_only)
         return OrderedDict.fromkeys(entries, since_s)
+
+    def _is_log_stalled(self) -> bool:
+        is_due = self._uses_log and bool(self.outbox.entries)
+        return is_due and monotonic() - self.appender.advanced_s > LOG_PATIENCE_S
 
     def _follow_log(self) -> None:
         if not self._uses_log:  # earlier receipts have confirmed nothing

@@ -87,7 +87,7 @@ class State(Store):
             fields.append(_dump_extras(entry))
         value = dump(fields)
         room = self._shelves.get(entry.subcluster_id) or self.shelf(entry.subcluster_id)
-        with self.explained(), self.db:
+        with self.explained(), room.transaction():
             self.db.execute("INSERT INTO outbox VALUES (?, ?)", [entry.ids[0], value])
             room.put_finished(event_id, clock)
             if _is_extended(entry) and not self._extended:
