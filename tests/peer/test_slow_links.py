@@ -129,7 +129,7 @@ async def test_a_response_may_take_any_time_while_its_bytes_arrive():
 @asynchronous
 async def test_a_part_gets_the_time_that_it_needs_at_16_kbit():
     async with Link().open() as link:
-        room = mock.Mock(Entry, subcluster_id=bytes(32), shared_key=bytes(32))
+        room = mock.Mock(Entry, subcluster_id=bytes(32), shared_key=bytes(32), rule=None)
         link.connection.request(room, {"op": "append"}, bytes(logwire.PART_BYTES))
         await eventually(lambda: link.requests == 2, "the requests")
 
