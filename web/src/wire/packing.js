@@ -371,8 +371,9 @@ function promiseOf(head) {
 function toMessage(plain, first, digest, sentMs, stamp) {
   const message = new Message(plain)
   message.eventId = toHex(first.usr1)
-  message.packetId = sentMs && first.index === -1 ? digest : first.packetId
-  message.publicKey = first.usr2
+  // Views would keep the whole datagram or record in memory for as long as history() has the event.
+  message.packetId = sentMs && first.index === -1 ? digest : first.packetId.slice()
+  message.publicKey = first.usr2.slice()
   message.peerId = first.type === STREAM ? toHex(first.usr4) : ''
   message.signed = Boolean(stamp) || verify(plain, first.sig, first.usr2)
   message.verified = message.signed && sentMs > 0
@@ -400,14 +401,14 @@ function toMessage(plain, first, digest, sentMs, stamp) {
  * @param {Packet} first
  * @param {import('./stamp.js').Stamp | null} stamp
  */
-function placeInOrder(message, { clock, previousId, usr2 }, stamp) {
+function placeInOrder(message, { clock, previousId }, stamp) {
   if (stamp) {
-    Object.assign(message, stamp, { author: usr2 })
+    Object.assign(message, stamp, { author: message.publicKey })
   } else if (message.sentMs) {
     message.clock = clockAt(message.sentMs)
   } else {
     const isParent = previousId.length === 32 && readUint(previousId, 0, 2) !== 0 // else a tag
-    Object.assign(message, { clock, parent: isParent ? previousId : null })
+    Object.assign(message, { clock, parent: isParent ? previousId.slice() : null })
   }
 }
 
