@@ -197,7 +197,9 @@ export class State {
    */
   advanceAge(timeMs) {
     const { ms = 0, atMs = timeMs } = this.entries.get('age') ?? {}
-    const ageMs = Math.round(ms + Math.min(Math.max(0, timeMs - atMs), ABSENCE_MAX_MS))
+    // A step back counts too, or a device that boots in 1970 would age with each correction.
+    const stepMs = Math.max(-ABSENCE_MAX_MS, Math.min(timeMs - atMs, ABSENCE_MAX_MS))
+    const ageMs = Math.round(ms + stepMs)
     this.note('age', { ms: ageMs, atMs: Math.round(timeMs) })
     return ageMs
   }
