@@ -113,6 +113,27 @@ test('a gap that restarts reading repeats no event whose ID is forgotten', async
   assert.deepEqual(reader.heard, [...numbers(9), 'new'])
 })
 
+for (const lagMax of [2, 100]) {
+  test(`a gap skips no unfinished event that is older than all IDs: lag ${lagMax}`, async () => {
+    const { lab, service, reader, commit } = await start(0)
+    const { bookmark, inbox } = reader.room.courier.feed
+    bookmark.lagMax = lagMax
+    inbox.ledger.generationMax = 2
+    reader.room.on('news', message => String(message) === '2' && new Promise(() => {}))
+    await commit(numbers(12))
+    const restored = { ...service.read({}), gap: true } // no earlier cursor is valid
+    service.override = ({ op, wait }) => (op === 'read' && !wait ? restored : undefined)
+
+    const next = await service.join({ disk: reader.disk.copy() })
+    await lab.expect(() => next.room.synced)
+
+    assert.deepEqual(
+      next.heard.filter(each => each <= 2),
+      ['2']
+    )
+  })
+}
+
 test('the rooms share one budget, and the largest gives way', async () => {
   const { lab, reader, commit } = await start(0, { memoryBytes: 100_000 })
   const quiet = await reader.net.subcluster({ sharedKey: randomBytes(32) })
@@ -122,6 +143,19 @@ test('the rooms share one budget, and the largest gives way', async () => {
 
   assert.deepEqual([quiet.history().length, reader.room.history().length], [1, 5])
   assert.deepEqual(reader.heard, numbers(20))
+})
+
+test('an event in history() keeps none of its record in memory', async () => {
+  const { reader, commit } = await start(0)
+
+  await commit(['small', 'large'.padEnd(5000)])
+
+  for (const message of reader.room.history()) {
+    for (const bytes of [message, message.author, message.packetId, message.publicKey]) {
+      assert.equal(bytes.buffer.byteLength, bytes.length)
+    }
+  }
+  assert.equal(reader.room.history().length, 2)
 })
 
 test('forget() deletes all of a room, and still sends its events', async () => {
@@ -140,6 +174,7 @@ test('forget() deletes all of a room, and still sends its events', async () => {
 
 for (const [visits, rooms] of [
   [[4000], 2],
+  [numbers(40).map(i => (i % 2 ? 1 : -20_000)), 2], // a device that boots in 1970
   [numbers(13).map(i => 30 * i + 30), 2],
   [numbers(14).map(i => 30 * i + 30), 1]
 ]) {

@@ -71,6 +71,7 @@ export class Feed {
     this.inbox = new Inbox(room, store, parts)
     this.bypass = new BypassWatch(room, log)
     this.bookmark = new Bookmark(store, after)
+    this.inbox.ledger.getFinishedMs = () => this.bookmark.finishedMs
     this.archive = new Archive(log, packer)
     this.reader = new Reader(this.archive, this.bookmark, {
       isOrdered: room.ordered,

@@ -65,6 +65,7 @@ function readTimes(file) {
 export class Ledger {
   generationMax = GENERATION_MAX
   areTimesSaved = true
+  getFinishedMs = () => Infinity // the commit time up to which all records are finished
 
   /** @param {import('./state.js').RoomState} store */
   constructor(store) {
@@ -147,7 +148,9 @@ export class Ledger {
   /** Forgets the older generation. */
   rotate() {
     const { older, store } = this
-    this.floors.merge(older.times)
+    // An unfinished record must not look like a forgotten one when a gap restarts reading.
+    const committedMs = Math.min(older.times.committedMs, this.getFinishedMs())
+    this.floors.merge({ authors: older.times.authors, committedMs })
     this.older = this.newer
     this.newer = { number: older.number + 2, ids: new IdSet(), times: new Times() }
     this.areTimesSaved = false

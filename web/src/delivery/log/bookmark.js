@@ -9,12 +9,16 @@ const KEY = 'cursor'
 const LAG_MAX = 32_768 // records
 const STRAGGLERS_MAX = 1024
 
-/** @typedef {{cursor: string | undefined, count: number}} Hold  the place before a record */
+/**
+ * The place before a record. A straggler of an earlier run has no commit time.
+ * @typedef {{cursor: string | undefined, count: number, committedMs?: number}} Hold
+ */
 
 export class Bookmark {
   /** @type {Set<Hold>} */
   holds = new Set() // oldest first
   count = 0 // of the records read
+  readMs = 0 // the commit time of the last one
   lagMax = LAG_MAX
 
   /**
@@ -34,12 +38,19 @@ export class Bookmark {
     this.stragglers = new Set(saved?.stragglers?.map(cursor => ({ cursor, count: 0 })))
   }
 
+  /** The commit time up to which all records are finished. */
+  get finishedMs() {
+    const [oldest] = this.stragglers.size ? this.stragglers : this.holds
+    return oldest ? (oldest.committedMs ?? 0) - 1 : this.readMs
+  }
+
   /**
    * Moves past a record. Returns the function to call when its event is finished.
-   * @param {string} cursor
+   * @param {{cursor: string, committedMs: number}} record
    */
-  pass(cursor) {
-    const hold = { cursor: this.cursor, count: this.count++ }
+  pass({ cursor, committedMs }) {
+    const hold = { cursor: this.cursor, count: this.count++, committedMs }
+    this.readMs = committedMs
     const [oldest] = this.holds.add(hold)
     if (this.count - oldest.count > this.lagMax && this.stragglers.size < STRAGGLERS_MAX) {
       this.holds.delete(oldest)

@@ -64,6 +64,7 @@ export class Reader {
     const bytes = record && (await archive.download(record))
     await this.waitForSink()
     if (page.gap || !bytes) sink.gap()
+    if (page.gap) bookmark.noteGap(true)
     if (bytes) sink.take(record, readRecord(bytes), () => bookmark.release(hold))
     else bookmark.release(hold)
   }
@@ -156,7 +157,7 @@ export class Reader {
         await archive.until(() => downloads.length < DOWNLOADS_MAX)
       const bytes = record.bytes ?? (sink.isOrdered ? await archive.download(record) : undefined)
       await this.waitForSink()
-      const done = bookmark.pass(record.cursor)
+      const done = bookmark.pass(record)
       if (bytes !== undefined) this.take(record, bytes, done)
       else if (downloads.push({ record, done }) === 1) this.persist(() => this.downloadAll())
     }
