@@ -41,7 +41,8 @@ import {
   readRules
 } from './subcluster.js'
 
-const PUBLISH_PER_MINUTE = 900 // nodes take 1024 packets from an endpoint
+const PUBLISH_PER_MINUTE = 900 // for each node; it takes 1024 from an endpoint, and has a reserve
+const SERVER_NODES = 2 // a page uses one server at a time
 const ROOMS_MANY = 256
 const ROOMS_READ_MAX = 1020 // the log serves 1024, and writing to an inbox needs one
 const CLOSE_MS = 30_000
@@ -101,7 +102,7 @@ const closing = new Set() // networks that still hold their port and their state
  * @property {number | string} [keepAliveMs]  30 000
  * @property {number | string} [cacheBytes]  memory for relayed packets: '16MB'
  * @property {number | string} [maxPeers]  peers that it knows at once: 1024
- * @property {number | string} [publishPerMinute]  packets; 900, as many as nodes take
+ * @property {number | string} [publishPerMinute]  packets; 1800, or 900 with a single node
  */
 
 /** @typedef {import('./wire/seal.js').KeyPair} KeyPair */
@@ -642,7 +643,9 @@ export async function startNetwork(options, openLink, openStorage) {
   try {
     const identity = await state.identify(parsed)
     await migrate(state, store => new Ledger(store), Date.now())
-    return new Network({ ...DEFAULTS, ...parsed, ...identity }, openLink, state)
+    const nodes = Math.min(bootstrap(options.peers).length || SERVER_NODES, SERVER_NODES)
+    const defaults = { ...DEFAULTS, publishPerMinute: nodes * PUBLISH_PER_MINUTE }
+    return new Network({ ...defaults, ...parsed, ...identity }, openLink, state)
   } catch (error) {
     state.close()
     throw error
