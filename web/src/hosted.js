@@ -19,6 +19,7 @@ export { compareMessages } from './delivery/history.js'
 export { HostedNetwork as Network, Message, Peer, Subcluster }
 
 const CLOSE_MS = 5000
+const LOOKUP_MS = 10_000 // for each request, so that the host page stops soon after we do
 const HOSTED_STREAM_ID = eventIdOf(HOSTED_STREAM)
 
 const { port1: port, port2: portOfHost } = new MessageChannel()
@@ -87,6 +88,11 @@ const remoteCourier = ({ id, peers, streams }) => ({
     if (members.some(peer => peer.reliable)) return request('stream', { id, event, value, ...how })
     // Host pages of earlier releases have no 'stream', and list no peer as reliable.
     return (await Promise.all(members.map(peer => peer.emit(event, value, how)))).length
+  },
+  /** The member arrives as #join. Host pages of earlier releases have no 'find'. */
+  async lookUp(member, isWanted) {
+    const ask = () => request('find', { id, member, timeoutMs: LOOKUP_MS }).catch(error => error)
+    while (isWanted() && (await ask()) instanceof errors.UnreachableError);
   },
   settle: (timeoutMs, peer) => request('settle', { id, peerId: peer?.peerId, timeoutMs })
 })

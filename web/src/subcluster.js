@@ -359,7 +359,7 @@ export class Subcluster extends Emitter {
   async find(member, timeoutMs = OPEN_MS) {
     this.#checkPresence('find')
     const waitMs = milliseconds(timeoutMs, 'timeoutMs')
-    return find(this, member, waitMs, (...what) => this.courier.lookUp?.(...what)) // not in a frame
+    return find(this, member, waitMs, (...what) => this.courier.lookUp(...what))
   }
 
   /**

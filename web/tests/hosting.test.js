@@ -58,3 +58,33 @@ test('find() returns a member, or says why it cannot', async () => {
   a.room.leave()
   await assert.rejects(waiting, { name: 'ClosedError' })
 })
+
+test('the default publish rate is that of Python for one server', async () => {
+  const rates = []
+  for (const peers of [['127.0.0.1:9'], ['127.0.0.1:9', '127.0.0.2:9']]) {
+    const options = { clusterId: new Uint8Array(32), address: '127.0.0.1', tcpFallback: false }
+    const net = await network({ ...options, peers })
+    rates.push(net.options.publishPerMinute)
+    await net.close()
+  }
+
+  assert.deepEqual(rates, [900, 1800])
+})
+
+test('find() in a frame asks the host page', async t => {
+  const [peerId, subclusterId] = ['ab'.repeat(32), new Uint8Array(32)]
+  const results = { start: {}, join: subclusterId }
+  const serve = port => {
+    t.after(() => port.close())
+    port.onmessage = ({ data: { id, member, number, operation } }) => {
+      if (operation === 'find') port.postMessage({ event: 'join', id, peerId: member })
+      port.postMessage({ number, result: results[operation] })
+    }
+  }
+  globalThis.parent = { postMessage: (text, origin, [port]) => serve(port) }
+  const hosted = await import('../src/hosted.js')
+  const net = await hosted.network({ clusterId: subclusterId })
+  const room = await net.subcluster({ sharedKey: subclusterId })
+
+  assert.equal((await room.find(peerId)).peerId, peerId)
+})

@@ -102,6 +102,7 @@ class Session {
       ['stream', request => this.send(request)],
       ['settle', request => this.counted(() => this.settle(request))],
       ['older', request => this.counted(() => this.older(request))],
+      ['find', request => this.counted(() => this.lookUp(request))],
       ['finish', ({ receipt }) => this.finish(receipt)],
       ['leave', ({ id }) => this.inTurn(() => this.leave(id))]
     ])
@@ -223,6 +224,10 @@ class Session {
 
   async older({ id, count, timeoutMs }) {
     return (await this.find(id).older(count, timeoutMs)).map(describeMessage)
+  }
+
+  async lookUp({ id, member, timeoutMs }) {
+    await this.find(id).find(member, timeoutMs)
   }
 
   /** The application has finished an event, so the state may record it. */
