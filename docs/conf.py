@@ -28,10 +28,25 @@ man_pages = [
 ]
 
 
+INCLUDED = {
+    "README.md": "index.md",
+    "CHANGELOG.md": "changes.md",
+    "CONTRIBUTING.md": "contributing.md",
+    "srpnode/gateway/README.md": "gateway.md",
+}
+
+
 def insert_reference(_: Sphinx, page: str, text: list[str]) -> None:
     if page.startswith("srpnode."):
         text[0] = fill(text[0])
 
 
+def link_included_files(_: Sphinx, _page: str, text: list[str]) -> None:
+    """Pages link to the real files, so that they read in the repository. The site includes them."""
+    for file, page in INCLUDED.items():
+        text[0] = text[0].replace(f"](../{file}", f"]({page}")
+
+
 def setup(app: Sphinx) -> None:
+    app.connect("source-read", link_included_files)
     app.connect("source-read", insert_reference)

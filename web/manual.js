@@ -5,7 +5,6 @@ import { posix } from 'node:path'
 import { Marked } from 'marked'
 
 const SPHINX_ONLY = /^```\{include\}/
-const INCLUDE = /^```\{literalinclude\} (\S+)[^]*?^```/gm
 
 const read = file => readFileSync(`../${file}`, 'utf8')
 const listPages = folder => readdirSync(`../${folder}`).map(name => `${folder}/${name}`)
@@ -42,9 +41,7 @@ function render(file) {
       return files.includes(target) ? `<a href="#${target}:${anchor ?? ''}">${text}</a>` : text
     }
   }
-  return new Marked({ renderer }).parse(
-    read(file).replace(INCLUDE, (_, path) => `\`\`\`\n${read(posix.join('docs', path))}\`\`\``)
-  )
+  return new Marked({ renderer }).parse(read(file))
 }
 
 const pages = Object.fromEntries(files.map(file => [file, render(file)]))

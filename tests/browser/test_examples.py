@@ -16,7 +16,6 @@ from tests.browser.pages import Page
 from tests.interop.waiting import DEADLINE_S, eventually
 from tests.lab.conftest import laboratory
 from tests.lab.nat import NatKind
-from tests.node import WEB
 
 __all__ = ["laboratory"]
 
@@ -116,10 +115,3 @@ def test_the_page_of_the_manual_chats_in_a_random_room(internet: Internet) -> No
     eventually(lambda: "good morning\nsecond\n" in writer.request("text"), "the own lines")
     eventually(lambda: {"morning", "second"} <= set(reader.request("text").split()), "both lines")
     assert writer.request("audit")["found"] == []
-
-
-def test_the_manual_shows_that_page() -> None:
-    url = "http://127.0.0.1:3516"
-    page = (WEB / "examples" / "hello.html").read_text().replace("../dist/", f"{url}/srp/")
-    page = re.sub("const peers = .*", f"const peers = '{url}'", page)
-    assert page in (WEB.parent / "docs" / "browser.md").read_text()

@@ -40,6 +40,7 @@ def find_commands(text: str) -> Iterator[str]:
         r"`(srpnode [^`]*--(?!help)[^`]+)`|^    (?:\S*/|sudo )?(srpnode .+)", text, re.M
     ):
         line = re.split(r" #| \| | >", "".join(found))[0]
+        line = line.replace("--room ID", f"--room {'0' * 64}")
         yield line.replace("HOST:PORT", "192.0.2.1:3511").replace("…", "")
 
 
@@ -71,6 +72,20 @@ def test_links_lead_to_files_and_to_the_tests_that_they_name(name):
         path = (ROOT / name).parent / target
         assert path.exists(), target
         assert not test or f"def {test}(" in path.read_text(), test
+
+
+def test_every_page_reads_without_sphinx():
+    stubs = [Path(name).name for name, text in DOCUMENTS.items() if text.startswith("```{include}")]
+    for name, text in DOCUMENTS.items():
+        assert "{literalinclude}" not in text, name
+        assert not re.search(rf"\]\((docs/)?({'|'.join(stubs)})", text), name
+
+
+@pytest.mark.parametrize(
+    "file", ["conf/Caddyfile", "conf/nginx.conf", "tests/cli/screens/nat-80.txt"]
+)
+def test_the_gateway_page_shows_the_tested_files(file):
+    assert (ROOT / file).read_text() in DOCUMENTS["docs/gateway-deployment.md"]
 
 
 def test_the_readme_has_the_page_that_the_browser_tests_open():
@@ -133,7 +148,7 @@ def test_the_readme_client_and_the_commands_share_a_room_with_history():
     with Site("[[application]]", 'name = "hello"', 'history = "7d"', gateway=False) as site:
         listen, publish = (
             shlex.split(line.replace(URL, site.url))[1:]
-            for line in find_commands(DOCUMENTS["docs/terminal.md"])
+            for line in find_commands(DOCUMENTS["docs/tutorial.md"].split("from a terminal\n")[1])
         )
         srpnode(*publish, check=True)
 

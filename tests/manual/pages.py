@@ -15,13 +15,17 @@ systemctl() {{ :; }}
 """
 
 
-def blocks(page, language):
-    return re.findall(rf"```{language}\n(.*?)```", (ROOT / page).read_text(), re.S)
+def blocks(page, language, heading=None):
+    """The code blocks of a page, or of one of its sections."""
+    text = (ROOT / page).read_text()
+    if heading:
+        text = text.split(f"\n## {heading}\n")[1].split("\n## ")[0]
+    return re.findall(rf"```{language}\n(.*?)```", text, re.S)
 
 
-def define(page):
-    """The names that the first Python block of a page defines."""
-    exec(blocks(page, "python")[0], names := {})
+def define(page, heading=None):
+    """The names that the first Python block of a page or section defines."""
+    exec(blocks(page, "python", heading)[0], names := {})
     return names
 
 

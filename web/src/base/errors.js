@@ -1,6 +1,6 @@
 /** What programs catch. Each text says what happened, then what to do. */
 
-/** The network or the caller must change something. */
+/** Base class of connection and delivery errors. */
 export class NetworkError extends Error {
   name = 'NetworkError'
 }
