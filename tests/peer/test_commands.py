@@ -286,7 +286,7 @@ class TestBadInput:
     def test_event_and_data(self, via: list[str]) -> None:
         done = run("publish", "#join", "x", *WHERE, *via)
         assert done.returncode == 1
-        assert "own" in done.stderr.decode()
+        assert 'does not start with "#"' in done.stderr.decode()
 
     def test_nothing_comes(self, via: list[str]) -> None:
         done = run("listen", "never", *WHERE, *via, "--timeout", "1.5")
