@@ -47,7 +47,7 @@ from srpnode.peer.errors import (
 from srpnode.peer.events import Emitter
 from srpnode.peer.home import Home
 from srpnode.peer.listeners import Listeners, Runner
-from srpnode.peer.options import Options, complete
+from srpnode.peer.options import NO_PEERS, Options, complete
 from srpnode.peer.streams import Streams, own_capabilities
 from srpnode.peer.subcluster import EMIT_TIMEOUT_S, Services, Subcluster, check_count
 from srpnode.peer.tasks import cancel
@@ -73,8 +73,10 @@ PUBLISH_PER_MINUTE = 900  # for each indexed peer; nodes accept 1024 from one en
 class Network(Emitter):
     """One peer of one cluster. Made by network(); an async context manager.
 
-    subclusters  by subcluster_id
-    public_key   our signing key, which others see as Message.author and Peer.public_key
+    cluster_id   the ID of the application, 32 bytes
+    peer_id      this peer's ID, 64 hex digits, which others see as Peer.peer_id
+    public_key   its signing key, which others see as Message.author and Peer.public_key
+    subclusters  the joined rooms, by subcluster_id
     """
 
     def __init__(self, options: Options | None = None, **keywords: Any) -> None:
@@ -215,7 +217,7 @@ class Network(Emitter):
         :meta private:
         """
         if not (self._bootstrap.entries or self._bootstrap.services or self._lan):
-            raise NoPeersError("no peers given: name at least two, as `srpnode info --json` does")
+            raise NoPeersError(NO_PEERS)
         if not self._state and not self._lan:
             await self._bootstrap.wait(timeout_s, nodes)
 

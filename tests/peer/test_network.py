@@ -302,7 +302,7 @@ class TestBadInput:
     async def test_no_peers(self) -> None:
         cluster_id = Encryption.create_cluster_id("x")
         cases: list[tuple[Any, str]] = [
-            ([], "name at least two"),
+            ([], "peers is empty: pass the server's URL"),
             ([{"address": "127.0.0.1", "port": 70000, "peerId": "00" * 32}], "65535"),
             ([{"address": "127.0.0.1", "port": 7000, "peerId": "00" * 31}], "64 hex"),
             (
@@ -310,7 +310,7 @@ class TestBadInput:
                 "two peers with one",
             ),
             (["127.0.0.1:port"], "port"),
-            (None, "name at least two"),
+            (None, "peers is empty: pass the server's URL"),
             ([7], "srpnode info"),
         ]
         for peers, text in cases:

@@ -84,7 +84,7 @@ const closing = new Set() // networks that still hold their port and their state
  * @property {string | (() => string | Promise<string>)} [token]  the access token for a private
  *   node; a function is called again before the token expires, and after a refusal
  * @property {boolean} [tcpFallback]  use TCP or a WebSocket while UDP is blocked. true by default
- * @property {boolean} [metered]  carry no packets of other applications
+ * @property {boolean} [metered]  carry no packets of other rooms
  * @property {boolean} [localAddresses]  Node.js: whether members learn our LAN and IPv6
  *   addresses, to connect directly. true by default
  * @property {import('./wire/seal.js').KeyPair} [signingKeys]  sign this peer's events
@@ -624,7 +624,9 @@ function checkPeers(peers) {
   } catch (cause) {
     throw new NoPeersError(cause.message, { cause })
   }
-  throw new NoPeersError('peers: is empty; pass the output of `srpnode info --json`')
+  throw new NoPeersError(
+    "peers is empty: pass the server's URL, such as 'https://node.example.org'"
+  )
 }
 
 /**

@@ -103,7 +103,9 @@ export class Packer {
   pack(event, value, { route = [], ttlMs = TTL_MS, clock, parent, signsConstant } = {}) {
     const usr1 = hashName(event)
     if (!(ttlMs > 0 && ttlMs <= TTL_MS)) {
-      throw new RangeError(`ttlMs: more than 0, at most ${TTL_MS} milliseconds`)
+      throw new RangeError(
+        'ttlMs must be positive and at most 6 hours; use history to keep events longer'
+      )
     }
     const plain = toPayload(value)
     const sealed = this.sealer.seal(plain)
@@ -418,7 +420,7 @@ const nameHashes = new BoundedMap(256)
 /** @param {string} event */
 export function hashName(event) {
   if (typeof event !== 'string' || !event || event.startsWith('#')) {
-    throw new TypeError("event: a name is wanted, and only the peer's own ones begin with #")
+    throw new TypeError('the event name must be a non-empty string that does not start with "#"')
   }
   if (!nameHashes.has(event)) nameHashes.set(event, sha256(toBytes(event)))
   return nameHashes.get(event)

@@ -1,0 +1,30 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { Encryption, network } from '../src/node.js'
+
+const peers = '127.0.0.1:9'
+const clusterId = await Encryption.createClusterId('test')
+
+test('a wrong cluster ID is named with its remedy', async () => {
+  await assert.rejects(network({ clusterId: 'chat', peers }), /not String.*createClusterId/)
+  await assert.rejects(network({ clusterId: new Uint8Array(5), peers }), /32 bytes, not 5/)
+  await assert.rejects(network({ peers }), /clusterId must be 32 bytes, not undefined/)
+})
+
+test('a forgotten await is named', async () => {
+  const pending = Encryption.createClusterId('test')
+  await assert.rejects(network({ clusterId: pending, peers }), /not Promise: pass await/)
+})
+
+test('empty peers suggest a URL', async () => {
+  await assert.rejects(network({ clusterId, peers: [] }), /peers is empty: pass the server's URL/)
+})
+
+test('a wrong key, event name or lifetime is named with its remedy', async t => {
+  const net = await network({ clusterId, peers, address: '127.0.0.1', tcpFallback: false })
+  t.after(() => net.close(0))
+  await assert.rejects(net.subcluster({ sharedKey: 'secret' }), /createSharedKey/)
+  const room = await net.subcluster({ sharedKey: await Encryption.createSharedKey() })
+  await assert.rejects(room.emit('#join', 1), /must be a non-empty string/)
+  await assert.rejects(room.emit('said', 1, { ttlMs: '7d' }), /use history/)
+})
