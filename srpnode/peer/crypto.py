@@ -32,7 +32,6 @@ REMEDIES = {  # for an argument of the wrong type or length
     "shared_key": "call Encryption.create_shared_key(), with your secret if you have one",
     "seed": "pass a str to derive the keys from a text",
     "packet_id": "pass the packet_id of a Message",
-    "peer_id (64 hex digits)": "call Encryption.create_id()",
 }
 
 
@@ -44,7 +43,7 @@ class KeyPair:
     private_key: bytes = field(repr=False)
 
 
-def check_length(value: bytes, size: int, name: str) -> bytes:
+def check_length(value: object, size: int, name: str) -> bytes:
     """Returns the value as bytes. Raises KeyLengthError if it has another size."""
     if not isinstance(value, bytes | bytearray) or len(value) != size:
         given = len(value) if isinstance(value, bytes | bytearray) else type(value).__name__
@@ -97,7 +96,7 @@ class Encryption:
     @staticmethod
     def open(box: bytes, keys: KeyPair) -> bytes:
         """The reverse of seal(). Raises SealError, KeyLengthError."""
-        private_key = check_length(getattr(keys, "private_key", b""), 64, "keys.private_key")
+        private_key = check_length(getattr(keys, "private_key", None), 64, "keys.private_key")
         public = _to_x25519(keys.public_key, "keys.public_key")
         secret = bindings.crypto_sign_ed25519_sk_to_curve25519(private_key)
         try:

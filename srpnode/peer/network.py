@@ -40,6 +40,7 @@ from srpnode.peer.dispatch import Dispatcher
 from srpnode.peer.errors import (
     ClosedError,
     HistoryError,
+    KeyLengthError,
     NetworkError,
     NoPeersError,
     StateError,
@@ -87,7 +88,7 @@ class Network(Emitter):
         self.cluster_id = check_length(options["cluster_id"], 32, "cluster_id")
         self.peer_id = _read_peer_id(options["peer_id"]).hex()
         signing_keys = options["signing_keys"] or Encryption.create_key_pair()
-        private_key = getattr(signing_keys, "private_key", b"")
+        private_key = getattr(signing_keys, "private_key", None)
         check_length(private_key, 64, "signing_keys.private_key")
         self._bootstrap = Bootstrap(options["peers"])
         self.access = Access(options, self._bootstrap)
@@ -532,7 +533,9 @@ def _read_peer_id(text: str | None) -> bytes:
         peer_id = bytes.fromhex(Encryption.create_id() if text is None else text)
     except (ValueError, TypeError):
         peer_id = b""
-    return check_length(peer_id, 32, "peer_id (64 hex digits)")
+    if len(peer_id) != 32:
+        raise KeyLengthError("peer_id must be 64 hexadecimal digits: call Encryption.create_id()")
+    return peer_id
 
 
 async def _start_when_free(options: Options) -> Network:
