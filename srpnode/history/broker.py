@@ -10,8 +10,8 @@ import random
 import ssl
 import time
 from base64 import b64decode
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from typing import Any, NamedTuple
 
 from nats.aio.client import Client
@@ -101,7 +101,7 @@ class Broker:
 
     async def close(self) -> None:
         if self._client:
-            with suppress(NatsError, OSError):
+            with _trying():
                 await self._client.close()
 
     async def watch(self, subject: str, notify: Callable[[Message | None], None] | None) -> None:
@@ -114,7 +114,7 @@ class Broker:
     async def announce(self, subject: str) -> None:
         """Notifies the watchers of a subject in all processes, with best effort."""
         if self._client:
-            with suppress(NatsError, OSError):
+            with _trying():
                 await self._client.publish(subject)
 
     async def call(self, verb: str, request: Json, absent: int = 0) -> Json:
@@ -124,7 +124,7 @@ class Broker:
     async def attempt(self, verb: str, request: Json) -> Json:
         """Calls the stream API once. Returns JetStream's error, which is empty after a success."""
         if self._client and self._client.is_connected:
-            with suppress(NatsError, OSError):
+            with _trying():
                 data = json.dumps(request).encode()
                 reply = await self._client.request(f"$JS.API.STREAM.{verb}", data, ATTEMPT_S)
                 error: Json = json.loads(reply.data).get("error", {})
@@ -140,7 +140,7 @@ class Broker:
 
     async def get_last(self, stream: str, subject: str, may_lag: bool) -> Message | None:
         if may_lag and self._client and self._client.is_connected:
-            with suppress(NatsError, OSError):
+            with _trying():
                 direct = f"$JS.API.DIRECT.GET.{stream}.{subject}"
                 reply = await self._client.request(direct, timeout=ATTEMPT_S)
                 headers = reply.headers or {}
@@ -174,7 +174,7 @@ class Broker:
         start_s = time.monotonic()
         while (waited_s := time.monotonic() - start_s) < PATIENCE_S:
             if self._client and self._client.is_connected:
-                with suppress(NatsError, OSError):
+                with _trying():
                     async with self._slots:
                         if time.monotonic() - start_s > PATIENCE_S:
                             break
@@ -193,7 +193,7 @@ class Broker:
 
     async def _update_subscription(self, subject: str) -> None:
         async with self._subscribing:
-            with suppress(NatsError, OSError):  # connect() subscribes again
+            with _trying():  # connect() subscribes again
                 if subject not in self._watchers:
                     if subject in self._subscriptions:
                         await self._subscriptions.pop(subject).unsubscribe()
@@ -234,6 +234,21 @@ class Broker:
             reason = getattr(error, "strerror", "not text")
             raise EngineError(f"cannot read {path}: {reason}") from None
         return options
+
+
+@contextmanager
+def _trying() -> Iterator[None]:
+    """Ignores the errors of nats-py, and raises a cancellation that it has swallowed.
+
+    It does so while it flushes, and before Python 3.12 also if a response comes at the same time.
+    """
+    task = asyncio.current_task()
+    assert task is not None
+    cancellations = task.cancelling()
+    with suppress(NatsError, OSError):
+        yield
+    if task.cancelling() > cancellations:
+        raise asyncio.CancelledError
 
 
 def _explain(error: Json) -> EngineError:

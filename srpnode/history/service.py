@@ -66,7 +66,7 @@ class History:
         self._tasks = [*map(asyncio.create_task, (*jobs, self._review_forever()))]
 
     async def close(self) -> None:
-        # Before Python 3.12, a request to NATS loses a cancellation that comes with its response.
+        # nats-py can lose a cancellation while it connects.
         while tasks := [task for task in (*self._tasks, self._checker) if task and task.cancel()]:
             await asyncio.wait(tasks, timeout=CANCEL_S)
         if self._engine:

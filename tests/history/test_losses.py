@@ -89,3 +89,26 @@ async def test_an_old_version_of_nats_raises_a_condition(jetstream, monkeypatch)
     monkeypatch.setattr("srpnode.history.jetstream.SOUND_VERSION", (99,))
     await jetstream.serve()
     assert active(jetstream)["history_unsound"].startswith("NATS 2.")
+
+
+@pytest.mark.xdist_group("nats")
+@staged
+async def test_a_request_that_is_cancelled_as_nats_responds_ends(jetstream):
+    """Otherwise a waiting read outlives its connection, whose end then waits for it forever.
+
+    Only the client's table of responses shows the moment.
+    """
+    broker = Broker(jetstream.config.history)
+    jetstream.push_async_callback(broker.close)
+    await broker.connect()
+
+    class Responses(dict):
+        def __setitem__(self, token, future):
+            future.add_done_callback(lambda _: request.cancel())
+            super().__setitem__(token, future)
+
+    await broker.call("NAMES", {})
+    broker._client._resp_map = Responses()
+    request = asyncio.create_task(broker.call("NAMES", {}))
+    await asyncio.wait([request])
+    assert request.cancelled()
