@@ -66,6 +66,10 @@ class Append(NamedTuple):
         is_bounded = not self.is_partial or size <= 2 * self.room_bytes_max
         return is_bounded and size - replaced_bytes <= self.room_bytes_max
 
+    def last_dropped(self, floor: int) -> int:
+        """The position of the room's floor after this append. Only later records are repeats."""
+        return floor if self.is_partial else max(floor, logwire.position(self.replaces or START))
+
     def time_after(self, previous_ms: int) -> int:
         """Evens out small differences between clocks, but passes no wrong time on."""
         time_ms = self.record.time_ms

@@ -205,7 +205,7 @@ class JetStreamEngine:
             record, replaces = append.record, append.replaces or floor.cursor
             original: Record | Link | None = new.get(record.id)
             recent = self._recent.get(record.id, 0)
-            if not original and head and recent > max(floor.position, position(replaces)):
+            if not original and head and recent > append.last_dropped(floor.position):
                 original = await self._seek(room, [head], recent)
             if isinstance(original, Record) and original.id == record.id:
                 results.append(Stored(original.cursor, is_new=False))

@@ -201,7 +201,7 @@ def _append(
         record, replaces = append.record, append.replaces or floor
         query = f"SELECT {FIELDS}, x'' FROM records WHERE room = ? AND id = ?"
         original = db.execute(query, (key, record.id)).fetchone()
-        if original and original[0] > max(position(floor), position(replaces)):
+        if original and original[0] > append.last_dropped(position(floor)):
             results.append(Stored(Record(*original).cursor, is_new=False))
         elif (replaced := _measure(db, key, floor, replaces)) is None:
             results.append(STALE)

@@ -79,3 +79,17 @@ def test_a_released_client_keeps_reading_a_room_that_a_snapshot_trims(drivers, n
         assert hear_all(present, ["later"]) == ["all", "later", "missed", "read"]
         assert hear_all(room.join(state=str(tmp_path)), ["later"]) == ["#gap", "all", "later"]
         assert hear_all(room.join(), ["later"]) == ["all", "later"]
+
+
+def test_a_snapshot_at_a_released_service_is_refused_and_stores_nothing(drivers):
+    with WITH_HISTORY.runs(Site(*APPLICATION, gateway=False)) as site, Room(site, None) as room:
+        room.append("kept")
+        for name in "new python", "new node":
+            writer = room.join(drivers[name])
+            writer.hear()
+
+            assert writer.snapshot(text="all", replaces=max(writer.cursors())) == "denied", name
+            writer.commit(name)
+
+        everything = ["kept", "new node", "new python"]
+        assert hear_all(room.join(drivers["old python"]), everything) == everything

@@ -138,3 +138,11 @@ async def test_a_member_cannot_wipe_a_room_unless_the_operator_allows_it(sqlite)
 def test_the_cluster_of_the_yjs_provider_has_snapshots_by_default(tmp_path, keys, is_allowed):
     (application,) = Stage(tmp_path).configure(cluster="srpnode yjs", **keys).application
     assert application.history_snapshots is is_allowed
+
+
+@staged
+async def test_a_stored_record_that_comes_again_as_a_part_stays_in_its_place(stage):
+    room = await open_room(stage)
+    records, cursors = await room.fill(3)
+    assert await snapshot(room, records[1], cursors[2], partial=True) == cursors[1]
+    assert await room.read_all() == records
