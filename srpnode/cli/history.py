@@ -70,7 +70,7 @@ def history(options: argparse.Namespace) -> int:
 
 async def _run(config: Config, options: argparse.Namespace) -> Result:
     if options.action != "import":
-        _check_engine(config)
+        _check_engine(config, options.action)
     engine = create_engine(config)
     try:
         if options.action == "export":
@@ -91,15 +91,16 @@ async def _run(config: Config, options: argparse.Namespace) -> Result:
         await engine.close()
 
 
-def _check_engine(config: Config) -> None:
+def _check_engine(config: Config, action: str) -> None:
     """The configured engine must be the one that holds the history."""
     name, path = engine_name(config), database_path(config)
     running = ((read_status(config.http) or {}).get("history") or {}).get("engine", name)
     if running != name:
-        raise OperatorError(
-            f"history.engine is {name}, but the running service still uses {running}; "
-            "set the old engine again, export, and only then change it"
-        )
+        problem = f"history.engine is {name}, but the running service uses {running}"
+        if action == "export":
+            remedy = f"set it to {running}, or stop the service to export from {name}"
+            raise OperatorError(f"{problem}; {remedy}")
+        print(f"warning: {problem}; this command acts on {name}", file=sys.stderr)
     if name == "sqlite" and not path.exists():
         raise OperatorError(f'{path} does not exist; set history = "7d" in an [[application]]')
 
@@ -235,7 +236,7 @@ async def _export(engine: Engine, config: Config, options: argparse.Namespace) -
         export = archive.Export(file)
         try:
             await engine.prepare([])
-            await _check_migrated(config, usage := await engine.usage())
+            await _check_migrated(engine, config, usage := await engine.usage())
             named = wanted and _find_cluster(config, usage, options.application)
             await export.add_clusters(engine, [named] if named else list(usage))
         except DamageError:
@@ -253,12 +254,15 @@ async def _export(engine: Engine, config: Config, options: argparse.Namespace) -
     return {"exported": export.records}, Text(text)
 
 
-async def _check_migrated(config: Config, usage: dict[bytes, int]) -> None:
+async def _check_migrated(engine: Engine, config: Config, usage: dict[bytes, int]) -> None:
     """An empty NATS is no backup while the history is still in SQLite, or in another cluster."""
     if engine_name(config) == "sqlite" or any(usage.values()):
         return
     if not usage:
         raise OperatorError("no service has used these NATS servers; check history.engine")
+    for cluster in usage:
+        async for _ in engine.rooms(cluster):
+            return  # its records have expired, or were purged
     if (path := database_path(config)).exists():
         old = SqliteEngine(path)
         try:
@@ -312,4 +316,7 @@ def _keep_earlier(path: Path) -> Path | None:
     with path.open("rb") as file:
         if not archive.is_whole(file):
             return None
-    return path.resolve().replace(f"{path.resolve()}.earlier")
+    earlier = Path(f"{path.resolve()}.earlier")
+    while earlier.exists() and not (earlier.is_file() and _is_replaceable(earlier)):
+        earlier = Path(f"{earlier}.earlier")
+    return path.resolve().replace(earlier)

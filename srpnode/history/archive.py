@@ -12,9 +12,9 @@ from typing import Any, BinaryIO
 
 from srpnode.core import logwire
 from srpnode.core.logwire import PAGE_BYTES, PAGE_RECORDS, PART_BYTES, Frame, LogError, position
-from srpnode.history.engine import STALE, START, UNLIMITED, Append, Engine, Record, Room
+from srpnode.history.engine import STALE, START, UNLIMITED, Append, Bounds, Engine, Record, Room
 from srpnode.history.rescue import Wreck
-from srpnode.history.scan import find_readable, is_intact, load, scan
+from srpnode.history.scan import find_readable, is_intact, load, scan, scan_readable
 
 MAGIC = b"srpnode history "
 FIRST_LINE = MAGIC + b"1\n"
@@ -39,9 +39,10 @@ class Export:
         """Writes each room as it is when its turn comes."""
         for cluster in clusters:
             async for room in engine.rooms(cluster):
-                before = self.records, self.damaged
-                while not await self._add_room(engine, room):
+                before, bounds = (self.records, self.damaged), await engine.bounds(room)
+                while not await self._add_room(engine, room, bounds):
                     self.records, self.damaged = before
+                    bounds = await engine.bounds(room, certain=True)
 
     def add_wreck(self, wreck: Wreck, is_wanted: Callable[[bytes], bool]) -> None:
         self.records = self.damaged = 0
@@ -55,9 +56,8 @@ class Export:
         _write(self._file, END, {"records": self._written} | ({} if is_whole else DAMAGED))
         self._file.flush()
 
-    async def _add_room(self, engine: Engine, room: Room) -> bool:
+    async def _add_room(self, engine: Engine, room: Room, bounds: Bounds) -> bool:
         """Returns False if a drop overtakes it. Going on would leave a hole."""
-        bounds = await engine.bounds(room)
         self._start_room(room, bounds.floor)
         done = position(bounds.floor)
         while done < position(bounds.head):
@@ -133,13 +133,20 @@ class RoomImport:
         if not first:
             return
         bounds = await engine.bounds(room)
-        present = {record.id: record.time_ms async for record in scan(engine, room, bounds)}
+        present: dict[bytes, int] = {}  # the times, by record ID
+        before_first = 0
+        async for record in scan_readable(engine, room, bounds):
+            present[record.id] = record.time_ms
+            if record.id == first.id:
+                before_first = record.position - 1
         missing = (record for record in chain([first], records) if record.id not in present)
         for page in _pages(missing):
             await self._add([record for record in page if record.time_ms >= cutoff_ms])
             self._counts["expired"] += sum(record.time_ms < cutoff_ms for record in page)
         if self._added:
             await self._restore_order(position(bounds.head), list(present.values()))
+        elif await self._move(before_first, first.time_ms + 1):  # an import was interrupted
+            self._counts["reordered"] += 1
 
     async def _add(self, records: list[Record]) -> None:
         appends = [Append(record, keeps_time=True) for record in records]
@@ -154,22 +161,27 @@ class RoomImport:
     async def _restore_order(self, old_head: int, old_times_ms: list[int]) -> None:
         """Moves the records of clients that came before the import behind the imported ones."""
         head = position((await self._engine.bounds(self._room)).head)
-        moved = 0
-        while count := await self._move_oldest(old_head):
-            moved += count
+        moved = await self._move(old_head, self._newest_ms)
         was_interrupted = head > old_head + self._added
         if was_interrupted or max(old_times_ms[moved:], default=0) > self._oldest_ms:
             self._counts["unordered"] += 1
         elif moved:
             self._counts["reordered"] += 1
 
-    async def _move_oldest(self, last: int) -> int:
+    async def _move(self, last: int, since_ms: int) -> int:
+        """Moves the room's first records, up to a position, to its end while they are this new."""
+        moved = 0
+        while count := await self._move_oldest(last, since_ms):
+            moved += count
+        return moved
+
+    async def _move_oldest(self, last: int, since_ms: int) -> int:
         """Appends a page of records as a snapshot of themselves, so that a crash loses none."""
         engine, room = self._engine, self._room
         bounds = await engine.bounds(room)
         positions = range(position(bounds.floor) + 1, last + 1)[:PAGE_RECORDS]
         records = await engine.read(room, bounds, positions) if positions else []
-        newer = takewhile(lambda record: record.time_ms >= self._newest_ms, records)
+        newer = takewhile(lambda record: record.time_ms >= since_ms, records)
         page = [await load(engine, room, record) for record in next(_pages(newer), [])]
         if not page or any(len(record.data) != record.size for record in page):
             return 0

@@ -38,6 +38,18 @@ async def find_readable(engine: Engine, room: Room, bounds: Bounds, missing: int
     return found
 
 
+async def scan_readable(engine: Engine, room: Room, bounds: Bounds) -> AsyncIterator[Record]:
+    """Like scan(), but passes over missing records."""
+    done = position(bounds.floor)
+    while True:
+        async for record in scan(engine, room, bounds, done):
+            done = record.position
+            yield record
+        if done >= position(bounds.head):
+            return
+        done = await find_readable(engine, room, bounds, done + 1) - 1
+
+
 def is_from_future(time_ms: int) -> bool:
     return time_ms > 1000 * time.time() + SKEW_MS
 
@@ -46,11 +58,12 @@ async def drop_older(engine: Engine, room: Room, before_ms: int) -> None:
     """Drops the old records at a room's start. One from the future goes with its successor."""
     bounds = await engine.bounds(room)
     cursor = bounds.head if before_ms == UNLIMITED else bounds.floor
-    async for record in scan(engine, room, bounds, position(cursor)):
-        if record.time_ms < before_ms:
-            cursor = record.cursor
-        elif not is_from_future(record.time_ms):
-            break
+    if cursor != bounds.head:
+        async for record in scan_readable(engine, room, bounds):
+            if record.time_ms < before_ms:
+                cursor = record.cursor
+            elif not is_from_future(record.time_ms):
+                break
     if cursor != bounds.floor:
         await engine.drop(room, cursor)
 

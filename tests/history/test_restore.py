@@ -5,13 +5,15 @@ import sqlite3
 import subprocess
 import sys
 from contextlib import closing
+from unittest import mock
 
 import pytest
 
+from srpnode.cli.main import main
 from srpnode.core.logwire import PART_BYTES
 from srpnode.history import archive
 from srpnode.history.broker import Broker
-from srpnode.history.engine import Room
+from srpnode.history.engine import EngineError, Room
 from srpnode.history.engines import create_engine
 from srpnode.history.streams import stream_of
 from tests.history.cluster import Cluster
@@ -190,3 +192,82 @@ async def test_an_empty_export_keeps_the_earlier_one(sqlite, tmp_path):
     await sqlite.command("purge", "--application=chat")
     assert [await sqlite.command("export", file) for _ in range(2)] == [{"exported": 0}] * 2
     assert await sqlite.command("import", f"{file}.earlier") == {"imported": 1}
+
+
+async def lose_first_message(machine, room):
+    """As after a purge of a full NATS that a crash interrupts, or when a floor has expired."""
+    broker = Broker(machine.config.history)
+    await broker.connect()
+    await broker.call(f"MSG.DELETE.{stream_of(Room(room.client.cluster, room.id))}", {"seq": 1})
+    await broker.close()
+
+
+@pytest.mark.parametrize("new_machine", ["nats"], indirect=True)
+@staged
+async def test_a_room_whose_oldest_message_is_missing_can_be_maintained(machine, clock, tmp_path):
+    room, file = await machine.join(), tmp_path / "backup"
+    for _ in range(4):
+        await room.append(room.make())
+    await lose_first_message(machine, room)
+    assert await machine.command("export", file) == {"exported": 3}
+    assert await machine.command("import", file) == {"imported": 0}
+    clock.passed_s += 2 * DAY_S
+    await machine.command("purge", "--application=chat", "--older-than=1d")
+    assert await machine.command("export", file) == {"exported": 0}
+
+
+@pytest.mark.parametrize("moves", [0, 1])
+@staged
+async def test_a_repeated_import_finishes_the_order(machine, tmp_path, monkeypatch, moves):
+    """The first import ends between two commits, which only a wrapper can arrange."""
+    room, file = await machine.join(), tmp_path / "backup"
+    records, _ = await room.fill(3)
+    await machine.command("export", file)
+    await machine.command("purge", "--application=chat")
+    early, _ = await room.fill(300)
+    move, allowed = archive.RoomImport._move_oldest, [True] * moves
+
+    async def move_or_fail(*arguments):
+        if not allowed:
+            raise EngineError("crashed")
+        allowed.pop()
+        return await move(*arguments)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(archive.RoomImport, "_move_oldest", move_or_fail)
+        assert "crashed" in await machine.command("import", file)
+    report = await machine.command("import", file)
+    assert report == {"imported": 0, "reordered": 1}
+    assert await room.read_all() == records + early
+
+
+@staged
+async def test_an_old_database_is_no_fault_once_nats_has_had_history(sqlite, tmp_path):
+    await (await sqlite.room()).fill(1)
+    await sqlite.aclose()
+    sqlite.history |= {"engine": sqlite.enter_context(Cluster(1)).url, "replicas": 1}
+    sqlite.configure()
+    await (await sqlite.room()).fill(1)
+    await sqlite.command("purge", "--application=chat")
+    assert await sqlite.command("export", tmp_path / "backup") == {"exported": 0}
+
+
+@staged
+async def test_only_an_export_fails_while_the_service_uses_another_engine(sqlite, tmp_path):
+    await (await sqlite.room()).fill(1)
+    status = {"history": {"engine": "nats"}}
+    with mock.patch("srpnode.cli.history.read_status", return_value=status):
+        assert "service uses nats" in await sqlite.command("export", tmp_path / "backup")
+        line = ["history", "purge", "--application=chat", "-c", str(sqlite.file)]
+        assert await asyncio.to_thread(main, line) == 0
+
+
+@staged
+async def test_keeping_an_export_overwrites_no_other_file(sqlite, tmp_path):
+    await (await sqlite.room()).fill(1)
+    await sqlite.command("export", file := tmp_path / "backup")
+    await sqlite.command("purge", "--application=chat")
+    (other := tmp_path / "backup.earlier").write_text("notes")
+    assert await sqlite.command("export", file) == {"exported": 0}
+    assert other.read_text() == "notes"
+    assert await sqlite.command("import", f"{other}.earlier") == {"imported": 1}
