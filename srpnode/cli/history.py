@@ -184,8 +184,12 @@ async def _purge(
     text, packets = f"purged {amount(size, 'B')}", 0
     try:
         request = {"cluster": cluster.hex(), "room": options.room, "age_s": age_s, "bytes": size}
-        if packets := control.ask(config, "purge", **request)["packets"]:
+        answer = control.ask(config, "purge", **request)
+        if packets := answer["packets"]:
             text += f", and {_count(packets, 'packet')} in the node's cache"
+        if problem := answer["unsaved"]:
+            text += f"\nthe node cannot remember all purged packets ({problem}); "
+            text += "if it restarts within six hours, purge again"
     except OperatorError as error:
         text += f"\nthe node's cache was not purged: {error}"
     if options.room is not None and age_s is None and not size and not packets:

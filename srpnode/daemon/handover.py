@@ -2,9 +2,13 @@
 
 The file is MAGIC, a version byte, and chunks of the records that core/cache_records.pxd describes.
 Each chunk starts with its size and its CRC-32. An empty chunk marks the end.
+
+A core recognises a packet by a hash with a key of its own. So that the next core also refuses the
+packets that were purged, a second file has them until they expire. It imports and forgets them.
 """
 
 import contextlib
+import errno
 import os
 import re
 import struct
@@ -12,35 +16,47 @@ import zlib
 from collections.abc import Iterable
 from typing import BinaryIO
 
-from srpnode.core.node import EXPORT_CACHE, IMPORT_CACHE, Node
-from srpnode.daemon import journal
+from srpnode.core import codec
+from srpnode.core.node import EXPORT_CACHE, FORGET, IMPORT_CACHE, Node
+from srpnode.daemon import cache_records, journal
 from srpnode.daemon import systemd as service
+from srpnode.daemon.cache_records import CacheRecord
 from srpnode.daemon.journal import Journal, Level
+from srpnode.daemon.worker import FORGETTING
 
 MAGIC = b"srpnode-cache"
 VERSION = b"\x01"
 CHUNK_HEADER = struct.Struct(">II")
 MFD_CLOEXEC = 1
+PURGED = ".purged"  # follows the name of an identity, which has no dot
+PURGED_BYTES_MAX = 16_000_000  # of each identity: a default cache
 CHUNK_BYTES = 1 << 18
 SLOWEST_BYTES_PER_SECOND = 20_000_000  # assumed when asking systemd for more time
 
 
 def write_cache(core: Node, file: BinaryIO) -> None:
     """Writes the cache of a core that no loop is driving. Raises OSError."""
-    file.write(MAGIC + VERSION)
     buffer = bytearray(CHUNK_BYTES)
-    while size := core.run_command(EXPORT_CACHE, buffer):
-        records = memoryview(buffer)[:size]
-        file.write(CHUNK_HEADER.pack(size, zlib.crc32(records)))
+    sizes = iter(lambda: core.run_command(EXPORT_CACHE, buffer), 0)
+    _write_chunks((buffer[:size] for size in sizes), file)
+
+
+def _write_chunks(chunks: Iterable[bytes | bytearray], file: BinaryIO) -> None:
+    file.write(MAGIC + VERSION)
+    for records in chunks:
+        file.write(CHUNK_HEADER.pack(len(records), zlib.crc32(records)))
         file.write(records)
     file.write(CHUNK_HEADER.pack(0, 0))
     file.flush()
 
 
-def read_cache(core: Node, file: BinaryIO) -> tuple[int, str]:
+def read_cache(
+    core: Node, file: BinaryIO, seen: list[CacheRecord] | None = None
+) -> tuple[int, str]:
     """Fills the cache of a core that no loop is driving.
 
     Returns the number of cached packets, and why the rest was discarded, if any was.
+    Adds the records to `seen`.
     """
     packets = 0
     with contextlib.suppress(OSError, struct.error):
@@ -55,6 +71,8 @@ def read_cache(core: Node, file: BinaryIO) -> tuple[int, str]:
             if not records and not file.read(1):
                 return packets, ""
             packets = core.run_command(IMPORT_CACHE, records)
+            if seen is not None:
+                seen += cache_records.unpack(bytes(records))
     return packets, "is damaged"
 
 
@@ -65,6 +83,7 @@ class Handover:
         self._log = log
         self._inherited: dict[str, int] = {}
         self._restored: set[str] = set()
+        self._purged: dict[str, list[CacheRecord]] = {}  # by identity, in order of expiry
 
     def inherit(self, descriptors: Iterable[int]) -> None:
         """Picks the caches from the descriptors that systemd has passed in."""
@@ -76,6 +95,9 @@ class Handover:
     def restore(self, cores: dict[str, Node]) -> None:
         """Fills the caches, by name of the identity, before their loops start."""
         self._restored = set(cores)
+        for name, core in cores.items():
+            if name + PURGED in self._inherited:
+                self._restore_purged(name, core)
         while self._inherited:
             name, fd = self._inherited.popitem()
             # Removed first: if reading it killed this process, the next one would start without it.
@@ -103,6 +125,47 @@ class Handover:
         except OSError as error:
             problem = f"the cache cannot be saved ({error.strerror}); its packets are lost"
             self._log.write(journal.STATE, f"{name}: {problem}")
+
+    def keep_purged(self, name: str, records: Iterable[CacheRecord]) -> None:
+        """Leaves purged packets with systemd at once, so that a crash keeps them too.
+
+        Raises OSError, also if there are too many. It has then kept the first ones.
+        """
+        if not service.is_managed():
+            return
+        now_s = cache_records.now_s()
+        kept = [each for each in self._purged.pop(name, ()) if each.expires_s > now_s]
+        size = sum(len(each.datagram) for each in kept)
+        try:
+            for record in records:
+                if (size := size + len(record.datagram)) > PURGED_BYTES_MAX:
+                    raise OSError(errno.EFBIG, "there are too many")
+                kept.append(record)
+        finally:
+            service.forget_named(f"cache-{name}{PURGED}")
+            if kept:
+                self._purged[name] = sorted(kept)
+                with open(_create_memfd(f"cache-{name}{PURGED}"), "wb") as file:
+                    _write_chunks(map(CacheRecord.pack, kept), file)
+                    service.store_named(f"cache-{name}{PURGED}", file.fileno())
+
+    def expire_purged(self) -> None:
+        for name, records in list(self._purged.items()):
+            if records[-1].expires_s <= cache_records.now_s():
+                self.keep_purged(name, ())
+
+    def _restore_purged(self, name: str, core: Node) -> None:
+        """The cache is still empty, so the core forgets nothing else."""
+        records: list[CacheRecord] = []
+        service.forget_named(f"cache-{name}{PURGED}")
+        with open(self._inherited.pop(name + PURGED), "rb") as file:
+            read_cache(core, file, records)
+        for cluster in {codec.decode(each.datagram)["cluster_id"] for each in records}:
+            question = bytearray(FORGETTING.pack(cluster, b"", False, 0, 0, 0))
+            while core.run_command(FORGET, question):
+                pass
+        with contextlib.suppress(OSError):  # this process refuses them all the same
+            self.keep_purged(name, records)
 
 
 def _ask_for_time(size_bytes: int) -> None:

@@ -15,9 +15,10 @@ from srpnode.config.schema import Access, Application, Config, Limits, advertise
 from srpnode.core import node
 from srpnode.core.gate import Gate
 from srpnode.core.node import Node
-from srpnode.daemon import federation, info
+from srpnode.daemon import cache_records, federation, info
 from srpnode.daemon import systemd as service
 from srpnode.daemon.applications import pack_settings, unpack_usage, usage_bytes
+from srpnode.daemon.cache_records import CacheRecord
 from srpnode.daemon.identity import Identity
 from srpnode.daemon.interfaces import Snapshot, advertised_ipv6, all_ipv6, bound_ipv6
 from srpnode.daemon.kernel_filter import Counts, KernelFilter
@@ -30,6 +31,7 @@ from srpnode.net.sockets import Inherited, open_twins
 COMMAND_TIMEOUT_S = 1.0
 CACHE_WALK_S = 10.0
 EVENT_BYTES = 65_536  # of events taken at once
+EXPORT_BYTES = 65_536  # of cached packets, likewise
 RETRY_S = 5.0  # between pings to configured peers, until one has told us our address
 NAT_UNKNOWN = 0
 FORGETTING = struct.Struct("32s32s4I")  # Question of core/forget.pxd
@@ -216,6 +218,13 @@ class Worker:
         while more:
             more, question = self._ask(node.FORGET, question)
         return int(FORGETTING.unpack(question)[-1])
+
+    def each_cached(self) -> Iterator[CacheRecord]:
+        """Asks in steps. Raises OperatorError, also if the last packet of a step is evicted."""
+        size, answer = self._ask(node.EXPORT_CACHE, size=EXPORT_BYTES)
+        while size:
+            yield from cache_records.unpack(answer[:size])
+            size, answer = self._ask(node.EXPORT_CACHE, answer)
 
     def views(self) -> dict[str, str]:
         """Our address as configured peers see it, by peerId."""

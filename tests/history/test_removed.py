@@ -10,13 +10,18 @@ import pytest
 from srpnode import network
 from srpnode.config.load import load
 from srpnode.core.logwire import position
+from srpnode.daemon import control
 from srpnode.history.engines import database_path
 from srpnode.peer.crypto import Encryption
 from tests.daemon.command import srpnode
+from tests.daemon.descriptor_store import DescriptorStore
+from tests.daemon.node import Node
+from tests.gateway.server import Outside
 from tests.history.members import Room, start_driver
 from tests.interop.waiting import eventually
 from tests.manual.pages import blocks
 from tests.service.site import Site
+from tests.used import cluster_id, foreign_packets
 
 pytestmark = pytest.mark.xdist_group("history removed")  # they share a server
 
@@ -93,6 +98,38 @@ def test_a_newcomer_gets_nothing_of_a_purged_room_from_the_cache(site):
         room.join().commit("later")
         assert said(newcomer.hear("later")) == ["later"]
         site.node.wait_for(f"of the history of room {room_id}")
+
+
+@pytest.mark.parametrize("ending", [signal.SIGTERM, signal.SIGKILL], ids=["restart", "crash"])
+def test_the_next_node_also_refuses_purged_packets(ending):
+    with closing(Node()) as node, DescriptorStore(node) as systemd:
+        node.write(APPLICATIONS)
+        config, at = load(str(node.file)).config, ("127.0.0.1", node.ports[0])
+        *purged, later = foreign_packets(["chat"], 201, rooms=1)
+        (other,) = foreign_packets(["board"], 1)
+
+        def offer(packets, application, count):
+            with Outside(at) as member:
+                member.join()
+                member.send_paced(at, packets)
+
+                def count_cached():
+                    return control.ask(config, "status")["identities"][0]["applications"]
+
+                eventually(lambda: count_cached()[application]["cache_packets"] >= count, "gossip")
+                return count_cached()["chat"]["cache_packets"]
+
+        systemd.start_node()
+        offer(purged, "chat", len(purged))
+        request = {"cluster": cluster_id("chat").hex(), "room": None, "bytes": 0}
+        assert control.ask(config, "purge", age_s=3600, **request)["packets"] == 0
+        assert not systemd.stored()
+        answer = control.ask(config, "purge", age_s=None, **request)
+        assert answer == {"packets": len(purged), "unsaved": ""}
+        for _ in range(2):
+            node.end(ending)
+            systemd.start_node()
+        assert offer([*purged, later, other], "board", 1) == 1
 
 
 def test_a_short_retention_caps_the_time_in_the_cache(site):

@@ -1,0 +1,29 @@
+"""Reads and writes the records that core/cache_records.pxd describes."""
+
+import struct
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from srpnode.net.clock import now_ns
+
+HEADER = struct.Struct(">II")
+
+
+class CacheRecord(NamedTuple):
+    expires_s: int  # by now_s()
+    datagram: bytes
+
+    def pack(self) -> bytes:
+        return HEADER.pack(self.expires_s, len(self.datagram)) + self.datagram
+
+
+def now_s() -> int:
+    return now_ns() // 10**9
+
+
+def unpack(chunk: bytes) -> Iterator[CacheRecord]:
+    end = 0
+    while end < len(chunk):
+        expires_s, size = HEADER.unpack_from(chunk, end)
+        end += HEADER.size + size
+        yield CacheRecord(expires_s, chunk[end - size : end])
