@@ -34,19 +34,26 @@ async def test_stored_ids_are_compact_and_bounded(world, monkeypatch):
     assert select(world, "SELECT length(ids) FROM ids ORDER BY generation") == [(400,), (240,)]
 
 
+@pytest.mark.parametrize("unfinished", [None, b"3"])
 @simulated
-async def test_a_gap_repeats_no_event_whose_id_was_forgotten(world, monkeypatch):
+async def test_a_gap_repeats_forgotten_events_only_from_an_unfinished_one(
+    world, monkeypatch, unfinished
+):
     monkeypatch.setattr(ledger, "GENERATION_MAX", 5)
     writer = await world.join()
     for value in numbers(22):
         await write(writer, [value])
         await asyncio.sleep(1)
-    await rest(world)
+    room = await world.join("reader")
+    room.on("news", lambda message: asyncio.Event().wait() if message == unfinished else None)
+    await room.once("#synced")
+    await room.net.close(1)
     with closing(state.State(world.folder / "reader")) as stored:  # as after a restore
         stored.shelf(writer.subcluster_id).note_position(shelf.Position("99-" + "0" * 16))
     await write(writer, [b"new"])
 
-    assert await rest(world) == [b"new"]
+    news = await rest(world)
+    assert (news[0], news[-1]) == (unfinished or b"new", b"new")
 
 
 @simulated
@@ -90,7 +97,7 @@ async def use_another_room(world, days):
 
 @pytest.mark.parametrize(
     ("days", "is_kept"),
-    [(range(0, 400, 30), True), (range(0, 430, 30), False), ([5000, 1, 9000, 2], True)],
+    [(range(0, 400, 30), True), (range(0, 430, 30), False), ([-20_000, 0] * 15, True)],
     ids=["a year", "longer", "wrong clocks"],
 )
 @simulated

@@ -158,10 +158,11 @@ class Feed:
     def _note_read(
         self, record: Listed, trace: Trace, ids: tuple[bytes, ...], release: Release
     ) -> None:
-        self._room.ledger.newer.summary.committed_ms = record.time_ms
         self._pager.note_event(id_of(trace))
         self.preview.note_logged(ids)
         self._inbox.when_finished(ids, release)
+        finished_ms = self._bookmark.finished_until_ms(record.time_ms)
+        self._room.ledger.newer.summary.committed_ms = finished_ms
 
     async def _wait_until_finished(self, message: Message, key: bytes, release: Release) -> None:
         """An event that a listener has dropped goes to the next listener."""

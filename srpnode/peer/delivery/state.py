@@ -127,7 +127,9 @@ class State(Store):
         return bool(self._earlier) and migration.earlier_id_of(message) in self._earlier
 
     def _grow_older(self, date: int) -> None:
-        self._day += min(max(date - (self._date or date), 0), STEP_DAYS_MAX)
+        """Steps back count too, or a device that boots in 1970 would age with each correction."""
+        step = 0 if self._date is None else date - self._date
+        self._day += min(max(step, -STEP_DAYS_MAX), STEP_DAYS_MAX)
         self._date = date
         with self.in_background():
             self.put("age", (self._day, date))

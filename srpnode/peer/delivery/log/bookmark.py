@@ -19,6 +19,7 @@ Release = Callable[[], None]
 
 class Hold(NamedTuple):
     after: str  # the cursor before the unfinished record
+    committed_ms: int  # of that record; 0 if unknown
     number: int  # of records that this run had read by then
     release: weakref.ref[Release]  # dead if the event waited in an iterator that was discarded
 
@@ -43,7 +44,7 @@ class Bookmark:
         self._passed: dict[object, Hold] = {}
         self._number = 0
         self._timer: asyncio.TimerHandle | None = None
-        self.stragglers = [(after, self._hold(self._passed, after)) for after in afters]
+        self.stragglers = [(after, self._hold(self._passed, after, 0)) for after in afters]
 
     @property
     def finished(self) -> str:
@@ -51,9 +52,14 @@ class Bookmark:
         holds = chain(self._passed.values(), self._holds.values())
         return next((hold.after for hold in holds), self.cursor)
 
-    def hold(self) -> Release:
+    def hold(self, committed_ms: int) -> Release:
         """A restart reads the next record again, unless the result has been called."""
-        return self._hold(self._holds, self.cursor)
+        return self._hold(self._holds, self.cursor, committed_ms)
+
+    def finished_until_ms(self, committed_ms: int) -> int:
+        """This commit time, or an earlier one up to which every record is finished."""
+        oldest = next(chain(self._passed.values(), self._holds.values()), None)
+        return min(committed_ms, oldest.committed_ms - 1) if oldest else committed_ms
 
     def advance(self, cursor: str) -> None:
         self.cursor = cursor
@@ -70,7 +76,7 @@ class Bookmark:
             self._save()
         self._shelf = None
 
-    def _hold(self, holds: dict[object, Hold], after: str) -> Release:
+    def _hold(self, holds: dict[object, Hold], after: str, committed_ms: int) -> Release:
         key = object()
 
         def release() -> None:
@@ -78,7 +84,7 @@ class Bookmark:
                 self._save_soon()
 
         if self._shelf or self._is_watched:
-            holds[key] = Hold(after, self._number, weakref.ref(release))
+            holds[key] = Hold(after, committed_ms, self._number, weakref.ref(release))
         return release
 
     def _save_soon(self) -> None:

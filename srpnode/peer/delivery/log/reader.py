@@ -111,7 +111,7 @@ class Reader:
         for number, record in enumerate(page.records):
             if number % BATCH == 1:
                 await asyncio.sleep(0)
-            release = self._bookmark.hold()
+            release = self._bookmark.hold(record.time_ms)
             if record.data is None and not self._is_ordered:
                 await self._waiters.wait(lambda: len(self._downloads) < DOWNLOADS_MAX, None)
                 self._downloads.append((record, release))
