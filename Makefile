@@ -353,6 +353,7 @@ ifeq ($(ARGS),)
 	$(call install,magic-wormhole python3-magic-wormhole-mailbox-server)
 	python -m bench.files
 	python -m bench.history
+	python -m bench.feeds
 	python -m bench.durability
 	python -m bench.aging python
 	python -m bench.aging node
