@@ -22,6 +22,8 @@ const closed = () =>
 /**
  * @typedef {object} OwnOptions
  * @property {string} [password]  part of the room key, along with the room name
+ * @property {Uint8Array | import('srpnode').KeyPair} [writer]  editors pass this key pair, and
+ *   readers its public key. It needs history
  * @property {presence.Awareness} [awareness]
  * @property {boolean} [connect]  false: wait for connect()
  * @property {boolean} [disableBc]  true: reach other tabs only through the network
@@ -109,15 +111,16 @@ export class SrpProvider {
   join() {
     return this.inTurn(async () => {
       if (this.binding) return
-      const { password = '', network: given, disableBc } = this.options
+      const { password = '', network: given, disableBc, writer } = this.options
       if (!(password?.length >= PASSWORD_LENGTH_MIN)) this.warn('weak_password', GUESSABLE)
       const sharedKey = await Encryption.createSharedKey(JSON.stringify([this.roomName, password]))
       const net = given ?? (await this.startNetwork())
       const latest = net.log ? 0 : undefined // we read the log from its newest snapshot
+      const rules = writer ? { key: sharedKey, writer, presence: true } : { sharedKey }
       let room
       do {
         if (net.isClosed) throw closed()
-        room = await net.subcluster({ sharedKey, replay: true, latest })
+        room = await net.subcluster({ ...rules, replay: true, latest })
       } while (room.isClosed) // another provider has just left it
       this.bind(room, new Neighbours(room, sharedKey, !disableBc))
     })
@@ -125,7 +128,15 @@ export class SrpProvider {
 
   /** @internal */
   async startNetwork() {
-    const { password, network: given, awareness, connect, disableBc, ...rest } = this.options
+    const {
+      password,
+      network: given,
+      awareness,
+      connect,
+      disableBc,
+      writer,
+      ...rest
+    } = this.options
     const clusterId = await Encryption.createClusterId('srpnode yjs')
     const options = { clusterId, peers: [], ...rest }
     try {

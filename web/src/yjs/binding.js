@@ -8,6 +8,7 @@ import { BATCH, applyRecords } from './records.js'
 import { Saver } from './saver.js'
 import { Server } from './server.js'
 import { Tasks } from './tasks.js'
+import { Viewer, isReadOnly } from './viewer.js'
 
 const INTRODUCTIONS_MS = 300 // after our join
 const HANDSHAKES_MS = 3000 // an introduced member may have crashed
@@ -51,7 +52,9 @@ export class Binding {
       loaded: () => this.onLoaded(),
       changed
     })
-    this.saver = new Saver(doc, this.server, tasks, changed)
+    this.saver = isReadOnly(room)
+      ? new Viewer(doc, tasks, changed)
+      : new Saver(doc, this.server, tasks, changed)
     this.cursors = new Cursors(awareness, reach)
     this.members = new Members(doc, this.cursors, reach, {
       apply: update => this.merge(() => Y.applyUpdate(doc, update, origin), false),
@@ -87,7 +90,9 @@ export class Binding {
     const ownKey = room.network.publicKey ?? new Uint8Array() // unknown to a hosted application
     applyRecords(doc, records, origin).forEach(tasks.report)
     for (const record of this.knowsMembers ? [] : records) {
-      if (record.event === BATCH && isEqual(record.publicKey, ownKey)) saver.stranded.note(record)
+      // Editors share the owner's key, but only our outbox supplies records without a cursor.
+      const isOurs = room.owner ? !record.cursor : isEqual(record.publicKey, ownKey)
+      if (record.event === BATCH && isOurs) saver.stranded.note(record)
     }
   }
 

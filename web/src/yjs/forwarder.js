@@ -24,13 +24,18 @@ export class Forwarder {
    * @param {import('srpnode').Subcluster} room
    * @param {import('./tasks.js').Tasks} tasks
    * @param {string} event  under which unlisted members get the message
+   * @param {(request: import('srpnode').Message) => boolean} [isAllowed]  for us to send as ours
    */
-  constructor(room, tasks, event) {
+  constructor(room, tasks, event, isAllowed = () => true) {
     this.room = room
     this.tasks = tasks
     this.event = event
     this.request = `${event} forward`
-    tasks.listen(room, this.request, request => request.verified && this.onRequest(request))
+    tasks.listen(
+      room,
+      this.request,
+      request => request.verified && isAllowed(request) && this.onRequest(request)
+    )
   }
 
   /** @param {Uint8Array} message  which the members that we list already have */

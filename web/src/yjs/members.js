@@ -5,6 +5,7 @@ import { NOT_MEMBER } from '../core/membership.js'
 import { AWARENESS } from './cursors.js'
 import { Forwarder } from './forwarder.js'
 import { splitUpdate } from './parts.js'
+import { isReadOnly, mayEdit } from './viewer.js'
 
 const STATE = 'yjs state' // a state vector, answered by DIFFERENCE
 const HELLO = 'yjs hello' // the state vector of a new neighbour, which also asks for ours
@@ -44,7 +45,14 @@ export class Members {
     this.neighbours = neighbours
     this.tasks = tasks
     this.handlers = handlers
-    this.forwarder = new Forwarder(room, tasks, UPDATE)
+    this.isReadOnly = isReadOnly(room)
+    // Otherwise an editor would pass on a reader's change under the writer's key.
+    this.forwarder = new Forwarder(
+      room,
+      tasks,
+      UPDATE,
+      ({ author }) => !this.isReadOnly && mayEdit(room, author)
+    )
   }
 
   start() {
@@ -76,6 +84,7 @@ export class Members {
 
   /** @param {Uint8Array} update */
   async broadcast(update) {
+    if (this.isReadOnly) return
     this.neighbours.post(UPDATE, update)
     if (!this.room.synced) this.forwarder.spread(update) // the log reaches everybody
     if (!this.room.peers.size) return
@@ -87,6 +96,7 @@ export class Members {
    * @param {Uint8Array} [vector]  of the state that the member has
    */
   async sendDifference(peer, vector) {
+    if (this.isReadOnly) return
     const parts = splitUpdate(Y.encodeStateAsUpdate(this.doc, vector))
     for (const part of parts) await peer.emit(part === parts.at(-1) ? DIFFERENCE : UPDATE, part)
   }
@@ -94,9 +104,11 @@ export class Members {
   /** @param {Peer} peer */
   async onJoin(peer) {
     const { handlers, tasks, unsynced } = this
-    unsynced.add(peer)
+    const isEditor = mayEdit(this.room, peer.publicKey)
+    if (isEditor) unsynced.add(peer)
     handlers.listed([peer.peerId], [])
     handlers.changed()
+    if (!isEditor) return peer.emit(STATE, Y.encodeStateVector(this.doc)) // for its cursor
     // Until we have a copy we ask only one member, because each would send the whole document.
     const isFirst = () => unsynced.values().next().value === peer
     await tasks.until(() => this.hasCopy || handlers.isLoaded() || isFirst(), FIRST_COPY_MS)
@@ -132,6 +144,7 @@ export class Members {
   async onMessage(event, message) {
     const peer = this.room.peers.get(message.peerId)
     if (event !== STATE) {
+      if (!mayEdit(this.room, message.author)) return
       this.handlers.apply(message)
       if (event !== DIFFERENCE || !this.unsynced.delete(peer)) return
       this.hasCopy = true
@@ -150,7 +163,7 @@ export class Members {
     const { cursors, doc, neighbours } = this
     if (event === AWARENESS) return cursors.apply(value)
     if (event === UPDATE) return this.handlers.apply(value)
-    neighbours.post(UPDATE, Y.encodeStateAsUpdate(doc, value))
+    if (!this.isReadOnly) neighbours.post(UPDATE, Y.encodeStateAsUpdate(doc, value))
     if (event === HELLO) neighbours.post(STATE, Y.encodeStateVector(doc))
     cursors.greetNeighbours()
   }

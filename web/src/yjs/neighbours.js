@@ -24,7 +24,12 @@ export class Neighbours {
     if (!reachesTabs) return
     if (!globalThis.location || !globalThis.BroadcastChannel || globalThis.origin === 'null') return
     const { clusterId, options } = room.network
-    const name = JSON.stringify([toHex(clusterId), toHex(sharedKey), options?.peers])
+    const name = JSON.stringify([
+      toHex(clusterId),
+      toHex(sharedKey),
+      options?.peers,
+      ...(room.owner ? [room.id] : [])
+    ])
     this.tabs = new BroadcastChannel(name)
     this.tabs.onmessage = ({ data }) => this.receive(data.event, data.value)
   }

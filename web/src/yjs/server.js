@@ -5,6 +5,7 @@ import { CacheStore } from './cachestore.js'
 import { LogStore } from './logstore.js'
 import { BATCH, SNAPSHOT, isRecord } from './records.js'
 import { disconnected } from './tasks.js'
+import { mayEdit } from './viewer.js'
 
 const UNREPORTED_MS = 3000 // older nodes and host pages do not report the end of their cache
 const RETRY_MS = 5000
@@ -61,7 +62,7 @@ export class Server {
 
   /** A hosted application cannot search the log, so its room replays all of it. */
   get usesLog() {
-    return Boolean(this.net.log) && this.room.hasHistory !== false
+    return Boolean(this.net.log) && (this.room.hasHistory !== false || Boolean(this.room.owner))
   }
 
   get store() {
@@ -88,7 +89,8 @@ export class Server {
   /** @param {Message} message */
   receive(message) {
     message.event ||= this.room.names.get(message.eventId) ?? ''
-    if (!isRecord(message)) return
+    // The room checks the author of publishes, but any member can send a direct message.
+    if (!isRecord(message) || !mayEdit(this.room, message.author)) return
     // Writers also gossip their batches, but nodes may have lost those that we read late.
     const isOnlyLogged = message.event === SNAPSHOT || (message.cursor && !this.room.synced)
     if (this.usesLog && isOnlyLogged) this.cache.absent.add(message)
@@ -139,7 +141,7 @@ export class Server {
     await log.refresh()
     await tasks.until(() => room.synced || epoch !== this.epoch)
     if (log.isBehind) await log.refresh()
-    if (log.replica.bytes || !this.net.log.wantsGossip) return
+    if (log.replica.bytes || !this.net.log.wantsGossip || room.owner) return
     // Clients without history may have left the document in the cache.
     await tasks.until(() => this.isOnline, UNREPORTED_MS)
     await tasks.until(() => this.catchup.isTold || !this.isOnline)
@@ -170,7 +172,7 @@ export class Server {
 
   /** Whether clients without history rely on the caches, and we have seen what those hold. */
   async isCacheNeeded() {
-    if (!this.net.log.wantsGossip || !this.isOnline) return false
+    if (!this.net.log.wantsGossip || !this.isOnline || this.room.owner) return false
     return this.tasks.until(() => this.catchup.isComplete, UNREPORTED_MS)
   }
 
