@@ -1,5 +1,6 @@
 """Yjs documents in Chromium and Firefox, on a used node and a lossy link."""
 
+import base64
 import os
 import random
 import re
@@ -46,7 +47,7 @@ createRoot(document.body).render(<StrictMode>{notes}</StrictMode>)
 @pytest.fixture(scope="module")
 def internet(laboratory):
     with Internet() as made:
-        clusters = CLUSTER, "srpnode chat", "srpnode yjs", TIGHT
+        clusters = CLUSTER, "srpnode chat", "srpnode yjs", "srpnode messenger", TIGHT
         made.url = made.server.keep_history(*clusters, last=TIGHT_SETTINGS)
         yield made
 
@@ -314,3 +315,74 @@ def test_the_chat_loads_older_messages_on_scrolling(internet, pages, title, monk
             page.request("scrollToTop", selector="main")
             text = sees(page, f"line {oldest}.")
         assert re.findall(r"line (\d+)", text) == [str(i) for i in range(120)]
+
+
+def wait_for(page, selector, name):
+    eventually(lambda: page.request("property", selector=selector, name=name), selector, nap_s=0.2)
+    return page.request("property", selector=selector, name=name)
+
+
+def press(page, line, button):
+    eventually(lambda: page.request("press", line=line, button=button), button, nap_s=0.2)
+
+
+def test_a_view_only_link_follows_the_editor_and_changes_nothing(internet, pages, monkeypatch):
+    monkeypatch.setattr(internet.web, "entries", lambda: internet.url)
+    editor, viewer = pages
+    visit(editor, "/examples/editor.html?protected", "alice")
+    sees(editor, "saved")
+    editor.request("paste", text="The minutes", key="End")
+
+    visit(viewer, wait_for(editor, "#view", "link"), "bob")
+    assert "guesses" not in sees(viewer, "view only")
+    viewer.request("paste", text="forged", key="Home")
+    editor.request("paste", text=" of May", key="End")
+
+    for page in pages:
+        eventually(lambda at=page: at.request("edited")["text"] == "The minutes of May", "the text")
+    assert editor.request("audit")["found"] == []
+
+
+def test_the_messenger_reaches_an_offline_person_and_removes_it(
+    internet, pages, title, monkeypatch
+):
+    monkeypatch.setattr(internet.web, "entries", lambda: internet.url)
+    alice, bob = pages
+    url = f"/examples/messenger.html?{title}"
+    visit(bob, url, "bob")
+    link = wait_for(bob, "#second[href^='?']", "hash")
+    leave(bob)
+
+    visit(alice, url, "alice")
+    sees(alice, "your key is")
+    alice.request("type", selector="#start input", text=link)
+    sees(alice, "Remove")
+    alice.request("type", selector="#say input", text="good <b>morning")
+    photo = base64.b64encode((WEB.parent / "docs/browser-chat.png").read_bytes()).decode()
+    alice.request("choose", selector="#photo", file="lake.png", base64=photo)
+    sees(alice, "Erase")
+
+    visit(bob, url, "bob")
+    sees(bob, "(2 unread)")
+    bob.request("click", selector="#chats button")
+    assert "unread" not in sees(bob, "good <b>morning")
+    assert not bob.request("has", selector="#talk img")
+    press(bob, "lake.png", "Show")
+    wait_for(bob, "#talk img", "naturalWidth")
+    bob.request("type", selector="#say input", text="thank you")
+    sees(alice, "thank you")
+    assert [page.request("audit")["found"] for page in pages] == [[], []]
+
+    press(alice, "lake.png", "Erase")
+    sees(alice, "was erased")
+    press(bob, "lake.png", "Show")
+    sees(bob, "was erased")
+    press(alice, "bob", "Remove")
+    sees(alice, "Only you")
+    alice.request("type", selector="#say input", text="a secret")
+    eventually(
+        lambda: "a secret" in alice.request("property", selector="#talk", name="innerText"), "it"
+    )
+    assert "a secret" not in sees(bob, "You were removed")
+    bob.request("click", selector="#leave")
+    eventually(lambda: not bob.request("has", selector="#chats button"), "no conversation")

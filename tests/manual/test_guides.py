@@ -1,4 +1,4 @@
-"""The guides to members, requests and several servers."""
+"""The guides to requests and several servers."""
 
 import asyncio
 import json
@@ -30,31 +30,6 @@ await net.close()
 
 async def add(_peer, numbers):
     return sum(numbers)
-
-
-@asynchronous
-async def test_a_removed_member_does_not_get_the_new_key():
-    guide = define("docs/members.md")
-    async with private_node() as node:
-        net, alice, bob = await asyncio.gather(*(node.network() for _ in range(3)))
-        owner = guide["Owner"](await net.subcluster(guide["LOBBY"]))
-        await owner.invite(alice.public_key)
-        await owner.invite(bob.public_key)
-        rooms = [guide["follow"](member, net.public_key) for member in (alice, bob)]
-        first = await asyncio.gather(*map(anext, rooms))
-        assert {room.subcluster_id for room in first} == {identify(owner.key)}
-
-        await owner.remove(bob.public_key)
-        await net.flush()
-
-        assert (await anext(rooms[0])).subcluster_id == identify(owner.key)
-        assert identify(owner.key) != first[0].subcluster_id
-        await bob.close()
-        assert [room async for room in rooms[1]] == []
-
-
-def identify(key):
-    return Encryption.create_key_pair(key).public_key
 
 
 @asynchronous

@@ -1,17 +1,46 @@
 /** A shared text editor. `make web` bundles it with Yjs and CodeMirror as dist/editor.js. */
 
 import { standardKeymap } from '@codemirror/commands'
+import { EditorState } from '@codemirror/state'
 import { EditorView, keymap, placeholder } from '@codemirror/view'
+import { Encryption } from 'srpnode'
 import { SrpProvider } from 'srpnode/yjs'
 import { yCollab, yUndoManagerKeymap } from 'y-codemirror.next'
 import * as Y from 'yjs'
-import { chooseRoom, isRandom, showError, showMembers, showNotice, visitor } from './room.js'
+import { fromHex, toHex } from '../src/base/bytes.js'
+import { offerCopy } from './copy.js'
+import {
+  chooseRoom,
+  createKey,
+  isRandom,
+  showError,
+  showMembers,
+  showNotice,
+  visitor
+} from './room.js'
 
 const { key, peers } = await chooseRoom()
+const query = new URLSearchParams(location.search)
+const isViewer = query.has('view')
+
+/** An editor's link yields the writer's key pair. A view-only link has only the public key. */
+async function findDocument() {
+  document.getElementById('protect').hidden = isViewer || query.has('protected')
+  if (isViewer) return { password: key, writer: fromHex(query.get('view')) }
+  // A room with a chosen name has no password, so that its stored document keeps opening.
+  if (!query.has('protected')) return isRandom(key) ? { password: key } : { title: key }
+  const writer = await Encryption.createKeyPair(`writer ${key}`)
+  const password = createKey(await Encryption.createSharedKey(`password ${key}`))
+  const view = document.getElementById('view')
+  view.dataset.link = new URL(`?view=${toHex(writer.publicKey)}#${password}`, location.href).href
+  view.hidden = false
+  offerCopy(view, () => view.dataset.link)
+  return { password, writer }
+}
+
+const { title = 'editor', ...access } = await findDocument()
 const doc = new Y.Doc()
-// A room with a chosen name has no password, so that its stored document keeps opening.
-const [title, password] = isRandom(key) ? ['editor', key] : [key, '']
-const provider = new SrpProvider(title, doc, { peers, password, state: 'srpnode editor' })
+const provider = new SrpProvider(title, doc, { peers, ...access, state: 'srpnode editor' })
 const { awareness } = provider
 const hue = doc.clientID % 360
 
@@ -27,7 +56,8 @@ new EditorView({
   extensions: [
     yCollab(doc.getText(), awareness),
     keymap.of([...yUndoManagerKeymap, ...standardKeymap]),
-    placeholder('Write together'),
+    EditorState.readOnly.of(isViewer),
+    placeholder(isViewer ? 'Nothing is written yet' : 'Write together'),
     EditorView.lineWrapping,
     EditorView.contentAttributes.of({ 'aria-label': 'Shared text', tabindex: '0' })
   ]
@@ -36,7 +66,7 @@ new EditorView({
 function describeSaving() {
   if (!provider.saved) return provider.connected ? 'saving …' : 'waiting to save …'
   if (!provider.connected) return 'offline'
-  return provider.synced ? 'saved' : 'loading …'
+  return provider.synced ? (isViewer ? 'view only' : 'saved') : 'loading …'
 }
 
 for (const event of ['status', 'synced', 'saved']) {

@@ -112,7 +112,8 @@ export class Group extends EventTarget {
   async #takeNotice({ number, boxes, body }) {
     if (number <= this.number) return
     const state = await this.#openNotice(boxes, body)
-    Object.assign(this, { number, isMember: Boolean(state) }, state)
+    const { members, epochs } = state ?? this
+    Object.assign(this, { number, isMember: Boolean(state), members, epochs })
     for (const { key } of this.epochs.filter(({ key }) => !this.rooms.has(key))) {
       const room = await this.net.subcluster({ key: fromHex(key), ...FROM_LOG })
       if (this.notices.isClosed) return room.leave()

@@ -24,9 +24,8 @@ function attempt(step) {
 }
 
 /** 125 random bits, in groups that can be read aloud. */
-function createKey() {
-  const bytes = crypto.getRandomValues(new Uint8Array(25))
-  const letters = Array.from(bytes, byte => KEY_LETTERS[byte % KEY_LETTERS.length])
+export function createKey(bytes = crypto.getRandomValues(new Uint8Array(25))) {
+  const letters = Array.from(bytes.subarray(0, 25), byte => KEY_LETTERS[byte % KEY_LETTERS.length])
   return letters.join('').match(/.{5}/g).join('-')
 }
 
@@ -114,7 +113,7 @@ async function askForKey() {
 }
 
 /** On another web server than the node's, peers.json holds the node's URL or its entries. */
-async function findPeers() {
+export async function findPeers() {
   if (/\/srp\/examples\/[^/]*$/.test(location.pathname)) return new URL('..', location.href).href
   try {
     return await (await fetch('peers.json')).json()

@@ -90,12 +90,16 @@ async function checkNode() {
 async function checkHistory() {
   const { log } = await get('peers')
   const examples = { chat: 'srpnode chat', editor: 'srpnode yjs', 'first page': 'hello' }
+  examples.messenger = 'srpnode messenger'
   const answers = await Promise.all(Object.values(examples).map(name => log && hasHistory(name)))
   const listOf = isOn => Object.keys(examples).filter((_, i) => Boolean(answers[i]) === isOn)
   const remedy = 'to keep them, set `history` in an [[application]] on the server'
   const on = listOf(true).length && `on for ${listOf(true).join(', ')}`
   const off = listOf(false).length && `off for ${listOf(false).join(', ')}`
-  return [on, off && `${off}, whose events last a few hours: ${remedy}`].filter(Boolean).join('; ')
+  const effect = listOf(false).includes('messenger') ? ', and the messenger does not work' : ''
+  return [on, off && `${off}, so events last a few hours${effect}: ${remedy}`]
+    .filter(Boolean)
+    .join('; ')
 }
 
 /** @param {string} cluster */

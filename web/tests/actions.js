@@ -8,6 +8,7 @@ export function makeActions(findPage) {
   return {
     text: () => findPage()?.body?.innerText ?? '',
     has: ({ selector }) => find(selector) !== null,
+    property: ({ selector, name }) => find(selector)?.[name] ?? find(selector)?.dataset[name] ?? '',
     handles: ({ selector, event }) => Boolean(find(selector)?.[`on${event}`]),
     change({ selector, text }) {
       find(selector).value = text
@@ -57,9 +58,10 @@ export function makeActions(findPage) {
     },
     readPicked: async () => (await picked.getFile()).text(),
     /** Chooses a file, as with the browser's dialogue. */
-    choose({ selector, file, size }) {
+    choose({ selector, file, size, base64 }) {
       const files = new DataTransfer()
-      files.items.add(new File([new Uint8Array(size).fill(7)], file))
+      const bytes = base64 && Uint8Array.from(atob(base64), letter => letter.charCodeAt(0))
+      files.items.add(new File([bytes ?? new Uint8Array(size).fill(7)], file))
       find(selector).files = files.files
       find(selector).dispatchEvent(new Event('change'))
     }
