@@ -91,6 +91,7 @@ export function readRules({ presence, sessionsOnly, writer }) {
 /**
  * @param {Subcluster} room  which is joined already
  * @param {Pick<Subcluster, 'ordered' | 'packer'>} wanted
+ * @internal
  */
 export function checkSameOptions(room, wanted) {
   /** @param {typeof wanted} each */

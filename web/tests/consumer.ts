@@ -29,12 +29,12 @@ declare function listMembers<T>(members: Record<Exclude<keyof T, Common>, 1>): v
 listMembers<Network>({
     ...{ clusterId: 1, peerId: 1, publicKey: 1, signingKeys: 1, subcluster: 1, subclusters: 1 },
     ...{ close: 1, counters: 1, info: 1, isReady: 1, online: 1, ready: 1, transport: 1 },
-    forget: 1
+    ...{ forget: 1, inbox: 1 }
 })
 listMembers<Subcluster>({
     ...{ id: 1, network: 1, peers: 1, emit: 1, stream: 1, startServer: 1, leave: 1 },
     ...{ history: 1, hasHistory: 1, synced: 1, older: 1, ordered: 1 },
-    ...{ allowsSnapshots: 1, snapshot: 1, find: 1 }
+    ...{ allowsSnapshots: 1, snapshot: 1, find: 1, erase: 1, owner: 1, isOwner: 1 }
 })
 listMembers<Peer>({
     ...{ peerId: 1, publicKey: 1, capabilities: 1, reliable: 1, subcluster: 1 },

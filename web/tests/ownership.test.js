@@ -3,9 +3,11 @@
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { mock, test } from 'node:test'
+import { Budget } from '../src/base/budget.js'
 import { Clock } from '../src/base/clock.js'
 import { concat, fromHex, toBytes, toHex, toText } from '../src/base/bytes.js'
 import { BEST_EFFORT } from '../src/core/membership.js'
+import { History } from '../src/delivery/history.js'
 import { readRecord, writeOpen } from '../src/wire/logwire.js'
 import { INBOX_KEY } from '../src/wire/ownership.js'
 import { encode } from '../src/wire/packet.js'
@@ -70,6 +72,34 @@ test("an owner who publishes chosen bytes does not sign an owner's proof", async
   const [{ sig }] = new Packer(cluster, stranger, owner, new Clock()).pack('note', chosen)
 
   assert.notEqual(toHex(sig), proof)
+})
+
+test('a thousand rooms keep to their common memory', () => {
+  const budget = new Budget(1_000_000)
+  const rooms = Array.from({ length: 1000 }, () => new History())
+  for (const room of rooms) room.share(budget)
+
+  const totals = rooms.slice(0, 50).map(room => {
+    room.add(new Uint8Array(100_000))
+    return rooms.reduce((sum, { bytes }) => sum + bytes, 0)
+  })
+
+  assert.ok(Math.max(...totals) <= budget.bytes)
+})
+
+test('a hosted application is refused every restriction', async t => {
+  let host
+  globalThis.parent = { postMessage: (_, __, [port]) => (host = port) }
+  const hosted = await import('../src/hosted.js')
+  t.after(() => host.close())
+  host.onmessage = ({ data: { number } }) => host.postMessage({ number, result: {} })
+  const net = await hosted.network({ clusterId: cluster })
+  const refusal = { name: 'PlatformError' }
+
+  await assert.rejects(net.subcluster({ key, presence: false }), refusal)
+  await assert.rejects(net.subcluster({ sharedKey: key, writer: owner.publicKey }), refusal)
+  await assert.rejects(net.subcluster({ key, sessionsOnly: true }), refusal)
+  await assert.rejects(net.inbox(owner.publicKey), refusal)
 })
 
 /** Two members at a service without gossip, each in one more room with these options. */

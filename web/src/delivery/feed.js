@@ -93,7 +93,7 @@ export class Feed {
   start(latest) {
     const { memory, room } = this
     for (const table of this.idTables) memory.ids.users.add(table)
-    memory.ids.enforce()
+    memory.ids.enforce(this.inbox.ledger.bytes)
     room.kept.share(memory.events)
     for (const packets of this.outbox.eventsOf(room.id)) this.keepOwn(packets)
     this.log.watchers.add(this.followLog)

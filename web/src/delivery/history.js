@@ -46,7 +46,7 @@ export class History {
     this.messages.set(id, message)
     this.bytes += message.length + OVERHEAD_BYTES
     if (this.messages.size > EVENTS_MAX) this.shrink()
-    this.budget.enforce()
+    this.budget.enforce(message.length + OVERHEAD_BYTES)
     return true
   }
 
