@@ -1,10 +1,13 @@
-"""The hello world of the protocol's draft, line for line. Run it twice.
+"""The hello world of the protocol's draft, with a random key. Run it twice.
 
 python examples/hello.py HOST:PORT HOST:PORT
+
+The first run prints the ROOM_KEY to set for the second.
 """
 
 import asyncio
 import contextlib
+import os
 import sys
 
 from srpnode import Encryption, network
@@ -18,7 +21,10 @@ async def main(peers: list[str]) -> None:
         peer_id=peer_id, cluster_id=cluster_id, signing_keys=signing_keys, peers=peers
     )
 
-    shared_key = Encryption.create_shared_key("greetings")
+    if not (secret := os.environ.get("ROOM_KEY")):
+        secret = Encryption.create_id()
+        print(f"ROOM_KEY={secret}", flush=True)
+    shared_key = Encryption.create_shared_key(secret)
     greetings = await socket.subcluster(shared_key=shared_key)
 
     # A published message on this subcluster has arrived!

@@ -29,6 +29,7 @@ DOCUMENTS = {
     if path.name != "CHANGELOG.md"
 }
 ENTRIES = "[/* the output of `srpnode info --json` */]"  # in the program of docs/javascript.md
+SECRET = "/* the room's secret, as a string */"  # in the same program
 PYTHON_IN_LOBBY = [sys.executable, "-", "lobby"]
 URL = "http://127.0.0.1:3516"
 FOLDERS = [ROOT / name for name in (".", "tests", "srpnode", "srpnode/peer", "web")]
@@ -125,7 +126,7 @@ def running(command: list[str], document: str, nodes: str, own: object) -> Itera
     ) as process:
         assert process.stdin
         assert process.stdout
-        process.stdin.write(found[1].replace(nodes, json.dumps(own)))
+        process.stdin.write(found[1].replace(nodes, json.dumps(own)).replace(SECRET, "'lobby'"))
         process.stdin.close()
         yield process.stdout
         process.terminate()
@@ -147,7 +148,7 @@ def test_the_programs_of_the_manual_hear_each_other(node: Node) -> None:
 def test_the_readme_client_and_the_commands_share_a_room_with_history():
     with Site("[[application]]", 'name = "hello"', 'history = "7d"', gateway=False) as site:
         listen, publish = (
-            shlex.split(line.replace(URL, site.url))[1:]
+            shlex.split(line.replace(URL, site.url).replace("$ROOM_KEY", "lobby"))[1:]
             for line in find_commands(DOCUMENTS["docs/tutorial.md"].split("from a terminal\n")[1])
         )
         srpnode(*publish, check=True)

@@ -75,8 +75,13 @@ def peers(node: Introducer) -> list[str]:
     return [entry.endpoint for entry in node.entries]
 
 
-def test_hello_greets_the_other_program(programs: list[Program], peers: list[str]) -> None:
-    programs += [Program("hello.py", *peers) for _ in range(2)]
+def test_hello_greets_the_other_program(
+    programs: list[Program], peers: list[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    programs.append(Program("hello.py", *peers))
+    eventually(lambda: programs[0].said, "a key", DEADLINE_S)
+    monkeypatch.setenv(*programs[0].said[0].split("="))
+    programs.append(Program("hello.py", *peers))
     for program in programs:
         program.says("{'language': 'english'}")
 
