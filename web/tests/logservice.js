@@ -16,6 +16,7 @@ export class LogService {
   isFull = false
   sentBytes = 0
   dropped = 0 // records that snapshots have replaced
+  hole = 0 // the position of a record that the disk has lost
   quotaBytes = Infinity
   allowsSnapshots = true
   tellsTime = true
@@ -102,9 +103,11 @@ export class LogService {
     },
     read: ({ after, limit = wire.PAGE_RECORDS_MAX }) => {
       const [floor, start] = [this.records.length - this.retained.length, wire.positionOf(after)]
-      const rest = this.records.slice(Math.max(floor, start))
-      const gap = Boolean(after) && start < floor
-      return { ...this.page(rest.slice(0, limit)), more: rest.length > limit, gap }
+      const first = Math.max(floor, start) + 1
+      const rest = this.records.slice(first === this.hole ? first : first - 1)
+      const found = rest.slice(0, first < this.hole ? Math.min(limit, this.hole - first) : limit)
+      const gap = (Boolean(after) && start < floor) || first === this.hole
+      return { ...this.page(found), more: rest.length > found.length, gap }
     },
     snapshot: (header, ...rest) =>
       this.operations.append({ ...header, mark: !header.partial }, ...rest),

@@ -42,11 +42,13 @@ export async function findPrefix(archive, end, bytesMax) {
   return gap ? NO_PREFIX : prefix
 }
 
-/** @param {Archive} archive */
+/**
+ * A gap skips only records that are gone, so it hides no event of the application.
+ * @param {Archive} archive
+ */
 async function* listRecords(archive) {
   for (let page; page?.more !== false;) {
     page = await archive.page({ op: 'read', after: page?.cursor })
-    if (page.gap) return
     yield* page.records
   }
 }
