@@ -42,6 +42,7 @@ KINDS = {
     "history_clock": (WARNING, "correct the clock; if it is right, this ends within a week"),
     "history_damaged": (WARNING, "check the disk; readers get #gap for that record"),
     "history_bypassed": (WARNING, "give every writer this server's URL, and version 0.3 or later"),
+    "history_uncached": (WARNING, "give every client history, then set gossip = false"),
     "peer_silent": (WARNING, "check its [[peer]] entry, that it runs, and both firewalls"),
     "peer_wrong_id": (WARNING, "compare peer_id with `srpnode info` on that server"),
     "peer_unlisted": (WARNING, "give all servers the same [[peer]] list and federation secret"),

@@ -47,6 +47,9 @@ def conditions(status: Figures) -> Iterator[tuple[str, str]]:
             yield "history_low", f"{name} uses more than {LOW_PERCENT} % of history_bytes"
         if room := usage.get("bypassed_room"):
             yield "history_bypassed", f"members of {name} got events that room {room} did not store"
+        if room := usage.get("uncached_room"):
+            text = f"clients without history cannot load the large document {room} of {name}"
+            yield "history_uncached", text
         yield from _limits(name, usage)
         yield from _losses(name, usage)
     for problem in figures.get("crowded", ()):

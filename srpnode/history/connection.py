@@ -119,16 +119,23 @@ class Connection:
             if request.room in self._rooms:
                 del self._rights[request.room]
                 await self._store.release(self._rooms.pop(request.room), self._source)
-        elif request.op != "ping" or request.bypassed:
+        elif request.op != "ping" or request.bypassed or request.uncached:
             if request.room not in self._rooms:
                 raise LogError("closed", "open the room first")
             self._rights[request.room].check(request)
             if request.op == "ping":
-                self._store.count_bypassed(Room(self.cluster, request.room), request.bypassed)
+                self._take_report(request)
             elif request.op != "append" or self._assemble(request):
                 await self._start(request, self._rooms[request.room])
                 return None
         return EMPTY
+
+    def _take_report(self, request: Request) -> None:
+        room = Room(self.cluster, request.room)
+        if request.bypassed:
+            self._store.count_bypassed(room, request.bypassed)
+        if request.uncached:
+            self._store.quota_of(self.cluster).uncached = room.id.hex(), time.monotonic()
 
     async def _hello(self, request: Request) -> Page:
         if self.cluster not in (b"", request.cluster):

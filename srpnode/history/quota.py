@@ -53,6 +53,7 @@ class Quota:
         self.is_prepared = False  # in the engine, which has reported stored_bytes
         self.stored_bytes = 0
         self.bypassed = "", 0.0  # the last room whose events missed the log, and when
+        self.uncached = "", 0.0  # the same for a document that the caches of nodes lack
         self.damaged = "", 0.0  # the same for a record that failed its hash
         self.crowded_rooms: dict[bytes, Crowding] = {}  # the store keeps their sizes current
         self._crowded_sources: dict[bytes, Crowding] = {}

@@ -51,6 +51,7 @@ class Request:
     offset: int = 0
     follows: int = 0
     bypassed: int = 0
+    uncached: bool = False
     mark: bool = False
     wait: bool = False
     partial: bool = False
@@ -96,7 +97,7 @@ def _convert(key: str, value: Any) -> object:
         is_valid = len(value) == HEX_BYTES[key]
     elif key in ("after", "before", "cursor", "replaces"):
         is_valid = logwire.position(value) >= 0
-    elif key in ("mark", "wait", "partial"):
+    elif key in ("mark", "wait", "partial", "uncached"):
         is_valid = isinstance(value, bool)
     elif key in ("limit", "size", "offset", "follows", "bypassed"):
         is_valid = type(value) is int and value >= 0

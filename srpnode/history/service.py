@@ -28,7 +28,7 @@ CANCEL_S = 0.1
 TRIM_S = 60.0
 START_S = 3.0  # the other routes wait no longer for the engine
 WRITE_ERROR_S = 60.0  # how long a failed append shows in the status
-BYPASSED_S = 3_600.0  # the same for events that missed the log
+BYPASSED_S = 3_600.0  # the same for events that missed the log or the caches
 DAMAGED_S = 86_400.0  # and for a damaged record
 CROWDED_S = 300.0  # and for a source near its share of a budget
 LOSS_S = 86_400.0  # and for a log that went backwards
@@ -118,6 +118,7 @@ class History:
                     "max_bytes": quota.application.history_bytes,
                     "retention_s": quota.retention_s,
                     "bypassed_room": _if_recent(quota.bypassed, BYPASSED_S),
+                    "uncached_room": _if_recent(quota.uncached, BYPASSED_S),
                     "damaged_room": _if_recent(quota.damaged, DAMAGED_S),
                     "crowded": list(self._describe_crowded(quota)),
                     **self._retention.status(cluster),

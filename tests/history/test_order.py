@@ -121,3 +121,13 @@ async def test_a_member_reports_bypassed_events_to_the_operator(sqlite):
     conditions = dict(history.conditions({"http": {"history": status}}))
     assert status["events"]["bypassed"] == 3
     assert room.id.hex() in conditions["history_bypassed"]
+    assert "history_uncached" not in conditions
+
+
+@staged
+async def test_a_member_reports_an_uncached_document_to_the_operator(sqlite):
+    room = await sqlite.room()
+    await room.ask("ping", uncached=True)
+    conditions = dict(history.conditions({"http": {"history": sqlite.service.status()}}))
+    assert room.id.hex() in conditions["history_uncached"]
+    assert "history_bypassed" not in conditions

@@ -266,3 +266,33 @@ test('a provider that ends while it reads the log replaces no edit', async t => 
   leaver.host.crash()
   assert.equal((await readLate(lab)).slice(0, 7), 'saved19')
 })
+
+test('compaction passes a record that the disk has lost', async t => {
+  const lab = startLab(t, { history: Infinity })
+  const editor = await load(lab)
+  await rewrite(lab, editor, 3)
+  lab.log.hole = 1
+
+  await rewrite(lab, editor, 20)
+
+  assert.ok(lab.log.dropped > 3)
+  editor.host.crash()
+  assert.equal(await readLate(lab), `${editor.text}`)
+})
+
+test('with gossip, provider and operator learn of a document too large for caches', async t => {
+  const lab = startLab(t, { history: Infinity })
+  const first = await load(lab)
+  first.text.insert(0, 'x'.repeat(260_000))
+  await lab.wait(first.provider.flush())
+  first.host.crash()
+  const reports = []
+  lab.log.wantsGossip = true
+  lab.log.operations.ping = ({ room, uncached }) => void (uncached && reports.push(room))
+
+  const { provider, warnings } = await load(lab)
+  await lab.pass(10_000)
+
+  assert.ok(warnings.includes('not_cached'))
+  assert.deepEqual(reports, [provider.room.id])
+})

@@ -309,8 +309,9 @@ export class Saver {
     server.cache.refresh()
     if (server.cache.replica.covers(version)) return
     const missing = server.cache.replica.findMissing(doc)
-    if (missing.length > GOSSIP_BYTES_MAX) tasks.warn('not_cached', NOT_CACHED)
-    else await server.publish(BATCH, missing)
+    if (missing.length <= GOSSIP_BYTES_MAX) return server.publish(BATCH, missing)
+    tasks.warn('not_cached', NOT_CACHED)
+    await server.log.feed.archive.request({ op: 'ping', uncached: true }) // for the operator
   }
 
   /**
