@@ -19,6 +19,7 @@ from srpnode.history.batches import Batch, Link
 from srpnode.history.broker import PATIENCE_S, Broker, Message
 from srpnode.history.capacity import Capacity
 from srpnode.history.engine import (
+    SKEW_MS,
     STALE,
     START,
     Append,
@@ -84,6 +85,7 @@ class JetStreamEngine:
             with suppress(EngineError):  # this room's stream may still work
                 await self.usage()
         self._capacity.require_space()
+        appends = [_correct_time(each, self._streams.now_ms()) for each in appends]
         tokens: dict[bytes, bytes] = {}
         deadline_s = time.monotonic() + PATIENCE_S
         guess = await self._recall(room)
@@ -348,6 +350,13 @@ class JetStreamEngine:
         while self._cache_bytes > CACHE_BYTES:
             self._cache_bytes -= self._cache.popitem(last=False)[1][1]
         return batch
+
+
+def _correct_time(append: Append, now_ms: int) -> Append:
+    """Other services would take the records of one whose clock is behind for expired."""
+    if append.keeps_time or append.record.time_ms >= now_ms - SKEW_MS:
+        return append
+    return append._replace(record=append.record._replace(time_ms=now_ms))
 
 
 def _to_bounds(floor: Link, head: Batch | None) -> Bounds:

@@ -59,6 +59,11 @@ class Streams:
         self._broker = broker
         self._replicas = replicas
         self._leaders: list[str] = []
+        self._clock_s: float | None = None  # the latest clock of NATS, less our monotonic one
+
+    def now_ms(self) -> int:
+        """The time of day in NATS, as of the last inspect(). 0 before NATS 2.10."""
+        return 0 if self._clock_s is None else int(1000 * (self._clock_s + time.monotonic()))
 
     async def create(self, cluster: bytes) -> None:
         await asyncio.gather(*(self._create(cluster, each) for each in (*range(SHARDS), FLOORS)))
@@ -72,6 +77,8 @@ class Streams:
         if leaders != self._leaders:  # notices get lost in a failover
             self._leaders = leaders
             await self._broker.notify_all()
+        if times := [datetime.fromisoformat(info["ts"]) for info in infos if "ts" in info]:
+            self._clock_s = max(times).timestamp() - time.monotonic()
         sizes: Counter[bytes] = Counter()
         offline = set()
         for name, info in zip(names, infos, strict=True):

@@ -7,7 +7,7 @@ from srpnode.config.applications import retention_s
 from srpnode.config.load import load
 from srpnode.history.pace import GRACE_S, Pace
 from tests.history.machines import DAY_S, clock, machine, new_machine
-from tests.history.stage import Stage, refusal, staged, until
+from tests.history.stage import Stage, next_ms, refusal, staged, until
 
 __all__ = ["clock", "machine", "new_machine"]
 
@@ -153,3 +153,13 @@ async def test_an_address_near_its_share_of_open_rooms_is_named(machine, monkeyp
     monkeypatch.setattr("srpnode.history.store.OPEN_ROOMS", 8)
     await (await machine.join()).client.open("another")
     assert machine.conditions()["history_busy"].startswith("address 192.0.2.1 uses")
+
+
+@pytest.mark.parametrize("new_machine", ["nats"], indirect=True)
+@staged
+async def test_a_new_service_whose_clock_is_behind_loses_nothing_to_another(machine, clock):
+    clock.error_s = -YEAR_S
+    room = await machine.join()
+    records, _ = await room.fill(2)
+    await machine.trim(room, await next_ms() - 7_000 * DAY_S)
+    assert await room.read_all() == records
