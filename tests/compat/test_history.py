@@ -55,6 +55,7 @@ def test_every_member_gets_each_committed_event_once(drivers, server, gossip):
         for name, member in members.items():
             others = [text for text in everything if text not in written[name]]
             assert hear_all(member, others) == others, name
+            assert all(verified and author for verified, author, _ in member.origins()), name
         for name, driver in drivers.items():
             assert hear_all(room.join(driver), everything) == everything, name
             assert driver.errors() == []

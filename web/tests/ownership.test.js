@@ -174,3 +174,18 @@ test('with sessionsOnly, a member that looks like an older peer gets and sends n
   assert.deepEqual([heard, room.peers.size, b.net.counters.drop_sessionless], [[], 0, 1])
   await assert.rejects(b.net.subcluster({ key }), /sessionsOnly: true/)
 })
+
+test('an event waits only briefly for a silent log, and flush() waits for the event', async () => {
+  const lab = new Lab()
+  const [a, b] = await lab.gather({}, {})
+  const prepare = net => net.log.use(null, () => {})
+  const { net, room } = await lab.join({ prepare })
+
+  const emitting = room.emit('news', SECRET)
+  let isFlushed = false
+  net.flush(Infinity).then(() => (isFlushed = true))
+
+  await lab.wait(emitting, 2500)
+  await lab.expect(() => a.heard.length && b.heard.length)
+  assert.equal(isFlushed, false)
+})
