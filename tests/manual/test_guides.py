@@ -17,6 +17,7 @@ from tests.peer.conftest import asynchronous, eventually
 
 pytestmark = pytest.mark.end_to_end
 
+REQUESTS = "Request and response"
 KEY = Encryption.create_shared_key("room")
 CALLER = """
 import { network, Encryption } from 'srpnode'
@@ -34,7 +35,7 @@ async def add(_peer, numbers):
 
 @asynchronous
 async def test_a_request_gets_its_response_or_the_documented_error():
-    guide = define("docs/requests.md")
+    guide = define("docs/streams.md", REQUESTS)
     async with private_node() as node:
         guide["serve"](await (await node.network()).subcluster(KEY), "sum", add)
         server = await (await (await node.network()).subcluster(KEY)).once("#join")
@@ -49,10 +50,10 @@ async def test_a_request_gets_its_response_or_the_documented_error():
 
 @asynchronous
 async def test_node_js_calls_the_python_server():
-    (call,) = blocks("docs/requests.md", "js")
+    (call,) = blocks("docs/streams.md", "js", REQUESTS)
     async with private_node() as node:
         service = await node.network()
-        define("docs/requests.md")["serve"](await service.subcluster(KEY), "sum", add)
+        define("docs/streams.md", REQUESTS)["serve"](await service.subcluster(KEY), "sum", add)
         arguments = json.dumps([node.peers, list(service.public_key)])
         words = ("--input-type=module", "-e", CALLER + call, arguments)
         caller = await asyncio.create_subprocess_exec(
@@ -66,7 +67,7 @@ def federate(nodes, secret):
     secret.touch(0o600)
     secret.write_text("5e" * 32)
     ports = iter(node.ports[0] for node in nodes)
-    (text,) = blocks("docs/growing.md", "toml")
+    (text,) = blocks("docs/federation.md", "toml")
     text = re.sub(r'"node\d?\.example\.org"', lambda _: f'"127.0.0.1"\nport = {next(ports)}', text)
     for node in nodes:
         node.write("[access]", "require_token = true")
