@@ -8,11 +8,11 @@ from srpnode.core.tokens import EXPLANATIONS
 
 
 class KeyLengthError(ValueError):
-    """A key or an id has the wrong length."""
+    """A key or an ID has the wrong type or length."""
 
 
 class NetworkError(Exception):
-    """The network or the caller must change something."""
+    """Base class of connection and delivery errors."""
 
 
 class NoPeersError(NetworkError, ValueError):
