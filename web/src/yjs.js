@@ -51,6 +51,10 @@ export class SrpProvider {
   lastErrors = []
   /** @internal @type {Set<string>} */
   warnings = new Set()
+  /** @internal */
+  connects = 0
+  /** @internal */
+  isOvertaken = false // a callback is running that was chained before the latest connect()
 
   /**
    * @param {string} roomName
@@ -96,15 +100,36 @@ export class SrpProvider {
 
   /**
    * Joins the room. The constructor calls it, unless the option `connect` is false.
-   *
-   * With that option it returns nothing, as in y-websocket. Given a promise, Lexical puts off its
-   * disconnect() until after its next connect(), and stays offline.
    * @returns {Promise<void>}
    */
   connect() {
     this.shouldConnect = true
+    this.connects++
     const joining = this.join()
-    return this.options.connect === false ? undefined : joining
+    return this.options.connect === false ? this.keepOrder(joining) : joining
+  }
+
+  /**
+   * When React repeats an effect, Lexical calls `joining.then(disconnect)` and then connect().
+   * That disconnect() runs last, but must not undo the later connect().
+   * @param {Promise<void>} joining
+   * @internal
+   */
+  keepOrder(joining) {
+    const then = joining.then.bind(joining)
+    joining.then = (joined, failed) => {
+      const { connects } = this
+      const run = () => {
+        this.isOvertaken = connects !== this.connects
+        try {
+          return joined?.()
+        } finally {
+          this.isOvertaken = false
+        }
+      }
+      return then(run, failed)
+    }
+    return joining
   }
 
   /** @internal */
@@ -166,13 +191,18 @@ export class SrpProvider {
     })
     this.binding.tasks.listen(room, '#closed', () => {
       if (!this.saved) this.report(closed())
-      return this.disconnect()
+      return this.leave()
     })
     this.binding.start()
   }
 
   /** Publishes the remaining changes and leaves the room. */
   disconnect() {
+    return this.isOvertaken ? Promise.resolve() : this.leave()
+  }
+
+  /** @internal */
+  leave() {
     this.shouldConnect = false
     this.binding?.saver.publishBatch() // the caller may close a shared network next
     return this.inTurn(async () => {
@@ -188,7 +218,7 @@ export class SrpProvider {
 
   async destroy() {
     this.doc.off('destroy', this.destroy)
-    await this.disconnect()
+    await this.leave()
     this.doc.off('update', this.noteUpdate)
     if (!this.options.awareness) this.awareness.destroy()
     this.listeners = []

@@ -427,11 +427,23 @@ test('the options and events of y-websocket work', async t => {
   await lab.pass(2000)
   assert.deepEqual([provider.room, provider.shouldConnect, heard], [null, false, []])
 
-  assert.equal(provider.connect(), undefined)
+  assert.ok(await lab.wait(provider.connect().then(() => provider.room)))
   await lab.expect(() => provider.synced && provider.wsconnected)
   await lab.wait(provider.disconnect())
 
   assert.deepEqual(heard, ['connected', true, 'disconnected', false])
+})
+
+test('a disconnect that is chained to connect() yields only to a later connect()', async t => {
+  const lab = startLab(t, { history: Infinity })
+  const { provider } = await open(lab, { connect: false })
+
+  provider.connect().then(() => provider.disconnect())
+  const joining = provider.connect()
+  await lab.expect(() => provider.synced)
+  await lab.wait(joining.then(() => provider.disconnect()))
+
+  assert.deepEqual([provider.connected, provider.room], [false, null])
 })
 
 for (const [password, expected] of [
