@@ -99,13 +99,15 @@ def test_a_restarted_reader_continues_and_can_page_back(room, state):
     assert reader.older(count=5) == ["one", "two"]
 
 
-def test_the_cursor_passes_only_what_an_iterator_has_yielded(room, state):
+def test_the_cursor_passes_only_what_an_iterator_has_yielded(room, state, request):
+    """srpnode.js cannot tell whether a caller of next() has finished, so it repeats that event."""
+    first = 4 if request.node.callspec.params["driver"] == "python" else 3
     room.append(*numbers(10))
     reader = room.join(state=state, iterate=True)
     assert reader.take(count=4) == numbers(4)
     reader.close()
 
-    assert room.join(state=state).hear() == [*numbers(4, 10), "#synced"]
+    assert room.join(state=state).hear() == [*numbers(first, 10), "#synced"]
 
 
 @pytest.mark.parametrize("latest", [0, 3])
