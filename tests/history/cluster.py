@@ -53,8 +53,10 @@ class Cluster:
 
     def __enter__(self):
         try:
+            # New 2.10 servers that start at once sometimes never receive each other's votes.
             for index in range(len(self.ports)):
                 self.start(index)
+                self._wait(lambda i=index: self.report(i, "routez").get("num_routes", -1) >= i)
             self.wait_ready()
         except BaseException:
             self.__exit__()
@@ -83,8 +85,12 @@ class Cluster:
         self.processes[index].send_signal(signal.SIGCONT)
 
     def wait_ready(self):
+        running = self.processes
+        self._wait(lambda: all(self.report(i, "healthz").get("status") == "ok" for i in running))
+
+    def _wait(self, is_done):
         deadline_s = time.monotonic() + 90
-        while not all(self.report(i, "healthz").get("status") == "ok" for i in self.processes):
+        while not is_done():
             assert time.monotonic() < deadline_s, (self.directory / "0.log").read_text()
             time.sleep(0.1)
 
