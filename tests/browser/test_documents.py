@@ -9,6 +9,7 @@ from urllib.parse import urlencode
 
 import pytest
 
+from srpnode import Encryption
 from tests.browser.internet import CLUSTER, Internet
 from tests.browser.pages import PORT, Handler
 from tests.browser.test_visits import leave, sees, visit
@@ -295,7 +296,8 @@ def test_a_latecomer_has_all_that_was_shown_as_saved(internet, pages, title):
     terminal.close()
 
     # A purge removes records as the end of their retention does.
-    internet.server.run("history", "purge", "--application", "a3")
+    cluster = Encryption.create_cluster_id(TIGHT).hex()
+    internet.server.run("history", "purge", "--application", cluster)
     latecomer = open_editor(pages[1])
     assert (latecomer.load(), latecomer.do("look")["expired"]) == ("", True)
     latecomer.do("close")
