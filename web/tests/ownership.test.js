@@ -55,6 +55,16 @@ for (const { name, room, author, value, bytes } of vectors.records) {
   })
 }
 
+test("a feed drops its owner's event from the ordinary room of the same key", async () => {
+  const feed = await packerOf('writer')
+  const ordinary = new Packer(cluster, feed.sealer.keys, owner, new Clock())
+  const record = packer => packer.packOwn('note', 'text', { clock: 1 }).packets
+
+  assert.equal(String(feed.openRecord(record(feed))), 'text')
+  assert.equal(feed.openRecord(record(ordinary)), null)
+  assert.equal(ordinary.openRecord(record(feed)), null)
+})
+
 test('only its recipient opens a sealed box', async () => {
   const box = await Encryption.seal('news', owner.publicKey)
 

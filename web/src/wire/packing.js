@@ -170,6 +170,8 @@ export class Packer {
   openRecord(packets) {
     const [first] = packets
     if (first?.type !== PUBLISH || !isEqual(first.clusterId, this.clusterId)) return null
+    // Rooms with different owners, or with none, can share a key.
+    if (!isEqual(first.subclusterId, this.subclusterId)) return null
     const sealed = sealedOf(packets)
     const digest = sha256(sealed)
     const isCovered =
