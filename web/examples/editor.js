@@ -4,7 +4,7 @@ import { standardKeymap } from '@codemirror/commands'
 import { EditorState } from '@codemirror/state'
 import { EditorView, keymap, placeholder } from '@codemirror/view'
 import { Encryption } from 'srpnode'
-import { SrpProvider } from 'srpnode/yjs'
+import { ProtectedProvider, SrpProvider } from 'srpnode/yjs'
 import { yCollab, yUndoManagerKeymap } from 'y-codemirror.next'
 import * as Y from 'yjs'
 import { fromHex, toHex } from '../src/base/bytes.js'
@@ -40,7 +40,8 @@ async function findDocument() {
 
 const { title = 'editor', ...access } = await findDocument()
 const doc = new Y.Doc()
-const provider = new SrpProvider(title, doc, { peers, ...access, state: 'srpnode editor' })
+const Provider = access.writer ? ProtectedProvider : SrpProvider
+const provider = new Provider(title, doc, { peers, ...access, state: 'srpnode editor' })
 const { awareness } = provider
 const hue = doc.clientID % 360
 

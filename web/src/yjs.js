@@ -16,14 +16,17 @@ const GUESSABLE =
   "the password is missing or short, so the server's operator can guess the document's key: " +
   'give new documents a random one, such as `await Encryption.createId()`'
 
+const USE_PROTECTED =
+  'srpnode/yjs 0.3.0 would ignore `writer` and open an unprotected document: ' +
+  'use ProtectedProvider for SrpProvider, so that it throws instead'
+
 const closed = () =>
   new ClosedError("the provider's network or room was closed: destroy the provider first")
 
 /**
  * @typedef {object} OwnOptions
  * @property {string} [password]  part of the room key, along with the room name
- * @property {Uint8Array | import('srpnode').KeyPair} [writer]  editors pass this key pair, and
- *   readers its public key. It needs history
+ * @property {Uint8Array | import('srpnode').KeyPair} [writer]  see ProtectedProvider
  * @property {presence.Awareness} [awareness]
  * @property {boolean} [connect]  false: wait for connect()
  * @property {boolean} [disableBc]  true: reach other tabs only through the network
@@ -65,6 +68,7 @@ export class SrpProvider {
     this.roomName = roomName
     this.doc = doc
     this.options = options ?? {}
+    if (this.options.writer && !(this instanceof ProtectedProvider)) warnOnce(USE_PROTECTED)
     this.awareness = this.options.awareness ?? new presence.Awareness(doc)
     this.connected = false
     this.synced = false
@@ -345,5 +349,19 @@ export class SrpProvider {
         else this.emit('error', error)
       }
     }
+  }
+}
+
+/** A document that only the holders of one key pair edit. It needs history. */
+export class ProtectedProvider extends SrpProvider {
+  /**
+   * @param {string} roomName
+   * @param {import('yjs').Doc} doc
+   * @param {ProviderOptions & Required<Pick<OwnOptions, 'writer'>>} options  editors pass the key
+   *   pair as `writer`, and readers its public key
+   */
+  constructor(roomName, doc, options) {
+    if (!options?.writer) throw new TypeError("writer: pass the editors' key pair or public key")
+    super(roomName, doc, options)
   }
 }

@@ -2,7 +2,7 @@
 
 import { DeliveryError, compareMessages, network } from 'srpnode'
 import type { Message, Network, Options, Peer, Subcluster, Undelivered } from 'srpnode'
-import { SrpProvider } from 'srpnode/yjs'
+import { ProtectedProvider, SrpProvider } from 'srpnode/yjs'
 import { Doc } from 'yjs'
 
 const options: Options = {
@@ -20,6 +20,7 @@ net.on('#undelivered', undelivered => failed.push(undelivered))
 room.on('said', message => room.emit('said', { text: 'yes' }, { parent: message }))
 await peer.emit('cursor', [1, 2], { reliable: false })
 new SrpProvider('draft', new Doc(), { network: net }).on('status', ({ connected }) => !connected)
+new ProtectedProvider('draft', new Doc(), { network: net, writer: net.publicKey }).flush()
 for await (const message of room.events('said')) message.json()
 room.on('#path', moved => moved.path)
 

@@ -1,6 +1,6 @@
 /** Yjs providers in virtual time, on a network with 5 % loss. */
 
-import { SrpProvider } from 'srpnode/yjs'
+import { ProtectedProvider, SrpProvider } from 'srpnode/yjs'
 import * as Y from 'yjs'
 import { LogService } from './logservice.js'
 import { Lab } from './rooms.js'
@@ -25,7 +25,8 @@ export async function open(lab, { host, disk, skewMs = 0, doc = new Y.Doc(), ...
     host.room.leave()
     lab.log?.serve(host)
   }
-  const provider = new SrpProvider('draft', doc, { network: host.net, ...options })
+  const Provider = options.writer ? ProtectedProvider : SrpProvider
+  const provider = new Provider('draft', doc, { network: host.net, ...options })
   const [errors, warnings] = [[], []]
   provider.on('warning', ({ code }) => warnings.push(code))
   provider.on('error', error => errors.push(error))

@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { Encryption } from 'srpnode'
+import { ProtectedProvider, SrpProvider } from 'srpnode/yjs'
 import * as Y from 'yjs'
 import { concat } from '../src/base/bytes.js'
 import { load, open, startLab } from './editors.js'
@@ -67,4 +68,17 @@ test('a document with a writer does not open without history', async t => {
   const { errors } = await open(lab, { writer })
 
   await lab.expect(() => errors[0]?.code === 'no_history')
+})
+
+test('a forgotten writer is an error, and SrpProvider honours one with a warning', async t => {
+  const { lab, readers } = await start(t)
+  const options = { network: readers[0].host.net }
+  const warnings = () => console.warn.mock.calls.filter(call => /0\.3\.0/.test(call.arguments))
+
+  assert.throws(() => new ProtectedProvider('draft', new Y.Doc(), options), TypeError)
+  assert.equal(warnings().length, 0)
+  const provider = new SrpProvider('draft', new Y.Doc(), { ...options, writer: writer.publicKey })
+
+  await lab.expect(() => `${provider.doc.getText()}` === 'the text')
+  assert.equal(warnings().length, 1)
 })
