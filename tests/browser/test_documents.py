@@ -365,7 +365,10 @@ def test_the_messenger_reaches_an_offline_person_and_removes_it(
     sees(alice, "Erase")
 
     visit(bob, url, "bob")
-    sees(bob, "(2 unread)")
+    sees(bob, "invites you")
+    assert not bob.request("has", selector="#chats button")
+    press(bob, "invites you", "Accept")
+    assert "invites you" not in sees(bob, "(2 unread)")
     bob.request("click", selector="#chats button")
     assert "unread" not in sees(bob, "good <b>morning")
     assert not bob.request("has", selector="#talk img")
@@ -388,3 +391,9 @@ def test_the_messenger_reaches_an_offline_person_and_removes_it(
     assert "a secret" not in sees(bob, "You were removed")
     bob.request("click", selector="#leave")
     eventually(lambda: not bob.request("has", selector="#chats button"), "no conversation")
+
+    for _ in range(2):
+        alice.request("type", selector="#start input", text=link)
+    press(bob, "invites you", "Decline all 2")
+    assert "invites you" not in sees(bob, "your key is")
+    assert not bob.request("has", selector="#chats button")

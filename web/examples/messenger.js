@@ -1,6 +1,6 @@
 /**
  * A messenger. A person is a public key, and each conversation is a group (group.js).
- * Invitations arrive in our inbox, and move to a list that only we can read and write.
+ * Invitations arrive in our inbox. Accepted ones move to a list that only we can read and write.
  * A photo has a room of its own, so only those who look download it, and its author can erase it.
  */
 
@@ -53,6 +53,8 @@ const joined = new Map()
 const groups = new Map()
 /** @type {WeakMap<import('srpnode').Message, HTMLElement>} */
 const bubbles = new WeakMap()
+/** @type {(import('./group.js').Address & {cursor: string})[]} unanswered, oldest first */
+const invitations = []
 let current
 
 // --- conversations ---
@@ -87,14 +89,39 @@ list.on('#synced', showState)
 list.on('#error', showError)
 net.on('#offline', showError).on('#ready', showState)
 
-// Anybody can fill an inbox, so each letter is erased once its invitation is safe in the list.
-inbox.on('#message', async letter => {
+// Anybody can write to an inbox, so an invitation waits there and costs no room until it is accepted.
+inbox.on('#message', letter => {
   const { key } = read(letter)
-  if (isKey(key)) await list.emit('added', { admin: toHex(letter.author), key })
-  await list.flush()
-  await inbox.erase({ through: letter.cursor })
+  if (isKey(key)) invitations.push({ admin: toHex(letter.author), key, cursor: letter.cursor })
+  else if (!invitations.length) attempt(() => eraseLetters(letter.cursor))
+  drawInvitation()
 })
 inbox.on('#gap', () => {}).on('#error', () => {}) // another device has emptied it; the list reports
+
+/** An accepted invitation must first be safe in the list. */
+async function eraseLetters(through) {
+  await list.flush(Infinity)
+  await inbox.erase({ through })
+}
+
+async function answer(count, accepts) {
+  const { cursor, ...address } = invitations.splice(0, count).at(-1)
+  drawInvitation()
+  if (accepts) await list.emit('added', address)
+  await eraseLetters(cursor)
+}
+
+function drawInvitation() {
+  const [first, second] = invitations
+  $('invitations').hidden = !first
+  if (!first) return
+  const row = element('li', {}, `${first.admin.slice(0, 8)} invites you. `)
+  const offer = (text, count, accepts) => row.append(button(text, () => answer(count, accepts)))
+  offer('Accept', 1, true)
+  offer('Decline', 1, false)
+  if (second) offer(`Decline all ${invitations.length}`, invitations.length, false)
+  $('invitations').replaceChildren(row)
+}
 
 async function invite(group, person) {
   await group.invite(person)
