@@ -1,14 +1,16 @@
 """Rooms with an owner in srpnode.js, against the real service. The scenes are in web/tests."""
 
+import asyncio
 import os
 import re
 import subprocess
 
 import pytest
 
-from srpnode import mint
+from srpnode import Encryption, mint, network
 from tests import replay
 from tests.compat.release import WITH_HISTORY
+from tests.history.cluster import Cluster
 from tests.history.members import start_driver
 from tests.interop.waiting import DEADLINE_S
 from tests.lab.conftest import laboratory
@@ -41,7 +43,7 @@ await net.close(0)
 
 everywhere = pytest.mark.parametrize(
     ("driver", "server"),
-    [("node", "public"), ("node", "private"), ("chromium", "public")],
+    [("node", "public"), ("node", "private"), ("node", "nats"), ("chromium", "public")],
     indirect=["driver"],
 )
 
@@ -57,6 +59,14 @@ def private():
     with Site(PRIVATE, APPLICATIONS, gateway=False) as site:
         secret = (site.node.directory / "state/node.secret").read_text()
         yield {"url": site.url, "token": mint(secret, "user")}
+
+
+@pytest.fixture(scope="module")
+def nats():
+    with Cluster(1) as cluster:
+        engine = f'[history]\nengine = "{cluster.url}"\nreplicas = 1'
+        with Site(engine, APPLICATIONS, gateway=False) as site:
+            yield {"url": site.url}
 
 
 @pytest.fixture(scope="module")
@@ -98,6 +108,40 @@ def test_only_the_owner_reads_an_inbox_and_erases_no_unfinished_letter(driver, s
         "authors": True,
         "unfinished": ["long"],
     }
+
+
+@pytest.mark.parametrize("server", ["public", "nats"])
+def test_python_and_javascript_read_each_others_letters_and_feeds(
+    driver, server, request, tmp_path
+):
+    url, name = request.getfixturevalue(server)["url"], os.urandom(8).hex()
+    key, other = Encryption.create_shared_key(name), Encryption.create_key_pair(name * 2).public_key
+
+    async def exchange():
+        options = {"cluster_id": Encryption.create_cluster_id("chat"), "state": tmp_path}
+        async with asyncio.timeout(DEADLINE_S), await network(peers=url, **options) as net:
+            await (await net.inbox(other)).emit("post", "a letter".ljust(70_000))
+            await (await net.subcluster(key, writer=net.public_key)).emit("post", "news")
+            await net.flush()
+            await asyncio.to_thread(play, driver, "answer", url=url, key=name, seed=name * 2)
+            letter = await (await net.inbox(net.public_key)).once("post")
+            return letter, await (await net.subcluster(key, writer=other)).once("post")
+
+    answers = [(each.rstrip(), each.author, each.verified) for each in asyncio.run(exchange())]
+
+    assert answers == [(b"re: a letter", other, True), (b"re: news", other, True)]
+
+
+def test_a_released_provider_cannot_be_asked_for_a_protected_document():
+    WITH_HISTORY.require()
+    program = "import { ProtectedProvider } from 'srpnode/yjs'"
+    command = [node(), "--input-type=module", "-e", program]
+
+    done = subprocess.run(
+        command, cwd=WITH_HISTORY.web, capture_output=True, text=True, timeout=DEADLINE_S
+    )
+
+    assert "does not provide an export named 'ProtectedProvider'" in done.stderr
 
 
 @pytest.mark.parametrize(("application", "is_constant"), [("chat", True), ("gossip", False)])
@@ -151,6 +195,7 @@ const clusterId = await Encryption.createClusterId('chat')
 const keys = await Encryption.createKeyPair('{os.urandom(8).hex()}')
 const alice = Buffer.from(keys.publicKey).toString('hex')
 const start = signingKeys => network({{ clusterId, peers: '{public["url"]}', signingKeys }})
+const isFriend = key => key !== alice
 const show = lines => lines.length && process.exit(console.log(String(lines[0])))
 """
     programs = (

@@ -108,6 +108,18 @@ export function createScenes({ Encryption, network }) {
       }
     },
 
+    /** Reads the letter and the feed of a Python client, and answers in both ways. */
+    async answer({ start, key, seed }) {
+      const net = await start({ signingKeys: await Encryption.createKeyPair(seed) })
+      const inbox = await net.inbox(net.publicKey)
+      const letters = listen(inbox)
+      const [letter] = await letters.count(1)
+      const [{ author }] = letters.posts
+      const [news] = await listen(await net.subcluster({ key, writer: author })).count(1)
+      await post(await net.inbox(author), `re: ${letter}`.padEnd(LONG))
+      await post(await net.subcluster({ key, writer: net.publicKey }), `re: ${news}`)
+    },
+
     /** Whether `sig` is the constant, of a new client's first emit() that nobody has awaited. */
     async signatures({ start, key }) {
       const signingKeys = await Encryption.createKeyPair()
