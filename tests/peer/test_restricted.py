@@ -311,6 +311,22 @@ async def test_members_get_events_in_an_outage_but_never_a_gossiped_constant(wor
     assert {each.author for each in news} == {room.net.public_key}
 
 
+@simulated
+async def test_a_withheld_event_is_gossiped_when_the_server_wants_gossip(world, gossiped):
+    await world.configure(gossip=False)
+    room = await world.join()
+    await room.once("#synced")
+    world.is_down = True
+    world.cut()
+    (packet_id,) = await room.emit("news", READING)
+    await asyncio.sleep(5)
+    assert not gossiped
+    await world.configure(gossip=True)
+    world.is_down = False
+    await asyncio.sleep(20)
+    assert {codec.decode(each)["packet_id"] for each in gossiped} == {packet_id}
+
+
 @pytest.mark.parametrize("how", [{}, {"sessions_only": True}, {"writer": OWNER, "presence": True}])
 @simulated
 async def test_a_peer_that_seems_to_have_no_sessions(world, how, monkeypatch):

@@ -72,6 +72,7 @@ class Publisher:
         self._alarm = Alarm()
         self._blocked: list[deque[Entry]] = [deque(), deque()]  # not accepted yet, by is_large
         self._ungossiped = self._gossipable(monotonic())  # since when
+        self._withheld: dict[Entry, float] = {}  # from gossip, for their constant signature
         self._is_stalled = False  # an event has waited too long for the log
         self._terms_due_s = monotonic() + LOG_PATIENCE_S
         self._turn = asyncio.Lock()  # of the events that wait for the server's terms
@@ -282,6 +283,8 @@ class Publisher:
                 self._gossip.add(entry)
             elif not self._uses_log:
                 self._fail(entry, NEEDS_HISTORY, HistoryError(NEEDS_HISTORY, "no_history"))
+            elif not entry.replaces:
+                self._withheld[entry] = since_s
         return math.inf
 
     def _gossipable(self, since_s: float) -> OrderedDict[Entry, float]:
@@ -294,10 +297,13 @@ class Publisher:
 
     def _follow_log(self) -> None:
         if not self._uses_log:  # earlier receipts have confirmed nothing
-            self._ungossiped = self._gossipable(0.0)
+            self._ungossiped, self._withheld = self._gossipable(0.0), {}
             for entry in self.pending():
                 if entry.is_log_only and (error := self._log.obstacle(entry.rule)):
                     self._fail(entry, str(error), error)
+        elif self._log.wants_gossip:
+            self._ungossiped.update(self._withheld)
+            self._withheld.clear()
         self._start_gossip(monotonic())
         self._alarm.ring()
 
@@ -359,6 +365,7 @@ class Publisher:
     def _finish(self, entry: Entry) -> None:
         self.outbox.remove(entry)
         self._ungossiped.pop(entry, None)
+        self._withheld.pop(entry, None)
         if self._context.state:
             self._context.state.note_done(entry)
         self._alarm.ring()
