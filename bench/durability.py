@@ -143,7 +143,7 @@ async def measure(cluster: Cluster, options: argparse.Namespace) -> dict[str, st
 def run_here(options: argparse.Namespace) -> None:
     """One run, inside its namespaces."""
     shell("ip", "link", "set", "lo", "up")
-    cluster = Cluster(pooling=True)  # the default of NATS
+    cluster = Cluster()
     cluster.groups = {index: FIRST_GROUP + index for index in SERVERS}
     with ExitStack() as stack:
         for disk in (cluster.directory / str(index) for index in SERVERS):

@@ -21,14 +21,11 @@ BUILT = Path(__file__).parents[2] / "build/nats/usr/sbin"
 class Cluster:
     """Runs in a `with` statement. `url` is for history.engine; `settings` go to every server."""
 
-    def __init__(self, size=3, settings="", store_bytes=None, pooling=False):
+    def __init__(self, size=3, settings="", store_bytes=None):
         name = os.environ.get("SRPNODE_NATS", "nats-server")
         self._program = shutil.which(name, path=f"{BUILT}:/usr/sbin")
         if not self._program:
             pytest.skip("nats-server is missing: make nats")
-        # With pooled routes, busy 2.10 servers that start at once may never see each other online.
-        has_pools = b"v2.9." not in subprocess.check_output([self._program, "-v"])
-        pool = ", pool_size: -1" if has_pools and not pooling else ""
         self.directory = Path(tempfile.mkdtemp(prefix="nats-"))
         ports = free_ports(3 * size)
         self.ports, self.routes, self._monitors = ports[::3], ports[1::3], ports[2::3]
@@ -48,16 +45,15 @@ class Cluster:
             ]
             if size > 1:
                 route = f'"127.0.0.1:{self.routes[index]}"'
-                lines.append(f"cluster {{ name: test, listen: {route}, routes: {peers}{pool} }}")
+                lines.append(f"cluster {{ name: test, listen: {route}, routes: {peers} }}")
             (self.directory / f"{index}.conf").write_text("\n".join(lines))
 
     def __enter__(self):
         try:
-            # New 2.10 servers that start at once sometimes never receive each other's votes.
             for index in range(len(self.ports)):
                 self.start(index)
-                self._wait(lambda i=index: self.report(i, "routez").get("num_routes", -1) >= i)
             self.wait_ready()
+            self._wait(self.is_complete)
         except BaseException:
             self.__exit__()
             raise
@@ -71,7 +67,11 @@ class Cluster:
     def start(self, index):
         base = self.directory / str(index)
         command = [self._program, "-c", f"{base}.conf", "-l", f"{base}.log"]
-        self.processes[index] = subprocess.Popen(command, group=self.groups.get(index))
+        # On a busy machine, NATS 2.10.27 can lose a race between its threads at the start, and then
+        # never sends a Raft message. Benchmarks keep all threads.
+        threads = {"GOMAXPROCS": "1"} if "PYTEST_CURRENT_TEST" in os.environ else {}
+        group = self.groups.get(index)
+        self.processes[index] = subprocess.Popen(command, group=group, env=os.environ | threads)
 
     def kill(self, index):
         with self.processes.pop(index) as process:
@@ -87,6 +87,12 @@ class Cluster:
     def wait_ready(self):
         running = self.processes
         self._wait(lambda: all(self.report(i, "healthz").get("status") == "ok" for i in running))
+
+    def is_complete(self):
+        """A server reports itself healthy before the leader knows it and can place streams."""
+        size = len(self.ports)
+        groups = (self.report(index, "jsz").get("meta_cluster", {}) for index in range(size))
+        return any(len(group.get("replicas", ())) == size - 1 for group in groups)
 
     def _wait(self, is_done):
         deadline_s = time.monotonic() + 90
