@@ -77,8 +77,8 @@ def read_export(data: bytes) -> None:
         for message in data.split(SEPARATOR):
             file.write(archive.PREFIX.pack(len(message), zlib.crc32(message)) + message)
         with suppress(logwire.LogError):
-            offsets, clusters = archive._check(file)
-            assert len(clusters) <= len(offsets)
+            offsets = archive._check(file)
+            assert all(0 < offset < file.tell() for offset in offsets.values())
 
 
 def read_streams(data: bytes) -> None:
