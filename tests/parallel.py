@@ -19,6 +19,8 @@ CLONE_NEWNET = 0x40000000
 LOCKS = Path(__file__).parents[1] / "build" / "tests"
 # The tests of these folders mostly wait for timers and round trips.
 WAITING = {"daemon", "gateway", "hostile", "interop", "lab", "net", "peer"}
+# A test has started this process, and holds the machine's lock on its behalf.
+IS_NESTED = "PYTEST_CURRENT_TEST" in os.environ
 
 _own_networks: set[str] = set()
 
@@ -84,6 +86,8 @@ def machine(*, alone: bool) -> Iterator[None]:
     """
     LOCKS.mkdir(parents=True, exist_ok=True)
     with contextlib.ExitStack() as held:
-        with _locked("next.lock", fcntl.LOCK_EX):
-            held.enter_context(_locked("machine.lock", fcntl.LOCK_EX if alone else fcntl.LOCK_SH))
+        if not IS_NESTED:
+            how = fcntl.LOCK_EX if alone else fcntl.LOCK_SH
+            with _locked("next.lock", fcntl.LOCK_EX):
+                held.enter_context(_locked("machine.lock", how))
         yield
