@@ -6,6 +6,7 @@
 
 import { randomBytes, toHex } from '../base/bytes.js'
 import { ByteStream, awaitOpening, refused, unreachable } from '../base/bytestream.js'
+import { UnreachableError } from '../base/errors.js'
 import { eventIdOf } from '../base/events.js'
 import { Conduit, STREAM_SIGNAL } from './conduit.js'
 
@@ -137,7 +138,24 @@ export class NativeStreams {
       return null
     }
     this.distant.delete(peer)
-    return awaitOpening(channel, endMs - this.clock.now(), (resolve, reject) => {
+    const leftMs = endMs - this.clock.now()
+    try {
+      return await this.request(conduit, channel, name, hasFallback ? leftMs / 2 : leftMs)
+    } catch (error) {
+      if (!hasFallback || !(error instanceof UnreachableError)) throw error
+      return null // the channel has closed or stays silent, but the session may still work
+    }
+  }
+
+  /**
+   * @param {Conduit} conduit
+   * @param {RTCDataChannel} channel  open
+   * @param {string} name
+   * @param {number} timeoutMs
+   * @returns {Promise<ByteStream>}
+   */
+  request(conduit, channel, name, timeoutMs) {
+    return awaitOpening(channel, timeoutMs, (resolve, reject) => {
       conduit.track(channel, reason => reject(unreachable(reason)))
       channel.onmessage = ({ data }) =>
         data === ACCEPT ? resolve(this.start(conduit, channel)) : reject(refused(name))
