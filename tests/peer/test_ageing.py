@@ -54,6 +54,7 @@ async def test_a_gap_repeats_forgotten_events_only_from_an_unfinished_one(
 
     news = await rest(world)
     assert (news[0], news[-1]) == (unfinished or b"new", b"new")
+    assert world.clients[-1].counters()["drop_history_replay"] == (3 if unfinished else 15)
 
 
 @simulated

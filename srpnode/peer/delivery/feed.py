@@ -147,7 +147,9 @@ class Feed:
             await self._wait_for_space(message.event_id)
             trace = trace_of(message)
             room.packer.remember(message)
-            if not self._was_forgotten(record, trace):
+            if self._was_forgotten(record, trace):
+                self._log.counters["drop_history_replay"] += 1
+            else:
                 inbox.deliver_published(message)
             self._note_read(record, trace, ids_of(message), release)
             if room.is_ordered:
