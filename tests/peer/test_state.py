@@ -169,6 +169,8 @@ async def test_a_full_disk_refuses_an_event_and_keeps_the_others(tmp_path):
     [
         (lambda data: b"junk" + data[4:], "damaged"),
         (lambda data: data[: len(data) // 2], "damaged"),
+        (lambda data: data.replace(b"identity", b"identitx", 1), "damaged"),
+        (lambda data: b"identitx".join(data.rsplit(b"identity", 1)), "damaged"),
         ("UPDATE outbox SET value = substr(value, 1, 99)", "damaged"),
         ("DROP TABLE settings", "damaged"),
         ("PRAGMA user_version = 3", "upgrade"),

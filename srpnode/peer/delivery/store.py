@@ -69,7 +69,8 @@ class Store:
         (version,) = self.db.execute("PRAGMA user_version").fetchone()
         if version > EXTENDED_VERSION:
             raise StateError(f"{self.path} has the newer format {version}: upgrade srpnode")
-        if self.db.execute("PRAGMA quick_check").fetchall() != [("ok",)]:
+        # quick_check skips the indexes. A damaged one hides a row, or returns another row.
+        if self.db.execute("PRAGMA integrity_check").fetchall() != [("ok",)]:
             raise ValueError("integrity check failed")
         self.db.executescript(
             "PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL; PRAGMA secure_delete = ON;"
