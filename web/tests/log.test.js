@@ -27,6 +27,9 @@ test('messages, records and proofs match the shared vectors', async () => {
     assert.deepEqual(wire.readMessage(fromHex(bytes)), { id, header, body: fromHex(body) })
   }
   for (const bytes of vectors.badMessages) assert.equal(wire.readMessage(fromHex(bytes)), null)
+  for (const bytes of vectors.badPages) {
+    assert.equal(wire.readPage(wire.readMessage(fromHex(bytes))), null)
+  }
   const { datagrams, bytes } = vectors.record
   assert.equal(toHex(wire.writeRecord(datagrams.map(fromHex))), bytes)
   assert.deepEqual(wire.readRecord(fromHex(bytes.slice(0, -2))), [])

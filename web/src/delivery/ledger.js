@@ -53,10 +53,19 @@ class Times {
   }
 }
 
-/** @param {Uint8Array | undefined} file */
+/** @param {ReturnType<Times['toJSON']>} times */
+const hasNumbers = ({ authors, committedMs }) =>
+  isFinite(committedMs) &&
+  authors.every(([, [sentMs, clock]]) => isFinite(sentMs) && isFinite(clock))
+
+/**
+ * The file has no checksum. A damaged one counts as empty.
+ * @param {Uint8Array | undefined} file
+ */
 function readTimes(file) {
   try {
-    return JSON.parse(toText(file))
+    const times = JSON.parse(toText(file))
+    return Object.values(times).every(hasNumbers) ? times : {}
   } catch {
     return {} // a power failure can leave it empty
   }

@@ -56,13 +56,14 @@ export function readPage({ header, body }) {
   const records = []
   let at = 0
   for (const [cursor, committedMs, size] of header.records) {
-    if (!CURSOR.test(cursor) || !(size >= 0 && size <= RECORD_BYTES_MAX)) return null
+    if (!isCursor(cursor) || !Number.isFinite(committedMs) || !Number.isInteger(size)) return null
+    if (size < 0 || size > RECORD_BYTES_MAX) return null
     // A view would keep the whole page in memory for as long as its event.
     const bytes = size > PART_BYTES ? null : body.slice(at, (at += size))
     records.push({ cursor, committedMs, size, bytes })
   }
   const { cursor, more = false, gap = false } = header
-  if (at !== body.length || (cursor && !CURSOR.test(cursor))) return null
+  if (at !== body.length || (cursor && !isCursor(cursor))) return null
   return { records, cursor: cursor || undefined, more, gap }
 }
 
