@@ -7,32 +7,31 @@ The options are libFuzzer's. DIRECTORY keeps the inputs that reach new code.
 
 import asyncio
 import base64
+import gc
+import inspect
 import json
 import os
+import random
 import sys
 import zlib
-from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
-from typing import Any
+from typing import Any, cast
 from unittest.mock import Mock
 
-from fuzz import history
-from srpnode.core import logwire
+from fuzz import history, settings, stored
+from fuzz.inputs import LOOP, SEPARATOR, Target, one_of, replace_value
 from srpnode.errors import OperatorError
-from srpnode.history import archive
-from srpnode.history.engine import START
-from srpnode.peer.delivery import multiplex
-from srpnode.peer.delivery.channel import Sender
+from srpnode.peer.delivery import multiplex, parts, session
+from srpnode.peer.delivery.channel import Record, Sender
 from srpnode.peer.errors import ServiceError
 from srpnode.peer.transport.service import ENTRIES_MAX, Service
 from srpnode.transfer import ticket
 from srpnode.transfer.protocol import TransferError, Wire
 
-SEPARATOR = b"\xff\xfe"  # between the messages of one input
 ID = history.ID.hex()
-LOOP = asyncio.new_event_loop()
 WRITER = Mock(get_extra_info=lambda _: None)
+FUZZED = ("srpnode", "tomllib")  # the packages whose coverage guides the fuzzer
 
 
 def read_ticket(data: bytes) -> None:
@@ -70,17 +69,6 @@ def read_peers(data: bytes) -> None:
         assert all(entry.hosts and 0 < entry.port < 1 << 16 for entry in service.entries)
 
 
-def read_export(data: bytes) -> None:
-    """Calls the check that precedes an import, because the import itself needs an engine."""
-    with open(os.memfd_create("export"), "wb", buffering=0) as file:
-        file.write(archive.FIRST_LINE)
-        for message in data.split(SEPARATOR):
-            file.write(archive.PREFIX.pack(len(message), zlib.crc32(message)) + message)
-        with suppress(logwire.LogError):
-            offsets = archive._check(file)
-            assert all(0 < offset < file.tell() for offset in offsets.values())
-
-
 def read_streams(data: bytes) -> None:
     """An application echoes whatever the frames carry."""
     streams = multiplex.Multiplexer(Sender())
@@ -96,6 +84,31 @@ def read_streams(data: bytes) -> None:
             elif status.has_fin:
                 streams.close_stream(stream_id)
         streams.pump()
+
+
+class Plain:
+    """A cipher that lets every frame pass, as the other end of a session can seal any."""
+
+    sent = largest = 0
+
+    def seal(self, plain: bytes) -> bytes:
+        return plain
+
+    def open(self, message: bytes, _tag: bytes) -> bytes:
+        return message
+
+
+def read_session(data: bytes) -> None:
+    """A frame arrives every second. No message has more bytes than have arrived."""
+    end = session.Session(session.Keys(b"", b"", cast("Any", Plain())), takes_parts=True)
+    end.send(MESSAGE._replace(payload=bytes(3000)), reliable=True)
+    for now_s, frame in enumerate(data.split(SEPARATOR)):
+        end.transmit(now_s)
+        records, _ = end.receive([(frame, b"")], now_s)
+        payloads = [record.payload for record in records]
+        while end.receiver.ready is not None:
+            payloads.append(bytes(end.receiver.read()[1]))
+        assert sum(map(len, payloads)) < len(data) or not payloads
 
 
 def lines(*values: Any) -> bytes:
@@ -114,13 +127,17 @@ TREE = [
     ["a/b/c", "link", 0, 0o777, 1, "../d"],
     ["a/d", "file", 5, 0o600, 1, ""],
 ]
-EXPORT = [
-    logwire.encode(archive.ROOM, {"cluster": ID, "room": ID, "floor": START}),
-    logwire.encode(archive.RECORD, {"time_ms": 1, "mark": True}, history.RECORD),
-    logwire.encode(archive.END, {"records": 1}),
+MESSAGE = Record(history.ID, 1, b"payload")
+SESSION = [
+    session.NUMBERED.pack(session.DATA, 0) + MESSAGE.encode(),
+    session.ACK_HEAD.pack(session.ACK, 1, 1) + b"\2",
+    bytes([session.DATAGRAM]) + MESSAGE.encode(),
+    parts.HEAD.pack(parts.PART, 1, 1, 2) + MESSAGE.encode()[20:],
+    parts.HEAD.pack(parts.PART, 1, 0, 2) + MESSAGE.encode()[:20],
+    session.NUMBERED.pack(session.CLOSE, 2),
 ]
 FRAMES = [multiplex.HEAD.pack(kind, 0) + bytes(7) + b"\1" for kind in range(multiplex.RESET + 1)]
-TARGETS: dict[str, tuple[Callable[[bytes], None], list[bytes]]] = {
+TARGETS: dict[str, Target] = {
     "ticket": (
         read_ticket,
         [
@@ -130,8 +147,12 @@ TARGETS: dict[str, tuple[Callable[[bytes], None], list[bytes]]] = {
     ),
     "files": (read_files, [lines(4, *TREE), lines(2, ["a", None, False], ["a/b", 5, True])]),
     "peers": (read_peers, [lines({"version": 1, "peers": [ENTRY, "node.example.org:3512"]})]),
-    "export": (read_export, [SEPARATOR.join(EXPORT)]),
-    "streams": (read_streams, [SEPARATOR.join(FRAMES)]),
+    "sessions": one_of(
+        (read_streams, [SEPARATOR.join(FRAMES)]), (read_session, [SEPARATOR.join(SESSION)])
+    ),
+    "history": history.TARGET,
+    "stored": stored.TARGET,
+    "settings": settings.TARGET,
 }
 
 
@@ -142,8 +163,18 @@ def main(name: str, directory: str, *options: str) -> None:
     Path(directory).mkdir(parents=True, exist_ok=True)
     for number, seed in enumerate(seeds):
         Path(directory, f"seed-{number}").write_bytes(seed)
-    atheris.instrument_all()
-    atheris.Setup([sys.argv[0], directory, f"-artifact_prefix={directory}-", *options], run)
+    for function in filter(inspect.isfunction, gc.get_objects()):
+        if (function.__module__ or "").startswith(FUZZED):
+            atheris.instrument_func(function)
+
+    def mutate(data: bytes, size_max: int, seed: int) -> bytes:
+        chance = random.Random(seed)
+        if chance.random() < 0.3 and (changed := replace_value(data, chance)) != data:
+            return changed[:size_max]
+        return bytes(atheris.Mutate(data, size_max))
+
+    arguments = [sys.argv[0], directory, f"-artifact_prefix={directory}-", *options]
+    atheris.Setup(arguments, run, custom_mutator=mutate)
     atheris.Fuzz()
 
 
