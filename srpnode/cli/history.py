@@ -21,7 +21,7 @@ from srpnode.config import load as configuration
 from srpnode.config.applications import cluster_id, retention_s
 from srpnode.config.schema import Config
 from srpnode.core.logwire import LogError, position
-from srpnode.daemon import control
+from srpnode.daemon import control, state_dir
 from srpnode.daemon.service import read_status
 from srpnode.daemon.units import amount
 from srpnode.errors import OperatorError
@@ -35,6 +35,10 @@ from srpnode.history.sqlite import SqliteEngine
 
 LARGEST_ROOMS, OVERVIEW_ROOMS = 20, 3  # of an application
 STDIO = Path("-")
+NO_CONFIGURATION = (
+    "warning: without a configuration, the names and retention of applications are unknown; "
+    "pass the server's file with -c"
+)
 IMPORT_NOTES = {
     "expired": "left out {records} that had expired",
     "reordered": "clients had written to {rooms} first; their events now follow the imported ones",
@@ -55,7 +59,10 @@ def history(options: argparse.Namespace) -> int:
     if options.action == "purge" and not options.application:
         raise OperatorError("name what to purge with --application, and perhaps --room")
     try:
-        figures, text = asyncio.run(_run(configuration.load(options.config).config, options))
+        loaded = configuration.load(options.config)
+        if not loaded.files and not loaded.config.application and options.action != "export":
+            print(NO_CONFIGURATION, file=sys.stderr)
+        figures, text = asyncio.run(_run(loaded.config, options))
     except LogError as error:
         raise OperatorError(str(error)) from None
     except OSError as error:
@@ -71,6 +78,8 @@ def history(options: argparse.Namespace) -> int:
 async def _run(config: Config, options: argparse.Namespace) -> Result:
     if options.action != "import":
         _check_engine(config, options.action)
+    elif engine_name(config) == "sqlite" and not os.path.exists(config.http.state_dir):
+        state_dir.prepare(config.http.state_dir)  # a restore comes before the service's first start
     engine = create_engine(config)
     try:
         if options.action == "export":

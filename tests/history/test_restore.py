@@ -39,6 +39,31 @@ async def test_the_events_of_an_early_client_move_behind_the_backup(machine, new
 
 
 @staged
+async def test_an_import_creates_a_lost_directory(sqlite, tmp_path):
+    await (await sqlite.room()).fill(3)
+    await sqlite.command("export", file := tmp_path / "backup")
+    lost = tmp_path / "lost/http"
+    sqlite.file.write_text(sqlite.file.read_text().replace(str(sqlite.directory), str(lost)))
+
+    assert await sqlite.command("import", file) == {"imported": 3}
+    assert lost.stat().st_mode & 0o777 == 0o700
+    assert await sqlite.command("export", file) == {"exported": 3}
+
+
+@staged
+async def test_an_import_without_a_configuration_warns(sqlite, tmp_path, monkeypatch, capsys):
+    await (await sqlite.room()).fill(1)
+    await sqlite.command("export", file := tmp_path / "backup")
+    monkeypatch.setattr("srpnode.config.schema.DEFAULT_FILE", str(tmp_path / "missing.toml"))
+    monkeypatch.chdir(tmp_path)
+
+    assert await asyncio.to_thread(main, ["history", "import", str(file)]) == 0
+    printed = capsys.readouterr()
+    assert "imported 1 record" in printed.out
+    assert "pass the server's file with -c" in printed.err
+
+
+@staged
 async def test_late_events_of_the_old_server_are_added_and_reported(machine, new_machine, tmp_path):
     old_room, file = await machine.join(), tmp_path / "backup"
     first, _ = await old_room.fill(2)
