@@ -33,6 +33,8 @@ REMEDIES = {  # for an argument of the wrong type or length
     "seed": "pass a str to derive the keys from a text",
     "packet_id": "pass the packet_id of a Message",
 }
+TEXT_KEY = "decode it first, for example with bytes.fromhex()"
+OTHER_KEY = "use the keys of Encryption.create_key_pair()"
 
 
 @dataclass(frozen=True)
@@ -47,7 +49,7 @@ def check_length(value: object, size: int, name: str) -> bytes:
     """Returns the value as bytes. Raises KeyLengthError if it has another size."""
     if not isinstance(value, bytes | bytearray) or len(value) != size:
         given = len(value) if isinstance(value, bytes | bytearray) else type(value).__name__
-        remedy = REMEDIES.get(name, "use the keys of Encryption.create_key_pair()")
+        remedy = REMEDIES.get(name, TEXT_KEY if isinstance(value, str) else OTHER_KEY)
         raise KeyLengthError(f"{name} must be {size} bytes, not {given}: {remedy}")
     return bytes(value)
 

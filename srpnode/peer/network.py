@@ -74,10 +74,11 @@ PUBLISH_PER_MINUTE = 900  # for each indexed peer; nodes accept 1024 from one en
 class Network(Emitter):
     """One peer of one cluster. Made by network(); an async context manager.
 
-    cluster_id   the ID of the application, 32 bytes
-    peer_id      this peer's ID, 64 hex digits, which others see as Peer.peer_id
-    public_key   its signing key, which others see as Message.author and Peer.public_key
-    subclusters  the joined rooms, by subcluster_id
+    cluster_id    the ID of the application, 32 bytes
+    peer_id       this peer's ID, 64 hex digits, which others see as Peer.peer_id
+    public_key    its signing key, which others see as Message.author and Peer.public_key
+    signing_keys  the KeyPair of that key, also if it comes from `state`
+    subclusters   the joined rooms, by subcluster_id
     """
 
     def __init__(self, options: Options | None = None, **keywords: Any) -> None:
@@ -116,7 +117,7 @@ class Network(Emitter):
                 known.restore_nodes(self._state, self._bootstrap)
                 for entry in self._state.outbox():
                     self._outbox.add(entry)
-            self.public_key = signing_keys.public_key
+            self.signing_keys, self.public_key = signing_keys, signing_keys.public_key
             peer_id = bytes.fromhex(self.peer_id)
             self._me = Identity(self.cluster_id, peer_id, signing_keys, self.capabilities)
             self._status = Status(self.peer_id, self._listeners, self.access)

@@ -383,7 +383,7 @@ class Subcluster(Emitter):
 
 def check_count(count: int, name: str) -> None:
     if type(count) is not int or count < 0:
-        raise ValueError(f"{name}: a whole number of events, not {count!r}")
+        raise ValueError(f"{name} must be a whole number of events, not {count!r}")
 
 
 def _read_cursor(cursor: str, name: str) -> str:

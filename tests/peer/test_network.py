@@ -318,6 +318,15 @@ class TestBadInput:
                 await network(cluster_id=cluster_id, peers=peers)
 
     @asynchronous
+    async def test_a_url_without_its_scheme(self) -> None:
+        with pytest.raises(srpnode.UnreachableError, match="start it with http://"):
+            await network(cluster_id=bytes(32), peers="127.0.0.1:3516", timeout_s=0.3)
+
+    def test_a_public_key_as_text(self) -> None:
+        with pytest.raises(srpnode.KeyLengthError, match=r"not str.*bytes\.fromhex"):
+            Encryption.seal("secret", Encryption.create_key_pair().public_key.hex())
+
+    @asynchronous
     async def test_unreachable_peers(self) -> None:
         cluster_id = Encryption.create_cluster_id("x")
         with pytest.raises(srpnode.UnreachableError, match=r"no answer from 127\.0\.0\.1:9"):

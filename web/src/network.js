@@ -8,6 +8,7 @@ import {
   AccessError,
   ClosedError,
   HistoryError,
+  KeyLengthError,
   NoPeersError,
   NotReadyError,
   StateError
@@ -330,6 +331,9 @@ export class Network extends Emitter {
    * @param {RoomOptions & ReadOptions} options
    */
   async subcluster(options) {
+    if (!options || ArrayBuffer.isView(options) || typeof options === 'string') {
+      throw new KeyLengthError('subcluster() takes an object: pass { sharedKey }')
+    }
     const reading = readRoomOptions(options)
     const rules = readRules(options)
     if (rules && options.sharedKey) warnOnce(USE_KEY)
@@ -620,7 +624,7 @@ export class Network extends Emitter {
 /** @param {Options['peers']} peers */
 function checkPeers(peers) {
   try {
-    if (bootstrap(peers).length || urls(peers).length) return
+    if (bootstrap(peers ?? []).length || urls(peers ?? []).length) return
   } catch (cause) {
     throw new NoPeersError(cause.message, { cause })
   }
@@ -639,6 +643,9 @@ export async function startNetwork(options, openLink, openStorage) {
   await sodiumReady
   checkLength(options.clusterId, 32, 'clusterId')
   checkPeers(options.peers)
+  if (options.signingKeys && !options.signingKeys.privateKey?.subarray) {
+    throw new KeyLengthError('signingKeys must be a key pair: pass await Encryption.createKeyPair()')
+  }
   const parsed = parseOptions(options)
   if (options.state || 'port' in options) await Promise.all(closing)
   const state = await openState(options.state, openStorage)

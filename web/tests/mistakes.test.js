@@ -18,12 +18,20 @@ test('a forgotten await is named', async () => {
 
 test('empty peers suggest a URL', async () => {
   await assert.rejects(network({ clusterId, peers: [] }), /peers is empty: pass the server's URL/)
+  await assert.rejects(network({ clusterId }), /peers is empty: pass the server's URL/)
+})
+
+test('signing keys that are no pair are named', async () => {
+  const signingKeys = Encryption.createKeyPair()
+  await assert.rejects(network({ clusterId, peers, signingKeys }), /must be a key pair: pass await/)
 })
 
 test('a wrong key, event name or lifetime is named with its remedy', async t => {
   const net = await network({ clusterId, peers, address: '127.0.0.1', tcpFallback: false })
   t.after(() => net.close(0))
   await assert.rejects(net.subcluster({ sharedKey: 'secret' }), /createSharedKey/)
+  await assert.rejects(net.subcluster(new Uint8Array(32)), /pass { sharedKey }/)
+  await assert.rejects(net.inbox('ab'.repeat(32)), /not String: decode it first/)
   const room = await net.subcluster({ sharedKey: await Encryption.createSharedKey() })
   await assert.rejects(room.emit('#join', 1), /must be a non-empty string/)
   await assert.rejects(room.emit('said', 1, { ttlMs: '7d' }), /use history/)

@@ -17,6 +17,7 @@ FIRST_WAIT_S = 0.25  # for the first answer; twice as long for each further one
 IPV6_DELAY_S = 0.4  # IPv4 is preferred, even after one lost ping: all peers understand it
 LOOKUP_AGAIN_S = 1.0
 TCP_PORTS = (3515, 443)  # where a server with default ports may have its gateway
+HTTP_PORTS = (80, 443, 3516)
 ADDRESSES_MAX = 16  # of one name
 CHECK_NAME = "check the name"
 
@@ -153,9 +154,11 @@ def unreachable(silent: list[Entry], timeout_s: float) -> UnreachableError:
             f"the DNS lookup of {', '.join(names)} is still pending after {timeout_s:g} s: "
             "check the name servers in /etc/resolv.conf, or raise the timeout"
         )
+    remedy = "is the port right, does a firewall drop UDP?"
+    if any(entry.port in HTTP_PORTS for entry in silent):
+        remedy += " If you meant the server's URL, start it with http:// or https://"
     return UnreachableError(
-        f"no answer from {', '.join(map(str, silent))} within {timeout_s:g} s: "
-        "is the port right, does a firewall drop UDP?"
+        f"no answer from {', '.join(map(str, silent))} within {timeout_s:g} s: {remedy}"
     )
 
 

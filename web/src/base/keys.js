@@ -9,6 +9,8 @@ const REMEDIES = {
   key: 'pass await Encryption.createSharedKey(), with your secret if you have one',
   seed: 'pass a string to derive the keys from a text'
 }
+const TEXT_KEY = "decode it first, in Node.js for example with Buffer.from(text, 'hex')"
+const OTHER_KEY = 'use the keys of await Encryption.createKeyPair()'
 
 /** @param {unknown} value */
 function describe(value) {
@@ -23,7 +25,7 @@ function describe(value) {
  */
 export function checkLength(value, size, name) {
   if (!(value instanceof Uint8Array) || value.length !== size) {
-    const remedy = REMEDIES[name] ?? 'use the keys of await Encryption.createKeyPair()'
+    const remedy = REMEDIES[name] ?? (typeof value === 'string' ? TEXT_KEY : OTHER_KEY)
     throw new KeyLengthError(`${name} must be ${size} bytes, not ${describe(value)}: ${remedy}`)
   }
   return value
