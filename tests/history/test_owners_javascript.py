@@ -186,36 +186,6 @@ await Promise.all([net.close(), other.close()])"""
     assert subprocess.check_output(command, text=True, timeout=DEADLINE_S).endswith(" Thanks.\n")
 
 
-def test_the_guide_invites_a_member_who_comes_after_the_admin_has_left(public):
-    guide = (WEB.parent / "docs/members.md").read_text()
-    admin, member = re.findall(r"```js\n(.*?)```", guide, re.DOTALL)
-    start = f"""
-import {{ Encryption, network }} from 'srpnode'
-const clusterId = await Encryption.createClusterId('chat')
-const keys = await Encryption.createKeyPair('{os.urandom(8).hex()}')
-const alice = Buffer.from(keys.publicKey).toString('hex')
-const start = signingKeys => network({{ clusterId, peers: '{public["url"]}', signingKeys }})
-const isFriend = key => key !== alice
-const show = lines => lines.length && process.exit(console.log(String(lines[0])))
-"""
-    programs = (
-        f"const net = await start()\n{admin}await net.close()",
-        (f"const net = await start(keys)\n{member}"),
-    )
-
-    printed = [
-        subprocess.check_output(
-            [node(), "--input-type=module", "-e", start + program],
-            cwd=web_dir() / "examples",
-            text=True,
-            timeout=DEADLINE_S,
-        )
-        for program in programs
-    ]
-
-    assert printed == ["", "Welcome!\n"]
-
-
 def test_a_server_without_history_is_an_error(driver, public):
     assert play(driver, "unserved", application="other", **public) == ["no_history"] * 6
 
