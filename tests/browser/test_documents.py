@@ -109,7 +109,7 @@ def bundle(tmp_path, monkeypatch):
 def manual(internet, bundle):
     text = (WEB.parent / "docs/yjs.md").read_text()
     text = text.replace("https://node.example.org", internet.url)
-    _, page, component = re.findall(r"```jsx?\n(.*?)```", text, re.DOTALL)
+    _, page, component, _ = re.findall(r"```jsx?\n(.*?)```", text, re.DOTALL)
     imports = "".join(re.findall(r"import .*\n", page))
     main = REACT_MAIN.replace("https://node.example.org", internet.url)
     bundle(page=page, notes=imports + component + main)

@@ -29,9 +29,10 @@ def samples():
 
 
 async def try_a_feed(page, ann, bob, stranger):
-    keys, posts = Encryption.create_key_pair("author"), []
-    key, author = await page.start_feed(ann, keys)
-    await page.follow(bob, key, author, posts.append)
+    keys, posts = Encryption.create_key_pair("owner secret"), []
+    link = await page.post(ann, "secret", "We open on Monday")
+    key, author = map(bytes.fromhex, link.split("."))
+    await page.follow(bob, link, posts.append)
     await eventually(lambda: posts == [b"We open on Monday"], "the post")
     assert posts[0].author == author
     assert not any(room.peers for net in (ann, bob) for room in net.subclusters.values())

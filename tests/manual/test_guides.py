@@ -24,8 +24,9 @@ import { network, Encryption } from 'srpnode'
 const [peers, key] = JSON.parse(process.argv[1])
 const net = await network({ clusterId: await Encryption.createClusterId('test'), peers })
 const room = await net.subcluster({ sharedKey: await Encryption.createSharedKey('room') })
+serve(room, 'product', (_, [first, second]) => first * second)
 console.log(await call(await room.find(Uint8Array.from(key)), 'sum', [20, 22]))
-await net.close()
+process.stdin.resume().on('end', () => net.close())
 """
 
 
@@ -49,17 +50,23 @@ async def test_a_request_gets_its_response_or_the_documented_error():
 
 
 @asynchronous
-async def test_node_js_calls_the_python_server():
-    (call,) = blocks("docs/streams.md", "js", REQUESTS)
+async def test_node_js_and_python_call_each_other():
+    guide = define("docs/streams.md", REQUESTS)
+    (sample,) = blocks("docs/streams.md", "js", REQUESTS)
     async with private_node() as node:
         service = await node.network()
-        define("docs/streams.md", REQUESTS)["serve"](await service.subcluster(KEY), "sum", add)
+        guide["serve"](room := await service.subcluster(KEY), "sum", add)
         arguments = json.dumps([node.peers, list(service.public_key)])
-        words = ("--input-type=module", "-e", CALLER + call, arguments)
-        caller = await asyncio.create_subprocess_exec(
-            nodejs(), *words, cwd=web_dir(), stdout=asyncio.subprocess.PIPE
-        )
-        assert (await caller.communicate())[0] == b"42\n"
+        words = ("--input-type=module", "-e", CALLER + sample, arguments)
+        pipes = dict.fromkeys(("stdin", "stdout"), asyncio.subprocess.PIPE)
+        caller = await asyncio.create_subprocess_exec(nodejs(), *words, cwd=web_dir(), **pipes)
+        try:
+            assert await caller.stdout.readline() == b"42\n"
+            (peer,) = room.peers.values()
+            assert await guide["call"](peer, "product", [6, 7]) == 42
+        finally:
+            caller.stdin.close()
+            await caller.wait()
 
 
 def federate(nodes, secret):

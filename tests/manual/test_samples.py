@@ -6,12 +6,14 @@ import contextlib
 import inspect
 import json
 import os
+import subprocess
 import sys
 
 import pytest
 
 from srpnode import Encryption, network
-from tests.manual.pages import blocks
+from tests.interop.waiting import DEADLINE_S
+from tests.manual.pages import blocks, define
 from tests.node import node as nodejs
 from tests.node import web_dir
 from tests.peer.conftest import asynchronous, eventually
@@ -30,6 +32,11 @@ gossip = false
 name = "full"
 history = "1d"
 history_room_bytes = 1
+
+[[application]]
+name = "documents"
+cluster = "srpnode yjs"
+history = "1d"
 """
 # Runs a sample with the names that the guides assume. `start` says how it gets its room.
 IN_NODEJS = """
@@ -145,6 +152,39 @@ async def test_the_first_python_client_publishes(site):
     assert (await client.communicate())[0] == b"confirmed\n"
 
 
+def run_javascript(page, site, folder):
+    """The output of the first sample of a page, which is a whole program."""
+    code = blocks(page, "js")[0].replace("http://127.0.0.1:3516", site.url)
+    code = code.replace("'srpnode'", repr(f"{web_dir()}/src/node.js"))
+    command = [nodejs(), "--input-type=module", "-e", code]
+    environment = os.environ | {"ROOM_KEY": "lobby"}
+    return subprocess.check_output(command, cwd=folder, env=environment, timeout=DEADLINE_S)
+
+
+def test_javascript_sends_its_note(site, tmp_path):
+    assert run_javascript("docs/offline.md", site, tmp_path) == b"sent\n"
+
+
+def test_the_javascript_test_passes(site, tmp_path):
+    assert b" pass 1\n" in run_javascript("docs/testing.md", site, tmp_path)
+
+
+def test_a_reader_sees_a_protected_document(site):
+    (code,) = blocks("docs/yjs.md", "js", "Read-only documents")
+    code += f"""
+    import {{ Doc }} from 'yjs'
+    const options = {{ peers: {site.url!r}, password: await Encryption.createId(), secret: 'ours' }}
+    const editor = await edit(new Doc(), options)
+    editor.doc.getText().insert(0, 'minutes')
+    await editor.flush()
+    const {{ publicKey }} = await Encryption.createKeyPair('ours')
+    const text = view(new Doc(), {{ ...options, publicKey }}).doc.getText()
+    text.observe(() => process.exit(console.log(String(text))))"""
+    command = [nodejs(), "--input-type=module", "-e", code]
+
+    assert subprocess.check_output(command, cwd=web_dir(), timeout=DEADLINE_S) == b"minutes\n"
+
+
 @asynchronous
 async def test_a_publish_is_confirmed_and_arrives(scene):
     async with scene:
@@ -217,6 +257,16 @@ async def test_a_member_is_found_by_its_key(scene):
 
 
 @asynchronous
+async def test_a_reader_catches_up_and_adds_a_line(scene):
+    async with scene:
+        said = scene.room.events("said")
+        await scene.publish("said", "earlier")
+        scene.run("history", "Write and read")
+        await scene.prints("earlier", "stored")
+        assert await anext(said) == b"I have caught up"
+
+
+@asynchronous
 async def test_a_reader_starts_late_and_pages_back(scene):
     async with scene:
         await scene.publish("said", *"abcdef")
@@ -258,15 +308,56 @@ async def test_a_logout_leaves_no_state(scene):
 
 
 @asynchronous
-async def test_a_feed_in_javascript_has_its_post(site, tmp_path):
+async def test_a_feed_has_the_posts_of_both_languages(site, tmp_path):
     """test_feeds.py runs the Python samples of this page."""
-    calls = """
-    const link = await startFeed(net, await Encryption.createKeyPair())
-    const other = await srpnode.network({ clusterId: net.clusterId, peers: %r })
-    await follow(other, ...link, post => console.log(String(post)))"""
+    secret = os.urandom(32).hex()
+    calls = f"""
+    const link = await post(net, {secret!r}, 'and on Tuesday')
+    const other = await srpnode.network({{ clusterId: net.clusterId, peers: {site.url!r} }})
+    await follow(other, link, post => console.log(String(post)))"""
     async with Scene("js", site.url, tmp_path) as scene:
-        scene.run("feeds", "Publish a feed", then=calls % site.url, start=None)
-        await scene.prints("We open on Monday")
+        await define("docs/feeds.md")["post"](scene.net, secret, "We open on Monday")
+        scene.run("feeds", "Publish a feed", then=calls, start=None)
+        await scene.prints("We open on Monday", "and on Tuesday")
+
+
+@asynchronous
+async def test_an_erased_photo_is_gone(scene):
+    calls = {
+        "python": """
+async with await net.subcluster(key, writer=net.public_key) as photo:
+    await photo.emit("photo", "pixels")
+    await photo.flush()
+await take_back(net, key)
+print(net.public_key.hex())""",
+        "js": """
+        const photo = await net.subcluster({ key, writer: net.publicKey })
+        await photo.emit('photo', 'pixels')
+        await photo.flush()
+        await takeBack(net, key)
+        console.log(Buffer.from(net.publicKey).toString('hex'))""",
+    }
+    async with scene:
+        scene.run("feeds", "Erase", then=calls[scene.language], start=None)
+        await eventually(lambda: scene.lines, "the owner's key")
+        photo = await scene.net.subcluster(scene.key, writer=bytes.fromhex(scene.lines[0]))
+        await photo.once("#synced")
+        assert photo.history() == []
+
+
+@asynchronous
+async def test_javascript_counts_the_lines_after_a_cursor(site, tmp_path):
+    calls = """
+    const unread = await countUnread(net, new Map([[key, %r]]))
+    const quiet = await net.subcluster({ key, presence: false, ordered: true })
+    if (!quiet.synced) await quiet.once('#synced')
+    console.log(unread.get(key))"""
+    async with Scene("js", site.url, tmp_path) as scene:
+        await scene.publish("line", *"abc")
+        async with await scene.connect("hello") as net:
+            first = await (await net.subcluster(scene.key, ordered=True)).once("line")
+        scene.run("feeds", "Follow many rooms", then=calls % first.cursor, start=None)
+        await scene.prints("2")
 
 
 @asynchronous

@@ -1,34 +1,43 @@
-"""The workers of the manual fill a database exactly once, however they are stopped."""
+"""The workers of the manual handle each event, however they or their server are stopped."""
 
 import asyncio
 import contextlib
 import os
+import shutil
 import signal
 import sqlite3
 import sys
+from types import SimpleNamespace
 
 import pytest
 
 from srpnode import Encryption
 from srpnode.testing import private_node
-from tests.manual.pages import blocks
+from tests.manual.pages import blocks, shell
 from tests.node import node as nodejs
 from tests.node import web_dir
 from tests.peer.conftest import asynchronous, eventually
 
 pytestmark = pytest.mark.end_to_end
 
-SHOP = '[[application]]\nname = "shop"\nhistory = "7d"\ngossip = false'
+HELLO = '[[application]]\nname = "hello"\nhistory = "7d"\ngossip = false'
+EXACTLY_ONCE = "Exactly once, in order"
 ORDERS = [f"order {number}" for number in range(300)]
 # Appending one line is this database's transaction.
 FILE_DATABASE = """
 import fs from 'node:fs'
-const path = `${process.argv[1]}/orders.txt`
+const read = () => fs.readFileSync('orders.txt', 'utf8')
 await work({
-  readCursor: () => fs.readFileSync(path, 'utf8').split(/[,\\n]/).at(-2) ?? '',
-  store: (_, body, cursor) => fs.promises.appendFile(path, `${body},${cursor}\\n`)
-}, Buffer.from(fs.readFileSync(`${process.argv[1]}/room.key`, 'utf8'), 'hex'))
+  readCursor: () => read().split(/[,\\n]/).at(-2) ?? '',
+  async store(packetId, body, cursor) {
+    const id = Buffer.from(packetId).toString('hex')
+    if (read().includes(id)) return
+    await fs.promises.appendFile('orders.txt', `${body},${id},${cursor}\\n`)
+  }
+})
 """
+
+both_languages = pytest.mark.parametrize("language", ["python", "js"])
 
 
 def stored(folder):
@@ -39,34 +48,81 @@ def stored(folder):
         return [row[0] for row in db.execute("SELECT body FROM orders")] if is_ready else []
 
 
-async def start_worker(language, url, folder):
-    program = blocks("docs/workers.md", language)[0].replace("http://127.0.0.1:3516", url)
-    if language == "python":
-        return await asyncio.create_subprocess_exec(sys.executable, "-c", program, cwd=folder)
-    words = "--input-type=module", "-e", program + FILE_DATABASE, folder
-    return await asyncio.create_subprocess_exec(nodejs(), *words, cwd=web_dir())
+@contextlib.asynccontextmanager
+async def worker(language, heading, node, folder, how=signal.SIGTERM):
+    """Runs the sample of a section, and ends it with the signal `how`."""
+    (program,) = blocks("docs/workers.md", language, heading)
+    program = program.replace("http://127.0.0.1:3516", node.peers[0])
+    command = [sys.executable, "-c", program]
+    if language == "js":
+        program = program.replace("'srpnode'", repr(f"{web_dir()}/src/node.js"))
+        database = FILE_DATABASE if heading == EXACTLY_ONCE else ""
+        command = [nodejs(), "--input-type=module", "-e", program + database]
+    (folder / "orders.txt").touch()
+    environment = os.environ | {"ROOM_KEY": "secret"}
+    process = await asyncio.create_subprocess_exec(
+        *command, cwd=folder, env=environment, stdout=asyncio.subprocess.PIPE
+    )
+    try:
+        yield process.stdout
+    finally:
+        process.send_signal(how)
+        await process.wait()
 
 
-@pytest.mark.parametrize("language", ["python", "js"])
+async def join(node):
+    net = await node.network(cluster_id=Encryption.create_cluster_id("hello"))
+    return await net.subcluster(Encryption.create_shared_key("secret"))
+
+
+async def publish(room, orders):
+    for order in orders:
+        await room.emit("order", order)
+    await room.flush()
+
+
+@both_languages
+@asynchronous
+async def test_a_worker_with_state_continues_after_a_restart(language, tmp_path):
+    async with private_node(HELLO) as node:
+        room, printed = await join(node), []
+        for order in "tea", "cake":
+            await publish(room, [order])
+            async with worker(language, "At least once", node, tmp_path) as output:
+                printed.append(await output.readline())
+
+    assert printed == [b"shipping tea\n", b"shipping cake\n"]
+
+
+@both_languages
 @asynchronous
 async def test_a_worker_stores_each_order_once(language, tmp_path):
-    key = os.urandom(32)
-    (tmp_path / "room.key").write_text(key.hex())
-    (tmp_path / "orders.txt").touch()
-    async with private_node(SHOP) as node:
-        net = await node.network(cluster_id=Encryption.create_cluster_id("shop"))
-        room = await net.subcluster(key)
-
+    async with private_node(HELLO) as node:
+        room = await join(node)
         for end, how in (100, signal.SIGKILL), (200, signal.SIGTERM), (300, signal.SIGTERM):
-            for order in ORDERS[end - 100 : end]:
-                await room.emit("order", order)
-            await room.flush()
+            await publish(room, ORDERS[end - 100 : end])
             enough = end if end == len(ORDERS) else end - 90
-            worker = await start_worker(language, node.peers[0], tmp_path)
-            try:
+            async with worker(language, EXACTLY_ONCE, node, tmp_path, how):
                 await eventually(lambda at=enough: len(stored(tmp_path)) >= at, "orders")
-            finally:
-                worker.send_signal(how)
-                await worker.wait()
 
     assert stored(tmp_path) == ORDERS
+
+
+@both_languages
+@asynchronous
+async def test_a_worker_that_is_ahead_of_a_restored_server_stores_nothing_twice(language, tmp_path):
+    async with private_node(HELLO) as node, worker(language, EXACTLY_ONCE, node, tmp_path):
+        room, server = await join(node), SimpleNamespace(file=node.config_file)
+        await publish(room, ORDERS[:5])
+        await asyncio.to_thread(shell, f"srpnode history export {tmp_path}/backup", server)
+        await publish(room, ORDERS[5:10])
+        await eventually(lambda: len(stored(tmp_path)) == 10, "the orders before the loss")
+
+        await node.stop()
+        shutil.rmtree(next(node.config_file.parent.rglob("history.sqlite")).parent)
+        await room.emit("order", ORDERS[10])
+        await asyncio.to_thread(shell, f"srpnode history import {tmp_path}/backup", server)
+        await node.start()
+        await eventually(lambda: ORDERS[10] in stored(tmp_path), "the order from the outage")
+
+    assert stored(tmp_path) == ORDERS[:11]
