@@ -1,15 +1,27 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { randomBytes, toHex } from '../src/base/bytes.js'
+import { blake2b } from '@noble/hashes/blake2.js'
+import { concat, randomBytes, toBytes, toHex, toUint } from '../src/base/bytes.js'
 import { Clock } from '../src/base/clock.js'
 import { decode, encode } from '../src/wire/packet.js'
 import { Packer } from '../src/wire/packing.js'
-import { Encryption, sign } from '../src/wire/seal.js'
+import { Encryption, Sealer, sign } from '../src/wire/seal.js'
 
 const keys = await Encryption.createKeyPair('room')
 const clock = new Clock()
 const packer = async () =>
   new Packer(randomBytes(32), keys, await Encryption.createKeyPair(), clock)
+
+// Sealer writes into libsodium's hash state, so an upgrade of libsodium must pass this test.
+for (const size of [0, 1, 126, 127, 254, 255, 1024]) {
+  test(`the code of a field of ${size} bytes is personalized BLAKE2b`, () => {
+    const field = randomBytes(size)
+    const personalization = toBytes('srpnode event\0\0\0')
+    const options = { dkLen: 24, key: keys.privateKey, personalization }
+    const expected = blake2b(concat(toUint(size, 2), field), options)
+    assert.deepEqual(new Sealer(keys).authenticate(field), expected)
+  })
+}
 
 test('a changed head does not take its name from an event', async () => {
   const sender = await packer()

@@ -11,7 +11,7 @@ import { BoundedMap } from '../base/limits.js'
 import { warnOnce } from '../base/warn.js'
 import { checkFit, largestOf } from '../core/mtu.js'
 import { START, positionOf } from '../wire/logwire.js'
-import { UNSIGNED_BYTES } from '../wire/packing.js'
+import { UNSIGNED_BYTES, digestOf } from '../wire/packing.js'
 import { Inbox } from './inbox.js'
 import { Archive } from './log/archive.js'
 import { Bookmark } from './log/bookmark.js'
@@ -338,10 +338,11 @@ export class Feed {
   takeRecord(record, packets, done) {
     const { inbox, packer } = this
     const { committedMs } = record
-    const heardId = packer.recall(packets)
+    const digest = digestOf(packets)
+    const heardId = packer.recall(packets, digest)
     inbox.ledger.noteCommit(committedMs)
     if (heardId !== undefined && inbox.follow(heardId, done)) return this.noteLogged(heardId)
-    const message = this.archive.open(record, packets)
+    const message = this.archive.open(record, packets, digest)
     if (!message) return done()
     packer.remember(message.trace)
     this.noteLogged(message.trace.id)

@@ -12,23 +12,24 @@ const SAMPLE_KEYS = [
   '77076d0a7318a57d3c16c17251b26645df4c2f87ebc0992ab177fba51db92c2a'
 ]
 
-/** @param {Uint8Array} bytes */
+/** @param {Buffer} bytes  Node.js aligns them */
 function toWords(bytes) {
-  return new Uint32Array(Uint8Array.from(bytes).buffer)
+  return new Uint32Array(bytes.buffer, bytes.byteOffset, bytes.length / 4)
 }
 
 /**
  * Turns a shared secret into the key of crypto_box. This build of libsodium does not export that.
- * @param {Uint8Array} secret
+ * @param {Buffer} secret  is overwritten
  */
 function deriveKey(secret) {
   const key = toWords(secret)
   hsalsa(SIGMA, key, ZERO_INPUT, key)
-  return new Uint8Array(key.buffer)
+  return secret
 }
 
 /** @param {Uint8Array} bytes */
-const toBase64 = bytes => Buffer.from(bytes).toString('base64url')
+const toBase64 = bytes =>
+  Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString('base64url')
 
 /**
  * OpenSSL imports this format much faster than DER.

@@ -8,6 +8,7 @@
  */
 
 import { sha256 } from '@noble/hashes/sha2.js'
+import sodium from 'libsodium-wrappers'
 import {
   concat,
   fromHex,
@@ -159,37 +160,36 @@ export class Packer {
     if (letter) first.value = Uint8Array.from(plain)
     const sentMs = readUint(first.previousId, 0, TIME_BYTES)
     const stamp = { clock: how.clock, sentMs, parent: how.parent ?? null }
-    return { packets, message: toMessage(plain, first, sha256(sealedOf(packets)), sentMs, stamp) }
+    return { packets, message: toMessage(plain, first, digestOf(packets), sentMs, stamp) }
   }
 
   /**
    * The event in a stored record, at any age, even if it was heard before.
    * @param {Packet[]} packets
+   * @param {Uint8Array} [digest]
    * @returns {Message | null} null: no member has made it
    */
-  openRecord(packets) {
+  openRecord(packets, digest = digestOf(packets)) {
     const [first] = packets
     if (first?.type !== PUBLISH || !isEqual(first.clusterId, this.clusterId)) return null
     // Rooms with different owners, or with none, can share a key.
     if (!isEqual(first.subclusterId, this.subclusterId)) return null
-    const sealed = sealedOf(packets)
-    const digest = sha256(sealed)
     const isCovered =
       first.index === 0
         ? promiseOf(first) === toHex(digest) && isEqual(sha256(first.message), first.packetId)
         : packets.length === 1
-    const sentMs = isCovered && findStamp(first) ? this.readTag(first, Infinity) : 0
-    return this.decrypt(first, sealed, digest, sentMs)
+    const stamp = isCovered ? findStamp(first) : null
+    const sentMs = stamp ? this.readTag(first, Infinity) : 0
+    return this.decrypt(first, sealedOf(packets), digest, sentMs, stamp)
   }
 
   /**
    * The ID of a record's event, if it was heard before.
    * @param {Packet[]} packets
+   * @param {Uint8Array} digest
    */
-  recall(packets) {
-    if (!packets.length) return undefined
-    const digest = sha256(sealedOf(packets))
-    if (!this.heard.has(readId(digest))) return undefined
+  recall(packets, digest) {
+    if (!packets.length || !this.heard.has(readId(digest))) return undefined
     const isTagged = findStamp(packets[0]) && this.readTag(packets[0], Infinity)
     return isTagged ? this.findHeard(packets[0], digest) : undefined
   }
@@ -259,7 +259,7 @@ export class Packer {
     if (isHeard) return null
     // To open a message takes 50 times as long as to read a tag.
     if (!sentMs && this.failures.wait(this.clock.now()) > 0) return undefined
-    const message = this.decrypt(first, sealed, digest, sentMs)
+    const message = this.decrypt(first, sealed, digest, sentMs, stamp)
     if (!message) {
       this.failures.take(this.clock.now())
       return undefined
@@ -277,10 +277,11 @@ export class Packer {
    * @param {Uint8Array} sealed
    * @param {Uint8Array} digest
    * @param {number} sentMs  from the tag; 0 without a valid one
+   * @param {Uint8Array | null} claimed  the packet's stamp, not yet verified
    */
-  decrypt(first, sealed, digest, sentMs) {
+  decrypt(first, sealed, digest, sentMs, claimed) {
     const isStamped = sentMs > 0 && first.type !== STREAM
-    const stamp = isStamped ? verifyStamp(findStamp(first), first, digest) : null
+    const stamp = isStamped ? verifyStamp(claimed, first, digest) : null
     const opened = this.sealer.open(sealed, Boolean(stamp))
     const plain = opened && (this.rules.role ? stamp && this.applyRule(opened, first) : opened)
     return plain && toMessage(plain, first, digest, sentMs, stamp)
@@ -317,7 +318,7 @@ export class Packer {
     if (tag.length !== TAG_BYTES) return 0
     const sentMs = readUint(tag, 0, TIME_BYTES)
     if (Math.abs(this.clock.time() - sentMs) > ageMaxMs) return 0
-    return toHex(this.tag(first, sentMs)) === toHex(tag) ? sentMs : 0
+    return sodium.memcmp(this.tag(first, sentMs), tag) ? sentMs : 0
   }
 
   /**
@@ -358,6 +359,12 @@ const sealedOf = packets =>
     ? packets[0].message
     : concat(...packets.filter(({ index }) => index !== 0).map(({ message }) => message))
 
+/**
+ * The hash of an event's sealed payload.
+ * @param {Packet[]} packets
+ */
+export const digestOf = packets => sha256(sealedOf(packets))
+
 /** @param {Packet} head */
 function promiseOf(head) {
   const text = toText(head.message)
@@ -385,9 +392,10 @@ function toMessage(plain, first, digest, sentMs, stamp) {
   message.keptMs = first.type === STREAM ? 0 : first.ttl
   message.hops = first.hops
   if (first.type !== STREAM) placeInOrder(message, first, stamp)
-  const provedId = idOf(digest, authorOf(first))
+  const sender = authorOf(first)
+  const provedId = idOf(digest, sender)
   const id = stamp ? provedId : idOf(digest, sentMs ? identify(first) : '')
-  const author = message.verified ? authorOf(first) : ''
+  const author = message.verified ? sender : ''
   message.trace = {
     id,
     provedId,

@@ -28,7 +28,9 @@ const STATEMENT = /^(srpnode(\0| hello| author)| {64}TLS 1\.3, |([\da-f]{64} ){3
 const STATEMENT_PREFIX_BYTES = 195
 const ESCAPE = toBytes('srpnode\0payload')
 const INSPECT = Symbol.for('nodejs.util.inspect.custom')
-const PERSON = concat(toBytes('srpnode event'), new Uint8Array(3))
+const PERSON = toBytes('srpnode event')
+const PERSON_AT = 48 // in BLAKE2b's parameter block
+const CODE_BYTES = 24
 
 /** @typedef {{publicKey: Uint8Array, privateKey: Uint8Array}} KeyPair  an Ed25519 key pair */
 /** @typedef {string | Uint8Array} Seed */
@@ -252,7 +254,14 @@ export class Sealer {
    * @param {Uint8Array[]} fields
    */
   authenticate(...fields) {
-    const text = concat(...fields.flatMap(field => [toUint(field.length, 2), field]))
-    return blake2b(text, { dkLen: 24, key: this.keys.privateKey, personalization: PERSON })
+    const parts = []
+    for (const field of fields) parts.push(toUint(field.length, 2), field)
+    // This build of libsodium takes no personalization. BLAKE2b XORs it into the initial state, and
+    // the key is still buffered at that point. In JavaScript the hash takes seven times as long.
+    const state = sodium.crypto_generichash_init(this.keys.privateKey, CODE_BYTES)
+    const heap = /** @type {any} */ (sodium).libsodium.HEAPU8
+    for (let i = 0; i < PERSON.length; i++) heap[Number(state) + PERSON_AT + i] ^= PERSON[i]
+    sodium.crypto_generichash_update(state, concat(...parts))
+    return sodium.crypto_generichash_final(state, CODE_BYTES)
   }
 }

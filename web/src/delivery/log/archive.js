@@ -111,10 +111,11 @@ export class Archive {
    * The event in a record, whether or not it was delivered; null if it does not decrypt.
    * @param {Listed} record
    * @param {import('../../wire/packet.js').Packet[]} packets
+   * @param {Uint8Array} [digest]
    */
-  open({ cursor, committedMs }, packets) {
+  open({ cursor, committedMs }, packets, digest) {
     const { clock, core, retentionMs } = this.log
-    const message = this.packer.openRecord(packets)
+    const message = this.packer.openRecord(packets, digest)
     if (!message) core.count('drop_history_record')
     const keptMs = Math.max(0, committedMs + retentionMs - clock.time())
     return message && Object.assign(message, { cursor, keptMs })
