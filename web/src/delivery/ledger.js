@@ -64,7 +64,7 @@ const hasNumbers = ({ authors, committedMs }) =>
  */
 function readTimes(file) {
   try {
-    const times = JSON.parse(toText(file))
+    const times = file ? JSON.parse(toText(file)) : {}
     return Object.values(times).every(hasNumbers) ? times : {}
   } catch {
     return {} // a power failure can leave it empty

@@ -216,10 +216,17 @@ export function openOwn(sealed, keys) {
 
 /** Seals, opens and authenticates for the members of one subcluster. */
 export class Sealer {
+  /** @type {Box | undefined} */
+  #box
+
   /** @param {KeyPair} keys */
   constructor(keys) {
     this.keys = keys
-    this.box = new Box(keys)
+  }
+
+  /** Converting the keys is the largest cost of joining, and a silent room never needs them. */
+  get box() {
+    return (this.#box ??= new Box(this.keys))
   }
 
   /** @param {Uint8Array} message */
