@@ -332,7 +332,7 @@ class Listeners:
 
     def is_full(self, event_id: bytes) -> bool:
         """Like is_behind(), but in a lossless room no iterator counts as abandoned."""
-        if not self.is_lossless:
+        if not self.is_lossless or not self._iterators:
             return self.is_behind(event_id)
         return self.is_busy(event_id) or any(each.is_full for each in self._readers(event_id))
 

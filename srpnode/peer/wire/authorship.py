@@ -41,7 +41,7 @@ class Proof(NamedTuple):
     def for_packet(self) -> dict[str, bytes]:
         """The tag covers nextId but not usr3 and usr4, so nextId has a hash of both."""
         return {
-            "next_id": self._stamp() + sha256(self.signature).digest()[:CHECK_BYTES],
+            "next_id": self._stamp() + _check_of(self.signature),
             "usr3": self.signature[:32],
             "usr4": self.signature[32:],
         }
@@ -79,5 +79,9 @@ def read_proof(first: Mapping[str, Any]) -> Proof | None:
 
 def was_altered(first: Mapping[str, Any]) -> bool:
     """Whether a relay has changed the signature of a single packet."""
-    proof = read_proof(first) if first["type"] == codec.PUBLISH and first["index"] != 0 else None
-    return proof is not None and proof.for_packet()["next_id"] != first["next_id"]
+    part = tagged_part(first) if first["type"] == codec.PUBLISH and first["index"] != 0 else b""
+    return bool(part) and part[STAMP.size :] != _check_of(first["usr3"] + first["usr4"])
+
+
+def _check_of(signature: bytes) -> bytes:
+    return sha256(signature).digest()[:CHECK_BYTES]

@@ -16,6 +16,7 @@ from contextlib import suppress
 from functools import lru_cache
 from hashlib import sha256
 from hmac import compare_digest
+from operator import itemgetter
 from typing import TYPE_CHECKING, Any
 
 from srpnode.core import codec, logwire
@@ -48,8 +49,7 @@ TAG_AGE_S_MAX = EVENT_AGE_S_MAX + 86_400  # clocks may be a day apart
 TAG_RENEWAL_S = 3600
 FAILURES_PER_SECOND = 500  # of one peer; if more messages do not open, only tagged ones are tried
 SEVERAL = ("", 0)  # the source of a message in several packets, which may come from many peers
-FIELDS = ("usr1", "usr2", "sig")
-TAGGED = ("cluster_id", "next_id", "usr1", "usr2", "sig", "message")
+TAGGED = itemgetter("cluster_id", "next_id", "usr1", "usr2", "sig", "message")
 
 Value = bytes | bytearray | memoryview | str | dict[str, Any] | list[Any]
 
@@ -151,7 +151,7 @@ class Packer:
         """The event in a record of the log, however old. None if its maker had no right to."""
         with suppress(logwire.LogError, ValueError, codec.Malformed):
             first, *fragments = map(codec.decode, logwire.split_record(record))
-            sealed = b"".join(each["message"] for each in fragments or [first])
+            sealed = b"".join([each["message"] for each in fragments or [first]])
             if self._vouched_digest(first) == sha256(sealed).digest():
                 message = self._decrypt(first, sealed, _tag_time_ms(first), is_logged=True)
                 return self._apply(self._rule, message) if self._rule else message
@@ -312,7 +312,7 @@ class Packer:
 
     def _tag(self, first: Mapping[str, Any], sent_ms: int, route: tuple[bytes, ...]) -> bytes:
         sent = sent_ms.to_bytes(8, "big")
-        return sent + self._sealer.authenticate(sent, *(first[name] for name in TAGGED), *route)
+        return sent + self._sealer.authenticate(sent, *TAGGED(first), *route)
 
 
 def hash_name(event: str) -> bytes:
@@ -379,7 +379,8 @@ def _exact_key(first: Frame, digest: bytes) -> bytes:
 
 def _hash_fields(first: Mapping[str, Any]) -> bytes:
     """A hash of what the sender says of an event: its name, its key and its signature."""
-    return sha256(b"".join(sha256(first[name]).digest() for name in FIELDS)).digest()
+    name, key, signature = sha256(first["usr1"]), sha256(first["usr2"]), sha256(first["sig"])
+    return sha256(name.digest() + key.digest() + signature.digest()).digest()
 
 
 def to_bytes(value: Value) -> bytes:
