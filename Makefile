@@ -347,6 +347,7 @@ bench: build test-tools nats proxies
 	python bench/run.py $(ARGS)
 ifeq ($(ARGS),)
 	python -m bench.rooms
+	python -m bench.silence
 	python -m bench.transfers
 	$(call install,magic-wormhole python3-magic-wormhole-mailbox-server)
 	python -m bench.files
