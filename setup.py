@@ -50,7 +50,7 @@ MODULES: dict[str, list[str]] = {
     "srpnode.sim.queue": [],
     "srpnode.sim.nat": [],
     "srpnode.sim.packets": [],
-    "srpnode.sim.world": [],
+    "srpnode.sim.world": ["wire", "digest"],
     "srpnode.net.driver": ["udp"],
     "srpnode.net.filter": [],
     "srpnode.net.loop": ["udp"],

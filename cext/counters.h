@@ -42,7 +42,7 @@
     X(attempts_full)      /* too many concurrent connection attempts */                            \
     X(no_destination)     /* stream packet for an unknown peer */                                  \
     X(no_route)           /* query response without a return route */                              \
-    X(summary)            /* sync packet with an invalid cache summary */                          \
+    X(summary)            /* sync packet with an invalid cache summary or keep-alive */            \
     X(sync_work)          /* the CPU budget for cache summaries is exhausted */                    \
     X(sync_jobs)          /* above `sync_jobs` */                                                  \
     X(sync_summaries)     /* above `sync_summaries_per_minute` */                                  \
@@ -84,6 +84,7 @@
     X(out_sync)           /* sync packets sent */                                                  \
     X(out_query)          /* query packets sent */                                                 \
     X(validations)        /* endpoints validated by a challenge */                                 \
+    X(keep_alives)        /* short keep-alives answered; they also count as sync packets */        \
     X(connections)        /* peers that became connected */                                        \
     X(departures)         /* peers that left or stopped responding */                              \
     X(peers_evicted)      /* peers evicted from a full peer table */                               \

@@ -18,6 +18,7 @@
 #define SRP_NETWORK_SMALL 32      /* peers of a /24 that is not a crowd */
 #define SRP_DISTANCE_UNKNOWN UINT16_MAX
 #define SRP_NO_COOKIE 1 /* the clock of packets that have none */
+#define SRP_ROOM_BIT 0x40000000u /* in the key of a subcluster, and in that of no cluster */
 
 enum {
     SRP_PEER_USED = 1,
@@ -71,20 +72,21 @@ typedef struct srp_peer {
 
     int64_t clock_ms;      /* its wall clock minus our monotonic clock */
     int64_t mtu_due_us;    /* next round of MTU probes (mtu.pxd) */
+    uint64_t subject;      /* of its token: a hash */
+    uint32_t expires_s;    /* of its token: wall clock */
     uint32_t mapping;      /* hash of our endpoint as it sees us; 0: unknown */
+    uint32_t challenge;    /* of its last keep-alive (keepalive.pxd) */
+    uint16_t memberships;
     uint16_t max_datagram; /* that its path carries; 0: unknown */
     uint16_t mtu_best;     /* largest probe that it has answered */
     uint8_t mtu_round;
-    uint8_t has_traits;    /* its pongs tell its clock */
-    uint8_t has_pinged;    /* with our cookie, since our last heartbeat was due */
-    uint8_t traits;        /* of its last pong (traits.pxd) */
-    uint8_t is_synced;     /* a node whose cache we have received since our start */
-    uint8_t verdict;       /* of or about an indexed peer (verdicts.pxd) */
-    uint8_t is_rendezvous; /* may ask for our token (proofs.pxd) */
-    uint8_t issuer;        /* of its token: position + 1; 0: it has none (access.pxd) */
-    uint64_t subject;      /* hash */
-    uint32_t expires_s;    /* wall clock */
-    uint32_t memberships;
+    uint8_t traits;         /* of its last pong (traits.pxd) */
+    uint8_t verdict;        /* of or about an indexed peer (verdicts.pxd) */
+    uint8_t issuer;         /* of its token: position + 1; 0: it has none (access.pxd) */
+    bool has_traits : 1;    /* its pongs tell its clock */
+    bool has_pinged : 1;    /* with our cookie, since our last heartbeat was due */
+    bool is_synced : 1;     /* a node whose cache we have received since our start */
+    bool is_rendezvous : 1; /* may ask for our token (proofs.pxd) */
 } srp_peer;
 
 typedef struct srp_member {

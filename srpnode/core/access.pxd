@@ -13,6 +13,7 @@ from srpnode.core.state cimport Gate, Holder, Packet, State, Token
 cdef enum:
     FAILURES_PER_SECOND = 16    # of one endpoint; further pongs are dropped unchecked
     REFUSAL_EIGHTHS = 1         # of unvalidated_per_second, but besides it: new clients need that
+    SHOW_HEARTBEATS = 4         # a client that sends short keep-alives shows its token this often
 
 # What a valid token grants.
 ctypedef struct Grant:
@@ -214,6 +215,20 @@ cdef inline srp.Peer *admit_client(State *s, srp.Peer *p, Packet *pong) noexcept
 cdef inline bint has_expired(const State *s, const srp.Peer *p) noexcept nogil:
     return p.issuer != 0 and is_past(s, p.expires_s)
 
+cdef inline bint is_token_due(const State *s, const srp.Peer *p, int64_t every_us) noexcept nogil:
+    """Whether a heartbeat has to be a ping, because only a pong shows a new token."""
+    if not s.access.checks_tokens or p.flags & srp.PEER_INDEXED:
+        return False
+    if not p.traits & traits.SHORT_KEEP_ALIVES:
+        return has_expired(s, p)
+    if p.issuer != 0 and 1000 * <int64_t>p.expires_s - s.now.wall_ms < state.keep_alives_ms(s, 2):
+        return True
+    return (s.now.us - p.added_us) // every_us % SHOW_HEARTBEATS == 0
+
+cdef inline void confine(const State *s, srp.Peer *p) noexcept nogil:
+    if admission.confinement_of(s, p) != 0:
+        p.flags |= srp.PEER_METERED  # so it gets no packets or introductions of other rooms
+
 # --- settings ---
 
 cdef inline uint8_t judge_again(State *s, const Gate *gate, srp.Peer *p) noexcept nogil:
@@ -232,6 +247,12 @@ cdef inline uint8_t judge_again(State *s, const Gate *gate, srp.Peer *p) noexcep
 cdef inline void update_stream_checks(State *s) noexcept nogil:
     """Keeps the cost for each relayed datagram at one test."""
     s.access.checks_streams = s.access.confines or s.rules.clusters != 0
+
+cdef inline void use_rules(State *s, const state.Rules *rules) noexcept nogil:
+    s.rules = rules[0]
+    if rules.clusters != 0 or rules.clusters_allow:
+        s.access.rules_since_s = s.now.s + 1
+    update_stream_checks(s)
 
 cdef inline int32_t configure(State *s, const Gate *gate) noexcept nogil:
     """Replaces the settings, and removes the peers that they do not admit."""

@@ -5,8 +5,9 @@ that goes down or comes back. A node relies on heartbeats alone.
 """
 from libc.stdint cimport int64_t, uint8_t, uint32_t
 
-from srpnode.core cimport events, mtu, peers, reflection, srp, state, subscriptions, validation
-from srpnode.core.state cimport State, Watched
+from srpnode.core cimport events, keepalive, mtu, peers, reflection, srp, state, subscriptions
+from srpnode.core cimport validation
+from srpnode.core.state cimport Agreement, State, Watched
 
 cdef enum:
     FRESH_US = 1000000          # a node that answered within this time is not checked
@@ -132,6 +133,35 @@ cdef inline bint note_pong(State *s, const srp.Peer *p) noexcept nogil:
             report(s, &s.bootstrap.node[i])
     return was_offline and s.bootstrap.up != 0
 
+cdef inline int64_t keep_alive_interval_us(const State *s) noexcept nogil:
+    """Short keep-alives cost so little that they can hold even a NAT mapping of 15 s open."""
+    return s.keep_alive_us * 2 // 5
+
+cdef inline bint is_kept_alive(State *s, const srp.Peer *p) noexcept nogil:
+    """Whether short keep-alives replace the heartbeat to a node."""
+    cdef uint32_t i
+    for i in range(s.bootstrap.count):
+        if s.bootstrap.node[i].peer == p:
+            return keepalive.may_be_sent(s, p) \
+                or s.now.us - s.bootstrap.node[i].kept_us < keep_alive_interval_us(s)
+    return False
+
+cdef inline int64_t keep_alive(State *s, Watched *node) noexcept nogil:
+    """Sends a short keep-alive if that is due. Returns when to look again.
+
+    An agreement outlasts two lost ones.
+    """
+    cdef int64_t every_us = keep_alive_interval_us(s)
+    if s.now.us - node.compared_us > every_us * 7 // 2:
+        keepalive.note_agreement(s, node, Agreement(0, 0))
+    if s.now.us < node.kept_us + every_us:
+        return node.kept_us + every_us
+    if not node.is_up or not keepalive.may_be_sent(s, node.peer):
+        return s.now.us + every_us
+    keepalive.send(s, node.peer)
+    node.kept_us = s.now.us
+    return s.now.us + every_us
+
 cdef inline int64_t watch(State *s, Watched *node) noexcept nogil:
     """Repeats an unanswered ping, or measures the MTU. Returns when to look again."""
     cdef srp.Peer *p = node.peer
@@ -155,6 +185,7 @@ cdef inline int64_t watch_nodes(State *s) noexcept nogil:
             greet_all(s)
         next_us = s.bootstrap.greet_us
     for i in range(s.bootstrap.count):
+        next_us = min(next_us, keep_alive(s, &s.bootstrap.node[i]))
         next_us = min(next_us, watch(s, &s.bootstrap.node[i]))
         report(s, &s.bootstrap.node[i])
     return next_us

@@ -7,12 +7,13 @@ reads one source from its cursor to the end:
     2. Request the listed packets that we lack, at most a window at a time.
     3. Move the cursor, and continue while more follows.
 
-Walks are repeated, which also repairs the loss of live packets. The application is told when both
-nodes have been read for the first time.
+Walks are repeated, which also repairs the loss of live packets. In a quiet room, keep-alives show
+whether a node's walk is needed (digests.pxd). The application is told when both nodes have been
+read for the first time.
 """
 from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t
 
-from srpnode.core cimport counters, events, output, pages, selection, srp, state, traits
+from srpnode.core cimport counters, digests, events, output, pages, selection, srp, state, traits
 from srpnode.core cimport validation
 from srpnode.core.state cimport Catchup, Choice, Packet, Source, State, Subscription, Walk
 
@@ -241,22 +242,32 @@ cdef inline void review_page(State *s, Subscription *own) noexcept nogil:
 
 # --- the task ---
 
-cdef inline uint32_t next_source(const Catchup *c) noexcept nogil:
+cdef inline int64_t walk_due_us(State *s, const Subscription *own, uint32_t index) noexcept nogil:
+    cdef const Catchup *c = &own.catchup
+    cdef const Source *source = &c.source[index]
+    if index != state.VISIT and c.is_told and c.is_complete \
+            and source.pause_us >= 2 * s.keep_alive_us \
+            and digests.is_cache_agreed(s, own, peer_of(s, source)):
+        return source.due_us + digests.respite_us(s)
+    return source.due_us
+
+cdef inline uint32_t next_source(State *s, const Subscription *own) noexcept nogil:
     cdef uint32_t i, first = 0
     for i in range(1, state.SOURCES):
-        if c.source[i].due_us < c.source[first].due_us:
+        if walk_due_us(s, own, i) < walk_due_us(s, own, first):
             first = i
     return first
 
-cdef inline bint is_overdue(const State *s, const Catchup *c) noexcept nogil:
+cdef inline bint is_overdue(State *s, const Subscription *own) noexcept nogil:
     """Whether a visit keeps a node waiting. Any peer can invent pages without end."""
-    return c.walk.source == state.VISIT and s.now.us - c.source[0].due_us > PAUSE_US
+    return own.catchup.walk.source == state.VISIT and s.now.us - walk_due_us(s, own, 0) > PAUSE_US
 
 cdef inline int64_t advance(State *s, Subscription *own, uint32_t *requests) noexcept nogil:
     """Takes the steps of a room that are due. Returns the time of its next one."""
     cdef Catchup *c = &own.catchup
     cdef Walk *walk = &c.walk
     cdef srp.Peer *p
+    cdef uint32_t index
     if walk.stage != state.RESTING and walk.due_us > s.now.us:
         return walk.due_us
     if walk.stage == state.LISTED:
@@ -266,11 +277,12 @@ cdef inline int64_t advance(State *s, Subscription *own, uint32_t *requests) noe
         walk.tries += 1
         walk.window = max(walk.window // 2, <uint32_t>LEAST_WINDOW)
     if walk.stage == state.RESTING:
-        if c.source[next_source(c)].due_us > s.now.us:
-            return c.source[next_source(c)].due_us
-        begin_walk(s, own, next_source(c))
+        index = next_source(s, own)
+        if walk_due_us(s, own, index) > s.now.us:
+            return walk_due_us(s, own, index)
+        begin_walk(s, own, index)
     p = peer_of(s, &c.source[walk.source])
-    if not is_usable(s, p) or walk.tries == TRIES or is_overdue(s, c):
+    if not is_usable(s, p) or walk.tries == TRIES or is_overdue(s, own):
         end_walk(s, own, False)
         return s.now.us + 1
     if requests[0] >= REQUESTS_MAX or own.is_behind \

@@ -196,8 +196,7 @@ cdef inline int32_t execute(State *s, uint32_t kind, void *data, uint32_t size) 
         s.me.address = (<srp.Endpoint *>data).addr
         s.me.port = (<srp.Endpoint *>data).port
     elif kind == RULES and size == sizeof(Rules):
-        s.rules = (<Rules *>data)[0]
-        access.update_stream_checks(s)
+        access.use_rules(s, <Rules *>data)
     elif kind == GATE and size == sizeof(Gate):
         return access.configure(s, <Gate *>data)
     elif kind == TOKEN and size == sizeof(Token):

@@ -74,6 +74,14 @@ cdef inline void note_tag(State *s, const Packet *join) noexcept nogil:
     else:
         cells[way] = member + 1
 
+cdef inline bint is_evicted(State *s, uint32_t member) noexcept nogil:
+    """Whether a membership has a tag that lookups do not find."""
+    cdef uint32_t way, tag = s.tags.of_member[member] if member < s.tags.capacity else 0
+    for way in range(WAYS if tag != 0 else 0):
+        if set_of(s, tag)[way] == member + 1:
+            return False
+    return tag != 0
+
 cdef inline bint is_lookup(const Packet *join) noexcept nogil:
     cdef uint32_t size = join.frame.field[srp.USR4].len
     return size == 32 or size == state.TAG_BYTES

@@ -21,6 +21,8 @@ cdef enum:
     REQUEST = 1
     LISTING = 2
     END = 3                     # of a comparison of whole caches between two nodes
+    KEEP_ALIVE = 4              # keepalive.pxd
+    KEPT_ALIVE = 5              # its response
 
 cdef enum:
     CURSOR_AT = 8

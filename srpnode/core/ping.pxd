@@ -5,7 +5,7 @@ Peers learn their endpoint as we see it. We learn which peers are alive.
 from libc.stdint cimport int64_t, uint8_t, uint16_t, uint32_t
 from libc.string cimport memmove
 
-from srpnode.core cimport access, admission, bootstrap, counters, dedup, events, ipv6, membership
+from srpnode.core cimport access, bootstrap, counters, dedup, events, ipv6, keepalive, membership
 from srpnode.core cimport mtu, output, paths, peers, pong_form, proofs, punch, rate, reflection
 from srpnode.core cimport routes, srp, state, subscriptions, summary, sync, traits, validation
 from srpnode.core cimport verdicts
@@ -18,7 +18,6 @@ cdef enum:
     SYNC_KEEP_ALIVES = 4        # summaries always differ while packets flow
     VISITS = 256                # peers looked at in one tick
     BURST_US = 250000           # heartbeats due within this time may be sent together
-    DISTANCE_MAX_MS = 60000
     UPTIME_MAX_S = 2000000000
 
 cdef inline void note_summary(srp.Peer *p, const srp.Message *m) noexcept nogil:
@@ -200,13 +199,9 @@ cdef inline srp.Peer *find_responder(State *s, Packet *packet) noexcept nogil:
     return NULL
 
 cdef inline void note_proof(State *s, Packet *packet) noexcept nogil:
-    """The sender is validated: measures its temporal distance.
-
-    The draft defines this as the time between a request and its answer.
-    """
+    """The sender is validated: takes what its pong tells."""
     cdef srp.Peer *p = packet.sender
     cdef const srp.Message *m = &packet.message
-    cdef int64_t delta_ms
     if not validation.is_validated(s, p):
         s.counter[counters.VALIDATIONS] += 1
         events.log(s, events.VALIDATED, 0, p.endpoint, m.responder_peer_id)
@@ -216,22 +211,14 @@ cdef inline void note_proof(State *s, Packet *packet) noexcept nogil:
         p.cookie = packet.frame.clock
         p.flags &= ~srp.PEER_SENDS_COOKIE
     traits.read(s, packet)
-    if admission.confinement_of(s, p) != 0:
-        p.flags |= srp.PEER_METERED  # so it gets no packets or introductions of other rooms
+    access.confine(s, p)
     mtu.note_pong(packet)
     note_summary(p, m)
     if srp.has(m, srp.UPTIME):
         p.uptime_s = <uint32_t>min(max(m.uptime / 1000, <double>0), <double>UPTIME_MAX_S)
-    if p.last_ping_us >= 0:
-        if srp.has(m, srp.UPTIME):
+        if p.last_ping_us >= 0:
             peers.adapt_heartbeats(s, p)
-        delta_ms = (s.now.us - p.last_ping_us) // 1000
-        if p.distance_ms != srp.DISTANCE_UNKNOWN:
-            delta_ms = (3 * <int64_t>p.distance_ms + delta_ms) // 4
-        if p.retries <= 1:  # after more, the time is that of an outage
-            p.distance_ms = <uint16_t>min(delta_ms, <int64_t>DISTANCE_MAX_MS)
-        p.last_ping_us = -1
-    p.retries = 0
+    validation.note_answered(s, p)
 
 cdef inline void note_introducer(State *s, Packet *packet) noexcept nogil:
     """Handles the answer of an indexed peer: joins again if the peer may have forgotten us.
@@ -303,21 +290,26 @@ cdef inline bint is_gone(State *s, const srp.Peer *p, int64_t every_us) noexcept
         or (not p.flags & srp.PEER_INDEXED and validation.is_silent(s, p)
             and s.now.us - p.last_update_us > MISSED_HEARTBEATS * every_us)
 
+cdef inline bint is_follower(const State *s, const srp.Peer *p) noexcept nogil:
+    """Whether the peer leads: it has the lower ID, or is a client that sends short keep-alives."""
+    if not s.events.for_program and traits.own(s) & p.traits & traits.SHORT_KEEP_ALIVES:
+        return True
+    return srp.memcmp(s.me.peer_id, p.id, 32) > 0
+
 cdef inline bint needs_heartbeat(State *s, const srp.Peer *p, int64_t every_us) noexcept nogil:
-    """One heartbeat serves both ends: the peer with the higher ID pings only to renew its proof.
+    """One heartbeat serves both ends: the follower sends one only to renew its proof.
 
     An endpoint that has lost its peer ID to a better path of the same peer may expire.
     """
     cdef const Route *r
-    if p.flags & srp.PEER_INDEXED or access.has_expired(s, p):
-        return True
+    if p.flags & srp.PEER_INDEXED:
+        return not bootstrap.is_kept_alive(s, p)
     if not p.flags & srp.PEER_NAMED:
         r = routes.find(s, p.id)
         return r == NULL or not routes.is_candidate(r, state.LOCAL, r.candidate[state.LAST])
     # With a shortened interval, many peers come and go, and each end must notice that in time.
     return not (p.has_pinged and p.has_traits and every_us >= s.keep_alive_us * 4 // 5
-                and s.now.us - p.last_proof_us < s.keep_alive_us * 19 // 10
-                and srp.memcmp(s.me.peer_id, p.id, 32) > 0)
+                and s.now.us - p.last_proof_us < s.keep_alive_us * 19 // 10 and is_follower(s, p))
 
 cdef inline bint allow_greeting(State *s, const srp.Peer *node) noexcept nogil:
     """Whether a heartbeat includes a connection ping, which keeps us connected and starts a sync.
@@ -332,6 +324,9 @@ cdef inline bint allow_greeting(State *s, const srp.Peer *node) noexcept nogil:
                            state.keep_alives_ms(s, SYNC_KEEP_ALIVES))
 
 cdef inline void send_heartbeat(State *s, srp.Peer *p) noexcept nogil:
+    if not p.flags & srp.PEER_INDEXED and keepalive.may_be_sent(s, p):
+        keepalive.send(s, p)
+        return
     if p.flags & srp.PEER_INDEXED and allow_greeting(s, p):
         validation.greet(s, p, NULL, NULL)
         if not s.reflection.ready:
@@ -373,7 +368,9 @@ cdef inline int64_t send_heartbeats(State *s) noexcept nogil:
         s.heartbeat.paced_us += step_us
         srp.set_due(&s.peers, p, s.now.us + every_us)
         membership.end_stale(s, p)
-        if needs_heartbeat(s, p, every_us):
+        if access.is_token_due(s, p, every_us):
+            validation.ask_peer(s, p, True)
+        elif needs_heartbeat(s, p, every_us):
             send_heartbeat(s, p)
         p.has_pinged = False
     return s.now.us + state.SECOND_US // 1000

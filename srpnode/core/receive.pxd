@@ -10,7 +10,7 @@ Each refusal has a counter of its own (cext/counters.h).
 """
 from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t
 
-from srpnode.core cimport admission, applications, catchup, counters, custody, ipv6, join
+from srpnode.core cimport admission, applications, catchup, counters, custody, ipv6, join, keepalive
 from srpnode.core cimport membership, pages, paths, ping, presence, publish, query, rate, reflection
 from srpnode.core cimport routes, selection, srp, state, stream, sync, validation, verdicts, volume
 from srpnode.core.state cimport Packet, Parked, Prefetch, State
@@ -130,7 +130,11 @@ cdef inline void handle_parked(State *s, srp.Peer *p) noexcept nogil:
 
 cdef inline void handle_sync(State *s, Packet *packet) noexcept nogil:
     cdef uint8_t label = pages.label_of(packet)
-    if label == pages.REQUEST:
+    if label == pages.KEEP_ALIVE:
+        keepalive.on_request(s, packet)
+    elif label == pages.KEPT_ALIVE:
+        keepalive.on_response(s, packet)
+    elif label == pages.REQUEST:
         pages.on_request(s, packet)
     elif label == pages.LISTING:
         catchup.on_listing(s, packet)

@@ -29,6 +29,10 @@ cdef inline bint is_settled(State *s, const Route *r, const Subscription *own) n
         return r.direct != 0 or r.misses > 1 or r.punches >= PUNCHES
     return r.was_direct
 
+cdef inline bint is_heard(const State *s, const srp.Peer *member) noexcept nogil:
+    """Whether a node offers a member again. The others have given up one that is silent."""
+    return s.now.us - member.last_update_us < s.keep_alive_us * 7 // 6
+
 cdef inline void write(State *s, const Subscription *own, uint8_t *out) noexcept nogil:
     cdef uint32_t slot, i, bit
     srp.memset(out, 0, BYTES)

@@ -60,6 +60,7 @@ ctypedef struct Identity:
     int64_t started_us
     int64_t moved_us            # when our address last changed
     bint is_metered             # carries no packets of other rooms
+    uint8_t hidden_traits       # with which the simulator plays earlier releases
 
 # A datagram on its way through the core.
 ctypedef struct Packet:
@@ -340,10 +341,18 @@ ctypedef struct Interfaces:
     uint16_t port
     srp.Endpoint ipv6           # addr 0: none
 
+# The buckets of rooms in which two peers' digests are equal, a bit for each (digests.pxd).
+ctypedef struct Agreement:
+    uint32_t members
+    uint32_t caches
+
 # A bootstrap node, and what the application was told about it.
 ctypedef struct Watched:
     srp.Peer *peer
     int64_t retried_us
+    int64_t kept_us             # our last keep-alive
+    int64_t compared_us         # the response that brought `same`
+    Agreement same
     uint16_t max_datagram
     bint is_up
 
@@ -519,6 +528,7 @@ ctypedef struct Access:
     bint checks_streams         # for that reason, or because there are cluster rules
     bint challenges             # for tokens or for the federation secret
     bint is_checked             # one of a client's bootstrap nodes checks tokens
+    uint32_t rules_since_s      # earlier joins have not passed the present cluster rules
     Gate *gate                  # NULL in a client
     Holder *holder              # for each peer, to show to the operator
     Token token

@@ -1,8 +1,8 @@
 """The subclusters that our application joined, and the joins that we send for them."""
 from libc.stdint cimport int64_t, uint8_t, uint32_t
 
-from srpnode.core cimport catchup, counters, ipv6, membership, output, presence, proofs, renewal
-from srpnode.core cimport routes, selection, srp, state, sync, validation
+from srpnode.core cimport catchup, counters, digests, ipv6, membership, output, presence, proofs
+from srpnode.core cimport renewal, routes, selection, srp, state, sync, validation
 from srpnode.core.state cimport Choice, Packet, State, Subscription
 
 cdef enum:
@@ -173,6 +173,12 @@ cdef inline int64_t until_next_join(State *s, const Subscription *own) noexcept 
         return FEW_JOINS * s.keep_alive_us
     return s.keep_alive_us
 
+cdef inline int64_t join_due_us(const State *s, const Subscription *own) noexcept nogil:
+    """Keep-alives replace all renewals but the first, as long as the nodes agree with us."""
+    if own.joins > 2 and digests.are_members_agreed(s, own):
+        return own.due_us + digests.respite_us(s)
+    return own.due_us
+
 cdef inline int64_t send_joins(State *s) noexcept nogil:
     """Sends the joins that are due. Returns the time of the next one."""
     cdef uint32_t i
@@ -185,7 +191,7 @@ cdef inline int64_t send_joins(State *s) noexcept nogil:
         own = &s.subscriptions.item[i]
         if not own.used:
             continue
-        if own.due_us <= s.now.us:
+        if join_due_us(s, own) <= s.now.us:
             send_join(s, own)
             if own.joins == 0:
                 catchup.restart(s, own)
@@ -193,7 +199,7 @@ cdef inline int64_t send_joins(State *s) noexcept nogil:
                 sync.offer_to_nodes(s)
             own.joins += 1
             own.due_us = s.now.us + until_next_join(s, own)
-        next_us = min(next_us, own.due_us)
+        next_us = min(next_us, join_due_us(s, own))
     return next_us
 
 cdef inline void join_again(State *s) noexcept nogil:

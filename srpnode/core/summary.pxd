@@ -48,11 +48,14 @@ cdef inline bint take_work(State *s, srp.Peer *p, uint32_t units) noexcept nogil
     cdef srp.Rate limit = srp.rate_of(WORK_AT_ONCE, state.SECOND_US * NS_PER_US // 8)
     return rate.take_share(s, &s.sync.work, &p.sync_work, &limit, units, rate.ALL)
 
-cdef inline bint allow_hashing(State *s, srp.Peer *p, uint32_t ids) noexcept nogil:
-    if take_work(s, p, min(ids + BASE_WORK, <uint32_t>WORK_AT_ONCE)):
+cdef inline bint allow_work(State *s, srp.Peer *p, uint32_t units) noexcept nogil:
+    if take_work(s, p, units):
         return True
     state.drop(s, counters.DROP_SYNC_WORK)
     return False
+
+cdef inline bint allow_hashing(State *s, srp.Peer *p, uint32_t ids) noexcept nogil:
+    return allow_work(s, p, min(ids + BASE_WORK, <uint32_t>WORK_AT_ONCE))
 
 cdef inline bint allow_in_step(State *s, const srp.Prefix *prefix) noexcept nogil:
     """Whether a summary may be made in this step. Other peers wait while it is made."""

@@ -19,43 +19,60 @@ cdef enum:
     SERVES_ROOMS = 4            # responds to requests for pages (pages.pxd)
     FETCHES_ROOMS = 8           # requests the packets of its rooms itself (catchup.pxd)
     READS_VERDICTS = 16
+    SHORT_KEEP_ALIVES = 32      # responds to them (keepalive.pxd)
     EARLY_RELEASE = 128         # never sent: we infer it from a pong without a trailer
     NAMED_AT = 8                # from here on, the packetIds of such a release repeat its peerId
     AGREE_MS = 1000             # clocks that differ by less count as equal
 
+cdef inline uint8_t own(const State *s) noexcept nogil:
+    cdef uint8_t bits = (METERED if s.me.is_metered else 0) | (SERVED if s.bootstrap.up != 0 else 0)
+    if not s.selection.as_reference:
+        bits |= SERVES_ROOMS | READS_VERDICTS | SHORT_KEEP_ALIVES \
+            | (FETCHES_ROOMS if s.events.for_program else 0)
+    return bits & ~s.me.hidden_traits
+
+cdef inline void write_clock(const State *s, uint8_t *at) noexcept nogil:
+    at[0] = <uint8_t>(s.now.wall_ms >> 40)
+    at[1] = <uint8_t>(s.now.wall_ms >> 32)
+    srp.put32(at + 2, <uint32_t>s.now.wall_ms)
+
 cdef inline void write(const State *s, uint8_t *packet_id) noexcept nogil:
     cdef uint8_t *at = packet_id + TRAILER_AT
     srp.put32(at, MARK)
-    srp.put32(at + 4, <uint32_t>(s.now.wall_ms >> 32) & 0xffff)
-    srp.put32(at + 8, <uint32_t>s.now.wall_ms)
-    at[4] = (METERED if s.me.is_metered else 0) | (SERVED if s.bootstrap.up != 0 else 0)
-    if not s.selection.as_reference:
-        at[4] |= SERVES_ROOMS | READS_VERDICTS | (FETCHES_ROOMS if s.events.for_program else 0)
+    at[4] = own(s)
+    at[5] = 0
+    write_clock(s, at + 6)
 
 cdef inline uint8_t shown_in(const Packet *pong) noexcept nogil:
     cdef srp.Span id = pong.frame.field[srp.PACKET_ID]
     cdef const uint8_t *at = pong.data + id.at + TRAILER_AT
     return at[4] if id.len == 32 and srp.get32(at) == MARK else 0
 
+cdef inline void take(const State *s, srp.Peer *p, uint8_t bits,
+                      const uint8_t *clock) noexcept nogil:
+    p.traits = bits
+    p.clock_ms = (<int64_t>(clock[0] << 8 | clock[1]) << 32 | srp.get32(clock + 2)) - s.now.ms
+    p.flags &= ~(srp.PEER_METERED | srp.PEER_SERVED)
+    if bits & METERED:
+        p.flags |= srp.PEER_METERED
+    if bits & SERVED:
+        p.flags |= srp.PEER_SERVED
+
 cdef inline void read(const State *s, const Packet *pong) noexcept nogil:
     """Takes the trailer of a pong that has validated its sender."""
     cdef srp.Span id = pong.frame.field[srp.PACKET_ID]
     cdef const uint8_t *at = pong.data + id.at + TRAILER_AT
     cdef srp.Peer *p = pong.sender
-    p.flags &= ~(srp.PEER_METERED | srp.PEER_SERVED)
     p.has_traits = id.len == 32 and srp.get32(at) == MARK
-    p.traits = at[4] if p.has_traits else 0
-    if not p.has_traits:
-        if id.len == 32 and srp.memcmp(pong.data + id.at + NAMED_AT,
-                                       <const uint8_t *>pong.message.responder_peer_id + NAMED_AT,
-                                       32 - NAMED_AT) == 0:
-            p.traits = EARLY_RELEASE
+    if p.has_traits:
+        take(s, p, at[4], at + 6)
         return
-    p.clock_ms = (<int64_t>(srp.get32(at + 4) & 0xffff) << 32 | srp.get32(at + 8)) - s.now.ms
-    if at[4] & METERED:
-        p.flags |= srp.PEER_METERED
-    if at[4] & SERVED:
-        p.flags |= srp.PEER_SERVED
+    p.flags &= ~(srp.PEER_METERED | srp.PEER_SERVED)
+    p.traits = 0
+    if id.len == 32 and srp.memcmp(pong.data + id.at + NAMED_AT,
+                                   <const uint8_t *>pong.message.responder_peer_id + NAMED_AT,
+                                   32 - NAMED_AT) == 0:
+        p.traits = EARLY_RELEASE
 
 cdef inline int64_t skew_ms(const State *s, const srp.Peer *p) noexcept nogil:
     """How far a peer's wall clock is ahead of ours. 0 if they agree, or if it has not told."""

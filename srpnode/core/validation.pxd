@@ -15,6 +15,7 @@ cdef enum:
     TIMEOUT_MIN_US = 250000
     TIMEOUT_MAX_US = 2000000
     RETRIES_MAX = 255
+    DISTANCE_MAX_MS = 60000
     PARKED_MS = 4000
     PRIVILEGED_PORTS = 1024
     CHALLENGE = 0x41            # "A" in usr1: the pong should prove access (proofs.pxd)
@@ -208,6 +209,17 @@ cdef inline void note_asked(State *s, srp.Peer *p) noexcept nogil:
         p.last_ping_us = s.now.us
     elif p.retries < RETRIES_MAX:
         p.retries += 1
+
+cdef inline void note_answered(State *s, srp.Peer *p) noexcept nogil:
+    """Measures the temporal distance: the draft's term for the time until a request's answer."""
+    cdef int64_t delta_ms
+    if p.last_ping_us >= 0 and p.retries <= 1:  # after more, the time is that of an outage
+        delta_ms = (s.now.us - p.last_ping_us) // 1000
+        if p.distance_ms != srp.DISTANCE_UNKNOWN:
+            delta_ms = (3 * <int64_t>p.distance_ms + delta_ms) // 4
+        p.distance_ms = <uint16_t>min(delta_ms, <int64_t>DISTANCE_MAX_MS)
+    p.last_ping_us = -1
+    p.retries = 0
 
 cdef inline void ask_again(State *s, srp.Peer *p) noexcept nogil:
     cdef int64_t first_us = p.last_ping_us

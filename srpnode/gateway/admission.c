@@ -5,6 +5,7 @@
 enum { REVOKED_MAX = 16384, HALF_BITS = 32 };
 enum { SUBJECT_AT = 8, MARK_AT = 25, MARK_CHECKS = 1, MARK_ADMITTED = 2 };
 enum { TOKEN_INVALID = 3, TOKEN_REVOKED = 5 }; /* verdicts; "expired" is between them */
+enum { KEPT_ALIVE = 5, COOKIE_AT = 8 };
 
 static struct {
     bool requires_token, is_exhausted;
@@ -98,6 +99,19 @@ void web_admission_read_pong(web_endpoint *endpoint, size_t node, const uint8_t 
         memset(endpoint->admitted_until_ms, 0, sizeof endpoint->admitted_until_ms);
         memset(endpoint->contacts, 0, sizeof endpoint->contacts);
     }
+}
+
+void web_admission_read_sync(web_endpoint *endpoint, size_t node, const uint8_t *data,
+                             uint32_t size)
+{
+    srp_frame frame;
+    if (srp_decode(data, size, &frame) != SRP_OK || frame.field[SRP_USR1].len != 1 ||
+        data[frame.field[SRP_USR1].at] != KEPT_ALIVE ||
+        frame.field[SRP_MESSAGE].len < COOKIE_AT + sizeof(uint32_t))
+        return;
+    endpoint->cookies[node] = srp_get32(data + frame.field[SRP_MESSAGE].at + COOKIE_AT);
+    if (endpoint->admitted_until_ms[node] != 0)
+        endpoint->admitted_until_ms[node] = web_now_ms + terms.mark_ms;
 }
 
 bool web_admission_allow(const web_endpoint *endpoint, const web_contact *contact)

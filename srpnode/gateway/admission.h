@@ -25,6 +25,11 @@ uint32_t web_admission_read_intro(const web_endpoint *endpoint, web_contact *con
 void web_admission_read_pong(web_endpoint *endpoint, size_t node, const uint8_t *data,
                              uint32_t size);
 
+/* Reads a sync packet from there. A response to a short keep-alive (core/keepalive.pxd) prolongs
+ * the mark and tells the cookie, as a pong does. */
+void web_admission_read_sync(web_endpoint *endpoint, size_t node, const uint8_t *data,
+                             uint32_t size);
+
 /* Returns false (counted) unless a datagram may pass between the session and a contact (or NULL).
  */
 bool web_admission_allow(const web_endpoint *endpoint, const web_contact *contact);

@@ -432,6 +432,8 @@ static void receive_from_node(web_session *session, const web_node *node, uint16
         session->endpoint.cookies[node - relay.nodes] = srp_get32(data + SRP_CLOCK_OFFSET);
         web_admission_read_pong(&session->endpoint, (size_t)(node - relay.nodes), data, size);
     }
+    if (size >= SRP_FIELDS_OFFSET && data[SRP_TYPE_OFFSET] == SRP_SYNC && port == node->port)
+        web_admission_read_sync(&session->endpoint, (size_t)(node - relay.nodes), data, size);
     web_meter_count(session, WEB_NODE_BYTES, size + WEB_UDP_HEADERS);
     const uint16_t shown = port == node->port ? node->advertised_port : port;
     receive_from_introducer(session, (place){node->address, shown}, true, data, size);

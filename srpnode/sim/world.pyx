@@ -12,7 +12,7 @@ from libc.string cimport memcpy, memset
 
 from array import array
 
-from srpnode.core cimport commands, events, srp
+from srpnode.core cimport commands, events, pages, srp
 from srpnode.core.node cimport Node
 from srpnode.sim.draws cimport KNOTS, below, chance, draw, mix, quantile
 from srpnode.sim.memory cimport make_room
@@ -338,9 +338,11 @@ cdef class World:
         if h.node != NULL:
             raise ValueError("the host is on")
         as_reference = settings.pop("reference_selection", False)
+        hidden_traits = settings.pop("hidden_traits", 0)
         node = Node(peer_id=identity[0], seed=identity[1], port=PORT, probe_port=PORT + 1,
                     mono_us=now.mono_us, wall_ms=now.wall_ms, **settings)
         node.state.selection.as_reference = as_reference
+        node.state.me.hidden_traits = hidden_traits
         self.nodes[host] = node
         h.node = <void *>node
         h.ready = settings["nat_type"] != 0
@@ -868,6 +870,9 @@ cdef void release(Payload *p) noexcept nogil:
 
 
 cdef bint is_relayed(const srp.Datagram *d) noexcept nogil:
-    """Whether a silent host drops this output. It sends only pings, pongs and its own joins."""
+    """Whether a silent host drops this output. It sends only heartbeats and its own joins."""
     cdef uint8_t kind = d.data[srp.TYPE_OFFSET] if d.len > srp.TYPE_OFFSET else 0
+    cdef srp.Frame frame
+    if kind == srp.SYNC and srp.decode(d.data, d.len, &frame) == srp.OK:
+        return d.data[frame.field[srp.USR1].at] < pages.KEEP_ALIVE
     return kind > srp.PONG and (kind != srp.JOIN or srp.get32(d.data + srp.HOPS_OFFSET) > 1)

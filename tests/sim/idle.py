@@ -15,6 +15,12 @@ def silent_room(nat):
     return internet.megabytes_a_day()
 
 
+def alone(rooms):
+    internet = Internet()
+    internet.peer(metered=True, rooms=[named(f"room {number}") for number in range(rooms)])
+    return internet.megabytes_a_day(seconds=2 * 3600)
+
+
 def bystander(metered):
     internet = Internet()
     internet.peer(metered=metered, **CACHE)

@@ -27,6 +27,16 @@ class Internet:
         for host in self.nodes:
             self.start(host, nat_type=31, address=self.world.endpoint(host)[0], **settings)
 
+    def restart(self, host, **settings):
+        """Starts a node again, with nothing but its peer ID."""
+        self.world.stop(host)
+        self.start(host, nat_type=31, address=self.world.endpoint(host)[0], **settings)
+
+    def gauges(self, host):
+        data = bytearray(node.GAUGES_BYTES)
+        self.world.node(host).run_command(node.GAUGES, data)
+        return node.unpack_gauges(data)
+
     def start(self, host, **settings):
         identity = named(f"{host}"), self.world.draw_bytes(32)
         self.world.start(host, identity, **{**SMALL, "indexed_peers": self.entries, **settings})

@@ -192,9 +192,8 @@ def test_peers_of_servers_with_different_clocks_meet(skew_s):
 # --- idle traffic ---
 
 
-@pytest.mark.parametrize("nat", [PORT_RESTRICTED, SYMMETRIC])
-def test_a_silent_room_of_ten_costs_at_most_50_megabytes_a_day(nat):
-    assert idle.silent_room(nat) < 50
+def test_a_silent_relayed_room_of_ten_costs_at_most_30_megabytes_a_day():
+    assert idle.silent_room(SYMMETRIC) < 30
 
 
 @pytest.mark.parametrize(("metered", "copies"), [(False, 1), (True, 0)])
