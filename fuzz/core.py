@@ -27,6 +27,7 @@ from tests.core.world import (
     NODE_ID,
     NODE_PORT,
     PROBE,
+    START_MS,
     Endpoint,
     Peer,
     Sent,
@@ -59,6 +60,17 @@ class Liar(Peer):
 
     honest: bool = True
     pings: list[Sent] = field(default_factory=list)  # what the node asked this endpoint
+    given_cookie: int = 1
+    given_challenge: bytes = bytes(4)
+    traits: int | None = None
+
+    def pong(self, ping: Sent, **message: Any) -> bytes:
+        data = super().pong(ping, **message)
+        if self.traits is None:
+            return data
+        trailer = b"srp1" + bytes([self.traits, 0]) + START_MS.to_bytes(6)
+        text = codec.decode(data)["message"]
+        return codec.encode(codec.PONG, clock=77, packet_id=bytes(20) + trailer, message=text)
 
 
 def lasting(data: bytes) -> bytes:
@@ -121,6 +133,7 @@ class Sequence:
                     cluster=rng.choice(CLUSTERS),
                     subcluster=rng.choice([None, *SUBCLUSTERS]),
                     honest=rng.random() < 0.8,
+                    traits=rng.choice([None, None, 60, rng.randrange(256)]),
                 )
             )
         self.published: dict[
@@ -291,6 +304,19 @@ class Sequence:
             summaries.encode(prefix, digest, buckets)[: rng.choice([None, None, None, -5])]
         )
 
+    def keep_alive(self, peer: Liar) -> bytes:
+        rng = self.rng
+        used = rng.choice([0, 1 << rng.randrange(32), rng.getrandbits(32), 2**32 - 1])
+        body = rng.randbytes(4) + rng.choice([peer.given_challenge, rng.randbytes(4)])
+        body += rng.randbytes(15) + rng.choice([bytes(4), b"\xff" * 4]) + used.to_bytes(4)
+        body += rng.randbytes(4 * used.bit_count())
+        return codec.encode(
+            codec.SYNC,
+            clock=peer.given_cookie,
+            usr1=rng.choice([b"\4", b"\4", b"\5"]),
+            message=body[: rng.choice([None, None, rng.randrange(1, len(body))])],
+        )
+
     def query(self, peer: Liar) -> bytes:
         rng = self.rng
         if self.questions and rng.random() < 0.4:
@@ -322,8 +348,9 @@ class Sequence:
                 self.stream,
                 self.sync,
                 self.query,
+                self.keep_alive,
             ],
-            weights=[4, 5, 4, 1, 8, 2, 4, 4],
+            weights=[4, 5, 4, 1, 8, 2, 4, 4, 4],
         )[0]
         data = make(peer)
         luck = rng.random()
@@ -482,15 +509,18 @@ class Sequence:
         frame = codec.decode(data)
         for item in sent:
             if item.type == data[4] and item.frame["usr4"] == frame["usr4"]:
-                assert (
-                    item.data
-                    == data[:11] + (frame["hops"] + 1).to_bytes(4, "big") + data[15 : frame["size"]]
-                )
+                clock = item.data[7:11] if item.type == codec.QUERY else data[7:11]  # a cookie
+                hops = (frame["hops"] + 1).to_bytes(4, "big")
+                assert item.data == data[:7] + clock + hops + data[15 : frame["size"]]
 
     def keep(self, sent: list[Sent]) -> None:
         """The honest answer our pings soon; all remember them."""
         at = {peer.endpoint: peer for peer in self.peers}
         for item in sent:
+            if len(item.data) > 1 and item.to in at and item.type == codec.PONG:
+                at[item.to].given_cookie = item.frame["clock"]
+            if len(item.data) > 1 and item.to in at and item.type == codec.SYNC:
+                at[item.to].given_challenge = item.frame["message"][:4]
             if (
                 len(item.data) > 1
                 and item.type == codec.PING

@@ -225,6 +225,7 @@ def test_a_token_that_is_replaced_in_time_causes_no_refusal(ahead_s):
 def test_a_revocation_finds_the_subject_of_a_replaced_token():
     shop = Shop(lifetime_s=DAY_S)
     shop.give_token(DAY_S, "eve")
-    shop.internet.wait(125)
+    assert shop.verdicts(125) == {"pending", "admitted"}
     shop.configure(revoked={"shop:eve"})
-    assert "token_revoked" in shop.verdicts(1)
+    assert memberships(shop.internet) == [0, 0]
+    assert shop.verdicts(13) == {"token_revoked"}
