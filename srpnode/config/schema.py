@@ -384,7 +384,7 @@ class Config:
     state_dir: str = key(DEFAULT_STATE_DIR, form="path", restart=True)
     """Directory of identity keys, token secrets and saved peers. It holds no packets."""
     keep_alive: float = key(30.0, low=0.1, high=3_600, unit="seconds", restart=True)
-    """Interval between keep-alive pings. A peer silent for three intervals is removed."""
+    """Interval at which the node checks its peers. A peer silent for three intervals is removed."""
     listen: list[Listen] = field(default_factory=list)
     peer: list[Peer] = field(default_factory=list)
     application: list[Application] = field(default_factory=list)
