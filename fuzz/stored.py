@@ -1,4 +1,4 @@
-"""Damaged files: exports, the log's database and a client's state."""
+"""Damaged files: exports, the log's database, a client's state, and the JSON of a service."""
 
 import io
 import json
@@ -7,15 +7,22 @@ import tempfile
 import zlib
 from collections.abc import Callable
 from contextlib import closing, suppress
+from dataclasses import asdict
 from pathlib import Path
+from unittest.mock import AsyncMock, Mock
 
 from fuzz import history
 from fuzz.history import ID, OWNER, RULES
 from fuzz.inputs import LOOP, SEPARATOR, one_of
+from srpnode.config.schema import Application
 from srpnode.core import logwire
 from srpnode.core.logwire import START, LogError
+from srpnode.daemon import parts
 from srpnode.history import archive
+from srpnode.history.pace import Pace
+from srpnode.history.quota import Quota
 from srpnode.history.rescue import PAGE_BYTES, Wreck
+from srpnode.history.retention import Retention
 from srpnode.history.sqlite import SqliteEngine
 from srpnode.peer.delivery.outbox import Entry
 from srpnode.peer.delivery.shelf import Position
@@ -108,6 +115,29 @@ def read_state(data: bytes) -> None:
                 shelf.close()
 
 
+def read_retention(data: bytes) -> None:
+    """Whatever retention.json holds, the service can date new records and remove old ones."""
+    try:
+        keeper = Mock(read=Mock(return_value=json.loads(data)))
+    except (ValueError, RecursionError):
+        return
+    engine = AsyncMock(**{"usage.return_value": {}, "estimate_due.return_value": 1})
+    retention = Retention(keeper)
+    retention.configure([ID])
+    assert 0 <= retention.now_ms(ID) < 2**53
+    LOOP.run_until_complete(retention.trim(engine, ID, Quota(Application("a", history="7d"))))
+    retention.status(ID)
+    assert 0 <= engine.trim.call_args.args[1] < 2**53
+
+
+def read_report(data: bytes) -> None:
+    """The node shows the status file of another process, which must not control the terminal."""
+    with tempfile.NamedTemporaryFile(buffering=0) as file:
+        file.write(data)
+        if report := parts._read_report(file.name):
+            assert "".join([report.error, *report.pending]).isprintable()
+
+
 def entry(kind: int, body: str = "", **header: object) -> bytes:
     return bytes([kind]) + f"{json.dumps(header)}\n{body}".encode()
 
@@ -154,8 +184,12 @@ EXPORT = SEPARATOR.join(
     ]
 )
 RELEASED_STATE = squeeze((RELEASED / "history/python" / FILE_NAME).read_bytes())
+PACE = Pace(1_800_000_000.5, 604_800, 4000, 1, 604_800, 2)
+REPORT = {"settings": {"a": 1}, "source": ["a"], "pending": ["a"], "loaded": 1.5, "error": "a"}
 TARGET = one_of(
     (read_export, [EXPORT]),
     (read_wreck, [written(write_database)]),
     (read_state, [written(write_state), RELEASED_STATE]),
+    (read_retention, [json.dumps({ID.hex(): asdict(PACE)}).encode()]),
+    (read_report, [json.dumps({"configuration": REPORT}).encode()]),
 )

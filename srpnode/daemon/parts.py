@@ -129,7 +129,15 @@ def _read_report(path: str) -> Report | None:
             loaded_s=float(report["loaded"]),
             error=_one_line(report["error"]),
         )
-    except (OSError, ValueError, KeyError, TypeError, AttributeError, RecursionError):
+    except (
+        OSError,
+        ValueError,
+        KeyError,
+        TypeError,
+        AttributeError,
+        RecursionError,
+        OverflowError,
+    ):
         return None
 
 

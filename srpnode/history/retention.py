@@ -12,6 +12,7 @@ from srpnode.history.quota import Quota
 from srpnode.terminal import amount
 
 LARGE_BYTES = 10_000_000  # a removal that is logged even without a grace period
+TIME_MAX_S = 10**12  # as milliseconds, it still fits a record
 REPORTED_CHANGE = 1.25  # each change of a condition's text is a line in the journal
 
 
@@ -74,12 +75,20 @@ class Retention:
 
     def _read(self) -> dict[bytes, Pace]:
         try:
-            return {
-                bytes.fromhex(cluster): Pace(**{k: v and float(v) for k, v in fields.items()})
-                for cluster, fields in (self._keeper.read() or {}).items()
-            }
-        except (ValueError, TypeError, AttributeError):
+            saved = self._keeper.read() or {}
+            return {bytes.fromhex(cluster): _to_pace(fields) for cluster, fields in saved.items()}
+        except (ValueError, TypeError, AttributeError, OverflowError):
             return {}  # which holds back whatever is overdue
+
+
+def _to_pace(fields: dict[str, Any]) -> Pace:
+    """Raises ValueError, TypeError and OverflowError. Only a retention can be infinite."""
+    pace = Pace(**{name: float(value) for name, value in fields.items() if value is not None})
+    times_s = pace.time_s, pace.trusted_s, pace.held_s, pace.lead_s
+    retentions_s = pace.retention_s or 0, pace.asked_s
+    if all(abs(each) < TIME_MAX_S for each in times_s) and all(each >= 0 for each in retentions_s):
+        return pace
+    raise ValueError(fields)
 
 
 def _note_held(schedule: Schedule, size: int) -> None:

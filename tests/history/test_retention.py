@@ -1,5 +1,7 @@
 """No single mistake destroys history, and every limit warns first."""
 
+import re
+
 import pytest
 
 from srpnode.cli.main import parse_words
@@ -88,6 +90,24 @@ async def test_a_mistake_at_the_first_start_of_this_release_is_held_back_too(mac
     machine.configure(history="30")
     assert await (await machine.join()).read_all() == records
     assert "history_expiring" in machine.conditions()
+
+
+@pytest.mark.parametrize("value", ["null", "NaN", "1e308", "9" * 400], ids=lambda text: text[:5])
+@staged
+async def test_a_damaged_retention_file_stops_no_append(machine, value):
+    records, _ = await (await machine.join()).fill(1)
+    await machine.expire()
+    await machine.aclose()
+    path = machine.directory / "retention.json"
+    text, changes = re.subn(r'("time_s": ?)[0-9.]+', rf"\g<1>{value}", path.read_text())
+    path.write_text(text)
+
+    room = await machine.join()
+    later, _ = await room.fill(1)
+    await machine.expire()
+
+    assert changes
+    assert await room.read_all() == records + later
 
 
 @staged
