@@ -12,7 +12,17 @@ from typing import Any, BinaryIO
 
 from srpnode.core import logwire
 from srpnode.core.logwire import PAGE_BYTES, PAGE_RECORDS, PART_BYTES, Frame, LogError, position
-from srpnode.history.engine import STALE, START, UNLIMITED, Append, Bounds, Engine, Record, Room
+from srpnode.history.engine import (
+    FLOOR_MAX,
+    STALE,
+    START,
+    UNLIMITED,
+    Append,
+    Bounds,
+    Engine,
+    Record,
+    Room,
+)
 from srpnode.history.rescue import Wreck
 from srpnode.history.scan import find_readable, is_intact, load, scan, scan_readable
 
@@ -229,8 +239,7 @@ def _check(file: BinaryIO) -> dict[Room, int]:
 
 def _to_room(entry: Frame) -> tuple[Room, str]:
     room = Room(bytes.fromhex(entry.header["cluster"]), bytes.fromhex(entry.header["room"]))
-    position(entry.header["floor"])
-    if {*map(len, room)} != {32}:
+    if position(entry.header["floor"]) > FLOOR_MAX or {*map(len, room)} != {32}:
         raise ValueError(room)
     return room, entry.header["floor"]
 

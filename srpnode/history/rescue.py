@@ -14,7 +14,7 @@ from typing import Any
 
 from srpnode.core import codec, logwire
 from srpnode.core.logwire import PART_BYTES, LogError, position
-from srpnode.history.engine import START, Record, Room
+from srpnode.history.engine import FLOOR_MAX, START, Record, Room
 from srpnode.history.scan import is_intact
 
 PAGE_BYTES = 4_096  # SQLite's default, which the engine keeps
@@ -49,14 +49,15 @@ class Wreck(ExitStack):
             with suppress(*MALFORMED):
                 match self._row(cell):
                     case [int(key), None, int(), bytes(), str(floor), str(), int(), int()]:
-                        position(floor)
-                        floors[key] = floor
+                        if position(floor) <= FLOOR_MAX:
+                            floors[key] = floor
                     case [_, None, int(), int(key), int(at), bytes(), int(), int(), bytes(), _]:
                         places[key][at] = cell
                     case [_, int(key), int(offset), bytes()]:
                         self._parts[key, offset] = cell
         for key, by_position in places.items():
-            floor = floors.get(key) or f"{max(min(by_position) - 1, 0)}{START[1:]}"
+            first = min(by_position)
+            floor = floors.get(key) or f"{first - 1 if 0 < first <= FLOOR_MAX else 0}{START[1:]}"
             cells = [by_position[at] for at in sorted(by_position) if at > position(floor)]
             if room := next(filter(None, map(_room_of, self._records(cells))), None):
                 yield room, floor, self._records(cells)
