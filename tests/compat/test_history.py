@@ -61,6 +61,33 @@ def test_every_member_gets_each_committed_event_once(drivers, server, gossip):
             assert driver.errors() == []
 
 
+def test_a_released_server_is_upgraded_under_running_clients_without_loss(drivers):
+    site = WITH_HISTORY.runs(Site(*APPLICATION, "gossip = false"))  # only the log delivers
+    with site, Room(site, None) as room:
+        members = {name: room.join(driver) for name, driver in drivers.items()}
+        written = {name: [f"{name} {n}" for n in ("before", "during", "later")] for name in members}
+        everything = sorted(text for texts in written.values() for text in texts)
+        for name, member in members.items():
+            member.commit(written[name][0], size=70_000)
+
+        processes = site.node, site.gateway, site.service
+        assert [process.end() for process in reversed(processes)] == [0, 0, 0]
+        for name, member in members.items():
+            member.emit(texts=[written[name][1]])
+        TODAY.runs(site)
+        for process in processes:
+            process.start()
+        for name, member in members.items():
+            member.commit(written[name][2])
+
+        for name, member in members.items():
+            others = [text for text in everything if text not in written[name]]
+            assert hear_all(member, others) == others, name
+        for name, driver in drivers.items():
+            assert hear_all(room.join(driver), everything) == everything, name
+            assert driver.errors() == []
+
+
 @pytest.mark.parametrize("name", ["old python", "old node"])
 def test_a_released_client_keeps_reading_a_room_that_a_snapshot_trims(drivers, name, tmp_path):
     settings = "gossip = false", "history_snapshots = true"
