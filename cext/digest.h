@@ -17,6 +17,12 @@ static inline uint64_t srp_load64(const void *p)
     return v;
 }
 
+static inline void srp_store64(void *p, uint64_t v)
+{
+    v = srp_load64(&v);
+    memcpy(p, &v, 8);
+}
+
 typedef struct srp_key {
     uint64_t k0, k1;
 } srp_key;

@@ -63,6 +63,7 @@ static inline const uint8_t *read_digits(const uint8_t *p, const uint8_t *end, u
     return p;
 }
 
+enum { SAFE_DIGITS = 18 };     /* so many always fit into 63 bits */
 enum { EXPONENT_MAX = 10000 }; /* more than the exponent of a double and the digits of a datagram */
 
 static double ten_to(int power)
@@ -73,7 +74,8 @@ static double ten_to(int power)
     return result;
 }
 
-const uint8_t *srp_json_number(const uint8_t *p, const uint8_t *end, double *value)
+__attribute__((noinline)) static const uint8_t *read_any_number(const uint8_t *p,
+                                                                const uint8_t *end, double *value)
 {
     const bool is_negative = p < end && *p == '-';
     const uint8_t *first = p += is_negative;
@@ -101,6 +103,18 @@ const uint8_t *srp_json_number(const uint8_t *p, const uint8_t *end, double *val
         *value = power < 0 ? *value / ten_to(-power) : *value * ten_to(power);
     if (is_negative) *value = -*value;
     return p;
+}
+
+const uint8_t *srp_json_number(const uint8_t *p, const uint8_t *end, double *value)
+{
+    /* Peers write only short natural numbers, which need no check for overflow. */
+    const uint8_t *at = p, *limit = end - p > SAFE_DIGITS ? p + SAFE_DIGITS : end;
+    int64_t whole = 0;
+    for (unsigned digit; at < limit && (digit = *at - '0') <= 9u; at++) whole = 10 * whole + digit;
+    if (at == p || at == limit || (*at != ',' && *at != '}') || (*p == '0' && at - p > 1))
+        return read_any_number(p, end, value);
+    *value = (double)whole;
+    return at;
 }
 
 /* Skips the name of a member and its colon. */

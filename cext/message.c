@@ -107,12 +107,22 @@ typedef struct reader {
     uint32_t refused; /* present, with a value that the reference peer refuses */
 } reader;
 
+/* len: at least 3. Comparisons of a fixed size need no call. */
+static inline bool is_same_name(const char *a, const char *b, size_t len)
+{
+    if (len == 3) return memcmp(a, b, 3) == 0;
+    if (len < 8) return memcmp(a, b, 4) == 0 && memcmp(a + len - 4, b + len - 4, 4) == 0;
+    for (size_t at = 0; at + 8 < len; at += 8)
+        if (memcmp(a + at, b + at, 8) != 0) return false;
+    return memcmp(a + len - 8, b + len - 8, 8) == 0;
+}
+
 /* The key with this name, or 0. */
-static uint32_t find_key(const void *name, uint32_t len)
+static inline uint32_t find_key(const void *name, uint32_t len)
 {
     if (len >= sizeof first_of_length) return 0;
     for (unsigned i = first_of_length[len]; specs[i].len == len + 4; i++)
-        if (memcmp(specs[i].text + 2, name, len) == 0) return 1u << i;
+        if (is_same_name(specs[i].text + 2, name, len)) return 1u << i;
     return 0;
 }
 
@@ -163,7 +173,7 @@ static bool all_hex(const char *text, uint32_t size)
 }
 
 /* Stores the value of a string. Returns whether it is valid. */
-static bool store_text(const key_spec *spec, const char *text, uint32_t size, void *at)
+static inline bool store_text(const key_spec *spec, const char *text, uint32_t size, void *at)
 {
     switch (spec->kind) {
     case BYTES: return size == 2u * spec->size && srp_read_hex(text, size, at) == 0;
@@ -183,9 +193,11 @@ static bool store_join_key(srp_message *message, const uint8_t *text, uint32_t s
 {
     message->join_key = (const char *)text;
     message->join_key_bytes = size;
-    for (uint32_t i = 0; i < size; i++)
-        if (text[i] & 0x80) return false;
-    return size <= SRP_JOIN_KEY_MAX;
+    uint64_t bits = 0;
+    uint32_t i = 0;
+    for (; i + 8 <= size; i += 8) bits |= srp_load64(text + i);
+    for (; i < size; i++) bits |= text[i];
+    return !(bits & UINT64_C(0x8080808080808080)) && size <= SRP_JOIN_KEY_MAX;
 }
 
 static const uint8_t *read_string(reader *r, uint32_t key, const uint8_t *p, bool *fine)
@@ -193,11 +205,11 @@ static const uint8_t *read_string(reader *r, uint32_t key, const uint8_t *p, boo
     const key_spec *spec = spec_of(key);
     void *at = (char *)r->message + spec->at;
     const char *text = (const char *)++p;
-    const uint32_t digits = 2u * spec->size;
+    const uint32_t digits = spec->kind == BYTES ? 2u * spec->size : spec->size;
     char plain[64]; /* no valid value is longer */
     bool escaped, valid;
-    if (spec->kind == BYTES && r->end - p > (ptrdiff_t)digits && p[digits] == '"' &&
-        srp_read_hex(text, digits, at) == 0) { /* the usual case, without a search for the end */
+    if (digits != 0 && r->end - p > (ptrdiff_t)digits && p[digits] == '"' &&
+        store_text(spec, text, digits, at)) { /* the usual case, without a search for the end */
         r->message->has |= key;
         *fine = true;
         return p + digits + 1;
@@ -332,13 +344,49 @@ static char *put_text(char *p, const void *text, size_t size)
     return p + size;
 }
 
+enum { TEN_TO_THE_8 = 100000000 };
+
+/* The eight decimal digits of a value, one in each byte, the first one lowest. It splits all parts
+ * of the word at once: x * 10486 >> 20 is x / 100, and x * 103 >> 10 is x / 10. */
+static inline uint64_t spread_digits(uint32_t value)
+{
+    const uint64_t fours = value / 10000 | (uint64_t)(value % 10000) << 32;
+    const uint64_t hundreds = fours * 10486 >> 20 & UINT64_C(0x0000007f0000007f);
+    const uint64_t twos = hundreds | (fours - 100 * hundreds) << 16;
+    const uint64_t tens = twos * 103 >> 10 & UINT64_C(0x000f000f000f000f);
+    return tens | (twos - 10 * tens) << 8;
+}
+
+/* Writes spread digits without the first `skipped` ones. It always changes eight bytes. */
+static inline char *put_spread(char *p, uint64_t digits, unsigned skipped)
+{
+    srp_store64(p, (digits | UINT64_C(0x3030303030303030)) >> 8 * skipped);
+    return p + 8 - skipped;
+}
+
+/* value: below 10^8. There is no branch, because the lengths of ports are unpredictable. */
+static inline char *put_short(char *p, uint32_t value)
+{
+    const uint64_t digits = spread_digits(value);
+    return put_spread(p, digits, (unsigned)__builtin_ctzll(digits | UINT64_C(1) << 56) / 8);
+}
+
 /* value: at most 2^53 */
 static char *put_digits(char *p, uint64_t value)
 {
-    char *end = p + 1;
-    for (uint64_t power = 10; power <= value; power *= 10) end++;
-    for (char *digit = end; digit > p; value /= 10) *--digit = (char)('0' + value % 10);
-    return end;
+    if (value < TEN_TO_THE_8) return put_short(p, (uint32_t)value);
+    p = put_short(p, (uint32_t)(value / TEN_TO_THE_8));
+    return put_spread(p, spread_digits((uint32_t)(value % TEN_TO_THE_8)), 0);
+}
+
+static inline char *put_byte(char *p, uint8_t value)
+{
+    *p = (char)('0' + value / 100);
+    p += value >= 100;
+    *p = (char)('0' + value / 10 % 10);
+    p += value >= 10;
+    *p = (char)('0' + value % 10);
+    return p + 1;
 }
 
 /* Writes the text between the quotes. */
@@ -352,10 +400,10 @@ static char *put_string(char *p, const srp_message *message, const key_spec *spe
     case ADDRESS:
         memcpy(&address, at, sizeof address);
         for (int shift = 24; shift >= 0; shift -= 8) {
-            p = put_digits(p, address >> shift & 255);
-            if (shift) *p++ = '.';
+            p = put_byte(p, (uint8_t)(address >> shift));
+            *p++ = '.';
         }
-        return p;
+        return p - 1;
     default: return put_text(p, message->join_key, message->join_key_bytes);
     }
 }
@@ -371,8 +419,8 @@ static char *put_value(char *p, const srp_message *message, uint32_t key)
     case NUMBER:
         memcpy(&value, at, sizeof value);
         return put_digits(p, value > 0 ? (uint64_t)(value < most ? value : most) : 0);
-    case PORT: return put_digits(p, *(const uint16_t *)at);
-    case NAT: return put_digits(p, *(const uint8_t *)at);
+    case PORT: return put_short(p, *(const uint16_t *)at);
+    case NAT: return put_byte(p, *(const uint8_t *)at);
     default:
         *p++ = '"';
         p = put_string(p, message, spec);

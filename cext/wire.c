@@ -44,6 +44,7 @@ enum srp_verdict srp_decode(const uint8_t *data, uint32_t len, srp_frame *frame)
     if (verdict != SRP_OK) return verdict;
 
     uint32_t at = SRP_FIELDS_OFFSET;
+#pragma GCC unroll 11
     for (unsigned i = 0; i < SRP_FIELDS; i++) {
         if (len - at < LENGTH_BYTES) return SRP_BAD_SHORT;
         uint32_t bytes = get16(data + at);
@@ -86,7 +87,7 @@ void srp_init_draft(srp_draft *packet, uint8_t type)
 static bool is_unset_id(srp_bytes b) { return b.at == NULL || (b.len == 1 && b.at[0] == 0); }
 
 /* Bytes of the field in the datagram, without its length prefix. */
-static uint32_t wire_bytes(const srp_draft *packet, unsigned i)
+static inline uint32_t wire_bytes(const srp_draft *packet, unsigned i)
 {
     if (i == SRP_PACKET_ID && is_unset_id(packet->field[i])) return 32;
     return packet->field[i].at == NULL ? 1 : packet->field[i].len;
@@ -95,40 +96,59 @@ static uint32_t wire_bytes(const srp_draft *packet, unsigned i)
 uint32_t srp_message_offset(const srp_draft *packet)
 {
     uint32_t at = SRP_FIELDS_OFFSET;
+#pragma GCC unroll 11
     for (unsigned i = 0; i < SRP_MESSAGE; i++) at += LENGTH_BYTES + wire_bytes(packet, i);
     return at + LENGTH_BYTES;
 }
 
-uint32_t srp_encode(const srp_draft *packet, uint8_t *out, uint32_t cap)
+/* The bytes of a field in the datagram. */
+static inline srp_bytes on_wire(srp_bytes field)
 {
     static const uint8_t zero[1] = {0};
-    srp_bytes field[SRP_FIELDS];
-    uint8_t packet_id[32];
+    return field.at == NULL ? (srp_bytes){zero, 1} : field;
+}
+
+/* Writes a field with its length. Most are unset or an id, and such copies need no call. */
+static inline uint8_t *put_field(uint8_t *p, srp_bytes field)
+{
+    if (field.at == NULL) {
+        memcpy(p, "\0\1", LENGTH_BYTES + 1);
+        return p + LENGTH_BYTES + 1;
+    }
+    put16(p, field.len);
+    if (field.len == 32)
+        srp_copy_id(p + LENGTH_BYTES, field.at);
+    else
+        memcpy(p + LENGTH_BYTES, field.at, field.len);
+    return p + LENGTH_BYTES + field.len;
+}
+
+uint32_t srp_encode(const srp_draft *packet, uint8_t *out, uint32_t cap)
+{
+    srp_bytes message = on_wire(packet->field[SRP_MESSAGE]), id = packet->field[SRP_PACKET_ID];
+    uint8_t digest[32];
 
     /* Checks all sizes before it writes. */
     uint32_t size = SRP_FIELDS_OFFSET, message_at = 0;
+#pragma GCC unroll 11
     for (unsigned i = 0; i < SRP_FIELDS; i++) {
-        field[i] = packet->field[i];
-        if (field[i].at == NULL) field[i] = (srp_bytes){zero, 1};
-        if (field[i].len > field_max[i]) return 0;
-        size += LENGTH_BYTES;
-        if (i == SRP_MESSAGE) message_at = size;
-        size += wire_bytes(packet, i);
+        const uint32_t bytes = wire_bytes(packet, i);
+        if (bytes > field_max[i]) return 0;
+        if (i == SRP_MESSAGE) message_at = size + LENGTH_BYTES;
+        size += LENGTH_BYTES + bytes;
     }
     if (size > cap) return 0;
 
     /* The message comes first, because it may already stand somewhere in out. */
-    if (field[SRP_MESSAGE].at != out + message_at)
-        memmove(out + message_at, field[SRP_MESSAGE].at, field[SRP_MESSAGE].len);
+    if (message.at != out + message_at) memmove(out + message_at, message.at, message.len);
 
-    if (is_unset_id(packet->field[SRP_PACKET_ID])) {
+    if (is_unset_id(id)) {
+        const srp_bytes previous = on_wire(packet->field[SRP_PREVIOUS_ID]);
+        const srp_bytes next = on_wire(packet->field[SRP_NEXT_ID]);
         const srp_part parts[3] = {
-            {field[SRP_PREVIOUS_ID].at, field[SRP_PREVIOUS_ID].len},
-            {out + message_at, field[SRP_MESSAGE].len},
-            {field[SRP_NEXT_ID].at, field[SRP_NEXT_ID].len},
-        };
-        srp_sha256(parts, 3, packet_id);
-        field[SRP_PACKET_ID] = (srp_bytes){packet_id, 32};
+            {previous.at, previous.len}, {out + message_at, message.len}, {next.at, next.len}};
+        srp_sha256(parts, 3, digest);
+        id = (srp_bytes){digest, 32};
     }
 
     srp_put32(out, SRP_MAGIC);
@@ -139,12 +159,11 @@ uint32_t srp_encode(const srp_draft *packet, uint8_t *out, uint32_t cap)
     srp_put32(out + SRP_INDEX_OFFSET, (uint32_t)packet->index);
     srp_put32(out + SRP_TTL_OFFSET, packet->ttl);
     uint8_t *p = out + SRP_FIELDS_OFFSET;
-    for (unsigned i = 0; i < SRP_FIELDS; i++) {
-        put16(p, field[i].len);
-        p += LENGTH_BYTES;
-        if (i != SRP_MESSAGE) memcpy(p, field[i].at, field[i].len);
-        p += field[i].len;
-    }
+#pragma GCC unroll 11
+    for (unsigned i = 0; i < SRP_MESSAGE; i++)
+        p = put_field(p, i == SRP_PACKET_ID ? id : packet->field[i]);
+    put16(p, message.len);
+    put_field(p + LENGTH_BYTES + message.len, packet->field[SRP_SIG]);
     return size;
 }
 

@@ -114,3 +114,38 @@ def test_a_message_with_the_longest_values_is_read_and_written(kind: int) -> Non
         for key in SCHEMAS[kind].split()
     }
     assert codec.read_message(frame(kind, codec.write_message(message))) == message
+
+
+PING = {"requesterPeerId": ID}
+# read_message() passes its result through the writer of the core, so these tests cover both.
+NUMBERS = sorted({0, *(10**n + step for n in range(16) for step in (-1, 0, 1)), 1234567890123456})
+
+
+@pytest.mark.parametrize("number", NUMBERS)
+def test_numbers_of_every_length_are_read_and_written(number: int) -> None:
+    message = {**PING, "uptime": number, "timestamp": number}
+    assert codec.read_message(frame(codec.PING, codec.write_message(message))) == message
+
+
+def test_every_port_and_every_byte_of_an_address_is_read_and_written() -> None:
+    messages = [
+        {**PING, "natType": 31, "port": port, "address": f"{port >> 8}.0.{port & 255}.{port >> 8}"}
+        for port in range(1, 65536)
+    ]
+    read = [codec.read_message(frame(codec.JOIN, codec.write_message(m))) for m in messages]
+    assert read == messages
+
+
+def is_key_known(kind: int, key: str) -> bool:
+    try:
+        codec.read_message(frame(kind, codec.write_message({key: 0})))
+    except codec.Malformed as error:
+        return error.verdict != "key"
+    return True
+
+
+@pytest.mark.parametrize("kind", [codec.PING, codec.PONG, codec.INTRO, codec.JOIN])
+def test_a_key_with_one_wrong_letter_is_unknown(kind: int) -> None:
+    keys = SCHEMAS[kind].split()
+    misspelt = [f"{key[:at]}_{key[at + 1 :]}" for key in keys for at in range(len(key))]
+    assert [key for key in keys + misspelt if is_key_known(kind, key)] == keys
