@@ -126,7 +126,8 @@ static inline uint32_t srp_store_chain(const srp_store *s, const uint8_t id[32])
 static inline void srp_store_prefetch(const srp_store *s, const uint8_t id[32])
 {
     srp_prefetch(&s->chain[srp_store_chain(s, id)]);
-    srp_prefetch(&s->level[s->levels - 1u][srp_get32(id) >> (32u - 4u * s->levels)]);
+    for (unsigned digits = 2; digits <= s->levels; digits++) /* the first level stays cached */
+        srp_prefetch(&s->level[digits - 1u][srp_get32(id) >> (32u - 4u * digits)]);
 }
 /* A packet to insert. data is the datagram. */
 typedef struct srp_arrival {

@@ -242,6 +242,11 @@ static inline void srp_buckets_init(srp_buckets *t, srp_bucket_cell *cells, uint
     t->set_mask = count / 4u - 1u;
 }
 
+static inline void srp_buckets_prefetch(const srp_buckets *t, uint64_t key)
+{
+    srp_prefetch(&t->cells[((uint32_t)key & t->set_mask) * 4u]);
+}
+
 /* The bucket of a key. A new key has a full bucket. */
 static inline srp_bucket *srp_bucket_at(srp_buckets *t, uint64_t key)
 {

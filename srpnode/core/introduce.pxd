@@ -236,6 +236,8 @@ cdef inline void introduce_to_members(State *s, Packet *join, bint joined_before
         if not joiner.flags & srp.PEER_METERED:
             selection.take_others(s, &choice, OTHERS, met)
     for i in range(choice.count):
+        output.prefetch_receiver(s, choice.peer[i])
+    for i in range(choice.count):
         other = choice.peer[i]
         is_member = i < choice.members
         if renewal.is_renewal(join) and not lookup.is_lookup(join) \

@@ -159,6 +159,8 @@ cdef inline void relay_direct(State *s, Packet *packet, const Choice *met) noexc
             or s.me.nat_type != srp.NAT_UNRESTRICTED:
         return
     choose_relays(s, &choice, packet, met)
+    for i in range(choice.count):
+        output.prefetch_receiver(s, choice.peer[i])
     output.copy_packet(&w, packet)
     w.message = packet.message
     output.set_field(&w, srp.SIG, NULL, 0)  # the filter of a renewal is for us alone
@@ -346,9 +348,18 @@ cdef inline bint is_valid_join(State *s, Packet *packet) noexcept nogil:
         return True
     return False
 
+cdef inline void prefetch_join(State *s, const Packet *packet) noexcept nogil:
+    """Loads the records that a join needs first. Each is in another large table."""
+    output.prefetch_receiver(s, packet.sender)
+    srp.index_prefetch(&s.peers.by_cluster, packet.cluster)
+    srp.index_prefetch(&s.peers.by_cluster, packet.subcluster)
+    srp.recent_prefetch(&s.dedup.joins, direct_key(s, packet))
+
 cdef inline void on_join(State *s, Packet *packet) noexcept nogil:
     if not is_valid_join(s, packet):
         return
+    if packet.frame.hops <= 1:
+        prefetch_join(s, packet)
     if not validation.require_cookie(s, packet):
         if packet.frame.hops <= 1:
             ask_for_restart(s, packet)

@@ -11,6 +11,9 @@ from libc.stdint cimport int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 from srpnode.core cimport applications, counters, ipv6, rate, srp, state, volume
 from srpnode.core.state cimport Packet, State
 
+cdef enum:
+    CACHE_LINE = 64
+
 # --- writing ---
 
 ctypedef struct Writer:
@@ -135,7 +138,8 @@ cdef inline void add_hop(Packet *packet) noexcept nogil:
 
 # --- the queue ---
 
-cdef inline bint queue(State *s, srp.Endpoint to, uint8_t *data, uint32_t size) noexcept nogil:
+cdef inline bint queue(State *s, const srp.Endpoint *to, uint8_t *data,
+                       uint32_t size) noexcept nogil:
     """Queues one datagram. Returns False (counted) at a limit. Only this file calls it."""
     cdef srp.Datagram *d
     if s.out.count == s.out.capacity:
@@ -152,14 +156,14 @@ cdef inline bint queue(State *s, srp.Endpoint to, uint8_t *data, uint32_t size) 
     s.out.count += 1
     d.data = data
     d.len = size
-    d.endpoint = to
+    d.endpoint = to[0]
     s.counter[counters.OUT_DATAGRAMS] += 1
     s.counter[counters.OUT_BYTES] += size
     if size > srp.TYPE_OFFSET:
         s.counter[counters.OUT_PING - 1 + data[srp.TYPE_OFFSET]] += 1
     return True
 
-cdef inline bint queue_for_outsider(State *s, srp.Endpoint to, uint8_t *data,
+cdef inline bint queue_for_outsider(State *s, const srp.Endpoint *to, uint8_t *data,
                                     uint32_t size) noexcept nogil:
     """All outsiders together get a quarter of the bandwidth."""
     if not rate.take(s, &s.out.outsiders, &s.limits.bandwidth_out_bytes_per_second, 4 * size,
@@ -178,8 +182,8 @@ cdef inline bint reply(State *s, Packet *packet, uint8_t *data, uint32_t size) n
         return False
     packet.reply_bytes -= size
     if volume.is_outsider(s, packet.sender):
-        return queue_for_outsider(s, packet.source, data, size)
-    return queue(s, packet.source, data, size)
+        return queue_for_outsider(s, &packet.source, data, size)
+    return queue(s, &packet.source, data, size)
 
 cdef enum:
     # The part of an address's bandwidth that a datagram may use.
@@ -194,7 +198,14 @@ cdef inline bint send(State *s, srp.Peer *p, uint8_t *data, uint32_t size,
                      &s.limits.address_out_bytes_per_second, size, part):
         state.drop(s, counters.DROP_ADDRESS_BANDWIDTH)
         return False
-    return queue(s, p.endpoint, data, size)
+    return queue(s, &p.endpoint, data, size)
+
+cdef inline void prefetch_receiver(State *s, const srp.Peer *p) noexcept nogil:
+    """Loads the rest of a peer's record and its bandwidth limit, so that the waits overlap."""
+    cdef size_t line
+    for line in range(1, sizeof(srp.Peer) // CACHE_LINE):
+        srp.prefetch(<const uint8_t *>p + CACHE_LINE * line)
+    srp.buckets_prefetch(&s.networks, p.address_hash)
 
 cdef inline bint has_bandwidth(State *s, const srp.Peer *p, uint32_t size) noexcept nogil:
     """Whether send() would accept a BULK datagram. One that can wait is then no drop."""
@@ -203,7 +214,7 @@ cdef inline bint has_bandwidth(State *s, const srp.Peer *p, uint32_t size) noexc
 
 cdef inline bint send_paced(State *s, srp.Peer *p, uint8_t *data, uint32_t size) noexcept nogil:
     """Like send(), for byte streams: their congestion control replaces the limit per address."""
-    return queue(s, p.endpoint, data, size)
+    return queue(s, &p.endpoint, data, size)
 
 cdef inline uint8_t *add_cookie(State *s, srp.Peer *p, const uint8_t *data,
                                 uint32_t size) noexcept nogil:
@@ -228,7 +239,7 @@ cdef inline bint send_from_probe(State *s, srp.Peer *p, uint8_t *data,
     """Sends to a peer of the table from the probe socket."""
     cdef srp.Endpoint to = p.endpoint
     to.socket = srp.SOCKET_PROBE
-    return queue(s, to, data, size)
+    return queue(s, &to, data, size)
 
 cdef inline bint forward(State *s, srp.Peer *p, const Packet *packet) noexcept nogil:
     """Forwards a packet of one peer to another: a stream, the answer to a query, or a publish of a
@@ -240,7 +251,7 @@ cdef inline bint forward(State *s, srp.Peer *p, const Packet *packet) noexcept n
     cdef const srp.Rate *limit = &s.limits.address_out_bytes_per_second
     cdef uint32_t size = packet.frame.size
     if rate.take(s, srp.bucket_at(&s.networks, p.address_hash), limit, size, rate.QUARTER):
-        return queue(s, p.endpoint, packet.data, size)
+        return queue(s, &p.endpoint, packet.data, size)
     if rate.take(s, rate.of_address(s, packet.source.addr, rate.FORWARDED), limit, 4 * size,
                  rate.ALL):
         return send(s, p, packet.data, size, COMMON)
@@ -298,4 +309,4 @@ cdef inline bint probe(State *s, srp.Endpoint to, uint8_t *data, uint32_t size,
     if allowance[0] == 0:
         return False
     allowance[0] -= 1
-    return queue(s, to, data, size)
+    return queue(s, &to, data, size)
