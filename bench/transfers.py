@@ -35,6 +35,7 @@ TIMEOUT_S = 600
 SETTLE_S = 0.5  # for start-up work and hole punching to finish
 TCP_HEAD_START_S = 2.0
 LOSSY = Link(delay_ms=20, loss=0.01, mbit=100, queue_ms=40)
+NOISY = Link(delay_ms=20, loss=0.05, mbit=20)
 SHORT_QUEUE = Link(delay_ms=20, mbit=20, queue_ms=10)
 FIGURES = ("MB/s", "CPU ms/MB", "peak MB, sender", "peak MB, receiver", "TCP's share, %")
 
@@ -63,11 +64,12 @@ CASES = {
         link=SHORT_QUEUE,
         has_tcp=True,
     ),
-    "noisy": Case(
-        "20 MB, 20 Mbit/s, 40 ms, 5 % loss",
+    "noisy": Case("20 MB, 20 Mbit/s, 40 ms, 5 % loss", 20 * MB, ("kernel-bbr", "srpnode"), NOISY),
+    "jitter": Case(
+        "20 MB, 20 Mbit/s, 40 ms, 5 % loss, 10 ms jitter",
         20 * MB,
         ("kernel-bbr", "srpnode"),
-        Link(delay_ms=20, loss=0.05, mbit=20),
+        NOISY.but(jitter_ms=10),
     ),
     "bulk": Case("100 MB in messages of 100 kB, loopback", 100 * MB, message_bytes=100_000),
     "small": Case("200 000 messages of 100 bytes, loopback", 20 * MB, message_bytes=100),
