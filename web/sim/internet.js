@@ -7,9 +7,11 @@ import { EventEmitter } from 'node:events'
 import { isIpv6, scopeOf } from '../src/wire/address.js'
 import { randomBytes, toHex } from '../src/base/bytes.js'
 import { Clock } from '../src/base/clock.js'
+import { roomOf } from '../src/core/cache.js'
 import { Core } from '../src/core/core.js'
 import { HAS_SESSIONS, NOT_MEMBER } from '../src/core/membership.js'
 import { DEFAULTS, Network } from '../src/network.js'
+import { Digests } from '../src/wire/digests.js'
 import { INTRO } from '../src/wire/packet.js'
 import { describe, isInFilter } from '../src/wire/pathwire.js'
 import { keyOf } from '../src/core/peers.js'
@@ -47,6 +49,8 @@ export class VirtualClock extends Clock {
 
 /** A port-restricted or symmetric NAT without hairpinning. */
 class Router {
+  mappingMs = MAPPING_MS
+
   constructor(internet, isSymmetric) {
     Object.assign(this, { internet, isSymmetric })
     this.changeAddress()
@@ -68,7 +72,7 @@ class Router {
 
   admit(from, to) {
     const flow = this.flows.get(`${to.port} ${keyOf(from)}`)
-    return this.internet.nowMs - flow?.usedMs < MAPPING_MS ? flow.socket : undefined
+    return this.internet.nowMs - flow?.usedMs < this.mappingMs ? flow.socket : undefined
   }
 }
 
@@ -240,11 +244,25 @@ function startNode(host, port) {
     }
     sender.cluster = toHex(clusterId)
     sender.natType = json.natType
+    sender.rooms = (sender.rooms ?? new Map()).set(toHex(subclusterId), roomOf(join))
     for (const other of core.peers) {
       if (other === sender || !other.natType || isInFilter(sig, other.id)) continue
       tell(other, sender)
       tell(sender, other)
     }
   }
+  core.agreements.compare = (asker, request) => compareAtNode(core, asker, request)
   return { address, address6, port, peerId }
+}
+
+/** As renew_at_node() in srpnode/core/digests.pxd. */
+function compareAtNode({ cache, peers }, asker, { challenge, digests }) {
+  const ours = new Digests(challenge)
+  for (const [id, key] of asker.rooms ?? []) {
+    const isMember = peer => peer !== asker && !peer.missed && peer.rooms?.get(id) === key
+    const members = [...peers].filter(isMember).map(peer => peer.id)
+    ours.addRoom(id, members, cache.rooms.get(key)?.digest)
+  }
+  if (asker.rooms) ours.addCluster(asker.cluster)
+  return ours.compare(digests)
 }

@@ -255,7 +255,8 @@ test('a pinned peer ID is never replaced', async () => {
 // --- idle traffic ---
 
 for (const [path, home] of Object.entries(NATS)) {
-  test(`${path}: a silent room of ten costs each peer less than 50 MB a day`, async t => {
+  const limit = { direct: 20, relay: 30 }[path]
+  test(`${path}: a silent room of ten costs each peer less than ${limit} MB a day`, async t => {
     const internet = new Internet(1)
     const peers = internet.server().entries
     const hosts = []
@@ -268,7 +269,7 @@ for (const [path, home] of Object.entries(NATS)) {
     await internet.pass(600_000)
     const megabytes = (Math.max(...hosts.map(host => host.bytes)) * DAY_MS) / 600_000 / 1e6
     t.diagnostic(`${megabytes.toFixed(0)} MB a day`)
-    assert.ok(megabytes < 50)
+    assert.ok(megabytes < limit)
     assert.equal(introductions, 0)
     assert.ok(hosts.every(host => host.room.peers.size === 9 && !host.events.includes('#leave')))
   })

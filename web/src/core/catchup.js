@@ -29,6 +29,7 @@ const GAP_MS = 15_000 // a wider path, such as TCP, may still bring skipped pack
 const VISITS_AFTER_GAIN = 32 // at the shortest pause, because members keep different packets
 const PAUSE_MS = 2000 // between two walks of a source; it doubles up to …
 const PAUSE_KEEP_ALIVES = [8, 20, 20] // … this, by source; for the first, two for each room
+const QUIET_KEEP_ALIVES = 2 // from this pause on, keep-alives show whether a walk is needed
 const PLACES = Array.from({ length: PAGE_PACKETS }, (_, i) => i)
 
 /** @typedef {import('./peers.js').Known} Known */
@@ -192,7 +193,7 @@ export class Catchup {
 
   /**
    * @param {Pick<import('./core.js').Core, 'clock' | 'cache' | 'peers' | 'clusterId' | 'program' |
-   *   'keepAliveMs' | 'isValidated' | 'send' | 'count'>} core
+   *   'keepAliveMs' | 'isValidated' | 'send' | 'count' | 'agreements'>} core
    */
   constructor(core) {
     this.core = core
@@ -222,6 +223,7 @@ export class Catchup {
       else if (walk.stage === 'listed' && --walk.awaited === 0) this.wake((walk.dueMs = now))
       return true
     }
+    this.core.agreements.doubtCache(id, sources[0].peer)
     sources[0].dueMs = Math.min(sources[0].dueMs, now + this.core.keepAliveMs / 3)
     if (!walk) this.wake(sources[0].dueMs)
     return false
@@ -285,19 +287,31 @@ export class Catchup {
       this.core.program.skipped?.(id)
     }
     if (!room.walk) {
-      const source = room.sources.reduce((a, b) => (b.dueMs < a.dueMs ? b : a))
-      if (source.dueMs > now) return this.wake(source.dueMs)
-      this.begin(id, room, source)
+      const times = room.sources.map(source => this.dueMsOf(id, room, source))
+      const dueMs = Math.min(...times)
+      if (dueMs > now) return this.wake(dueMs)
+      this.begin(id, room, room.sources[times.indexOf(dueMs)])
     }
     const { walk } = room
     if (walk.dueMs > now) return this.wake(walk.dueMs)
     if (walk.stage === 'listed') walk.review()
     else if (walk.stage === 'requested') walk.timeOut()
     // Any peer can invent pages without end, so a visit must not keep a node waiting.
-    const isOverdue = walk.isVisit && now - room.sources[0].dueMs > PAUSE_MS
+    const isOverdue = walk.isVisit && now - this.dueMsOf(id, room, room.sources[0]) > PAUSE_MS
     if (walk.stage === 'idle' && this.isUsable(walk.source.peer) && !isOverdue) return
     this.end(id, room, now)
     this.advance(id, room, now)
+  }
+
+  /**
+   * @param {string} id
+   * @param {Progress} room
+   * @param {Source} source
+   */
+  dueMsOf(id, { isTold, isComplete }, { dueMs, pauseMs, peer }) {
+    const { agreements, keepAliveMs } = this.core
+    const isQuiet = isTold && isComplete && pauseMs >= QUIET_KEEP_ALIVES * keepAliveMs
+    return dueMs + (isQuiet ? agreements.walkRespiteMs(id, peer) : 0)
   }
 
   /** @param {Known} [peer] */

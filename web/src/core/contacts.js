@@ -7,6 +7,7 @@ import { sha256 } from '@noble/hashes/sha2.js'
 import { concat, randomBytes, toBytes, toHex } from '../base/bytes.js'
 import { BoundedMap } from '../base/limits.js'
 import { PING_ID_DIGITS, pad, testedSize } from './mtu.js'
+import { SHORT_KEEP_ALIVES } from '../wire/keepalive.js'
 import { JOIN, PING, PONG, encode } from '../wire/packet.js'
 import {
   EARLY_RELEASE,
@@ -22,6 +23,7 @@ import { keyOf } from './peers.js'
 import { READS_VERDICTS, isChallenge } from '../wire/token.js'
 
 const EPOCH_MS = 64_000 // a pingId is good for one to two of them
+const CHALLENGE_DIGITS = 8
 const ANSWER_MS = 1500 // a ping without an answer is repeated
 const REORDERING_MS = 100 // by which an uptime may go back without a restart
 const PINGED_MS = 100
@@ -30,7 +32,7 @@ const PARKED_MS = 4000
 const COOKIE_MS = 3_600_000 // a cookie is good for one to two of them
 export const NO_COOKIE = 1
 const COOKIES = 1e9
-const CONSTANT_TRAITS = SERVES_ROOMS | FETCHES_ROOMS | READS_VERDICTS
+const CONSTANT_TRAITS = SERVES_ROOMS | FETCHES_ROOMS | READS_VERDICTS | SHORT_KEEP_ALIVES
 
 /** @typedef {import('./core.js').Received} Received */
 /** @typedef {import('./core.js').Endpoint} Endpoint */
@@ -53,10 +55,24 @@ export class Contacts {
     return natType ? { natType } : {}
   }
 
+  get traits() {
+    const { isMetered, nodes } = this.core
+    return CONSTANT_TRAITS | (isMetered ? METERED : 0) | (nodes.isReady ? SERVED : 0)
+  }
+
   /** @param {Endpoint} endpoint */
   pingId(endpoint, epoch = Math.floor(this.core.clock.now() / EPOCH_MS)) {
     const text = toBytes(`${keyOf(endpoint)} ${epoch}`)
     return toHex(sha256(concat(this.secret, text)).subarray(0, 6))
+  }
+
+  /**
+   * What a short keep-alive has in place of a pingId.
+   * @param {Endpoint} endpoint
+   */
+  challengeFor(endpoint, age = 0) {
+    const epoch = Math.floor(this.core.clock.now() / EPOCH_MS) - age
+    return parseInt(this.pingId(endpoint, epoch).slice(0, CHALLENGE_DIGITS), 16)
   }
 
   /**
@@ -194,8 +210,7 @@ export class Contacts {
     for (const name of ['reflectionId', 'pingId']) if (json[name]) answer[name] = json[name]
     if (json.isReflection) answer.isReflection = true
     else Object.assign(answer, this.natType)
-    const traits = (core.isMetered ? METERED : 0) | (core.nodes.isReady ? SERVED : 0)
-    const packetId = writeTrailer(traits | CONSTANT_TRAITS, core.clock.time())
+    const packetId = writeTrailer(this.traits, core.clock.time())
     const pong = { type: PONG, clock: this.cookieFor(source), packetId }
     if (json.isConnection && json.natType)
       return { ...pong, json: { ...answer, isConnection: true } }

@@ -6,12 +6,14 @@
  */
 
 import { Access } from './access.js'
+import { Agreements } from './agreements.js'
 import { Cache, roomOf } from './cache.js'
 import { Catchup } from './catchup.js'
 import { fromHex, isEqual, toHex } from '../base/bytes.js'
 import { Contacts } from './contacts.js'
 import { Credential } from './credential.js'
 import { Joins } from './joins.js'
+import { KeepAlives } from './keepalives.js'
 import { Liveness } from './liveness.js'
 import { Mtu } from './mtu.js'
 import { Nodes } from './nodes.js'
@@ -132,6 +134,8 @@ export class Core {
     this.access = new Access(this)
     this.contacts = new Contacts(this)
     this.liveness = new Liveness(this)
+    this.keepAlives = new KeepAlives(this)
+    this.agreements = new Agreements(this)
     this.mtu = new Mtu(this)
     this.punch = new Punch(this)
     this.paths = new Paths(this)

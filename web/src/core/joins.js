@@ -85,9 +85,14 @@ export class Joins {
   }
 
   sendDue() {
-    const { clock, keepAliveMs } = this.core
+    const { agreements, clock, keepAliveMs } = this.core
+    let nodes
     for (const [subcluster, join] of this.due) {
       if (join.dueMs > clock.now()) continue
+      // Keep-alives replace all renewals but the first, as long as the nodes agree with us.
+      const mayWait = join.sent > FULL_JOINS
+      const respiteMs = mayWait ? agreements.joinRespiteMs(subcluster, (nodes ??= this.nodes)) : 0
+      if (join.dueMs + respiteMs > clock.now()) continue
       const members = this.membersOf(subcluster)
       const isRenewal = join.sent >= FULL_JOINS
       this.send(subcluster, members, isRenewal)
@@ -134,8 +139,7 @@ export class Joins {
 
   /** @param {string} subcluster */
   writeRenewal(subcluster) {
-    const { paths } = this.core
-    const settled = [...paths.routes.keys()].filter(id => paths.isSettled(id, subcluster))
+    const settled = this.core.paths.settledIn(subcluster)
     return { ...this.write(subcluster), sig: writeFilter(settled) }
   }
 

@@ -10,6 +10,7 @@ const DOWN_TIMEOUTS = 3
 const GONE_TIMEOUTS = 12
 const GREET_KEEP_ALIVES = 4 // memberships at other peers expire unless a ping names them
 // When a heartbeat is due, in keep-alives.
+const SHORT_TO_NODE = 0.4 // holds even a NAT mapping of 15 s open
 const UNSHARED = 0.8
 const LEADING = 0.9
 const FOLLOWING = 1.05
@@ -27,10 +28,15 @@ export class Liveness {
     core.clock.every(TICK_MS, () => this.sendHeartbeats())
   }
 
+  /** The time between short keep-alives to a node. */
+  get nodeIntervalMs() {
+    return Math.max(SHORT_TO_NODE * this.core.keepAliveMs, TICK_MS)
+  }
+
   /**
    * Pings an endpoint until it answers or is given up.
    * @param {Known} peer
-   * @param {boolean} [isAsked]  the caller has sent the first ping
+   * @param {boolean} [isAsked]  the caller has sent the first ping, or a short keep-alive
    */
   check(peer, isAsked = false) {
     const { clock, contacts, nodes, paths, peers } = this.core
@@ -70,28 +76,44 @@ export class Liveness {
 
   /**
    * One heartbeat serves both ends: the end with the lower peer ID sends it. The other end pings
-   * only when the heartbeat is late, or to renew its own validation.
+   * only when the heartbeat is late, or to renew its own validation, or to name its rooms.
    * @param {Known} peer
    */
   isHeartbeatDue(peer) {
-    const { clock, id, keepAliveMs } = this.core
+    const { clock, id, keepAlives, keepAliveMs } = this.core
     const proofAge = (clock.now() - peer.provenMs) / keepAliveMs
+    if (keepAlives.areTakenBy(peer)) {
+      // A node needs our digests, however often it answers pings.
+      if (peer.isIndexed) return clock.now() - peer.keptMs > this.nodeIntervalMs - TICK_MS / 2
+      if (peer.subclusters.size && this.isGreetingDue(peer)) return true
+      // If the follower's pings delayed us, each end's proof would stay too old for keep-alives.
+      if (id < peer.id) return proofAge >= LEADING
+    }
     if (peer.isIndexed || peer.clockOffsetMs === undefined) return proofAge >= UNSHARED
     const silence = Math.min(proofAge, (clock.now() - peer.pingedMs) / keepAliveMs)
     return proofAge >= PROOF_AGE_MAX || silence >= (id < peer.id ? LEADING : FOLLOWING)
   }
 
+  /** @param {Known} peer */
+  isGreetingDue(peer) {
+    return this.core.clock.now() - peer.greetedMs >= GREET_KEEP_ALIVES * this.core.keepAliveMs
+  }
+
   sendHeartbeats() {
-    const { clock, contacts, keepAliveMs, peers } = this.core
+    const { clock, contacts, keepAlives, peers } = this.core
     for (const peer of peers) {
       if (peer.check || peer.missed || !this.isHeartbeatDue(peer)) continue
       if (peer.isIndexed && peer.cookie === NO_COOKIE) contacts.greet(peer) // for reference nodes
-      const isRenewal = clock.now() - peer.greetedMs >= GREET_KEEP_ALIVES * keepAliveMs
+      const isRenewal = this.isGreetingDue(peer)
       if (isRenewal) {
         peer.greetedMs = clock.now()
         for (const subcluster of peer.subclusters) contacts.greet(peer, subcluster)
       }
-      this.check(peer, isRenewal && peer.subclusters.size > 0)
+      const isGreeted = isRenewal && peer.subclusters.size > 0
+      const isShort = !isGreeted && keepAlives.maySend(peer)
+      if (isShort) keepAlives.send(peer)
+      peer.keptMs = clock.now()
+      this.check(peer, isGreeted || isShort)
     }
   }
 }

@@ -52,6 +52,11 @@ export class Nodes {
     return this.all.filter(node => !node.missed && this.core.isValidated(node))
   }
 
+  /** Whether we wait for something that only onPong() starts. */
+  get needsPongs() {
+    return !this.isReady || (this.needsDiscovery && Boolean(this.core.link.discover))
+  }
+
   tick() {
     const { clock, link, mtu } = this.core
     // The monotonic clock stops during suspend on some systems; the wall clock does not.
@@ -110,7 +115,7 @@ export class Nodes {
    * @param {boolean} isStranger  the node is new, has restarted or may have forgotten us
    */
   onPong(node, pong, isStranger) {
-    const { access, clock, contacts, joins, link, mtu, program } = this.core
+    const { access, clock, contacts, joins, link, program } = this.core
     access.readMark(node, pong)
     const seen = describedIn(pong)
     const hasMoved = seen && node.seesUsAt && node.seesUsAt !== keyOf(seen)
@@ -130,11 +135,16 @@ export class Nodes {
     if (!link.natType || pong.json.isProbe) return // the node has not validated us yet
     if (!access.isAdmittedBy(node)) return
     node.natType = STATIC
-    mtu.measure(node, IDLE_MTU_MS)
-    program.connected?.()
+    this.noteServing(node)
     if (this.isReady) return
     this.isReady = this.wasReady = true
     program.ready()
+  }
+
+  /** @param {Known} node  has just answered, and admits us */
+  noteServing(node) {
+    this.core.mtu.measure(node, IDLE_MTU_MS)
+    this.core.program.connected?.()
   }
 
   async discover() {

@@ -323,6 +323,14 @@ export class Paths {
   }
 
   /**
+   * The members that need no further introduction.
+   * @param {string} subcluster
+   */
+  settledIn(subcluster) {
+    return [...this.routes.keys()].filter(id => this.isSettled(id, subcluster))
+  }
+
+  /**
    * Stops tracking the members of a subcluster, or one of them.
    * @param {string} subcluster
    * @param {string} [id]

@@ -23,10 +23,12 @@ export class Known {
     this.isIntroduced = false // by its name, by a well-known peer
     this.natType = 0 // 0: it is not connected
     this.addedMs = now
-    this.provenMs = -Infinity // its last pong
+    this.provenMs = -Infinity // its last pong, or keep-alive with our challenge
     this.askedMs = -Infinity // our last ping
     this.pingedMs = -Infinity // its last ping with our cookie
-    this.greetedMs = now // our last heartbeat that named subclusters
+    this.greetedMs = now // our last heartbeat that named subclusters, or our last agreement on them
+    this.keptMs = now // our last heartbeat
+    this.challenge = 0 // from its last keep-alive
     /** @type {{sinceMs: number} | null} */
     this.check = null // pings that are repeated until it answers
     this.timeouts = 0 // since the last pong

@@ -5,6 +5,7 @@
 
 import { toBytes, toHex } from '../base/bytes.js'
 import { BoundedMap, Bucket } from '../base/limits.js'
+import { KEEP_ALIVE, KEPT_ALIVE } from '../wire/keepalive.js'
 import { SYNC, TTL_MS, decode, withTtl } from '../wire/packet.js'
 import { METERED, SERVED } from '../wire/pathwire.js'
 import { decodeSummary, encodeSummary, summarize } from '../wire/summary.js'
@@ -66,6 +67,8 @@ export class Sync {
     const label = packet.usr1.length === 1 ? packet.usr1[0] : 0
     if (label === REQUEST) this.onRequest(packet)
     else if (label === LISTING) this.core.catchup.onListing(packet.message)
+    else if (label === KEEP_ALIVE) this.core.keepAlives.onRequest(packet)
+    else if (label === KEPT_ALIVE) this.core.keepAlives.onResponse(packet)
     else if (this.comparesWith(packet.sender)) this.onSummary(packet)
   }
 
