@@ -20,7 +20,7 @@ import { mint } from '../src/nodejs/mint.js'
 import { proxyFor } from '../src/nodejs/proxy.js'
 import * as logwire from '../src/wire/logwire.js'
 import { encode } from '../src/wire/packet.js'
-import { Packer } from '../src/wire/packing.js'
+import { Packer, digestOf } from '../src/wire/packing.js'
 import { Encryption } from '../src/wire/seal.js'
 import { Token } from '../src/wire/token.js'
 import * as records from '../src/yjs/records.js'
@@ -72,7 +72,7 @@ property(
     if (packets.length) packets[0].previousId = reader.tag(packets[0], TIME_MS)
     const logged = reader.openRecord(packets)
     const gossiped = packets.map(packet => reader.unpack(packet, false))
-    reader.recall(packets)
+    reader.recall(packets, digestOf(packets))
     for (const message of [logged, ...gossiped].filter(Boolean)) {
       assert.equal(toText(message), text)
       if (rules.role || message.author) assert.deepEqual(message.author, owner.publicKey)
