@@ -14,7 +14,8 @@ not last.
 """
 from libc.stdint cimport int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 
-from srpnode.core cimport lookup, membership, renewal, routes, srp, state, summary, validation
+from srpnode.core cimport lookup, membership, rate, renewal, routes, srp, state, summary
+from srpnode.core cimport validation
 from srpnode.core.state cimport Agreement, Route, State, Subscription
 
 cdef enum:
@@ -38,8 +39,8 @@ cdef inline uint32_t mix(uint32_t x) noexcept nogil:
     x = (x ^ x >> 13) * <uint32_t>0xc2b2ae35
     return x ^ x >> 16
 
-cdef inline uint32_t hash_id(const Digests *d, const uint8_t *id) noexcept nogil:
-    return mix(srp.get32(id) ^ d.salt)
+cdef inline uint32_t hash_id(uint32_t salt, const uint8_t *id) noexcept nogil:
+    return mix(srp.get32(id) ^ salt)
 
 cdef inline uint32_t bucket_of(const uint8_t *room_id) noexcept nogil:
     return srp.get32(room_id) % <uint32_t>CLUSTERS
@@ -50,7 +51,7 @@ cdef inline void start(Digests *d, uint32_t salt) noexcept nogil:
 
 cdef inline void add(Digests *d, uint32_t bucket, const uint8_t *id, uint32_t members,
                      uint32_t cache) noexcept nogil:
-    cdef uint32_t name = hash_id(d, id)
+    cdef uint32_t name = hash_id(d.salt, id)
     d.used |= <uint32_t>1 << bucket
     d.members[bucket] += mix(name + members)
     d.caches[bucket] += mix(name + cache)
@@ -110,7 +111,7 @@ cdef inline void add_own_rooms(State *s, Digests *d) noexcept nogil:
         while r.used and routes.has_any(&rooms):
             own = routes.take_next(s, &rooms)
             if renewal.is_settled(s, r, own):
-                members[own - s.subscriptions.item] += hash_id(d, r.id)
+                members[own - s.subscriptions.item] += hash_id(d.salt, r.id)
     for i in range(s.subscriptions.high):
         own = &s.subscriptions.item[i]
         if not own.used:
@@ -129,7 +130,7 @@ cdef inline uint32_t hash_ring(State *s, const Digests *d, uint32_t first,
         p = &s.peers.peer[s.peers.member[at].peer]
         if p != asker and p.flags & srp.PEER_LIVE and p.flags & srp.PEER_NAMED \
                 and validation.is_validated(s, p) and renewal.is_heard(s, p):
-            total += hash_id(d, p.id)
+            total += hash_id(d.salt, p.id)
         at = s.peers.member[at].ring_next
         if at == first:
             break
@@ -139,12 +140,12 @@ cdef inline uint32_t bucket_at_node(const srp.Cluster *c) noexcept nogil:
     return bucket_of(c.prefix) if c.key & srp.ROOM_BIT else <uint32_t>CLUSTERS
 
 cdef inline bint add_membership(State *s, Digests *d, srp.Peer *p, uint32_t at) noexcept nogil:
-    """Returns False if the budget for hashing is used up."""
+    """Returns False if the budget for hashing is half used up: the rest is for catching up."""
     cdef const srp.Member *m = &s.peers.member[at]
     cdef const srp.Cluster *c = &s.peers.cluster[m.cluster]
     cdef uint32_t bucket = bucket_at_node(c), members = 0
     cdef bint is_room = bucket != CLUSTERS, is_listed = is_room and c.members <= MEMBERS_MAX
-    if not summary.allow_work(s, p, c.members if is_listed else 1):
+    if not summary.allow_work(s, p, c.members if is_listed else 1, rate.HALF):
         return False
     if is_listed:
         members = hash_ring(s, d, c.ring, p) + hash_ring(s, d, c.crowd, p)

@@ -209,7 +209,7 @@ cdef inline void bridge(State *s, Packet *join, srp.Peer *other) noexcept nogil:
 cdef inline bint is_missing(State *s, const Packet *join, const srp.Peer *other) noexcept nogil:
     """Whether the sender of a renewal lacks a member. It has given up members that are silent."""
     return not renewal.lists(join, other.id) and membership.has_joined(s, other, join) \
-        and s.now.us - other.last_update_us < s.keep_alive_us * 7 // 6
+        and renewal.is_heard(s, other)
 
 cdef inline void introduce_to_members(State *s, Packet *join, bint joined_before,
                                       Choice *met) noexcept nogil:

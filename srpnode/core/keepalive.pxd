@@ -102,21 +102,21 @@ cdef inline void note_proof(State *s, const Packet *packet) noexcept nogil:
 
 # --- requests ---
 
-cdef inline uint32_t bit_of(const uint8_t *node_id) noexcept nogil:
-    return <uint32_t>1 << (node_id[0] & 31)
+cdef inline uint32_t bit_of(const srp.Peer *node, uint32_t salt) noexcept nogil:
+    return <uint32_t>1 << (digests.hash_id(salt, node.id) & 31)
 
-cdef inline uint32_t own_nodes(const State *s) noexcept nogil:
+cdef inline uint32_t own_nodes(const State *s, uint32_t salt) noexcept nogil:
     cdef uint32_t i, nodes = 0
     for i in range(s.bootstrap.count):
         if s.bootstrap.node[i].is_up:
-            nodes |= bit_of(s.bootstrap.node[i].peer.id)
+            nodes |= bit_of(s.bootstrap.node[i].peer, salt)
     return nodes
 
-cdef inline bint lists_all_nodes(const State *s, uint32_t nodes) noexcept nogil:
+cdef inline bint lists_all_nodes(const State *s, uint32_t nodes, uint32_t salt) noexcept nogil:
     """Whether a client is at every server. Else only its relayed joins find the other members."""
     cdef uint32_t i
     for i in range(s.peers.indexed_count):
-        if not nodes & bit_of(s.peers.peer[s.peers.indexed[i]].id):
+        if not nodes & bit_of(&s.peers.peer[s.peers.indexed[i]], salt):
             return False
     return True
 
@@ -132,7 +132,7 @@ cdef inline void send(State *s, srp.Peer *p) noexcept nogil:
         digests.add_own_rooms(s, &ours)
     else:
         digests.add_shared_rooms(s, &ours, p)
-    srp.put32(body + COMMON_BYTES, own_nodes(s) if p.flags & srp.PEER_INDEXED else 0)
+    srp.put32(body + COMMON_BYTES, own_nodes(s, ours.salt) if p.flags & srp.PEER_INDEXED else 0)
     size = write(s, p, pages.KEEP_ALIVE, body, DIGESTS_AT + digests.write(&ours, body + DIGESTS_AT),
                  at)
     if output.send(s, p, at, size, output.URGENT):
@@ -153,7 +153,7 @@ cdef inline Agreement compare_rooms(State *s, const Packet *request) noexcept no
         digests.renew_shared_rooms(s, p, same)
     elif not s.events.for_program and nodes != 0:
         same = digests.renew_at_node(s, p, p.challenge, body + DIGESTS_AT)
-        if not lists_all_nodes(s, nodes):
+        if not lists_all_nodes(s, nodes, p.challenge):
             same.members = 0
     return same
 

@@ -307,6 +307,8 @@ cdef inline bint needs_heartbeat(State *s, const srp.Peer *p, int64_t every_us) 
     if not p.flags & srp.PEER_NAMED:
         r = routes.find(s, p.id)
         return r == NULL or not routes.is_candidate(r, state.LOCAL, r.candidate[state.LAST])
+    if p.distance_ms == srp.DISTANCE_UNKNOWN and p.traits & traits.SHORT_KEEP_ALIVES:
+        return True  # only our own request measures it
     # With a shortened interval, many peers come and go, and each end must notice that in time.
     return not (p.has_pinged and p.has_traits and every_us >= s.keep_alive_us * 4 // 5
                 and s.now.us - p.last_proof_us < s.keep_alive_us * 19 // 10 and is_follower(s, p))
@@ -372,5 +374,7 @@ cdef inline int64_t send_heartbeats(State *s) noexcept nogil:
             validation.ask_peer(s, p, True)
         elif needs_heartbeat(s, p, every_us):
             send_heartbeat(s, p)
+        elif p.traits & traits.SHORT_KEEP_ALIVES:  # its keep-alives have told its uptime
+            peers.adapt_heartbeats(s, p)
         p.has_pinged = False
     return s.now.us + state.SECOND_US // 1000

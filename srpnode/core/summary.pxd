@@ -43,19 +43,20 @@ cdef inline int64_t refresh(State *s) noexcept nogil:
                                            <int64_t>REFRESH_MAX_US)
     return s.sync.refresh_us
 
-cdef inline bint take_work(State *s, srp.Peer *p, uint32_t units) noexcept nogil:
+cdef inline bint take_work(State *s, srp.Peer *p, uint32_t units,
+                           uint32_t part=rate.ALL) noexcept nogil:
     """Limits the work for one peer, and for all peers. The unit is one hashed packetId."""
     cdef srp.Rate limit = srp.rate_of(WORK_AT_ONCE, state.SECOND_US * NS_PER_US // 8)
-    return rate.take_share(s, &s.sync.work, &p.sync_work, &limit, units, rate.ALL)
+    return rate.take_share(s, &s.sync.work, &p.sync_work, &limit, units, part)
 
-cdef inline bint allow_work(State *s, srp.Peer *p, uint32_t units) noexcept nogil:
-    if take_work(s, p, units):
+cdef inline bint allow_work(State *s, srp.Peer *p, uint32_t units, uint32_t part) noexcept nogil:
+    if take_work(s, p, units, part):
         return True
     state.drop(s, counters.DROP_SYNC_WORK)
     return False
 
 cdef inline bint allow_hashing(State *s, srp.Peer *p, uint32_t ids) noexcept nogil:
-    return allow_work(s, p, min(ids + BASE_WORK, <uint32_t>WORK_AT_ONCE))
+    return allow_work(s, p, min(ids + BASE_WORK, <uint32_t>WORK_AT_ONCE), rate.ALL)
 
 cdef inline bint allow_in_step(State *s, const srp.Prefix *prefix) noexcept nogil:
     """Whether a summary may be made in this step. Other peers wait while it is made."""

@@ -123,6 +123,27 @@ def test_a_clock_that_is_set_is_learnt_from_keep_alives():
     assert (a.path_to(newcomer), a.count("drop_intro_stale")) == ("direct", 0)
 
 
+def test_a_node_knows_its_distance_to_a_client():
+    internet, a = settled(1)
+    data = bytearray(node.PEERS_BYTES)
+    internet.world.node(internet.nodes[0]).run_command(node.PEERS, data)
+    [row] = [row for row in node.unpack_peers(data) if row["peerId"] == a.id.hex()]
+    assert 35 <= row["distance"] <= 45
+
+
+def test_a_node_removes_departed_clients_sooner_under_churn():
+    def count_departed(**settings):
+        internet, running = Internet(**settings), []
+        for number in range(150):
+            running.append(internet.peer(metered=True, rooms=[named(f"{number}")]))
+            if len(running) > 20:
+                internet.world.stop(running.pop(0).host)
+            internet.wait(3)
+        return internet.gauges(internet.nodes[0])["connected"] - len(running)
+
+    assert count_departed() <= count_departed(**RELEASED) + 2
+
+
 # --- differences ---
 
 
