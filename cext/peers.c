@@ -279,12 +279,11 @@ srp_member *srp_membership(const srp_peers *t, const srp_peer *p, uint32_t clust
 {
     if (cluster == SRP_NONE) return NULL;
     const srp_cluster *c = &t->cluster[cluster];
-    uint32_t m = p->members;
-    for (uint32_t left = c->members; left != 0 && m != SRP_NONE; left--) {
-        if (t->member[m].cluster == cluster) return &t->member[m];
-        m = t->member[m].peer_next;
+    if (p->memberships <= c->members) {
+        for (uint32_t m = p->members; m != SRP_NONE; m = t->member[m].peer_next)
+            if (t->member[m].cluster == cluster) return &t->member[m];
+        return NULL;
     }
-    if (m == SRP_NONE) return NULL;
     srp_member *found = find_in_ring(t, c->ring, slot_of(t, p));
     return found ? found : find_in_ring(t, c->crowd, slot_of(t, p));
 }
