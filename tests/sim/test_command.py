@@ -183,9 +183,12 @@ def test_an_interrupt_prints_what_there_is(small: str, jobs: str) -> None:
     ]
     command += ["--seeds", "4", "--jobs", jobs]
     root, pipe = Path(__file__).parents[2], subprocess.PIPE
+    before_s = os.times().children_user
+    subprocess.run([EXECUTABLE, "sim", small], stdout=pipe, check=True, cwd=root)
+    running_s = 1 + 2 * (os.times().children_user - before_s)  # no longer setting up
     with subprocess.Popen(command, stdout=pipe, stderr=pipe, text=True, cwd=root) as run:
         deadline = time.monotonic() + 60
-        while len([pid for pid in family(run.pid) if cpu_s(pid) > 2]) < int(
+        while len([pid for pid in family(run.pid) if cpu_s(pid) > running_s]) < int(
             jobs
         ):  # all of them compute
             assert run.poll() is None, run.communicate()[1]
