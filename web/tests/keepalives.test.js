@@ -39,7 +39,7 @@ const messageOf = datagram => decode(fromHex(datagram)).message
 for (const { name, toNode, receiverRooms, request, same, response } of VECTORS.exchanges) {
   test(`an exchange matches the vectors: ${name}`, () => {
     const { common, nodeIds, rooms } = VECTORS
-    const nodes = toNode ? wire.maskOf(nodeIds) : 0
+    const nodes = toNode ? wire.maskOf(nodeIds, common.challenge) : 0
     assert.equal(toHex(encode(wire.writeRequest(common, nodes, digest(rooms, toNode)))), request)
     const { digests, ...rest } = wire.readRequest(messageOf(request))
     assert.deepEqual(rest, { ...common, nodes })
@@ -157,10 +157,10 @@ test('the mask names only the nodes that get our joins', async () => {
   const packets = record(lab, KEEP_ALIVE_MS)
   const requests = packets.filter(each => each.from === host && hasLabel(each, wire.KEEP_ALIVE))
   assert.equal(new Set(requests.map(({ to }) => to)).size, 3)
-  assert.deepEqual(
-    new Set(requests.map(({ message }) => wire.readRequest(message).nodes)),
-    new Set([wire.maskOf(peers.slice(0, 4).map(({ peerId }) => peerId))])
-  )
+  const ids = peers.slice(0, 4).map(({ peerId }) => peerId)
+  for (const { nodes, challenge } of requests.map(({ message }) => wire.readRequest(message))) {
+    assert.equal(nodes, wire.maskOf(ids, challenge))
+  }
 })
 
 // --- repairs ---

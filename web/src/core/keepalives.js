@@ -45,7 +45,8 @@ export class KeepAlives {
   send(peer) {
     const { agreements, joins } = this.core
     const common = this.#describe(peer)
-    const nodes = peer.isIndexed ? maskOf(joins.nodes.map(node => node.id)) : 0
+    const nodeIds = peer.isIndexed ? joins.nodes.map(node => node.id) : []
+    const nodes = maskOf(nodeIds, common.challenge)
     this.core.send(peer, writeRequest(common, nodes, agreements.digest(peer, common.challenge)))
   }
 

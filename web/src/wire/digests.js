@@ -28,6 +28,12 @@ function mix(x) {
 /** @param {string} id */
 const prefixOf = id => parseInt(id.slice(0, 8), 16)
 
+/**
+ * @param {string} id
+ * @param {number} salt
+ */
+export const hashId = (id, salt) => mix(prefixOf(id) ^ salt)
+
 /** @param {string} roomId */
 export const bucketOf = roomId => prefixOf(roomId) % CLUSTERS
 
@@ -53,7 +59,7 @@ export class Digests {
    * @param {number} [cache]  the digest of the room's cached packets
    */
   addRoom(id, members = [], cache = 0) {
-    const sum = members.reduce((total, member) => (total + this.#hash(member)) | 0, 0)
+    const sum = members.reduce((total, member) => (total + hashId(member, this.salt)) | 0, 0)
     this.#add(bucketOf(id), id, sum, cache)
   }
 
@@ -81,11 +87,6 @@ export class Digests {
     return same
   }
 
-  /** @param {string} id */
-  #hash(id) {
-    return mix(prefixOf(id) ^ this.salt)
-  }
-
   /**
    * @param {number} bucket
    * @param {string} id
@@ -94,8 +95,8 @@ export class Digests {
    */
   #add(bucket, id, members, cache) {
     this.used = (this.used | (1 << bucket)) >>> 0
-    this.members[bucket] += mix(this.#hash(id) + members)
-    this.caches[bucket] += mix(this.#hash(id) + cache)
+    this.members[bucket] += mix(hashId(id, this.salt) + members)
+    this.caches[bucket] += mix(hashId(id, this.salt) + cache)
   }
 
   /** @param {number} bucket */

@@ -1,7 +1,7 @@
 /** The messages of short keep-alives. srpnode/core/keepalive.pxd has the format. */
 
 import { concat, readUint, toUint } from '../base/bytes.js'
-import { EACH_BUCKET, hasBucket } from './digests.js'
+import { EACH_BUCKET, hasBucket, hashId } from './digests.js'
 import { SYNC } from './packet.js'
 
 export const SHORT_KEEP_ALIVES = 32 // trait: responds to them
@@ -20,9 +20,10 @@ const WORD_BYTES = 4
 /**
  * A bit for each of a client's nodes.
  * @param {string[]} ids
+ * @param {number} salt  the challenge of the request
  */
-export const maskOf = ids =>
-  ids.reduce((mask, id) => mask | (1 << (parseInt(id.slice(0, 2), 16) & 31)), 0) >>> 0
+export const maskOf = (ids, salt) =>
+  ids.reduce((mask, id) => mask | (1 << (hashId(id, salt) & 31)), 0) >>> 0
 
 /**
  * @param {number} label
