@@ -17,7 +17,7 @@
 #define SRP_MEMBERSHIPS_CROWDED 2 /* the same while a table is nearly full */
 #define SRP_NETWORK_SMALL 32      /* peers of a /24 that is not a crowd */
 #define SRP_DISTANCE_UNKNOWN UINT16_MAX
-#define SRP_NO_COOKIE 1 /* the clock of packets that have none */
+#define SRP_NO_COOKIE 1          /* the clock of packets that have none */
 #define SRP_ROOM_BIT 0x40000000u /* in the key of a subcluster, and in that of no cluster */
 
 enum {
@@ -70,12 +70,12 @@ typedef struct srp_peer {
     uint8_t leaves;       /* subclusters that it has left: the next join is no duplicate */
     uint8_t retries;      /* repetitions of the unanswered ping */
 
-    int64_t clock_ms;      /* its wall clock minus our monotonic clock */
-    int64_t mtu_due_us;    /* next round of MTU probes (mtu.pxd) */
-    uint64_t subject;      /* of its token: a hash */
-    uint32_t expires_s;    /* of its token: wall clock */
-    uint32_t mapping;      /* hash of our endpoint as it sees us; 0: unknown */
-    uint32_t challenge;    /* of its last keep-alive (keepalive.pxd) */
+    int64_t clock_ms;   /* its wall clock minus our monotonic clock */
+    int64_t mtu_due_us; /* next round of MTU probes (mtu.pxd) */
+    uint64_t subject;   /* of its token: a hash */
+    uint32_t expires_s; /* of its token: wall clock */
+    uint32_t mapping;   /* hash of our endpoint as it sees us; 0: unknown */
+    uint32_t challenge; /* of its last keep-alive (keepalive.pxd) */
     uint16_t memberships;
     uint16_t max_datagram; /* that its path carries; 0: unknown */
     uint16_t mtu_best;     /* largest probe that it has answered */
