@@ -49,7 +49,10 @@ createRoot(document.body).render(<StrictMode>{notes}</StrictMode>)
 def internet(laboratory):
     with Internet() as made:
         clusters = CLUSTER, "srpnode chat", "srpnode yjs", "srpnode messenger", TIGHT
-        made.url = made.server.keep_history(*clusters, last=TIGHT_SETTINGS)
+        # A page that waits 3 s for the log shows the cached copies, and so more than the latest.
+        made.url = made.server.keep_history(
+            *clusters, last=TIGHT_SETTINGS, without_gossip="srpnode chat"
+        )
         yield made
 
 
