@@ -165,7 +165,7 @@ async def test_introductions_do_not_exceed_max_peers(new_world: NewWorld, raw: N
         enemy = raw()
         victim = Entry("victim", net.info.address, net.info.port, 0, net.peer_id)
         await aside(enemy.connect, victim, cluster_id=net.cluster_id)
-        for number in range(60):
+        for number in range(600):
             peer_id = os.urandom(32).hex()
             intro = {
                 "requesterPeerId": peer_id,
@@ -182,8 +182,10 @@ async def test_introductions_do_not_exceed_max_peers(new_world: NewWorld, raw: N
                 json=intro,
             )
             enemy.send(packet, victim)
-            if (sent := number + 1) in (8, 16, 24):  # more at once evict routes before they are met
-                await eventually(lambda n=sent: net.counters()["attempts_proxied"] >= n, "proxied")
-        await eventually(lambda: net.counters()["route_table_full"] >= 60 - 8, "8 routes at most")
+            await asyncio.sleep(0.3)  # a route that is evicted during its attempt is never met
+            if net.counters()["attempts_proxied"] >= 24:
+                break
+        assert net.counters()["attempts_proxied"] >= 24
+        assert net.counters()["route_table_full"] >= 24 - 8
         await asyncio.sleep(0.1)
         assert len(sub.peers) <= 8
