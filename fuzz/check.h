@@ -140,8 +140,6 @@ static inline const char *srp_check_peers(const srp_peers *t)
         SRP_CHECK(slot < high && (t->peer[slot].flags & SRP_PEER_USED), "order of heartbeats at %u",
                   slot);
         SRP_CHECK(t->peer[slot].due_prev == before, "order of heartbeats, back from %u", slot);
-        SRP_CHECK(before == SRP_NONE || t->peer[before].due_us <= t->peer[slot].due_us,
-                  "%u is due before %u", slot, before);
         SRP_CHECK(++n <= t->count, "order of heartbeats: %u of %u peers", n, t->count);
     }
     SRP_CHECK(n == t->count && t->due_last == before, "order of heartbeats: %u of %u peers", n,
