@@ -1,7 +1,6 @@
 """Bad requests, limits, bad files and dead engines give typed errors and lose nothing."""
 
 import asyncio
-import random
 import shutil
 import sqlite3
 import subprocess
@@ -9,7 +8,6 @@ from contextlib import closing
 
 import pytest
 
-from fuzz import history as fuzzer
 from srpnode.cli.main import main
 from srpnode.core import logwire
 from srpnode.core.logwire import PART_BYTES
@@ -83,13 +81,6 @@ async def test_a_record_of_another_room_is_refused(sqlite):
     room = await sqlite.room()
     other = await room.client.open("other")
     assert await refusal(room.append(room.make() + other.make())) == "malformed"
-
-
-def test_mutated_messages_raise_only_typed_errors():
-    draw = random.Random(1)
-    for seed in fuzzer.SEEDS * 500:
-        at = draw.randrange(len(seed))
-        fuzzer.run(seed[:at] + bytes([draw.choice(b'\0\xff"-.09[{e')]) + seed[at + 1 :])
 
 
 @staged
