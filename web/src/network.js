@@ -644,7 +644,9 @@ export async function startNetwork(options, openLink, openStorage) {
   checkLength(options.clusterId, 32, 'clusterId')
   checkPeers(options.peers)
   if (options.signingKeys && !options.signingKeys.privateKey?.subarray) {
-    throw new KeyLengthError('signingKeys must be a key pair: pass await Encryption.createKeyPair()')
+    throw new KeyLengthError(
+      'signingKeys must be a key pair: pass await Encryption.createKeyPair()'
+    )
   }
   const parsed = parseOptions(options)
   if (options.state || 'port' in options) await Promise.all(closing)
