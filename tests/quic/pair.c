@@ -27,7 +27,7 @@ static uint64_t now_ms = 1;
 static int fault_percent; /* of each kind: loss, duplication, reordering, corruption */
 static struct bottleneck {
     uint64_t bytes_per_ms, queue_ms, free_us[2];
-    int loss_percent;
+    int loss_percent, jitter_ms;
 } line;
 
 #define NOW_NS (now_ms * NGTCP2_MILLISECONDS)
@@ -37,7 +37,7 @@ static struct bottleneck {
 
 static bool is_faulty(void) { return rand() % 100 < fault_percent; }
 
-/* Returns when the carrier leaves the bottleneck, or 0 if it is dropped. */
+/* Returns when the carrier leaves the bottleneck, with jitter, or 0 if it is dropped. */
 static uint64_t pass_line(uint32_t receiver, uint32_t size)
 {
     enum { IP_AND_UDP = 28 };
@@ -45,7 +45,7 @@ static uint64_t pass_line(uint32_t receiver, uint32_t size)
     const uint64_t start_us = MAX(line.free_us[receiver], 1000 * now_ms);
     if (rand() % 100 < line.loss_percent || start_us / 1000 > now_ms + line.queue_ms) return 0;
     line.free_us[receiver] = start_us + 1000 * (size + IP_AND_UDP) / line.bytes_per_ms;
-    return line.free_us[receiver] / 1000;
+    return line.free_us[receiver] / 1000 + rand() % (line.jitter_ms + 1);
 }
 
 static void transmit(uint32_t receiver, const srp_datagram *carrier)
@@ -235,11 +235,12 @@ static void paused_downloads(void)
 }
 
 /* At 20 Mbit/s, from second 4 to 16. */
-static void random_loss(void)
+static void random_loss(int jitter_ms)
 {
     quic_stream *pair[2];
     establish(0);
     line = (struct bottleneck){.bytes_per_ms = 2500, .queue_ms = 100, .loss_percent = 5};
+    line.jitter_ms = jitter_ms;
     open_stream(pair, 1);
     while (step() < 4000) download(pair, true);
     const uint64_t before = download(pair, true);
@@ -285,7 +286,8 @@ int main(int argc, char **argv)
     if (strcmp(argv[1], "outage") == 0) outage();
     if (strcmp(argv[1], "stalled-reader") == 0) stalled_reader();
     if (strcmp(argv[1], "paused-downloads") == 0) paused_downloads();
-    if (strcmp(argv[1], "random-loss") == 0) random_loss();
+    if (strcmp(argv[1], "random-loss") == 0) random_loss(0);
+    if (strcmp(argv[1], "loss-and-jitter") == 0) random_loss(10);
     if (strcmp(argv[1], "early-close") == 0) early_close();
     if (strcmp(argv[1], "dead-peer") == 0) dead_peer();
     if (strcmp(argv[1], "wrong-server-key") == 0) wrong_key(CLIENT);

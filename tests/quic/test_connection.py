@@ -37,6 +37,7 @@ def pair(tmp_path_factory):
         "outage",
         "stalled-reader",
         "random-loss",
+        "loss-and-jitter",
         "early-close",
         "dead-peer",
         "wrong-server-key",
