@@ -117,7 +117,7 @@ class Server:
         for name in ("state", "web"):
             shutil.rmtree(self._directory / name)
 
-    def keep_history(self, *clusters: str, last: str = "", without_gossip: str = "") -> str:
+    def keep_history(self, *clusters: str, last: str = "") -> str:
         """Restarts with a public HTTP service that has history, and returns its URL.
 
         `last` has further settings of the last application.
@@ -128,7 +128,6 @@ class Server:
             for i, name in enumerate(clusters):
                 config.write(f'[[application]]\nname = "a{i}"\ncluster = "{name}"\n')
                 config.write('history = "7d"\n')
-                config.write("gossip = false\n" if name == without_gossip else "")
             config.write(f"{last}\n")
         self.serve_http()
         return f"http://{listen}"

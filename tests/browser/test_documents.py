@@ -49,10 +49,7 @@ createRoot(document.body).render(<StrictMode>{notes}</StrictMode>)
 def internet(laboratory):
     with Internet() as made:
         clusters = CLUSTER, "srpnode chat", "srpnode yjs", "srpnode messenger", TIGHT
-        # A page that waits 3 s for the log shows the cached copies, and so more than the latest.
-        made.url = made.server.keep_history(
-            *clusters, last=TIGHT_SETTINGS, without_gossip="srpnode chat"
-        )
+        made.url = made.server.keep_history(*clusters, last=TIGHT_SETTINGS)
         yield made
 
 
@@ -316,6 +313,7 @@ def test_the_chat_loads_older_messages_on_scrolling(internet, pages, title, monk
     for page in pages:
         visit(page, f"/examples/chat.html#{title}", "alice")
         assert "line 0." not in sees(page, "line 119.")
+        assert page.request("property", selector="main", name="scrollTop") > 0
         for oldest in (20, 0):
             page.request("scrollToTop", selector="main")
             text = sees(page, f"line {oldest}.")

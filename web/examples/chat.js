@@ -8,7 +8,7 @@ const NEAR_PX = 100
 const RETRY_MS = 5000
 
 const talk = document.getElementById('talk')
-const scroller = talk.parentElement
+const scroller = talk.closest('main')
 const say = /** @type {HTMLFormElement} */ (document.getElementById('say'))
 const { room, nameOf } = await enter('srpnode chat', PAGE_MESSAGES)
 const announced = new Set() // members
