@@ -14,6 +14,7 @@ from srpnode.core.state cimport Packet, Route, State
 cdef enum:
     ASK_AGAIN_MS = 10000
     FORGOTTEN_KEEP_ALIVES = 2   # an indexed peer may forget us after that time
+    VALIDATED_US = 100000       # by then we have answered its ping, so it takes all our joins
     MISSED_HEARTBEATS = 3
     SYNC_KEEP_ALIVES = 4        # summaries always differ while packets flow
     VISITS = 256                # peers looked at in one tick
@@ -233,7 +234,7 @@ cdef inline void note_introducer(State *s, Packet *packet) noexcept nogil:
     if s.subscriptions.count != 0 \
             and (was_restarted
                  or s.now.us - p.last_proof_us > FORGOTTEN_KEEP_ALIVES * s.keep_alive_us):
-        subscriptions.join_again(s)
+        subscriptions.join_again(s, VALIDATED_US if p.traits & traits.SHORT_KEEP_ALIVES else 0)
     if was_restarted:
         rate.of_endpoint(s, p.endpoint, rate.REFILLS)[0] = 0  # its cache is empty
     if s.events.for_program:

@@ -202,11 +202,11 @@ cdef inline int64_t send_joins(State *s) noexcept nogil:
         next_us = min(next_us, join_due_us(s, own))
     return next_us
 
-cdef inline void join_again(State *s) noexcept nogil:
+cdef inline void join_again(State *s, int64_t after_us=0) noexcept nogil:
     """Joins all subclusters again now, because our address changed or an indexed peer restarted."""
     cdef uint32_t i
     for i in range(s.subscriptions.high):
-        s.subscriptions.item[i].due_us = 0
+        s.subscriptions.item[i].due_us = s.now.us + after_us
         s.subscriptions.item[i].joins = 0
     sync.begin_refill(s)
     state.wake(s, state.JOINS, s.now.us)
