@@ -399,11 +399,11 @@ class Sequence:
         early -= min(drops.get("denied_cluster", 0), changed.get("unparked", 0))
         if received == 1:
             assert typed + early <= 1, (changed, "counted twice")
-            assert typed == 1 or sum(drops.values()) == 1, (
+            assert typed == 1 or sum(drops.values()) + changed.get("self_tests", 0) == 1, (
                 changed,
                 "neither handled nor dropped once",
             )
-        assert typed + sum(drops.values()) >= received, changed
+        assert typed + sum(drops.values()) + changed.get("self_tests", 0) >= received, changed
         assert changed.get("out_datagrams", 0) == len(sent)
         assert changed.get("out_bytes", 0) == sum(len(item.data) for item in sent)
         for i, name in enumerate(TYPES, 1):
