@@ -43,7 +43,7 @@ class Selector(selectors.SelectSelector):
 
 class Loop(asyncio.SelectorEventLoop):
     def __init__(self):
-        self.selector = Selector()
+        self.selector, self.start_s = Selector(), time.time()
         super().__init__(self.selector)
 
     def time(self):
@@ -51,8 +51,11 @@ class Loop(asyncio.SelectorEventLoop):
 
 
 class Clock(clock.Clock):
+    """All clocks start with the loop. Otherwise a slow machine would set them apart."""
+
     def __init__(self, error_s):
-        self._loop, self._start_s = asyncio.get_running_loop(), time.time() + error_s
+        self._loop = asyncio.get_running_loop()
+        self._start_s = self._loop.start_s + error_s
 
     def monotonic(self):
         return self._loop.time()
