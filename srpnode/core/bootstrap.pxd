@@ -21,13 +21,11 @@ cdef enum:
 # --- the list ---
 
 cdef inline void unwatch(State *s, const srp.Peer *p) noexcept nogil:
-    cdef uint32_t i
-    for i in range(s.bootstrap.count):
-        if s.bootstrap.node[i].peer == p:
-            s.bootstrap.up -= s.bootstrap.node[i].is_up
-            s.bootstrap.count -= 1
-            s.bootstrap.node[i] = s.bootstrap.node[s.bootstrap.count]
-            return
+    cdef Watched *node = state.find_watched(s, p)
+    if node != NULL:
+        s.bootstrap.up -= node.is_up
+        s.bootstrap.count -= 1
+        node[0] = s.bootstrap.node[s.bootstrap.count]
 
 cdef inline void discard(State *s, srp.Peer *p) noexcept nogil:
     if p != NULL:
@@ -127,10 +125,9 @@ cdef inline void report(State *s, Watched *node) noexcept nogil:
 cdef inline bint note_pong(State *s, const srp.Peer *p) noexcept nogil:
     """A node has answered. Returns whether we were offline until now."""
     cdef bint was_offline = s.bootstrap.up == 0
-    cdef uint32_t i
-    for i in range(s.bootstrap.count):
-        if s.bootstrap.node[i].peer == p:
-            report(s, &s.bootstrap.node[i])
+    cdef Watched *node = state.find_watched(s, p)
+    if node != NULL:
+        report(s, node)
     return was_offline and s.bootstrap.up != 0
 
 cdef inline int64_t keep_alive_interval_us(const State *s) noexcept nogil:
@@ -139,12 +136,9 @@ cdef inline int64_t keep_alive_interval_us(const State *s) noexcept nogil:
 
 cdef inline bint is_kept_alive(State *s, const srp.Peer *p) noexcept nogil:
     """Whether short keep-alives replace the heartbeat to a node."""
-    cdef uint32_t i
-    for i in range(s.bootstrap.count):
-        if s.bootstrap.node[i].peer == p:
-            return keepalive.may_be_sent(s, p) \
-                or s.now.us - s.bootstrap.node[i].kept_us < keep_alive_interval_us(s)
-    return False
+    cdef const Watched *node = state.find_watched(s, p)
+    return node != NULL and (keepalive.may_be_sent(s, p)
+                             or s.now.us - node.kept_us < keep_alive_interval_us(s))
 
 cdef inline int64_t keep_alive(State *s, Watched *node) noexcept nogil:
     """Sends a short keep-alive if that is due. Returns when to look again.

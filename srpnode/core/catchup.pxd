@@ -268,6 +268,7 @@ cdef inline int64_t advance(State *s, Subscription *own, uint32_t *requests) noe
     cdef Walk *walk = &c.walk
     cdef srp.Peer *p
     cdef uint32_t index
+    cdef int64_t due_us
     if walk.stage != state.RESTING and walk.due_us > s.now.us:
         return walk.due_us
     if walk.stage == state.LISTED:
@@ -278,8 +279,9 @@ cdef inline int64_t advance(State *s, Subscription *own, uint32_t *requests) noe
         walk.window = max(walk.window // 2, <uint32_t>LEAST_WINDOW)
     if walk.stage == state.RESTING:
         index = next_source(s, own)
-        if walk_due_us(s, own, index) > s.now.us:
-            return walk_due_us(s, own, index)
+        due_us = walk_due_us(s, own, index)
+        if due_us > s.now.us:
+            return due_us
         begin_walk(s, own, index)
     p = peer_of(s, &c.source[walk.source])
     if not is_usable(s, p) or walk.tries == TRIES or is_overdue(s, own):

@@ -183,13 +183,10 @@ cdef inline bint are_members_agreed(const State *s, const Subscription *own) noe
             return False
     return s.bootstrap.up != 0
 
-cdef inline bint is_cache_agreed(const State *s, const Subscription *own,
-                                 const srp.Peer *node) noexcept nogil:
-    cdef uint32_t i
-    for i in range(s.bootstrap.count):
-        if s.bootstrap.node[i].peer == node:
-            return s.bootstrap.node[i].same.caches >> bucket_of(own.subcluster_id) & 1
-    return False
+cdef inline bint is_cache_agreed(State *s, const Subscription *own,
+                                 const srp.Peer *p) noexcept nogil:
+    cdef const state.Watched *node = state.find_watched(s, p)
+    return node != NULL and node.same.caches >> bucket_of(own.subcluster_id) & 1
 
 cdef inline int64_t respite_us(const State *s) noexcept nogil:
     return AGREED_KEEP_ALIVES * s.keep_alive_us

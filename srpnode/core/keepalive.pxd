@@ -8,8 +8,9 @@ peers with the trait SHORT_KEEP_ALIVES.
     request     then the client's nodes (4; 0 to other peers), and the digests of digests.pxd
     response    then the buckets whose members agree (4), and those whose caches agree (4)
 
-An echoed challenge proves an endpoint as a pong does. The response echoes that of the request, and
-the next request that of the response, so one exchange serves both ends.
+A peer that echoes our challenge has proven its endpoint, as it would with a pong. The response
+echoes the request's challenge, and the next request echoes the response's challenge. So one
+exchange in each interval gives both ends their proof.
 
 A keep-alive only prolongs what pings have set up. Where a peer has restarted, has forgotten us or
 sees us at another endpoint, it gets no response, and each further try is a ping.
@@ -31,7 +32,7 @@ cdef enum:
     RESPONSE_BYTES = COMMON_BYTES + 8
 
 cdef inline bint is_current(State *s, const srp.Peer *p) noexcept nogil:
-    """Whether a peer has proven itself so lately that neither end can have forgotten the other."""
+    """Whether the last proof is recent enough that both ends still know each other."""
     return p.last_proof_us > s.now.us - s.keep_alive_us * 3 // 2
 
 cdef inline bint may_be_sent(State *s, const srp.Peer *p) noexcept nogil:
@@ -195,8 +196,8 @@ cdef inline void on_response(State *s, Packet *packet) noexcept nogil:
     cdef srp.Peer *p = packet.sender
     cdef const uint8_t *body = body_of(packet)
     cdef Route *r = routes.find(s, p.id)
+    cdef Watched *node = state.find_watched(s, p)
     cdef Agreement same
-    cdef uint32_t i
     if not accept(s, packet, packet.frame.field[srp.MESSAGE].len >= RESPONSE_BYTES):
         return
     if not has_echo(s, packet):
@@ -207,9 +208,8 @@ cdef inline void on_response(State *s, Packet *packet) noexcept nogil:
     peers.adapt_heartbeats(s, p)
     validation.note_answered(s, p)
     same = Agreement(srp.get32(body + COMMON_BYTES), srp.get32(body + COMMON_BYTES + 4))
-    for i in range(s.bootstrap.count):
-        if s.bootstrap.node[i].peer == p:
-            note_agreement(s, &s.bootstrap.node[i], same)
+    if node != NULL:
+        note_agreement(s, node, same)
     if r != NULL and routes.direct_peer(s, r) == p:
         routes.set_direct(s, r, p)
         digests.renew_shared_rooms(s, p, same)

@@ -291,8 +291,8 @@ cdef inline bint is_gone(State *s, const srp.Peer *p, int64_t every_us) noexcept
         or (not p.flags & srp.PEER_INDEXED and validation.is_silent(s, p)
             and s.now.us - p.last_update_us > MISSED_HEARTBEATS * every_us)
 
-cdef inline bint is_follower(const State *s, const srp.Peer *p) noexcept nogil:
-    """Whether the peer leads: it has the lower ID, or is a client that sends short keep-alives."""
+cdef inline bint is_leader(const State *s, const srp.Peer *p) noexcept nogil:
+    """Whether the peer sends the heartbeats: it has the lower ID, or keeps us alive as a client."""
     if not s.events.for_program and traits.own(s) & p.traits & traits.SHORT_KEEP_ALIVES:
         return True
     return srp.memcmp(s.me.peer_id, p.id, 32) > 0
@@ -312,7 +312,7 @@ cdef inline bint needs_heartbeat(State *s, const srp.Peer *p, int64_t every_us) 
         return True  # only our own request measures it
     # With a shortened interval, many peers come and go, and each end must notice that in time.
     return not (p.has_pinged and p.has_traits and every_us >= s.keep_alive_us * 4 // 5
-                and s.now.us - p.last_proof_us < s.keep_alive_us * 19 // 10 and is_follower(s, p))
+                and s.now.us - p.last_proof_us < s.keep_alive_us * 19 // 10 and is_leader(s, p))
 
 cdef inline bint allow_greeting(State *s, const srp.Peer *node) noexcept nogil:
     """Whether a heartbeat includes a connection ping, which keeps us connected and starts a sync.

@@ -586,6 +586,14 @@ cdef inline uint32_t outside_address(const State *s, uint32_t addr) noexcept nog
 cdef inline uint32_t keep_alives_ms(const State *s, uint32_t count) noexcept nogil:
     return <uint32_t>(count * s.keep_alive_us // 1000)
 
+cdef inline Watched *find_watched(State *s, const srp.Peer *p) noexcept nogil:
+    """NULL unless the peer is a bootstrap node that we watch."""
+    cdef uint32_t i
+    for i in range(s.bootstrap.count):
+        if s.bootstrap.node[i].peer == p:
+            return &s.bootstrap.node[i]
+    return NULL
+
 cdef inline void drop(State *s, uint32_t reason) noexcept nogil:
     s.counter[reason] += 1
 
