@@ -28,6 +28,10 @@ CALLS_MAX = 16_384  # messages that wait for one callback, before senders are sl
 STUCK_S = 10.0
 RETRY_S, RETRY_MAX_S = 1.0, 30.0  # of a failed callback in an ordered room
 NAMES_MIN = 64  # event names before those of discarded iterators are removed
+OWN_EVENTS = (
+    *("#ready", "#offline", "#error", "#undelivered", "#join", "#leave", "#path", "#message"),
+    *("#stream", "#history", "#synced", "#unsynced", "#gap"),
+)
 
 Callback = Callable[[Any], Awaitable[Any] | object]
 
@@ -368,6 +372,8 @@ class Listeners:
     def _learn_name(self, event: str) -> None:
         if not event.startswith("#"):  # nobody else can emit these
             self._names[sha256(event.encode()).digest()] = event
+        elif event not in OWN_EVENTS:
+            log.warning("there is no event %r: use %s", event, ", ".join(OWN_EVENTS))
 
     def _forget_if_unused(self, event: str) -> None:
         if not self.has_listener(event):

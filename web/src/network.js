@@ -641,7 +641,7 @@ function checkPeers(peers) {
  */
 export async function startNetwork(options, openLink, openStorage) {
   await sodiumReady
-  checkLength(options.clusterId, 32, 'clusterId')
+  checkLength(options?.clusterId, 32, 'clusterId')
   checkPeers(options.peers)
   if (options.signingKeys && !options.signingKeys.privateKey?.subarray) {
     throw new KeyLengthError(

@@ -35,7 +35,7 @@ process.on('exit', code => {
  * @param {import('./network.js').Options & {address?: string, port?: number}} options
  */
 export async function network(options) {
-  const timeoutMs = milliseconds(options.timeoutMs ?? STATE_MS, 'timeoutMs')
+  const timeoutMs = milliseconds(options?.timeoutMs ?? STATE_MS, 'timeoutMs')
   const started = await startNetwork(options, openWithFallback, folder =>
     openWhenFree(() => openFolder(folder), timeoutMs)
   )

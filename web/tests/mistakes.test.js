@@ -9,6 +9,7 @@ test('a wrong cluster ID is named with its remedy', async () => {
   await assert.rejects(network({ clusterId: 'chat', peers }), /not String.*createClusterId/)
   await assert.rejects(network({ clusterId: new Uint8Array(5), peers }), /32 bytes, not 5/)
   await assert.rejects(network({ peers }), /clusterId must be 32 bytes, not undefined/)
+  await assert.rejects(network(), /clusterId must be 32 bytes, not undefined/)
 })
 
 test('a forgotten await is named', async () => {
@@ -35,4 +36,15 @@ test('a wrong key, event name or lifetime is named with its remedy', async t => 
   const room = await net.subcluster({ sharedKey: await Encryption.createSharedKey() })
   await assert.rejects(room.emit('#join', 1), /must be a non-empty string/)
   await assert.rejects(room.emit('said', 1, { ttlMs: '7d' }), /use history/)
+})
+
+test('a mistyped event causes a warning', async t => {
+  const warn = t.mock.method(console, 'warn', () => {})
+  const net = await network({ clusterId, peers, address: '127.0.0.1', tcpFallback: false })
+  t.after(() => net.close(0))
+  const room = await net.subcluster({ sharedKey: await Encryption.createSharedKey() })
+  for (const event of ['#join', 'joined', '#joined']) room.on(event, () => {})
+  const warnings = warn.mock.calls.map(call => call.arguments[0]).filter(text => /event/.test(text))
+  assert.equal(warnings.length, 1)
+  assert.match(warnings[0], /there is no event '#joined': use .*#join,/)
 })

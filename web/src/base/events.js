@@ -8,8 +8,14 @@ import { ClosedError, SilentError } from './errors.js'
 import { EventIterator } from './iterator.js'
 import { Jobs } from './jobs.js'
 import { milliseconds } from './parse.js'
+import { warnOnce } from './warn.js'
 
 const IDLE_NAMES_MAX = 1024 // without a listener; history() and #message still show them
+const OWN_EVENTS = [
+  ...['#ready', '#offline', '#error', '#undelivered', '#join', '#leave', '#path', '#message'],
+  ...['#stream', '#history', '#synced', '#unsynced', '#gap', '#closed', '#direct', '#application']
+]
+const INTERNAL_EVENTS = ['#cached', '#kept', '#session']
 
 /** The payload of an event, with its origin. `String(message)` is its text. */
 export class Message extends Uint8Array {
@@ -160,6 +166,9 @@ export class Emitter {
     this.idleNames.delete(event)
     this.notifyWaiting()
     if (!event.startsWith('#')) this.names.set(eventIdOf(event), event)
+    else if (!OWN_EVENTS.includes(event) && !INTERNAL_EVENTS.includes(event)) {
+      warnOnce(`there is no event '${event}': use ${OWN_EVENTS.join(', ')}`)
+    }
   }
 
   /**
