@@ -22,7 +22,7 @@ Target = tuple[Check, list[bytes]]  # with valid inputs
 
 
 def one_of(*targets: Target) -> Target:
-    """A target whose first byte chooses among these."""
+    """Combines targets: the first byte of an input selects the one that gets the rest."""
 
     def check(data: bytes) -> None:
         if data:

@@ -31,7 +31,7 @@ from srpnode.transfer.protocol import TransferError, Wire
 
 ID = history.ID.hex()
 WRITER = Mock(get_extra_info=lambda _: None)
-FUZZED = ("srpnode", "tomllib")  # the packages whose coverage guides the fuzzer
+FUZZED = ("srpnode", "tomllib")  # the fuzzer measures coverage in these packages
 
 
 def read_ticket(data: bytes) -> None:

@@ -28,7 +28,7 @@ typedef struct web_endpoint {
     uint16_t port;
     uint32_t inside;                 /* its address towards the node */
     uint64_t ticket;                 /* who knows it gets the same port again */
-    uint32_t cookies[WEB_NODES_MAX]; /* from the latest pong of each node; 0: none */
+    uint32_t cookies[WEB_NODES_MAX]; /* from the latest pong or keep-alive of each node; 0: none */
     int64_t admitted_until_ms[WEB_NODES_MAX];
     uint64_t subject; /* of its token: the hash; 0: none */
     bool is_revoked;
