@@ -14,7 +14,7 @@ from srpnode.core.state cimport Packet, Route, State
 cdef enum:
     ASK_AGAIN_MS = 10000
     FORGOTTEN_KEEP_ALIVES = 2   # an indexed peer may forget us after that time
-    VALIDATED_US = 100000       # by then we have answered its ping, so it takes all our joins
+    VALIDATED_US = 100000       # until a restarted node has our pong, it keeps only one join
     MISSED_HEARTBEATS = 3
     SYNC_KEEP_ALIVES = 4        # summaries always differ while packets flow
     VISITS = 256                # peers looked at in one tick

@@ -203,7 +203,7 @@ cdef inline int64_t send_joins(State *s) noexcept nogil:
     return next_us
 
 cdef inline void join_again(State *s, int64_t after_us=0) noexcept nogil:
-    """Joins all subclusters again now, because our address changed or an indexed peer restarted."""
+    """Joins all subclusters again, because our address changed or an indexed peer restarted."""
     cdef uint32_t i
     for i in range(s.subscriptions.high):
         s.subscriptions.item[i].due_us = s.now.us + after_us

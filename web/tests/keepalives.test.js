@@ -275,3 +275,26 @@ test('an old member gets pings and greetings, and is missed within 45 s', async 
   old.crash()
   within(await lab.until(() => !host.room.peers.size), 45_000)
 })
+
+test('one of two nodes that has restarted gets all our rooms back at once', async () => {
+  const lab = new Lab()
+  const host = await lab.join({}, { metered: true })
+  for (let more = 0; more < 3; more++) await host.net.subcluster({ sharedKey: randomBytes(32) })
+  await lab.pass(SETTLE_MS)
+  const [node] = lab.node.cores
+  const count = () => node.peers.byId.get(host.net.peerId)?.rooms?.size ?? 0
+  const all = count()
+  FAULTS['has restarted'](node)
+  // The compiled node responds before it asks, and keeps only one join until it has our pong.
+  const reply = node.reply.bind(node)
+  node.reply = (to, packet) =>
+    packet.type === PING ? node.clock.after(1, () => reply(to, packet)) : reply(to, packet)
+  let isValidated = false
+  lab.isDropped = (from, _to, datagram) => {
+    const { type } = decode(datagram)
+    isValidated ||= from === host && type === PONG
+    return type === JOIN && !isValidated
+  }
+  await lab.expect(() => isValidated)
+  within(await lab.until(() => count() === all), 1000)
+})

@@ -19,6 +19,7 @@ const OFFLINE_TIMEOUTS = 8
 // A node moves our peer ID to a new endpoint once the old one has been silent for 600 ms.
 const GREETINGS_MS = [0, 350, 700, 1050, 1400, 1750]
 const SECOND_NODE_MS = 500 // NAT type discovery waits that long for a second node
+const VALIDATED_MS = 100 // until a restarted node has our pong, it keeps only one of our joins
 const IDLE_MTU_MS = 600_000
 const STATIC = 31
 
@@ -126,7 +127,7 @@ export class Nodes {
     if (hasMoved || wasOffline || isOnlyNode) this.recover()
     else if (isStranger && link.natType) {
       contacts.greet(node)
-      joins.joinAt(node)
+      clock.after(VALIDATED_MS, () => joins.joinAt(node))
     }
     this.needsDiscovery ||= this.hadOneReflector && this.answering.length > 1
     if (this.needsDiscovery && link.discover) {
