@@ -127,6 +127,7 @@ def web_dir() -> Path:
     built = WEB / "dist" / "srpnode.js"
     with _prepared(WEB):
         sources = [*WEB.glob("src/**/*.js"), *WEB.glob("examples/**/*.js")]
+        sources += [WEB.parent / "README.md", *WEB.parent.glob("docs/**/*.md")]  # the served manual
         changed_s = max(path.stat().st_mtime for path in sources)
         if not built.exists() or built.stat().st_mtime < changed_s:
             npm_run(WEB, "run", "build")
