@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import os
 from collections.abc import Callable, Generator, Iterator
 from typing import TypeVar
@@ -33,6 +34,12 @@ def pytest_configure(config: pytest.Config) -> None:
 
 def pytest_report_header() -> list[str]:
     return [f"system under test: {os.environ.get('SRPNODE_SUT', 'srpnode')}"]
+
+
+def pytest_collection_finish() -> None:
+    """Each worker holds all tests, and every full garbage collection would walk them again."""
+    gc.collect()
+    gc.freeze()
 
 
 @pytest.hookimpl(optionalhook=True)

@@ -72,7 +72,7 @@ def build() -> None:
         include_dirs=["cext", "fuzz", "tests/core"],
         libraries=["crypto"],
         define_macros=[("Py_LIMITED_API", "0x030b0000")],  # as the core: it derives from its class
-        extra_compile_args=["-std=gnu11", "-O1", "-g", "-w", "-fvisibility=hidden", *flags],
+        extra_compile_args=["-std=gnu11", "-O1", "-g1", "-w", "-fvisibility=hidden", *flags],
         extra_link_args=flags,
     )
     distribution = Distribution(

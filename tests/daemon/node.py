@@ -17,6 +17,8 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from srpnode.config import load as configuration
+from srpnode.daemon import control
 from tests import replay
 from tests.daemon.command import EXECUTABLE, clean_environment, srpnode
 from tests.interop import waiting
@@ -158,6 +160,10 @@ class Node:
         done = srpnode(command, "--json", "-c", str(self.file))
         assert done.returncode == 0, (command, done.stderr, self.lines)
         return json.loads(done.stdout)
+
+    def query(self, command: str) -> Any:
+        """Like ask(), but straight from the control socket. Polling by ask() occupies a core."""
+        return control.ask(configuration.load(str(self.file)).config, command)
 
     def http(self, path: str, method: str = "GET") -> tuple[int, str]:
         """Status and body of a page of the node."""

@@ -260,7 +260,7 @@ def test_a_lying_peer_is_not_believed_over_others(net: Net, make_node: MakeNode)
     write(node, *peers, "[log]\nlevel = 'debug'")
     node.start(inside=inside)
     deadline = time.monotonic() + DEADLINE_S
-    while sorted(node.ask("status")["views"].values()) != ["198.51.100.1", "198.51.100.2"]:
+    while sorted(node.query("status")["views"].values()) != ["198.51.100.1", "198.51.100.2"]:
         assert time.monotonic() < deadline
         time.sleep(0.2)
     assert advertised(node) == "10.9.0.2"

@@ -18,7 +18,7 @@ CHAT = '[[application]]\nname = "chat"\n'
 
 
 def identity(node):
-    return node.ask("status")["identities"][0]
+    return node.query("status")["identities"][0]
 
 
 def visit(node, cluster):

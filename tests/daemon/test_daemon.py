@@ -182,7 +182,7 @@ def test_what_one_peer_is_sent_is_limited_and_counted(node: Node) -> None:
         publisher.send(packet, entry)
 
     def dropped() -> int:
-        count: int = node.ask("status")["identities"][0]["counters"]["drop_address_bandwidth"]
+        count: int = node.query("status")["identities"][0]["counters"]["drop_address_bandwidth"]
         return count
 
     try:

@@ -9,9 +9,7 @@ import signal
 import pytest
 
 from srpnode import Encryption, network
-from srpnode.config import load as configuration
 from srpnode.config.schema import Peer
-from srpnode.daemon import control
 from srpnode.daemon.federation import Plan, Survey
 from tests.compat import release
 from tests.interop.waiting import DEADLINE_S, eventually
@@ -57,23 +55,19 @@ def servers(make_node, tmp_path):
     return Servers(make_node, tmp_path)
 
 
-def ask(node, command):
-    return control.ask(configuration.load(str(node.file)).config, command)
-
-
 def wait_federated(node, *others):
     """Waits until the node's cores have validated exactly the identities of the others."""
-    wanted = {entry["peerId"] for each in (node, *others) for entry in ask(each, "info")}
+    wanted = {entry["peerId"] for each in (node, *others) for entry in each.query("info")}
 
     def is_federated():
-        rows = [row for row in ask(node, "peers") if row["indexed"]]
+        rows = [row for row in node.query("peers") if row["indexed"]]
         return {row["validated"] and row["peerId"] for row in rows} == wanted
 
     eventually(is_federated, "federation", nap_s=0.2)
 
 
 def peer_conditions(node):
-    return {c["name"] for c in ask(node, "status")["conditions"] if c["name"].startswith("peer")}
+    return {c["name"] for c in node.query("status")["conditions"] if c["name"].startswith("peer")}
 
 
 def pins(*nodes):
@@ -93,10 +87,10 @@ def test_peers_follow_dns_and_reloads(servers):
 
     servers.name()  # a DNS outage keeps the last addresses
     servers.write(one, f'peer = ["nodes.test", "{two.address}"]')
-    assert ask(one, "reload") == {"applied": ["peer"], "restart": []}
+    assert one.query("reload") == {"applied": ["peer"], "restart": []}
     wait_federated(one, two, three)
     servers.write(one, "")
-    ask(one, "reload")
+    one.query("reload")
     wait_federated(one)
 
 
@@ -115,8 +109,8 @@ def test_a_new_key_is_followed_unless_the_old_one_is_pinned(servers):
     servers.start(changing)
     wait_federated(unpinned, pinned, changing)
     eventually(lambda: peer_conditions(pinned) == {"peer_wrong_id"}, "wrong ID", nap_s=0.2)
-    trusted = {row["peerId"] for row in ask(pinned, "peers") if row["indexed"]}
-    assert ask(changing, "info")[0]["peerId"] not in trusted
+    trusted = {row["peerId"] for row in pinned.query("peers") if row["indexed"]}
+    assert changing.query("info")[0]["peerId"] not in trusted
 
 
 def test_a_rolling_upgrade_and_a_crash_lose_no_flushed_event(servers):
@@ -133,7 +127,7 @@ def test_a_rolling_upgrade_and_a_crash_lose_no_flushed_event(servers):
 
     @contextlib.asynccontextmanager
     async def room_at(node):
-        options = {"cluster_id": Encryption.create_cluster_id("app"), "peers": ask(node, "info")}
+        options = {"cluster_id": Encryption.create_cluster_id("app"), "peers": node.query("info")}
         async with asyncio.timeout(DEADLINE_S), await network(**options, keep_alive_s=1) as net:
             yield await net.subcluster(Encryption.create_shared_key("room"))
 
@@ -150,7 +144,7 @@ def test_a_rolling_upgrade_and_a_crash_lose_no_flushed_event(servers):
             return {(await anext(events)).decode() for _ in sent}
 
     def summaries():
-        return {at["summary"] for node in nodes for at in ask(node, "status")["identities"]}
+        return {at["summary"] for node in nodes for at in node.query("status")["identities"]}
 
     def wait_synchronised():
         for node in nodes:

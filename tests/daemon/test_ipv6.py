@@ -82,7 +82,7 @@ def test_a_blocked_prefix_is_dropped(stage):
     stage.ping()
 
     def denied():
-        return stage.node.ask("status")["identities"][0]["counters"]["drop_denied_prefix"]
+        return stage.node.query("status")["identities"][0]["counters"]["drop_denied_prefix"]
 
     eventually(denied, "the ping is dropped")
 

@@ -60,7 +60,7 @@ def room(site, driver):
 
 
 def cached_packets(site, application):
-    identities = site.node.ask("status")["identities"]
+    identities = site.node.query("status")["identities"]
     return [each["applications"][application]["cache_packets"] for each in identities]
 
 

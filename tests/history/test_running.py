@@ -20,7 +20,7 @@ async def open_room(session, site):
 
 
 async def wait_for_condition(site, name):
-    await until(lambda: name in [each["name"] for each in site.node.ask("status")["conditions"]])
+    await until(lambda: name in [each["name"] for each in site.node.query("status")["conditions"]])
 
 
 @staged

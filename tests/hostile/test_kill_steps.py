@@ -65,7 +65,7 @@ class Killed:
         """Starts it undisturbed; it answers with the identities that it had."""
         self.at.write_text("0")
         self.node.start(environment=self.environment)
-        assert len(self.node.ask("info")) == 2
+        assert len(self.node.query("info")) == 2
         self.check()
 
 

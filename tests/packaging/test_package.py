@@ -427,7 +427,7 @@ def test_pip_installs_a_peer_and_a_node_without_compiler(machine: Machine) -> No
     machine.run("python3", "-m", "venv", "--without-pip", "/root/env")
     (pip,) = machine.path("/root/wheels").glob("pip-*.whl")
     command = ["/root/env/bin/python", f"/root/wheels/{pip.name}/pip", "install", "--no-index"]
-    machine.run(*command, "--find-links=/root/wheels", "srpnode")
+    machine.run(*command, "--no-compile", "--find-links=/root/wheels", "srpnode")
 
     where = ["--cluster=app", "--subcluster=room", "--via=127.0.0.1:3511", "--via=127.0.0.1:3512"]
     machine.run("/root/env/bin/srpnode", "publish", *where, "news", "from a wheel")

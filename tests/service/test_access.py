@@ -84,7 +84,7 @@ def mint(site, subject="user", seconds=3600):
 
 def volume(site):
     time.sleep(REPORT_S)
-    return site.node.ask("status")["volume"]["used"]
+    return site.node.query("status")["volume"]["used"]
 
 
 def join(member, token, room):
@@ -269,7 +269,7 @@ def test_a_limit_of_the_node_holds_in_the_gateway(site, lines, counter):
 
 def test_relayed_bytes_count_once_for_volume_and_application_across_a_restart(site):
     def usage():
-        return site.node.ask("status")["identities"][0]["applications"]["chat"]["out_bytes"]
+        return site.node.query("status")["identities"][0]["applications"]["chat"]["out_bytes"]
 
     with pair(site, mint(site), "websocket") as (client, peer):
         volume_before, usage_before = volume(site), usage()

@@ -42,7 +42,7 @@ def run(site, *words):
 
 
 def conditions(site):
-    return {item["name"]: item["text"] for item in site.node.ask("status")["conditions"]}
+    return {item["name"]: item["text"] for item in site.node.query("status")["conditions"]}
 
 
 def findings(site, *words):

@@ -76,7 +76,7 @@ def test_the_default_http_port_gives_way_to_a_configuration_without_http(make_no
     with socket.create_server(("127.0.0.1", HTTP_PORT if user == "another program" else 0)):
         node.start()
         node.wait_for(" identities after ")
-        eventually(lambda: node.ask("status")["web"], "the gateway runs")
+        eventually(lambda: node.query("status")["web"], "the gateway runs")
         conditions = str(node.ask("status")["conditions"])
         assert node.end() == 0
     assert not re.search("not_started|http_down|fallback_down", conditions)
@@ -93,7 +93,7 @@ def test_a_proxy_at_another_address_may_have_the_default_http_port(make_node):
         node.start()
         node.wait_for(" identities after ")
         assert "stays off" not in str(node.lines)
-        eventually(lambda: node.ask("status")["http"], "the HTTP service runs")
+        eventually(lambda: node.query("status")["http"], "the HTTP service runs")
         assert node.end() == 0
 
 
