@@ -7,6 +7,7 @@
 
 import { warnOnce } from '../base/warn.js'
 import { Bootstrap } from './bootstrap.js'
+import { PINGED_MS } from './contacts.js'
 import { ServiceError, UnreachableError } from '../base/errors.js'
 import { describedIn } from '../wire/pathwire.js'
 import { keyOf } from './peers.js'
@@ -19,7 +20,6 @@ const OFFLINE_TIMEOUTS = 8
 // A node moves our peer ID to a new endpoint once the old one has been silent for 600 ms.
 const GREETINGS_MS = [0, 350, 700, 1050, 1400, 1750]
 const SECOND_NODE_MS = 500 // NAT type discovery waits that long for a second node
-const VALIDATED_MS = 100 // until a restarted node has our pong, it keeps only one of our joins
 const IDLE_MTU_MS = 600_000
 const STATIC = 31
 
@@ -127,7 +127,8 @@ export class Nodes {
     if (hasMoved || wasOffline || isOnlyNode) this.recover()
     else if (isStranger && link.natType) {
       contacts.greet(node)
-      clock.after(VALIDATED_MS, () => joins.joinAt(node))
+      // Until it has validated us, a restarted node keeps only one of our joins.
+      clock.after(PINGED_MS, () => joins.joinAt(node))
     }
     this.needsDiscovery ||= this.hadOneReflector && this.answering.length > 1
     if (this.needsDiscovery && link.discover) {
