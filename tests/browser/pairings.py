@@ -36,11 +36,10 @@ class Member(Client):
         return self.ask("members").get(other.peer_id, {}).get("reliable")
 
 
-def join(internet, program, name, cluster, **options):
+def join(internet, program, name, cluster, peer_id=None, **options):
     entries = internet.server.entries
-    return settle(
-        Member(program, f"{name} {cluster}", HOST, entries, cluster=cluster, more=options)
-    )
+    settings = {"cluster": cluster, "peer_id": peer_id, "more": options}
+    return settle(Member(program, f"{name} {cluster}", HOST, entries, **settings))
 
 
 def gather(internet, pages, is_direct):

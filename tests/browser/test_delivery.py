@@ -210,3 +210,19 @@ def test_older_peers_are_listed_as_best_effort_and_understood(internet, pages, k
     assert page.has_session(old) is False
     for each in (old, page):
         each.close()
+
+
+def test_a_page_replaces_its_channel_to_a_released_page_that_never_redials(internet, pages):
+    release.require()
+    internet.web.RequestHandlerClass = ReleaseHandler
+    program = internet.page("chromium", "/released/tests/page.html")
+    set_links(internet, PERFECT)
+    old = join(internet, program, "old", "redial", peer_id="1" * 64)  # the lower ID leads
+    page = join(internet, pages["chromium"], "page", "redial", peer_id="2" * 64)
+    wait_direct([old, page])
+
+    page.ask("hangUp", to=old.peer_id)
+
+    wait_direct([page, old])
+    for each in (old, page):
+        each.close()

@@ -12,6 +12,8 @@ const GATEWAY_TIMEOUT_MS = [3000, 8000]
 
 await sodiumReady
 
+const meshOf = page => page.net.direct.meshes.get(page.room.id).mesh
+
 class Room extends Lab {
   ice = installWebRtc(this)
   members = []
@@ -28,12 +30,11 @@ class Room extends Lab {
   }
 
   /** Every pair has a channel, which both the application and the mesh use. */
-  expectChannels() {
+  expectChannels(limitMs = 40_000) {
     const isDirect = (page, other) =>
-      peerOf(page, other)?.direct &&
-      page.net.direct.meshes.get(page.room.id).mesh.links.get(other.net.peerId)?.relay === ''
+      peerOf(page, other)?.direct && meshOf(page).links.get(other.net.peerId)?.relay === ''
     const hasAll = page => this.members.every(other => other === page || isDirect(page, other))
-    return this.expect(() => this.members.every(hasAll), 40_000)
+    return this.expect(() => this.members.every(hasAll), limitMs)
   }
 
   killServer() {
@@ -43,6 +44,11 @@ class Room extends Lab {
     for (const { net } of this.members) {
       this.after(this.between(GATEWAY_TIMEOUT_MS), () => (net.link.channel = null))
     }
+  }
+
+  /** The members, lowest peer ID first. */
+  get inOrder() {
+    return this.members.toSorted((a, b) => a.net.peerId.localeCompare(b.net.peerId))
   }
 
   hangUp() {
@@ -76,11 +82,38 @@ for (let seed = 1; seed <= SEEDS; seed++) {
 
     await room.expectChannels()
   })
+
+  test(`the higher peer ID dials if the lower one never redials (seed ${seed})`, async t => {
+    const room = new Room(seed)
+    room.ice.isBlocked = true
+    while (room.members.length < 2) room.members.push(await openPage(room, room.node.entries))
+    const [lower] = room.inOrder
+    await room.expect(() => lower.net.direct.meshes.size)
+    t.mock.method(meshOf(lower), 'redial', () => {})
+
+    await room.block(room.between([3000, 20_000]))
+
+    await room.expectChannels(120_000) // each lost offer costs another pause
+  })
+
+  test(`while the lower peer ID redials, the higher one waits (seed ${seed})`, async t => {
+    const room = await new Room(seed).fill(2)
+    const offer = t.mock.method(meshOf(room.inOrder[1]), 'offer')
+    room.loss = 0
+    room.hangUp()
+    await room.block(60_000)
+    room.ice.isBlocked = true
+    offer.mock.resetCalls() // those that the ring made until it had a relayed link
+
+    await room.pass(600_000)
+
+    assert.equal(offer.mock.callCount(), 0)
+  })
 }
 
 test('offers that cross open a channel at the first attempt', async () => {
   const room = await new Room().fill(3)
-  const [one, other] = room.members.map(page => page.net.direct.meshes.get(page.room.id).mesh)
+  const [one, other] = room.members.map(meshOf)
   room.loss = 0
   const before = room.ice.connections.size
   room.hangUp()
@@ -127,7 +160,7 @@ test('a page that has left a room and joined it again replaces its channel', asy
 
 test('a page that ignores offers is dialled less and less often', async () => {
   const room = await new Room().fill(2)
-  const [, higher] = room.members.toSorted((a, b) => a.net.peerId.localeCompare(b.net.peerId))
+  const [, higher] = room.inOrder
   higher.net.direct.open = () => null
   room.hangUp()
   await room.pass(400_000)

@@ -126,7 +126,7 @@ export class Mesh {
     this.isSettled = false // it carries requests of others
     this.isClosed = false
     this.calls = new Set() // peerIds
-    this.redials = new Redials()
+    this.redials = new Redials(record.id)
     /** @type {Map<string, number>} */
     this.restUntilMs = new BoundedMap(256) // peers that we do not call before
     /** @type {Map<string, string>} */
@@ -399,7 +399,7 @@ export class Mesh {
     })
   }
 
-  // --- redials: the lower peer ID dials until a channel opens, even if a relayed link exists ---
+  // --- redials: a page dials until a channel opens, even if a relayed link exists ---
 
   /** Whether there are so few members that no page closes a channel for lack of capacity. */
   get isSmall() {
@@ -442,7 +442,6 @@ export class Mesh {
    * @param {import('./redials.js').Outcome} outcome
    */
   planRedial(id, outcome) {
-    if (id < this.record.id) return
     this.redials.plan(id, this.host.now(), outcome, this.links.get(id)?.record)
   }
 
@@ -451,8 +450,9 @@ export class Mesh {
     const { host } = this
     for (const { id, record, unanswered } of this.redials.takeDue(host.now(), host.isInUse)) {
       if (host.hasConnection(id)) continue
-      const isServed = host.mayDial(id)
-      const isKnown = isServed || [...this.links.values()].some(({ near }) => near.has(id))
+      const isMember = host.mayDial(id)
+      const isServed = isMember && this.redials.leads(id) // pages ignore such offers of higher IDs
+      const isKnown = isMember || [...this.links.values()].some(({ near }) => near.has(id))
       const target = this.links.get(id)?.record ?? (isKnown && record)
       const prefersMesh = !isServed || unanswered % 2 === 1
       if (prefersMesh && target && host.accepts(target)) this.offer(target)

@@ -1,10 +1,16 @@
-/** The pages to which a mesh lacks a channel, and the backoff of each. */
+/**
+ * The pages to which a mesh lacks a channel, and the backoff of each.
+ *
+ * Of two pages, the one with the lower peer ID leads. The other one dials only if the leader has
+ * stopped, as a page from before 0.2.0 does after its first attempt.
+ */
 
 import { BoundedMap } from '../base/limits.js'
 
 const PAGES_MAX = 48
 const BACKOFF = 0.1 // of the outage so far
 const BACKOFF_MAX_MS = 300_000
+const PATIENCE_MS = 15_000 // with twice the backoff, so that the leader's next dial comes first
 
 /**
  * How a connection has ended.
@@ -27,6 +33,17 @@ const BACKOFF_MAX_MS = 300_000
 export class Redials {
   /** @type {Map<string, Redial>} */
   #pages = new BoundedMap(PAGES_MAX)
+  #ownId
+
+  /** @param {string} ownId */
+  constructor(ownId) {
+    this.#ownId = ownId
+  }
+
+  /** @param {string} id */
+  leads(id) {
+    return this.#ownId < id
+  }
 
   /** @param {string} id */
   has(id) {
@@ -41,7 +58,8 @@ export class Redials {
    */
   plan(id, nowMs, { wasOpen = false, isUnanswered }, record) {
     const page = this.#pages.get(id) ?? { id, sinceMs: nowMs, dueMs: 0, wasOpen, unanswered: 0 }
-    page.dueMs = nowMs + Math.min((nowMs - page.sinceMs) * BACKOFF, BACKOFF_MAX_MS)
+    const backoffMs = Math.min((nowMs - page.sinceMs) * BACKOFF, BACKOFF_MAX_MS)
+    page.dueMs = nowMs + (this.leads(id) ? backoffMs : PATIENCE_MS + 2 * backoffMs)
     page.unanswered = isUnanswered ? page.unanswered + 1 : 0
     page.record = record ?? page.record
     this.#pages.set(id, page)
@@ -53,7 +71,7 @@ export class Redials {
   }
 
   makeAllDue() {
-    for (const page of this.#pages.values()) page.dueMs = 0
+    for (const page of this.#pages.values()) if (this.leads(page.id)) page.dueMs = 0
   }
 
   /**
@@ -64,7 +82,7 @@ export class Redials {
    */
   *takeDue(nowMs, isInUse) {
     for (const [id, page] of [...this.#pages]) {
-      const isUrgent = page.wasOpen && !page.unanswered && isInUse(id)
+      const isUrgent = this.leads(id) && page.wasOpen && !page.unanswered && isInUse(id)
       if (nowMs < page.dueMs && !isUrgent) continue
       this.#pages.delete(id)
       this.#pages.set(id, page)
