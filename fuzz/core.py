@@ -393,17 +393,15 @@ class Sequence:
         assert changed.get("in_datagrams", 0) == received
         typed = sum(changed.get(f"in_{name}", 0) for name in TYPES)
         drops = {name[5:]: count for name, count in changed.items() if name.startswith("drop_")}
-        early = sum(count for name, count in drops.items() if name in EARLY)
-        early += changed.get("self_tests", 0)
+        self_tests = changed.get("self_tests", 0)  # these end before their type is counted
+        early = self_tests + sum(count for name, count in drops.items() if name in EARLY)
         # A pong releases a parked join, whose cluster is checked then: it may depend on the token.
         early -= min(drops.get("denied_cluster", 0), changed.get("unparked", 0))
+        ended = self_tests + sum(drops.values())
         if received == 1:
             assert typed + early <= 1, (changed, "counted twice")
-            assert typed == 1 or sum(drops.values()) + changed.get("self_tests", 0) == 1, (
-                changed,
-                "neither handled nor dropped once",
-            )
-        assert typed + sum(drops.values()) + changed.get("self_tests", 0) >= received, changed
+            assert typed == 1 or ended == 1, (changed, "neither handled nor dropped once")
+        assert typed + ended >= received, changed
         assert changed.get("out_datagrams", 0) == len(sent)
         assert changed.get("out_bytes", 0) == sum(len(item.data) for item in sent)
         for i, name in enumerate(TYPES, 1):

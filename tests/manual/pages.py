@@ -1,11 +1,13 @@
 """Reads the code of a page, and runs its shell commands against a server on loopback."""
 
+import os
 import re
 import subprocess
 from pathlib import Path
 
 from tests.daemon.command import EXECUTABLE, clean_environment
 from tests.interop.waiting import DEADLINE_S
+from tests.node import node, web_dir
 
 ROOT = Path(__file__).parents[2]
 # The commands of the manual use the default configuration file and systemd.
@@ -27,6 +29,16 @@ def define(page, heading=None):
     """The names that the first Python block of a page or section defines."""
     exec(blocks(page, "python", heading)[0], names := {})
     return names
+
+
+def run_javascript(code, folder):
+    """The output of a whole program that imports srpnode.js."""
+    code = code.replace("'srpnode'", repr(f"{web_dir()}/src/node.js"))
+    command = [node(), "--input-type=module", "-e", code]
+    environment = os.environ | {"ROOM_KEY": "lobby"}
+    return subprocess.check_output(
+        command, cwd=folder, env=environment, timeout=DEADLINE_S, text=True
+    )
 
 
 def substitute(text, replacements):

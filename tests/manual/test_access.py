@@ -10,9 +10,7 @@ from aiohttp.test_utils import TestServer as Backend
 
 from srpnode import Encryption
 from srpnode.testing import private_node
-from tests.manual.pages import blocks, define
-from tests.node import node as nodejs
-from tests.node import web_dir
+from tests.manual.pages import blocks, define, run_javascript
 from tests.peer.conftest import asynchronous
 
 pytestmark = pytest.mark.end_to_end
@@ -21,15 +19,9 @@ PAGE = "docs/access.md"
 MINT, RENEW = "Mint tokens in your backend", "Renew tokens"
 
 
-async def run_javascript(heading, then, folder):
-    code = blocks(PAGE, "js", heading)[0].replace("'srpnode'", repr(f"{web_dir()}/src/node.js"))
-    words = "--input-type=module", "-e", code + then
-    process = await asyncio.create_subprocess_exec(
-        nodejs(), *words, cwd=folder, stdout=asyncio.subprocess.PIPE
-    )
-    output, _ = await process.communicate()
-    assert process.returncode == 0
-    return output.decode().strip()
+async def run_sample(heading, then, folder):
+    code = blocks(PAGE, "js", heading)[0] + then
+    return (await asyncio.to_thread(run_javascript, code, folder)).strip()
 
 
 def backend(token):
@@ -48,7 +40,7 @@ async def test_each_client_is_admitted_with_a_token_of_the_other_language():
         folder, server = next(node.config_file.parent.rglob("node.secret")).parent, node.peers[0]
         with contextlib.chdir(folder):
             of_python = define(PAGE, MINT)["token"]
-        of_javascript = await run_javascript(MINT, "console.log(token)", folder)
+        of_javascript = await run_sample(MINT, "console.log(token)", folder)
 
         async with backend(of_javascript) as site, aiohttp.ClientSession() as session:
             connect, url = define(PAGE, RENEW)["connect"], site.make_url("/token")
@@ -64,4 +56,4 @@ async def test_each_client_is_admitted_with_a_token_of_the_other_language():
             const room = await net.subcluster({{ sharedKey: new Uint8Array(32) }})
             console.log(String(await room.once('said')))
             await net.close()"""
-            assert await run_javascript(RENEW, calls, folder) == "admitted"
+            assert await run_sample(RENEW, calls, folder) == "admitted"

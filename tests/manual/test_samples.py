@@ -13,7 +13,7 @@ import pytest
 
 from srpnode import Encryption, network
 from tests.interop.waiting import DEADLINE_S
-from tests.manual.pages import blocks, define
+from tests.manual.pages import blocks, define, run_javascript
 from tests.node import node as nodejs
 from tests.node import web_dir
 from tests.peer.conftest import asynchronous, eventually
@@ -152,21 +152,16 @@ async def test_the_first_python_client_publishes(site):
     assert (await client.communicate())[0] == b"confirmed\n"
 
 
-def run_javascript(page, site, folder):
-    """The output of the first sample of a page, which is a whole program."""
-    code = blocks(page, "js")[0].replace("http://127.0.0.1:3516", site.url)
-    code = code.replace("'srpnode'", repr(f"{web_dir()}/src/node.js"))
-    command = [nodejs(), "--input-type=module", "-e", code]
-    environment = os.environ | {"ROOM_KEY": "lobby"}
-    return subprocess.check_output(command, cwd=folder, env=environment, timeout=DEADLINE_S)
+def run_first_sample(page, site, folder):
+    return run_javascript(blocks(page, "js")[0].replace("http://127.0.0.1:3516", site.url), folder)
 
 
 def test_javascript_sends_its_note(site, tmp_path):
-    assert run_javascript("docs/offline.md", site, tmp_path) == b"sent\n"
+    assert run_first_sample("docs/offline.md", site, tmp_path) == "sent\n"
 
 
 def test_the_javascript_test_passes(site, tmp_path):
-    assert b" pass 1\n" in run_javascript("docs/testing.md", site, tmp_path)
+    assert " pass 1\n" in run_first_sample("docs/testing.md", site, tmp_path)
 
 
 def test_a_reader_sees_a_protected_document(site):
