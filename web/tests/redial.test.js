@@ -83,18 +83,23 @@ for (let seed = 1; seed <= SEEDS; seed++) {
     await room.expectChannels()
   })
 
-  test(`the higher peer ID dials if the lower one never redials (seed ${seed})`, async t => {
-    const room = new Room(seed)
-    room.ice.isBlocked = true
-    while (room.members.length < 2) room.members.push(await openPage(room, room.node.entries))
-    const [lower] = room.inOrder
-    await room.expect(() => lower.net.direct.meshes.size)
-    t.mock.method(meshOf(lower), 'redial', () => {})
+  for (const hasRecord of [true, false]) {
+    const how = `${hasRecord ? 'with' : 'without'} its record`
+    test(`the higher peer ID dials a page that never redials, ${how} (seed ${seed})`, async t => {
+      const room = new Room(seed)
+      room.ice.isBlocked = true
+      while (room.members.length < 2) room.members.push(await openPage(room, room.node.entries))
+      await room.expect(() => room.members.every(({ net }) => net.direct.meshes.size))
+      const meshes = room.inOrder.map(meshOf)
+      t.mock.method(meshes[0], 'redial', () => {})
+      const silenced = hasRecord ? [] : meshes.map(mesh => t.mock.method(mesh, 'send', () => {}))
 
-    await room.block(room.between([3000, 20_000]))
+      await room.block(room.between([13_000, 19_000]))
+      for (const { mock } of silenced) mock.restore()
 
-    await room.expectChannels(120_000) // each lost offer costs another pause
-  })
+      await room.expectChannels(180_000) // each lost message costs another pause
+    })
+  }
 
   test(`while the lower peer ID redials, the higher one waits (seed ${seed})`, async t => {
     const room = await new Room(seed).fill(2)
@@ -170,4 +175,21 @@ test('a page that ignores offers is dialled less and less often', async () => {
 
   const dials = room.ice.connections.size - before
   assert.ok(dials >= 1 && dials <= 3, `${dials} dials`)
+})
+
+test('pages that have left do not displace one that is still dialled', async () => {
+  const room = await new Room().fill(2)
+  const mesh = meshOf(room.inOrder[0])
+  room.hangUp()
+  room.ice.isBlocked = true
+  await room.pass(600_000)
+  const forgotten = []
+
+  for (let i = 0; i < 100; i++) {
+    mesh.onEnded(`gone ${i}`, { wasOpen: true })
+    if (!mesh.redials.has(room.inOrder[1].net.peerId)) forgotten.push(i)
+    await room.pass(4000)
+  }
+
+  assert.deepEqual(forgotten, [])
 })

@@ -448,18 +448,27 @@ export class Mesh {
   /** Dials one page. Server and mesh take turns while offers get no answer. */
   redial() {
     const { host } = this
-    for (const { id, record, unanswered } of this.redials.takeDue(host.now(), host.isInUse)) {
+    for (const page of this.redials.due(host.now(), host.isInUse)) {
+      const { id, record, unanswered } = page
       if (host.hasConnection(id)) continue
       const isMember = host.mayDial(id)
-      const isServed = isMember && this.redials.leads(id) // pages ignore such offers of higher IDs
+      // A page accepts an offer through a server only from a lower peer ID.
+      const isServed = isMember && this.redials.isLeaderFor(id)
       const isKnown = isMember || [...this.links.values()].some(({ near }) => near.has(id))
       const target = this.links.get(id)?.record ?? (isKnown && record)
       const prefersMesh = !isServed || unanswered % 2 === 1
       if (prefersMesh && target && host.accepts(target)) this.offer(target)
       else if (isServed) host.dial(id)
+      else if (isMember) this.askForRecord(id)
       else continue
-      return
+      return this.redials.moveToBack(page)
     }
+  }
+
+  /** @param {string} id  a page to which we can send no offer until we have its record */
+  askForRecord(id) {
+    this.tell(id, true)
+    this.planRedial(id, {})
   }
 
   // --- neighbours tell each other of their neighbours ---

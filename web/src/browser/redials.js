@@ -1,8 +1,8 @@
 /**
  * The pages to which a mesh lacks a channel, and the backoff of each.
  *
- * Of two pages, the one with the lower peer ID leads. The other one dials only if the leader has
- * stopped, as a page from before 0.2.0 does after its first attempt.
+ * Of two pages, the one with the lower peer ID leads. The other one dials after a longer pause,
+ * which each attempt of the leader restarts. It is needed because the oldest pages dial only once.
  */
 
 import { BoundedMap } from '../base/limits.js'
@@ -10,7 +10,7 @@ import { BoundedMap } from '../base/limits.js'
 const PAGES_MAX = 48
 const BACKOFF = 0.1 // of the outage so far
 const BACKOFF_MAX_MS = 300_000
-const PATIENCE_MS = 15_000 // with twice the backoff, so that the leader's next dial comes first
+const PATIENCE_MS = 15_000 // with twice the backoff, to leave the leader time for its next dial
 
 /**
  * How a connection has ended.
@@ -41,7 +41,7 @@ export class Redials {
   }
 
   /** @param {string} id */
-  leads(id) {
+  isLeaderFor(id) {
     return this.#ownId < id
   }
 
@@ -59,7 +59,7 @@ export class Redials {
   plan(id, nowMs, { wasOpen = false, isUnanswered }, record) {
     const page = this.#pages.get(id) ?? { id, sinceMs: nowMs, dueMs: 0, wasOpen, unanswered: 0 }
     const backoffMs = Math.min((nowMs - page.sinceMs) * BACKOFF, BACKOFF_MAX_MS)
-    page.dueMs = nowMs + (this.leads(id) ? backoffMs : PATIENCE_MS + 2 * backoffMs)
+    page.dueMs = nowMs + (this.isLeaderFor(id) ? backoffMs : PATIENCE_MS + 2 * backoffMs)
     page.unanswered = isUnanswered ? page.unanswered + 1 : 0
     page.record = record ?? page.record
     this.#pages.set(id, page)
@@ -70,23 +70,28 @@ export class Redials {
     this.#pages.delete(id)
   }
 
+  /** Ends the backoff wherever we lead. */
   makeAllDue() {
-    for (const page of this.#pages.values()) if (this.leads(page.id)) page.dueMs = 0
+    for (const page of this.#pages.values()) if (this.isLeaderFor(page.id)) page.dueMs = 0
   }
 
   /**
-   * The pages to dial now, in turn. A channel that worked and is needed has no backoff, except
+   * The pages to dial now. Where we lead, a channel that worked and is needed has no backoff, except
    * after an unanswered offer: the offers themselves would keep the path in use.
    * @param {number} nowMs
    * @param {(id: string) => boolean} isInUse
    */
-  *takeDue(nowMs, isInUse) {
-    for (const [id, page] of [...this.#pages]) {
-      const isUrgent = this.leads(id) && page.wasOpen && !page.unanswered && isInUse(id)
-      if (nowMs < page.dueMs && !isUrgent) continue
-      this.#pages.delete(id)
-      this.#pages.set(id, page)
-      yield page
-    }
+  due(nowMs, isInUse) {
+    const isUrgent = ({ id, wasOpen, unanswered }) =>
+      this.isLeaderFor(id) && wasOpen && !unanswered && isInUse(id)
+    return [...this.#pages.values()].filter(page => nowMs >= page.dueMs || isUrgent(page))
+  }
+
+  /**
+   * A page has had its turn. Those that have left never get one, so a full table drops them first.
+   * @param {Redial} page
+   */
+  moveToBack(page) {
+    if (this.#pages.delete(page.id)) this.#pages.set(page.id, page)
   }
 }
