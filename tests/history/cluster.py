@@ -67,7 +67,7 @@ class Cluster:
     def start(self, index):
         base = self.directory / str(index)
         command = [self._program, "-c", f"{base}.conf", "-l", f"{base}.log"]
-        # On a busy machine, NATS 2.10.27 can lose a race between its threads at the start, and then
+        # Mostly under load, NATS 2.10.27 can lose a race between its threads at the start, and then
         # never sends a Raft message. Benchmarks keep all threads.
         threads = {"GOMAXPROCS": "1"} if "PYTEST_CURRENT_TEST" in os.environ else {}
         group = self.groups.get(index)
