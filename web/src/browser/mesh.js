@@ -445,7 +445,7 @@ export class Mesh {
     this.redials.plan(id, this.host.now(), outcome, this.links.get(id)?.record)
   }
 
-  /** Dials one page. Server and mesh take turns while offers get no answer. */
+  /** Dials one page. The leader alternates between server and mesh while offers get no answer. */
   redial() {
     const { host } = this
     for (const page of this.redials.due(host.now(), host.isInUse)) {

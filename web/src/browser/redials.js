@@ -2,7 +2,8 @@
  * The pages to which a mesh lacks a channel, and the backoff of each.
  *
  * Of two pages, the one with the lower peer ID leads. The other one dials after a longer pause,
- * which each attempt of the leader restarts. It is needed because the oldest pages dial only once.
+ * which each attempt of the leader restarts. Both must dial, because pages from before 0.2.0 dial
+ * only once.
  */
 
 import { BoundedMap } from '../base/limits.js'
@@ -76,8 +77,8 @@ export class Redials {
   }
 
   /**
-   * The pages to dial now. Where we lead, a channel that worked and is needed has no backoff, except
-   * after an unanswered offer: the offers themselves would keep the path in use.
+   * The pages to dial now. Where we lead, a channel that worked and is needed has no backoff,
+   * except after an unanswered offer: the offers themselves would keep the path in use.
    * @param {number} nowMs
    * @param {(id: string) => boolean} isInUse
    */
@@ -88,7 +89,8 @@ export class Redials {
   }
 
   /**
-   * A page has had its turn. Those that have left never get one, so a full table drops them first.
+   * Moves a page that has had its turn to the back. Pages that have left get no turn, so they
+   * drift to the front, where a full table evicts.
    * @param {Redial} page
    */
   moveToBack(page) {
