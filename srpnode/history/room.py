@@ -169,6 +169,7 @@ class RoomLog:
                 bounds = await self._engine.bounds(self.room, certain=True)
             gap = after is not None and not await self._has_cursor(bounds, after)
             if gap and not attempt:
+                self.witness.note(None)
                 continue
             start = bounds.floor if gap or after is None else after
             newer = range(position(start) + 1, position(bounds.head) + 1)

@@ -29,10 +29,14 @@ class Witness:
         """The position of a record that is lost, or 0. `verify` is RoomLog.verify()."""
         cursor, self.has_doubt = self.cursor, False
         try:
-            is_intact, self.cursor = await verify(cursor)
+            is_intact, head = await verify(cursor)
         except BaseException:
             self.has_doubt = True
             raise
+        if self.cursor != cursor:  # the room has grown meanwhile, so the result is outdated
+            self.has_doubt = True
+            return 0
+        self.cursor = head
         return 0 if is_intact else position(cursor)
 
 

@@ -10,6 +10,7 @@ from srpnode.daemon.history import conditions
 from srpnode.history.broker import Broker
 from srpnode.history.engine import Room
 from srpnode.history.jetstream import JetStreamEngine
+from srpnode.history.room import RoomLog
 from srpnode.history.sqlite import SqliteEngine
 from srpnode.history.streams import stream_of, subject_of
 from tests.history.stage import next_ms, staged, until
@@ -53,6 +54,40 @@ async def test_a_log_that_goes_backwards_raises_a_condition(stage, is_reopened):
         assert (await waiting)["gap"]
     await until(lambda: "history_lost" in active(stage))
     assert f"{room.id.hex()} went backwards and lost event 3" in active(stage)["history_lost"]
+
+
+@staged
+async def test_a_slow_check_does_not_forget_what_was_appended_meanwhile(stage, monkeypatch):
+    is_checked, is_filled, verify = asyncio.Event(), asyncio.Event(), RoomLog.verify
+
+    async def verify_slowly(log, cursor):
+        result = await verify(log, cursor)
+        is_checked.set()
+        await is_filled.wait()
+        return result
+
+    monkeypatch.setattr(RoomLog, "verify", verify_slowly)
+    room = await stage.room()
+    await is_checked.wait()
+    await room.fill(3)
+    await lose_all(stage, room)
+    is_filled.set()
+
+    await until(lambda: "history_lost" in active(stage))
+    assert "lost event 3" in active(stage)["history_lost"]
+
+
+@staged
+async def test_a_loss_that_only_a_reader_runs_into_raises_it_too(stage):
+    room = await stage.room()
+    _, cursors = await room.fill(3)
+    (log,) = stage.service._store.rooms.values()
+    await until(lambda: not log.witness.has_doubt)
+    await lose_all(stage, room)
+
+    assert (await room.page(after=cursors[-1]))["gap"]
+
+    await until(lambda: "history_lost" in active(stage))
 
 
 @staged
