@@ -3,6 +3,7 @@
 Each consists of its .pyx and the C files that it names.
 
 SRPNODE_STRICT=1    warnings of Cython and of the C compiler are errors (what the tests build with)
+SRPNODE_QUICK=1     less optimisation and no debug information, for a build in half the time
 SRPNODE_SANITIZE=1  AddressSanitizer and UndefinedBehaviorSanitizer
 SRPNODE_ANNOTATE=1  Cython writes its annotated HTML beside the generated C
 SRPNODE_WEB=1       also the gateway for browsers, which needs libusrsctp-dev
@@ -114,6 +115,7 @@ cdef int read_limits(Limits *l, dict given) except -1:
 
 PYTHON_ABI = (3, 11)  # the stable ABI of this version: one build serves it and all later ones
 STRICT = os.environ.get("SRPNODE_STRICT") == "1"
+QUICK = os.environ.get("SRPNODE_QUICK") == "1"
 SANITIZE = os.environ.get("SRPNODE_SANITIZE") == "1"
 ANNOTATE = os.environ.get("SRPNODE_ANNOTATE") == "1"
 WITH_WEB = os.environ.get("SRPNODE_WEB") == "1"
@@ -131,6 +133,8 @@ cflags = [
 cflags += ["-Wno-unused-function", "-Wno-unused-parameter", "-Wno-cast-function-type"]
 cflags += ["-Wno-missing-field-initializers", "-Wno-sign-compare"]
 ldflags = []
+if QUICK:
+    cflags += ["-O1", "-g0"]
 if STRICT:
     cflags.append("-Werror")
     Errors.warning_errors = True
