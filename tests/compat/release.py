@@ -59,11 +59,20 @@ TODAY = Version(ROOT, [sys.executable, "-P"])
 BEST_EFFORT = Release("bd12910")  # it has no sessions, byte streams or client state
 WITHOUT_HISTORY = Release("7aa20e3")  # 0.2.0
 WITH_HISTORY = Release("b94926e")  # 0.3.0
-RELEASES = [BEST_EFFORT, WITHOUT_HISTORY, WITH_HISTORY]
+WITH_FEEDS = Release("d6ba1205")  # 0.4.0
+RELEASES = [BEST_EFFORT, WITHOUT_HISTORY, WITH_HISTORY, WITH_FEEDS]
+OLDEST = RELEASES[0]
+NEWEST = RELEASES[-1]
 
 # The default release is the one that differs most from today's code.
 WEB, PYTHON, require = BEST_EFFORT.web, BEST_EFFORT.python, BEST_EFFORT.require
 SRPNODE = BEST_EFFORT.srpnode
+
+
+def case(*values, **options):
+    """A parameter set. Only `make test-long` builds the releases between the oldest and newest."""
+    is_long = any(value in RELEASES[1:-1] for value in values)
+    return pytest.param(*values, marks=[pytest.mark.long] * is_long, **options)
 
 
 class ReleasedNode(SrpNode):
