@@ -26,7 +26,7 @@ const libraries = {
     async measure({ room }) {
       let [page, bytes] = [null, 0]
       do {
-        page = await room.courier.feed.archive.page({ op: 'read', after: page?.cursor })
+        page = await room.courier.reader.archive.page({ op: 'read', after: page?.cursor })
         for (const { size } of page.records) bytes += size
       } while (page.more)
       return bytes

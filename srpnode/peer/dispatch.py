@@ -64,7 +64,7 @@ class Dispatcher:
                 if subcluster_id in couriers and cluster_id == self.me.cluster_id:
                     couriers[subcluster_id].reach(peer_id, Place(nat_type, direct, *endpoint))
             case ("skipped", subcluster_id) if subcluster_id in couriers:
-                self.rooms.feeds[subcluster_id].report_skipped()
+                self.rooms.readers[subcluster_id].report_skipped()
             case ("claim", peer_id, subcluster_id, claim):
                 if subcluster_id in couriers:
                     couriers[subcluster_id].claim(peer_id, Claim(claim))
@@ -110,12 +110,12 @@ class Dispatcher:
         courier = self.rooms.couriers.get(frame["subcluster_id"])
         if courier is None or frame["cluster_id"] != self.me.cluster_id:
             return
-        room, feed = courier.room, self.rooms.feeds[frame["subcluster_id"]]
+        room, reader = courier.room, self.rooms.readers[frame["subcluster_id"]]
         if room.is_sessions_only if frame["type"] == codec.STREAM else room.is_log_only:
             room.packer.unopened += 1
             return
-        if frame["type"] != codec.STREAM and feed.uses_log:
-            feed.preview.take((frame, source, asked))
+        if frame["type"] != codec.STREAM and reader.uses_log:
+            reader.preview.take((frame, source, asked))
         elif (message := room.packer.unpack(frame, source, asked)) is not None:
             await courier.receive(message)
         if asked:

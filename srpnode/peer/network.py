@@ -330,12 +330,12 @@ class Network(Emitter):
             services = Services(
                 self._publisher, self._flusher, self._streams, self._leave, self._home
             )
-            feed = self._rooms.join(room, latest, after)
+            reader = self._rooms.join(room, latest, after)
             courier = self._rooms.couriers.get(room.subcluster_id)
-            self.subclusters[room.subcluster_id] = Subcluster(room, courier, feed, services)
+            self.subclusters[room.subcluster_id] = Subcluster(room, courier, reader, services)
             self._publisher.restore_history(room)
             if self._is_closing:
-                feed.stop()
+                reader.stop()
             if self._lan:
                 self._lan.alarm.ring()
         return self.subclusters[room.subcluster_id]

@@ -13,11 +13,11 @@ from srpnode.core import codec, logwire
 from srpnode.peer.clock import monotonic, wall_ms, wall_s
 from srpnode.peer.delivery.channel import Record
 from srpnode.peer.delivery.courier import LINGER_S, Courier
-from srpnode.peer.delivery.feed import Feed
 from srpnode.peer.delivery.flush import Flusher
 from srpnode.peer.delivery.outbox import Entry
 from srpnode.peer.delivery.publisher import Publisher
 from srpnode.peer.delivery.room import Member, Room
+from srpnode.peer.delivery.room_reader import RoomReader
 from srpnode.peer.errors import NetworkError
 from srpnode.peer.events import Emitter, Message
 from srpnode.peer.home import Home
@@ -153,13 +153,15 @@ class Subcluster(Emitter):
     It is an async context manager.
     """
 
-    def __init__(self, room: Room, courier: Courier | None, feed: Feed, services: Services) -> None:
+    def __init__(
+        self, room: Room, courier: Courier | None, reader: RoomReader, services: Services
+    ) -> None:
         super().__init__(room.listeners, services.home)
         self.peers: dict[str, Peer] = {}
         self.subcluster_id = room.subcluster_id
         self.owner, self.is_owner = room.rule.owner if room.rule else None, room.is_owner
         self._courier, self._room, self._services = courier, room, services
-        self._feed, self._room.handle = feed, self
+        self._reader, self._room.handle = reader, self
         if courier:
             courier.presence.on_join, courier.presence.on_leave = self._add_peer, self._remove_peer
             courier.on_stream_frame = services.streams.receive_in_session
@@ -167,12 +169,12 @@ class Subcluster(Emitter):
     @property
     def has_history(self) -> bool | None:
         """Whether a server keeps this room's events. None until #history reports it."""
-        return self._feed.has_history
+        return self._reader.has_history
 
     @property
     def synced(self) -> bool:
         """Whether the room has caught up with its history: from #synced until #unsynced."""
-        return self._feed.is_synced
+        return self._reader.is_synced
 
     @property
     def allows_snapshots(self) -> bool:
@@ -265,7 +267,7 @@ class Subcluster(Emitter):
         self._room.check_open()
         self._room.check_owner("erase it")
         settle = partial(self._services.publisher.settle, self._room)
-        await self._feed.erase(cursor, parse.seconds(timeout_s, "timeout_s"), settle)
+        await self._reader.erase(cursor, parse.seconds(timeout_s, "timeout_s"), settle)
 
     async def stream(
         self,
@@ -342,7 +344,7 @@ class Subcluster(Emitter):
         self._room.check_open()
         if self._room.is_inbox:
             self._room.check_owner("read it")
-        return await self._feed.older(count, parse.seconds(timeout_s, "timeout_s"))
+        return await self._reader.older(count, parse.seconds(timeout_s, "timeout_s"))
 
     def leave(self) -> None:
         """Leaves the room, and ends its iterators. Queued events are still sent."""

@@ -74,7 +74,7 @@ export const Encryption = {
  */
 const remoteCourier = ({ id, peers, streams }) => ({
   pipeTo: peer => (peer.reliable ? pipeThroughHost(peer, streams) : null),
-  feed: {
+  reader: {
     publish: (event, value, how) => request('emit', { id, event, value, ...how }),
     erase: async () => refuse('erase()'),
     publishSnapshot: async () => refuse('snapshot()'),

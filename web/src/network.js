@@ -217,7 +217,7 @@ export class Network extends Emitter {
 
   #forgetUnused() {
     const timeMs = this.clock.time()
-    for (const { courier } of this.subclusters.values()) courier.feed.store.touch(timeMs)
+    for (const { courier } of this.subclusters.values()) courier.reader.store.touch(timeMs)
     this.state.forgetUnused(timeMs)
   }
 
@@ -226,7 +226,7 @@ export class Network extends Emitter {
     return new Siblings(this.state.tabs, this.clock, {
       read: (key, stored) => spool.read(key, stored),
       deliver: ({ packer, packets }) =>
-        this.subclusters.get(packer.roomId)?.courier.feed.takeFromTab(packets),
+        this.subclusters.get(packer.roomId)?.courier.reader.takeFromTab(packets),
       adopt: events => this.outbox.restore(events),
       removed: () => this.progress.notify()
     })
@@ -242,7 +242,7 @@ export class Network extends Emitter {
       claimed: (peerId, claim, id) => subclusters.get(id)?.courier.roster.noteClaim(peerId, claim),
       left: peerId => this.rooms.lose(peerId),
       synced: id => subclusters.get(id)?.handOut('#cached', undefined),
-      skipped: id => subclusters.get(id)?.courier.feed.reportSkipped(),
+      skipped: id => subclusters.get(id)?.courier.reader.reportSkipped(),
       connected: () => this.outbox.work(),
       confirmed: packetId => this.outbox.confirm(packetId),
       moved: (peerId, kind, before) => this.#changePath(peerId, kind, before),
@@ -392,7 +392,7 @@ export class Network extends Emitter {
     if (isRead) this.#checkRoomCount(packer)
     const subcluster = new Subcluster(this, packer, ordered)
     subcluster.courier = this.rooms.join(subcluster, packer, { store, after })
-    subcluster.courier.feed.start(latest)
+    subcluster.courier.reader.start(latest)
     if (this.isClosed) subcluster.end()
     this.subclusters.set(id, subcluster)
     return subcluster
@@ -401,7 +401,7 @@ export class Network extends Emitter {
   /** @param {Packer} packer  of a further room */
   #checkRoomCount({ rules }) {
     const countRead = () =>
-      [...this.subclusters.values()].filter(room => room.courier.feed.mayRead).length
+      [...this.subclusters.values()].filter(room => room.courier.reader.mayRead).length
     if (rules.presence !== false) {
       if (this.rooms.couriers.size < ROOMS_MANY) return
       warnOnce(`nodes may not serve a peer in more than ${ROOMS_MANY} rooms: leave unused ones`)

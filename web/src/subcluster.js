@@ -255,7 +255,7 @@ export class Subcluster extends Emitter {
   async emit(event, value, how = {}) {
     warnOfUnknown(how, ['ttlMs', 'parent'])
     const ttlMs = milliseconds(how?.ttlMs, 'ttlMs')
-    return this.courier.feed.publish(event, value, {
+    return this.courier.reader.publish(event, value, {
       ttlMs,
       parent: how?.parent && readParent(how.parent)
     })
@@ -282,7 +282,7 @@ export class Subcluster extends Emitter {
       throw new RangeError(`replaces: pass the cursor of a message from the log, not ${replaces}`)
     }
     const snapshot = { replaces, partial: Boolean(how.partial) }
-    return this.courier.feed.publishSnapshot(event, value, snapshot)
+    return this.courier.reader.publishSnapshot(event, value, snapshot)
   }
 
   /**
@@ -296,7 +296,10 @@ export class Subcluster extends Emitter {
     if (through !== undefined && !isCursor(through)) {
       throw new RangeError(`through: pass the cursor of a message from the log, not '${through}'`)
     }
-    await this.courier.feed.erase(through, milliseconds(how?.timeoutMs ?? TIMEOUT_MS, 'timeoutMs'))
+    await this.courier.reader.erase(
+      through,
+      milliseconds(how?.timeoutMs ?? TIMEOUT_MS, 'timeoutMs')
+    )
   }
 
   /** @param {string} method */
@@ -345,7 +348,7 @@ export class Subcluster extends Emitter {
    */
   async older(count = 50, timeoutMs = TIMEOUT_MS) {
     const waitMs = milliseconds(timeoutMs, 'timeoutMs')
-    const messages = await this.courier.feed.older(readCount(count, 'count'), waitMs)
+    const messages = await this.courier.reader.older(readCount(count, 'count'), waitMs)
     for (const message of messages) message.event = this.names.get(message.eventId) ?? ''
     return messages
   }
@@ -510,7 +513,7 @@ export class Subcluster extends Emitter {
   end() {
     if (!this.isClosed) this.handOut('#closed', undefined)
     super.end()
-    this.courier.feed.close()
+    this.courier.reader.close()
     this.streams.close()
     for (const peer of this.peers.values()) peer.end()
   }

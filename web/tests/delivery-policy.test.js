@@ -56,7 +56,7 @@ for (const [name, { ordered, stuck, called, repeated }] of casesOf('feed')) {
     await lab.wait(Promise.all(numbers(8).map(each => writer.room.emit('news', each))))
     await lab.wait(writer.room.flush())
     const { room, disk, heard } = await service.join({ disk: memoryDisk(), joining: { ordered } })
-    room.courier.feed.bookmark.lagMax = 3
+    room.courier.reader.bookmark.lagMax = 3
     room.on('news', message => stuck.includes(Number(String(message))) && new Promise(() => {}))
 
     await lab.pass(5000)

@@ -90,7 +90,7 @@ test('generations and floors survive a restart, and the files stay bounded', asy
 
 test('a late event of a device with the same key is delivered', async () => {
   const { service, writer, reader, commit } = await start(0)
-  reader.room.courier.feed.inbox.ledger.generationMax = 2
+  reader.room.courier.reader.queue.ledger.generationMax = 2
   await commit(numbers(7))
   const { signingKeys } = writer.net
   const late = await service.join({ skewMs: -DAY_MS }, { signingKeys })
@@ -102,7 +102,7 @@ test('a late event of a device with the same key is delivered', async () => {
 
 test('a gap that restarts reading repeats no event whose ID is forgotten', async () => {
   const { lab, service, reader, commit } = await start(0)
-  reader.room.courier.feed.inbox.ledger.generationMax = 2
+  reader.room.courier.reader.queue.ledger.generationMax = 2
   await commit(numbers(9))
   const gap = reader.room.once('#gap')
 
@@ -116,9 +116,9 @@ test('a gap that restarts reading repeats no event whose ID is forgotten', async
 for (const lagMax of [2, 100]) {
   test(`a gap skips no unfinished event that is older than all IDs: lag ${lagMax}`, async () => {
     const { lab, service, reader, commit } = await start(0)
-    const { bookmark, inbox } = reader.room.courier.feed
+    const { bookmark, queue } = reader.room.courier.reader
     bookmark.lagMax = lagMax
-    inbox.ledger.generationMax = 2
+    queue.ledger.generationMax = 2
     reader.room.on('news', message => String(message) === '2' && new Promise(() => {}))
     await commit(numbers(12))
     const restored = { ...service.read({}), gap: true } // no earlier cursor is valid

@@ -115,7 +115,7 @@ test('a slow iterator pauses the log and gossip, and loses nothing', async () =>
 
 test('a record that may be a replay of a forgotten ID is delivered as unverified', async () => {
   const { lab, service, a, b } = await start()
-  b.room.courier.feed.inbox.ledger.generationMax = 2 // instead of 131 072
+  b.room.courier.reader.queue.ledger.generationMax = 2 // instead of 131 072
   for (const text of numbers(5)) await a.room.emit('news', text)
   await lab.pass(1000)
   const replay = b.room.once('news')

@@ -133,7 +133,7 @@ export function createScenes({ Encryption, network }) {
       const room = await (await start({ signingKeys })).subcluster({ key, presence: false })
       const heard = listen(room)
       const texts = await heard.count(4)
-      const { records } = await room.courier.feed.archive.page({ op: 'read' })
+      const { records } = await room.courier.reader.archive.page({ op: 'read' })
       const [{ sig }] = room.packer.pack('post', '')
       return {
         isConstant: [0, 2].map(i => hex(records[i].bytes).includes(hex(sig))),
@@ -149,7 +149,7 @@ export function createScenes({ Encryption, network }) {
       if (isSent) await net.flush()
       const reader = isSent ? await start() : net
       const feed = await reader.subcluster({ key, writer: keys })
-      const inbox = await reader.inbox(isSent ? keys : keys.publicKey)
+      const inbox = await reader.queue(isSent ? keys : keys.publicKey)
       if (isSent) return Promise.all([feed, inbox].map(room => listen(room).count(1)))
       await feed.emit('post', 'a post')
       await inbox.emit('post', 'a letter')

@@ -213,7 +213,7 @@ test('a callback that ends after leave() is recorded, but not after forget()', a
 test('a callback that never ends holds up no cursor, and its event comes again', async () => {
   const { lab, service, disk, run, unread } = await start(40)
   const { room } = await run()
-  room.courier.feed.bookmark.lagMax = 8 // instead of 32 768
+  room.courier.reader.bookmark.lagMax = 8 // instead of 32 768
   room.on('news', message => ['0', '5'].includes(text(message)) && never())
   await lab.expect(() => room.synced)
   const copy = disk.copy()

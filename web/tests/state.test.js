@@ -179,7 +179,7 @@ test('the entries of 0.3.0 for each event migrate, and the journal shrinks at on
   assert.ok(fs.statSync(join(folder, 'journal')).size < 20_000)
   const room = await enter(folder)
   await room.network.close(0)
-  const { ledger } = room.courier.feed.inbox
+  const { ledger } = room.courier.reader.queue
   assert.deepEqual([ledger.size, ledger.has(9999n)], [10_000, true])
 })
 

@@ -16,7 +16,7 @@ from srpnode.peer.delivery.channel import Receiver
 from srpnode.peer.delivery.context import Context
 from srpnode.peer.delivery.direct import DirectSender
 from srpnode.peer.delivery.handshake import Handshake
-from srpnode.peer.delivery.inbox import Inbox
+from srpnode.peer.delivery.listener_queue import ListenerQueue
 from srpnode.peer.delivery.multiplex import STREAM_EVENT
 from srpnode.peer.delivery.parts import TAKES_PARTS
 from srpnode.peer.delivery.presence import Presence
@@ -49,7 +49,7 @@ class Courier:
         self.roster.is_sessions_only = room.is_sessions_only
         self._has_warned = False
         self.alarm = Alarm()
-        self.inbox = Inbox(room, context.state)
+        self.queue = ListenerQueue(room, context.state)
         self.presence = Presence(context, room, self.roster)
         self.sender = DirectSender(context, room, self.alarm)
         self.on_stream_frame: Callable[[Room, Member, bytes], None] = lambda *_: None
@@ -104,7 +104,7 @@ class Courier:
                 self.claim(sender, Claim.BEST_EFFORT)
             if message.verified and (contact is None or contact.place is None):
                 self.reach(sender, Place(0, False, *message.source))
-        self.inbox.put(message)
+        self.queue.put(message)
         self.alarm.ring()
         await self._context.waiters.wait(self._has_room, None)
 
@@ -174,9 +174,9 @@ class Courier:
 
     def _deliver_backlog(self) -> bool:
         for _ in range(BATCH):
-            if not self.inbox.backlog or self.roster.is_leaving:
+            if not self.queue.backlog or self.roster.is_leaving:
                 return False
-            if not self.inbox.deliver_next():
+            if not self.queue.deliver_next():
                 self._is_blocked = True
                 return False
         return True
@@ -200,7 +200,7 @@ class Courier:
         return most
 
     def _has_room(self) -> bool:
-        return self.roster.is_leaving or not self.inbox.is_full
+        return self.roster.is_leaving or not self.queue.is_full
 
     def _accepts(self, peer_id: bytes, event_id: bytes) -> bool:
         return self._has_room_for(self.room.members[peer_id.hex()], event_id)
@@ -248,4 +248,4 @@ class Courier:
             "hops": 1 if source.direct else 2,
             "event": "",
         }
-        self.inbox.deliver(message)
+        self.queue.deliver(message)

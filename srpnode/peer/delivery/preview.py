@@ -7,8 +7,8 @@ from collections import deque
 from typing import TYPE_CHECKING
 
 from srpnode.peer.clock import monotonic, wall_s
-from srpnode.peer.delivery.inbox import Inbox
 from srpnode.peer.delivery.ledger import id_of
+from srpnode.peer.delivery.listener_queue import ListenerQueue
 from srpnode.peer.delivery.log.bookmark import Bookmark
 from srpnode.peer.delivery.log.client import LogClient
 from srpnode.peer.delivery.log.reader import BATCH
@@ -37,9 +37,11 @@ class Preview:
     A packet that is dropped here still arrives through the log.
     """
 
-    def __init__(self, room: Room, inbox: Inbox, log: LogClient, bookmark: Bookmark) -> None:
+    def __init__(
+        self, room: Room, queue: ListenerQueue, log: LogClient, bookmark: Bookmark
+    ) -> None:
         self.is_stopped = False
-        self._room, self._inbox, self._log, self._bookmark = room, inbox, log, bookmark
+        self._room, self._queue, self._log, self._bookmark = room, queue, log, bookmark
         self._held: deque[Packet] = deque()
         self._hold_until_s = monotonic() + (0 if log.problem else HOLD_S)
         self._expected: dict[bytes, float] = {}  # events that the log must bring, by idle time
@@ -94,12 +96,12 @@ class Preview:
             return False
         if (message := room.packer.unpack(*self._held.popleft())) is None:
             return True
-        if not self._inbox.knows(message):
+        if not self._queue.knows(message):
             self._expect(message)
         if room.is_ordered or 0 < message.sent_s <= self._bookmark.horizon_s:
             room.history.add(message, wall_s())
         else:
-            self._inbox.deliver_published(message)
+            self._queue.deliver_published(message)
         return True
 
     def _expect(self, message: Message) -> None:

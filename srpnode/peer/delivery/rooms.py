@@ -4,12 +4,12 @@ from srpnode.core import logwire
 from srpnode.peer.budget import Budget, Pool, Table
 from srpnode.peer.delivery.context import Context
 from srpnode.peer.delivery.courier import Courier
-from srpnode.peer.delivery.feed import Feed
 from srpnode.peer.delivery.finder import tag_of
-from srpnode.peer.delivery.inbox import Inbox
+from srpnode.peer.delivery.listener_queue import ListenerQueue
 from srpnode.peer.delivery.log.bookmark import Bookmark
 from srpnode.peer.delivery.log.client import LogClient
 from srpnode.peer.delivery.room import Member, Room
+from srpnode.peer.delivery.room_reader import RoomReader
 from srpnode.peer.errors import HistoryError
 
 ROOMS_MAX = logwire.ROOMS_MAX - 4  # the events of left rooms need to open some too
@@ -18,7 +18,7 @@ ROOMS_MAX = logwire.ROOMS_MAX - 4  # the events of left rooms need to open some 
 class Rooms:
     """The rooms of one peer.
 
-    joined, feeds       by subcluster ID
+    joined, readers       by subcluster ID
     present, couriers   the same for the rooms with presence
     by_label            couriers by the label of their sessions, also while they flush after leave()
     """
@@ -28,12 +28,12 @@ class Rooms:
         self.present: dict[bytes, Room] = {}
         self.couriers: dict[bytes, Courier] = {}
         self.by_label: dict[bytes, Courier] = {}
-        self.feeds: dict[bytes, Feed] = {}
+        self.readers: dict[bytes, RoomReader] = {}
         self._context, self._log, self._max_peers = context, log, max_peers
         self._budget = budget
         self._transport = "udp"
 
-    def join(self, room: Room, latest: int | None, after: str | None) -> Feed:
+    def join(self, room: Room, latest: int | None, after: str | None) -> RoomReader:
         """Raises NetworkError."""
         context = self._context
         if room.is_log_only and len(self.joined) >= ROOMS_MAX:
@@ -46,14 +46,16 @@ class Rooms:
                 room.ledger = room.shelf.ledger()
         bookmark = Bookmark(room.shelf if room.saves_reading else None, room.is_inbox)
         bookmark.cursor = after or bookmark.cursor
-        inbox = self._appear(room).inbox if room.has_presence else Inbox(room, context.state)
+        queue = (
+            self._appear(room).queue if room.has_presence else ListenerQueue(room, context.state)
+        )
         for pool, table in self._tables(room):
             pool.add(table)
         self.joined[room.subcluster_id] = room
-        feed = self.feeds[room.subcluster_id] = Feed(room, inbox, self._log, bookmark)
+        reader = self.readers[room.subcluster_id] = RoomReader(room, queue, self._log, bookmark)
         if self._log.urls:
-            feed.start(context.tasks, latest)
-        return feed
+            reader.start(context.tasks, latest)
+        return reader
 
     def _appear(self, room: Room) -> Courier:
         context = self._context
@@ -71,7 +73,7 @@ class Rooms:
         del self.joined[room.subcluster_id]
         self.present.pop(room.subcluster_id, None)
         courier = self.couriers.pop(room.subcluster_id, None)
-        self.feeds.pop(room.subcluster_id).close()
+        self.readers.pop(room.subcluster_id).close()
         room.close()
         for pool, table in self._tables(room):
             pool.remove(table)
@@ -91,16 +93,16 @@ class Rooms:
             courier.presence.set_transport(transport)
 
     def stop_reading(self) -> None:
-        for feed in self.feeds.values():
-            feed.stop()
+        for reader in self.readers.values():
+            reader.stop()
 
     def wind_down(self) -> None:
         for courier in self.by_label.values():
             courier.wind_down()
 
     def stop(self) -> None:
-        for feed in self.feeds.values():
-            feed.close()
+        for reader in self.readers.values():
+            reader.close()
         for courier in tuple(self.by_label.values()):
             courier.stop()
 

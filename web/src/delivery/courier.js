@@ -1,4 +1,4 @@
-/** Carries the events of one room between the application and its feed, sessions and the core. */
+/** Carries the events of one room between the application and its reader, sessions and the core. */
 
 import { fromHex, isEqual, randomBytes, toHex, toUint } from '../base/bytes.js'
 import { FRAME_OVERHEAD_BYTES, readRecord, writeRecord } from './channel.js'
@@ -37,13 +37,13 @@ export class Courier {
   /**
    * @param {Audience} room
    * @param {import('../wire/packing.js').Packer} packer
-   * @param {import('./feed.js').Feed} feed
+   * @param {import('./roomreader.js').RoomReader} reader
    * @param {import('./rooms.js').Parts & {pace: import('../base/limits.js').Bucket}} parts
    */
-  constructor(room, packer, feed, parts) {
+  constructor(room, packer, reader, parts) {
     this.room = room
     this.packer = packer
-    this.feed = feed
+    this.reader = reader
     this.core = parts.core
     this.progress = parts.progress
     this.pace = parts.pace
@@ -66,7 +66,7 @@ export class Courier {
   unpack(packet, isAsked) {
     const { room } = this
     if (this.packer.rules.sessionsOnly) return this.core.count('drop_sessionless')
-    const message = this.feed.unpack(packet, isAsked)
+    const message = this.reader.unpack(packet, isAsked)
     if (!message) return
     const { peerId } = message
     const isEarly = peerId && message.verified && !room.peers.has(peerId)
@@ -352,7 +352,7 @@ export class Courier {
   settle(timeoutMs, peer) {
     /** @param {number} ticket */
     const isPending = ticket =>
-      this.isPending(ticket, peer) || (!peer && this.feed.isPending(ticket))
+      this.isPending(ticket, peer) || (!peer && this.reader.isPending(ticket))
     return this.progress.settle(isPending, timeoutMs)
   }
 }

@@ -21,7 +21,7 @@ const TICK_MS = 100
 
 /**
  * @typedef {object} Origin  unknown for an event from before a restart
- * @property {import('./feed.js').Audience} [room]
+ * @property {import('./roomreader.js').Audience} [room]
  * @property {boolean} [mayBePassed]  by later small events, if it is large
  * @property {(cursor: string) => void} [committed]
  * @property {(error: Error) => void} [rejected]  tells a waiting caller, instead of #undelivered
@@ -248,7 +248,7 @@ export class Outbox {
 
   /**
    * Whether a new event of a room will travel only through the log, so needs no readable `sig`.
-   * @param {import('./feed.js').Audience} room
+   * @param {import('./roomreader.js').Audience} room
    */
   avoidsGossip({ id, peers }) {
     const { hasHistory, problem, wantedGossip } = this.log

@@ -6,7 +6,7 @@ import { sendLeave } from '../core/membership.js'
 import { STREAM } from '../wire/packet.js'
 import { HELLO, writeRefusal } from '../wire/session.js'
 import { Courier } from './courier.js'
-import { Feed } from './feed.js'
+import { RoomReader } from './roomreader.js'
 import { tagOf } from './finder.js'
 
 const SEND_PER_SECOND = 2000 // best-effort packets: receive buffers hold few
@@ -43,15 +43,15 @@ export class Rooms {
   }
 
   /**
-   * @param {import('./feed.js').Audience} room
+   * @param {import('./roomreader.js').Audience} room
    * @param {import('../wire/packing.js').Packer} packer
-   * @param {import('./feed.js').Reading} reading
+   * @param {import('./roomreader.js').Reading} reading
    */
   join(room, packer, reading) {
     const { core, couriers, pace, parts } = this
     if (couriers.has(room.id)) this.dismiss(couriers.get(room.id))
-    const feed = new Feed(room, packer, reading, parts)
-    const courier = new Courier(room, packer, feed, { ...parts, pace })
+    const reader = new RoomReader(room, packer, reading, parts)
+    const courier = new Courier(room, packer, reader, { ...parts, pace })
     if (packer.rules.presence === false) return courier // no packet is routed to it
     couriers.set(room.id, courier)
     core.subscribe(packer.subclusterId, tagOf(packer, packer.signingKeys.publicKey))
@@ -119,6 +119,6 @@ export class Rooms {
   unpack(packet, isAsked) {
     const courier = this.couriers.get(this.core.ownSubcluster(packet))
     if (packet.type === STREAM) courier?.unpack(packet, isAsked)
-    else courier?.feed.takeGossip(packet, isAsked)
+    else courier?.reader.takeGossip(packet, isAsked)
   }
 }

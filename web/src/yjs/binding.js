@@ -79,7 +79,7 @@ export class Binding {
     saver.start()
     server.start()
     members.start()
-    if (room.courier.feed.isPending?.(Infinity)) tasks.attempt(() => saver.awaitEarlierVisit())
+    if (room.courier.reader.isPending?.(Infinity)) tasks.attempt(() => saver.awaitEarlierVisit())
     this.isActive = true
     this.review()
   }

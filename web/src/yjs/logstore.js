@@ -37,7 +37,7 @@ export class LogStore {
     this.room = room
     this.apply = apply
     this.log = room.network.log
-    this.feed = room.courier.feed
+    this.reader = room.courier.reader
   }
 
   get retentionMs() {
@@ -56,7 +56,7 @@ export class LogStore {
 
   /** Whether the room's live events have started after the last record that we read. */
   get isBehind() {
-    return positionOf(this.feed.bookmark.cursor) > positionOf(this.cursor)
+    return positionOf(this.reader.bookmark.cursor) > positionOf(this.cursor)
   }
 
   /** Reads to the end of the log. */
@@ -70,13 +70,13 @@ export class LogStore {
     const known = new Map(this.room.history().map(message => [message.cursor, message]))
     /** @param {Listed} listed */
     const load = async listed => {
-      const message = known.get(listed.cursor) ?? (await this.feed.archive.load(listed))
+      const message = known.get(listed.cursor) ?? (await this.reader.archive.load(listed))
       if (message) message.event = this.room.names.get(message.eventId) ?? ''
       return isRecord(message) ? message : null
     }
     await this.findBase(load)
     for (let more = !this.isTrimmed; more;) {
-      const page = await this.feed.archive.page({ op: 'read', after: this.cursor })
+      const page = await this.reader.archive.page({ op: 'read', after: this.cursor })
       if (page.gap) this.restart(undefined)
       const records = []
       for (const listed of page.records) {
@@ -96,8 +96,8 @@ export class LogStore {
    * @param {(listed: Listed) => Promise<Message | null>} load
    */
   async findBase(load) {
-    const { archive } = this.feed
-    const passed = this.feed.bookmark.cursor // a snapshot that `find` misses comes after this
+    const { archive } = this.reader
+    const passed = this.reader.bookmark.cursor // a snapshot that `find` misses comes after this
     const newest = await this.findSnapshot()
     if (newest && newest.cursor === this.base?.cursor) return
     const snapshot = newest && (await load(newest))
@@ -115,7 +115,7 @@ export class LogStore {
   }
 
   async findSnapshot() {
-    const response = await this.feed.archive.request({ op: 'find', event: eventIdOf(SNAPSHOT) })
+    const response = await this.reader.archive.request({ op: 'find', event: eventIdOf(SNAPSHOT) })
     if (response.header.time_ms) this.timeMs = response.header.time_ms
     return readPage(response)?.records[0]
   }
@@ -124,7 +124,7 @@ export class LogStore {
   async hasLeftovers() {
     const { start } = this
     if (!start) return false
-    const [oldest] = (await this.feed.archive.page({ op: 'read', limit: 1 })).records
+    const [oldest] = (await this.reader.archive.page({ op: 'read', limit: 1 })).records
     return Boolean(oldest) && positionOf(oldest.cursor) <= positionOf(start)
   }
 

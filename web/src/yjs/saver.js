@@ -311,7 +311,7 @@ export class Saver {
     const missing = server.cache.replica.findMissing(doc)
     if (missing.length <= GOSSIP_BYTES_MAX) return server.publish(BATCH, missing)
     tasks.warn('not_cached', NOT_CACHED)
-    await server.log.feed.archive.request({ op: 'ping', uncached: true }) // for the operator
+    await server.log.reader.archive.request({ op: 'ping', uncached: true }) // for the operator
   }
 
   /**

@@ -166,7 +166,7 @@ export class Server {
    * @param {{mark?: boolean}} [how]  a marked record goes only to the log
    */
   async publish(event, value, how = {}) {
-    await this.room.courier.feed.publish(event, value, how)
+    await this.room.courier.reader.publish(event, value, how)
     await this.settle()
   }
 
@@ -179,7 +179,7 @@ export class Server {
   /** Waits for the room's published events so far, but not for a slow member's direct messages. */
   async settle() {
     const { courier } = this.room
-    const settling = this.net.progress?.settle(ticket => courier.feed.isPending(ticket), Infinity)
+    const settling = this.net.progress?.settle(ticket => courier.reader.isPending(ticket), Infinity)
     if (!(await (settling ?? courier.settle(Infinity)))) throw disconnected()
   }
 

@@ -62,7 +62,7 @@ export class Snapshots {
     const isNeeded = isLong || store.needsRenewal(isEdited)
     const mayFree = room.allowsSnapshots && ((await this.inspect()) || isNeeded || isFull)
     const bytesMax = Math.max(PASS_BYTES, 4 * this.documentBytes)
-    const prefix = mayFree ? await findPrefix(store.feed.archive, cursor, bytesMax) : NO_PREFIX
+    const prefix = mayFree ? await findPrefix(store.reader.archive, cursor, bytesMax) : NO_PREFIX
     tasks.checkOpen() // after the end, the document no longer gets the records that are read
     if (mayFree) this.isBlocked = prefix.isBlocked
     if (isLong && !room.allowsSnapshots) tasks.warn('no_compaction', NOT_ALLOWED)

@@ -12,7 +12,7 @@ export class BypassWatch {
   isTimerSet = false
 
   /**
-   * @param {Pick<import('../feed.js').Audience, 'id' | 'isClosed' | 'synced' | 'noteProblem'>} room
+   * @param {Pick<import('../roomreader.js').Audience, 'id' | 'isClosed' | 'synced' | 'noteProblem'>} room
    * @param {import('./client.js').LogClient} log
    */
   constructor(room, log) {

@@ -21,7 +21,7 @@ BACKLOG_BYTES = 16_000_000
 DISCARDED_MAX = 8192  # events of discarded iterators, for which the log may still need a hold
 
 
-class Inbox:
+class ListenerQueue:
     """Messages from outside sessions wait in its backlog, because they have no flow control."""
 
     def __init__(self, room: Room, state: State | None) -> None:

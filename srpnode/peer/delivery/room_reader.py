@@ -12,8 +12,8 @@ from typing import Any, TypeVar
 
 from srpnode.core.logwire import START, Listed, position
 from srpnode.peer.clock import wall_s
-from srpnode.peer.delivery.inbox import Inbox
 from srpnode.peer.delivery.ledger import id_of, ids_of
+from srpnode.peer.delivery.listener_queue import ListenerQueue
 from srpnode.peer.delivery.log.archive import Archive, Page
 from srpnode.peer.delivery.log.bookmark import Bookmark, Release
 from srpnode.peer.delivery.log.client import LogClient
@@ -33,17 +33,19 @@ DROPPED_S = 1.0  # between checks for a discarded iterator, which nothing report
 T = TypeVar("T")
 
 
-class Feed:
+class RoomReader:
     """Takes the records that its Reader finds, and reports the state of the log.
 
     preview    takes the room's gossip
     """
 
-    def __init__(self, room: Room, inbox: Inbox, log: LogClient, bookmark: Bookmark) -> None:
+    def __init__(
+        self, room: Room, queue: ListenerQueue, log: LogClient, bookmark: Bookmark
+    ) -> None:
         self.has_history = log.has_history
         self.is_synced = False
-        self.preview = Preview(room, inbox, log, bookmark)
-        self._room, self._inbox, self._log, self._bookmark = room, inbox, log, bookmark
+        self.preview = Preview(room, queue, log, bookmark)
+        self._room, self._queue, self._log, self._bookmark = room, queue, log, bookmark
         self._archive = Archive(log, room)
         self._pager = Pager(log, self._archive, self.report_gap, room.is_log_only)
         self._waiters = Waiters()
@@ -57,12 +59,12 @@ class Feed:
         return self.has_history is not False or self._room.is_ordered
 
     def start(self, tasks: Tasks, latest: int | None) -> None:
-        reader = Reader(self._archive, self._bookmark, self, self._room.is_ordered)
+        log_reader = Reader(self._archive, self._bookmark, self, self._room.is_ordered)
         self._room.expect_log(self.has_history is not False)
         self._log.watchers.append(self._follow_log)
-        self._tasks = {tasks.start("history download", reader.download)}
+        self._tasks = {tasks.start("history download", log_reader.download)}
         if self._room.is_owner or not self._room.is_inbox:
-            self._tasks.add(tasks.start("history", partial(reader.follow, latest)))
+            self._tasks.add(tasks.start("history", partial(log_reader.follow, latest)))
         if not self._room.is_log_only:
             self._tasks.add(tasks.start("gossip", self.preview.run))
         # After the application has added its listeners.
@@ -139,7 +141,7 @@ class Feed:
 
     async def take_record(self, record: Listed, data: bytes, release: Release) -> None:
         """Calls `release` when the application has finished the record's event."""
-        room, inbox = self._room, self._inbox
+        room, queue = self._room, self._queue
         trace = room.packer.recall(data)
         if trace is not None and room.ledger.has(id_of(trace)):  # this saves decrypting it
             self._note_read(record, trace, (id_of(trace),), release)
@@ -150,7 +152,7 @@ class Feed:
             if self._was_forgotten(record, trace):
                 self._log.counters["drop_history_replay"] += 1
             else:
-                inbox.deliver_published(message)
+                queue.deliver_published(message)
             self._note_read(record, trace, ids_of(message), release)
             if room.is_ordered:
                 await self._wait_until_finished(message, id_of(trace), release)
@@ -162,21 +164,21 @@ class Feed:
     ) -> None:
         self._pager.note_event(id_of(trace))
         self.preview.note_logged(ids)
-        self._inbox.when_finished(ids, release)
+        self._queue.when_finished(ids, release)
         finished_ms = self._bookmark.finished_until_ms(record.time_ms)
         self._room.ledger.newer.summary.committed_ms = finished_ms
 
     async def _wait_until_finished(self, message: Message, key: bytes, release: Release) -> None:
         """An event that a listener has dropped goes to the next listener."""
-        inbox = self._inbox
-        while inbox.is_unfinished(key):
-            inbox.when_finished((key,), self._waiters.check)
-            while not await self._waiters.wait(lambda: not inbox.is_in_progress(key), DROPPED_S):
+        queue = self._queue
+        while queue.is_unfinished(key):
+            queue.when_finished((key,), self._waiters.check)
+            while not await self._waiters.wait(lambda: not queue.is_in_progress(key), DROPPED_S):
                 pass
-            if inbox.is_unfinished(key):
+            if queue.is_unfinished(key):
                 await self._wait_for_space(message.event_id)
-                inbox.offer(message, key)
-                inbox.when_finished((key,), release)
+                queue.offer(message, key)
+                queue.when_finished((key,), release)
 
     def _was_forgotten(self, record: Listed, trace: Trace) -> bool:
         ledger = self._room.ledger

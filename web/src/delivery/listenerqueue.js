@@ -14,7 +14,7 @@ const SAVE_MS = 5000
 
 /** @typedef {import('../base/events.js').Message} Message */
 
-export class Inbox {
+export class ListenerQueue {
   /** @type {Map<bigint, Receipt>} */
   unfinished = new BoundedMap(UNFINISHED_MAX)
   /** @type {number | undefined} */
@@ -24,7 +24,7 @@ export class Inbox {
   isSaveDue = false
 
   /**
-   * @param {import('./feed.js').Audience} room
+   * @param {import('./roomreader.js').Audience} room
    * @param {import('./state.js').RoomState} store
    * @param {Pick<import('./rooms.js').Parts, 'core' | 'log' | 'memory'>} parts
    */

@@ -12,7 +12,7 @@ import { warnOnce } from '../base/warn.js'
 import { checkFit, largestOf } from '../core/mtu.js'
 import { START, positionOf } from '../wire/logwire.js'
 import { UNSIGNED_BYTES, digestOf } from '../wire/packing.js'
-import { Inbox } from './inbox.js'
+import { ListenerQueue } from './listenerqueue.js'
 import { Archive } from './log/archive.js'
 import { Bookmark } from './log/bookmark.js'
 import { BypassWatch } from './log/bypass.js'
@@ -41,7 +41,7 @@ const PAGED_MAX = 32_768
 /** @param {string} text */
 const denied = text => new HistoryError(text, 'denied')
 
-export class Feed {
+export class RoomReader {
   /** @type {[Packet, boolean][] | null} */
   held = []
   /** @type {Map<string, bigint>} */
@@ -68,16 +68,16 @@ export class Feed {
     this.outbox = outbox
     this.progress = parts.progress
     this.joinedMs = core.clock.time()
-    this.inbox = new Inbox(room, store, parts)
+    this.queue = new ListenerQueue(room, store, parts)
     this.bypass = new BypassWatch(room, log)
     this.bookmark = new Bookmark(store, after)
-    this.inbox.ledger.getFinishedMs = () => this.bookmark.finishedMs
+    this.queue.ledger.getFinishedMs = () => this.bookmark.finishedMs
     this.archive = new Archive(log, packer)
-    this.reader = new Reader(this.archive, this.bookmark, {
+    this.logReader = new Reader(this.archive, this.bookmark, {
       isOrdered: room.ordered,
       take: this.takeRecord.bind(this),
       skipOwn: this.skipOwn.bind(this),
-      ready: () => this.inbox.ready(),
+      ready: () => this.queue.ready(),
       synced: this.noteSynced.bind(this),
       gap: this.reportGap.bind(this),
       failed: error => room.noteError(error)
@@ -86,20 +86,20 @@ export class Feed {
   }
 
   get idTables() {
-    return [this.inbox.ledger, this.packer.heard, this.paged]
+    return [this.queue.ledger, this.packer.heard, this.paged]
   }
 
   /** @param {number} [latest] */
   start(latest) {
     const { memory, room } = this
     for (const table of this.idTables) memory.ids.users.add(table)
-    memory.ids.enforce(this.inbox.ledger.bytes)
+    memory.ids.enforce(this.queue.ledger.bytes)
     room.kept.share(memory.events)
     for (const packets of this.outbox.eventsOf(room.id)) this.keepOwn(packets)
     this.log.watchers.add(this.followLog)
     this.followLog()
     if (this.held) this.holdWhileReading()
-    if (this.mayRead) this.reader.run(latest)
+    if (this.mayRead) this.logReader.run(latest)
   }
 
   get mayRead() {
@@ -122,7 +122,7 @@ export class Feed {
     this.memory.events.users.delete(this.room.kept)
     this.log.watchers.delete(this.followLog)
     this.archive.close()
-    this.inbox.ledger.saveTimes()
+    this.queue.ledger.saveTimes()
     this.store.touch(this.core.clock.time())
   }
 
@@ -136,7 +136,7 @@ export class Feed {
   async publish(event, value, { ttlMs, parent, mark }) {
     const { packer, room } = this
     this.checkWrite(packer.isOwner || packer.rules.role !== 'writer')
-    const clock = this.inbox.logical.tick(parent?.clock)
+    const clock = this.queue.logical.tick(parent?.clock)
     const how = {
       ttlMs,
       clock,
@@ -176,7 +176,7 @@ export class Feed {
       throw new HistoryError('a snapshot needs history: turn it on', 'no_history')
     }
     const signsConstant = !this.log.connection || !this.log.wantsGossip // it is never gossiped
-    const clock = this.inbox.logical.tick()
+    const clock = this.queue.logical.tick()
     const { packets, message } = packer.packOwn(event, value, { clock, signsConstant })
     return new Promise((resolve, rejected) => {
       /** @param {string} cursor */
@@ -214,7 +214,7 @@ export class Feed {
   keepOwn(packets, message = this.packer.openRecord(packets)) {
     if (!message) return
     this.packer.remember(message.trace)
-    if (!this.room.ordered) this.inbox.accept(message)
+    if (!this.room.ordered) this.queue.accept(message)
     this.room.keep(message)
   }
 
@@ -272,7 +272,7 @@ export class Feed {
    */
   unpack(packet, isAsked) {
     const message = !this.room.isClosed && this.packer.unpack(packet, isAsked)
-    return message && this.inbox.accept(message) ? message : null
+    return message && this.queue.accept(message) ? message : null
   }
 
   /**
@@ -280,11 +280,11 @@ export class Feed {
    * @param {boolean} isAsked
    */
   takeGossip(packet, isAsked) {
-    const { inbox, room } = this
+    const { queue, room } = this
     if (room.isClosed || this.packer.isLogOnly) return
     if (!this.held && this.log.hasHistory && room.isBehind) {
       this.held = []
-      inbox.ready().then(() => this.releaseGossip())
+      queue.ready().then(() => this.releaseGossip())
     }
     if (this.held) return this.holdGossip(packet, isAsked)
     const message = this.packer.unpack(packet, isAsked)
@@ -292,10 +292,10 @@ export class Feed {
     /** @param {number} timeMs */
     const isBefore = timeMs => message.sentMs > 0 && message.sentMs < timeMs
     if (room.ordered) {
-      const isLogged = this.paged.has(message.trace.id) || inbox.ledger.knows(message)
+      const isLogged = this.paged.has(message.trace.id) || queue.ledger.knows(message)
       if (!isLogged && !isBefore(this.joinedMs)) this.bypass.expect(message.trace)
     } else if (isBefore(this.bookmark.horizonMs)) room.keep(message)
-    else if (inbox.deliver(message)) this.bypass.expect(message.trace)
+    else if (queue.deliver(message)) this.bypass.expect(message.trace)
   }
 
   /**
@@ -329,28 +329,28 @@ export class Feed {
     const message = !this.room.isClosed && !this.room.ordered && this.packer.openRecord(packets)
     if (!message) return
     this.packer.remember(message.trace)
-    this.inbox.deliver(message)
+    this.queue.deliver(message)
   }
 
   // --- events from the log ---
 
   /** @type {import('./log/reader.js').Sink['take']} */
   takeRecord(record, packets, done) {
-    const { inbox, packer } = this
+    const { queue, packer } = this
     const { committedMs } = record
     const digest = digestOf(packets)
     const heardId = packer.recall(packets, digest)
-    inbox.ledger.noteCommit(committedMs)
-    if (heardId !== undefined && inbox.follow(heardId, done)) return this.noteLogged(heardId)
+    queue.ledger.noteCommit(committedMs)
+    if (heardId !== undefined && queue.follow(heardId, done)) return this.noteLogged(heardId)
     const message = this.archive.open(record, packets, digest)
     if (!message) return done()
     packer.remember(message.trace)
     this.noteLogged(message.trace.id)
-    if (this.bookmark.isAfterGap && inbox.ledger.wasPassed(message.trace, committedMs)) {
+    if (this.bookmark.isAfterGap && queue.ledger.wasPassed(message.trace, committedMs)) {
       this.core.count('drop_history_replay')
       return done()
     }
-    inbox.deliver(message, { committedMs, done })
+    queue.deliver(message, { committedMs, done })
   }
 
   /** @param {bigint} id */
@@ -374,7 +374,7 @@ export class Feed {
     const endMs = this.core.clock.now() + timeoutMs
     if (this.packer.isLogOnly) await this.reachLog(endMs)
     const isNew = (/** @type {Message} */ each) => !this.paged.has(each.trace.id)
-    const messages = await this.reader.older(count, endMs - this.core.clock.now(), isNew)
+    const messages = await this.logReader.older(count, endMs - this.core.clock.now(), isNew)
     for (const message of messages) {
       this.noteLogged(message.trace.id)
       this.room.keep(message)
