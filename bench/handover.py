@@ -7,7 +7,7 @@ import time
 
 from srpnode.core import codec
 from srpnode.core.node import IMPORT_CACHE, Node
-from srpnode.daemon.handover import read_cache, write_cache
+from srpnode.daemon.state.handover import read_cache, write_cache
 
 
 def make_core(cache_bytes: int) -> Node:

@@ -20,7 +20,7 @@ import aiohttp
 
 from bench import programs, servers
 from srpnode.core import logwire
-from srpnode.daemon import machine
+from srpnode.daemon.shared import machine
 from tests.gateway.browser import FIRST, UNORDERED
 from tests.gateway.server import Page
 from tests.history.client import Client as LogClient

@@ -5,8 +5,8 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from srpnode.compat import OLD_COUNTERS, RETIRED_COUNTERS
-from srpnode.daemon.compat import OLD_METRICS, OLD_UDP
-from srpnode.daemon.metrics import METRICS
+from srpnode.daemon.health.compat import OLD_METRICS, OLD_UDP
+from srpnode.daemon.health.metrics import METRICS
 from srpnode.service.counts import COUNTERS
 
 ROOT = Path(__file__).parents[1]

@@ -17,7 +17,7 @@ from fuzz.inputs import LOOP, SEPARATOR, one_of
 from srpnode.config.schema import Application
 from srpnode.core import logwire
 from srpnode.core.logwire import START, LogError
-from srpnode.daemon import parts
+from srpnode.daemon.health import processes
 from srpnode.history import archive
 from srpnode.history.pace import Pace
 from srpnode.history.quota import Quota
@@ -134,7 +134,7 @@ def read_report(data: bytes) -> None:
     """The node shows the status file of another process, which must not control the terminal."""
     with tempfile.NamedTemporaryFile(buffering=0) as file:
         file.write(data)
-        if report := parts._read_report(file.name):
+        if report := processes._read_report(file.name):
             assert "".join([report.error, *report.pending]).isprintable()
 
 

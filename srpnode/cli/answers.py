@@ -14,10 +14,10 @@ from rich.text import Text
 from srpnode.cli.formatting import fields, meter, show, table
 from srpnode.config import load as configuration
 from srpnode.config.schema import Config
-from srpnode.daemon import control
-from srpnode.daemon.health import CRITICAL
-from srpnode.daemon.info import NAT_NAMES, endpoints
-from srpnode.daemon.units import amount, duration
+from srpnode.daemon.commands import control
+from srpnode.daemon.commands.info import NAT_NAMES, endpoints
+from srpnode.daemon.health.conditions import CRITICAL
+from srpnode.daemon.shared.units import amount, duration
 from srpnode.errors import OperatorError
 from srpnode.terminal import printable
 

@@ -22,8 +22,11 @@ from srpnode.cli.formatting import show
 from srpnode.config import issuers
 from srpnode.config import load as configuration
 from srpnode.config.schema import Application, Config
-from srpnode.daemon import control, health, interfaces, preflight
-from srpnode.daemon.units import amount
+from srpnode.daemon.commands import control
+from srpnode.daemon.health import preflight
+from srpnode.daemon.health.conditions import CRITICAL
+from srpnode.daemon.shared import interfaces
+from srpnode.daemon.shared.units import amount
 from srpnode.errors import OperatorError
 from srpnode.parse import format_endpoint
 from srpnode.peer.errors import NetworkError, UnreachableError
@@ -104,7 +107,7 @@ def _examine(path: str | None, via: list[parse.Via]) -> Iterator[Finding]:
         if status.get("blocks"):
             yield Finding("blocks", FINE, f"{status['blocks']} active: see `srpnode blocks`")
         for item in status.get("conditions", ()):  # an older node may still be running
-            state = BAD if item["severity"] == health.CRITICAL else WARNING
+            state = BAD if item["severity"] == CRITICAL else WARNING
             yield Finding(item["name"], state, item["text"], item["remedy"])
         for identity in status["identities"]:
             yield from _counters(identity)

@@ -21,9 +21,10 @@ from srpnode.config import load as configuration
 from srpnode.config.applications import cluster_id, retention_s
 from srpnode.config.schema import Config
 from srpnode.core.logwire import LogError, position
-from srpnode.daemon import control, state_dir
-from srpnode.daemon.service import read_status
-from srpnode.daemon.units import amount
+from srpnode.daemon.commands import control
+from srpnode.daemon.shared.service import read_status
+from srpnode.daemon.shared.units import amount
+from srpnode.daemon.state import state_dir
 from srpnode.errors import OperatorError
 from srpnode.history import archive
 from srpnode.history.database import DamageError

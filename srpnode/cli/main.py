@@ -45,7 +45,7 @@ def main(arguments: list[str] | None = None) -> int:
         file, function = SHARED.get(options.command, (options.command, options.command))
         command = getattr(import_module(f"srpnode.cli.{file}"), function)
         if options.command in ("web", "http"):
-            from srpnode.daemon.part import leaving_reason
+            from srpnode.daemon.shared.follower import leaving_reason
 
             command = leaving_reason()(command)
         status: int = command(options)

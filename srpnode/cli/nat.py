@@ -11,7 +11,7 @@ from rich.text import Text
 from srpnode.cli.client import Clock, command, opened
 from srpnode.cli.formatting import fields, show, table
 from srpnode.config import load as configuration
-from srpnode.daemon.federation import endpoints_of
+from srpnode.daemon.node.federation import endpoints_of
 from srpnode.parse import Via, format_endpoint
 from srpnode.peer.crypto import Encryption
 from srpnode.peer.errors import NetworkError, UnreachableError

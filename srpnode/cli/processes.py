@@ -19,7 +19,7 @@ def run(options: argparse.Namespace) -> int:
     if options.web:
         os.environ[SUPERVISED] = str(os.getpid())
     loaded = configuration.load(options.config)
-    from srpnode.daemon import process
+    from srpnode.daemon.node import process
 
     if not options.web:
         return process.run(loaded, options.config)
@@ -31,7 +31,8 @@ def run(options: argparse.Namespace) -> int:
 
 def _avoid_taken_http_port(loaded: configuration.Loaded, path: str | None) -> configuration.Loaded:
     """Turns the HTTP service off if nobody asked for it and another program has its port."""
-    from srpnode.daemon import http_server, service
+    from srpnode.daemon.health import http_server
+    from srpnode.daemon.shared import service
 
     http = loaded.config.http
     # The service of a node that was just killed may still have the port.
@@ -80,7 +81,7 @@ def http(options: argparse.Namespace) -> int:
 
 def check(options: argparse.Namespace) -> int:
     """Validates the configuration, and with --print shows its effective values."""
-    from srpnode.daemon import preflight
+    from srpnode.daemon.health import preflight
 
     try:
         loaded = configuration.load(options.config)
@@ -108,7 +109,7 @@ def check(options: argparse.Namespace) -> int:
 
 def info(options: argparse.Namespace) -> int:
     """Prints the bootstrap entries, for an application or for another node."""
-    from srpnode.daemon import info as module
+    from srpnode.daemon.commands import info as module
 
     entries = module.collect(configuration.load(options.config).config)
     if options.toml:

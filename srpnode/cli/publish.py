@@ -12,7 +12,7 @@ from typing import Any
 from srpnode.cli import pipe
 from srpnode.cli.client import Clock, command, hide_warnings, member
 from srpnode.cli.formatting import progress, show
-from srpnode.daemon.units import amount
+from srpnode.daemon.shared.units import amount
 from srpnode.errors import OperatorError
 from srpnode.peer.delivery.publisher import pace_log
 from srpnode.peer.errors import DeliveryError, StalledError, Undelivered

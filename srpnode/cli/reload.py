@@ -8,9 +8,9 @@ import time
 from srpnode.cli.answers import query
 from srpnode.cli.formatting import fields, show
 from srpnode.config.schema import Config
-from srpnode.daemon import control
-from srpnode.daemon.part import TITLES
-from srpnode.daemon.parts import Part
+from srpnode.daemon.commands import control
+from srpnode.daemon.health.processes import Part
+from srpnode.daemon.shared.follower import TITLES
 from srpnode.errors import OperatorError
 from srpnode.terminal import printable
 

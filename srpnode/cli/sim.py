@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 from rich.console import Group
 
 from srpnode.cli.formatting import fields, progress, table, write
-from srpnode.daemon.units import amount
+from srpnode.daemon.shared.units import amount
 from srpnode.errors import OperatorError
 from srpnode.sim import chart, compat, report, scenario
 from srpnode.sim.parallel import Result, run_all

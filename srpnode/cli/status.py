@@ -9,10 +9,10 @@ from rich.text import Text
 
 from srpnode.cli import answers
 from srpnode.cli.formatting import fields, show
-from srpnode.daemon.health import CRITICAL
-from srpnode.daemon.info import endpoints
-from srpnode.daemon.part import TITLES
-from srpnode.daemon.units import amount
+from srpnode.daemon.commands.info import endpoints
+from srpnode.daemon.health.conditions import CRITICAL
+from srpnode.daemon.shared.follower import TITLES
+from srpnode.daemon.shared.units import amount
 
 Figures = dict[str, Any]
 

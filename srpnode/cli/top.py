@@ -22,9 +22,9 @@ from srpnode.cli import answers
 from srpnode.cli.answers import Figures
 from srpnode.cli.formatting import console, meter, spark, table, write
 from srpnode.config import load as configuration
-from srpnode.daemon import control
-from srpnode.daemon.info import NAT_NAMES
-from srpnode.daemon.units import amount
+from srpnode.daemon.commands import control
+from srpnode.daemon.commands.info import NAT_NAMES
+from srpnode.daemon.shared.units import amount
 
 INTERVAL_S = 1.0
 HISTORY = 240  # seconds

@@ -9,8 +9,9 @@ from srpnode.config import issuers
 from srpnode.config.applications import cluster_id
 from srpnode.config.schema import Application, Config, Control, Issuer
 from srpnode.core import logwire, tokens
-from srpnode.daemon import control, gateway
-from srpnode.daemon.issuers import load_secret
+from srpnode.daemon.commands import control
+from srpnode.daemon.shared import gateway
+from srpnode.daemon.state.issuers import load_secret
 from srpnode.peer.crypto import Encryption
 from srpnode.peer.delivery.log.connection import Connection
 from srpnode.peer.tasks import cancel

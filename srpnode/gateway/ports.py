@@ -11,7 +11,8 @@ import socket
 
 from srpnode.config.load import load
 from srpnode.config.schema import Web
-from srpnode.daemon import gateway, preflight, systemd
+from srpnode.daemon.health import preflight
+from srpnode.daemon.shared import gateway, systemd
 from srpnode.errors import OperatorError
 
 PRIVILEGED_PORTS = 1024

@@ -4,10 +4,11 @@ from collections import Counter
 
 from srpnode.config.applications import OTHER
 from srpnode.config.schema import Access, Config
-from srpnode.daemon import journal, policy
-from srpnode.daemon.gateway import IPV4_MAPPED, access_path, read_access
-from srpnode.daemon.journal import Journal
-from srpnode.daemon.terms import Terms, configured_terms, read_terms
+from srpnode.daemon.node import policy
+from srpnode.daemon.shared import journal
+from srpnode.daemon.shared.access_rules import Terms, configured_terms, read_terms
+from srpnode.daemon.shared.gateway import IPV4_MAPPED, access_path, read_access
+from srpnode.daemon.shared.journal import Journal
 from srpnode.gateway import gateway
 
 # A client pings at its own keep-alive interval, and a hidden page only once a minute.

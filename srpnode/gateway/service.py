@@ -13,11 +13,11 @@ from collections.abc import Callable
 from srpnode import __version__
 from srpnode.config.load import Loaded
 from srpnode.config.schema import Config, Web
-from srpnode.daemon import interfaces, journal, machine, part, signals, state_dir
-from srpnode.daemon import systemd as service_manager
-from srpnode.daemon.gateway import report
-from srpnode.daemon.journal import Journal
-from srpnode.daemon.service import read_listing
+from srpnode.daemon.shared import follower, interfaces, journal, machine, signals, systemd
+from srpnode.daemon.shared.gateway import report
+from srpnode.daemon.shared.journal import Journal
+from srpnode.daemon.shared.service import read_listing
+from srpnode.daemon.state import state_dir
 from srpnode.errors import OperatorError
 from srpnode.gateway import gateway, ports
 from srpnode.gateway.nodes import Nodes
@@ -35,7 +35,7 @@ def run(loaded: Loaded) -> int:
         with contextlib.ExitStack() as stack:
             Service(loaded.config, next(iter(loaded.files), None), log, stack).serve()
     except OperatorError as error:
-        return part.fail(error, log)
+        return follower.fail(error, log)
     return 0
 
 
@@ -48,7 +48,7 @@ class Service:
         """Opens everything. Raises OperatorError."""
         self._config = config
         self._log = log
-        self._follower = part.Follower("web", config, path, log)
+        self._follower = follower.Follower("web", config, path, log)
         self._stopping = ""
         self._ask_s = 0.0
         self._started_s = time.time()
@@ -104,7 +104,7 @@ class Service:
         if self._entry["tcpPort"]:
             text += f" and TCP port {self._entry['tcpPort']}"
         self._log.write(journal.READY, text)
-        service_manager.ready(text)
+        systemd.ready(text)
         while not self._stopping:
             self._follow_reload()
             self._rules.follow()
@@ -112,8 +112,8 @@ class Service:
             self._take_events()
             self._follow_nodes()
             self._write_status()
-            service_manager.alive()
-        service_manager.stopping()
+            systemd.alive()
+        systemd.stopping()
         self._log.write(journal.STOP, f"the gateway stops: {self._stopping}")
 
     def _await_nodes(self) -> None:

@@ -14,8 +14,8 @@ from aiohttp import web
 from srpnode.config.schema import Config
 from srpnode.core.logwire import LogError
 from srpnode.core.tokens import EXPLANATIONS
-from srpnode.daemon.gateway import check_path
-from srpnode.daemon.terms import configured_terms, read_terms
+from srpnode.daemon.shared.access_rules import configured_terms, read_terms
+from srpnode.daemon.shared.gateway import check_path
 from srpnode.history.admission import Admission, Applicant, Grant
 from srpnode.service.allowance import Allowance
 from srpnode.service.clients import networks_of

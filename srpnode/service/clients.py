@@ -9,7 +9,7 @@ from aiohttp import web
 
 from srpnode import parse
 from srpnode.config.schema import Access, Http
-from srpnode.daemon import policy
+from srpnode.daemon.node import policy
 from srpnode.service.counts import RefusedError
 
 Address = IPv4Address | IPv6Address

@@ -4,9 +4,9 @@ import os
 from typing import Any
 
 from srpnode.config.schema import Http
-from srpnode.daemon import journal
-from srpnode.daemon.journal import Journal
-from srpnode.daemon.state_files import StateFile
+from srpnode.daemon.shared import journal
+from srpnode.daemon.shared.journal import Journal
+from srpnode.daemon.state.state_files import StateFile
 from srpnode.history.keeper import Keeper
 
 

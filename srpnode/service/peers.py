@@ -3,8 +3,8 @@
 import hashlib
 from ipaddress import ip_address
 
-from srpnode.daemon.gateway import Figures
-from srpnode.daemon.service import Listing
+from srpnode.daemon.shared.gateway import Figures
+from srpnode.daemon.shared.service import Listing
 from srpnode.service.clients import Address, networks_of
 
 VERSION = 1

@@ -15,8 +15,10 @@ from aiohttp.http import HttpProcessingError
 
 from srpnode import __version__, parse
 from srpnode.config.schema import Config
-from srpnode.daemon import gateway, http_server, journal, part, state_dir, systemd
-from srpnode.daemon.journal import Journal
+from srpnode.daemon.health import http_server
+from srpnode.daemon.shared import follower, gateway, journal, systemd
+from srpnode.daemon.shared.journal import Journal
+from srpnode.daemon.state import state_dir
 from srpnode.errors import OperatorError
 from srpnode.service.connections import REQUEST_BYTES
 from srpnode.service.files import MISSING
@@ -41,7 +43,7 @@ def run(config: Config, path: str | None) -> int:
         with http_server.listen(config.http.listen, "http.listen") as listener:
             asyncio.run(Process(config, path, log).serve(listener))
     except OperatorError as error:
-        return part.fail(error, log)
+        return follower.fail(error, log)
     return 0
 
 
@@ -49,7 +51,7 @@ class Process:
     """Starts and stops the server, reloads it, and reports its status."""
 
     def __init__(self, config: Config, path: str | None, log: Journal) -> None:
-        self._follower = part.Follower("http", config, path, log)
+        self._follower = follower.Follower("http", config, path, log)
         self._log = log
         self._server = Server(config, log)
         self._signals: asyncio.Queue[signal.Signals] = asyncio.Queue()

@@ -7,8 +7,8 @@ from collections.abc import Awaitable, Callable
 from aiohttp import web
 
 from srpnode.config.schema import Config
-from srpnode.daemon import gateway, journal, machine, service
-from srpnode.daemon.journal import Journal
+from srpnode.daemon.shared import gateway, journal, machine, service
+from srpnode.daemon.shared.journal import Journal
 from srpnode.history.service import History
 from srpnode.service import peers
 from srpnode.service.admission import NodeAdmission

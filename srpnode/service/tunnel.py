@@ -9,7 +9,7 @@ from collections import Counter
 
 from aiohttp import WSCloseCode, WSMsgType, web
 
-from srpnode.daemon.gateway import IPV4_MAPPED
+from srpnode.daemon.shared.gateway import IPV4_MAPPED
 from srpnode.service.connections import client_of, connection_of
 from srpnode.service.counts import RefusedError
 from srpnode.service.websocket import WebSocket

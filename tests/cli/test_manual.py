@@ -14,7 +14,7 @@ import pytest
 
 from docs.generate import make_pages
 from srpnode.cli.grammar import COMMANDS, GROUPS, parser
-from srpnode.daemon.health import KINDS
+from srpnode.daemon.health.conditions import KINDS
 from tests.daemon.command import srpnode
 from tests.daemon.node import Node
 from tests.node import node as program

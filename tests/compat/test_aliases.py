@@ -9,7 +9,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from srpnode import Network, NoPeersError
 from srpnode.compat import OLD_COUNTERS
-from srpnode.daemon import compat, metrics
+from srpnode.daemon.health import compat, metrics
 from tests import needs
 from tests.compat.release import ROOT
 from tests.daemon.command import srpnode

@@ -7,7 +7,7 @@ import socket
 import pytest
 
 from srpnode.core import codec
-from srpnode.daemon.handover import read_cache
+from srpnode.daemon.state.handover import read_cache
 from tests.browser.internet import Internet
 from tests.cli.running import DEADLINE_S, SRPNODE, Running
 from tests.compat.release import TODAY

@@ -1,7 +1,7 @@
 """The cache gives up the packets that history has removed, and does not take them back."""
 
 from srpnode.core import codec, node
-from srpnode.daemon.worker import FORGETTING
+from srpnode.daemon.node.worker import FORGETTING
 from tests.core import inside
 from tests.core.world import World, only
 

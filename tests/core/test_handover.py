@@ -8,8 +8,8 @@ import zlib
 import pytest
 
 from srpnode.core import codec
-from srpnode.daemon.handover import Handover, read_cache, write_cache
-from srpnode.daemon.journal import Journal
+from srpnode.daemon.shared.journal import Journal
+from srpnode.daemon.state.handover import Handover, read_cache, write_cache
 from tests.core.test_applications import CHAT, Host
 from tests.core.world import START_US, Peer, named, only
 

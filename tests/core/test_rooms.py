@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from srpnode.core import codec, node
-from srpnode.daemon.ceilings import Ceilings
-from srpnode.daemon.handover import read_cache, write_cache
+from srpnode.daemon.health.reached_limits import Ceilings
+from srpnode.daemon.state.handover import read_cache, write_cache
 from tests.core import inside
 from tests.core.pair import Pair
 from tests.core.test_sync import got

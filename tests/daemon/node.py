@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Any
 
 from srpnode.config import load as configuration
-from srpnode.daemon import control
+from srpnode.daemon.commands import control
 from tests import replay
 from tests.daemon.command import EXECUTABLE, clean_environment, srpnode
 from tests.interop import waiting

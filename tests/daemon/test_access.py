@@ -16,8 +16,9 @@ from srpnode.cli.client import token_of
 from srpnode.config.load import load
 from srpnode.config.schema import Config, Issuer
 from srpnode.core import tokens
-from srpnode.daemon import control, gateway
-from srpnode.daemon.issuers import load_secret
+from srpnode.daemon.commands import control
+from srpnode.daemon.shared import gateway
+from srpnode.daemon.state.issuers import load_secret
 from srpnode.errors import OperatorError
 from srpnode.transfer import offer, receive
 from tests.daemon.command import srpnode

@@ -13,8 +13,8 @@ from typing import Any
 import pytest
 
 from srpnode.config.schema import Config, Control
-from srpnode.daemon import control
-from srpnode.daemon import stream_server as streams
+from srpnode.daemon.commands import control
+from srpnode.daemon.commands import stream_server as streams
 from srpnode.errors import OperatorError
 from tests.interop.waiting import DEADLINE_S
 

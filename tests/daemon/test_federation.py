@@ -10,7 +10,7 @@ import pytest
 
 from srpnode import Encryption, network
 from srpnode.config.schema import Peer
-from srpnode.daemon.federation import Plan, Survey
+from srpnode.daemon.node.federation import Plan, Survey
 from tests.compat import release
 from tests.interop.waiting import DEADLINE_S, eventually
 

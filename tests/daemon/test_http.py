@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from srpnode.daemon import http_server, metrics
+from srpnode.daemon.health import http_server, metrics
 from srpnode.errors import OperatorError
 from tests import needs
 from tests.daemon.node import DEADLINE_S, Node

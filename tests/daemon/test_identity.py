@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from nacl.signing import SigningKey
 
-from srpnode.daemon import identity, state_dir
+from srpnode.daemon.state import identity, state_dir
 from srpnode.errors import OperatorError
 from tests.daemon.command import srpnode
 

@@ -7,7 +7,7 @@ import pytest
 
 from srpnode import parse
 from srpnode.core import codec
-from srpnode.daemon.journal import AddressFormat
+from srpnode.daemon.shared.journal import AddressFormat
 from tests.core.world import Peer, Sent
 from tests.daemon.command import srpnode
 from tests.daemon.node import DEADLINE_S, Node

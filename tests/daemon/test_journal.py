@@ -5,8 +5,8 @@ import time
 
 import pytest
 
-from srpnode.daemon import journal
-from srpnode.daemon.journal import AddressFormat, Journal, Kind, Level
+from srpnode.daemon.shared import journal
+from srpnode.daemon.shared.journal import AddressFormat, Journal, Kind, Level
 
 
 def test_the_level_hides_less_important_events() -> None:

@@ -13,9 +13,9 @@ from typing import Any
 
 import pytest
 
-from srpnode.daemon import known_peers as known
-from srpnode.daemon.journal import Journal
-from srpnode.daemon.known_peers import KnownPeers
+from srpnode.daemon.shared.journal import Journal
+from srpnode.daemon.state import known_peers as known
+from srpnode.daemon.state.known_peers import KnownPeers
 from tests.daemon.command import srpnode
 from tests.daemon.node import DEADLINE_S, Node
 from tests.interop import datagram
@@ -99,7 +99,7 @@ def test_silent_ones_are_remembered_for_a_day(
 
 
 def test_greets_each_once_within_the_span(peers: KnownPeers, monkeypatch) -> None:
-    monkeypatch.setattr("srpnode.daemon.known_peers.LEAST_PER_SECOND", 1)
+    monkeypatch.setattr("srpnode.daemon.state.known_peers.LEAST_PER_SECOND", 1)
     peers.read(10, 0)
     peers.write([row(number) for number in range(1, 101)], 100)
     assert peers.read(40, 15) == 40

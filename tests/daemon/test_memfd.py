@@ -6,10 +6,11 @@ from itertools import repeat
 
 import pytest
 
-from srpnode.daemon import cache_records, systemd
-from srpnode.daemon.cache_records import CacheRecord
-from srpnode.daemon.handover import MAGIC, Handover
-from srpnode.daemon.journal import Journal
+from srpnode.daemon.shared import systemd
+from srpnode.daemon.shared.journal import Journal
+from srpnode.daemon.state import cache_records
+from srpnode.daemon.state.cache_records import CacheRecord
+from srpnode.daemon.state.handover import MAGIC, Handover
 from tests.core.test_handover import Host
 
 

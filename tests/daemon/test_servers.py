@@ -8,9 +8,9 @@ import pytest
 
 from srpnode.config.load import load
 from srpnode.core import tokens
-from srpnode.daemon import control
-from srpnode.daemon.identities import SAME_START_S
-from srpnode.daemon.refill import Refill
+from srpnode.daemon.commands import control
+from srpnode.daemon.node.identities import SAME_START_S
+from srpnode.daemon.node.refill import Refill
 from tests.daemon.test_access import KEY, PRIVATE, connect, first
 from tests.interop.waiting import eventually
 from tests.peer.conftest import asynchronous

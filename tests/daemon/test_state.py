@@ -10,11 +10,11 @@ from pathlib import Path
 import pytest
 
 from srpnode.config.schema import Access, Config, Limits, default_listen
-from srpnode.daemon.blocks import Blocks
-from srpnode.daemon.journal import Journal
-from srpnode.daemon.policy import Policy
-from srpnode.daemon.state_files import StateFile
-from srpnode.daemon.volume import THROTTLED_BYTES_PER_SECOND, Volume
+from srpnode.daemon.node.policy import Policy
+from srpnode.daemon.shared.journal import Journal
+from srpnode.daemon.state.blocks import Blocks
+from srpnode.daemon.state.state_files import StateFile
+from srpnode.daemon.state.volume import THROTTLED_BYTES_PER_SECOND, Volume
 from srpnode.errors import OperatorError
 
 JANUARY_S = 1_767_225_600.0  # 2026-01-01, UTC

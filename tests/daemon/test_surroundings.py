@@ -9,7 +9,8 @@ import pytest
 
 from srpnode.config.load import load
 from srpnode.config.schema import Listen
-from srpnode.daemon import health, interfaces, machine, own_names
+from srpnode.daemon.health.conditions import PROXIED_CLIENTS, Health
+from srpnode.daemon.shared import interfaces, machine, own_names
 from tests.daemon.command import srpnode
 from tests.daemon.test_health import active
 from tests.interop.raw import RawPeer
@@ -142,7 +143,7 @@ def test_a_proxy_in_front_of_a_public_node_is_reported(node):
     node.ask("reload")
     entry = Entry("a", "127.0.0.1", node.ports[0], 0, node.ask("info")[0]["peerId"])
     with ExitStack() as stack:
-        for _ in range(health.PROXIED_CLIENTS):
+        for _ in range(PROXIED_CLIENTS):
             stack.enter_context(closing(RawPeer("127.0.0.7"))).connect(entry)
         assert active(node) == {"source_rewritten"}
         stack.enter_context(closing(RawPeer("127.0.0.8"))).connect(entry)
@@ -154,12 +155,12 @@ def test_a_server_without_ipv4_and_a_small_container_are_reported(node, monkeypa
     status["identities"][0]["address6"] = "2001:db8::1"
     monkeypatch.setattr(machine, "CGROUPS", tmp_path)
     (tmp_path / "memory.max").write_text("60000000\n")
-    found = health.Health(None).conditions(status, load(str(node.file)).config)
+    found = Health(None).conditions(status, load(str(node.file)).config)
     assert [each["name"] for each in found] == ["no_ipv4", "memory_short"]
 
 
 def test_a_limit_is_reported_for_five_minutes_after_it_was_reached(node):
-    status, config, watch = node.ask("status"), load(str(node.file)).config, health.Health(None)
+    status, config, watch = node.ask("status"), load(str(node.file)).config, Health(None)
     status["identities"][0]["counters"]["member_table_full"] = 1
     assert "limits.peers was reached" in str(watch.conditions(status, config))
     status["uptime"] += 299

@@ -12,7 +12,8 @@ from srpnode import mint
 from srpnode.config import secret_files
 from srpnode.config.load import load
 from srpnode.core import tokens
-from srpnode.daemon import blocks, control
+from srpnode.daemon.commands import control
+from srpnode.daemon.state import blocks
 from srpnode.errors import OperatorError
 from tests import needs
 from tests.daemon.command import srpnode

@@ -6,8 +6,8 @@ import time
 
 import pytest
 
-from srpnode.daemon import history
-from srpnode.daemon.journal import Journal
+from srpnode.daemon.health import history
+from srpnode.daemon.shared.journal import Journal
 from srpnode.service.keeper import ServiceKeeper
 from tests.history.cluster import Cluster
 from tests.history.stage import Stage

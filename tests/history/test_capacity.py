@@ -6,7 +6,7 @@ from contextlib import suppress
 import pytest
 
 from srpnode.core.logwire import LogError
-from srpnode.daemon.history import conditions
+from srpnode.daemon.health.history import conditions
 from srpnode.history import capacity, service
 from tests import needs
 from tests.history.cluster import Cluster

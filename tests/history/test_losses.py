@@ -6,7 +6,7 @@ from contextlib import closing
 
 import pytest
 
-from srpnode.daemon.history import conditions
+from srpnode.daemon.health.history import conditions
 from srpnode.history.broker import Broker
 from srpnode.history.engine import Room
 from srpnode.history.jetstream import JetStreamEngine

@@ -7,7 +7,7 @@ import pytest
 
 from srpnode.config.load import load
 from srpnode.core.logwire import PART_BYTES, LogError
-from srpnode.daemon import history
+from srpnode.daemon.health import history
 from srpnode.history.engine import EngineError
 from tests.history.stage import refusal, staged
 

@@ -10,7 +10,7 @@ import pytest
 from srpnode import network
 from srpnode.config.load import load
 from srpnode.core.logwire import position
-from srpnode.daemon import control
+from srpnode.daemon.commands import control
 from srpnode.history.engines import database_path
 from srpnode.peer.crypto import Encryption
 from tests.daemon.command import srpnode

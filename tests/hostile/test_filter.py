@@ -11,7 +11,7 @@ import struct
 import pytest
 
 from srpnode.core import codec
-from srpnode.daemon.kernel_filter import CALM_LOOKS, FLOOD, Counts, KernelFilter
+from srpnode.daemon.node.kernel_filter import CALM_LOOKS, FLOOD, Counts, KernelFilter
 from srpnode.net import filter as kernel_filter
 from srpnode.net.loop import prepare
 from tests.cext.vectors import verdict_on

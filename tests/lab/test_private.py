@@ -9,7 +9,7 @@ import pytest
 
 from srpnode.config.load import load
 from srpnode.core import tokens
-from srpnode.daemon import control
+from srpnode.daemon.commands import control
 from tests.cli.running import SRPNODE, Running, partial_bytes, wait_for
 
 from .nat import NatKind

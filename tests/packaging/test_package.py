@@ -17,7 +17,7 @@ from pathlib import Path
 
 import pytest
 
-from srpnode.daemon import journal
+from srpnode.daemon.shared import journal
 from tests.compat import release
 from tests.interop import reference
 from tests.interop.waiting import DEADLINE_S, eventually

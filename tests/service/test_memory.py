@@ -8,7 +8,7 @@ import aiohttp
 import pytest
 
 from srpnode.core.logwire import LogError
-from srpnode.daemon import machine
+from srpnode.daemon.shared import machine
 from srpnode.service.framing import QUEUED_BYTES, Framing, OversizedError
 from srpnode.service.memory import Memory
 from tests.gateway.browser import TIMEOUT_S, is_refusal

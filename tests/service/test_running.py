@@ -14,7 +14,7 @@ import pytest
 from srpnode import network
 from srpnode.config.load import embedded, load
 from srpnode.config.values import HTTP_PORT
-from srpnode.daemon.preflight import has_tcp_listener
+from srpnode.daemon.health.preflight import has_tcp_listener
 from tests import needs
 from tests.daemon.node import free_ports
 from tests.interop.waiting import DEADLINE_S, eventually

@@ -6,7 +6,7 @@ import struct
 import pytest
 
 from srpnode.core import codec, node
-from srpnode.daemon.ceilings import SETTINGS
+from srpnode.daemon.health.reached_limits import SETTINGS
 from tests.core.world import CLUSTER, SUB, named
 from tests.sim.rooms import OTHERS, PEERS, SYMMETRIC, Internet
 

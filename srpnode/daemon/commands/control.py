@@ -1,0 +1,125 @@
+"""The control socket: a unix stream socket, mode 0660, JSON lines.
+
+A connection carries one request, a line {"command": NAME, …}, and one answer, a line {"ok": true,
+"result": …} or {"ok": false, "error": …}.
+"""
+
+import contextlib
+import json
+import os
+import socket
+import stat
+from collections.abc import Callable
+from typing import Any
+
+from srpnode.config.schema import Config
+from srpnode.daemon.commands.stream_server import Handler
+from srpnode.daemon.state import state_dir
+from srpnode.errors import OperatorError
+
+ANSWER_MAX = 256_000_000  # bytes; 100 000 peers take about 30 MB
+TIMEOUT_S = 30.0
+
+Command = Callable[[dict[str, Any]], Any]
+
+
+def listen(path: str, mode: int = 0o660) -> socket.socket:
+    """Binds the control socket in the place of one that nobody serves. Raises OperatorError."""
+    remedy = "move it away, stop its owner, or set another control.socket"
+    try:
+        os.makedirs(os.path.dirname(path) or ".", mode=0o755, exist_ok=True)
+        with contextlib.suppress(FileNotFoundError):
+            if not stat.S_ISSOCK(os.lstat(path).st_mode):
+                raise OperatorError(f"{path}: is not a socket; {remedy}")
+            if _served(path):
+                raise OperatorError(f"{path}: another srpnode serves it; {remedy}")
+            os.unlink(path)
+        server = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
+        before = os.umask(0o777 & ~mode)
+        try:
+            server.bind(path)
+        finally:
+            os.umask(before)
+        server.listen(64)
+    except OSError as error:
+        problem = f"control socket cannot be created ({error.strerror})"
+        raise OperatorError(f"{path}: {problem}; {remedy}") from None
+    return server
+
+
+def _served(path: str) -> bool:
+    with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as probe:
+        probe.settimeout(1.0)
+        try:
+            probe.connect(path)
+        except OSError:
+            return False
+        return True
+
+
+def handler(commands: dict[str, Command]) -> Handler:
+    """Answers requests with these functions. They run in the thread that drives the selector."""
+
+    def answer(line: bytes) -> dict[str, Any]:
+        try:
+            request = json.loads(line)
+            command = commands[request["command"]]
+        except (ValueError, RecursionError):
+            return {"ok": False, "error": "not a JSON object on one line"}
+        except (KeyError, TypeError):
+            known = ", ".join(sorted(commands))
+            return {"ok": False, "error": f"unknown command; known are {known}"}
+        try:
+            return {"ok": True, "result": command(request)}
+        except OperatorError as error:
+            return {"ok": False, "error": str(error)}
+
+    def handle(received: bytes) -> bytes | None:
+        line, newline, _ = received.partition(b"\n")
+        return json.dumps(answer(line), separators=(",", ":")).encode() + b"\n" if newline else None
+
+    return handle
+
+
+def ask(config: Config, command: str, timeout_s: float = TIMEOUT_S, **arguments: Any) -> Any:
+    """The answer of the node that runs with this configuration. Raises OperatorError.
+
+    A node is also found when control.socket has changed since it started.
+    """
+    path = config.control.socket
+    try:
+        client = _connect(path, timeout_s)
+    except OperatorError:
+        path = state_dir.running_control_socket(config.state_dir)
+        if path in ("", config.control.socket):
+            raise
+        client = _connect(path, timeout_s)
+    try:
+        with client, client.makefile("rb") as answers:
+            client.sendall(json.dumps({"command": command, **arguments}).encode() + b"\n")
+            answer = json.loads(answers.readline(ANSWER_MAX))
+    except TimeoutError:
+        raise OperatorError(f"{path}: the node did not respond in time") from None
+    except (OSError, ValueError) as error:
+        raise OperatorError(
+            f"{path}: the node sent no response ({error}); see its journal"
+        ) from None
+    if not answer["ok"]:
+        raise OperatorError(answer["error"])
+    return answer["result"]
+
+
+def _connect(path: str, timeout_s: float) -> socket.socket:
+    client = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
+    try:
+        client.connect(path)  # waits while the node has many clients
+        client.settimeout(timeout_s)
+        return client
+    except (FileNotFoundError, ConnectionRefusedError):
+        problem = "no srpnode is running there; start it, or name its configuration with -c"
+    except PermissionError:
+        problem = "not permitted; use sudo or join the group of the socket"
+    except OSError as error:
+        problem = str(error.strerror or error)
+    client.close()
+    raise OperatorError(f"{path}: {problem}")

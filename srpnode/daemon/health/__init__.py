@@ -1,0 +1,1 @@
+"""Whether the server is well: conditions, metrics, and the tests of `srpnode check`."""

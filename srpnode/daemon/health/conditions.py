@@ -1,0 +1,210 @@
+"""The conditions under which the node does not give the service it is configured for.
+
+/readyz, `status`, `doctor`, the status page, the journal and the metrics all show this one list.
+"""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
+from typing import Any, TypedDict
+
+from srpnode import parse
+from srpnode.config.schema import Config
+from srpnode.daemon.health import history, processes
+from srpnode.daemon.health.reached_limits import Ceilings
+from srpnode.daemon.shared import interfaces, journal, machine, own_names
+from srpnode.daemon.shared.journal import Journal, Level
+from srpnode.daemon.shared.units import amount
+from srpnode.daemon.state import identity
+
+CRITICAL, WARNING = "critical", "warning"  # critical: clients are not being served
+PROXIED_CLIENTS = 4  # fewer at one private address may be the operator's own
+HISTORY_REMEDY = (
+    "raise that setting and reload, or purge with `srpnode history`; "
+    "Yjs documents need history_snapshots"
+)
+QUOTA_REMEDY = "raise limits.volume_bytes_per_month and reload, or wait for the next month"
+
+# name: (severity, remedy)
+KINDS = {
+    "loop_stalled": (CRITICAL, "see journalctl -u srpnode, then restart the service"),
+    "quota_exhausted": (CRITICAL, QUOTA_REMEDY),
+    "gateway_down": (CRITICAL, "see journalctl -u srpnode, or disable srpnode-web"),
+    "http_down": (CRITICAL, "see journalctl -u srpnode, or disable srpnode-http"),
+    "not_started": (WARNING, "the output of `srpnode run --web` says why"),
+    "fallback_down": (WARNING, "change that key, then systemctl restart srpnode"),
+    "quota_low": (WARNING, QUOTA_REMEDY),
+    "history_down": (WARNING, "clients queue their events until the engine works again"),
+    "history_lost": (WARNING, "check the disk or the NATS servers, then import a backup"),
+    "history_unsound": (WARNING, "upgrade to NATS 2.10.27 or later, which Debian 13 has"),
+    "history_at_risk": (WARNING, "check the disk, or the NATS servers"),
+    "history_full": (WARNING, HISTORY_REMEDY),
+    "history_low": (WARNING, HISTORY_REMEDY),
+    "history_busy": (WARNING, "check http.trusted_proxies and http.memory_bytes, or block it"),
+    "history_expiring": (WARNING, "correct a mistake now; else wait, or purge with --older-than"),
+    "history_clock": (WARNING, "correct the clock; if it is right, this ends within a week"),
+    "history_damaged": (WARNING, "check the disk; readers get #gap for that record"),
+    "history_bypassed": (WARNING, "give every writer this server's URL, and version 0.3 or later"),
+    "history_uncached": (WARNING, "give every client history, then set gossip = false"),
+    "peer_silent": (WARNING, "check its [[peer]] entry, that it runs, and both firewalls"),
+    "peer_wrong_id": (WARNING, "compare peer_id with `srpnode info` on that server"),
+    "peer_unlisted": (WARNING, "give all servers the same [[peer]] list and federation secret"),
+    "peer_wrong_secret": (WARNING, "copy federation_secret_file to all servers, and reload each"),
+    "peer_wrong_address": (WARNING, "set advertise to the address in that server's [[peer]]"),
+    "peer_access_differs": (WARNING, "use the same require_token, [[issuer]] and secrets on all"),
+    "peer_cloned": (WARNING, "delete the copied .key files on one server, and restart it"),
+    "cache_syncing": (WARNING, "wait before you stop another server"),
+    "too_many_peers": (WARNING, "list fewer servers in [[peer]]"),
+    "private_address": (WARNING, "set advertise to the public address, or set private_network"),
+    "no_ipv4": (WARNING, "give the server a public IPv4 address, unless all clients have IPv6"),
+    "advertise_unresolved": (WARNING, "the node keeps its last address until DNS works again"),
+    "source_rewritten": (WARNING, "use host networking, or externalTrafficPolicy: Local"),
+    "state_unsaved": (WARNING, "make room on its disk, and check its owner"),
+    "memory_short": (WARNING, "lower cache.max_bytes, or give the service more memory"),
+    "limit_reached": (WARNING, "raise that setting, unless the traffic is unwanted"),
+    "cache_full": (WARNING, "raise that setting or use history, if clients miss events"),
+    "single_identity": (WARNING, "add a second [[listen]] or a [[peer]]"),
+    "restart_pending": (WARNING, "systemctl restart srpnode"),
+    "reload_pending": (WARNING, "run `srpnode check`, then systemctl reload srpnode"),
+    "reload_failed": (WARNING, "fix what `srpnode check` reports, then reload"),
+}
+
+MISTAKES = {
+    "unlisted": "does not accept this server as a [[peer]]",
+    "wrong_secret": "does not prove the federation secret",
+    "wrong_address": "reaches this server at an address that is not its own",
+    "access_differs": "does not admit the same clients as this server",
+    "cloned": "is another server with the key of this one",
+}
+
+Status = dict[str, Any]
+Found = Iterator[tuple[str, str]]  # name and text
+
+
+class Condition(TypedDict):
+    """One active condition, as in `srpnode status --json`."""
+
+    name: str
+    severity: str
+    text: str
+    remedy: str
+
+
+@dataclass
+class Health:
+    """What the conditions depend on besides the status and the configuration."""
+
+    log: Journal
+    stalled: str = ""  # why a loop does not serve
+    pending: Sequence[tuple[str, str]] = ()  # the conditions of pending_config.py
+    is_unsaved: bool = False  # the last write of a state file failed
+    is_refilling: bool = False
+    client_addresses: Sequence[str] = ()  # a sample
+    _ceilings: Ceilings = field(default_factory=Ceilings)
+    _logged: frozenset[str] = frozenset()
+
+    def conditions(self, status: Status, config: Config) -> list[Condition]:
+        """The active conditions, critical ones first."""
+        found = [*_quota(status, config), *_peers(status), *_identities(status, config)]
+        found += [*_addresses(status, config, self.client_addresses), *_memory(config)]
+        found += self._ceilings.observe(status)
+        if self.is_unsaved or machine.is_full(config.state_dir):
+            found.append(("state_unsaved", f"nothing can be saved in {config.state_dir}"))
+        found += history.conditions(status)
+        if self.is_refilling:
+            found.append(("cache_syncing", "the cache of another server is still being received"))
+        if self.stalled:
+            found.append(("loop_stalled", self.stalled))
+        if status["web"]:
+            found += (("fallback_down", problem) for problem in status["web"]["problems"])
+        found += [*processes.conditions(status["processes"]), *self.pending]
+        return [
+            Condition(name=name, severity=severity, text=text, remedy=remedy)
+            for name, (severity, remedy) in KINDS.items()
+            for kind, text in found
+            if kind == name
+        ]
+
+    def log_changes(self, conditions: list[Condition]) -> None:
+        """Logs each condition when it appears and when it clears."""
+        for item in conditions:
+            if item["text"] not in self._logged:
+                level = Level.ERROR if item["severity"] == CRITICAL else Level.WARNING
+                fields = {"reason": item["name"]}
+                self.log.write(journal.HEALTH, describe(item), level=level, fields=fields)
+        active = frozenset(item["text"] for item in conditions)
+        for text in sorted(self._logged - active):
+            self.log.write(journal.HEALTH, f"cleared: {text}")
+        self._logged = active
+
+
+def fails_readiness(condition: Condition, is_strict: bool) -> bool:
+    """A busy node is always at some limit, and an edit alone changes nothing. Both stay ready."""
+    is_harmless = condition["name"] in ("limit_reached", "cache_full", "reload_pending")
+    return condition["severity"] == CRITICAL or (is_strict and not is_harmless)
+
+
+def describe(condition: Condition) -> str:
+    """A condition and its remedy on one line."""
+    return "{name}: {text}; {remedy}".format_map(condition)
+
+
+def _quota(status: Status, config: Config) -> Found:
+    used, quota, limits = status["volume"]["used"], status["volume"]["quota"], config.limits
+    subject = f"the monthly quota of {amount(quota, 'B')}"
+    if quota and used >= quota:
+        # With "warn" the node keeps serving.
+        name = "quota_low" if limits.volume_action == "warn" else "quota_exhausted"
+        yield name, f"{subject} is exhausted (volume_action: {limits.volume_action})"
+    elif quota and 100 * used >= limits.volume_warn_percent * quota:
+        yield "quota_low", f"more than {limits.volume_warn_percent} % of {subject} is used"
+
+
+def _peers(status: Status) -> Found:
+    for row in status["federation"]:
+        who = parse.format_endpoint(row["host"], row["port"])
+        who += f" ({row['address']})" if row["address"] != row["host"] else ""
+        if mistake := row.get("mistake"):
+            yield f"peer_{mistake}", f"{who} {MISTAKES[mistake]}"
+            continue
+        match row["state"]:
+            case "unresolved":
+                yield "peer_silent", f"{row['host']} does not resolve"
+            case "silent":
+                yield "peer_silent", f"{who} does not respond"
+            case "wrong_id":
+                yield "peer_wrong_id", f"{who} has the peer ID {row['peerId'] or 'of this node'}"
+            case "excess":
+                yield "too_many_peers", f"{who} is not used, because the table is full"
+
+
+def _addresses(status: Status, config: Config, clients: Sequence[str]) -> Found:
+    for problem in own_names.find_problems(config.listen):
+        yield "advertise_unresolved", problem
+    identities = status["identities"]
+    private = {item["address"] for item in identities if interfaces.is_private(item["address"])}
+    if private == {interfaces.LOOPBACK} and identities[0].get("address6", "::1") != "::1":
+        yield "no_ipv4", "only clients with IPv6 can reach this server"
+        return
+    for address in () if config.private_network else sorted(private):
+        yield "private_address", f"the advertised address {address} is not public"
+    share_address = len(clients) >= PROXIED_CLIENTS and len(set(clients)) == 1
+    if share_address and not private and interfaces.is_private(clients[0]):
+        text = "clients all appear at one private address, so a proxy prevents hole punching"
+        yield "source_rewritten", text
+
+
+def _memory(config: Config) -> Found:
+    """A cache takes memory only as it fills, so the start does not reveal that it is too large."""
+    needed, limit = 2 * len(config.listen) * config.cache.max_bytes, machine.memory_bytes()
+    if needed > limit:
+        text = f"full caches and their copy for a restart need {amount(needed, 'B')}"
+        yield "memory_short", f"{text}, but the memory limit is {amount(limit, 'B')}"
+
+
+def _identities(status: Status, config: Config) -> Found:
+    identities = status["identities"]
+    if len(identities) == 1 and not any(row["state"] == "up" for row in status["federation"]):
+        yield "single_identity", "clients need two identities to discover their NAT type"
+    for item in identities:
+        if identity.was_replaced(config.state_dir, item["name"], item["peerId"]):
+            yield "restart_pending", f"{item['name']}.key is no longer the key in use"

@@ -1,0 +1,97 @@
+"""Conditions and metrics of the room log, from the status that the HTTP service reports."""
+
+import time
+from collections.abc import Iterator
+from typing import Any
+
+from srpnode.daemon.shared.units import amount, duration
+
+LOW_PERCENT = 80
+FULL_MARGIN_BYTES = 2_000  # too little for another event
+# Labels and help.
+METRICS = {
+    "srpnode_history_up": ("", "1 while the history engine works."),
+    "srpnode_history_connections": ("", "Clients that are connected to the history."),
+    "srpnode_history_open_rooms": ("", "Rooms that these clients have open."),
+    "srpnode_history_bytes": ("application", "Size of the stored history."),
+    "srpnode_history_max_bytes": ("application", "Limit of the stored history; 0 is unlimited."),
+    "srpnode_history_events_total": ("event", "Records stored and read, gaps, and full quotas."),
+    "srpnode_history_refused_total": ("reason", "Requests that failed, by error code."),
+}
+
+Figures = dict[str, Any]
+
+
+def figures_of(status: Figures) -> Figures | None:
+    """None unless the HTTP service runs and an application has history."""
+    return (status.get("http") or {}).get("history")
+
+
+def conditions(status: Figures) -> Iterator[tuple[str, str]]:
+    """Name and text of each active condition."""
+    if not (figures := figures_of(status)):
+        return
+    if figures["error"]:
+        yield "history_down", f"history is unavailable: {figures['error']}"
+    elif figures["warning"]:
+        yield "history_at_risk", figures["warning"]
+    if loss := figures.get("loss"):
+        yield "history_lost", loss
+    if defect := figures.get("defect"):
+        yield "history_unsound", defect
+    for name, usage in figures["applications"].items():
+        used, limit = usage["bytes"], usage["max_bytes"]
+        if limit and used + FULL_MARGIN_BYTES > limit:
+            yield "history_full", f"the history of {name} is full: it has reached history_bytes"
+        elif limit and 100 * used >= LOW_PERCENT * limit:
+            yield "history_low", f"{name} uses more than {LOW_PERCENT} % of history_bytes"
+        if room := usage.get("bypassed_room"):
+            yield "history_bypassed", f"members of {name} got events that room {room} did not store"
+        if room := usage.get("uncached_room"):
+            text = f"clients without history cannot load the large document {room} of {name}"
+            yield "history_uncached", text
+        yield from _limits(name, usage)
+        yield from _losses(name, usage)
+    for problem in figures.get("crowded", ()):
+        yield "history_busy", problem
+
+
+def _limits(name: str, usage: Figures) -> Iterator[tuple[str, str]]:
+    for setting, who, is_full in usage.get("crowded", ()):
+        if is_full:
+            yield "history_full", f"{who} of {name} has reached {setting}"
+        else:
+            yield "history_low", f"{who} of {name} uses more than {LOW_PERCENT} % of {setting}"
+
+
+def _losses(name: str, usage: Figures) -> Iterator[tuple[str, str]]:
+    if held := usage.get("held"):
+        cause = f"history is now {duration(held['retention_s'])}"
+        if lead_s := held["clock_lead_s"]:
+            cause = f"the clock has jumped, or the service was down, by {duration(lead_s)}"
+        until = time.strftime("%Y-%m-%d %H:%M UTC", time.gmtime(held["until"]))
+        what = f"about {amount(held['bytes'], 'B')} of {name}"
+        yield "history_expiring", f"{cause}, so {what} will be removed at once on {until}"
+    if lag_s := usage.get("clock_lag_s"):
+        yield "history_clock", f"the clock went back by {duration(lag_s)}; {name} expires late"
+    if room := usage.get("damaged_room"):
+        yield "history_damaged", f"room {room} of {name} has a damaged record"
+
+
+def metrics(status: Figures) -> Iterator[tuple[str, list[tuple[str, float]]]]:
+    """Each metric with its labels and values."""
+    if not (figures := figures_of(status)):
+        return
+    applications = figures["applications"].items()
+    values = {
+        "up": {"": int(figures["ready"] and not figures["error"])},
+        "connections": {"": figures["connections"]},
+        "open_rooms": {"": figures["open_rooms"]},
+        "bytes": {name: usage["bytes"] for name, usage in applications},
+        "max_bytes": {name: usage["max_bytes"] for name, usage in applications},
+        "events_total": figures["events"],
+        "refused_total": figures["refusals"],
+    }
+    for metric, (label, _) in METRICS.items():
+        samples = values[metric.removeprefix("srpnode_history_")].items()
+        yield metric, [(label and f'{{{label}="{name}"}}', value) for name, value in samples]

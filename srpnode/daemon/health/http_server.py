@@ -1,0 +1,71 @@
+"""HTTP for operators: /metrics for Prometheus, /healthz and /readyz, / for people."""
+
+import os
+import re
+import socket
+from collections.abc import Callable
+
+from srpnode import parse
+from srpnode.daemon.commands.control import Command
+from srpnode.daemon.commands.stream_server import Handler
+from srpnode.daemon.health import metrics, welcome
+from srpnode.daemon.health.conditions import describe, fails_readiness
+from srpnode.errors import OperatorError
+
+TEXT, HTML = "text/plain; charset=utf-8", "text/html; charset=utf-8"
+METRICS = "text/plain; version=0.0.4"
+# Pages may not load or run anything. Their style stands in the page itself.
+POLICY = "default-src 'none'; style-src 'unsafe-inline'; frame-ancestors 'none'"
+
+
+def listen(address: str, key: str = "metrics.listen") -> socket.socket:
+    """A listening TCP socket at ADDRESS:PORT. Raises OperatorError."""
+    host, port = parse.endpoint(address)
+    family = socket.AF_INET6 if ":" in host else socket.AF_INET
+    try:
+        return socket.create_server((host, port), family=family, backlog=16)
+    except OSError as error:
+        problem = f"TCP port {port} of {host} cannot be bound ({os.strerror(error.errno or 0)})"
+        remedy = f"set another one, or \"\" for none; `ss -tlpn 'sport = :{port}'` shows its owner"
+        raise OperatorError(f"{key}: {problem}; {remedy}") from None
+
+
+def handler(commands: dict[str, Command], find_problem: Callable[[], str]) -> Handler:
+    """Answers requests with the answers of `commands`.
+
+    `find_problem` returns why the node does not serve, "" if it serves.
+    """
+
+    def answer(target: str) -> tuple[str, str, str]:
+        path, _, query = target.partition("?")
+        if path == "/":
+            return "200 OK", HTML, welcome.page(commands["status"]({}), commands["info"]({}))
+        if path == "/metrics":
+            return "200 OK", METRICS, metrics.page(commands["status"]({}))
+        if path == "/healthz":
+            problem = find_problem()
+            state = "503 Service Unavailable" if problem else "200 OK"
+            return state, TEXT, f"{problem or 'fine'}\n"
+        if path == "/readyz":
+            conditions = commands["status"]({})["conditions"]
+            is_strict = "strict" in re.split("[&=]", query)
+            fails = any(fails_readiness(item, is_strict) for item in conditions)
+            lines = ["not ready" if fails else "ready", *map(describe, conditions), ""]
+            return "503 Service Unavailable" if fails else "200 OK", TEXT, "\n".join(lines)
+        return "404 Not Found", TEXT, "try /, /metrics, /healthz or /readyz\n"
+
+    def handle(received: bytes) -> bytes | None:
+        if b"\r\n\r\n" not in received:
+            return None
+        method, path, *_ = *received.split(b"\r\n", 1)[0].decode("latin-1").split(" "), ""
+        is_known = method in ("GET", "HEAD")
+        state, kind, text = answer(path if is_known else "")
+        body = text.encode()
+        head = (
+            f"HTTP/1.1 {state}\r\nContent-Type: {kind}\r\nContent-Length: {len(body)}\r\n"
+            f"Content-Security-Policy: {POLICY}\r\nCache-Control: no-store\r\n"
+            "Connection: close\r\n\r\n"
+        )
+        return head.encode() + (b"" if method == "HEAD" else body)
+
+    return handle

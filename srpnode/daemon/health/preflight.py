@@ -1,0 +1,106 @@
+"""Finds out whether a valid configuration can start on this machine, for `srpnode check`.
+
+It changes nothing and leaves the ports alone, because the running node may hold them.
+"""
+
+import contextlib
+import errno
+import json
+import os
+import socket
+from collections.abc import Iterator
+from pathlib import Path
+
+from srpnode import parse
+from srpnode.config.applications import effective_access
+from srpnode.config.load import Loaded
+from srpnode.config.schema import Config, Http
+from srpnode.daemon.health import sandbox
+from srpnode.daemon.shared import gateway, own_names, service
+from srpnode.daemon.state import blocks, identity, issuers, state_dir
+from srpnode.errors import OperatorError
+
+TCP_LISTEN = "0A"  # in /proc/net/tcp
+
+
+def find_problems(loaded: Loaded) -> list[str]:
+    """Reasons why `srpnode run` or the service would not start as configured."""
+    config = loaded.config
+    names = [f"advertise: {text}" for text in own_names.find_problems(config.listen, wait=True)]
+    return [
+        *names,
+        *_foreign_addresses(config),
+        *_unusable_state(config),
+        *issuers.find_problems(config),
+        *_missing_nats_files(config),
+        *sandbox.find_problems(loaded),
+    ]
+
+
+def find_taken_ports(config: Config) -> Iterator[str]:
+    """Warnings if other programs have the TCP ports of the gateway or the HTTP service."""
+    port, status = config.web.tcp_port, gateway.read_status(config.web)
+    is_ours = status and status["entry"].get("tcpPort") == port
+    if config.web.tcp and port and not is_ours and has_tcp_listener(port):
+        remedy = "choose another, or have that web server forward /srp/ to http.listen"
+        yield f"web.tcp_port: TCP port {port} is taken; {remedy}"
+    if config.http.listen not in ("", Http().listen):
+        port, status = parse.endpoint(config.http.listen)[1] or 0, service.read_status(config.http)
+        if not (status and status["url"].endswith(f":{port}")) and has_tcp_listener(port):
+            yield f"http.listen: TCP port {port} is taken; `ss -tlpn` names the process"
+
+
+def has_tcp_listener(port: int) -> bool:
+    """Whether any program listens on this port. Unlike bind(), this needs no privileges."""
+    for table in ("tcp", "tcp6"):
+        with contextlib.suppress(OSError), open(f"/proc/self/net/{table}") as file:
+            for _, local, _, state, *_ in map(str.split, file):
+                if state == TCP_LISTEN and local.endswith(f":{port:04X}"):
+                    return True
+    return False
+
+
+def _foreign_addresses(config: Config) -> Iterator[str]:
+    bound = {listen.address: "listen.address" for listen in config.listen}
+    bound |= {at.address6: "listen.address6" for at in config.listen if ":" in at.address6}
+    if config.metrics.listen:
+        bound.setdefault(parse.endpoint(config.metrics.listen)[0], "metrics.listen")
+    if config.http.listen:
+        bound.setdefault(parse.endpoint(config.http.listen)[0], "http.listen")
+    for address, key in bound.items():
+        try:
+            with socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET) as sock:
+                sock.bind((address, 0))
+        except OSError as error:
+            # Without a network, as during an image build, even loopback is down.
+            if error.errno == errno.EADDRNOTAVAIL and not address.startswith("127."):
+                remedy = "use one that `ip address` lists; a public NAT address goes in advertise"
+                yield f"{key}: no interface of this machine has the address {address}; {remedy}"
+
+
+def _unusable_state(config: Config) -> Iterator[str]:
+    try:
+        if os.path.exists(config.state_dir):
+            state_dir.prepare(config.state_dir)
+        for listen in config.listen:
+            if os.access(identity.path_of(config.state_dir, listen.name), os.R_OK):
+                identity.load_or_make(config.state_dir, listen.name)
+        blocks.merge(effective_access(config), _saved_blocks(config.state_dir), bool(config.issuer))
+    except OperatorError as error:
+        yield str(error)
+
+
+def _saved_blocks(directory: str) -> list[str]:
+    """Unlike the node, this leaves a damaged file in place."""
+    try:
+        with open(os.path.join(directory, "blocks.json"), "rb") as file:
+            return [*json.load(file)["data"].keys()]
+    except (OSError, ValueError, LookupError, TypeError, AttributeError, RecursionError):
+        return []
+
+
+def _missing_nats_files(config: Config) -> Iterator[str]:
+    for key, path in sandbox.nats_files(config).items():
+        with contextlib.suppress(PermissionError):  # only this user cannot see it
+            if not Path(path).is_file():
+                yield f"{key}: there is no file {path}; create it, or correct the key"

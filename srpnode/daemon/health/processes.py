@@ -1,0 +1,154 @@
+"""The node's view of the gateway and the HTTP service: whether they run, and with which settings.
+
+shared/follower.py is their side.
+"""
+
+import json
+import os
+import time
+from collections.abc import Iterator
+from typing import Literal, NamedTuple, NotRequired, TypedDict
+
+from srpnode.config.locations import SUPERVISED
+from srpnode.config.schema import Config
+from srpnode.config.settings import Settings, fixed_at_start
+from srpnode.daemon.shared import gateway, journal
+from srpnode.daemon.shared.follower import TITLES
+from srpnode.daemon.shared.gateway import Figures
+from srpnode.daemon.shared.journal import Journal
+from srpnode.daemon.state import state_dir
+from srpnode.terminal import printable
+
+ENABLED = "/etc/systemd/system/srpnode.service.wants/srpnode-{}.service"
+FAILURE = "/run/srpnode-{}/failure"
+FAILURE_BYTES = 1_000
+FAILURE_S = 15.0  # a part that cannot start fails again sooner
+START_S = 15.0  # the parts start after the node
+
+State = Literal["running", "starting", "down", "not_started", "off"]
+
+
+class Part(TypedDict):
+    """One process, as under "processes" in `srpnode status --json`."""
+
+    state: State
+    failure: str  # why it is down, if that is known
+    settings: Settings  # the keys that need a restart, with the values in use
+    reloading: bool  # it has not yet followed the node's last reload
+    refusal: str  # why it could not
+    pending: NotRequired[list[str]]  # keys awaiting a restart, if it has its own file or options
+
+
+class Report(NamedTuple):
+    """What part.Follower reports."""
+
+    settings: Settings
+    source: list[str]
+    pending: list[str]
+    loaded_s: float
+    error: str
+
+
+class Parts:
+    """Reads the files of both parts."""
+
+    def __init__(self, config: Config, source: list[str], log: Journal) -> None:
+        self._source = source
+        self._log = log
+        self._files = {"web": config.web.status_file, "http": config.http.status_file}
+        self._has_http = bool(config.http.listen)
+        self._settings = {name: fixed_at_start(config, name) for name in ("node", *TITLES)}
+        self._is_service = os.environ.get("RUNTIME_DIRECTORY") == "/run/srpnode"
+        self._logged_s = dict.fromkeys(TITLES, time.time())
+
+    def describe(self, status: Figures, configured_s: float) -> dict[str, Part]:
+        """All three processes. `configured_s` is the time of the node's last reload."""
+        processes = {}
+        for name, settings in self._settings.items():
+            part = Part(state="running", failure="", settings=settings, reloading=False, refusal="")
+            if name != "node" and not status[name]:
+                failed_s, failure = self._read_failure(name)
+                part["failure"] = failure if time.time() - failed_s < FAILURE_S else ""
+                part["state"] = "down" if part["failure"] else self._judge(name, status["uptime"])
+            elif name != "node" and (report := _read_report(self._files[name])):
+                self._add_report(part, report, configured_s)
+            processes[name] = part
+        return processes
+
+    def _add_report(self, part: Part, report: Report, configured_s: float) -> None:
+        if report.source != self._source:
+            if report.settings.get("control.socket") != part["settings"]["control.socket"]:
+                return  # it follows another node, with the same status file
+            part["pending"] = report.pending
+        part["settings"], part["refusal"] = report.settings, report.error
+        part["reloading"] = report.loaded_s != configured_s
+
+    def log_failures(self) -> None:
+        """Copies to the node's journal why a part has ended, even if it already runs again."""
+        for name, title in TITLES.items():
+            failed_s, failure = self._read_failure(name)
+            if failed_s > self._logged_s[name]:
+                self._logged_s[name] = failed_s
+                text = f"{title} failed: {failure}"
+                self._log.write(journal.TROUBLE, text, source=text)
+
+    def _judge(self, name: str, uptime_s: float) -> State:
+        """The state of a part that reports nothing."""
+        if name == "http" and not self._has_http:
+            return "off"
+        if self._is_service and os.path.exists(ENABLED.format(name)):
+            return "starting" if uptime_s < START_S else "down"
+        if os.path.exists(self._files[name]):  # an orderly stop removes it
+            return "down"
+        return "not_started" if SUPERVISED in os.environ else "off"
+
+    def _read_failure(self, name: str) -> tuple[float, str]:
+        """Time and reason. Another user owns the file, so a link is not followed."""
+        if not self._is_service:
+            return 0.0, ""
+        try:
+            with open(os.open(FAILURE.format(name), state_dir.READ), "rb") as file:
+                text = (file.read(FAILURE_BYTES) or b"").decode(errors="replace")
+                return os.fstat(file.fileno()).st_mtime, _one_line(text)
+        except OSError:
+            return 0.0, ""
+
+
+def _one_line(text: str) -> str:
+    return printable("; ".join(text.splitlines()))
+
+
+def _read_report(path: str) -> Report | None:
+    """None for a process of an earlier release."""
+    try:
+        with open(path, "rb") as file:
+            report = json.loads(file.read(gateway.FILE_MAX))["configuration"]
+        return Report(
+            settings=dict(report["settings"]),
+            source=report["source"],
+            pending=[*map(_one_line, report["pending"])],
+            loaded_s=float(report["loaded"]),
+            error=_one_line(report["error"]),
+        )
+    except (
+        OSError,
+        ValueError,
+        KeyError,
+        TypeError,
+        AttributeError,
+        RecursionError,
+        OverflowError,
+    ):
+        return None
+
+
+def conditions(processes: dict[str, Part]) -> Iterator[tuple[str, str]]:
+    """Name and text of each active condition."""
+    for name, condition in (("web", "gateway_down"), ("http", "http_down")):
+        part, title = processes[name], TITLES[name]
+        if part["state"] == "down":
+            yield condition, f"{title} is not running: {part['failure']}".removesuffix(": ")
+        elif part["state"] == "not_started":
+            yield "not_started", f"{title} has not started"
+        elif part["refusal"]:
+            yield "reload_failed", f"{title} keeps its previous configuration: {part['refusal']}"

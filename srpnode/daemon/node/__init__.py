@@ -1,0 +1,1 @@
+"""The node's process: its identities, their loops, and what steers them."""

@@ -1,0 +1,37 @@
+"""Watches the addresses of this machine, so that each identity advertises the right one."""
+
+from srpnode.daemon.node.identities import Identities
+from srpnode.daemon.shared import interfaces, journal
+from srpnode.daemon.shared.journal import Journal, Level
+
+
+class Addresses:
+    """The addresses that the machine knows. Workers also learn from peers how they see it."""
+
+    def __init__(self, log: Journal) -> None:
+        self._log = log
+        self.snapshot = interfaces.snapshot()
+
+    def follow(self, identities: Identities) -> None:
+        """Gives the identities the present addresses. Raises OperatorError.
+
+        The daemon calls this every second. It takes a quarter of a millisecond.
+        """
+        before, self.snapshot = self.snapshot, interfaces.snapshot()
+        if before != self.snapshot:
+            old, new = ({item.address for item in s.addresses} for s in (before, self.snapshot))
+            parts = [f"{address} gone" for address in sorted(old - new)]
+            parts += [f"{address} new" for address in sorted(new - old)]
+            if parts:
+                text = f"addresses of this machine: {', '.join(parts)}"
+                self._log.write(journal.ADDRESS, text, level=Level.NOTICE)
+            for worker in identities.workers:
+                worker.reflect()
+        for worker in identities.workers:
+            advertised = worker.advertised
+            if worker.follow(self.snapshot):
+                text = (
+                    f"{worker.name}: advertised address is now {worker.advertised}, it was "
+                    f"{advertised}; applications that list this node need the new one"
+                )
+                self._log.write(journal.ADDRESS, text)

@@ -1,0 +1,211 @@
+"""Starts, configures and ends the workers of all identities, and adds up their figures."""
+
+import time
+from collections import Counter
+from collections.abc import Iterator
+from dataclasses import replace
+from typing import Any
+
+from srpnode.config.applications import check_reload
+from srpnode.config.schema import Config
+from srpnode.core.gate import Gate
+from srpnode.daemon.node.access import check
+from srpnode.daemon.node.federation import Endpoint, Federation, Remote
+from srpnode.daemon.node.policy import Policy
+from srpnode.daemon.node.refill import Refill
+from srpnode.daemon.node.refusals import log_refusal
+from srpnode.daemon.node.worker import Start, Worker
+from srpnode.daemon.shared import gateway, journal
+from srpnode.daemon.shared.interfaces import Snapshot
+from srpnode.daemon.shared.journal import Journal
+from srpnode.daemon.state import issuers
+from srpnode.daemon.state.handover import Handover
+from srpnode.daemon.state.identity import Identity
+from srpnode.daemon.state.volume import volume_of
+from srpnode.net.sockets import Inherited
+
+CHECK_TIMEOUT_S = 2.0
+OWN_HOSTNAME = "127.0.1.1"  # Debian's /etc/hosts gives the machine's own name this address
+SAME_START_S = 3.0  # more than any round trip of the survey
+STOP_S = 0.8  # all loops have ended by then
+
+
+class Identities:
+    """One worker for each [[listen]]. After a failed start, close() ends the started ones."""
+
+    def __init__(self, config: Config, policy: Policy, log: Journal) -> None:
+        self.config = config
+        self.workers: list[Worker] = []
+        self._federation: Federation | None = None
+        self.handover = Handover(log)
+        self._policy = policy
+        self._log = log
+        self.gate = Gate(requires_token=True)
+        self._rules = config.access
+        self.refill = Refill(config.keep_alive)
+
+    def start(self, keys: list[Identity], addresses: Snapshot, inherited: Inherited) -> None:
+        """Makes and starts all workers. Raises OperatorError."""
+        policy = self._policy.effective(self.config)
+        self.gate = self._complete(issuers.load_gate(self.config), self.config)
+        self._tell_gateway(self.config)
+        start = Start(self.config, keys, addresses, inherited, policy, self.gate)
+        for position in range(len(keys)):
+            self.workers.append(Worker(start, position))
+        self.handover.restore({worker.name: worker.node for worker in self.workers})
+        self.use_filter()
+        for worker in self.workers:
+            worker.start()
+        for worker in self.workers:
+            worker.check(CHECK_TIMEOUT_S)
+            refused = [name for name, there in worker.loop.features().items() if not there]
+            if refused:
+                text = f"the kernel refuses {', '.join(refused)}: datagrams need more CPU time"
+                self._log.write(journal.KERNEL, f"{worker.listen.name}: {text}")
+        own_ids = {key.peer_id.hex() for key in keys}
+        self._federation = Federation(self.config, own_ids, self._own_endpoints())
+        self._federation.start()
+        self.federate()
+
+    def _own_endpoints(self) -> set[Endpoint]:
+        """Identifies this node even when it cannot reach itself, as behind some NATs."""
+        return {
+            (address, port)
+            for worker in self.workers
+            for address in (worker.advertised, OWN_HOSTNAME)
+            for port in (worker.listen.port, worker.advertised_port)
+        }
+
+    def federate(self) -> None:
+        """Gives all cores the current endpoints and IDs of [[peer]]. Raises OperatorError."""
+        assert self._federation
+        self._federation.update(self.config.peer, self._own_endpoints())
+        remotes = self._federation.remotes
+        for worker in self.workers:
+            worker.set_remotes({at.peer_id: (at.address, at.port) for at in remotes if at.peer_id})
+        if not self.refill.has_ended:
+            live = (row for row in self.each_remote() if row["state"] in ("up", "connecting"))
+            self.refill.observe(
+                time.monotonic(),
+                sum(worker.node.counters()["cache_inserted"] for worker in self.workers),
+                sources={row["peerId"] for row in live},
+                synced=set.intersection(*(worker.synced for worker in self.workers)),
+            )
+
+    def each_remote(self) -> Iterator[dict[str, Any]]:
+        """The identities that [[peer]] stands for, each with its state."""
+        assert self._federation
+        for remote in self._federation.remotes:
+            state = remote.state if self._federation.has_surveyed else "connecting"
+            contact = {worker.contact(remote.peer_id) for worker in self.workers}
+            if state in ("found", "silent") and "up" in contact:
+                state = "up"
+            elif state == "found":
+                state = "silent" if "silent" in contact else "connecting"
+            where = {"host": remote.host, "address": remote.address, "port": remote.port}
+            row = {**where, "peerId": remote.reported_id or remote.peer_id, "state": state}
+            yield {**row, "mistake": mistake} if (mistake := self._find_mistake(remote)) else row
+
+    def _find_mistake(self, remote: Remote) -> str:
+        """A responder with our peer ID but another uptime has a copy of our key."""
+        assert self._federation
+        started_s = self._federation.starts_s.get((remote.address, remote.port))
+        if started_s is None:
+            return ""
+        for worker in self.workers:
+            if worker.key.peer_id.hex() == remote.reported_id:
+                return "cloned" if abs(started_s - worker.started_s) > SAME_START_S else ""
+        return max(worker.finding(remote.peer_id) for worker in self.workers)
+
+    def close(self) -> None:
+        """Ends all loops, and hands their caches to the next process."""
+        if self._federation:
+            self._federation.stop()
+        deadline = time.monotonic() + STOP_S
+        for worker in self.workers:
+            worker.stop(max(deadline - time.monotonic(), 0.05))
+        for worker in self.workers:
+            if worker.loop.alive():
+                text = f"{worker.name}: the loop did not stop, so its cached packets are lost"
+                self._log.write(journal.STATE, text)
+            else:
+                self.handover.save(worker.name, worker.node)
+
+    def apply_policy(self, config: Config, gate: Gate | None = None) -> None:
+        """Gives all cores the present limits and rules. Raises OperatorError."""
+        check_reload(self.config, config)
+        policy = self._policy.effective(config)
+        self.gate = self._complete(gate or self.gate, config)
+        for worker in self.workers:
+            worker.set_gate(self.gate)
+            worker.apply(policy)
+            worker.set_applications(config.application)
+        self._tell_gateway(config)
+
+    def _complete(self, gate: Gate, config: Config) -> Gate:
+        is_exhausted = self._policy.volume.exceeded and config.limits.volume_action == "refuse"
+        blocked = self._policy.blocks.subjects(gate.issuers)
+        return replace(gate, blocked=blocked, is_exhausted=is_exhausted)
+
+    def check_access(self, request: dict[str, Any]) -> dict[str, Any]:
+        """Judges a client of the HTTP service. Raises OperatorError."""
+        result = check(self.gate, self._rules, request)
+        claims = str(request.get("claims", ""))
+        log_refusal(self._log, result["verdict"], claims, str(request["address"]))
+        return result
+
+    def _tell_gateway(self, config: Config) -> None:
+        self._rules, terms = self._policy.published(config)
+        terms = terms._replace(revoked=self.gate.pack_revoked().hex())
+        try:
+            gateway.write_access(self.config, self._rules, terms._asdict())
+        except OSError as error:
+            problem = f"cannot be written ({error.strerror}), so the gateway keeps its old rules"
+            path = gateway.access_path(self.config)
+            self._log.write(journal.STATE, f"{path}: {problem}; check space and owner")
+
+    def use_filter(self) -> None:
+        """Switches the kernel's filter as the configuration says. `auto` starts without it."""
+        for worker in self.workers:
+            problem = worker.filter.switch(self.config.limits.kernel_filter == "on")
+            if problem:
+                self._log.write(journal.KERNEL, f"{worker.name}: {problem}")
+
+    def adapt_filter(self) -> None:
+        """With kernel_filter = "auto", switches the filter on during a flood of garbage."""
+        if self.config.limits.kernel_filter != "auto":
+            return
+        for worker in self.workers:
+            state, needed = worker.filter.state, worker.check_garbage()
+            if state not in ("on", "off") or needed == (state == "on"):
+                continue
+            text = "the flood of garbage is over: the kernel's filter is off"
+            if needed:
+                text = "garbage overran the receive buffer: the kernel drops it from now on"
+            text = worker.filter.switch(needed) or text
+            self._log.write(journal.KERNEL, f"{worker.name}: {text}")
+
+    def entries(self) -> list[dict[str, Any]]:
+        """The identities, as an application lists them."""
+        return gateway.add_to(self.config.web, [worker.entry() for worker in self.workers])
+
+    def each_peer(self) -> Iterator[dict[str, Any]]:
+        """All peers that the identities know. Raises OperatorError."""
+        for worker in self.workers:
+            yield from worker.each_peer()
+
+    def traffic(self) -> int:
+        """The bytes that all identities have added to the volume."""
+        return sum(volume_of(worker.node.counters()) for worker in self.workers)
+
+    def summary(self) -> str:
+        """One line for `systemctl status`."""
+        total: Counter[str] = Counter()
+        for worker in self.workers:
+            status = worker.status()
+            total.update({**status["counters"], **status["udp"], **status["gauges"]})
+        dropped = sum(count for name, count in total.items() if name.startswith("drop_"))
+        return (
+            f"{total['peers']} peers, {total['cache_packets']} packets stored, "
+            f"{total['in_datagrams']} datagrams received, {dropped} dropped"
+        )

@@ -1,0 +1,105 @@
+"""Logs what happens in the cores: events, dropped packets, full receive buffers."""
+
+import time
+from collections import Counter
+from typing import Any
+
+from srpnode.daemon.commands import info
+from srpnode.daemon.node.refusals import log_refusal
+from srpnode.daemon.node.worker import Worker
+from srpnode.daemon.shared import journal
+from srpnode.daemon.shared.journal import Journal, Kind, Level
+from srpnode.errors import OperatorError
+from srpnode.net import filter as net_filter
+
+DROPS_S = 60.0  # between two summaries of drops
+REASONS = 6  # in one summary
+
+# event of the core: kind of log entry, text
+EVENTS: dict[str, tuple[Kind, str]] = {
+    "validated": (journal.PEER, "validated its address"),
+    "connected": (journal.PEER, "connected"),
+    "synced": (journal.PEER, "has sent its cache"),
+    "gone": (journal.PEER, "timed out"),
+    "name_moved": (journal.PEER, "moved to a new address"),
+    "name_taken": (journal.CLAIM, "claims the peerId of another live peer"),
+    "refused": (journal.REFUSAL, "refused"),
+}
+
+
+class Monitor:
+    """Compares the counters of all workers with those of the last look."""
+
+    def __init__(self, log: Journal) -> None:
+        self._log = log
+        self._dropped: dict[str, Counter[str]] = {}  # by identity
+        self._lost: dict[str, int] = {}
+        self._lost_by_all = net_filter.overruns()
+        self._next_summary_s = time.monotonic() + DROPS_S
+
+    def look(self, workers: list[Worker]) -> None:
+        """Writes events and losses since the last look."""
+        before, now = self._lost_by_all, net_filter.overruns()
+        by_all = None if before is None or now is None else now - before
+        self._lost_by_all = now
+        for worker in workers:
+            try:
+                for event in worker.events():
+                    self._write_event(worker.name, event)
+            except OperatorError:  # the watchdog reports it
+                continue
+            self._write_overrun(worker, by_all)
+        if time.monotonic() >= self._next_summary_s:
+            self._next_summary_s = time.monotonic() + DROPS_S
+            for worker in workers:
+                self._summarize_drops(worker)
+
+    def _write_event(self, name: str, event: dict[str, Any]) -> None:
+        if event["event"] == "nat":
+            kind_of_nat = info.NAT_NAMES.get(event["natType"], "of no known kind")
+            text = f"{name}: NAT type {event['natType']}, {kind_of_nat}"
+            self._log.write(journal.ADDRESS, text, level=Level.NOTICE)
+            return
+        verdict = (event["reason"] or "").removeprefix("drop_")
+        if log_refusal(self._log, verdict, event["claims"], event["address"]):
+            return
+        kind, text = EVENTS[event["event"]]
+        where = self._log.addresses.show(event["address"], event["port"])
+        peer = event["peerId"] if event["peerId"].strip("0") else ""
+        who = f"peer {peer[:16]} at {where}" if peer else where
+        reason = event["reason"] or ""
+        self._log.write(
+            kind,
+            f"{name}: {who} {text}" + (f": {reason}" if reason else ""),
+            source=event["address"],
+            fields={"peer": peer, "address": where, "reason": reason},
+        )
+
+    def _write_overrun(self, worker: Worker, by_all: int | None) -> None:
+        """Logs datagrams that the kernel dropped because the receive buffer was full.
+
+        The counter of a socket includes the drops of the kernel's filter. `by_all` does not: it is
+        the number of datagrams that found any receive buffer of this machine full.
+        """
+        lost = worker.loop.counters()["in_kernel_drops"]
+        new = lost - self._lost.get(worker.name, 0)
+        self._lost[worker.name] = lost
+        if worker.filter.state == "on" and by_all is not None:
+            new = min(new, by_all)
+        if new > 0:
+            text = (
+                f"{worker.name}: the kernel dropped {new} datagrams, the receive buffer was full; "
+                "raise net.core.rmem_max (sysctl) and restart, or move to a faster machine"
+            )
+            self._log.write(journal.OVERRUN, text, source=worker.name)
+
+    def _summarize_drops(self, worker: Worker) -> None:
+        counters = worker.node.counters().items()
+        now = Counter({name[5:]: count for name, count in counters if name.startswith("drop_")})
+        del now["duplicate"]  # copies from other servers and members are normal
+        new = now - self._dropped.get(worker.name, Counter())
+        self._dropped[worker.name] = now
+        if new:
+            most = ", ".join(f"{name} {count}" for name, count in new.most_common(REASONS))
+            text = f"{worker.name}: dropped {new.total()} packets in a minute: {most}"
+            self._log.write(journal.DROPS, text)

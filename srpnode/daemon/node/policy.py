@@ -1,0 +1,63 @@
+"""Computes the present limits and access rules from configuration, blocks and monthly volume."""
+
+import copy
+from ipaddress import IPv4Network, IPv6Network, ip_network
+
+from srpnode.config.applications import effective_access
+from srpnode.config.schema import Access, Config, Limits
+from srpnode.daemon.node.web_traffic import read_volumes
+from srpnode.daemon.shared.access_rules import Terms, configured_terms
+from srpnode.daemon.shared.journal import Journal
+from srpnode.daemon.state.blocks import Blocks
+from srpnode.daemon.state.volume import THROTTLED_BYTES_PER_SECOND, Volume
+
+EVERYBODY = ("0.0.0.0/0", "::/0")
+
+
+def prefix_rules(access: Access) -> list[tuple[IPv4Network | IPv6Network, bool]]:
+    """Networks, and whether each is allowed. The first match decides, so denied ones come first."""
+    rules = [(text, False) for text in access.deny_prefixes]
+    rules += [(text, True) for text in access.allow_prefixes]
+    return [(ip_network(text), allow) for text, allow in rules]
+
+
+class Policy:
+    """Blocks and volume of one process."""
+
+    def __init__(self, state_dir: str, log: Journal) -> None:
+        self.blocks = Blocks(state_dir, log)
+        self.volume = Volume(state_dir, log)
+
+    def effective(self, config: Config) -> tuple[Limits, Access]:
+        """Limits and rules for every core.
+
+        Raises OperatorError when configuration and blocks together do not fit.
+        """
+        limits = copy.copy(config.limits)
+        access = self.blocks.merged(effective_access(config), bool(config.issuer))
+        if self.volume.exceeded and config.limits.volume_action == "throttle":
+            wanted = config.limits.bandwidth_out_bytes_per_second or THROTTLED_BYTES_PER_SECOND
+            limits.bandwidth_out_bytes_per_second = min(wanted, THROTTLED_BYTES_PER_SECOND)
+        if self.volume.exceeded and config.limits.volume_action == "refuse":
+            access.deny_prefixes = list(EVERYBODY)
+            access.allow_prefixes = []
+        return limits, access
+
+    def published(self, config: Config) -> tuple[Access, Terms]:
+        """For gateway and HTTP service. At the quota, clients still connect to learn the reason."""
+        access = self.blocks.merged(effective_access(config), bool(config.issuer))
+        return access, configured_terms(config)._replace(
+            bytes_per_second=self.effective(config)[0].bandwidth_out_bytes_per_second,
+            deny_clusters=access.deny_clusters,
+            is_exhausted=self.volume.exceeded and config.limits.volume_action == "refuse",
+        )
+
+    def update(self, config: Config, total_bytes: int) -> bool:
+        """Ends old blocks and counts the traffic. Returns whether effective() has changed."""
+        self.blocks.save_again()
+        if self.volume.is_unsaved:
+            self.volume.save()
+        for process, reading in read_volumes(config).items():
+            self.volume.add_reading(process, reading)
+        expired = self.blocks.expire()
+        return self.volume.update(total_bytes, config.limits) or expired

@@ -1,0 +1,243 @@
+"""The process of a running node: starts the identities, and serves signals and requests.
+
+This thread never touches a running core. It posts commands to the loops, and reads counters that
+only the loops write. One selector waits for signals and requests.
+"""
+
+import contextlib
+import selectors
+import signal
+import sys
+import time
+from collections.abc import Iterator
+
+from srpnode import __version__
+from srpnode.config.load import Loaded
+from srpnode.config.schema import Config
+from srpnode.daemon.commands import control, info
+from srpnode.daemon.commands.handlers import Commands
+from srpnode.daemon.commands.stream_server import StreamServer
+from srpnode.daemon.health import http_server
+from srpnode.daemon.node.addresses import Addresses
+from srpnode.daemon.node.identities import Identities
+from srpnode.daemon.node.monitor import Monitor
+from srpnode.daemon.node.policy import Policy
+from srpnode.daemon.node.watchdog import Watchdog
+from srpnode.daemon.shared import gateway, journal, signals, systemd
+from srpnode.daemon.shared.interfaces import bound_ipv6
+from srpnode.daemon.shared.journal import Journal, Level
+from srpnode.daemon.shared.service import read_status
+from srpnode.daemon.state import identity, state_dir
+from srpnode.daemon.state.known_peers import KnownPeers
+from srpnode.errors import OperatorError
+from srpnode.net.sockets import Inherited
+
+TURN_S = 1.0  # longest sleep
+UPKEEP_S = 1.0
+STATUS_LINE_S = 10.0
+SAVE_S = 60.0
+
+
+def run(
+    loaded: Loaded,
+    path: str | None,
+    children: contextlib.AbstractContextManager[None] | None = None,
+) -> int:
+    """Runs the node in the foreground until SIGTERM or SIGINT. Returns the exit status.
+
+    `children` is entered once the identities serve.
+    """
+    log = Journal(loaded.config.log.level, loaded.config.log.addresses)
+    try:
+        with contextlib.ExitStack() as stack:
+            daemon = Daemon(loaded, path, log, stack)
+            for warning in loaded.warnings:
+                log.write(journal.CONFIGURATION, warning)
+            if children:
+                stack.enter_context(children)
+            daemon.announce(loaded.files)
+            daemon.serve()
+    except OperatorError as error:
+        log.write(journal.FAILED, str(error)) if log.structured else print(error, file=sys.stderr)
+        return 1
+    return daemon.status
+
+
+class Daemon:
+    """The node. `stack` closes everything that it opens, in reverse order."""
+
+    def __init__(
+        self, loaded: Loaded, path: str | None, log: Journal, stack: contextlib.ExitStack
+    ) -> None:
+        """Starts everything. Raises OperatorError."""
+        config = loaded.config
+        self.status = 0
+        self._log = log
+        self._stopping = ""
+        self._started_s = time.monotonic()
+        self._selector = stack.enter_context(selectors.DefaultSelector())
+        signals.register(self._selector, stack, self._on_signal)
+        state_dir.prepare(config.state_dir)
+        stack.enter_context(state_dir.lock(config.state_dir, config.control.socket))
+        state_dir.sweep(config.state_dir)
+        keys = [identity.load_or_make(config.state_dir, listen.name) for listen in config.listen]
+        self._policy = Policy(config.state_dir, log)
+        stack.callback(self._policy.volume.save)
+        self._identities = Identities(config, self._policy, log)
+        self._addresses = Addresses(log)
+        self._commands = Commands(path, self._identities, self._addresses, self._policy, log)
+        self._servers: list[StreamServer] = []
+        for server in self._open_servers(config):
+            self._servers.append(server)
+            stack.callback(server.close)
+        stack.callback(self._identities.close)
+        own = {key.peer_id.hex() for key in keys}
+        self._known = [KnownPeers(config.state_dir, key.name, own, log) for key in keys]
+        stack.callback(self._save_peers)
+        stored = systemd.stored()
+        self._identities.handover.inherit(stored)
+        kept = Inherited(stored)
+        wanted = {
+            (address, port)
+            for at in config.listen
+            for address in (at.address, bound_ipv6(at))
+            for port in (at.port, at.probe_port)
+        }
+        for address, port in kept.close_rest(wanted):  # they may hold a port that we need
+            systemd.forget(address, port)
+        self._identities.start(keys, self._addresses.snapshot, kept)
+        self._addresses.follow(self._identities)
+        self._commands.listing.update()
+        self._monitor = Monitor(log)
+        self._watchdog = Watchdog(self._identities.workers)
+        stack.callback(self._watchdog.stop)
+        self._watchdog.start()
+
+    def _open_servers(self, config: Config) -> Iterator[StreamServer]:
+        commands = self._commands.table()
+        listener, handler = control.listen(config.control.socket), control.handler(commands)
+        yield StreamServer(self._selector, listener, handler, self._report)
+        try:
+            listener = control.listen(gateway.check_path(config), 0o666)
+        except OperatorError as error:
+            self._log.write(journal.STATE, f"history cannot check access tokens: {error}")
+        else:
+            handler = control.handler({"check": self._identities.check_access})
+            yield StreamServer(self._selector, listener, handler, self._report)
+        if config.metrics.listen:
+            listener = http_server.listen(config.metrics.listen)
+            handler = http_server.handler(commands, lambda: self._commands.health.stalled)
+            yield StreamServer(self._selector, listener, handler, self._report)
+
+    def _report(self, text: str) -> None:
+        self._log.write(journal.FAILED, text)
+
+    def _on_signal(self, number: signal.Signals) -> None:
+        if number == signal.SIGHUP:
+            with contextlib.suppress(OperatorError):  # reload() logs it
+                self._commands.reload({})
+        else:
+            self._stopping = number.name
+
+    def announce(self, files: tuple[str, ...]) -> None:
+        """Prints or logs the identities, then tells systemd that the node is ready."""
+        entries, config = self._identities.entries(), self._identities.config
+        http = read_status(config.http) if config.http.pages else None
+        if self._log.structured:
+            for entry in entries:
+                text = (
+                    f"{entry['name']}: {info.endpoints(entry)}, "
+                    f"probe port {entry['probePort']}, peerId {entry['peerId']}"
+                )
+                self._log.write(journal.IDENTITY, text, fields={"peer": entry["peerId"]})
+        elif not (http and config.private_network):
+            print("Bootstrap entries for applications:", info.text(entries), sep="\n", flush=True)
+        for worker in self._identities.workers:
+            if worker.ipv6_problem:
+                text = f"{worker.name}: serves IPv4 only: {worker.ipv6_problem}"
+                self._log.write(journal.ADDRESS, text, level=journal.Level.NOTICE)
+        what = "identity" if len(entries) == 1 else "identities"
+        took_s = time.monotonic() - self._started_s
+        origin = ", ".join(files) or "embedded defaults"
+        text = f"srpnode {__version__} serves {len(entries)} {what} after {took_s:.2f} s"
+        self._log.write(journal.READY, f"{text}, configuration: {origin}")
+        if http and not self._log.structured:
+            self._tidy()  # warnings come first, so that the address is the last line
+            print(f"\nStart page: {http['url']}/srp/", flush=True)
+        systemd.ready(self._identities.summary())
+
+    def serve(self) -> None:
+        """Serves until a signal, or until a loop has ended by itself."""
+        config = self._identities.config
+        self._plan_greetings()
+        save_s = min(SAVE_S, 2 * config.keep_alive)  # by then all live peers have answered a ping
+        tasks = {self._supervise: UPKEEP_S, self._tidy: STATUS_LINE_S, self._save: save_s}
+        due_s = dict.fromkeys(tasks, 0.0) | {self._save: time.monotonic() + save_s}
+        while not self._stopping:
+            for key, mask in self._selector.select(TURN_S):
+                key.data(mask)
+            for task, interval_s in tasks.items():
+                if time.monotonic() >= due_s[task]:
+                    due_s[task] = time.monotonic() + interval_s
+                    task()
+        systemd.stopping()
+        self._log.write(journal.STOP, f"stopping: {self._stopping}")
+
+    def _supervise(self) -> None:
+        """Reports problems, and adapts limits, filter and addresses."""
+        problem = self._watchdog.problem
+        if problem != self._commands.health.stalled:
+            self._commands.health.stalled = problem
+            level = Level.ERROR if problem else Level.NOTICE
+            self._log.write(journal.STUCK, problem or "all loops serve again", level=level)
+        for worker in self._identities.workers:
+            if not worker.loop.alive():
+                reason = worker.loop.failure or "unknown"
+                self._report(f"{worker.name}: the I/O loop failed: {reason}")
+                self._stopping, self.status = "an I/O loop failed", 1
+        self._monitor.look(self._identities.workers)
+        self._commands.parts.log_failures()
+        self._greet()
+        self._identities.adapt_filter()
+        try:
+            self._identities.federate()
+            self._addresses.follow(self._identities)
+            self._commands.purges.expire()
+            self._commands.listing.update()
+            if self._policy.update(self._identities.config, self._identities.traffic()):
+                self._identities.apply_policy(self._identities.config)
+        except OperatorError as error:
+            self._log.write(journal.STUCK, str(error))
+
+    def _tidy(self) -> None:
+        self._commands.health.log_changes(self._commands.status()["conditions"])
+        systemd.status(self._identities.summary())
+        for server in self._servers:
+            server.sweep()
+
+    def _save(self) -> None:
+        self._policy.volume.save()
+        self._save_peers()
+
+    def _save_peers(self) -> None:
+        most = self._identities.config.limits.saved_peers
+        # A start that failed has fewer workers.
+        for worker, known in zip(self._identities.workers, self._known, strict=False):
+            with contextlib.suppress(OperatorError):  # the watchdog reports it, the old file stays
+                known.write(worker.each_peer(), most)
+
+    def _plan_greetings(self) -> None:
+        config = self._identities.config
+        for worker, known in zip(self._identities.workers, self._known, strict=True):
+            number = known.read(config.limits.saved_peers, config.keep_alive / 2)
+            if number:
+                text = f"{worker.name}: pinging {number} saved peers"
+                self._log.write(journal.STATE, text, level=Level.INFO)
+
+    def _greet(self) -> None:
+        for worker, known in zip(self._identities.workers, self._known, strict=True):
+            for peer in known.take_due():
+                try:
+                    worker.greet(peer.address, peer.port)
+                except OperatorError as error:
+                    self._log.write(journal.STUCK, str(error))

@@ -1,0 +1,85 @@
+"""Keeps the cache from handing out events that history has removed."""
+
+import errno
+import time
+from collections.abc import Iterator
+from typing import Any
+
+from srpnode.config.applications import cluster_id, retention_s
+from srpnode.core import codec
+from srpnode.daemon.node.identities import Identities
+from srpnode.daemon.node.worker import Worker
+from srpnode.daemon.shared import journal
+from srpnode.daemon.shared.journal import Journal
+from srpnode.daemon.shared.units import amount
+from srpnode.daemon.state import cache_records
+from srpnode.daemon.state.cache_records import CacheRecord
+from srpnode.errors import OperatorError
+
+SWEEP_MAX_S = 60  # as often as history expires
+WALK_S = 5.0  # for the caches of all identities, because other commands wait
+AGE_MAX_S = 2**32 - 1
+
+
+class Purges:
+    """Its methods raise OperatorError."""
+
+    def __init__(self, identities: Identities, log: Journal) -> None:
+        self._identities = identities
+        self._log = log
+        self._swept_s: dict[str, float] = {}  # by cluster
+
+    def purge(self, request: dict[str, Any]) -> dict[str, Any]:
+        """The command by which `srpnode history purge` reports what it has removed."""
+        try:
+            cluster, size = bytes.fromhex(request["cluster"]), int(request["bytes"])
+            room = bytes.fromhex(request["room"]) if request["room"] else None
+            age_s = min(max(int(request["age_s"] or 0), 0), AGE_MAX_S)
+        except (KeyError, TypeError, ValueError, OverflowError):
+            raise OperatorError("purge needs cluster, room, age_s and bytes") from None
+        where = f"room {room.hex()}" if room else f"cluster {cluster.hex()[:16]}"
+        self._log.write(journal.REMOVED, f"purged {amount(size, 'B')} of the history of {where}")
+        problem, deadline_s = "", time.monotonic() + WALK_S
+        for worker in self._identities.workers if age_s < self._identities.config.cache.ttl else ():
+            records = self._find(worker, cluster, room, age_s, deadline_s)
+            try:
+                self._identities.handover.keep_purged(worker.name, records)
+            except OSError as error:
+                problem = str(error.strerror)
+            except OperatorError:
+                problem = "the cache changed meanwhile"
+        return {"packets": self._forget(cluster, room, age_s), "unsaved": problem}
+
+    def expire(self) -> None:
+        """Applies each retention that is shorter than the time in the cache."""
+        self._identities.handover.expire_purged()
+        config, now_s, swept_s = self._identities.config, time.monotonic(), {}
+        for application in config.application:
+            if 0 < (age_s := retention_s(application)) < config.cache.ttl:
+                cluster = cluster_id(application)
+                swept_s[cluster] = self._swept_s.get(cluster, 0)
+                if now_s - swept_s[cluster] >= min(age_s / 10, SWEEP_MAX_S):
+                    self._forget(bytes.fromhex(cluster), None, age_s)
+                    swept_s[cluster] = now_s
+        self._swept_s = swept_s
+
+    def _find(
+        self, worker: Worker, cluster: bytes, room: bytes | None, age_s: int, deadline_s: float
+    ) -> Iterator[CacheRecord]:
+        """The packets that core/forget.pxd is about to forget."""
+        now_s, ttl_s = cache_records.now_s(), self._identities.config.cache.ttl
+        for record in worker.each_cached():
+            if time.monotonic() > deadline_s:
+                raise OSError(errno.ETIMEDOUT, "the cache is too large to search")
+            if cluster in record.datagram:
+                packet = codec.decode(record.datagram)
+                arrived_s = record.expires_s - 1 - min(packet["ttl"] // 1000, ttl_s)
+                is_here = packet["cluster_id"] == cluster and room in (
+                    None,
+                    packet["subcluster_id"],
+                )
+                if is_here and (not age_s or arrived_s + age_s < now_s):
+                    yield record
+
+    def _forget(self, cluster: bytes, room: bytes | None, age_s: int) -> int:
+        return max(worker.forget(cluster, room, age_s) for worker in self._identities.workers)

@@ -1,0 +1,47 @@
+"""Logs whose access token was refused, and why. The claims are public; the key is never seen."""
+
+import time
+
+from srpnode.core import tokens
+from srpnode.daemon.shared import journal
+from srpnode.daemon.shared.journal import Journal
+
+REASONS = {
+    "token_missing": "it has no access token",
+    "token_invalid": "its token was not minted with the secret of one of this server's issuers",
+    "token_expired": "its token expired {} ago, by this server's clock",
+    "token_revoked": "its subject is revoked or blocked",
+    "subject_peers": "its subject has reached issuer.peers_per_subject",
+}
+UNPROVEN_LINES = 16  # a minute for each reason: anybody can cause these
+UNITS_S = {"days": 86_400, "hours": 3_600, "minutes": 60, "s": 1}
+
+
+def log_refusal(log: Journal, verdict: str, claims: str, address: str) -> bool:
+    """Returns False, and logs nothing, if the verdict is not about a token."""
+    if verdict not in REASONS:
+        return False
+    try:
+        issuer, name, expires_s = tokens.read_claims(claims)
+        subject = f"{issuer}:{name}"
+    except ValueError:
+        subject, expires_s = "", 0
+    is_proven = verdict not in ("token_missing", "token_invalid")
+    who = (
+        subject if is_proven else f"a client that claims to be {subject}" if subject else "a client"
+    )
+    where = log.addresses.show(address)
+    reason = REASONS[verdict].format(_describe(time.time() - expires_s))
+    source = subject if is_proven else hash(address) % UNPROVEN_LINES
+    log.write(
+        journal.TOKEN,
+        f"refused {who} at {where}: {reason}",
+        source=f"{verdict} {source}",
+        fields={"subject": subject, "address": where, "reason": verdict},
+    )
+    return True
+
+
+def _describe(age_s: float) -> str:
+    unit = next((name for name, size_s in UNITS_S.items() if age_s >= 2 * size_s), "s")
+    return f"{age_s / UNITS_S[unit]:.0f} {unit}"

@@ -1,0 +1,58 @@
+"""Reads from their status files what gateway and HTTP service have carried past the node."""
+
+import contextlib
+import json
+from typing import Any, NamedTuple
+
+from srpnode.config.schema import Config
+from srpnode.daemon.shared.gateway import FILE_MAX
+
+DAMAGE = (OSError, ValueError, KeyError, TypeError, AttributeError, OverflowError, RecursionError)
+
+
+class Reading(NamedTuple):
+    """The volume of one process."""
+
+    started_s: float  # tells it from its predecessor, which in a container has the same PID
+    total_bytes: int
+
+
+def read_volumes(config: Config) -> dict[str, Reading]:
+    readings = {}
+    for name, path in (("web", config.web.status_file), ("http", config.http.status_file)):
+        with contextlib.suppress(*DAMAGE):
+            started_s, total_bytes = _read(path)["volume"]
+            readings[name] = Reading(float(started_s), int(total_bytes))
+    return readings
+
+
+def read_usage(config: Config) -> dict[str, dict[str, int]]:
+    """The gateway's counters for each application."""
+    try:
+        rows = _read(config.web.status_file)["applications"]
+        keys = ("in_bytes", "out_bytes", "dropped")
+        return {name: {key: int(row.get(key, 0)) for key in keys} for name, row in rows.items()}
+    except DAMAGE:
+        return {}
+
+
+class GatewayUsage:
+    """Sums the gateway's counters over its restarts, so that the node's metrics never decrease."""
+
+    def __init__(self) -> None:
+        self._counters: dict[tuple[str, str], tuple[int, int]] = {}  # last reading, and sum
+
+    def add_to(self, usage: dict[str, dict[str, int]], config: Config) -> None:
+        """usage: that of one identity, by application"""
+        for name, row in read_usage(config).items():
+            for key, count in row.items() if name in usage else ():
+                last, total = self._counters.get((name, key), (0, 0))
+                self._counters[name, key] = count, total + count - (last if count >= last else 0)
+        for (name, key), (_, total) in self._counters.items():
+            if name in usage:
+                usage[name][key] += total
+
+
+def _read(path: str) -> Any:
+    with open(path, "rb") as file:
+        return json.loads(file.read(FILE_MAX))

@@ -1,0 +1,390 @@
+"""Runs one identity: its sockets, its core, and the loop with its thread."""
+
+import contextlib
+import ipaddress
+import os
+import socket
+import struct
+import time
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Any
+
+from srpnode.config.keys import entries
+from srpnode.config.schema import Access, Application, Config, Limits, advertised_port
+from srpnode.core import node
+from srpnode.core.gate import Gate
+from srpnode.core.node import Node
+from srpnode.daemon.commands import info
+from srpnode.daemon.node import federation
+from srpnode.daemon.node.applications import pack_settings, unpack_usage, usage_bytes
+from srpnode.daemon.node.kernel_filter import Counts, KernelFilter
+from srpnode.daemon.node.policy import prefix_rules
+from srpnode.daemon.shared import systemd
+from srpnode.daemon.shared.interfaces import Snapshot, advertised_ipv6, all_ipv6, bound_ipv6
+from srpnode.daemon.state import cache_records
+from srpnode.daemon.state.cache_records import CacheRecord
+from srpnode.daemon.state.identity import Identity
+from srpnode.errors import OperatorError
+from srpnode.net.clock import now_ns
+from srpnode.net.driver import Driver
+from srpnode.net.sockets import Inherited, open_twins
+
+COMMAND_TIMEOUT_S = 1.0
+CACHE_WALK_S = 10.0
+EVENT_BYTES = 65_536  # of events taken at once
+EXPORT_BYTES = 65_536  # of cached packets, likewise
+RETRY_S = 5.0  # between pings to configured peers, until one has told us our address
+NAT_UNKNOWN = 0
+FORGETTING = struct.Struct("32s32s4I")  # Question of core/forget.pxd
+
+
+@dataclass(frozen=True, slots=True)
+class Start:
+    """The settings that all identities of this process share at their start."""
+
+    config: Config
+    keys: list[Identity]
+    addresses: Snapshot
+    inherited: Inherited
+    policy: tuple[Limits, Access]
+    gate: Gate
+
+
+class Worker:
+    """One identity. Only the daemon's thread uses this class. start() starts the loop's thread."""
+
+    def __init__(self, start: Start, position: int) -> None:
+        """Binds the sockets, or takes inherited ones, and makes the core. Raises OperatorError."""
+        self.listen = start.config.listen[position]
+        self.key = start.keys[position]
+        self.name = self.listen.name
+        self.advertised = start.addresses.advertised(self.listen)
+        self.advertised_port = advertised_port(self.listen)
+        self.nat_type = info.NAT_UNRESTRICTED if self.listen.nat == "static" else NAT_UNKNOWN
+        self._only_address = ""
+        self._cache_max_bytes = start.config.cache.max_bytes
+        self._browsers = ipaddress.IPv4Network(start.config.web.network)
+        # Only these peers can see our public address. Other identities of this process cannot.
+        self._remotes: dict[str, federation.Endpoint] = {}  # by peer ID
+        self._contact: dict[str, tuple[str, float]] = {}  # by peer ID: state, and as of when
+        self._findings: dict[str, tuple[str, float]] = {}  # by peer ID: verdict, and since when
+        self.synced: set[str] = set()  # the remotes whose cache it has received
+        self.started_s = now_ns() / 1e9
+        self._keep_alive_s = start.config.keep_alive
+        self._next_question_s = 0.0
+        self._views: dict[str, tuple[str, float]] = {}  # peerId: our address, when it was told
+        main = start.inherited.open_udp(self.listen.address, self.listen.port)
+        probe = start.inherited.open_udp(self.listen.address, self.listen.probe_port)
+        self.ipv6_problem = ""  # why address6 = "auto" could not be bound
+        self._twins = self._open_ipv6(start.inherited, main, probe)
+        try:
+            self.node = self._make_node(start)
+        except MemoryError:
+            problem = "not enough memory for its tables; lower [limits] or [cache]"
+            raise OperatorError(f"listen {self.name}: {problem}") from None
+        self._applications = start.config.application
+        self.node.run_command(node.APPLICATIONS, bytearray(pack_settings(self._applications)))
+        self._addresses = start.addresses
+        self._gate, self._own = start.gate, self._own_addresses(start.gate)
+        self.node.run_command(node.GATE, bytearray(self._gate.pack(self._own, self.listen.port)))
+        self.filter = KernelFilter(main, probe, *self._twins)
+        self.loop = Driver(self.node, main, probe, ipv6=self._twins)
+        for sock in (main, probe, *self._twins):
+            systemd.store(sock)
+
+    def _open_ipv6(self, inherited: Inherited, *sockets: socket.socket) -> list[socket.socket]:
+        """The IPv6 sockets. Only an explicit address6 makes their failure an OperatorError."""
+        address = bound_ipv6(self.listen)
+        try:
+            return open_twins(address, sockets, inherited.open_udp) if address else []
+        except OperatorError as error:
+            if self.listen.address6 != "auto":
+                raise
+            self.ipv6_problem = str(error)
+            return []
+
+    def _make_node(self, start: Start) -> Node:
+        config, (limits, access) = start.config, start.policy
+        known = []
+        if self.listen.nat == "static":
+            known = [
+                (_number(start.addresses.for_siblings(listen)), listen.port, key.peer_id.hex())
+                for listen, key in zip(config.listen, start.keys, strict=True)
+                if key is not self.key
+            ]
+        return Node(
+            peer_id=self.key.peer_id,
+            seed=os.urandom(32),
+            address=_number(self.advertised),
+            port=self.advertised_port,
+            probe_port=self.listen.probe_port,
+            nat_type=self.nat_type,
+            keep_alive=config.keep_alive,
+            mono_us=now_ns() // 1000,
+            wall_ms=time.time_ns() // 1_000_000,
+            indexed_peers=[(address, port, bytes.fromhex(name)) for address, port, name in known],
+            cache_max_bytes=config.cache.max_bytes,
+            spare_peers=federation.capacity(config),
+            has_gate=1,
+            cache_ttl=config.cache.ttl,
+            rules=_pack_rules(access, self._browsers),
+            browsers=(int(self._browsers.network_address), int(self._browsers.netmask)),
+            **_core_limits(limits),
+        )
+
+    def start(self) -> None:
+        """Starts the loop's thread."""
+        self.loop.start(f"srp-{self.name}")
+
+    def stop(self, timeout_s: float) -> None:
+        """Ends the loop's thread. Returns after the timeout in any case."""
+        self.loop.stop(timeout_s)
+
+    def check(self, timeout_s: float) -> None:
+        """Sends the loop a datagram. Raises OperatorError if it handles none within the timeout."""
+        if not self.loop.serves(timeout_s):
+            raise OperatorError(
+                f"{self.name}: port {self.listen.port} received neither its self-test nor any "
+                f"datagram in {timeout_s:g} s; does a firewall drop loopback traffic?"
+            )
+
+    def check_garbage(self) -> bool:
+        """Returns whether the kernel should drop garbage from now on. For a call each second."""
+        counters, udp = self.node.counters(), self.loop.counters()
+        garbage = counters["drop_magic"] + counters["drop_short"]
+        return self.filter.update(Counts(udp["in_datagrams"], garbage, udp["in_kernel_drops"]))
+
+    def apply(self, policy: tuple[Limits, Access]) -> None:
+        """Gives the running core other limits and rules. Raises OperatorError."""
+        limits, access = policy
+        self._ask(node.LIMITS, node.pack_limits(**_core_limits(limits, restart=False)))
+        self._ask(node.RULES, _pack_rules(access, self._browsers))
+
+    def set_gate(self, gate: Gate) -> None:
+        """Applies access settings; a change visits every peer. Raises OperatorError."""
+        own = self._own_addresses(gate)
+        if (gate, own) != (self._gate, self._own):
+            self._ask(node.GATE, gate.pack(own, self.listen.port))
+            self._gate, self._own, self._next_question_s = gate, own, 0.0
+
+    def _own_addresses(self, gate: Gate) -> list[str]:
+        """Where others may reach this identity. A proof for any other address was passed on."""
+        if not gate.issuers and not gate.secrets:
+            return []
+        chosen = self.advertised, self.listen.address, advertised_ipv6(self.listen)
+        local = (item.address for item in self._addresses.addresses)
+        return [*filter(None, dict.fromkeys((*chosen, *local, *all_ipv6())))]
+
+    def finding(self, peer_id: str) -> str:
+        """The mistake that the pongs of a remote identity reveal, or ""."""
+        verdict, since_s = self._findings.get(peer_id, ("", 0.0))
+        if verdict == "unlisted":  # normal until it has validated us, and for a node behind a NAT
+            is_confirmed = self._contact[peer_id][1] - since_s > RETRY_S
+            return verdict if is_confirmed and self.listen.nat == "static" else ""
+        return "" if verdict == "admitted" else verdict
+
+    def set_remotes(self, wanted: dict[str, federation.Endpoint]) -> None:
+        """Makes these identities of other nodes the core's indexed peers. Raises OperatorError."""
+        for peer_id, at in self._remotes.items() - wanted.items():
+            self._ask(node.REMOVE_BOOTSTRAP, node.pack_bootstrap(*at, bytes.fromhex(peer_id)))
+            del self._remotes[peer_id], self._contact[peer_id]
+            self._views.pop(peer_id, None)
+            self._findings.pop(peer_id, None)
+            self.synced.discard(peer_id)
+        for peer_id, at in wanted.items() - self._remotes.items():
+            self._ask(node.ADD_BOOTSTRAP, node.pack_bootstrap(*at, bytes.fromhex(peer_id)))
+            self._remotes[peer_id] = at
+            self._contact[peer_id] = "connecting", time.monotonic()
+            self._next_question_s = 0.0
+
+    def contact(self, peer_id: str) -> str:
+        """Whether a remote identity responds to the core: connecting, up or silent."""
+        state, since_s = self._contact.get(peer_id, ("connecting", time.monotonic()))
+        is_recent = time.monotonic() - since_s < max(4 * self._keep_alive_s, RETRY_S)
+        return state if is_recent else "silent"
+
+    def set_applications(self, applications: list[Application]) -> None:
+        """Applies [[application]]; a change visits every cached packet. Raises OperatorError."""
+        if applications != self._applications:
+            self._ask(node.APPLICATIONS, pack_settings(applications), timeout_s=CACHE_WALK_S)
+            self._applications = applications
+
+    def forget(self, cluster: bytes, room: bytes | None, age_s: float) -> int:
+        """Takes the packets of a cluster or room that are this old out of the cache.
+
+        Returns their number. Asks in steps, like each_peer(). Raises OperatorError.
+        """
+        question = FORGETTING.pack(cluster, room or b"", room is not None, int(age_s), 0, 0)
+        more = 1
+        while more:
+            more, question = self._ask(node.FORGET, question)
+        return int(FORGETTING.unpack(question)[-1])
+
+    def each_cached(self) -> Iterator[CacheRecord]:
+        """Asks in steps. Raises OperatorError, also if the last packet of a step is evicted."""
+        size, answer = self._ask(node.EXPORT_CACHE, size=EXPORT_BYTES)
+        while size:
+            yield from cache_records.unpack(answer[:size])
+            size, answer = self._ask(node.EXPORT_CACHE, answer)
+
+    def views(self) -> dict[str, str]:
+        """Our address as configured peers see it, by peerId."""
+        oldest_s = time.monotonic() - 4 * self._keep_alive_s
+        return {
+            peer_id: seen for peer_id, (seen, told_s) in self._views.items() if told_s > oldest_s
+        }
+
+    def follow(self, addresses: Snapshot) -> bool:
+        """Uses new addresses of the machine. Returns whether the advertised address has changed.
+
+        Raises OperatorError.
+        """
+        self._addresses = addresses
+        self.set_gate(self._gate)
+        seen = set(self.views().values())
+        address = addresses.advertised(self.listen, min(seen) if len(seen) == 1 else "")
+        only = addresses.only(address)
+        if only != self._only_address:
+            try:
+                self.loop.set_only_address(_number(only or "0.0.0.0"), COMMAND_TIMEOUT_S)
+            except (TimeoutError, RuntimeError, OSError) as error:
+                raise OperatorError(
+                    f"{self.name}: the I/O loop does not respond: {error}"
+                ) from None
+            self._only_address = only
+        if time.monotonic() >= self._next_question_s:
+            is_settled = seen and all(name == "admitted" for name, _ in self._findings.values())
+            pause_s = self._keep_alive_s if is_settled else RETRY_S
+            self._next_question_s = time.monotonic() + pause_s
+            for endpoint in self._remotes.values():
+                self.greet(*endpoint)
+        if (port := advertised_port(self.listen)) != self.advertised_port:
+            self._ask(node.ADDRESS, node.pack_endpoint(address, port))
+            self.advertised_port = port
+        if address == self.advertised:
+            return False
+        self._ask(node.ADDRESS, node.pack_address(address))
+        self.advertised = address
+        return True
+
+    def reflect(self) -> None:
+        """Has the core find out its NAT and address again. Raises OperatorError."""
+        self._views.clear()
+        self._next_question_s = 0.0
+        if self.listen.nat == "auto":
+            self._ask(node.REFLECT)
+
+    def events(self) -> Iterator[dict[str, Any]]:
+        """Events of the core since the last call, oldest first. Raises OperatorError."""
+        size, answer = self._ask(node.EVENTS, size=EVENT_BYTES)
+        for kind, *record in node.unpack_events(answer[:size]):
+            if kind == "ready":
+                self.nat_type = record[0]
+                yield {"event": "nat", "natType": self.nat_type}
+            elif kind == "node":  # for applications; contact() covers nodes of any NAT setting
+                continue
+            elif kind == "verdict":
+                self._note_finding(record[0].hex(), record[1])
+            elif record[0]["event"] != "seen":
+                if record[0]["event"] == "synced" and record[0]["peerId"] in self._remotes:
+                    self.synced.add(record[0]["peerId"])
+                yield record[0]
+            elif record[0]["peerId"] in self._remotes:
+                self._contact[record[0]["peerId"]] = "up", time.monotonic()
+                if ":" not in record[0]["address"]:
+                    self._views[record[0]["peerId"]] = record[0]["address"], time.monotonic()
+
+    def _note_finding(self, peer_id: str, verdict: str) -> None:
+        if peer_id in self._remotes:
+            self._findings[peer_id] = verdict, time.monotonic()
+            self._next_question_s = min(self._next_question_s, time.monotonic() + RETRY_S)
+            if verdict in ("wrong_secret", "wrong_address") and self._gate.requires_secret:
+                self._contact[peer_id] = "silent", time.monotonic()
+
+    def greet(self, address: str, port: int) -> None:
+        """Has the core ping an endpoint, which validates it. Raises OperatorError."""
+        self._ask(node.GREET, node.pack_endpoint(address, port))
+
+    def each_peer(self) -> Iterator[dict[str, Any]]:
+        """All known peers. Asks for a few at a time, so that the core can handle datagrams between.
+
+        Raises OperatorError.
+        """
+        question = bytes(node.PEERS_BYTES)
+        more = 1
+        while more:
+            more, question = self._ask(node.PEERS, question)
+            for row in node.unpack_peers(question):
+                yield {"identity": self.name, **row, "browser": self._is_browser(row["address"])}
+
+    def _is_browser(self, address: str) -> bool:
+        """Whether the gateway for browsers has a session at this address."""
+        return address.startswith("127.") and ipaddress.IPv4Address(address) in self._browsers
+
+    def entry(self) -> dict[str, Any]:
+        """This identity as an application lists it."""
+        nat_type = self.nat_type or info.NAT_UNRESTRICTED
+        return info.entry(
+            self.listen, self.advertised, self.key.peer_id, nat_type, bool(self._twins)
+        )
+
+    def status(self) -> dict[str, Any]:
+        """Everything counted so far. A loop that does not answer still shows its counters."""
+        gauges: dict[str, Any] = {}
+        usage = {}
+        with contextlib.suppress(OperatorError):
+            gauges = node.unpack_gauges(self._ask(node.GAUGES, size=node.GAUGES_BYTES)[1])
+            gauges["cache_max_bytes"] = self._cache_max_bytes
+            if self._applications:
+                _, rows = self._ask(node.USAGE, size=usage_bytes(self._applications))
+                usage = unpack_usage(self._applications, rows)
+        return {
+            **self.entry(),
+            "natType": self.nat_type,
+            "summary": gauges.pop("summary", ""),
+            "counters": self.node.counters(),
+            "gauges": gauges,
+            "applications": usage,
+            "udp": self.loop.counters(),
+            "handling_us": self.loop.handling_times(),
+            "features": self.loop.features(),
+            "filter": self.filter.state,
+        }
+
+    def _ask(
+        self, kind: int, data: bytes = b"", size: int = 0, timeout_s: float = COMMAND_TIMEOUT_S
+    ) -> tuple[int, bytes]:
+        """The result and answer of a command to the core. Raises OperatorError."""
+        try:
+            result, answer = self.loop.command(kind, data, size, timeout_s)
+        except (TimeoutError, RuntimeError, BlockingIOError) as error:
+            raise OperatorError(f"{self.name}: the I/O loop does not respond: {error}") from None
+        if result < 0:
+            raise OperatorError(f"{self.name}: command {kind} refused: {os.strerror(-result)}")
+        return result, answer
+
+
+def _number(address: str) -> int:
+    return int(ipaddress.IPv4Address(address))
+
+
+def _core_limits(table: Limits, *, restart: bool = True) -> dict[str, Any]:
+    """The limits of the core by name. Without `restart`, only those that may change later."""
+    return {
+        entry.name: getattr(table, entry.name)
+        for entry in entries(Limits)
+        if entry.known and entry.known.core and (restart or not entry.known.restart)
+    }
+
+
+def _pack_rules(access: Access, browsers: ipaddress.IPv4Network) -> bytes:
+    """[access] for the core. It allows all browsers, because the gateway checks them."""
+    networks = [*prefix_rules(access), *([(browsers, True)] if access.allow_prefixes else [])]
+    return node.pack_rules(
+        prefixes=[(str(net.network_address), net.prefixlen, allow) for net, allow in networks],
+        default_allow=not access.allow_prefixes,
+        clusters=[bytes.fromhex(cluster) for cluster in access.allow_clusters],
+        denied=[bytes.fromhex(cluster) for cluster in access.deny_clusters],
+        clusters_allow=bool(access.allow_clusters),
+    )

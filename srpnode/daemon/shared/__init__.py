@@ -1,0 +1,1 @@
+"""What node, gateway and HTTP service all use, and the files that they exchange."""

@@ -1,0 +1,45 @@
+"""What gateway and HTTP service enforce for the node. The access file (gateway.py) carries it."""
+
+import json
+from typing import NamedTuple
+
+from srpnode.config.applications import cluster_id, effective_access
+from srpnode.config.schema import Config
+from srpnode.daemon.shared.gateway import FILE_MAX, access_path
+
+
+class Terms(NamedTuple):
+    """The keys of the access file besides its prefix rules."""
+
+    tokens: str  # off, optional or required
+    bytes_per_second: int  # 0: unlimited
+    applications: dict[str, tuple[str, int]]  # cluster ID and bytes per second, by name
+    deny_clusters: list[str]
+    guarded_quota_bytes: int  # the quota, if refused clients must not use it up; else 0
+    is_exhausted: bool = False  # the quota refuses everybody
+    revoked: str = ""  # Gate.pack_revoked(), in hexadecimal
+    stamp: object = None  # changes with issuers and revocations
+
+
+def configured_terms(config: Config) -> Terms:
+    """The terms without blocks, revocations and the volume used."""
+    refuses = config.access.require_token or effective_access(config).allow_clusters
+    is_guarded = refuses and config.limits.volume_action != "warn"
+    return Terms(
+        "required" if config.access.require_token else "optional" if config.issuer else "off",
+        config.limits.bandwidth_out_bytes_per_second,
+        {each.name: (cluster_id(each), each.bytes_per_second) for each in config.application},
+        config.access.deny_clusters,
+        config.limits.volume_bytes_per_month if is_guarded else 0,
+    )
+
+
+def read_terms(config: Config) -> Terms:
+    """The published terms; the configuration supplies what an earlier release does not publish.
+
+    Raises OSError, ValueError or TypeError.
+    """
+    with open(access_path(config), "rb") as file:
+        content = json.loads(file.read(FILE_MAX))
+    published = {key: content[key] for key in Terms._fields if key in content}
+    return configured_terms(config)._replace(**published)

@@ -1,0 +1,109 @@
+"""Addresses of this machine, and which one to advertise."""
+
+import contextlib
+import ipaddress
+import socket
+from dataclasses import dataclass
+
+from srpnode.config.schema import Listen, advertised_port
+from srpnode.daemon.shared import own_names
+from srpnode.net.netlink import OUTSIDE6, Address, read_addresses, source_towards
+
+IPV6_ADDR_PREFERENCES, IPV6_PREFER_SRC_PUBLIC = 72, 2  # a stable address, not a temporary one
+LOOPBACK = "127.0.0.1"
+OUTSIDE = "1.1.1.1"  # to look up the route to the Internet; nothing is sent there
+GLOBAL6 = ipaddress.IPv6Network("2000::/3")
+PRIVATE = [
+    ipaddress.IPv4Network(text)
+    for text in (
+        *("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10"),
+        *("127.0.0.0/8", "169.254.0.0/16", "0.0.0.0/8"),
+    )
+]
+
+
+@dataclass(frozen=True, slots=True)
+class Snapshot:
+    """The machine's addresses, and the source address of the default route ("" without one)."""
+
+    addresses: tuple[Address, ...]
+    outside: str
+
+    def only(self, advertised: str) -> str:
+        """The only address besides 127.0.0.1; "" when there may be several.
+
+        An advertised address that no interface has can still be local, through a `local` route.
+        """
+        others = {item.address for item in self.addresses} - {LOOPBACK}
+        if len(others) > 1 or not self.addresses or advertised not in {*others, LOOPBACK}:
+            return ""
+        return others.pop() if others else LOOPBACK
+
+    def advertised(self, listen: Listen, seen: str = "") -> str:
+        """The address to advertise for one [[listen]].
+
+        `seen` is our address as other peers see it. It is used if our own address is private, as
+        behind a 1:1 NAT.
+        """
+        if address := own_names.resolve(listen.advertise.partition(":")[0]):
+            return address
+        own = self._own(listen)
+        return seen if seen and is_private(own) and not is_private(seen) else own
+
+    def for_siblings(self, listen: Listen) -> str:
+        """The address at which the other identities of this process reach `listen.port`."""
+        may_move = own_names.is_name(listen.advertise.partition(":")[0])
+        if may_move or advertised_port(listen) != listen.port:
+            return self._own(listen)
+        return self.advertised(listen)
+
+    def _own(self, listen: Listen) -> str:
+        """The bound address, else the source address of the default route, else any that is up."""
+        if listen.address != "0.0.0.0":
+            return listen.address
+        usable = (item.address for item in self.addresses if item.up and item.address != LOOPBACK)
+        return self.outside or next(usable, LOOPBACK)
+
+
+def bound_ipv6(listen: Listen) -> str:
+    """The IPv6 address that an identity binds, or ""."""
+    if listen.address6 != "auto":
+        return listen.address6
+    return "::" if listen.address == "0.0.0.0" else ""
+
+
+def advertised_ipv6(listen: Listen) -> str:
+    """The IPv6 address at which clients reach an identity, or ""."""
+    bound = bound_ipv6(listen)
+    if bound and (address := own_names.resolve(listen.advertise6, socket.AF_INET6)):
+        return address
+    return public_ipv6() if bound == "::" else bound
+
+
+def public_ipv6() -> str:
+    """The source address of the IPv6 default route if it is a global one, else ""."""
+    with contextlib.suppress(OSError), socket.socket(socket.AF_INET6, socket.SOCK_DGRAM) as probe:
+        probe.setsockopt(socket.IPPROTO_IPV6, IPV6_ADDR_PREFERENCES, IPV6_PREFER_SRC_PUBLIC)
+        probe.connect((OUTSIDE6, 9))  # a route lookup
+        address = str(probe.getsockname()[0])
+        if ipaddress.IPv6Address(address) in GLOBAL6:
+            return address
+    return ""
+
+
+def all_ipv6() -> list[str]:
+    """The IPv6 addresses of this machine, without link-local ones."""
+    with contextlib.suppress(OSError), open("/proc/self/net/if_inet6") as file:
+        found = [ipaddress.IPv6Address(int(line.split()[0], 16)) for line in file]
+        return [str(address) for address in found if not address.is_link_local]
+    return []
+
+
+def is_private(address: str) -> bool:
+    """Whether the Internet has no route to that address."""
+    return any(ipaddress.ip_address(address) in network for network in PRIVATE)
+
+
+def snapshot() -> Snapshot:
+    """The present addresses of this machine."""
+    return Snapshot(read_addresses(), source_towards(OUTSIDE))

@@ -1,0 +1,1 @@
+"""What the node keeps over a restart: keys, blocks, known peers, traffic and caches."""

@@ -1,0 +1,94 @@
+"""Counts the traffic of the calendar month (UTC) over restarts, and compares it with the quota."""
+
+import contextlib
+import os
+import time
+
+from srpnode.config.schema import Limits
+from srpnode.daemon.node.web_traffic import Reading
+from srpnode.daemon.shared import journal
+from srpnode.daemon.shared.journal import Journal
+from srpnode.daemon.state.state_files import StateFile
+
+# For each identity. This is enough to answer pings, so that peers find other nodes.
+THROTTLED_BYTES_PER_SECOND = 16_384
+HEADER_BYTES = 28  # IPv4 and UDP, as in core/volume.pxd
+
+
+class Volume:
+    """Bytes that node, gateway and HTTP service received and sent this month."""
+
+    def __init__(self, state_dir: str, log: Journal) -> None:
+        self._file = StateFile(os.path.join(state_dir, "volume.json"), "volume", log)
+        self._log = log
+        self.month = _month()
+        self.used = 0
+        self._seen = 0
+        self._readings: dict[str, Reading] = {}  # saved, because those processes may outlive us
+        self._warned = False
+        self.exceeded = False
+        saved = self._file.read()
+        match saved:
+            case {"month": str(month), "used": int(used)} if used >= 0:
+                self.used = used if month == self.month else 0
+                with contextlib.suppress(TypeError, ValueError, AttributeError):
+                    for name, (started_s, total) in saved.get("readings", {}).items():
+                        self._readings[name] = Reading(float(started_s), int(total))
+            case None:
+                pass
+            case _:
+                self._file.put_aside()
+
+    def add_reading(self, process: str, reading: Reading) -> None:
+        """Adds what another process has carried since its last reading."""
+        last = self._readings.get(process)
+        counted = last.total_bytes if last and last.started_s == reading.started_s else 0
+        if reading.total_bytes > counted:
+            self.used += reading.total_bytes - counted
+            self._readings[process] = reading
+
+    def update(self, total: int, limits: Limits) -> bool:
+        """Adds the traffic since the last call. `total` is that since the start of this process.
+
+        Returns whether `exceeded` has changed.
+        """
+        month = _month()
+        if month != self.month:
+            self.month, self.used, self._warned = month, 0, False
+        self.used += max(total - self._seen, 0)
+        self._seen = max(total, self._seen)
+        quota = limits.volume_bytes_per_month
+        percent = 100 * self.used / quota if quota else 0.0
+        if not quota or percent < limits.volume_warn_percent:
+            self._warned = False
+        elif not self._warned:
+            self._warned = True
+            text = f"{percent:.0f} % of this month's {quota} bytes are used"
+            self._log.write(journal.VOLUME, text)
+        exceeded = percent >= 100
+        if exceeded == self.exceeded:
+            return False
+        self.exceeded = exceeded
+        if exceeded:
+            text = f"this month's {quota} bytes are used up: {limits.volume_action}"
+            self._log.write(journal.VOLUME, text, level=journal.Level.ERROR)
+        return True
+
+    @property
+    def is_unsaved(self) -> bool:
+        """Whether the last save() failed."""
+        return self._file.failed
+
+    def save(self) -> None:
+        """Writes the sum to the state directory."""
+        self._file.write({"month": self.month, "used": self.used, "readings": self._readings})
+
+
+def volume_of(counters: dict[str, int]) -> int:
+    """The bytes that a core has added to the volume."""
+    headers = HEADER_BYTES * (counters["in_datagrams"] + counters["out_datagrams"])
+    return counters["in_bytes"] + counters["out_bytes"] + headers - counters["exempt_bytes"]
+
+
+def _month() -> str:
+    return time.strftime("%Y-%m", time.gmtime(time.time()))
