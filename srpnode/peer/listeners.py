@@ -30,7 +30,7 @@ RETRY_S, RETRY_MAX_S = 1.0, 30.0  # of a failed callback in an ordered room
 NAMES_MIN = 64  # event names before those of discarded iterators are removed
 OWN_EVENTS = (
     *("#ready", "#offline", "#error", "#undelivered", "#join", "#leave", "#path", "#message"),
-    *("#stream", "#history", "#synced", "#unsynced", "#gap"),
+    *("#stream", "#history", "#synced", "#unsynced", "#gap", "#warning"),
 )
 
 Callback = Callable[[Any], Awaitable[Any] | object]

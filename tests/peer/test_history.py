@@ -256,10 +256,10 @@ async def test_a_writer_is_told_what_a_member_without_history_misses(join):
 @asynchronous
 async def test_without_gossip_a_writer_is_told_of_a_member_without_history(join):
     async with join(history=False), join() as room:
-        errors = collect(room, "#error")
+        warnings = collect(room, "#warning")
         await eventually(lambda: room.peers, "#join")
         await write(room, numbers(3))
-        assert [error.code for error in errors] == ["member_without_log"]
+        assert [error.code for error in warnings] == ["member_without_log"]
 
 
 @asynchronous

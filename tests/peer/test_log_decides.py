@@ -172,6 +172,7 @@ async def test_events_that_bypass_the_log_are_reported(world, ordered):
     world.loss = 0
     room, current = await world.join(ordered=ordered), await world.join()
     older, errors = await world.join(options={"history": False}), collect(room, "#error")
+    warnings = collect(room, "#warning")
     collect(room, "news")
     await room.once("#synced")
 
@@ -179,7 +180,7 @@ async def test_events_that_bypass_the_log_are_reported(world, ordered):
     await write(older, numbers(3))
     await asyncio.sleep(300)
 
-    assert [error.code for error in errors] == ["bypassed"]
+    assert ([error.code for error in warnings], errors) == (["bypassed"], [])
     assert room.net.counters()["history_bypassed"] == 3
     assert world.service.status()["events"]["bypassed"] == 6  # both members report them
 

@@ -256,7 +256,8 @@ const subclusterEvents = {
     subcluster.noteSynced(synced)
   },
   gap: subcluster => subcluster.handOut('#gap', subcluster),
-  error: (subcluster, { error }) => subcluster.noteError(toError(error))
+  error: (subcluster, { error }) => subcluster.noteError(toError(error)),
+  warning: (subcluster, { error }) => subcluster.noteWarning(toError(error))
 }
 
 /** With a state, the host page waits until our listeners have finished a published event. */

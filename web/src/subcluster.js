@@ -195,8 +195,8 @@ export class Peer extends Emitter {
 }
 
 /**
- * @typedef {Record<'#synced' | '#gap', Subcluster> & {'#history': boolean, '#error': Error}}
- *   LogEvents
+ * @typedef {Record<'#synced' | '#gap', Subcluster> & Record<'#error' | '#warning', Error> &
+ *   {'#history': boolean}} LogEvents
  */
 
 /**
@@ -507,6 +507,16 @@ export class Subcluster extends Emitter {
   noteProblem(error) {
     this.handOut('#error', error)
     if (!this.hasListener('#error')) warnOnce(error.message)
+  }
+
+  /**
+   * Reports a problem that leaves the room working.
+   * @param {Error} error
+   * @internal
+   */
+  noteWarning(error) {
+    this.handOut('#warning', error)
+    if (this.isClosed || !this.hasListener('#warning')) warnOnce(error.message)
   }
 
   /** @internal */

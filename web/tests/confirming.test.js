@@ -18,7 +18,9 @@ async function start({ gossip = false, hasUrl = true } = {}) {
   await lab.pass(2000)
   const errors = []
   writer.room.on('#error', ({ code }) => errors.push(code))
-  return { lab, service, writer, member, errors }
+  const warnings = []
+  writer.room.on('#warning', ({ code }) => warnings.push(code))
+  return { lab, service, writer, member, errors, warnings }
 }
 
 test('missing history is an outage, also after a restart, and its return is noticed', async () => {
@@ -111,23 +113,23 @@ test('flush() does not wait for gossip if all members read history', async () =>
 })
 
 test('with gossip off, the writer is told once of a member without history', async () => {
-  const { lab, writer, errors } = await start({ hasUrl: false })
+  const { lab, writer, errors, warnings } = await start({ hasUrl: false })
 
   for (const text of numbers(3)) await lab.wait(writer.room.emit('news', text))
 
-  assert.deepEqual(errors, ['member_without_log'])
+  assert.deepEqual([warnings, errors], [['member_without_log'], []])
 })
 
 for (const hasUrl of [false, true]) {
   test(`members and operator learn of events that bypass the log: URL ${hasUrl}`, async () => {
-    const { lab, service, writer, member, errors } = await start({ gossip: true, hasUrl })
+    const { lab, service, writer, member, warnings } = await start({ gossip: true, hasUrl })
 
     for (const text of numbers(3)) await lab.wait(member.room.emit('news', text))
     await lab.pass(40_000)
 
     const reported = service.requests.reduce((sum, { bypassed = 0 }) => sum + bypassed, 0)
     assert.deepEqual(writer.heard, numbers(3))
-    assert.deepEqual([errors, reported], hasUrl ? [[], 0] : [['bypassed'], 3])
+    assert.deepEqual([warnings, reported], hasUrl ? [[], 0] : [['bypassed'], 3])
   })
 }
 

@@ -131,5 +131,5 @@ class Preview:
             f"{len(overdue)} event(s) came by gossip and are not in history, so absent members "
             "and ordered readers miss them. Upgrade their writer, and give it the server's URL"
         )
-        self._log.report(self._room, HistoryError(text, "bypassed"))
+        self._log.warn(self._room, HistoryError(text, "bypassed"))
         return monotonic()

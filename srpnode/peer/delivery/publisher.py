@@ -398,7 +398,7 @@ class Publisher:
                     f"{member} does not read history, so it misses the published events: upgrade "
                     "it and give it the server's URL, or set `gossip = true` on the server"
                 )
-                self._log.report(room, HistoryError(text, "member_without_log"))
+                self._log.warn(room, HistoryError(text, "member_without_log"))
 
     def _fail(self, entry: Entry, reason: str, error: NetworkError | None = None) -> None:
         if entry in self._awaited:

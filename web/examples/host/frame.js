@@ -191,6 +191,7 @@ class Session {
     subcluster.on('#history', tellLog).on('#synced', tellLog).on('#unsynced', tellLog)
     subcluster.on('#gap', () => tell('gap'))
     subcluster.on('#error', error => tell('error', { error: describe(error) }))
+    subcluster.on('#warning', error => tell('warning', { error: describe(error) }))
     tell('history', {
       hasHistory: subcluster.hasHistory,
       messages: subcluster.history().map(describeMessage)

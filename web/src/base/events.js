@@ -13,7 +13,8 @@ import { warnOnce } from './warn.js'
 const IDLE_NAMES_MAX = 1024 // without a listener; history() and #message still show them
 const OWN_EVENTS = [
   ...['#ready', '#offline', '#error', '#undelivered', '#join', '#leave', '#path', '#message'],
-  ...['#stream', '#history', '#synced', '#unsynced', '#gap', '#closed', '#direct', '#application']
+  ...['#stream', '#history', '#synced', '#unsynced', '#gap', '#closed', '#direct', '#application'],
+  '#warning'
 ]
 const INTERNAL_EVENTS = ['#cached', '#kept', '#session']
 
@@ -37,6 +38,8 @@ export class Message extends Uint8Array {
   /** @type {Uint8Array | null} packetId of the event that this one replies to */
   parent = null
   cursor = '' // its place in the room's log, if it came from there
+  /** @type {Uint8Array} 32 bytes that identify the event, also if a member replays it */
+  id = new Uint8Array()
   /** @internal @type {import('../wire/packing.js').Trace | null} */
   trace = null
 

@@ -29,7 +29,7 @@ const PAGED_MAX = 32_768
 /**
  * @typedef {import('./courier.js').Audience & Pick<import('../subcluster.js').Subcluster,
  *   'ordered' | 'synced' | 'kept' | 'listWithoutLog' | 'noteHistory' | 'noteSynced' | 'noteError' |
- *   'noteProblem'>} Audience
+ *   'noteProblem' | 'noteWarning'>} Audience
  */
 
 /**
@@ -206,7 +206,7 @@ export class RoomReader {
       this.toldOf.add(peer)
       const problem = 'a member does not read history, and misses the events of this room'
       const remedy = "give it the server's URL, or set `gossip = true` on the server"
-      this.room.noteProblem(new HistoryError(`${problem}: ${remedy}`, 'member_without_log'))
+      this.room.noteWarning(new HistoryError(`${problem}: ${remedy}`, 'member_without_log'))
     }
   }
 

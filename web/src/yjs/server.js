@@ -9,7 +9,7 @@ import { mayEdit } from './viewer.js'
 
 const UNREPORTED_MS = 3000 // older nodes and host pages do not report the end of their cache
 const RETRY_MS = 5000
-const HARMLESS = ['bypassed', 'member_without_log']
+const HARMLESS = ['bypassed', 'member_without_log'] // host pages of 0.4.0 pass them as #error
 
 const skipped = () =>
   new PathMtuError("part of the document does not arrive from the node: check the path's MTU")

@@ -120,11 +120,20 @@ class LogClient:
             logging.getLogger("srpnode").warning(text, *values)
 
     def report(self, room: Room, error: HistoryError, warning: str = "%s") -> None:
-        """Causes #error, or else one warning for each code."""
-        if not room.listeners.has_listener("#error") and error.code not in self._warnings:
+        """The room cannot be read. Causes #error, or else one log line for each code."""
+        self._hand_out(room, "#error", error, warning)
+
+    def warn(self, room: Room | None, error: HistoryError) -> None:
+        """The room goes on working. Causes #warning, or else one log line for each code."""
+        self._hand_out(room, "#warning", error, "%s")
+
+    def _hand_out(self, room: Room | None, event: str, error: HistoryError, line: str) -> None:
+        is_heard = room is not None and room.listeners.has_listener(event)
+        if not is_heard and error.code not in self._warnings:
             self._warnings.add(error.code)
-            logging.getLogger("srpnode").warning(warning, error)
-        room.listeners.hand_out("#error", error)
+            logging.getLogger("srpnode").warning(line, error)
+        if room:
+            room.listeners.hand_out(event, error)
 
     async def connected(self) -> Connection:
         while not self.connection:

@@ -12,7 +12,7 @@ export class BypassWatch {
   isTimerSet = false
 
   /**
-   * @param {Pick<import('../roomreader.js').Audience, 'id' | 'isClosed' | 'synced' | 'noteProblem'>} room
+   * @param {Pick<import('../roomreader.js').Audience, 'id' | 'isClosed' | 'synced' | 'noteWarning'>} room
    * @param {import('./client.js').LogClient} log
    */
   constructor(room, log) {
@@ -57,6 +57,6 @@ export class BypassWatch {
     log.connection?.notify({ op: 'ping', room: room.id, bypassed })
     const problem = 'events came by gossip and are not in history, so absent members miss them'
     const remedy = "give every writer the server's URL and version 0.3.0 or later"
-    room.noteProblem(new HistoryError(`${problem}: ${remedy}`, 'bypassed'))
+    room.noteWarning(new HistoryError(`${problem}: ${remedy}`, 'bypassed'))
   }
 }
