@@ -247,7 +247,8 @@ class Subcluster(Emitter):
         if self._room.rule:
             self._room.check_owner("replace its events")
         entry = await self._pack(event, plain := to_bytes(value), None, None)
-        entry.replaces, entry.is_partial = cursor, partial
+        entry.replaces = cursor
+        entry.is_partial = partial
         return await self._services.publisher.publish_snapshot(self._room, entry, plain)
 
     async def erase(
@@ -362,7 +363,7 @@ class Subcluster(Emitter):
         room = self._room
         if room.rule and not room.is_inbox:
             room.check_owner("publish in it")
-        is_constant = await self._services.publisher.choose_signature(room, len(plain))
+        is_constant = await self._services.publisher.policy.choose_signature(room, len(plain))
         clock = room.history.tick(wall_s(), parent)
         position = clock, b"" if parent is None else parent.packet_id
         packets = room.packer.pack(
@@ -370,7 +371,8 @@ class Subcluster(Emitter):
         )
         datagrams = [codec.encode(**packet) for packet in packets]
         entry = Entry(event, room.shared_key, datagrams, monotonic() + (ttl_s or math.inf))
-        entry.is_log_only, entry.rule = room.is_log_only, room.rule
+        entry.is_log_only = room.is_log_only
+        entry.rule = room.rule
         entry.value = plain if room.is_inbox else None
         return entry
 

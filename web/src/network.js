@@ -20,7 +20,7 @@ import { Ledger } from './delivery/ledger.js'
 import { migrate } from './delivery/migration.js'
 import { sendLeave } from './core/membership.js'
 import { LogClient, TERMS_MS } from './delivery/log/client.js'
-import { Outbox } from './delivery/outbox.js'
+import { Publisher } from './delivery/publisher.js'
 import { Progress } from './delivery/progress.js'
 import { Repair } from './delivery/repair.js'
 import { Rooms } from './delivery/rooms.js'
@@ -155,7 +155,7 @@ export class Network extends Emitter {
   /** @internal @type {import('./core/core.js').Link} */ link
   /** @internal @type {Core} */ core
   /** @internal @type {Progress} */ progress
-  /** @internal @type {Outbox} */ outbox
+  /** @internal @type {Publisher} */ outbox
   /** @internal @type {LogClient} */ log
   /** @internal @type {Repair} */ repair
   /** @internal @type {Rooms} */ rooms
@@ -256,12 +256,12 @@ export class Network extends Emitter {
   #startDelivery(spool) {
     const { core, options, progress, subclusters } = this
     const listComposers = () => [...subclusters.values()].map(({ packer }) => packer.composer)
-    /** @type {Outbox['failed']} */
+    /** @type {Publisher['failed']} */
     const failed = (undelivered, { packer, room }) =>
       report(undelivered, room, subclusters.get(packer.roomId), this)
     const log = (this.log = new LogClient(core, this.state))
     this.repair = new Repair(core, listComposers, options.publishPerMinute)
-    this.outbox = new Outbox({ core, log, progress, spool, failed }, options.publishPerMinute)
+    this.outbox = new Publisher({ core, log, progress, spool, failed }, options.publishPerMinute)
     const half = () => new Budget(options.memoryBytes / 2, () => core.count('memory_evictions'))
     this.rooms = new Rooms({
       memory: { events: half(), ids: half() },

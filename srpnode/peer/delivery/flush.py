@@ -18,7 +18,9 @@ REFUSED_S = 1.0  # without a confirmation; members may confirm what the nodes re
 
 class Flusher:
     def __init__(self, context: Context, publisher: Publisher, access: Access) -> None:
-        self._context, self._publisher, self._access = context, publisher, access
+        self._context = context
+        self._publisher = publisher
+        self._access = access
         access.watchers.append(context.waiters.check)
 
     async def flush(
@@ -29,7 +31,8 @@ class Flusher:
         timeout_s: float | str | None,
     ) -> None:
         """Waits for these publishes and the present queues of these peers."""
-        context, timeout_s = self._context, parse.seconds(timeout_s, "timeout_s")
+        context = self._context
+        timeout_s = parse.seconds(timeout_s, "timeout_s")
         marks = {peer: peer.session.sender.written for peer in peers if peer.session}
 
         def is_settled() -> bool:
@@ -56,7 +59,8 @@ class Flusher:
 
     async def _wait(self, is_done: Callable[[], bool], entries: list[Entry]) -> None:
         """Gives up early on publishes that the nodes refuse."""
-        waiters, outbox = self._context.waiters, self._publisher.outbox
+        waiters = self._context.waiters
+        outbox = self._publisher.outbox
 
         def is_over() -> bool:
             return is_done() or bool(entries and self._access.any_refusal())

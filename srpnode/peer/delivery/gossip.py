@@ -19,7 +19,8 @@ from srpnode.peer.delivery.outbox import Entry
 
 BURST = 32  # packets sent or repeated at once
 BURST_PAUSE_S = 0.008
-RETRY_S, RETRY_MAX_S = 0.5, 2.0
+RETRY_S = 0.5
+RETRY_MAX_S = 2.0
 PROMPT_S = 1.0
 
 
@@ -77,7 +78,8 @@ class Gossip:
 
     def add(self, entry: Entry) -> None:
         if entry not in self.entries:
-            entry.sent = entry.confirmed = 0
+            entry.sent = 0
+            entry.confirmed = 0
             self.entries.add(entry)
             self._queues[entry.is_large][entry] = None
 

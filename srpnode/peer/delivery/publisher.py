@@ -1,11 +1,34 @@
-"""Sends published events until they are confirmed.
+"""Sends published events until they are confirmed. web/src/delivery/publisher.js is its twin.
 
 If the application has or may have history, only the log's commit confirms an event, and gossip
-carries a copy. If a member needs that copy, flush() waits for it too. Without history, the receipts
-of another peer confirm an event.
+carries a copy. Without history, the receipts of another peer confirm it. gossip_policy.py decides
+which events are gossiped, and which members depend on that.
 
-The protocol's signature lets a server test guesses of a payload, so an event that needs no gossip
-signs a constant instead. Python clients of 0.3.0 accept that only from the log.
+States of an event:
+
+    blocked       in `_blocked`. emit() waits for space; the event is not accepted yet.
+    unconfirmed   in `outbox`, and in the state folder. The appender offers it to the log. Meanwhile
+                  the policy holds it, or has released it to `_gossip`.
+    copy          in `copies` and `_gossip`. It is committed, but lacks a peer's receipts.
+    done          in no collection.
+
+Transitions:
+
+    blocked -> unconfirmed   There is space. After a timeout without progress, emit() raises.
+    unconfirmed -> copy      The log commits it while it is being gossiped at the server's wish.
+    unconfirmed -> done      The log commits it, or there is no history and the receipts have come.
+                             Or it fails: the log refuses it for good, its time to live ends, no
+                             path carries it, or the peer closes without a state folder.
+    copy -> done             The receipts have come. Or it is skipped: there are too many copies,
+                             its time to live ends, no path carries it, or the peer closes.
+
+Invariants:
+
+    1. An event is in one state at a time, and never in both the policy and `_gossip`.
+    2. A log that stalls, is busy or is unreachable fails no event. The event stays unconfirmed, and
+       after two seconds the policy lets gossip take it to the connected members.
+    3. Each failure is reported once: to the caller of a snapshot, and else as #undelivered.
+    4. flush() waits for a copy that a member depends on. Skipping such a copy is a failure.
 """
 
 from __future__ import annotations
@@ -13,14 +36,14 @@ from __future__ import annotations
 import asyncio
 import logging
 import math
-from collections import OrderedDict, deque
+from collections import deque
 from typing import NamedTuple
 from weakref import WeakKeyDictionary, WeakSet
 
 from srpnode.peer.clock import monotonic, wall_s
-from srpnode.peer.crypto import SIGNATURE_BYTES
 from srpnode.peer.delivery.context import Context
 from srpnode.peer.delivery.gossip import Gossip
+from srpnode.peer.delivery.gossip_policy import LOG_PATIENCE_S, GossipPolicy
 from srpnode.peer.delivery.ledger import id_of
 from srpnode.peer.delivery.log.appender import Appender
 from srpnode.peer.delivery.log.client import LogClient
@@ -39,21 +62,20 @@ from srpnode.peer.transport.connectivity import Connectivity
 from srpnode.peer.transport.fallback import Fallback
 from srpnode.peer.waiting import Alarm
 from srpnode.peer.wire.history import trace_of
-from srpnode.peer.wire.packing import Packer, has_constant_signature, has_old_tag
+from srpnode.peer.wire.packing import Packer, has_old_tag
 
 TOO_LARGE_S = 15.0  # for the peer to find a path with a larger MTU
 BURST = 32  # unconfirmed events, after which further appends share a turn of the event loop
-LOG_PATIENCE_S = 2.0  # without a commit, after which members get events by gossip
 NEEDS_HISTORY = "a snapshot needs history: turn it on for this application"
 
-log = logging.getLogger("srpnode")
-pace_log = log.getChild("pace")
+logger = logging.getLogger("srpnode")
+pace_log = logger.getChild("pace")
 
 
 class Channels(NamedTuple):
     """How events leave."""
 
-    log: LogClient
+    history: LogClient
     gossip: Gossip
     connectivity: Connectivity
     fallback: Fallback
@@ -64,31 +86,28 @@ class Publisher:
 
     def __init__(self, context: Context, outbox: Outbox, channels: Channels) -> None:
         self.outbox = outbox
-        self.copies = Outbox()  # committed, but still to be gossiped
-        self.appender = Appender(channels.log, outbox, self._on_appended)
+        self.copies = Outbox()
+        self.appender = Appender(channels.history, outbox, self._on_appended)
+        self.policy = GossipPolicy(channels.history, self.appender)
         self._context = context
-        self._log, self._gossip, self._connectivity, self._fallback = channels
+        self._history = channels.history
+        self._gossip = channels.gossip
+        self._connectivity = channels.connectivity
+        self._fallback = channels.fallback
         self._warns_of_throttling = True
         self._alarm = Alarm()
-        self._blocked: list[deque[Entry]] = [deque(), deque()]  # not accepted yet, by is_large
-        self._ungossiped = self._gossipable(monotonic())  # since when
-        self._withheld: dict[Entry, float] = {}  # from gossip, for their constant signature
-        self._is_stalled = False  # an event has waited too long for the log
-        self._terms_due_s = monotonic() + LOG_PATIENCE_S
-        self._turn = asyncio.Lock()  # of the events that wait for the server's terms
+        self._blocked: list[deque[Entry]] = [deque(), deque()]  # by is_large
         self._rooms: WeakKeyDictionary[Entry, Room] = WeakKeyDictionary()  # also left ones
         self._awaited: dict[Entry, NetworkError | None] = {}  # snapshots, and why they failed
         self._warned_of: WeakSet[Member] = WeakSet()
-        self._log.watchers.append(self._follow_log)
+        self._history.watchers.append(self._follow_log)
         self._gossip.is_log_stalled = self._is_log_stalled
-
-    @property
-    def _uses_log(self) -> bool:
-        return self._log.has_history is not False
+        for entry in outbox.entries:
+            self.policy.add(entry, monotonic())
 
     @property
     def allows_snapshots(self) -> bool:
-        return self._uses_log and self._log.allows_snapshots
+        return self._history.is_used and self._history.allows_snapshots
 
     @property
     def unsent(self) -> int:
@@ -98,18 +117,20 @@ class Publisher:
     @property
     def progress(self) -> tuple[int, ...]:
         """Changes with each confirmation, and while an upload may be crossing a slow link."""
-        uploads = self._log.connection.upload_ticks if self._log.connection else 0
+        uploads = self._history.connection.upload_ticks if self._history.connection else 0
         return self.outbox.confirmations, self._gossip.receipts, uploads
 
     def explain_stall(self) -> str:
         if not self.outbox.entries and any(map(self._readers, self.copies.entries)):
             return "history has them, but a member without history gets them only at gossip's rate"
         needs_log = any(entry.is_log_only for entry in self.outbox.entries)
-        if needs_log and not self._log.urls:
+        if needs_log and not self._history.urls:
             return "they need history: pass the server's URL as peers, without history=False"
-        if not (self._uses_log or needs_log) or not self.outbox.entries:
+        if not (self._history.is_used or needs_log) or not self.outbox.entries:
             return "check the network"
-        return str(self._log.problem or self.appender.problem or "history has not committed them")
+        return str(
+            self._history.problem or self.appender.problem or "history has not committed them"
+        )
 
     def pending(self, subcluster_id: bytes | None = None) -> list[Entry]:
         return [each for each in self.outbox.entries if subcluster_id in (None, each.subcluster_id)]
@@ -123,40 +144,27 @@ class Publisher:
         is_copy_due = entry in self.copies.entries and self._readers(entry)
         return entry not in self.outbox.entries and not is_copy_due
 
-    async def choose_signature(self, room: Room, size: int) -> bool:
-        """Whether the next event signs a constant. It may wait once, and keeps the calls' order."""
-        log = self._log
-        if room.is_log_only:
-            return True
-
-        def is_known() -> bool:
-            return log.refuses_gossip is not None or bool(log.problem) or not self._uses_log
-
-        async with self._turn:
-            if size > SIGNATURE_BYTES and not is_known() and monotonic() < self._terms_due_s:
-                await log.waiters.wait(is_known, self._terms_due_s - monotonic())
-        is_gossip_needed = room.members and (log.problem or self._is_stalled)
-        return self._uses_log and bool(log.refuses_gossip) and not is_gossip_needed
-
     async def wait_for_signatures(self) -> None:
-        """Returns when the events emitted so far have passed choose_signature()."""
-        async with self._turn:
-            pass
+        """Returns when the events emitted so far have been signed."""
+        await self.policy.wait_for_signatures()
 
     async def publish(
         self, room: Room, entry: Entry, plain: bytes, timeout_s: float | None
     ) -> None:
         """Accepts an event, then waits for its turn. An exception means that it is not accepted."""
-        context, outbox = self._context, self.outbox
+        context = self._context
+        outbox = self.outbox
         if not await self._wait_for_space(room, entry, timeout_s):
             raise OutboxFullError(
                 f"the outbox is full, and nothing was confirmed for {timeout_s:g} s: "
                 f"{self.explain_stall()}. Emit this event again; earlier events are kept"
             )
         room.check_open()
-        uses_log = self._uses_log or entry.is_log_only
-        if entry.is_log_only and (obstacle := self._log.obstacle(entry.rule)):
+        uses_log = self._history.is_used or entry.is_log_only
+        if entry.is_log_only and (obstacle := self._history.obstacle(entry.rule)):
             raise obstacle
+        if entry.replaces and not uses_log:
+            raise HistoryError(NEEDS_HISTORY, "no_history")
         if not uses_log and not self._fallback.is_available:  # else it waits for TCP
             self._connectivity.check_size(max(map(len, entry.datagrams)))
         message = self._read(entry, room.packer, plain)
@@ -169,8 +177,7 @@ class Publisher:
         entry.keeps_place = room.is_ordered
         outbox.add(entry)
         self._rooms[entry] = room
-        if not entry.is_log_only:
-            self._ungossiped[entry] = monotonic()
+        self.policy.add(entry, monotonic())
         self._start_gossip(monotonic())
         self.appender.add(entry)
         self._alarm.ring()
@@ -189,8 +196,6 @@ class Publisher:
 
     async def publish_snapshot(self, room: Room, entry: Entry, plain: bytes) -> str:
         """Waits for the commit. A refusal is raised here, and not reported as undelivered."""
-        if not self._uses_log and not entry.is_log_only:
-            raise HistoryError(NEEDS_HISTORY, "no_history")
         self._awaited[entry] = None
         try:
             await self.publish(room, entry, plain, None)
@@ -217,25 +222,30 @@ class Publisher:
         """Another peer has a packet."""
         before = self._gossip.receipts
         entry = self._gossip.confirm(packet_id)
-        if not self._uses_log or (entry and entry.readers):
+        if not self._history.is_used or (entry and entry.readers):
             self.outbox.confirmations += self._gossip.receipts - before
         if entry:
             self.copies.remove(entry)
-            if not self._uses_log:
+            if not self._history.is_used:
                 self._finish(entry)
         self._alarm.ring()
 
     async def run(self) -> None:
+        self._follow_log()  # a restored snapshot fails here if the client has no history
         while True:
             now_s = monotonic()
             for entry in self.outbox.expire(now_s):
                 self._fail(entry, "its time to live ended before a peer confirmed it")
             for entry in self.copies.expire(now_s):
                 self._skip_gossip(entry, "their time to live ended")
-            due_s = self._start_gossip(now_s)
+            self._start_gossip(now_s)
             for entry, index in self._gossip.transmit(now_s):
                 self._send(entry, index)
-            if self._gossip.was_throttled and self._warns_of_throttling and not self._uses_log:
+            if (
+                self._gossip.was_throttled
+                and self._warns_of_throttling
+                and not self._history.is_used
+            ):
                 self._warns_of_throttling = False
                 pace_log.warning(
                     "publishing is throttled to %g packets a second. Send frequent or large "
@@ -244,7 +254,7 @@ class Publisher:
                 )
             self._context.waiters.check()
             expiry_s = min(self.outbox.expiry_s, self.copies.expiry_s)
-            await self._alarm.sleep_until(min(due_s, self._gossip.due_s, expiry_s))
+            await self._alarm.sleep_until(min(self.policy.due_s, self._gossip.due_s, expiry_s))
 
     def wind_down(self, timeout_s: float | None) -> None:
         """Gives up the copies that gossip cannot complete in this time."""
@@ -265,57 +275,42 @@ class Publisher:
             for entry in self.pending():
                 self._fail(entry, "the peer was closed before another peer confirmed it")
         elif count := len(self.outbox.entries):
-            log.warning("%d unconfirmed event(s) will be sent after the next start", count)
+            logger.warning("%d unconfirmed event(s) will be sent after the next start", count)
 
-    def _start_gossip(self, now_s: float) -> float:
-        """Gossips the events that should not wait for the log. Returns when the next is due."""
-        is_wanted = not self._uses_log or self._log.wants_gossip or self._log.problem
-        while self._ungossiped:
-            entry, since_s = next(iter(self._ungossiped.items()))
-            if entry.subcluster_id not in self.appender.paused:
-                since_s = max(since_s, self.appender.advanced_s)
-            if not is_wanted and now_s < since_s + LOG_PATIENCE_S:
-                return since_s + LOG_PATIENCE_S
-            del self._ungossiped[entry]
-            self._is_stalled |= not is_wanted
-            is_stopgap = self._uses_log and not self._log.wants_gossip
-            if not entry.replaces and not (is_stopgap and has_constant_signature(entry.datagrams)):
-                self._gossip.add(entry)
-            elif not self._uses_log:
-                self._fail(entry, NEEDS_HISTORY, HistoryError(NEEDS_HISTORY, "no_history"))
-            elif not entry.replaces:
-                self._withheld[entry] = since_s
-        return math.inf
-
-    def _gossipable(self, since_s: float) -> OrderedDict[Entry, float]:
-        entries = (entry for entry in self.outbox.entries if not entry.is_log_only)
-        return OrderedDict.fromkeys(entries, since_s)
+    def _start_gossip(self, now_s: float) -> None:
+        for entry in self.policy.take_due(now_s):
+            self._gossip.add(entry)
 
     def _is_log_stalled(self) -> bool:
-        is_due = self._uses_log and bool(self.outbox.entries)
+        is_due = self._history.is_used and bool(self.outbox.entries)
         return is_due and monotonic() - self.appender.advanced_s > LOG_PATIENCE_S
 
     def _follow_log(self) -> None:
-        if not self._uses_log:  # earlier receipts have confirmed nothing
-            self._ungossiped, self._withheld = self._gossipable(0.0), {}
+        if not self._history.is_used:
             for entry in self.pending():
-                if entry.is_log_only and (error := self._log.obstacle(entry.rule)):
-                    self._fail(entry, str(error), error)
-        elif self._log.wants_gossip:
-            self._ungossiped.update(self._withheld)
-            self._withheld.clear()
+                self._do_without_log(entry)
+        self.policy.follow_history()
         self._start_gossip(monotonic())
         self._alarm.ring()
+
+    def _do_without_log(self, entry: Entry) -> None:
+        if entry.is_log_only:
+            if error := self._history.obstacle(entry.rule):
+                self._fail(entry, str(error), error)
+        elif entry.replaces:
+            self._fail(entry, NEEDS_HISTORY, HistoryError(NEEDS_HISTORY, "no_history"))
+        elif entry not in self._gossip.entries:
+            self.policy.add(entry, monotonic())  # again, as earlier receipts have confirmed nothing
 
     def _on_appended(self, entry: Entry, error: HistoryError | None) -> None:
         if self._context.listeners.is_closed:
             return
-        self._is_stalled = False
+        self.policy.note_response()
         if error:
             self._fail(entry, str(error), error)
             return
         self._finish(entry)
-        if not self._log.wants_gossip:
+        if not self._history.wants_gossip:
             self._gossip.remove(entry)
             self._warn_of_members(entry)
         elif entry in self._gossip.entries:
@@ -330,7 +325,7 @@ class Publisher:
         blocked.append(entry)
 
         def has_space() -> bool:
-            is_behind = not self.copies.has_space(entry) and _needing_gossip(room)
+            is_behind = not self.copies.has_space(entry) and self.policy.find_dependents(room)
             return blocked[0] is entry and self.outbox.has_space(entry) and not is_behind
 
         try:
@@ -351,7 +346,7 @@ class Publisher:
         except PathMtuError as error:
             entry.too_large_s = min(entry.too_large_s, monotonic())
             if monotonic() - entry.too_large_s > TOO_LARGE_S:
-                if self._uses_log or entry in self.copies.entries:
+                if self._history.is_used or entry in self.copies.entries:
                     self._skip_gossip(entry, str(error))
                 else:
                     self._fail(entry, str(error), error)
@@ -364,8 +359,7 @@ class Publisher:
 
     def _finish(self, entry: Entry) -> None:
         self.outbox.remove(entry)
-        self._ungossiped.pop(entry, None)
-        self._withheld.pop(entry, None)
+        self.policy.remove(entry)
         if self._context.state:
             self._context.state.note_done(entry)
         self._alarm.ring()
@@ -373,11 +367,11 @@ class Publisher:
     def _skip_gossip(self, entry: Entry, reason: str) -> None:
         self._gossip.remove(entry)
         self.copies.remove(entry)
-        self._log.counters["gossip_skipped"] += 1
+        self._history.counters["gossip_skipped"] += 1
         if readers := self._readers(entry):
             self._report(entry, readers[0], f"this member does not read history, and {reason}")
         else:
-            self._log.warn_once(
+            self._history.warn_once(
                 "absent clients without history miss some events (%s). Set `gossip = false` on the "
                 "server if the application has no such clients",
                 reason,
@@ -385,20 +379,21 @@ class Publisher:
 
     def _readers(self, entry: Entry) -> tuple[str, ...]:
         """The peer IDs of the members that get this event only by gossip."""
-        if not entry.readers and (room := self._rooms.get(entry)):
-            entry.readers = tuple(member.peer_id for member in _needing_gossip(room))
+        if not entry.readers:
+            dependents = self.policy.find_dependents(self._rooms.get(entry))
+            entry.readers = tuple(member.peer_id for member in dependents)
         return entry.readers
 
     def _warn_of_members(self, entry: Entry) -> None:
         room = self._rooms.get(entry)
-        for member in _needing_gossip(room) if room else ():
-            if room and member not in self._warned_of:
+        for member in self.policy.find_dependents(room):
+            if member not in self._warned_of:
                 self._warned_of.add(member)
                 text = (
                     f"{member} does not read history, so it misses the published events: upgrade "
                     "it and give it the server's URL, or set `gossip = true` on the server"
                 )
-                self._log.warn(room, HistoryError(text, "member_without_log"))
+                self._history.warn(room, HistoryError(text, "member_without_log"))
 
     def _fail(self, entry: Entry, reason: str, error: NetworkError | None = None) -> None:
         if entry in self._awaited:
@@ -411,7 +406,8 @@ class Publisher:
     def _report(
         self, entry: Entry, peer_id: str, reason: str, error: NetworkError | None = None
     ) -> None:
-        context, room = self._context, self._rooms.get(entry)
+        context = self._context
+        room = self._rooms.get(entry)
         value = bytes(self._read(entry, self._packer(entry)))
         failure = Undelivered(entry.event, value, peer_id, reason, error)
         context.failures.report(failure, room.listeners if room else None, context.listeners)
@@ -424,7 +420,3 @@ class Publisher:
         message = packer.open_own(entry.datagrams, entry.value if plain is None else plain)
         message.event = entry.event
         return message
-
-
-def _needing_gossip(room: Room) -> list[Member]:
-    return [member for member in room.members.values() if member.needs_gossip]

@@ -23,7 +23,7 @@ const RETRY_PART = 0.9 // of the rate limit: retransmissions cannot starve new p
 const SUSPECT_TRIES = 4 // without a receipt, after which the MTU is measured again
 const SUSTAINED_PART = 0.6 // of a minute's packets; the rest is the burst
 
-/** @typedef {import('./outbox.js').Entry} Entry */
+/** @typedef {import('./publisher.js').Entry} Entry */
 /** @typedef {import('../wire/packet.js').Packet} Packet */
 /** @typedef {{entry: Entry, packet: Packet, id: string, tries: number, sentMs: number}} Slot */
 /** @typedef {{waiting: Set<Slot>, unconfirmed: Map<string, Slot>}} Lane */
@@ -82,7 +82,8 @@ export class Gossip {
 
   /** @param {Slot} slot */
   forget(slot) {
-    const [lane, slots] = [this.laneOf(slot.entry), this.entries.get(slot.entry)]
+    const lane = this.laneOf(slot.entry)
+    const slots = this.entries.get(slot.entry)
     lane.waiting.delete(slot)
     lane.unconfirmed.delete(slot.id)
     this.inFlight.delete(slot)

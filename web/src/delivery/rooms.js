@@ -21,7 +21,7 @@ const LEAVE_MS = 30_000
  * @typedef {object} Parts
  * @property {import('../core/core.js').Core} core
  * @property {import('./log/client.js').LogClient} log
- * @property {import('./outbox.js').Outbox} outbox
+ * @property {import('./publisher.js').Publisher} outbox
  * @property {import('./progress.js').Progress} progress
  * @property {Record<'events' | 'ids', import('../base/budget.js').Budget>} memory
  * @property {() => number} capabilities  bits that our sessions announce

@@ -35,12 +35,17 @@ class Appender:
     """
 
     def __init__(
-        self, log: LogClient, outbox: Outbox, on_end: Callable[[Entry, HistoryError | None], None]
+        self,
+        history: LogClient,
+        outbox: Outbox,
+        on_end: Callable[[Entry, HistoryError | None], None],
     ) -> None:
         self.paused: set[bytes] = set()
         self.problem: HistoryError | None = None  # why the last append failed
         self.advanced_s = -math.inf  # when the service last took a record or a part
-        self._log, self._outbox, self._on_end = log, outbox, on_end
+        self._history = history
+        self._outbox = outbox
+        self._on_end = on_end
         self._queue: deque[Entry] = deque()
         self._uploads: deque[Entry] = deque()
         self._in_flight: set[Entry] = set()
@@ -49,17 +54,17 @@ class Appender:
         self._timer: asyncio.TimerHandle | None = None
         self._bytes = 0
         self._alarm = Alarm()
-        log.watchers.append(self._resume)
+        history.watchers.append(self._resume)
 
     def add(self, entry: Entry) -> None:
-        if self._log.connection:
+        if self._history.connection:
             self._queue.append(entry)
             self._send()
 
     async def upload(self) -> None:
         """Sends the large records, one at a time."""
         while True:
-            while self._uploads and (connection := self._log.connection):
+            while self._uploads and (connection := self._history.connection):
                 if (entry := self._uploads.popleft()) not in self._outbox.entries:  # it expired
                     self._lift_barrier(entry)
                 elif entry not in self._in_flight and entry.subcluster_id not in self.paused:
@@ -78,12 +83,12 @@ class Appender:
         return is_waiting and not is_held and entry.subcluster_id not in self.paused
 
     def _send(self) -> None:
-        while self._queue and (connection := self._log.connection):
+        while self._queue and (connection := self._history.connection):
             if len(self._in_flight) >= RECORDS_IN_FLIGHT or self._bytes >= BYTES_IN_FLIGHT:
                 return
             if not self._is_due(entry := self._queue.popleft()):
                 continue
-            if entry.replaces and not self._log.allows_snapshots:
+            if entry.replaces and not self._history.allows_snapshots:
                 self._on_end(entry, HistoryError(NO_SNAPSHOTS, "denied"))
                 continue
             if sum(2 + len(datagram) for datagram in entry.datagrams) > PART_BYTES:
@@ -117,7 +122,8 @@ class Appender:
             self._end(entry, None)
 
     async def _send_parts(self, connection: Connection, entry: Entry) -> None:
-        record, taken = join_record(entry.datagrams), 0
+        record = join_record(entry.datagrams)
+        taken = 0
         parts: deque[tuple[asyncio.Future[Frame], int]] = deque()
         for offset in range(0, len(record), PART_BYTES):
             if entry.subcluster_id in self.paused:
@@ -136,7 +142,7 @@ class Appender:
 
     def _advance(self, size: int) -> None:
         self.advanced_s = monotonic()
-        self._log.counters["history_appended_bytes"] += size
+        self._history.counters["history_appended_bytes"] += size
         self._outbox.confirmations += 1
 
     def _end(self, entry: Entry, error: HistoryError | None) -> None:
@@ -177,5 +183,5 @@ class Appender:
         self._barriers = {
             key: entry for key, entry in self._barriers.items() if entry in self._in_flight
         }
-        self._queue = deque(self._outbox.entries if self._log.connection else ())
+        self._queue = deque(self._outbox.entries if self._history.connection else ())
         self._send()

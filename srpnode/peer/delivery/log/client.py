@@ -28,9 +28,11 @@ from srpnode.peer.transport.access import Access
 from srpnode.peer.waiting import Alarm, Waiters
 from srpnode.peer.wire.ownership import Rule
 
-RETRY_S, RETRY_MAX_S = 0.25, 5.0
+RETRY_S = 0.25
+RETRY_MAX_S = 5.0
 # The operator may turn history on. The pause is a tenth of the time that it has been off.
-RECHECK_S, RECHECK_MAX_S = 2.0, 600.0
+RECHECK_S = 2.0
+RECHECK_MAX_S = 600.0
 FAILURES_BEFORE_WARNING = 6
 DOWNLOADS_MAX = 2  # large records in memory
 NO_HISTORY = "no history"  # in the state folder; False once the client has seen history
@@ -44,9 +46,15 @@ MISSING = (
     'history up, set history = "off" there, or history=False in this client'
 )
 COUNTERS = (
-    *("history_disconnects", "history_gaps", "history_appended_bytes", "gossip_skipped"),
-    *("drop_history_record", "drop_history_replay", "drop_gossip_held"),
-    *("history_bypassed", "history_unverified"),
+    "history_disconnects",
+    "history_gaps",
+    "history_appended_bytes",
+    "gossip_skipped",
+    "drop_history_record",
+    "drop_history_replay",
+    "drop_gossip_held",
+    "history_bypassed",
+    "history_unverified",
 )
 
 
@@ -64,7 +72,8 @@ class LogClient:
         self, cluster_id: bytes, state: State | None, urls: Sequence[str], access: Access
     ) -> None:
         self.has_history: bool | None = None if urls else False
-        self.wants_gossip = self.allows_snapshots = False
+        self.wants_gossip = False
+        self.allows_snapshots = False
         self.refuses_gossip: bool | None = state.get(NO_GOSSIP, None) if state else None
         self.connection: Connection | None = None
         self.problem: HistoryError | None = None
@@ -73,7 +82,8 @@ class LogClient:
         self.waiters = Waiters()
         self.downloads = asyncio.Semaphore(DOWNLOADS_MAX)
         self.counters = dict.fromkeys(COUNTERS, 0)
-        self._cluster_id, self._state = cluster_id, state
+        self._cluster_id = cluster_id
+        self._state = state
         self.urls = random.sample(urls, len(urls))  # spreads clients over the services
         self._without_history: set[str] = set()
         self._has_seen = state is not None and state.get(NO_HISTORY, None) is False
@@ -82,6 +92,11 @@ class LogClient:
         self._warnings: set[str] = set()
         self._alarm = Alarm()
         self._access = access
+
+    @property
+    def is_used(self) -> bool:
+        """Whether the application has history, or may have."""
+        return self.has_history is not False
 
     @property
     def refusal(self) -> HistoryError | None:
@@ -176,12 +191,15 @@ class LogClient:
     async def _greet(self, url: str, connection: Connection) -> None:
         token = self._access.token
         terms = await connection.greet(token)
-        self.connection, self.problem, self.has_history = connection, None, True
+        self.connection = connection
+        self.problem = None
+        self.has_history = True
         self.wants_gossip = terms.get("gossip") is not False
         self.refuses_gossip = not self.wants_gossip
         self.allows_snapshots = terms.get("snapshots") is True
         self._without_history.clear()
-        self._has_seen, self._absent_s = True, math.inf
+        self._has_seen = True
+        self._absent_s = math.inf
         if self._state:
             self._state.note(NO_HISTORY, False)
             self._state.note(NO_GOSSIP, self.refuses_gossip)
@@ -196,7 +214,8 @@ class LogClient:
         self.problem = error
         self._failures += 1
         if error.code == "no_history" and self._has_seen and not isinstance(error, HistoryOffError):
-            self.problem, self.has_history = HistoryError(MISSING, error.code), True
+            self.problem = HistoryError(MISSING, error.code)
+            self.has_history = True
             self._without_history.discard(url)
             self.warn_once("events wait in the outbox: %s", MISSING)
         elif error.code == "no_history":
@@ -214,7 +233,8 @@ class LogClient:
         self._without_history.add(url)
         is_unknown = self.has_history is None and self._failures >= len(self.urls)
         if (is_unknown and not self._has_seen) or self._without_history.issuperset(self.urls):
-            self.has_history = self._has_seen = False
+            self.has_history = False
+            self._has_seen = False
             if self._state:
                 self._state.note(NO_HISTORY, True)
 

@@ -15,7 +15,7 @@ const RECORDS_IN_FLIGHT = 128
 const BYTES_IN_FLIGHT = PARTS_IN_FLIGHT * PART_BYTES
 const PAUSE_MS = 500
 
-/** @typedef {import('../outbox.js').Entry} Entry */
+/** @typedef {import('../publisher.js').Entry} Entry */
 
 /**
  * @typedef {object} Outcomes

@@ -1,20 +1,50 @@
 /**
- * Our published events until they are confirmed: by the commit of the log if the application has
- * history, else by the receipts of another peer. The timer only covers rate, loss and expiry.
+ * Sends published events until they are confirmed. srpnode/peer/delivery/publisher.py is its twin.
  *
- * While a room has members that do not read the log, its committed events also wait for gossip.
+ * If the application has or may have history, only the log's commit confirms an event, and gossip
+ * carries a copy. Without history, the receipts of another peer confirm it. gossippolicy.js decides
+ * which events are gossiped, and which members depend on that.
+ *
+ * States of an event:
+ *
+ *     blocked       in `blocked`. emit() waits for space; the event is not accepted yet.
+ *     storing       in `entries`, without `queuedMs`. The state is writing it, and nothing sends it.
+ *     unconfirmed   in `entries`, the state and the appender; in `gossip` if the policy says so.
+ *     copy          in `copies` and `gossip`. It is committed, but lacks a peer's receipts.
+ *     done          in no collection.
+ *
+ * Transitions:
+ *
+ *     blocked -> storing       There is space. After a minute without progress, emit() throws.
+ *     storing -> unconfirmed   The state has it. If that fails, emit() throws.
+ *     unconfirmed -> copy      The log commits it while it is being gossiped at the server's wish.
+ *     unconfirmed -> done      The log commits it, or there is no history and receipts have come.
+ *                              Or it fails: the log refuses it for good, its time to live ends, no
+ *                              path carries it, or the peer closes without a state.
+ *     copy -> done             The receipts have come. Or it is skipped: there are too many copies,
+ *                              its time to live ends, no path carries it, or the peer closes.
+ *
+ * Invariants:
+ *
+ *     1. An event is in one state at a time.
+ *     2. A log that stalls, is busy or is unreachable fails no event. The event stays unconfirmed,
+ *        and after two seconds the policy lets gossip take it to the connected members.
+ *     3. Each failure is reported once: to the caller of a snapshot, and else as #undelivered.
+ *     4. flush() waits for a copy that a member depends on. Skipping such a copy is a failure.
+ *
+ * Responses drive the transitions. The timer only covers rate, loss and expiry.
  */
 
 import { ClosedError, HistoryError, OutboxFullError } from '../base/errors.js'
 import { warnOnce } from '../base/warn.js'
 import { checkFit, largestOf } from '../core/mtu.js'
 import { Gossip, isLarge } from './gossip.js'
+import { GossipPolicy, LOG_PATIENCE_MS } from './gossippolicy.js'
 import { Appender } from './log/appender.js'
 
 const EVENTS_MAX = 4096
 const PACKETS_MAX = 16_384 // of small events, and again of large ones
 const STALLED_MS = 60_000
-const LOG_PATIENCE_MS = 2000 // without a commit, after which members get events by gossip
 const TICK_MS = 100
 
 /** @typedef {import('./spool.js').Spooled} Spooled */
@@ -57,14 +87,14 @@ const TICK_MS = 100
 /** @param {Pick<Entry, 'packets'>} entry */
 const laneOf = entry => (isLarge(entry) ? 'large' : 'small')
 
-export class Outbox {
+export class Publisher {
   /** @type {Set<Blocked>} */
   blocked = new Set()
   /** @type {Set<Entry>} */
   entries = new Set()
   sizes = { small: 0, large: 0 } // packets
   /** @type {Set<Entry>} */
-  copies = new Set() // committed, but still to be gossiped
+  copies = new Set()
   copiesSize = 0
   confirmedMs = -Infinity
   isTimerSet = false
@@ -96,6 +126,7 @@ export class Outbox {
       refused: (entry, error) => this.fail(entry, error.message, { error }),
       advanced: () => this.noteConfirmation()
     })
+    this.policy = new GossipPolicy(log, this.appender)
     log.watchers.add(() => this.review())
   }
 
@@ -169,7 +200,7 @@ export class Outbox {
     if (repack) publish.packets = repack()
     const expiresMs = ttlMs ? this.clock.time() + ttlMs : null
     const entry = this.reserve({ ...publish, ticket, expiresMs })
-    this.findDependents(entry)
+    this.policy.findDependents(entry)
     try {
       if (this.spool.isDurable) await this.spool.store(entry)
     } catch (error) {
@@ -208,22 +239,6 @@ export class Outbox {
   // --- sending ---
 
   /**
-   * A room that was left lists nobody, so its events keep the dependents that they had.
-   * @param {Entry} entry
-   * @param {Map<object, string[]>} known  by room
-   */
-  findDependents(entry, known = new Map()) {
-    const { room } = entry
-    if (!room || (room.isClosed && entry.dependents)) return
-    if (!known.has(room))
-      known.set(
-        room,
-        room.listWithoutLog().map(({ peerId }) => peerId)
-      )
-    entry.dependents = known.get(room)
-  }
-
-  /**
    * Whether a present member still needs the gossip copy of an event.
    * @param {Entry} entry
    */
@@ -233,27 +248,15 @@ export class Outbox {
 
   /** @param {Entry} entry */
   gossipIfDue(entry) {
-    const { hasHistory, problem, wantsGossip } = this.log
-    if (entry.queuedMs === undefined || (entry.wasGossiped && hasHistory !== false)) return
-    if (entry.snapshot || entry.packer.isLogOnly) return
-    if (entry.mark && hasHistory !== false) return // it serves only readers of the log
-    const isWanted = hasHistory === false || (hasHistory && wantsGossip)
-    const isStuck = problem || this.appender.paused.has(entry.packer.roomId)
-    if (!isWanted && !isStuck && this.idleMs(entry.queuedMs) < LOG_PATIENCE_MS) return
-    // Python peers of 0.3.0 would deliver the gossip copy of such an event without its author.
-    if (!isWanted && (entry.hidesPayload ??= entry.packer.hidesPayload(entry.packets))) return
+    if (entry.queuedMs === undefined) return
+    if (!this.policy.isDue(entry, this.idleMs(entry.queuedMs))) return
     entry.wasGossiped = true
     this.gossip.add(entry)
   }
 
-  /**
-   * Whether a new event of a room will travel only through the log, so needs no readable `sig`.
-   * @param {import('./roomreader.js').Audience} room
-   */
-  avoidsGossip({ id, peers }) {
-    const { hasHistory, problem, wantedGossip } = this.log
-    const isStuck = () => problem || this.appender.paused.has(id) || this.isLogStalled
-    return wantedGossip === false && hasHistory !== false && !(peers.size && isStuck())
+  /** @param {import('./roomreader.js').Audience} room */
+  avoidsGossip(room) {
+    return this.policy.signsConstant(room, this.isLogStalled)
   }
 
   get isLogStalled() {
@@ -283,7 +286,7 @@ export class Outbox {
     const timeMs = this.clock.time()
     const dependents = new Map()
     for (const entry of [...this.entries, ...this.copies]) {
-      this.findDependents(entry, dependents)
+      this.policy.findDependents(entry, dependents)
       if (this.copies.has(entry) && !this.isOwed(entry)) entry.release()
       if (entry.expiresMs && entry.expiresMs < timeMs) this.fail(entry, 'its ttl ran out')
       else if (entry.packer.isLogOnly) this.failIfUnserved(entry)
