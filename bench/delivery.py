@@ -17,6 +17,7 @@ from srpnode import DeliveryError, Network, Subcluster, network
 from tests.interop.conftest import Net
 from tests.interop.sut import Settings, SrpNode
 from tests.lab.link import REALISTIC, Emulator, on_loopback
+from tests.needs import is_privileged
 from tests.parallel import enter_own_network
 
 WAIT_S = 120
@@ -130,6 +131,8 @@ def main() -> int:
     parser.add_argument("--runs", type=int, default=3, choices=range(1, 10), help="for each cell")
     parser.add_argument("--failover", action="store_true", help="only 2 MB after a failover")
     arguments = parser.parse_args()
+    if not is_privileged():
+        parser.error("the lossy link needs a network namespace: run this as root")
     enter_own_network()
     net = Net()
     with on_loopback() as link, closing(SrpNode(net.node(0), net.pinger, Settings())) as node:

@@ -1,20 +1,23 @@
-"""What all tests share: they run in parallel, CI skips nothing, and a running node is a fixture."""
+"""What all tests share: they run in parallel, with fixed seeds, and a running node is a fixture."""
 
 from __future__ import annotations
 
 import gc
 import os
 from collections.abc import Callable, Generator, Iterator
-from typing import TypeVar
 
+import hypothesis
 import pytest
 
-from tests import parallel, replay
+from tests import needs, parallel, replay, tiers
 from tests.daemon.node import Node
 from tests.lab import link as links
 
-Report = TypeVar("Report", pytest.TestReport, pytest.CollectReport)
-END_TO_END = {"cluster", "laboratory", "link", "make_node", "shared_net", "start_node"}  # fixtures
+# The gates repeat the same examples. Other seeds draw new ones.
+hypothesis.settings.register_profile(
+    "srpnode", derandomize=replay.SEED == replay.FIXED_SEED, database=None, deadline=None
+)
+hypothesis.settings.load_profile("srpnode")
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -24,11 +27,11 @@ def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line(
         "markers", "alone: measures the machine, so no other test runs at the same time"
     )
-    config.addinivalue_line("markers", "end_to_end: runs real nodes; `make quick` leaves it out")
     config.addinivalue_line(
         "markers", "lossless(reason): tests best-effort traffic, so its link has no random loss"
     )
-    if parallel.is_worker(config):
+    needs.find_unpacked_programs()
+    if parallel.is_worker(config) and not tiers.is_for_everybody(config) and needs.is_privileged():
         parallel.enter_own_network()
 
 
@@ -44,8 +47,8 @@ def pytest_collection_finish() -> None:
 
 @pytest.hookimpl(optionalhook=True)
 def pytest_xdist_auto_num_workers() -> int:
-    """With --numprocesses=auto. Most tests wait more than they compute."""
-    return 2 * len(os.sched_getaffinity(0)) + 3
+    """With --numprocesses=auto: enough workers to keep the cores busy while some tests wait."""
+    return min(3 * len(os.sched_getaffinity(0)), parallel.WORKERS_MAX)
 
 
 @pytest.hookimpl(wrapper=True)
@@ -55,9 +58,9 @@ def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, object, object
         return (yield)
 
 
-def pytest_itemcollected(item):
-    if END_TO_END & set(item.fixturenames):
-        item.add_marker("end_to_end")
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    needs.check(item)
 
 
 @pytest.hookimpl(trylast=True)
@@ -77,26 +80,12 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
             item.add_marker(pytest.mark.xfail(reason=mark.args[0], strict=False))
 
 
-def _must_run(report: Report) -> Report:
-    """Where CI=true a skipped test or module fails, because everything is installed there."""
-    if os.environ.get("CI") == "true" and report.skipped and not hasattr(report, "wasxfail"):
-        report.outcome = "failed"
-        reason = report.longrepr[2] if isinstance(report.longrepr, tuple) else report.longrepr
-        report.longrepr = f"skipped, which is a failure where CI=true: {reason}"
-    return report
-
-
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_makereport() -> Generator[None, pytest.TestReport, pytest.TestReport]:
-    report = _must_run((yield))
+    report = yield
     if report.failed:
         report.sections += replay.describe_failure()
     return report
-
-
-@pytest.hookimpl(wrapper=True)
-def pytest_make_collect_report() -> Generator[None, pytest.CollectReport, pytest.CollectReport]:
-    return _must_run((yield))
 
 
 @pytest.fixture
@@ -111,7 +100,7 @@ def link(request: pytest.FixtureRequest) -> Iterator[links.Emulator]:
 
 @pytest.fixture(autouse=True)
 def _default_link(request: pytest.FixtureRequest) -> None:
-    """Tests of real peers use the realistic link. Without root they use plain loopback."""
+    """Tests of real peers use the realistic link. In `make test` they use plain loopback."""
     if "shared_net" in request.fixturenames and parallel.has_own_network():
         request.getfixturevalue("link")
 

@@ -1,6 +1,6 @@
 """Lets pytest-xdist run tests in parallel.
 
-Each worker has a network of its own, and a test may have the machine alone.
+With privileges, each worker has a network of its own. A test may have the machine alone.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ from pathlib import Path
 import pytest
 
 CLONE_NEWNET = 0x40000000
+WORKERS_MAX = 11  # without networks of their own, each needs a range of ports
 LOCKS = Path(__file__).parents[1] / "build" / "tests"
 # The tests of these folders mostly wait for timers and round trips.
 WAITING = {"daemon", "gateway", "hostile", "interop", "lab", "net", "peer"}
@@ -28,6 +29,11 @@ _own_networks: set[str] = set()
 def is_worker(config: pytest.Config) -> bool:
     """Whether this process is one of several that run tests."""
     return hasattr(config, "workerinput")
+
+
+def worker_number() -> int:
+    """Tells apart the workers of a run that share a network: 0 to WORKERS_MAX - 1."""
+    return int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw")) % WORKERS_MAX
 
 
 def interleave(items: list[pytest.Item]) -> list[pytest.Item]:
@@ -55,10 +61,8 @@ def interleave(items: list[pytest.Item]) -> list[pytest.Item]:
 def enter_own_network() -> None:
     """Moves this process into a new network namespace, where it shares no address or port.
 
-    Needs root.
+    Raises OSError without the privileges for that.
     """
-    if os.geteuid() != 0:
-        return
     libc = ctypes.CDLL(None, use_errno=True)
     if libc.unshare(CLONE_NEWNET) != 0:
         raise OSError(ctypes.get_errno(), "unshare(CLONE_NEWNET)")

@@ -9,7 +9,9 @@ from collections import deque
 from pathlib import Path
 from typing import BinaryIO
 
-SEED = int(os.environ.get("SRPNODE_SEED") or random.SystemRandom().randrange(10**9))
+# The gates use one seed, so that they fail only for a fault that a change added.
+FIXED_SEED = 1
+SEED = int(os.environ.get("SRPNODE_SEED") or FIXED_SEED)
 LINES_MAX = 100
 
 dice = random.Random(SEED)

@@ -10,6 +10,8 @@ from bench import servers
 from bench.rows import FILL_16_MB, INTRODUCTIONS
 from tests.bench.sending import COUNT, ENDPOINTS, send
 
+pytestmark = pytest.mark.full
+
 
 @pytest.mark.parametrize(
     ("workload", "options", "fanout"),

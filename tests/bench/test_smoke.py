@@ -15,6 +15,8 @@ from bench.measure import figure, paired
 from bench.rows import ROWS
 from tests.bench.sending import COUNT, ENDPOINTS, free_port, send
 
+pytestmark = pytest.mark.full
+
 ROOT = Path(__file__).parents[2]
 
 

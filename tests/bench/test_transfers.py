@@ -2,8 +2,12 @@
 
 from dataclasses import replace
 
+import pytest
+
 from bench import transfers
 from tests.lab.conftest import laboratory
+
+pytestmark = pytest.mark.full
 
 __all__ = ["laboratory"]
 

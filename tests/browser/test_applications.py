@@ -18,7 +18,7 @@ from tests.node import WEB, node, web_dir
 
 __all__ = ["laboratory"]
 
-pytestmark = pytest.mark.xdist_group("applications")  # they share two browsers
+pytestmark = [pytest.mark.full, pytest.mark.xdist_group("applications")]  # they share two browsers
 Published = subprocess.Popen[bytes]
 Publish = Callable[..., Published]
 

@@ -19,7 +19,7 @@ from tests.node import node
 
 __all__ = ["laboratory"]
 
-pytestmark = pytest.mark.xdist_group("pairings")  # they share two browsers
+pytestmark = [pytest.mark.full, pytest.mark.xdist_group("pairings")]  # they share two browsers
 
 
 @pytest.fixture(scope="module")

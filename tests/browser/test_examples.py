@@ -17,6 +17,8 @@ from tests.interop.waiting import DEADLINE_S, eventually
 from tests.lab.conftest import laboratory
 from tests.lab.nat import NatKind
 
+pytestmark = pytest.mark.full
+
 __all__ = ["laboratory"]
 
 EXAMPLES = Path(__file__).parents[2] / "examples"

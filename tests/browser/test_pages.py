@@ -25,6 +25,8 @@ from tests.interop.waiting import IS_LONG, eventually
 from tests.lab.conftest import laboratory
 from tests.lab.nat import NatKind
 
+pytestmark = pytest.mark.full
+
 __all__ = ["laboratory"]
 
 BROWSERS = ("chromium", "firefox")

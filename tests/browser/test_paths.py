@@ -15,6 +15,8 @@ from tests.lab.conftest import laboratory
 from tests.lab.names import NameServer
 from tests.lab.nat import NatKind, NatOptions, rules
 
+pytestmark = pytest.mark.full
+
 __all__ = ["laboratory"]
 
 SERVER6 = "2001:db8::10"

@@ -12,6 +12,8 @@ from tests.interop.waiting import DEADLINE_S, eventually
 from tests.node import WEB, web_dir
 from tests.node import node as nodejs
 
+pytestmark = pytest.mark.full
+
 DOCS = WEB.parent / "docs"
 KEY = "5be1c09a7d43f6e28c7b10d94fa3e6c2"
 

@@ -15,7 +15,7 @@ from tests.node import web_dir
 
 __all__ = ["laboratory"]
 
-pytestmark = pytest.mark.xdist_group("receive")
+pytestmark = [pytest.mark.full, pytest.mark.xdist_group("receive")]
 
 
 @pytest.fixture(scope="module")

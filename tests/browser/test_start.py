@@ -12,6 +12,8 @@ from tests.lab.conftest import laboratory
 from tests.service.proxies import running
 from tests.service.site import Site
 
+pytestmark = pytest.mark.full
+
 __all__ = ["laboratory"]
 
 HERE = SimpleNamespace(enter=list, socket=socket.socket)  # the namespace of the test's process

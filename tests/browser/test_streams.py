@@ -4,11 +4,15 @@ import re
 from functools import partial
 from pathlib import Path
 
+import pytest
+
 from tests.browser.internet import SUBCLUSTER, Internet
 from tests.browser.recovery import ask, move, start
 from tests.interop.waiting import eventually
 from tests.lab.conftest import laboratory
 from tests.lab.link import REALISTIC
+
+pytestmark = pytest.mark.full
 
 __all__ = ["laboratory"]
 

@@ -15,6 +15,8 @@ from tests.interop.reference import Client
 from tests.interop.sut import ReferenceIntroducers, Settings
 from tests.peer.conftest import NewWorld, aside, asynchronous, eventually
 
+pytestmark = pytest.mark.full
+
 SIZES = (20, 10_000, 200_000)
 
 
@@ -44,6 +46,7 @@ async def test_two_peers_exchange_events(new_world: NewWorld, scripts: Scripts) 
             each.close()
 
 
+@pytest.mark.main_job
 @asynchronous
 @pytest.mark.lossless("the reference peer repairs no loss")
 async def test_exchanges_events_with_a_reference_peer(
@@ -71,6 +74,7 @@ def test_reference_introducers_confirm_events_and_keep_them_intact(net, scripts)
         assert introducers.cached_types() == {codec.PUBLISH}
 
 
+@pytest.mark.main_job
 @asynchronous
 async def test_exchanges_events_with_a_python_peer(new_world: NewWorld, scripts: Scripts) -> None:
     async with AsyncExitStack() as stack:

@@ -14,7 +14,7 @@ from tests.service.proxies import running
 
 __all__ = ["laboratory"]
 
-pytestmark = pytest.mark.xdist_group("office")
+pytestmark = [pytest.mark.full, pytest.mark.xdist_group("office")]
 
 
 @pytest.fixture(scope="module")

@@ -11,7 +11,7 @@ from tests.lab.conftest import laboratory
 
 __all__ = ["laboratory"]
 
-pytestmark = pytest.mark.xdist_group("visits")  # they share two browsers
+pytestmark = [pytest.mark.full, pytest.mark.xdist_group("visits")]  # they share two browsers
 
 
 @pytest.fixture(scope="module")

@@ -9,6 +9,8 @@ from srpnode.core import codec
 from tests.cext.compare import run
 from tests.cext.reference import Reference
 
+pytestmark = pytest.mark.full
+
 SEEDS = (1, 2, 3, 4)
 CASES_PER_SEED = 5000
 

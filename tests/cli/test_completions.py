@@ -11,6 +11,8 @@ import pytest
 from tests import needs
 from tests.daemon.node import DEADLINE_S
 
+pytestmark = pytest.mark.full
+
 ROOT = Path(__file__).parents[2]
 SHELLS = {
     "bash": (["bash", "--norc"], "source {}/srpnode\n"),

@@ -8,6 +8,8 @@ from tests.daemon.command import srpnode
 from tests.gateway.server import Gateway
 from tests.sim.test_command import TOML
 
+pytestmark = pytest.mark.full
+
 
 def test_only_control_characters_are_escaped():
     assert printable("\x1b\r\x07\x7f\x9b\u202e\udcff") == r"\x1b\r\x07\x7f\x9b\u202e\udcff"

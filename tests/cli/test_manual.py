@@ -21,6 +21,8 @@ from tests.node import node as program
 from tests.node import reference_dir
 from tests.service.site import Site
 
+pytestmark = pytest.mark.full
+
 ROOT = Path(__file__).parents[2]
 SITE = ROOT / "build/docs"
 DOCUMENTS = {
@@ -144,7 +146,6 @@ def test_the_programs_of_the_manual_hear_each_other(node: Node) -> None:
             assert "hello from Python\n" in one
 
 
-@pytest.mark.end_to_end
 def test_the_readme_client_and_the_commands_share_a_room_with_history():
     with Site("[[application]]", 'name = "hello"', 'history = "7d"', gateway=False) as site:
         listen, publish = (

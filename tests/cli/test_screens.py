@@ -12,6 +12,8 @@ from tests.cli import screens
 from tests.daemon.command import EXECUTABLE, clean_environment, srpnode
 from tests.daemon.node import DEADLINE_S, Node
 
+pytestmark = pytest.mark.full
+
 
 @pytest.mark.parametrize("width", screens.WIDTHS)
 @pytest.mark.parametrize("command", screens.SCREENS)

@@ -22,6 +22,8 @@ from srpnode.transfer.rendezvous import Guest
 from srpnode.transfer.ticket import Kind, issue_ticket
 from tests.cli.running import DEADLINE_S
 
+pytestmark = pytest.mark.full
+
 TUNNEL = """
 import asyncio, socket, sys
 from srpnode.cli.splice import Splice

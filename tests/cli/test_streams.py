@@ -19,7 +19,7 @@ from tests import needs, used
 from tests.cli.running import DEADLINE_S, SRPNODE, Running, partial_bytes, wait_for
 from tests.daemon.node import Node
 
-pytestmark = pytest.mark.xdist_group("stream commands")
+pytestmark = [pytest.mark.full, pytest.mark.xdist_group("stream commands")]
 
 
 @pytest.fixture(scope="module")
@@ -114,8 +114,7 @@ def test_a_transfer_resumes_after_each_end_was_killed(srpnode, via, tmp_path, li
 
 def test_a_disk_that_fills_up_fails_both_ends(srpnode, via, tmp_path):
     """The file system has no size, so the check before the transfer passes; it lacks inodes."""
-    if os.geteuid() != 0:
-        pytest.skip("mounting needs root")
+    needs.require_root("mounting")
     for name in ("in", "folder"):
         (tmp_path / name).mkdir()
     for name in "abcd":

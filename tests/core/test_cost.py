@@ -10,6 +10,8 @@ from tests.core import inside
 from tests.core.cost import FULL, Size, measure
 from tests.core.world import CLUSTER, MAIN, Peer, World, named, number
 
+pytestmark = pytest.mark.full
+
 KINDS = {"ping", "publish", "duplicate", "stream", "question", "answer", "unvalidated"}
 # Instructions that each kind may cost at any size, about half as much again as it does.
 MOST = {

@@ -6,6 +6,8 @@ import pytest
 
 from fuzz import core
 
+pytestmark = pytest.mark.full
+
 SEEDS = 40
 STEPS = 400
 

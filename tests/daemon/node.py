@@ -3,7 +3,6 @@
 import contextlib
 import http.client
 import json
-import os
 import queue
 import random
 import shutil
@@ -19,7 +18,7 @@ from typing import Any
 
 from srpnode.config import load as configuration
 from srpnode.daemon.commands import control
-from tests import replay
+from tests import parallel, replay
 from tests.daemon.command import EXECUTABLE, clean_environment, srpnode
 from tests.interop import waiting
 
@@ -30,11 +29,10 @@ _given_ports: set[int] = set()
 
 
 def _candidate_port() -> int:
-    """Without root, workers share a network: each draws below the ephemeral ports, on its own."""
-    if os.geteuid() == 0:
+    """Where workers share a network, each draws from a range of its own below the ephemeral."""
+    if parallel.has_own_network():
         return 0
-    worker = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
-    return 10_000 + worker % 11 * 2000 + random.SystemRandom().randrange(2000)
+    return 10_000 + parallel.worker_number() * 2000 + random.SystemRandom().randrange(2000)
 
 
 def free_ports(count: int) -> list[int]:
@@ -50,7 +48,7 @@ def free_ports(count: int) -> list[int]:
                 continue
             port = tcp.getsockname()[1]
             if port in _given_ports:  # its program may not have opened it yet
-                if os.geteuid() != 0 and len(_given_ports) > 1000:
+                if not parallel.has_own_network() and len(_given_ports) > 1000:
                     _given_ports.intersection_update(found)  # the range must not run out
                 continue
             with contextlib.suppress(OSError):

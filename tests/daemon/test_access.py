@@ -25,6 +25,8 @@ from tests.daemon.command import srpnode
 from tests.interop.waiting import DEADLINE_S, eventually
 from tests.peer.conftest import asynchronous
 
+pytestmark = pytest.mark.full
+
 ROOT = Path(__file__).parents[2]
 PRIVATE = "[access]", "require_token = true"
 CHAT = "[[application]]", 'name = "chat"'

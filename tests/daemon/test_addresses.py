@@ -9,12 +9,13 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
+from tests import needs
 from tests.daemon.node import DEADLINE_S, Node
 
 MakeNode = Callable[[], Node]
 NUMBERS = itertools.count()
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="network namespaces need root")
+pytestmark = [pytest.mark.full, needs.root("a network namespace")]
 
 
 class Net:

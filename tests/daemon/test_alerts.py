@@ -9,6 +9,8 @@ import pytest
 
 from tests import needs
 
+pytestmark = pytest.mark.full
+
 RULES = Path(__file__).parents[2] / "packaging/debian/examples/prometheus-alerts.yml"
 BUCKET = 'srpnode_handling_seconds_bucket{le="%s"}'
 

@@ -12,6 +12,8 @@ from tests.daemon.command import srpnode
 from tests.gateway.server import Outside
 from tests.interop.waiting import eventually
 
+pytestmark = pytest.mark.full
+
 MANUAL = (Path(__file__).parents[2] / "docs/hosting.md").read_text()
 (EXAMPLE,) = re.findall(r"```toml\n(.*?)```", MANUAL, re.S)
 CHAT = '[[application]]\nname = "chat"\n'

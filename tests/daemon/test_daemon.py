@@ -19,6 +19,8 @@ from tests.interop import datagram
 from tests.interop.raw import RawPeer
 from tests.interop.reference import Entry
 
+pytestmark = pytest.mark.full
+
 MakeNode = Callable[[], Node]
 
 

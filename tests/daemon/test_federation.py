@@ -11,8 +11,11 @@ import pytest
 from srpnode import Encryption, network
 from srpnode.config.schema import Peer
 from srpnode.daemon.node.federation import Plan, Survey
+from tests import needs
 from tests.compat import release
 from tests.interop.waiting import DEADLINE_S, eventually
+
+pytestmark = pytest.mark.full
 
 NUMBERS = itertools.count(1)
 ALL = '[[peer]]\naddress = "nodes.test"'
@@ -50,8 +53,7 @@ class Servers:
 
 @pytest.fixture
 def servers(make_node, tmp_path):
-    if os.geteuid() != 0:
-        pytest.skip("a private /etc/hosts needs root")
+    needs.require_root("a private /etc/hosts")
     return Servers(make_node, tmp_path)
 
 

@@ -3,9 +3,13 @@
 import json
 import re
 
+import pytest
+
 from tests import used
 from tests.daemon.command import srpnode
 from tests.interop.waiting import eventually
+
+pytestmark = pytest.mark.full
 
 
 def active(node):

@@ -16,6 +16,8 @@ from tests import needs
 from tests.daemon.node import DEADLINE_S, Node
 from tests.service.site import Site
 
+pytestmark = pytest.mark.full
+
 EXAMPLES = Path(__file__).parents[2] / "packaging/debian/examples"
 
 

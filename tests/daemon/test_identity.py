@@ -9,6 +9,7 @@ from nacl.signing import SigningKey
 
 from srpnode.daemon.state import identity, state_dir
 from srpnode.errors import OperatorError
+from tests import needs
 from tests.daemon.command import srpnode
 
 
@@ -106,9 +107,9 @@ def test_a_state_directory_that_is_a_file_or_open_to_others(config: Path) -> Non
     assert os.listdir(state) == []
 
 
+@pytest.mark.full
 def test_a_full_disk_leaves_nothing_behind(config: Path) -> None:
-    if os.geteuid() != 0:
-        pytest.skip("mounting needs root")
+    needs.require_root("mounting")
     state = config.parent / "state"
     state.mkdir(mode=0o700)
     script = (

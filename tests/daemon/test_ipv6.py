@@ -15,6 +15,8 @@ from tests.interop.waiting import eventually
 from tests.lab.conftest import laboratory  # noqa: F401
 from tests.lab.namespaces import Namespace, Namespaces
 
+pytestmark = pytest.mark.full
+
 SERVER = ("2001:db8::10", "2001:db8::11")
 CLIENT = "2001:db8::20"
 

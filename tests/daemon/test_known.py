@@ -16,6 +16,7 @@ import pytest
 from srpnode.daemon.shared.journal import Journal
 from srpnode.daemon.state import known_peers as known
 from srpnode.daemon.state.known_peers import KnownPeers
+from tests import needs
 from tests.daemon.command import srpnode
 from tests.daemon.node import DEADLINE_S, Node
 from tests.interop import datagram
@@ -173,6 +174,7 @@ def wait(true: Callable[[], bool], what: str) -> None:
         time.sleep(0.1)
 
 
+@pytest.mark.full
 def test_peers_are_greeted_after_a_restart_and_prove_themselves(
     make_node: MakeNode, raw: RawPeer
 ) -> None:
@@ -193,6 +195,7 @@ def test_peers_are_greeted_after_a_restart_and_prove_themselves(
     wait(lambda: validated(node, raw), "the answer proves the peer")
 
 
+@pytest.mark.full
 def test_a_kill_loses_little_and_damage_is_survived(make_node: MakeNode, raw: RawPeer) -> None:
     node = make_node()
     node.write(top="keep_alive = 0.5")  # written every two keep-alives
@@ -218,7 +221,7 @@ def test_a_kill_loses_little_and_damage_is_survived(make_node: MakeNode, raw: Ra
     assert aside.read_bytes() == whole[: len(whole) // 2]
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="a small file system needs root")
+@needs.root("a small file system")
 def test_a_full_disk_leaves_the_old_file_and_the_node_alone(
     make_node: MakeNode, raw: RawPeer
 ) -> None:

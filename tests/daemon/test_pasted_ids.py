@@ -10,6 +10,8 @@ from tests.interop import datagram
 from tests.interop.raw import RawPeer
 from tests.interop.reference import Entry
 
+pytestmark = pytest.mark.full
+
 CLUSTER, SUBCLUSTER, OTHER = (bytes(range(first, first + 32)) for first in (1, 101, 201 - 32))
 
 

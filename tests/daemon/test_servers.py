@@ -15,6 +15,8 @@ from tests.daemon.test_access import KEY, PRIVATE, connect, first
 from tests.interop.waiting import eventually
 from tests.peer.conftest import asynchronous
 
+pytestmark = pytest.mark.full
+
 OLD, NEW = "0a" * 32, "0b" * 32
 
 

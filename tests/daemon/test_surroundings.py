@@ -1,6 +1,5 @@
 """The node copes with full disks, dead DNS and the mounts of orchestrators."""
 
-import os
 import socket
 from contextlib import ExitStack, closing
 from pathlib import Path
@@ -11,6 +10,7 @@ from srpnode.config.load import load
 from srpnode.config.schema import Listen
 from srpnode.daemon.health.conditions import PROXIED_CLIENTS, Health
 from srpnode.daemon.shared import interfaces, machine, own_names
+from tests import needs
 from tests.daemon.command import srpnode
 from tests.daemon.test_health import active
 from tests.interop.raw import RawPeer
@@ -18,7 +18,9 @@ from tests.interop.reference import Entry
 from tests.interop.waiting import eventually
 from tests.parallel import has_own_network
 
-needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="mounts need root")
+pytestmark = pytest.mark.full
+
+needs_root = needs.root("mounting")
 
 
 def with_mounts(node, script):

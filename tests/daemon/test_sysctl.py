@@ -1,7 +1,6 @@
 """The kernel settings that the package ships, in a network of their own."""
 
 import json
-import os
 import random
 import socket
 import subprocess
@@ -12,9 +11,12 @@ from pathlib import Path
 import pytest
 
 from srpnode.core import codec
+from tests import needs
 from tests.daemon.node import Node
 from tests.hostile.forge import IP_HEADER, UDP_HEADER
 from tests.lab.namespaces import Namespace, Namespaces
+
+pytestmark = pytest.mark.full
 
 SHIPPED = Path(__file__).parents[2] / "systemd/60-srpnode.conf"
 NODE, HONEST, UNUSED = "10.77.0.1", "10.77.0.2", "10.77.%d.%d"
@@ -42,7 +44,7 @@ def forge_pings(lan: Namespace, port: int) -> None:
             time.sleep(0.002)
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root can make network namespaces")
+@needs.root("a network namespace")
 def test_pings_from_unused_addresses_of_the_subnet_do_not_silence_the_node() -> None:
     node = Node()
     with Namespaces() as namespaces:

@@ -66,6 +66,7 @@ def test_an_address_is_never_taken_for_a_user(what):
     assert not blocks.is_subject(blocks.canonical(what))
 
 
+@pytest.mark.full
 @asynchronous
 async def test_token_revoked_and_block_take_the_same_id(make_node):
     issuer = "[[issuer]]", 'name = "node"', 'revoked = ["eve@example.org"]'
@@ -82,6 +83,7 @@ async def test_token_revoked_and_block_take_the_same_id(make_node):
     assert [row["what"] for row in control.ask(node.config, "blocks")] == [f"node:{user}"]
 
 
+@pytest.mark.full
 @asynchronous
 async def test_a_replaced_secret_is_reported_until_a_reload_applies_it(make_node):
     node = start(make_node, *PRIVATE)

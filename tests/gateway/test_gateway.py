@@ -16,6 +16,8 @@ from tests.daemon.node import Node
 from tests.gateway.browser import GATEWAY, Browser, fingerprint, is_refusal
 from tests.gateway.server import Gateway, Outside, Page
 
+pytestmark = pytest.mark.full
+
 SUBCLUSTER = {"cluster": named("cluster"), "subcluster": named("subcluster")}
 
 
@@ -46,6 +48,7 @@ def test_two_pages_are_introduced_and_reach_each_other(gateway: Gateway) -> None
         assert other.await_data(bytes(1421)) == one.peer.endpoint
 
 
+@pytest.mark.main_job
 def test_a_page_and_a_peer_outside_reach_each_other(gateway: Gateway) -> None:
     with Page(gateway.at) as page, Outside(("127.0.0.1", gateway.node.ports[0])) as outside:
         outside.join(**SUBCLUSTER)

@@ -9,6 +9,8 @@ from tests.gateway.server import Outside, Page
 from tests.gateway.test_threats import SILENCE_S, await_count, introduced
 from tests.interop.waiting import eventually
 
+pytestmark = pytest.mark.full
+
 __all__ = ["introduced"]
 
 

@@ -13,6 +13,8 @@ from tests.gateway.browser import GATEWAY, TIMEOUT_S, stun
 from tests.gateway.server import Outside, Page
 from tests.gateway.test_threats import await_count
 
+pytestmark = pytest.mark.full
+
 
 class Framed(socket.socket):
     """A TCP connection that is used like a connected UDP socket."""

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import os
 import socket
 import time
 from collections.abc import Callable, Iterator
@@ -13,6 +12,7 @@ import pytest
 from OpenSSL import SSL
 
 from srpnode.core import codec
+from tests import needs
 from tests.core.world import Peer, named
 from tests.gateway.browser import (
     FIRST,
@@ -27,6 +27,8 @@ from tests.gateway.browser import (
 from tests.gateway.server import Gateway, Outside, Page
 from tests.hostile.forge import Forger
 from tests.interop.waiting import DEADLINE_S, IS_LONG
+
+pytestmark = pytest.mark.full
 
 SILENCE_S = 0.5
 
@@ -270,8 +272,7 @@ def test_invented_peers_push_out_no_contact_that_answers(
 
 def test_nobody_else_speaks_for_the_gateway(introduced: tuple[Page, Outside]) -> None:
     """To a page, port 0 is the gateway itself."""
-    if os.geteuid() != 0:
-        pytest.skip("forging a source address needs a raw socket")
+    needs.require_root("forging a source address")
     page, outside = introduced
     with contextlib.closing(Forger()) as forger:
         forger.send((outside.peer.address, 0), page.peer.endpoint, b'{"time":1}')

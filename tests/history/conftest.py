@@ -5,7 +5,7 @@ import pytest
 from tests.history.cluster import Cluster
 from tests.history.stage import Stage
 
-ON_NATS = [pytest.mark.xdist_group("nats"), pytest.mark.end_to_end]
+ON_NATS = [pytest.mark.xdist_group("nats"), pytest.mark.full]
 
 
 @pytest.fixture(scope="module")

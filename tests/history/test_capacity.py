@@ -12,6 +12,8 @@ from tests import needs
 from tests.history.cluster import Cluster
 from tests.history.stage import refusal, staged, until
 
+pytestmark = pytest.mark.full
+
 
 def active(stage):
     return dict(conditions({"http": {"history": stage.service.status()}}))

@@ -18,7 +18,8 @@ from tests.service.site import Site
 
 __all__ = ["laboratory"]
 
-pytestmark = pytest.mark.xdist_group("history clients")  # they share a server and a browser
+# The tests share a server and a browser.
+pytestmark = [pytest.mark.full, pytest.mark.xdist_group("history clients")]
 
 APPLICATIONS = """
 [[application]]
@@ -41,7 +42,9 @@ def site():
         yield running
 
 
-@pytest.fixture(scope="module", params=["chromium", "node", "python"])
+@pytest.fixture(
+    scope="module", params=[pytest.param("chromium", marks=pytest.mark.full), "node", "python"]
+)
 def driver(request):
     if request.param == "chromium":
         request.getfixturevalue("laboratory")
@@ -73,6 +76,7 @@ def numbers(*limits):
     return [str(number) for number in range(*limits)]
 
 
+@pytest.mark.main_job
 def test_a_latecomer_gets_all_committed_events_in_order_and_then_live_ones(room):
     writer = room.join()
     writer.commit(*numbers(300))
@@ -122,6 +126,7 @@ def test_a_newcomer_starts_with_the_latest_events_and_pages_back(room, latest):
     assert [reader.older(count=4) for _ in range(3)] == [numbers(3, 7), numbers(3), []]
 
 
+@pytest.mark.main_job
 def test_a_reader_is_told_of_purged_events(room, site, state):
     room.append("read")
     reader = room.join(state=state)
@@ -160,6 +165,7 @@ def test_unreadable_and_replayed_records_are_skipped(room, state):
     assert room.join().hear() == ["once", "after", "#synced"]
 
 
+@pytest.mark.main_job
 def test_a_large_event_holds_up_no_small_one(room):
     writer = room.join()
     writer.commit("large", size=500_000)
@@ -177,6 +183,7 @@ def test_a_full_quota_is_reported_and_stops_no_later_event(room):
     assert room.join().hear() == ["fits", "#synced"]
 
 
+@pytest.mark.main_job
 def test_during_an_outage_members_get_events_and_the_outbox_keeps_them(room, site, state):
     writer, reader = room.join(state=state), room.join()
     reader.hear()

@@ -19,6 +19,8 @@ from tests import needs
 from tests.history.cluster import Cluster
 from tests.history.stage import Stage, refusal, staged, until
 
+pytestmark = pytest.mark.full
+
 
 @staged
 async def test_nothing_is_stored_until_an_application_asks(sqlite):

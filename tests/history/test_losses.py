@@ -15,6 +15,8 @@ from srpnode.history.sqlite import SqliteEngine
 from srpnode.history.streams import stream_of, subject_of
 from tests.history.stage import next_ms, staged, until
 
+pytestmark = pytest.mark.full
+
 
 @pytest.fixture(autouse=True)
 def quick_polls(monkeypatch):

@@ -23,7 +23,7 @@ from tests.manual.pages import blocks
 from tests.service.site import Site
 from tests.used import cluster_id, foreign_packets
 
-pytestmark = pytest.mark.xdist_group("history removed")  # they share a server
+pytestmark = [pytest.mark.full, pytest.mark.xdist_group("history removed")]  # they share a server
 
 APPLICATIONS = """
 [[application]]
@@ -174,6 +174,7 @@ def test_a_snapshot_in_a_restored_outbox_still_replaces(site, room, tmp_path):
     assert said(room.join().hear()) == ["new"]
 
 
+@pytest.mark.main_job
 def test_a_damaged_record_is_a_gap(site, room):
     room.application = "board"
     room.append("before", "damaged", "after")

@@ -20,6 +20,8 @@ from tests.history.cluster import Cluster
 from tests.history.machines import DAY_S, Machine, clock, machine, new_machine
 from tests.history.stage import next_ms, refusal, staged
 
+pytestmark = pytest.mark.full
+
 __all__ = ["clock", "machine", "new_machine"]
 
 PAGE_BYTES = 4_096

@@ -11,6 +11,8 @@ from srpnode.history.pace import GRACE_S, Pace
 from tests.history.machines import DAY_S, clock, machine, new_machine
 from tests.history.stage import Stage, next_ms, refusal, staged, until
 
+pytestmark = pytest.mark.full
+
 __all__ = ["clock", "machine", "new_machine"]
 
 YEAR_S = 365 * DAY_S

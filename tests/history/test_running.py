@@ -3,6 +3,7 @@
 import signal
 
 import aiohttp
+import pytest
 
 from srpnode.config.load import load
 from srpnode.history.engines import database_path
@@ -10,6 +11,8 @@ from tests.daemon.command import srpnode
 from tests.history.client import Client
 from tests.history.stage import refusal, staged, until
 from tests.service.site import Site
+
+pytestmark = pytest.mark.full
 
 APPLICATION = "[[application]]", 'name = "chat"', 'history = "7d"', 'history_bytes = "20kB"'
 

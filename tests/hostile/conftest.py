@@ -2,18 +2,17 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Iterator
 
 import pytest
 
+from tests import needs
 from tests.hostile.stage import Stage
 
 
 @pytest.fixture
 def stage() -> Iterator[Stage]:
     """A node with the default settings."""
-    if os.geteuid() != 0:
-        pytest.skip("forging a source address needs a raw socket")
+    needs.require_root("forging a source address")
     with Stage() as made:
         yield made

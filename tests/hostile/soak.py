@@ -24,7 +24,7 @@ from typing import Any, Final
 
 from bench import programs
 from srpnode.sim.chart import drawing
-from tests import parallel
+from tests import needs, parallel
 from tests.daemon.node import Node
 from tests.hostile import machine, visitors
 from tests.hostile.pinger import Pinger, quantile
@@ -237,9 +237,9 @@ def main() -> int:
     options = parser.parse_args()
     if not 0.5 <= options.minutes <= 24 * 60:
         parser.error("--minutes: 0.5 to 1440")
-    parallel.enter_own_network()
-    if not parallel.has_own_network():
+    if not needs.is_privileged():
         parser.error("the soak sets firewall rules in a network namespace: run it as root")
+    parallel.enter_own_network()
     application = f'name = "{visitors.APPLICATION}"', f'history = "{RETENTION}"'
     with Site("[[application]]", *application) as site, start_visitors(site) as clients:
         samples = soak(site, options.minutes, options.rate, options.endpoints)

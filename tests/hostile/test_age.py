@@ -9,6 +9,8 @@ import pytest
 from tests.core import inside
 from tests.core.world import MAIN, Peer, World, named, number
 
+pytestmark = pytest.mark.full
+
 GENERATION_S, PEERS, RATE = 12, 60, 40  # publishes a second
 SUBCLUSTERS = [named(f"sub {i}") for i in range(6)]
 SAMPLES = 10

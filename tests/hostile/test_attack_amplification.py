@@ -14,6 +14,8 @@ from tests.hostile.stage import Member, Stage, Subcluster, join_of, ping_of, str
 from tests.interop import datagram
 from tests.interop.waiting import settled
 
+pytestmark = pytest.mark.full
+
 PINGS = 20
 BYTES_BACK = 3
 PROBE_PORT = 9001

@@ -4,8 +4,12 @@ from __future__ import annotations
 
 import os
 
+import pytest
+
 from tests.hostile.stage import Member, Stage, publish_of
 from tests.interop import datagram
+
+pytestmark = pytest.mark.full
 
 CHAIN_BYTES = 4  # of a packetId; packets that share them stand in one place of the cache
 CHOSEN = 40

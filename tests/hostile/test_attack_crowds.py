@@ -5,7 +5,11 @@ from __future__ import annotations
 import os
 from dataclasses import replace
 
+import pytest
+
 from tests.hostile.stage import Member, Stage, Subcluster, connection_ping_of, count_all, publish_of
+
+pytestmark = pytest.mark.full
 
 PACKETS = 20
 CROWD = 300

@@ -6,8 +6,12 @@ import os
 import time
 from dataclasses import replace
 
+import pytest
+
 from tests.hostile.stage import Member, Stage, join_of, ping_of
 from tests.interop import datagram
+
+pytestmark = pytest.mark.full
 
 OTHERS = 200
 RELAYED_S = 1.0  # a join has reached the members at the other introducer by then

@@ -10,6 +10,8 @@ from tests.hostile.stage import Member, Stage, Subcluster, connection_ping_of, j
 from tests.interop import datagram
 from tests.interop.datagram import Packet
 
+pytestmark = pytest.mark.full
+
 Forge = Callable[[Member, Subcluster], Packet]
 
 PACKETS = 20

@@ -5,6 +5,8 @@ from __future__ import annotations
 import os
 import time
 
+import pytest
+
 from tests.hostile.stage import (
     Member,
     Stage,
@@ -16,6 +18,8 @@ from tests.hostile.stage import (
     stream_of,
 )
 from tests.interop import datagram
+
+pytestmark = pytest.mark.full
 
 MESSAGES = 5
 SILENCE_S = 2.5

@@ -11,6 +11,7 @@ from dataclasses import replace
 
 import pytest
 
+from tests import needs
 from tests.daemon.node import Node
 from tests.hostile.stage import Member, Subcluster, ping_of
 from tests.interop import datagram
@@ -27,7 +28,7 @@ NEIGHBOUR = "10.5.0.7"
 LAN = "10.5.0.1"
 SUBCLUSTER = Subcluster.new()
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="network namespaces")
+pytestmark = [pytest.mark.full, needs.root("a network namespace")]
 
 
 @pytest.fixture

@@ -4,7 +4,11 @@ from __future__ import annotations
 
 import os
 
+import pytest
+
 from tests.hostile.stage import Member, Stage, Subcluster, ask_below, publish_of
+
+pytestmark = pytest.mark.full
 
 OWN = 200
 OTHERS = 800  # packets of each of two publishers, every packet in a cluster of its own

@@ -11,6 +11,8 @@ from srpnode.core import codec
 from tests.core import inside
 from tests.core.world import KEEP_ALIVE, START_MS, Peer, World, only
 
+pytestmark = pytest.mark.full
+
 SUSPEND_S = 600.0
 YEAR_MS = 365 * 86_400_000
 

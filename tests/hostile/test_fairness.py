@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+import pytest
+
 from srpnode.core import codec
 from tests.core.world import SUB, Peer, World, named, only
+
+pytestmark = pytest.mark.full
 
 
 def test_joins_for_random_clusters_leave_introductions_to_members() -> None:

@@ -19,6 +19,8 @@ from tests.daemon.command import srpnode
 from tests.daemon.node import Node
 from tests.net.echo import Client, Running, behind_hard_nat, introduce, ping, running, until
 
+pytestmark = pytest.mark.full
+
 SO_MEMINFO, MEMINFO_DROPS = 55, 8
 SO_LOCK_FILTER = 44
 UDP_SEGMENT = 103

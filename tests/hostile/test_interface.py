@@ -5,7 +5,6 @@ Namespaces of its own, needs root.
 
 from __future__ import annotations
 
-import os
 import subprocess
 import sys
 import threading
@@ -14,11 +13,12 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
+from tests import needs
 from tests.daemon.node import Node
 from tests.daemon.test_addresses import Net, run, wait_advertised, write
 from tests.interop.waiting import DEADLINE_S, eventually
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="network namespaces need root")
+pytestmark = [pytest.mark.full, needs.root("a network namespace")]
 
 # Pings an address a thousand times a second, whatever the network says; writes down how many pongs
 # came.

@@ -15,6 +15,8 @@ import pytest
 from tests.daemon.command import clean_environment, srpnode
 from tests.daemon.node import Node
 
+pytestmark = pytest.mark.full
+
 ROUNDS = 4
 START_S = 0.6  # a start takes about so long
 MOMENT_S = 0.15

@@ -8,6 +8,8 @@ from srpnode.core import codec
 from tests.core import inside
 from tests.core.world import Peer, Sent, World, named, only
 
+pytestmark = pytest.mark.full
+
 NAME = named("the victim")
 
 

@@ -11,6 +11,8 @@ import pytest
 from srpnode.core import codec
 from tests.core.world import SUB, Peer, Sent, World, client, named, only
 
+pytestmark = pytest.mark.full
+
 HARD, RESTRICTED = 5, 7
 
 

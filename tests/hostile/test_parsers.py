@@ -14,6 +14,8 @@ from srpnode.core.logwire import LogError
 from srpnode.history import archive
 from srpnode.history.rescue import Wreck
 
+pytestmark = pytest.mark.full
+
 CHANGES = {"history": 100, "stored": 100, "settings": 100}  # these write files; others get 1000
 
 

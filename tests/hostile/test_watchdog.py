@@ -15,10 +15,13 @@ from pathlib import Path
 
 import pytest
 
+from tests import needs
 from tests.daemon.command import EXECUTABLE, srpnode
 from tests.daemon.node import Node
 from tests.hostile import flood
 from tests.interop.reference import Entry
+
+pytestmark = pytest.mark.full
 
 WATCHDOG_S = 3.0
 PTRACE_INTERRUPT, PTRACE_SEIZE, PTRACE_DETACH = 0x4207, 0x4206, 17
@@ -119,7 +122,7 @@ def run(*words: str) -> None:
     subprocess.run(words, check=True, timeout=60)
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root can freeze a file system")
+@needs.root("freezing a file system")
 def test_a_stalled_disk_does_not_starve_it(watched: tuple[Node, Manager]) -> None:
     node, manager = watched
     node.end()

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import os
-
 import pytest
 
 from srpnode.config.schema import Limits
+from tests import needs
 from tests.hostile import weapon
 from tests.hostile.weapon import IN_ITS_NAME, NAMING, RELAYED, SPOOFED, Result, Scene
 
@@ -15,8 +14,9 @@ BYTES_BACK = 3
 FROM_PEERS = 1.0  # packets at a victim for each packet spent
 
 pytestmark = [
-    pytest.mark.skipif(os.geteuid() != 0, reason="forging a source address needs a raw socket"),
-    pytest.mark.xdist_group("weapon"),  # one run of all attacks serves all
+    pytest.mark.full,
+    needs.root("forging a source address"),
+    pytest.mark.xdist_group("weapon"),
 ]
 
 

@@ -12,6 +12,7 @@ from typing import Any
 
 import pytest
 
+from tests import parallel
 from tests.interop import sut
 from tests.interop.raw import RawPeer
 from tests.interop.reference import Client, ReferenceProcess
@@ -28,7 +29,8 @@ class Net:
 
     def __init__(self) -> None:
         draw = random.SystemRandom()
-        self._prefix = f"127.{draw.randrange(128, 250)}.{draw.randrange(0, 256)}"
+        second = 128 + parallel.worker_number() * 11 + draw.randrange(11)
+        self._prefix = f"127.{second}.{draw.randrange(0, 256)}"
         self._next = 9
 
     def node(self, number: int) -> tuple[str, str]:

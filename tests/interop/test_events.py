@@ -14,6 +14,8 @@ from tests.interop.reference import Client
 from tests.interop.sut import Introducer
 from tests.interop.waiting import settled
 
+pytestmark = pytest.mark.full
+
 SUBCLUSTER = "subcluster"
 EVENT = "news"
 
@@ -67,6 +69,7 @@ def test_events_of_all_sizes_arrive(node: Introducer, clients: Clients, direct: 
             receiver.wait_message(data)
 
 
+@pytest.mark.main_job
 def test_stored_and_forwarded(node: Introducer, clients: Clients, raw: NewRaw) -> None:
     """A publishes and leaves; only then B comes."""
     a = joined(clients, node)

@@ -12,6 +12,8 @@ from tests.interop.reference import Client
 from tests.interop.sut import Introducer
 from tests.interop.waiting import eventually, settled
 
+pytestmark = pytest.mark.full
+
 KEEP_ALIVE_MS = 5000
 CLUSTERS = 5
 MEMBERS = 10
@@ -24,6 +26,7 @@ def introduced(client: Client, node: Introducer, since: int = 0) -> set[str]:
     return {e["message"]["requesterPeerId"] for e in intros if e["from"] in ours}
 
 
+@pytest.mark.main_job
 def test_two_clients_of_one_subcluster_meet(node: Introducer, clients: Clients) -> None:
     a = clients(node)
     b = clients(node)
@@ -96,6 +99,7 @@ def test_fifty_clients_in_five_clusters(start_node: StartNode, clients: Clients)
     assert told - {alone.peer_id}, "strangers for the places left"
 
 
+@pytest.mark.main_job
 def test_two_behind_symmetric_nats_talk_through_the_node(
     node: Introducer, clients: Clients
 ) -> None:

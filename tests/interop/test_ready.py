@@ -17,6 +17,8 @@ from tests.interop.reference import (
 )
 from tests.interop.sut import Introducer
 
+pytestmark = pytest.mark.full
+
 ATTEMPTS = 5  # a client's own timers, of half a second and more, may run out on a busy machine
 
 

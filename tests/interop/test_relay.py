@@ -23,6 +23,8 @@ from tests.interop.reference import Entry
 from tests.interop.sut import Introducer
 from tests.interop.waiting import eventually, settled
 
+pytestmark = pytest.mark.full
+
 CLUSTER = os.urandom(32)
 MUTATIONS_SEED = 6
 

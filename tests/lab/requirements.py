@@ -5,12 +5,12 @@ a missing part is a failure.
 """
 
 import functools
-import os
 import shutil
 import subprocess
 import sys
 from pathlib import Path
 
+from ..needs import is_privileged
 from ..node import reference_dir
 
 ROOT = Path(__file__).parents[2]
@@ -47,8 +47,8 @@ def missing() -> str | None:
     """Why no world can be built here, or None."""
     if sys.platform != "linux":
         return "network namespaces need Linux"
-    if os.geteuid() != 0:
-        return "network namespaces and nftables need root"
+    if not is_privileged():
+        return "network namespaces and nftables need root with all its capabilities"
     absent = sorted({package for tool, package in TOOLS.items() if shutil.which(tool) is None})
     if absent:
         return f"not installed: apt-get install {' '.join(absent)}"

@@ -19,7 +19,7 @@ from .introducers import PORTS, introducers
 from .nat import NatKind
 from .world import INTRODUCERS, World
 
-pytestmark = pytest.mark.usefixtures("laboratory")
+pytestmark = [pytest.mark.full, pytest.mark.usefixtures("laboratory")]
 VIA = ",".join(f"{address}:{port}" for address, port in zip(INTRODUCERS, PORTS, strict=True))
 ROOM = "kitchen table"
 

@@ -10,7 +10,7 @@ from .nat import NatKind
 from .test_nat import ARRIVAL_S, ONE, arrives, udp
 from .world import World
 
-pytestmark = pytest.mark.usefixtures("laboratory")
+pytestmark = [pytest.mark.full, pytest.mark.usefixtures("laboratory")]
 SO_RCVBUFFORCE = 33
 
 

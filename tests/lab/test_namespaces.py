@@ -14,7 +14,7 @@ from .nat import NatKind
 from .requirements import ROOT
 from .world import INTRODUCERS, World
 
-pytestmark = pytest.mark.usefixtures("laboratory")
+pytestmark = [pytest.mark.full, pytest.mark.usefixtures("laboratory")]
 
 
 def interfaces() -> set[str]:

@@ -12,7 +12,7 @@ from .namespaces import Namespace
 from .nat import NAT_TYPE, NatKind, NatOptions, loss_rules, rules
 from .world import INTRODUCERS, Host, Site, World
 
-pytestmark = pytest.mark.usefixtures("laboratory")
+pytestmark = [pytest.mark.full, pytest.mark.usefixtures("laboratory")]
 
 SILENCE_S = 0.15
 ARRIVAL_S = 5.0

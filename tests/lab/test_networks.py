@@ -15,7 +15,7 @@ from .nat import NatKind
 from .networks import SERVER6, NetworkKind, allow_udp, block_udp
 from .reachability import AnyNetwork, Listed, await_transport, path, talk
 
-pytestmark = pytest.mark.usefixtures("laboratory")
+pytestmark = [pytest.mark.full, pytest.mark.usefixtures("laboratory")]
 
 
 def test_every_kind_of_network_reaches_every_other_and_a_reference_peer():

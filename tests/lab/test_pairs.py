@@ -18,7 +18,7 @@ from .matrix import all_pairs
 from .nat import NAT_TYPE, NatKind, NatOptions
 from .pairing import Mode, Pair, PairSetup, Start
 
-pytestmark = pytest.mark.usefixtures("reference_peers")
+pytestmark = [pytest.mark.full, pytest.mark.usefixtures("reference_peers")]
 
 WORLDS = 8
 LATER = [Start(0, Mode.LATER, 1.5), Start(1, Mode.LATER, 1.5)]

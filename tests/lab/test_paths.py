@@ -9,7 +9,7 @@ from . import disruptions
 from .nat import NatKind, NatOptions, rules
 from .scene import Scene
 
-pytestmark = pytest.mark.usefixtures("laboratory")
+pytestmark = [pytest.mark.full, pytest.mark.usefixtures("laboratory")]
 
 NO_FRAGMENTS = """table ip narrow { chain early {
 type filter hook prerouting priority -500; ip frag-off & 0x3fff != 0 drop; }; }

@@ -16,7 +16,7 @@ from .nat import NatKind
 from .networks import block_udp
 from .world import INTRODUCERS, World
 
-pytestmark = pytest.mark.xdist_group("private")
+pytestmark = [pytest.mark.full, pytest.mark.xdist_group("private")]
 
 NODE = INTRODUCERS[0]
 URL = f"http://{NODE}:3516"

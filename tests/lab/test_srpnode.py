@@ -13,7 +13,7 @@ from .nat import NAT_TYPE, NatKind, NatOptions
 from .pairing import Mode, Pair, PairSetup, Start
 from .recovery import Recovery, run
 
-pytestmark = pytest.mark.usefixtures("reference_peers")
+pytestmark = [pytest.mark.full, pytest.mark.usefixtures("reference_peers")]
 
 WORLDS = 4
 HARD = {NatKind.SYMMETRIC}

@@ -19,7 +19,7 @@ from .link import OUTAGE, REALISTIC
 from .nat import NatKind
 from .world import INTRODUCERS, World
 
-pytestmark = pytest.mark.usefixtures("laboratory")
+pytestmark = [pytest.mark.full, pytest.mark.usefixtures("laboratory")]
 
 OPENSSH = ROOT / "build" / "openssh"
 NODE = INTRODUCERS[0]

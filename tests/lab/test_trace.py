@@ -10,6 +10,8 @@ from .matrix import all_pairs, starts
 from .pairing import OFFSETS_S, Mode
 from .trace import decode, lines
 
+pytestmark = pytest.mark.full
+
 UNSET = b"\x00"
 MESSAGE = b'{"requesterPeerId":"' + b"ab" * 32 + b'","natType":31}'
 A, B, SERVER = ("192.168.1.2", 5000), ("198.51.100.20", 6000), ("198.51.100.10", 3511)

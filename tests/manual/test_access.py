@@ -13,7 +13,7 @@ from srpnode.testing import private_node
 from tests.manual.pages import blocks, define, run_javascript
 from tests.peer.conftest import asynchronous
 
-pytestmark = pytest.mark.end_to_end
+pytestmark = pytest.mark.full
 
 PAGE = "docs/access.md"
 MINT, RENEW = "Mint tokens in your backend", "Renew tokens"

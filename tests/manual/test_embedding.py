@@ -12,7 +12,7 @@ from srpnode.testing import private_node
 from tests.manual.pages import blocks
 from tests.peer.conftest import asynchronous, eventually
 
-pytestmark = pytest.mark.end_to_end
+pytestmark = pytest.mark.full
 
 HELLO, LOBBY = Encryption.create_cluster_id("hello"), Encryption.create_shared_key("lobby")
 

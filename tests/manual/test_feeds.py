@@ -17,7 +17,7 @@ from tests.manual.pages import blocks
 from tests.peer.conftest import asynchronous, eventually
 from tests.peer.test_delivery import collect
 
-pytestmark = pytest.mark.end_to_end
+pytestmark = pytest.mark.full
 
 APPLICATION = '[[application]]\nname = "test"\nhistory = "7d"\n'
 PRIVATE = '[access]\nrequire_token = true\n[[issuer]]\nname = "node"\n'

@@ -15,7 +15,7 @@ from tests.node import node as nodejs
 from tests.node import web_dir
 from tests.peer.conftest import asynchronous, eventually
 
-pytestmark = pytest.mark.end_to_end
+pytestmark = pytest.mark.full
 
 REQUESTS = "Request and response"
 KEY = Encryption.create_shared_key("room")

@@ -17,7 +17,7 @@ from tests.node import web_dir
 from tests.peer.conftest import asynchronous, eventually
 from tests.service.site import Site
 
-pytestmark = pytest.mark.end_to_end
+pytestmark = pytest.mark.full
 
 Group = runpy.run_path(str(ROOT / "examples/group.py"))["Group"]
 # A sample runs with the keys of a seed. It ends when it has shown a line, or if it is the admin's.

@@ -19,7 +19,7 @@ from tests.node import web_dir
 from tests.peer.conftest import asynchronous, eventually
 from tests.service.site import Site
 
-pytestmark = pytest.mark.end_to_end
+pytestmark = pytest.mark.full
 
 APPLICATIONS = """
 [[application]]

@@ -21,6 +21,8 @@ from tests.node import web_dir
 from tests.service.proxies import PATH
 from tests.service.site import Site
 
+pytestmark = pytest.mark.full
+
 TUTORIAL = "docs/tutorial.md"
 CLUSTER = Encryption.create_cluster_id("hello")
 BLOCK = re.compile(r"sudo (srpnode block .*)")

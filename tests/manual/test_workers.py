@@ -18,7 +18,7 @@ from tests.node import node as nodejs
 from tests.node import web_dir
 from tests.peer.conftest import asynchronous, eventually
 
-pytestmark = pytest.mark.end_to_end
+pytestmark = pytest.mark.full
 
 HELLO = '[[application]]\nname = "hello"\nhistory = "7d"\ngossip = false'
 EXACTLY_ONCE = "Exactly once, in order"

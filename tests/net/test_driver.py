@@ -35,6 +35,8 @@ from tests.net.echo import (
     validated,
 )
 
+pytestmark = pytest.mark.full
+
 
 def test_what_waits_in_the_socket_survives_the_loop() -> None:
     """As in a restart that keeps the sockets: nothing that arrives in between is lost."""

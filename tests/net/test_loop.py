@@ -22,6 +22,8 @@ import pytest
 
 from tests.net.echo import Client, behind_hard_nat, calls_of, flood, introduce, ping, running, until
 
+pytestmark = pytest.mark.full
+
 IP_PKTINFO, IP_MTU_DISCOVER, IP_PMTUDISC_PROBE, IP_PMTUDISC_OMIT = 8, 10, 3, 5
 UDP_SEGMENT = 103
 ROOT = Path(__file__).parents[2]

@@ -14,8 +14,12 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from srpnode.core import node as core
 from tests.net.echo import Client, Running, calls_of, ping, running, until
+
+pytestmark = pytest.mark.full
 
 
 def test_kernel_drops_are_counted() -> None:

@@ -16,6 +16,9 @@ import pytest
 from srpnode.errors import OperatorError
 from srpnode.net import sockets
 from srpnode.net.sockets import Inherited, open_udp
+from tests import needs
+
+pytestmark = pytest.mark.full
 
 IP_MTU_DISCOVER, IP_PMTUDISC_OMIT = 10, 5
 IP_PKTINFO = 8
@@ -45,8 +48,7 @@ def test_a_socket_has_what_the_loop_needs() -> None:
 
 
 def test_buffers_without_privilege_are_as_large_as_allowed() -> None:
-    if os.getuid() != 0:
-        pytest.skip("needs root, to give it up")
+    needs.require_root("changing the user")
     program = """
 import os, socket
 from srpnode.net.sockets import open_udp

@@ -14,6 +14,8 @@ from tests import parallel
 from tests.peer.conftest import asynchronous, eventually
 from tests.peer.test_delivery import collect, pair
 
+pytestmark = pytest.mark.full
+
 POLICY = Path(__file__).parents[1] / "policy"
 CASES = json.loads((POLICY / "api.json").read_text())["cases"]
 WITH_UNIT = {"ttl": "ttl_s", "timeout": "timeout_s"}

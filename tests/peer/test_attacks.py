@@ -21,7 +21,7 @@ from tests.interop.reference import Entry
 from tests.peer.attacker import KEY, SUBCLUSTER_ID, Attacker, anew
 from tests.peer.conftest import DEADLINE_S, NewWorld, World, aside, asynchronous, eventually
 
-pytestmark = pytest.mark.lossless("every forged packet must arrive")
+pytestmark = [pytest.mark.full, pytest.mark.lossless("every forged packet must arrive")]
 
 
 async def member(world: World, **options: Any) -> tuple[Network, Subcluster]:

@@ -10,6 +10,8 @@ import pytest
 from srpnode import UnreachableError, find_peers
 from tests.peer.conftest import DEADLINE_S, asynchronous, eventually
 
+pytestmark = pytest.mark.full
+
 unpinned = "{address}:{port}".format_map
 
 

@@ -11,6 +11,8 @@ from srpnode.peer.transport import core
 from srpnode.peer.wire.packing import Packer
 from tests.peer.conftest import asynchronous, eventually
 
+pytestmark = pytest.mark.full
+
 KEY = Encryption.create_shared_key("room")
 
 

@@ -74,6 +74,7 @@ def listening(*words: str) -> Iterator[Listener]:
         listener.process.communicate()
 
 
+@pytest.mark.full
 def test_publish_and_listen(via: list[str]) -> None:
     with listening(*WHERE, *via) as every, listening("news", *WHERE, *via) as named:
         done = run("publish", "other", "not for the second", *WHERE, *via)
@@ -100,6 +101,7 @@ def test_publish_and_listen(via: list[str]) -> None:
         assert named.process.wait(DEADLINE_S) == 130
 
 
+@pytest.mark.full
 def test_a_pipe_comes_out_as_it_went_in(via: list[str], tmp_path: Path) -> None:
     """tar c . | srpnode publish …   and   srpnode listen --raw … | tar x"""
     buffer = io.BytesIO()
@@ -137,6 +139,7 @@ def test_a_pipe_comes_out_as_it_went_in(via: list[str], tmp_path: Path) -> None:
     assert (tmp_path / "out").read_bytes() == data
 
 
+@pytest.mark.full
 @pytest.mark.lossless("the reference peer repairs no loss")
 def test_a_reference_peer_hears_it(via: list[str], node: Introducer, shared_net: Net) -> None:
     clients = Clients(shared_net)
@@ -152,6 +155,7 @@ def test_a_reference_peer_hears_it(via: list[str], node: Introducer, shared_net:
         clients.process.close()
 
 
+@pytest.mark.full
 def test_nat_shows_type_and_reflectors(via: list[str], node: Introducer) -> None:
     done = run("nat", "--json", *via)
     assert done.returncode == 0, done.stderr
@@ -173,6 +177,7 @@ def test_nat_shows_type_and_reflectors(via: list[str], node: Introducer) -> None
         assert part in text
 
 
+@pytest.mark.full
 def test_nat_warns_when_both_peers_have_one_address(shared_net: Net) -> None:
     address = shared_net.host()
     node = sut.start((address, address), shared_net.pinger, Settings())
@@ -185,6 +190,7 @@ def test_nat_warns_when_both_peers_have_one_address(shared_net: Net) -> None:
         node.close()
 
 
+@pytest.mark.full
 @pytest.mark.lossless("a node refuses each join once, and the third join comes after 30 s")
 def test_a_refused_publish_is_explained_in_one_line(shared_net):
     address = shared_net.host()
@@ -199,6 +205,7 @@ def test_a_refused_publish_is_explained_in_one_line(shared_net):
     assert line.startswith("the node does not serve this cluster: ")
 
 
+@pytest.mark.full
 def test_progress_is_shown_on_a_terminal(via: list[str]) -> None:
     terminal, inside = os.openpty()
     try:
@@ -218,6 +225,7 @@ def test_progress_is_shown_on_a_terminal(via: list[str]) -> None:
         os.close(inside)
 
 
+@pytest.mark.full
 def test_trace_shows_publish_query_and_stream(via: list[str], node: Introducer) -> None:
     done = run("trace", "--json", *WHERE, *via)
     assert done.returncode == 0, (done.stdout, done.stderr)
@@ -277,17 +285,20 @@ class TestBadInput:
         assert text in done.stderr.decode()
         assert "Traceback" not in done.stderr.decode()
 
+    @pytest.mark.full
     def test_one_peer_is_not_enough(self, node: Introducer) -> None:
         for words in (["nat"], ["publish", "e", "x", *WHERE]):
             done = run(*words, "--via", node.entries[0].endpoint)
             assert done.returncode == 1
             assert "name a second one" in done.stderr.decode()
 
+    @pytest.mark.full
     def test_event_and_data(self, via: list[str]) -> None:
         done = run("publish", "#join", "x", *WHERE, *via)
         assert done.returncode == 1
         assert 'does not start with "#"' in done.stderr.decode()
 
+    @pytest.mark.full
     def test_nothing_comes(self, via: list[str]) -> None:
         done = run("listen", "never", *WHERE, *via, "--timeout", "1.5")
         assert done.returncode == 1
@@ -297,6 +308,7 @@ class TestBadInput:
         assert done.stderr
         assert b"Traceback" not in done.stderr
 
+    @pytest.mark.full
     def test_who_is_pinged_is_silent(self, shared_net: Net) -> None:
         """The time given is the time waited: without --timeout it would be 2 s for each."""
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as silent:

@@ -19,6 +19,8 @@ from tests.peer.conftest import DEADLINE_S, World, aside, asynchronous, eventual
 from tests.peer.test_network import KEY, member, met
 from tests.peer.test_reference import EVENT, SUBCLUSTER, both_met, ours, theirs
 
+pytestmark = pytest.mark.full
+
 
 def collect(emitter, event):
     values = []

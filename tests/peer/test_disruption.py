@@ -9,11 +9,15 @@ from collections.abc import Callable
 from contextlib import AsyncExitStack
 from typing import Any
 
+import pytest
+
 from srpnode import Encryption, Message, Network, Subcluster
 from srpnode.core import codec
 from tests.interop.conftest import Clients, Net
 from tests.interop.sut import Introducer, SrpNode
 from tests.peer.conftest import DEADLINE_S, StartNode, World, aside, asynchronous, eventually
+
+pytestmark = pytest.mark.full
 
 KEY = Encryption.create_shared_key("subcluster")
 

@@ -75,6 +75,7 @@ def peers(node: Introducer) -> list[str]:
     return [entry.endpoint for entry in node.entries]
 
 
+@pytest.mark.full
 def test_hello_greets_the_other_program(
     programs: list[Program], peers: list[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -95,6 +96,7 @@ def alice_and_bob(
     return programs[-2], programs[-1], common
 
 
+@pytest.mark.full
 def test_chat_carries_public_and_private_messages(
     programs: list[Program], peers: list[str]
 ) -> None:
@@ -126,6 +128,7 @@ def test_chat_carries_public_and_private_messages(
     assert [line for line in carol.said if line in counted] == counted
 
 
+@pytest.mark.full
 def test_a_file_arrives_unchanged(
     programs: list[Program], peers: list[str], tmp_path: Path
 ) -> None:
@@ -142,6 +145,7 @@ def test_a_file_arrives_unchanged(
     assert target.read_bytes() == source.read_bytes()
 
 
+@pytest.mark.full
 def test_presence_shows_who_is_here(programs: list[Program], peers: list[str]) -> None:
     alice, bob, _ = alice_and_bob("presence.py", programs, peers)
     alice.says("bob: here")

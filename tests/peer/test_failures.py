@@ -44,6 +44,7 @@ def test_a_program_that_ends_without_close_is_warned(tmp_path, caplog):
     assert "ended with unconfirmed events" in caplog.text
 
 
+@pytest.mark.full
 @asynchronous
 async def test_a_stream_that_cannot_leave_for_a_best_effort_member_is_reported(new_world):
     async with AsyncExitStack() as stack:
@@ -58,6 +59,7 @@ async def test_a_stream_that_cannot_leave_for_a_best_effort_member_is_reported(n
         assert [each.value for each in raised.value.undelivered] == [b"letter"]
 
 
+@pytest.mark.full
 @asynchronous
 async def test_a_full_iterator_keeps_acknowledged_messages(new_world, monkeypatch):
     monkeypatch.setattr(listeners, "EVENTS_MAX", 3)
@@ -74,6 +76,7 @@ async def test_a_full_iterator_keeps_acknowledged_messages(new_world, monkeypatc
         assert [await anext(unread) for _ in sent] == sent
 
 
+@pytest.mark.full
 @asynchronous
 async def test_a_small_mtu_is_named_and_the_next_session_fits_it(new_world, monkeypatch):
     monkeypatch.setattr(channel, "TOO_LARGE_S", 0.1)
@@ -92,6 +95,7 @@ async def test_a_small_mtu_is_named_and_the_next_session_fits_it(new_world, monk
         assert received == [bytes(5000)]
 
 
+@pytest.mark.full
 @asynchronous
 async def test_a_stream_to_a_stuck_member_is_reported_and_does_not_raise(new_world, monkeypatch):
     monkeypatch.setattr(listeners, "EVENTS_MAX", 1)

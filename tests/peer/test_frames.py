@@ -62,6 +62,7 @@ def test_a_run_ends_where_sender_room_or_path_changes(fields, source):
     assert runs == [("sealed", one, HERE, [unwrap(two)]), ("sealed", other, source, [])]
 
 
+@pytest.mark.full
 @asynchronous
 async def test_a_client_does_not_apply_the_limit_of_a_relay_to_its_own_messages(new_world):
     async with AsyncExitStack() as stack:

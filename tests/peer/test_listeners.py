@@ -20,6 +20,7 @@ def cancelled_future():
     return future
 
 
+@pytest.mark.full
 @asynchronous
 async def test_a_burst_of_callbacks_can_each_await_a_response(new_world):
     async with AsyncExitStack() as stack:
@@ -39,6 +40,7 @@ async def test_a_burst_of_callbacks_can_each_await_a_response(new_world):
         await eventually(lambda: done == list(responses), "all callbacks end, in order")
 
 
+@pytest.mark.full
 @asynchronous
 async def test_a_stuck_callback_slows_its_sender_and_is_logged(new_world, monkeypatch, caplog):
     for name, value in {"TASKS_MAX": 1, "CALLS_MAX": 2, "STUCK_S": 0.01}.items():
@@ -57,6 +59,7 @@ async def test_a_stuck_callback_slows_its_sender_and_is_logged(new_world, monkey
         assert len(received) == 5
 
 
+@pytest.mark.full
 @asynchronous
 async def test_a_callback_that_reads_a_cancelled_future_is_reported(new_world, caplog):
     async with AsyncExitStack() as stack:
@@ -70,6 +73,7 @@ async def test_a_callback_that_reads_a_cancelled_future_is_reported(new_world, c
         assert "callback failed" in caplog.text
 
 
+@pytest.mark.full
 @asynchronous
 async def test_a_few_large_events_fill_an_iterator(new_world, monkeypatch):
     monkeypatch.setattr(listeners, "BYTES_MAX", 2000)
@@ -97,6 +101,7 @@ async def test_a_task_that_fails_is_logged_and_restarted(caplog):
     assert tasks.restarts == len(caplog.records) == 3
 
 
+@pytest.mark.full
 @asynchronous
 async def test_a_byte_stream_takes_another_protocol(new_world):
     async with two_members(new_world) as members:
@@ -109,6 +114,7 @@ async def test_a_byte_stream_takes_another_protocol(new_world):
         writer.close()
 
 
+@pytest.mark.full
 @asynchronous
 async def test_gossip_waits_for_an_iterator_that_is_behind(new_world, monkeypatch):
     monkeypatch.setattr(listeners, "EVENTS_MAX", 2)
@@ -122,6 +128,7 @@ async def test_gossip_waits_for_an_iterator_that_is_behind(new_world, monkeypatc
         assert sorted([int(await anext(unread)) for _ in range(10)]) == list(range(10))
 
 
+@pytest.mark.full
 @asynchronous
 async def test_a_small_publish_passes_a_large_one(new_world):
     async with AsyncExitStack() as stack:

@@ -32,6 +32,7 @@ async def met(sub: Subcluster, other: Network) -> Peer:
     return await eventually(lambda: sub.peers.get(other.peer_id), "#join")
 
 
+@pytest.mark.full
 @asynchronous
 async def test_hello_world_of_the_draft(new_world: NewWorld) -> None:
     async with AsyncExitStack() as stack:
@@ -73,6 +74,7 @@ async def test_hello_world_of_the_draft(new_world: NewWorld) -> None:
         assert [await streamed.get() for _ in range(2)] == [b"in person"] * 2
 
 
+@pytest.mark.full
 @asynchronous
 async def test_events_and_streams_of_all_sizes(new_world: NewWorld) -> None:
     async with AsyncExitStack() as stack:
@@ -99,6 +101,7 @@ async def test_events_and_streams_of_all_sizes(new_world: NewWorld) -> None:
                 assert message.peer_id == sender.peer_id
 
 
+@pytest.mark.full
 @asynchronous
 async def test_a_subcluster_joined_later_meets_at_once(new_world: NewWorld) -> None:
     """Its members know each other already, and nothing is repeated for an hour."""
@@ -120,6 +123,7 @@ async def test_a_subcluster_joined_later_meets_at_once(new_world: NewWorld) -> N
         await met(await b.subcluster(Encryption.create_shared_key("later")), a)
 
 
+@pytest.mark.full
 @asynchronous
 async def test_callbacks_iterators_and_their_end(new_world: NewWorld) -> None:
     async with AsyncExitStack() as stack:
@@ -163,6 +167,7 @@ async def test_callbacks_iterators_and_their_end(new_world: NewWorld) -> None:
             await a.ready()
 
 
+@pytest.mark.full
 @asynchronous
 async def test_ttl_is_what_the_event_says(new_world: NewWorld) -> None:
     """Short events are gone from the network when their time is over; others stay."""
@@ -183,6 +188,7 @@ async def test_ttl_is_what_the_event_says(new_world: NewWorld) -> None:
                 await asyncio.sleep(0.2)
 
 
+@pytest.mark.full
 @asynchronous
 async def test_slow_callbacks_hold_the_rest_back(new_world: NewWorld) -> None:
     """At most TASKS_MAX callbacks run at once; further calls wait."""
@@ -214,6 +220,7 @@ async def test_slow_callbacks_hold_the_rest_back(new_world: NewWorld) -> None:
         assert most == TASKS_MAX
 
 
+@pytest.mark.full
 @asynchronous
 async def test_callbacks_that_last_as_long_as_a_peer_hold_nothing_back(new_world: NewWorld) -> None:
     from srpnode.peer.listeners import TASKS_MAX
@@ -228,6 +235,7 @@ async def test_callbacks_that_last_as_long_as_a_peer_hold_nothing_back(new_world
         assert await anext(heard) == b"hello"
 
 
+@pytest.mark.full
 @asynchronous
 async def test_closing_leaves_nothing_behind(new_world: NewWorld) -> None:
     async with AsyncExitStack() as stack:
@@ -259,6 +267,7 @@ async def test_closing_leaves_nothing_behind(new_world: NewWorld) -> None:
         assert len(set(os.listdir("/proc/self/fd")) - files) <= 1  # the directory itself
 
 
+@pytest.mark.full
 @asynchronous
 async def test_a_cancelled_emit_ends_at_once(new_world: NewWorld) -> None:
     async with AsyncExitStack() as stack:

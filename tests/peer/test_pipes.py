@@ -27,7 +27,7 @@ def where(node):
     return ["files", f"--cluster={os.urandom(8).hex()}", "--subcluster=room", *via]
 
 
-@pytest.mark.end_to_end
+@pytest.mark.full
 def test_a_pipe_larger_than_one_event_arrives_whole(start_node, tmp_path, link):
     limits = ("address_out_bytes_per_second = 0", "sync_per_minute = 0")
     node = start_node(replicated_per_minute=1_000_000, limits=limits)
@@ -42,6 +42,7 @@ def test_a_pipe_larger_than_one_event_arrives_whole(start_node, tmp_path, link):
     assert (tmp_path / "out").read_bytes() == data
 
 
+@pytest.mark.full
 def test_input_that_looks_like_a_part_arrives_unchanged(where):
     data = part(7, b"not a part")
     assert run("publish", *where, data=data).returncode == 0
@@ -50,6 +51,7 @@ def test_input_that_looks_like_a_part_arrives_unchanged(where):
     assert (len(line["train"]), line["number"], line["last"]) == (16, 0, True)
 
 
+@pytest.mark.full
 def test_raw_output_cannot_control_a_terminal(where):
     assert run("publish", *where, data=b"a\x1b[2J\x9bb").returncode == 0
     screen, terminal = pty.openpty()

@@ -20,7 +20,7 @@ SUBCLUSTER = "subcluster"
 EVENT = "news"
 SIZES = (20, 10_000, 200_000)
 
-pytestmark = pytest.mark.lossless("the reference peer repairs no loss")
+pytestmark = [pytest.mark.full, pytest.mark.lossless("the reference peer repairs no loss")]
 
 
 async def ours(world: World, **options: Any) -> tuple[Network, Subcluster]:
@@ -60,8 +60,9 @@ async def publish_both_ways(sub: Subcluster, client: Client) -> None:
         assert not message.verified  # a reference peer does not protect the name
 
 
+@pytest.mark.main_job
 @asynchronous
-@pytest.mark.parametrize("first", ["ours", "theirs"])
+@pytest.mark.parametrize("first", ["ours", pytest.param("theirs", marks=pytest.mark.full)])
 async def test_join_events_and_streams_both_ways(new_world: NewWorld, first: str) -> None:
     async with AsyncExitStack() as stack:
         world = new_world(stack)

@@ -58,6 +58,7 @@ async def stored(folder, *values):
         await net.close(0)
 
 
+@pytest.mark.full
 @asynchronous
 async def test_events_emitted_offline_before_a_crash_arrive_a_week_later(new_world, tmp_path):
     async with AsyncExitStack() as stack:
@@ -73,6 +74,7 @@ async def test_events_emitted_offline_before_a_crash_arrive_a_week_later(new_wor
         assert {message.author for message in room.history()} == {restarted.public_key}
 
 
+@pytest.mark.full
 @asynchronous
 async def test_a_restart_delivers_only_what_the_application_has_not_read(new_world, tmp_path):
     async with AsyncExitStack() as stack:
@@ -95,6 +97,7 @@ async def test_a_restart_delivers_only_what_the_application_has_not_read(new_wor
     assert path.stat().st_mode & 0o077 == 0
 
 
+@pytest.mark.full
 @asynchronous
 async def test_a_peer_starts_without_dns_and_remembers_its_nodes(new_world, tmp_path, monkeypatch):
     names = {}
@@ -119,6 +122,7 @@ async def test_a_peer_starts_without_dns_and_remembers_its_nodes(new_world, tmp_
         assert (await second.ready(DEADLINE_S)).peer_id == first.peer_id
 
 
+@pytest.mark.full
 @pytest.mark.lossless("a known peer is pinged once")
 @asynchronous
 async def test_a_restart_contacts_known_peers_without_any_node(new_world, tmp_path):
@@ -131,6 +135,7 @@ async def test_a_restart_contacts_known_peers_without_any_node(new_world, tmp_pa
         await eventually(lambda: other.peer_id in str(second.peers()), "the known peer")
 
 
+@pytest.mark.full
 def test_the_program_of_the_manual_sends_its_note(node, tmp_path, monkeypatch):
     monkeypatch.setenv("ROOM_KEY", "lobby")
     page = (Path(__file__).parents[2] / "docs/offline.md").read_text()
@@ -151,7 +156,7 @@ async def test_a_full_outbox_refuses_an_event_and_keeps_the_others(tmp_path, mon
     assert await stored(tmp_path) == [b"1", b"2"]
 
 
-@pytest.mark.end_to_end
+@pytest.mark.full
 @needs.root("mounting")
 @asynchronous
 async def test_a_full_disk_refuses_an_event_and_keeps_the_others(tmp_path):

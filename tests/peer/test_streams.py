@@ -20,6 +20,8 @@ from srpnode.peer.delivery import multiplex
 from srpnode.quic import connection, engine, transport
 from tests.peer.conftest import asynchronous, eventually
 
+pytestmark = pytest.mark.full
+
 KEY = Encryption.create_shared_key("streams")
 
 

@@ -15,7 +15,7 @@ from srpnode.testing import private_node
 from tests.interop import waiting
 from tests.peer.conftest import asynchronous, eventually
 
-pytestmark = pytest.mark.end_to_end
+pytestmark = pytest.mark.full
 
 GUIDE = Path(__file__).parents[2] / "docs/testing.md"
 KEY = b"k" * 32

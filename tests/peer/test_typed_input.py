@@ -8,6 +8,8 @@ from srpnode import Encryption, SilentError, UnreachableError, find_peers, netwo
 from srpnode.cli.client import describe
 from tests.peer.conftest import asynchronous
 
+pytestmark = pytest.mark.full
+
 CLUSTER, KEY = Encryption.create_cluster_id("typed"), Encryption.create_shared_key("typed")
 
 

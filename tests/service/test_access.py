@@ -28,7 +28,7 @@ from tests.peer.conftest import asynchronous
 from tests.service.client import Client
 from tests.service.site import Site
 
-pytestmark = pytest.mark.xdist_group("private-site")
+pytestmark = [pytest.mark.full, pytest.mark.xdist_group("private-site")]
 
 CHAT = Encryption.create_cluster_id("chat")
 PAYLOAD = codec.encode(codec.STREAM, cluster_id=CHAT, message=bytes(1000))

@@ -17,7 +17,7 @@ from tests.node import node, web_dir
 from tests.service.proxies import running
 from tests.service.site import Site
 
-pytestmark = pytest.mark.xdist_group("url-clients")
+pytestmark = [pytest.mark.full, pytest.mark.xdist_group("url-clients")]
 
 RESPONSES = {
     "html": (200, "<!doctype html>", "content", "HTML"),

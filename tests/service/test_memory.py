@@ -19,7 +19,7 @@ from tests.peer.conftest import asynchronous
 from tests.service.client import BINARY, CLOSE, HANDSHAKE, PING, Client, WebSocket, header
 from tests.service.site import Site
 
-pytestmark = pytest.mark.xdist_group("memory")
+pytestmark = [pytest.mark.full, pytest.mark.xdist_group("memory")]
 SMALL = {"memory_bytes": 4_000_000}
 SHORT_PING = bytes([0x80 | PING, 0x81, 0, 0, 0, 0]) + b"?"
 

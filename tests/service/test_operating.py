@@ -14,7 +14,7 @@ CHAT = "[[application]]", 'name = "chat"', 'history = "7d"'
 PRIVATE = "[access]", "require_token = true"
 LOCAL = "private_network = true"
 
-pytestmark = pytest.mark.xdist_group("operating")
+pytestmark = [pytest.mark.full, pytest.mark.xdist_group("operating")]
 
 
 def configure(site, *lines, listen=""):

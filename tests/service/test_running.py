@@ -22,6 +22,8 @@ from tests.node import WEB, web_dir
 from tests.service.client import Client
 from tests.service.site import Site
 
+pytestmark = pytest.mark.full
+
 
 def test_one_key_turns_the_pages_off_and_leaves_the_libraries():
     library = (web_dir() / "dist/srpnode.js").read_bytes()

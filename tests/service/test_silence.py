@@ -14,6 +14,8 @@ from tests.peer.conftest import aside, asynchronous, eventually
 from tests.service.site import Site
 from tests.service.test_access import CHAT, mint, settings, without_udp
 
+pytestmark = pytest.mark.full
+
 __all__ = ["without_udp"]
 
 KEEP_ALIVE_S = 3

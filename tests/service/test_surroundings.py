@@ -22,7 +22,7 @@ from tests.peer.conftest import asynchronous
 from tests.service import proxies
 from tests.service.site import Site
 
-pytestmark = pytest.mark.xdist_group("surroundings")
+pytestmark = [pytest.mark.full, pytest.mark.xdist_group("surroundings")]
 ROOT = Path(__file__).parents[2]
 BALANCER, CLIENT = "127.0.8.1", "198.51.100.7"
 

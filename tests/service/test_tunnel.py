@@ -17,7 +17,7 @@ from tests.service import proxies
 from tests.service.client import BINARY, CLOSE, PING, TEXT, Client, header
 from tests.service.site import Site
 
-pytestmark = pytest.mark.xdist_group("service")
+pytestmark = [pytest.mark.full, pytest.mark.xdist_group("service")]
 
 
 def status_of(*where, **how):

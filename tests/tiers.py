@@ -1,0 +1,107 @@
+"""A pytest plugin that puts each test into one of three tiers, by its marks.
+
+| mark       | first runs in    | for                                                          |
+|------------|------------------|--------------------------------------------------------------|
+| none       | `make test`      | cheap tests that need no privileges and no further program   |
+| `main_job` | `make test`      | the few tests of a `full` file that show the product working |
+| `full`     | `make test-all`  | all others                                                   |
+| `long`     | `make test-long` | further combinations, seeds and hours                        |
+
+The main job runs again in the rest of `make test-all`, this time on the lossy link.
+"""
+
+import os
+import re
+from pathlib import Path
+
+import pytest
+
+from tests.interop.waiting import IS_LONG
+
+MARKS = [
+    "full: needs privileges, further programs or much CPU time, so `make test` leaves it out",
+    "main_job: runs real processes in `make test`, although its file is marked `full`",
+    "long: runs only with SRPNODE_LONG=1, as in `make test-long`",
+]
+KINDS_BY_SELECTION = {
+    "unit": {"unit"},
+    "basic": {"unit", "main_job"},
+    "rest": {"main_job", "full"},
+    "all": {"unit", "main_job", "full"},
+}
+FULL_FILE = re.compile(r"^pytestmark = \[?\s*pytest\.mark\.full\b", re.MULTILINE)
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption(
+        "--tier",
+        choices=KINDS_BY_SELECTION,
+        default="all",
+        help="unit: `make quick`; basic: `make test`; rest: what `make test-all` adds",
+    )
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    for mark in MARKS:
+        config.addinivalue_line("markers", mark)
+
+
+def is_for_everybody(config: pytest.Config) -> bool:
+    """Whether this run must behave the same with and without privileges."""
+    return "full" not in KINDS_BY_SELECTION[config.getoption("tier")]
+
+
+def kind_of(item: pytest.Item) -> str:
+    """The marks of a test or its parameters take precedence over those of its class and file."""
+    if item.get_closest_marker("long"):
+        return "long"
+    for node in reversed(item.listchain()):
+        names = {mark.name for mark in node.own_markers}
+        if "full" in names:
+            return "full"
+        if "main_job" in names:
+            return "main_job"
+    return "unit"
+
+
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    """`make test` imports no file that is wholly `full`: the packages it uses may be absent."""
+    if not is_for_everybody(config) or not collection_path.match("test_*.py"):
+        return None
+    source = collection_path.read_text(encoding="utf-8")
+    if FULL_FILE.search(source) and "main_job" not in source:
+        return True
+    return None
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    wanted = KINDS_BY_SELECTION[config.getoption("tier")]
+    if IS_LONG and "full" in wanted:
+        wanted = wanted | {"long"}
+    config.hook.pytest_deselected(items=[item for item in items if kind_of(item) not in wanted])
+    items[:] = [item for item in items if kind_of(item) in wanted]
+
+
+def forbid_skip(report: pytest.TestReport | pytest.CollectReport, config: pytest.Config) -> None:
+    """Turns a skip into a failure in CI, which installs everything, and in `make test`."""
+    may_skip = os.environ.get("CI") != "true" and not is_for_everybody(config)
+    if may_skip or not report.skipped or hasattr(report, "wasxfail"):
+        return
+    reason = report.longrepr[2] if isinstance(report.longrepr, tuple) else report.longrepr
+    report.outcome = "failed"
+    report.longrepr = f"skipped, which is a failure in CI and in `make test`: {reason}"
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport(item: pytest.Item):
+    report = yield
+    forbid_skip(report, item.config)
+    return report
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_make_collect_report(collector: pytest.Collector):
+    report = yield
+    forbid_skip(report, collector.config)
+    return report
