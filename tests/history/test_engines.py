@@ -15,7 +15,9 @@ from srpnode.peer.wire.packing import Packer
 from tests.history.client import EVENT
 from tests.history.stage import next_ms, refusal, staged, until
 
-on_nats = pytest.mark.xdist_group("nats")
+
+def on_nats(test):
+    return pytest.mark.full(pytest.mark.xdist_group("nats")(test))
 
 
 @staged
