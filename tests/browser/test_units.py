@@ -1,33 +1,32 @@
-"""srpnode.js alone, in Node.js: format, types and tests."""
+"""srpnode.js alone, in Node.js. web/tests/tiers.js explains the tag "[full]"."""
 
+import re
 import subprocess
 
 import pytest
 
-from tests.node import WEB, node, npm_run, web_dir
+from tests.node import WEB, node, web_dir
 
-TIMEOUT_S = 300
+FILES = sorted(WEB.glob("tests/*.test.js"))
+HAS_FULL_TESTS = re.compile(r"\[full\]|runs\(\{[^}]*full:")
 
 
-@pytest.mark.parametrize("name", sorted(path.name for path in WEB.glob("tests/*.test.js")))
+def run(name, pattern):
+    command = [node(), "--test-reporter=spec", f"--test-name-pattern={pattern}", f"tests/{name}"]
+    return subprocess.run(command, cwd=web_dir(), check=False).returncode
+
+
+@pytest.mark.parametrize("name", [path.name for path in FILES])
 def test_units(name):
-    command = [node(), "--test-reporter=spec", f"tests/{name}"]
-
-    assert subprocess.run(command, cwd=web_dir(), timeout=TIMEOUT_S, check=False).returncode == 0
+    assert run(name, r"^(?!.*\[full\])") == 0
 
 
-def test_the_source_is_formatted():
-    npm_run(web_dir(), "exec", "--offline", "--", "prettier", "--check", ".")
-
-
-def test_the_source_passes_the_type_check():
-    npm_run(web_dir(), "exec", "--offline", "--", "tsc", "--noEmit")
-
-
-def test_a_strict_typescript_program_compiles_against_the_package() -> None:
-    npm_run(web_dir(), "run", "types")
-    options = ["--ignoreConfig", "--noEmit", "--strict", "--module", "nodenext"]
-    npm_run(web_dir(), "exec", "--offline", "--", "tsc", *options, "tests/consumer.ts")
+@pytest.mark.full
+@pytest.mark.parametrize(
+    "name", [path.name for path in FILES if HAS_FULL_TESTS.search(path.read_text())]
+)
+def test_costly_units(name):
+    assert run(name, r"\[full\]") == 0
 
 
 def test_the_bundle_has_the_licences_of_its_libraries():

@@ -11,7 +11,7 @@ import { Encryption } from '../src/wire/seal.js'
 const MINUTE_MS = 60_000
 const NODE = { address: '203.0.113.1', port: 3511, peerId: '1'.repeat(64) }
 
-test('an installed application is published again before peers forget it', async () => {
+test('an installed application is published again before peers forget it [full]', async () => {
   const files = new Map([['index.html', toBytes('<p>hello')]])
   const keys = await Encryption.createKeyPair('author')
   const manifest = signManifest({ name: 'Hello', version: 1, files }, keys)

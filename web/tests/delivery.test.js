@@ -6,14 +6,15 @@ import { DeliveryError, OutboxFullError, StalledError, StateError } from '../src
 import { decode } from '../src/wire/packet.js'
 import { isSessionFrame } from '../src/wire/session.js'
 import { Lab, memoryDisk, numbers, peerOf } from './rooms.js'
+import { runs } from './tiers.js'
 
 const DAY_MS = 86_400_000
 const warn = mock.method(console, 'warn', () => {})
 const warnings = () => warn.mock.calls.map(call => call.arguments[0])
 beforeEach(() => warn.mock.resetCalls())
 
-for (const seed of [1, 2, 3]) {
-  test(`each accepted event is delivered once or reported, seed ${seed}`, async () => {
+for (const { seed, label } of runs({ test: 1, full: 3, long: 20 })) {
+  test(`each accepted event is delivered once or reported, ${label}`, async () => {
     const lab = new Lab(seed)
     const pick = list => list[Math.floor(lab.random() * list.length)]
     const home = () => ({ disk: memoryDisk(), router: lab.router(seed % 2 === 0) })

@@ -115,7 +115,7 @@ function makeOld(core) {
   Object.assign(keepAlives, { areTakenBy: () => false, onRequest() {} })
 }
 
-test('a silent client costs under 6 MB a day, and each further room under 0.3', async t => {
+test('a silent client costs under 6 MB a day, and each further room under 0.3 [full]', async t => {
   const [lab, host] = await settle(1)
   const one = megabytesPerDay(lab, host)
   for (let i = 0; i < 20; i++) await host.net.subcluster({ sharedKey: randomBytes(32) })

@@ -129,7 +129,7 @@ test('an update of any size splits into events that add up to it', () => {
   assert.ok(copy.getArray('images').toArray().join() === doc.getArray('images').toArray().join())
 })
 
-test('a document above 8 MB outlasts its first records', async t => {
+test('a document above 8 MB outlasts its first records [full]', async t => {
   const lab = startLab(t, { history: 400_000 })
   const { errors, host, provider, text } = await load(lab)
   provider.doc.getArray('images').push([4.1e6, 4e6].map(size => new Uint8Array(size)))

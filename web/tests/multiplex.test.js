@@ -26,7 +26,7 @@ async function connect() {
   return { lab, a, b, near, far: await accepted }
 }
 
-test('streams above the limit wait for their turn', async () => {
+test('streams above the limit wait for their turn [full]', async () => {
   const { lab, a, b } = await connect()
   b.room.startServer('echo', ({ readable, writable }) => readable.pipeTo(writable))
   const sizes = Array.from({ length: 600 }, (_, i) => i)

@@ -5,6 +5,7 @@ import { test } from 'node:test'
 import { Internet } from '../sim/internet.js'
 import { randomBytes, toBytes, toHex } from '../src/base/bytes.js'
 import { INTRO, STREAM, decode } from '../src/wire/packet.js'
+import { IS_LONG } from './tiers.js'
 
 const DAY_MS = 86_400_000
 const peerOf = (host, other) => host.room.peers.get(other.net.peerId)
@@ -254,9 +255,11 @@ test('a pinned peer ID is never replaced', async () => {
 
 // --- idle traffic ---
 
+const SILENCE_MS = IS_LONG ? 600_000 : 240_000
+
 for (const [path, home] of Object.entries(NATS)) {
   const limit = { direct: 20, relay: 30 }[path]
-  test(`${path}: a silent room of ten costs each peer less than ${limit} MB a day`, async t => {
+  test(`${path}: a silent room of ten costs each peer less than ${limit} MB a day [full]`, async t => {
     const internet = new Internet(1)
     const peers = internet.server().entries
     const hosts = []
@@ -266,8 +269,8 @@ for (const [path, home] of Object.entries(NATS)) {
     internet.isDropped = (_from, _to, datagram) =>
       void (introductions += decode(datagram).type === INTRO)
     for (const host of hosts) host.bytes = 0
-    await internet.pass(600_000)
-    const megabytes = (Math.max(...hosts.map(host => host.bytes)) * DAY_MS) / 600_000 / 1e6
+    await internet.pass(SILENCE_MS)
+    const megabytes = (Math.max(...hosts.map(host => host.bytes)) * DAY_MS) / SILENCE_MS / 1e6
     t.diagnostic(`${megabytes.toFixed(0)} MB a day`)
     assert.ok(megabytes < limit)
     assert.equal(introductions, 0)

@@ -4,9 +4,9 @@ import assert from 'node:assert/strict'
 import { mock, test } from 'node:test'
 import { Lab, memoryDisk, numbers } from './rooms.js'
 import { Service } from './scripted.js'
+import { runs } from './tiers.js'
 
 const DAY_MS = 86_400_000
-const SEEDS = process.env.SRPNODE_LONG ? 200 : 4
 const ORDERED = { ordered: true }
 const warn = mock.method(console, 'warn', () => {})
 
@@ -336,8 +336,8 @@ for (const days of [-2, 2, -400]) {
   }
 }
 
-for (let seed = 1; seed <= SEEDS; seed++) {
-  test(`faults and restarts lose nothing and keep the order, run ${seed}`, async () => {
+for (const { seed, label } of runs({ test: 2, full: 4, long: 200 })) {
+  test(`faults and restarts lose nothing and keep the order, ${label}`, async () => {
     const { lab, service, sleep } = await start(0, seed)
     const draw = limit => Math.floor(limit * lab.random())
     const isFailing = ({ op }) => op === 'append' && !draw(8)

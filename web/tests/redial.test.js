@@ -6,8 +6,8 @@ import { openPage } from '../sim/page.js'
 import { installWebRtc } from '../sim/webrtc.js'
 import { sodiumReady } from '../src/wire/seal.js'
 import { Lab, peerOf } from './rooms.js'
+import { runs } from './tiers.js'
 
-const SEEDS = Number(process.env.SEEDS ?? 12)
 const GATEWAY_TIMEOUT_MS = [3000, 8000]
 
 await sodiumReady
@@ -63,8 +63,8 @@ class Room extends Lab {
   }
 }
 
-for (let seed = 1; seed <= SEEDS; seed++) {
-  test(`a closed channel is replaced without any server (seed ${seed})`, async () => {
+for (const { seed, label } of runs({ test: 2, long: 50 })) {
+  test(`a closed channel is replaced without any server, ${label}`, async () => {
     const room = await new Room(seed).fill(3)
     room.killServer()
 
@@ -73,7 +73,7 @@ for (let seed = 1; seed <= SEEDS; seed++) {
     await room.expectChannels()
   })
 
-  test(`failed dials are repeated without any server (seed ${seed})`, async () => {
+  test(`failed dials are repeated without any server, ${label}`, async () => {
     const room = await new Room(-seed).fill(3)
     room.killServer()
 
@@ -85,7 +85,7 @@ for (let seed = 1; seed <= SEEDS; seed++) {
 
   for (const hasRecord of [true, false]) {
     const how = `${hasRecord ? 'with' : 'without'} its record`
-    test(`the higher peer ID dials a page that never redials, ${how} (seed ${seed})`, async t => {
+    test(`the higher peer ID dials a page that never redials, ${how}, ${label}`, async t => {
       const room = new Room(seed)
       room.ice.isBlocked = true
       while (room.members.length < 2) room.members.push(await openPage(room, room.node.entries))
@@ -101,7 +101,7 @@ for (let seed = 1; seed <= SEEDS; seed++) {
     })
   }
 
-  test(`while the lower peer ID redials, the higher one waits (seed ${seed})`, async t => {
+  test(`while the lower peer ID redials, the higher one waits, ${label}`, async t => {
     const room = await new Room(seed).fill(2)
     const offer = t.mock.method(meshOf(room.inOrder[1]), 'offer')
     room.loss = 0

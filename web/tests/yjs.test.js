@@ -4,7 +4,8 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import * as Y from 'yjs'
 import { load, open, readLate, startLab } from './editors.js'
-import { memoryDisk, numbers } from './rooms.js'
+import { memoryDisk } from './rooms.js'
+import { IS_LONG, runs } from './tiers.js'
 
 test('live edits and awareness reach those with the password', async t => {
   const lab = startLab(t)
@@ -201,7 +202,7 @@ test('a refused edit is reported, and saved once there is space', async t => {
   assert.equal(await readLate(lab), 'word')
 })
 
-test('opening costs the size of a document, not its number of edits', async t => {
+test('opening costs the size of a document, not its number of edits [full]', async t => {
   const lab = startLab(t, { history: Infinity })
   const { host, text } = await load(lab)
   for (let i = 0; i < 400; i++) {
@@ -257,11 +258,12 @@ test('cursors reach a member that their owner does not list', async t => {
   await lab.expect(() => b.awareness.getStates().get(a.doc.clientID)?.line === 7, 1000)
 })
 
-const seeds = numbers(Number(process.env.SEEDS ?? 1))
-for (const [seed, history] of seeds.flatMap(seed => [100_000, 0].map(ms => [seed, ms]))) {
+const STEPS = IS_LONG ? 150 : 60
+const cases = runs({ test: 1, long: 5 }).flatMap(run => [100_000, 0].map(ms => [run, ms]))
+for (const [{ seed, label }, history] of cases) {
   const kind = history ? 'with history' : 'in caches'
-  test(`a latecomer has all that was shown as saved, ${kind}, seed ${seed}`, async t => {
-    const lab = startLab(t, { history, seed: Number(seed) + 1, quotaBytes: 12_000 })
+  test(`a latecomer has all that was shown as saved, ${kind}, ${label}`, async t => {
+    const lab = startLab(t, { history, seed, quotaBytes: 80 * STEPS })
     const draw = count => Math.floor(lab.random() * count)
     const saved = []
     const start = async () => {
@@ -281,7 +283,7 @@ for (const [seed, history] of seeds.flatMap(seed => [100_000, 0].map(ms => [seed
       () => ((lab.log.isDown = true), lab.after(draw(3000), () => (lab.log.isDown = false)))
     ].slice(0, history ? undefined : -1)
 
-    for (let step = 0; step < 150; step++) {
+    for (let step = 0; step < STEPS; step++) {
       const { text, typed } = editors[draw(3)]
       typed.push(String.fromCodePoint(0x4e00 + step))
       text.insert(draw(text.length + 1), typed.at(-1))
@@ -292,7 +294,7 @@ for (const [seed, history] of seeds.flatMap(seed => [100_000, 0].map(ms => [seed
     for (const host of lab.hosts) if (host.net) host.crash()
 
     const text = await readLate(lab)
-    assert.ok(saved.length > 30, `${saved.length} edits were saved`)
+    assert.ok(saved.length > STEPS / 5, `${saved.length} edits were saved`)
     assert.deepEqual(
       saved.filter(letter => !text.includes(letter)),
       []
