@@ -276,7 +276,7 @@ def check_strict_order(client, room, log):
 
 
 @pytest.mark.timeout(600 * ROUNDS)
-@pytest.mark.parametrize("engine", ["sqlite", "jetstream"])
+@pytest.mark.parametrize("engine", ["sqlite", pytest.param("jetstream", marks=pytest.mark.long)])
 def test_every_flushed_event_is_handled_and_strict_readers_agree(link, tmp_path, engine):
     with Servers() as servers, ExitStack() as stack:
         servers.start(engine)

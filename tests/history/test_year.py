@@ -6,6 +6,8 @@ from contextlib import closing
 from types import SimpleNamespace
 from unittest import mock
 
+import pytest
+
 from tests.history.machines import DAY_S, clock, machine, new_machine
 from tests.history.stage import refusal, staged
 
@@ -101,6 +103,10 @@ async def fill_the_disk(users, machine):
         await users.check()
 
 
+@pytest.mark.parametrize(
+    "new_machine", ["sqlite", pytest.param("nats", marks=pytest.mark.long)], indirect=True
+)
+@pytest.mark.full
 @staged
 async def test_a_year_loses_nothing_within_its_retention(machine, new_machine, clock):
     users = Users(clock)
