@@ -9,32 +9,25 @@ from pathlib import Path
 
 import pytest
 
-from tests.c_files import ROOT, compile_with
+from tests.c_files import CEXT, ROOT, built, compile_with
 
-FILES = sorted(path.stem for path in (ROOT / "cext").glob("*.c"))
-PURE = [name for name in FILES if name != "udp"]  # it makes system calls
+PURE = [name for name in CEXT if name != "udp"]  # it makes system calls
 # Functions that these files may call.
 ALLOWED = re.compile(
     r"srp_\w+|mem(chr|cpy|move|set|cmp)|SHA(1|256)_(Init|Update|Final)|__stack_chk_fail|_GLOBAL_OFFSET_TABLE_|__cpu_model"
 )
 
 
-@pytest.mark.parametrize("name", FILES)
-@pytest.mark.parametrize("level", ["-O0", "-O2", "-O3"])
+@pytest.mark.long  # the gates compile each file with -O1 and -O2
+@pytest.mark.parametrize("name", CEXT)
+@pytest.mark.parametrize("level", ["-O0", "-O3"])
 def test_compiles_without_warnings(name: str, level: str, tmp_path: Path) -> None:
     compile_with([level, "-c", str(ROOT / "cext" / f"{name}.c")], tmp_path / "object")
 
 
 @pytest.mark.parametrize("name", PURE)
-def test_asks_nobody_and_keeps_nothing(name: str, tmp_path: Path) -> None:
-    # Not position-independent: there a constant table of pointers counts as data, since the loader
-    # fills it in.
-    compile_with(
-        ["-O2", "-fno-pic", "-fno-pie", "-c", str(ROOT / "cext" / f"{name}.c")], tmp_path / "object"
-    )
-    table = subprocess.run(
-        ["nm", tmp_path / "object"], capture_output=True, text=True, check=True, timeout=30
-    ).stdout
+def test_asks_nobody_and_keeps_nothing(name: str) -> None:
+    table = subprocess.check_output(["nm", built(f"{name}.o")], text=True)
     symbols = [line.split()[-2:] for line in table.splitlines()]
     assert any(kind == "T" for kind, _ in symbols)
     for kind, symbol in symbols:

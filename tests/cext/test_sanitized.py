@@ -10,12 +10,9 @@ from tests.c_files import replay, write_inputs
 from tests.cext.generate import Generator
 from tests.cext.vectors import datagram, load
 
-TARGETS = {
-    "wire": ["wire", "digest"],
-    "message": ["message", "json", "digest"],
-    "json": ["json"],
-    "digest": ["digest"],
-}
+pytestmark = [pytest.mark.full, pytest.mark.xdist_group("sanitized codec")]
+
+TARGETS = ["wire", "message", "json", "digest"]
 GENERATED = 20_000
 
 
@@ -36,8 +33,8 @@ def inputs(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.mark.parametrize("target", TARGETS)
-def test_clean_under_sanitizers(target: str, inputs: Path, tmp_path: Path) -> None:
-    assert replay(target, TARGETS[target], inputs, tmp_path) > 3 * GENERATED
+def test_clean_under_sanitizers(target: str, inputs: Path) -> None:
+    assert replay(target, inputs) > 3 * GENERATED
 
 
 def test_the_token_parser_is_clean_under_sanitizers(tmp_path: Path) -> None:
@@ -49,4 +46,4 @@ def test_the_token_parser_is_clean_under_sanitizers(tmp_path: Path) -> None:
         for rest in (b"", longest[at:], longest[at + 1 :])
     )
     count = write_inputs(tmp_path / "inputs", changed)
-    assert replay("tokens", ["digest"], tmp_path / "inputs", tmp_path) == count
+    assert replay("tokens", tmp_path / "inputs") == count

@@ -8,7 +8,8 @@ import pytest
 
 from tests.c_files import replay, write_inputs
 
-TARGETS = {"table": [], "peers": ["peers", "digest"], "store": ["store", "peers", "digest"]}
+pytestmark = pytest.mark.full
+
 # target: inputs, bytes of the longest. Together about five seconds of running.
 AMOUNT = {"table": (3000, 400), "peers": (400, 3000), "store": (150, 2400)}
 
@@ -23,8 +24,8 @@ def sequences(target: str) -> Iterator[bytes]:
         yield bytes([i % 256]) + bytes(rng.choices(few, k=length))
 
 
-@pytest.mark.parametrize("target", TARGETS)
+@pytest.mark.parametrize("target", AMOUNT)
 def test_agrees_with_a_plain_model(target: str, tmp_path: Path) -> None:
     """Every operation is checked by fuzz/check.h, under ASan and UBSan."""
     count = write_inputs(tmp_path / "inputs", sequences(target))
-    assert replay(target, TARGETS[target], tmp_path / "inputs", tmp_path) == count
+    assert replay(target, tmp_path / "inputs") == count

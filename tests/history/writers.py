@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from tests.browser.pages import Browser, Handler, WebServer
-from tests.c_files import ROOT, compile_with
+from tests.c_files import built
 from tests.history.members import THIS_NAMESPACE
 from tests.interop.reference import ReferenceProcess
 from tests.interop.waiting import eventually
@@ -85,9 +85,7 @@ class Process(Writer):
 class Python(Process):
     def _launch(self, skew_s):
         """The compiled core reads the clock too, so a preloaded library shifts it."""
-        library = self.folder.with_name("skew.so")
-        if not library.exists():
-            compile_with(["-shared", "-fPIC", str(ROOT / "tests/lab/skew.c")], library)
+        library = built("skew.so")
         clock = ["env", f"LD_PRELOAD={library}", f"SKEW_S={skew_s}"]
         self.driver = ReferenceProcess([*clock, sys.executable, "-P", HERE / "writer.py"])
         return {}

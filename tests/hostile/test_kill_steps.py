@@ -5,34 +5,25 @@ from __future__ import annotations
 import json
 import subprocess
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
-from tests.c_files import compile_with
+from tests.c_files import built
 from tests.daemon.command import EXECUTABLE, clean_environment
 from tests.daemon.node import Node
 
-HERE = Path(__file__).parent
 MOST_STEPS = 200
-
-
-@pytest.fixture(scope="module")
-def preload(tmp_path_factory: pytest.TempPathFactory) -> str:
-    library = tmp_path_factory.mktemp("preload") / "kill_at.so"
-    compile_with([str(HERE / "kill_at.c"), "-shared", "-fPIC", "-ldl", "-Wno-pedantic"], library)
-    return str(library)
 
 
 class Killed:
     """A node that dies before the n-th step of what it is told to do."""
 
-    def __init__(self, preload: str) -> None:
+    def __init__(self) -> None:
         self.node = Node()
         self.node.write()
         self.at = self.node.directory / "kill-at"
         self.at.write_text("0")
-        self.environment = {"LD_PRELOAD": preload, "KILL_AT": str(self.at)}
+        self.environment = {"LD_PRELOAD": str(built("kill_at.so")), "KILL_AT": str(self.at)}
         self.steps: list[str] = []
         self.keys: dict[str, bytes] = {}
         self.config = self.node.file.read_bytes()
@@ -70,8 +61,8 @@ class Killed:
 
 
 @pytest.fixture
-def killed(preload: str) -> Iterator[Killed]:
-    made = Killed(preload)
+def killed() -> Iterator[Killed]:
+    made = Killed()
     yield made
     made.node.close()
 
@@ -90,11 +81,11 @@ def started(process: subprocess.Popen[str]) -> str:
     return lines[-1]
 
 
-def test_each_step_of_the_first_start(preload: str) -> None:
+def test_each_step_of_the_first_start() -> None:
     """From nothing each time; what the killed one left is enough for the next to make, once, what is missing."""
     steps: list[str] = []
     while len(steps) < MOST_STEPS:
-        killed = Killed(preload)
+        killed = Killed()
         try:
             killed.at.write_text(str(len(steps) + 1))
             step = started(killed.spawn())

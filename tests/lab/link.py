@@ -14,7 +14,7 @@ from dataclasses import astuple, dataclass, replace
 from pathlib import Path
 
 from .. import replay
-from ..c_files import ROOT, compile_with
+from ..c_files import built
 from ..parallel import has_own_network
 from .namespaces import Namespace
 
@@ -59,24 +59,13 @@ LOSSLESS = REALISTIC.but(loss=0)
 OUTAGE = Link(loss=1)
 
 
-def _build() -> Path:
-    source = Path(__file__).with_suffix(".c")
-    program = ROOT / "build" / "tests" / "link"
-    if not program.exists() or program.stat().st_mtime <= source.stat().st_mtime:
-        program.parent.mkdir(parents=True, exist_ok=True)
-        unfinished = program.with_suffix(f".{os.getpid()}")
-        compile_with(["-O2", str(source)], unfinished)
-        unfinished.replace(program)
-    return program
-
-
 class Emulator:
     """A running link. It takes ownership of the two file descriptors."""
 
     def __init__(self, ends: tuple[int, int], mode: str, link: Link) -> None:
         seed = replay.dice.getrandbits(32)
         self._process = subprocess.Popen(
-            [_build(), str(seed), *map(str, ends), mode],
+            [built("link"), str(seed), *map(str, ends), mode],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             pass_fds=ends,

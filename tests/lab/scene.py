@@ -9,7 +9,7 @@ import tempfile
 import time
 from pathlib import Path
 
-from ..c_files import compile_with
+from ..c_files import built
 from ..interop.waiting import DEADLINE_S
 from .introducers import SRPNODE
 from .link import REALISTIC
@@ -81,9 +81,7 @@ class Scene(contextlib.AsyncExitStack):
 
     async def start(self, kind, host, argv, skew_s=0):
         if skew_s:
-            library = self.folder / "skew.so"
-            if not library.exists():
-                compile_with(["-shared", "-fPIC", str(Path(__file__).with_name("skew.c"))], library)
+            library = built("skew.so")
             argv = ["env", f"LD_PRELOAD={library}", f"SKEW_S={skew_s}", *argv]
         argv = [*WITH_HOSTS, str(self.hosts), *map(str, argv)]
         program = await kind.start(

@@ -10,9 +10,8 @@ import subprocess
 import sys
 from pathlib import Path
 
-from tests.net.conftest import HERE, Compile
+from tests.c_files import ROOT, built
 
-ROOT = HERE.parent.parent
 DIRECTIVES = (
     "boundscheck=False",
     "wraparound=False",
@@ -86,8 +85,8 @@ def test_the_way_of_a_datagram_touches_no_python_object(tmp_path: Path) -> None:
     assert sum(number in score for lines in functions.values() for number in lines) > 200
 
 
-def test_a_running_loop_allocates_nothing(compile_c: Compile) -> None:
-    counting = compile_c("count_malloc.so", [HERE / "count_malloc.c"], "-shared", "-fPIC")
+def test_a_running_loop_allocates_nothing() -> None:
+    counting = built("count_malloc.so")
     environment = {**os.environ, "LD_PRELOAD": str(counting), "PYTHONPATH": str(ROOT)}
     done = subprocess.run(
         [sys.executable, "-m", "tests.net.allocations"],

@@ -10,13 +10,12 @@ import socket
 import struct
 import subprocess
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
 from srpnode.net import filter as filters
 from tests import needs
-from tests.net.conftest import CEXT, HERE, SANITIZERS, Compile
+from tests.c_files import built
 from tests.net.udp import MAIN, POOL, PROBE, Datagram, Udp, udp
 
 IP_MTU_DISCOVER, IP_PMTUDISC_PROBE, IP_PMTUDISC_OMIT = 10, 3, 5
@@ -492,21 +491,23 @@ def test_errors_of_receiving_are_looked_past(io: Udp, inject: ctypes.CDLL) -> No
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_every_datagram_leaves_once_or_is_counted_once(compile_c: Compile, seed: int) -> None:
-    program = compile_c("send_property", [HERE / "send_property.c", CEXT / "udp.c"], *SANITIZERS)
+@pytest.mark.full
+def test_every_datagram_leaves_once_or_is_counted_once(seed: int) -> None:
+    program = built("send_property")
     done = subprocess.run([program, str(seed), "2000"], capture_output=True, text=True, timeout=120)
     assert done.returncode == 0, done.stdout + done.stderr
 
 
-def test_commands_pass_between_two_threads(compile_c: Compile) -> None:
-    program = compile_c("mailbox_stress", [HERE / "mailbox_stress.c"], *SANITIZERS, "-pthread")
+@pytest.mark.full
+def test_commands_pass_between_two_threads() -> None:
+    program = built("mailbox_stress")
     done = subprocess.run([program, "50000"], capture_output=True, text=True, timeout=120)
     assert done.returncode == 0, done.stdout + done.stderr
 
 
-def test_nothing_is_global_and_nothing_allocates(compile_c: Compile, tmp_path: Path) -> None:
+def test_nothing_is_global_and_nothing_allocates() -> None:
     """cext/udp.c: no writable data, and no libc function that allocates."""
-    compiled = compile_c("udp.o", [CEXT / "udp.c"], "-c")
+    compiled = built("udp.o")
     symbols = [
         line.split()[-2:]
         for line in subprocess.check_output(["nm", compiled], text=True).splitlines()
