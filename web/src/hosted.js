@@ -74,10 +74,12 @@ export const Encryption = {
  */
 const remoteCourier = ({ id, peers, streams }) => ({
   pipeTo: peer => (peer.reliable ? pipeThroughHost(peer, streams) : null),
-  reader: {
+  writer: {
     publish: (event, value, how) => request('emit', { id, event, value, ...how }),
+    publishSnapshot: async () => refuse('snapshot()')
+  },
+  reader: {
     erase: async () => refuse('erase()'),
-    publishSnapshot: async () => refuse('snapshot()'),
     older: async (count, timeoutMs) =>
       (await request('older', { id, count, timeoutMs })).map(toMessage),
     close() {}

@@ -255,7 +255,7 @@ export class Subcluster extends Emitter {
   async emit(event, value, how = {}) {
     warnOfUnknown(how, ['ttlMs', 'parent'])
     const ttlMs = milliseconds(how?.ttlMs, 'ttlMs')
-    return this.courier.reader.publish(event, value, {
+    return this.courier.writer.publish(event, value, {
       ttlMs,
       parent: how?.parent && readParent(how.parent)
     })
@@ -282,7 +282,7 @@ export class Subcluster extends Emitter {
       throw new RangeError(`replaces: pass the cursor of a message from the log, not ${replaces}`)
     }
     const snapshot = { replaces, partial: Boolean(how.partial) }
-    return this.courier.reader.publishSnapshot(event, value, snapshot)
+    return this.courier.writer.publishSnapshot(event, value, snapshot)
   }
 
   /**

@@ -10,6 +10,7 @@ import { hashName, toPayload } from '../wire/packing.js'
 import { lookUp } from './finder.js'
 import { FRAME_BYTES, SESSION_STREAMS, STREAM_EVENT } from './multiplex.js'
 import { BACKLOG_BYTES, TAKES_PARTS } from './parts.js'
+import { RoomWriter } from './roomwriter.js'
 import { Roster } from './roster.js'
 
 const QUEUE_BYTES_MAX = 8_000_000 // for one peer
@@ -44,6 +45,7 @@ export class Courier {
     this.room = room
     this.packer = packer
     this.reader = reader
+    this.writer = new RoomWriter(room, packer, reader, parts)
     this.core = parts.core
     this.progress = parts.progress
     this.pace = parts.pace

@@ -9,9 +9,8 @@ import { HistoryError, StalledError } from '../base/errors.js'
 import { RecentIds } from '../base/ids.js'
 import { BoundedMap } from '../base/limits.js'
 import { warnOnce } from '../base/warn.js'
-import { checkFit, largestOf } from '../core/mtu.js'
 import { START, positionOf } from '../wire/logwire.js'
-import { UNSIGNED_BYTES, digestOf } from '../wire/packing.js'
+import { digestOf } from '../wire/packing.js'
 import { ListenerQueue } from './listenerqueue.js'
 import { Archive } from './log/archive.js'
 import { Bookmark } from './log/bookmark.js'
@@ -28,7 +27,7 @@ const PAGED_MAX = 32_768
 
 /**
  * @typedef {import('./courier.js').Audience & Pick<import('../subcluster.js').Subcluster,
- *   'ordered' | 'synced' | 'kept' | 'listWithoutLog' | 'noteHistory' | 'noteSynced' | 'noteError' |
+ *   'ordered' | 'synced' | 'listWithoutLog' | 'kept' | 'noteHistory' | 'noteSynced' | 'noteError' |
  *   'noteProblem' | 'noteWarning'>} Audience
  */
 
@@ -47,8 +46,6 @@ export class RoomReader {
   /** @type {Map<string, bigint>} */
   own = new BoundedMap(OWN_MAX) // IDs of our fragmented events, by cursor
   paged = new RecentIds(PAGED_MAX) // the events that the log has brought since we joined
-  /** @type {WeakSet<object>} */
-  toldOf = new WeakSet() // members without the log
   hasToldOfAbsence = false
 
   /**
@@ -129,68 +126,6 @@ export class RoomReader {
   // --- our events ---
 
   /**
-   * @param {string} event
-   * @param {import('../wire/packing.js').Value} value
-   * @param {{ttlMs?: number, parent?: {packetId: Uint8Array, clock: number}, mark?: boolean}} how
-   */
-  async publish(event, value, { ttlMs, parent, mark }) {
-    const { packer, room } = this
-    this.checkWrite(packer.isOwner || packer.rules.role !== 'writer')
-    const clock = this.queue.logical.tick(parent?.clock)
-    const how = {
-      ttlMs,
-      clock,
-      parent: parent?.packetId,
-      signsConstant: this.outbox.avoidsGossip(room)
-    }
-    let { packets, message } = packer.packOwn(event, value, how)
-    if (this.log.hasHistory === false && !packer.isLogOnly)
-      checkFit(this.core.mtu.checkNodes(), () => largestOf(packets))
-    else if (!this.log.wantsGossip) this.reportMembersWithoutLog()
-    const hide = () => {
-      if (!this.outbox.avoidsGossip(room)) return packets
-      const hidden = packer.packOwn(event, message, { ...how, signsConstant: true })
-      message = hidden.message
-      return (packets = hidden.packets)
-    }
-    const mayHide = this.log.awaitsTerms && !packer.isLogOnly && message.length > UNSIGNED_BYTES
-    const repack = mayHide ? hide : undefined
-    /** @param {string} cursor */
-    const committed = cursor => this.noteCommit(cursor, packets, message)
-    const mayBePassed = !room.ordered
-    const publish = { event, room, packer, packets, ttlMs, mark, mayBePassed, committed, repack }
-    await this.outbox.add(publish, () => this.keepOwn(packets, message))
-    return packets.map(({ packetId }) => packetId)
-  }
-
-  /**
-   * @param {string} event
-   * @param {import('../wire/packing.js').Value} value
-   * @param {{replaces: string, partial: boolean}} snapshot
-   * @returns {Promise<string>}
-   */
-  async publishSnapshot(event, value, snapshot) {
-    const { packer, room } = this
-    this.checkWrite(packer.isOwner || !packer.rules.role)
-    if (this.log.hasHistory === false && !packer.isLogOnly) {
-      throw new HistoryError('a snapshot needs history: turn it on', 'no_history')
-    }
-    const signsConstant = !this.log.connection || !this.log.wantsGossip // it is never gossiped
-    const clock = this.queue.logical.tick()
-    const { packets, message } = packer.packOwn(event, value, { clock, signsConstant })
-    return new Promise((resolve, rejected) => {
-      /** @param {string} cursor */
-      const committed = cursor => {
-        this.noteCommit(cursor, packets, message)
-        resolve(cursor)
-      }
-      const how = { snapshot, mark: !snapshot.partial, mayBePassed: !room.ordered }
-      const publish = { event, room, packer, packets, committed, rejected, ...how }
-      this.outbox.add(publish, () => this.keepOwn(packets, message)).catch(rejected)
-    })
-  }
-
-  /**
    * @param {string} cursor
    * @param {Packet[]} packets
    * @param {Message} message
@@ -198,16 +133,6 @@ export class RoomReader {
   noteCommit(cursor, packets, message) {
     message.cursor = cursor
     if (packets.length > 1 && !this.room.ordered) this.own.set(cursor, message.trace.id)
-  }
-
-  reportMembersWithoutLog() {
-    for (const peer of this.room.listWithoutLog()) {
-      if (this.toldOf.has(peer)) continue
-      this.toldOf.add(peer)
-      const problem = 'a member does not read history, and misses the events of this room'
-      const remedy = "give it the server's URL, or set `gossip = true` on the server"
-      this.room.noteWarning(new HistoryError(`${problem}: ${remedy}`, 'member_without_log'))
-    }
   }
 
   /** @param {Packet[]} packets */

@@ -166,7 +166,7 @@ export class Server {
    * @param {{mark?: boolean}} [how]  a marked record goes only to the log
    */
   async publish(event, value, how = {}) {
-    await this.room.courier.reader.publish(event, value, how)
+    await this.room.courier.writer.publish(event, value, how)
     await this.settle()
   }
 
