@@ -7,7 +7,16 @@ from contextlib import suppress
 
 from srpnode.core import logwire
 from srpnode.core.logwire import LogError
-from srpnode.history.engine import STALE, UNLIMITED, Append, Engine, EngineError, Record, Room
+from srpnode.history.engine import (
+    STALE,
+    UNLIMITED,
+    Append,
+    Engine,
+    EngineError,
+    Record,
+    Room,
+    Stored,
+)
 from srpnode.history.quota import LOW_PERCENT, Quota
 from srpnode.history.requests import Request
 from srpnode.history.room import RoomLog
@@ -20,25 +29,34 @@ OPEN_ROOMS = 200_000  # counted once for each connection
 SOURCE_SHARE = 4  # one source gets at most a quarter of either
 OPEN_ROOM_BYTES = 8_000  # with its waiting read and a shared page
 LARGEST_UPLOAD_BYTES = logwire.RECORD_BYTES_MAX + 1_000_000  # and the small requests beside it
-POLL_ROOMS, POLL_S = 200, 1.0
+POLL_ROOMS = 200
+POLL_S = 1.0
 BYPASSED_MAX = 1_000_000  # counted for one report
 REFUSALS = (
-    *("busy", "unavailable", "no_history", "denied", "quota"),
-    *("too_large", "malformed", "gone", "closed"),
+    "busy",
+    "unavailable",
+    "no_history",
+    "denied",
+    "quota",
+    "too_large",
+    "malformed",
+    "gone",
+    "closed",
 )
 EVENTS = (
-    *("appended", "repeated", "delivered", "gaps"),
-    *(
-        "application_full",
-        "room_full",
-        "source_full",
-        "share_full",
-        "snapshots",
-        "erased",
-        "damaged",
-        "bypassed",
-        "rewound",
-    ),
+    "appended",
+    "repeated",
+    "delivered",
+    "gaps",
+    "application_full",
+    "room_full",
+    "source_full",
+    "share_full",
+    "snapshots",
+    "erased",
+    "damaged",
+    "bypassed",
+    "rewound",
 )
 FULL = {
     "application": "the application's history is full; the operator can raise history_bytes",
@@ -125,9 +143,9 @@ class Store:
         if not self.engine or not self.quota_of(room.cluster).is_prepared:
             raise EngineError("the engine has not started")
         self._openings.take(source, 1)
-        log = self.rooms[room] = self.rooms.get(room) or RoomLog(
-            self.engine, room, self._note_damage
-        )
+        if room not in self.rooms:
+            self.rooms[room] = RoomLog(self.engine, room, self._note_damage)
+        log = self.rooms[room]
         log.users += 1
         if log.users == 1:
             log.witness = self._closed.take(room)
@@ -166,51 +184,108 @@ class Store:
         return logwire.position((await self.engine.bounds(log.room)).floor)
 
     async def append(self, log: RoomLog, source: bytes, request: Request, turn: Turn) -> str:
-        """Checks and commits a record, and returns its cursor."""
-        quota, data = self.quota_of(log.room.cluster), request.body
-        if (is_snapshot := bool(request.replaces)) and not quota.application.history_snapshots:
+        """Checks and commits a record, and returns its cursor. Raises LogError.
+
+        Four limits apply. The application's, the source's and an inbox share are counted here, in
+        memory. Only the engine knows the size of the room, so it checks that limit in the commit.
+
+            within the three limits   reserve, commit, settle   new, repeat, stale or room full
+            beyond one of them        ask the engine            repeat, stale or refused
+
+        Invariants:
+        * Nothing is awaited between the check of the limits and the reservation, so concurrent
+          appends cannot pass a limit together.
+        * Each reservation is settled once, also after an error. Only a new record stays counted.
+        * A repeat is confirmed even beyond a limit, because its first response may have been lost.
+        * A cursor is returned only after the engine has committed the record.
+        """
+        quota = self.quota_of(log.room.cluster)
+        is_snapshot = bool(request.replaces)
+        if is_snapshot and not quota.application.history_snapshots:
             raise LogError("denied", NO_SNAPSHOTS)
-        record_id, event_id = logwire.check_record(data, *log.room)
-        mark = event_id if request.mark else b""
-        record = Record(0, record_id, self.now_ms(log.room.cluster), len(data), mark, data)
-        is_letter = request.is_letter
-        share = self._shares.of(log.room, source) if is_letter else Share()
-        if is_letter and share.used_bytes + record.size > quota.share_bytes:
-            share.drop(await self._floor_of(log))
-        # Also over a limit the engine is asked, because a repeat must still be confirmed.
+        record = self._make_record(log.room, request)
+        share = await self._find_share(log, source, record.size) if request.is_letter else None
+
         exceeded = quota.find_exceeded(source, record.size, time.monotonic(), is_snapshot)
-        if is_letter and share.used_bytes + record.size > quota.share_bytes:
-            exceeded = exceeded or "share"
-        limit = 0 if exceeded else quota.application.history_room_bytes or UNLIMITED
-        reserved, stored = 0 if exceeded else record.size, None
-        quota.reserve(source, reserved, time.monotonic())
-        share.pending_bytes += reserved
+        if not exceeded and share and share.used_bytes + record.size > quota.share_bytes:
+            exceeded = "share"
+        room_limit = quota.application.history_room_bytes or UNLIMITED
+        append = Append(record, room_limit, request.replaces, request.partial)
+        if exceeded:
+            stored = await self._commit(log, append._replace(room_bytes_max=0), turn)
+        else:
+            stored = await self._commit_reserved(log, append, turn, source, share)
+
+        if not stored:
+            raise self._refuse(log.room, source, append, exceeded or "room")
+        self._count_commit(log.room, source, append, stored)
+        return stored.cursor
+
+    def _make_record(self, room: Room, request: Request) -> Record:
+        data = request.body
+        record_id, event_id = logwire.check_record(data, *room)
+        mark = event_id if request.mark else b""
+        return Record(0, record_id, self.now_ms(room.cluster), len(data), mark, data)
+
+    async def _find_share(self, log: RoomLog, source: bytes, size: int) -> Share:
+        """What a source holds in an inbox. Only a full share asks what the owner has erased."""
+        share = self._shares.of(log.room, source)
+        if share.used_bytes + size > self.quota_of(log.room.cluster).share_bytes:
+            share.drop(await self._floor_of(log))
+        return share
+
+    async def _commit_reserved(
+        self, log: RoomLog, append: Append, turn: Turn, source: bytes, share: Share | None
+    ) -> Stored | None:
+        """Counts the record against the limits while the engine commits it."""
+        quota = self.quota_of(log.room.cluster)
+        size = append.record.size
+        stored = None
+        quota.reserve(source, size, time.monotonic())
+        if share:
+            share.pending_bytes += size
         try:
-            stored = await log.append(
-                Append(record, limit, request.replaces, request.partial), turn
-            )
+            stored = await self._commit(log, append, turn)
+        finally:
+            quota.settle(source, size, time.monotonic(), bool(stored and stored.is_new))
+            if share:
+                share.pending_bytes -= size
+        if share and stored and stored.is_new:
+            share.add(logwire.position(stored.cursor), size, quota.share_bytes)
+        return stored
+
+    async def _commit(self, log: RoomLog, append: Append, turn: Turn) -> Stored | None:
+        """None if the record is no repeat, and does not fit its room."""
+        try:
+            stored = await log.append(append, turn)
         except EngineError as error:
             self.write_error = str(error), time.monotonic()
             raise
-        finally:
-            quota.settle(source, reserved, time.monotonic(), bool(stored and stored.is_new))
-            share.pending_bytes -= reserved
         if stored is STALE:
             raise LogError("gone", STALE_SNAPSHOT)
-        if is_letter and stored and stored.is_new:
-            share.add(logwire.position(stored.cursor), record.size, quota.share_bytes)
-        refused_bytes = 0 if stored else record.size
-        quota.note_source(source, refused_bytes if exceeded == "source" else 0, time.monotonic())
-        if stored.is_new if stored else not exceeded:
-            used_bytes = stored.room_bytes if stored else limit
-            quota.note_room(log.room.id, used_bytes, refused_bytes, time.monotonic())
-        if not stored:
-            self.events[f"{exceeded or 'room'}_full"] += 1
-            raise LogError("quota", FULL[exceeded or "room"])
+        return stored
+
+    def _refuse(self, room: Room, source: bytes, append: Append, limit: str) -> LogError:
+        """Notes the refusal for the operator, and returns the error for the client."""
+        self.events[f"{limit}_full"] += 1
+        size = append.record.size
+        now_s = time.monotonic()
+        if quota := self.quotas.get(room.cluster):  # a reload may have removed it
+            quota.note_source(source, size if limit == "source" else 0, now_s)
+            if limit == "room":
+                quota.note_room(room.id, append.room_bytes_max, size, now_s)
+        return LogError("quota", FULL[limit])
+
+    def _count_commit(self, room: Room, source: bytes, append: Append, stored: Stored) -> None:
         self.write_error = "", 0.0
-        self.events["snapshots"] += is_snapshot and stored.is_new and not request.partial
         self.events["appended" if stored.is_new else "repeated"] += 1
-        return stored.cursor
+        if stored.is_new and append.replaces and not append.is_partial:
+            self.events["snapshots"] += 1
+        if quota := self.quotas.get(room.cluster):  # a reload may have removed it
+            now_s = time.monotonic()
+            quota.note_source(source, 0, now_s)
+            if stored.is_new:
+                quota.note_room(room.id, stored.room_bytes, 0, now_s)
 
     async def measure_crowded(self, engine: Engine) -> None:
         """Lets the condition of a full room end when records were dropped. Raises EngineError."""
