@@ -15,7 +15,7 @@ from srpnode.history.quota import source_of
 from srpnode.history.requests import Request, parse
 from srpnode.history.rights import Rights, prove
 from srpnode.history.room import Page, RoomLog
-from srpnode.history.store import HistoryOffError, Store
+from srpnode.history.store import DailyLimitError, HistoryOffError, Store
 from srpnode.history.turns import Turn, Turns
 from srpnode.parse import ascii_host
 
@@ -23,6 +23,7 @@ HELLO_S, IDLE_S, PART_S = 10, 120, 120  # on a slow link, a part waits behind ot
 REQUEST_OVERHEAD_BYTES = 4_000  # of its task
 ROW_BYTES = 200  # of a record in the header of a page
 SPARE_TASKS = 8  # of a connection, which no budget counts
+REFUSAL_PAUSE_S = 5  # at most, between two refusals for the daily limit
 EMPTY = Page({})
 WAIT_ENDED = Page({"error": "closed", "message": "the wait was ended"})  # not counted as a refusal
 
@@ -55,6 +56,7 @@ class Connection:
         self._upload: Upload | None = None
         self._turns = Turns()
         self._sending = asyncio.Lock()
+        self._next_refusal_s = 0.0
         self._is_closed = False
 
     async def greet(self) -> None:
@@ -246,8 +248,7 @@ class Connection:
 
     async def _execute(self, request: Request, log: RoomLog, turn: Turn | None) -> Page:
         if turn:
-            cursor = await self._store.append(log, self._source, request, turn)
-            return Page({"cursor": cursor})
+            return await self._append(request, log, turn)
         match request.op:
             case "read":
                 return await (log.wait if request.wait else log.read)(request.after, request.limit)
@@ -262,12 +263,25 @@ class Connection:
                 return page
         return Page({}, await log.fetch(request.cursor, request.offset))
 
+    async def _append(self, request: Request, log: RoomLog, turn: Turn) -> Page:
+        try:
+            return Page({"cursor": await self._store.append(log, self._source, request, turn)})
+        except DailyLimitError as error:
+            # Clients up to 0.4.0 send their whole outbox again half a second after each refusal.
+            await asyncio.sleep(max(0, self._next_refusal_s - time.monotonic()))
+            self._next_refusal_s = time.monotonic() + min(error.retry_s, REFUSAL_PAUSE_S)
+            raise
+
     def _refuse(self, error: LogError) -> Page:
         self._store.refusals[error.code] += 1
         is_internal = isinstance(error, EngineError)  # its text names files and servers
         message = "the server's storage is unavailable; try again" if is_internal else str(error)
-        more = {"off": True} if isinstance(error, HistoryOffError) else {}
-        return Page({"error": error.code, "message": message, **more})
+        header: dict[str, object] = {"error": error.code, "message": message}
+        if isinstance(error, HistoryOffError):
+            header["off"] = True
+        if isinstance(error, DailyLimitError):
+            header |= {"limit": "history_source_bytes", "retry_s": error.retry_s}
+        return Page(header)
 
     async def _respond(self, request_id: int, response: Page) -> None:
         async with self._sending:

@@ -8,6 +8,7 @@ from srpnode.core.logwire import PART_BYTES, LogError
 
 START = logwire.START
 UNLIMITED = 1 << 62
+NOTHING_NEW = 0  # as a room's limit: only a repeat is confirmed
 FLOOR_MAX = 10**14  # of an imported room, because a cursor has only 15 digits
 FLOOR_S = 366 * 86_400  # how long an empty room remembers its last cursor
 SKEW_MS = 3_600_000  # a time that is further ahead comes from a wrong clock

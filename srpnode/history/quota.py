@@ -96,6 +96,12 @@ class Quota:
             return "source"
         return ""
 
+    def refill_s(self, source: bytes, size: int, now_s: float) -> int:
+        """How long a record must wait until it fits the daily limit of its source."""
+        limit = self.application.history_source_bytes or UNLIMITED
+        lacking_bytes = self._used_by(source, now_s) + size - limit
+        return max(1, math.ceil(DAY_S * lacking_bytes / limit))
+
     def reserve(self, source: bytes, size: int, now_s: float) -> None:
         self._pending_bytes += size
         self._sources[source] = self._used_by(source, now_s) + size, now_s

@@ -8,7 +8,17 @@ from typing import Any
 
 from srpnode.core import logwire
 from srpnode.core.logwire import PAGE_BYTES, PAGE_RECORDS, PART_BYTES, LogError, position
-from srpnode.history.engine import START, Append, Bounds, Engine, Growth, Record, Room, Stored
+from srpnode.history.engine import (
+    NOTHING_NEW,
+    START,
+    Append,
+    Bounds,
+    Engine,
+    Growth,
+    Record,
+    Room,
+    Stored,
+)
 from srpnode.history.scan import find_readable, is_intact, load
 from srpnode.history.turns import Turn
 from srpnode.history.witness import Witness
@@ -36,6 +46,12 @@ def make_page(records: list[Record], **more: object) -> Page:
     rows = [(each.cursor, each.time_ms, each.size) for each in records]
     body = b"".join(each.data for each in records if not each.is_large)
     return Page({"records": rows, **more}, body)
+
+
+def _retrieve_error(task: asyncio.Future[Bounds]) -> None:
+    """Keeps asyncio from logging the error of a shared query whose readers have all gone."""
+    if not task.cancelled():
+        task.exception()
 
 
 class RoomLog:
@@ -92,7 +108,9 @@ class RoomLog:
         return is_intact, START if bounds.head == bounds.floor else bounds.head
 
     async def append(self, append: Append, turn: Turn) -> Stored | None:
-        if append.record.is_large:  # it must not hold up the queue
+        # A large record must not hold up the queue. And the queue goes on after a refusal, so a
+        # later record of the writer would overtake one that has to wait for the daily limit.
+        if append.record.is_large or append.room_bytes_max == NOTHING_NEW:
             await turn.wait()
             (stored,) = await self._engine.append(self.room, [append])
             return stored
@@ -160,7 +178,9 @@ class RoomLog:
     async def _shared_bounds(self) -> Bounds:
         task = self._bounds
         if not task or (task.done() and task.exception()):
-            task = self._bounds = asyncio.create_task(self._engine.bounds(self.room))
+            task = asyncio.create_task(self._engine.bounds(self.room))
+            task.add_done_callback(_retrieve_error)
+            self._bounds = task
         return task.result() if task.done() else await asyncio.shield(task)
 
     async def _read(self, bounds: Bounds, after: str | None, limit: int) -> Page:

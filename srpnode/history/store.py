@@ -8,6 +8,7 @@ from contextlib import suppress
 from srpnode.core import logwire
 from srpnode.core.logwire import LogError
 from srpnode.history.engine import (
+    NOTHING_NEW,
     STALE,
     UNLIMITED,
     Append,
@@ -61,9 +62,13 @@ EVENTS = (
 FULL = {
     "application": "the application's history is full; the operator can raise history_bytes",
     "room": "the room's history is full; the operator can raise history_room_bytes",
-    "source": "this address has stored too much today; the operator can raise history_source_bytes",
+    "source": "the event exceeds a whole day's limit; the operator can raise history_source_bytes",
     "share": "this address has filled its share of the inbox; try again when its owner erases it",
 }
+DAILY_LIMIT = (
+    "this address has stored too much today, so its events wait; "
+    "the operator can raise history_source_bytes"
+)
 NO_SNAPSHOTS = "this application has no snapshots; the operator can set history_snapshots = true"
 STALE_SNAPSHOT = "the room no longer has the cursor to replace; read on, and make a new snapshot"
 
@@ -73,6 +78,14 @@ class HistoryOffError(LogError):
 
     def __init__(self) -> None:
         super().__init__("no_history", "the operator has turned this application's history off")
+
+
+class DailyLimitError(LogError):
+    """The limit refills by itself. Clients of every release repeat an append that is `busy`."""
+
+    def __init__(self, retry_s: int) -> None:
+        super().__init__("busy", DAILY_LIMIT)
+        self.retry_s = retry_s
 
 
 class Budget:
@@ -197,6 +210,8 @@ class Store:
           appends cannot pass a limit together.
         * Each reservation is settled once, also after an error. Only a new record stays counted.
         * A repeat is confirmed even beyond a limit, because its first response may have been lost.
+        * A refusal that passes by itself is `busy`, and no later append of the writer overtakes
+          it. Every other refusal is `quota`, and final.
         * A cursor is returned only after the engine has committed the record.
         """
         quota = self.quota_of(log.room.cluster)
@@ -207,12 +222,13 @@ class Store:
         share = await self._find_share(log, source, record.size) if request.is_letter else None
 
         exceeded = quota.find_exceeded(source, record.size, time.monotonic(), is_snapshot)
-        if not exceeded and share and share.used_bytes + record.size > quota.share_bytes:
-            exceeded = "share"
+        is_share_full = share and share.used_bytes + record.size > quota.share_bytes
+        if is_share_full and exceeded != "application":
+            exceeded = "share"  # waiting for the daily limit would not help
         room_limit = quota.application.history_room_bytes or UNLIMITED
         append = Append(record, room_limit, request.replaces, request.partial)
         if exceeded:
-            stored = await self._commit(log, append._replace(room_bytes_max=0), turn)
+            stored = await self._commit(log, append._replace(room_bytes_max=NOTHING_NEW), turn)
         else:
             stored = await self._commit_reserved(log, append, turn, source, share)
 
@@ -274,6 +290,8 @@ class Store:
             quota.note_source(source, size if limit == "source" else 0, now_s)
             if limit == "room":
                 quota.note_room(room.id, append.room_bytes_max, size, now_s)
+            if limit == "source" and size <= (quota.application.history_source_bytes or UNLIMITED):
+                return DailyLimitError(quota.refill_s(source, size, now_s))
         return LogError("quota", FULL[limit])
 
     def _count_commit(self, room: Room, source: bytes, append: Append, stored: Stored) -> None:

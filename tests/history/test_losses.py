@@ -1,6 +1,7 @@
 """A service tells its operator when confirmations may not hold, or did not."""
 
 import asyncio
+import gc
 import sqlite3
 from contextlib import closing
 
@@ -8,7 +9,7 @@ import pytest
 
 from srpnode.daemon.health.history import conditions
 from srpnode.history.broker import Broker
-from srpnode.history.engine import Room
+from srpnode.history.engine import EngineError, Room
 from srpnode.history.jetstream import JetStreamEngine
 from srpnode.history.room import RoomLog
 from srpnode.history.sqlite import SqliteEngine
@@ -99,6 +100,30 @@ async def test_a_log_that_regrows_after_a_loss_raises_it_too(sqlite):
     await lose_all(sqlite, room)
     await room.fill(5)
     await until(lambda: "history_lost" in active(sqlite))
+
+
+@staged
+async def test_an_engine_that_fails_after_its_readers_have_left_logs_no_traceback():
+    """Only a substitute for the engine can fail at that moment."""
+    is_asked, has_left, logged = asyncio.Event(), asyncio.Event(), []
+    asyncio.get_running_loop().set_exception_handler(lambda _, context: logged.append(context))
+
+    class Unreachable:
+        async def bounds(self, room):
+            is_asked.set()
+            await has_left.wait()
+            raise EngineError("not connected")
+
+    reader = asyncio.create_task(RoomLog(Unreachable(), Room(b"", b""), print).wait(None, 1))
+    await is_asked.wait()
+    reader.cancel()
+    await asyncio.wait([reader])
+    has_left.set()
+    await until(lambda: len(asyncio.all_tasks()) == 1)
+    del reader
+    gc.collect()
+
+    assert logged == []
 
 
 @staged

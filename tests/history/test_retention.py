@@ -153,7 +153,7 @@ async def test_a_limit_warns_first_and_names_the_setting_and_who_reached_it(mach
     assert not machine.conditions()
     await room.fill(3)
     assert machine.conditions() == {"history_low": f"{who} of chat uses more than 80 % of {key}"}
-    assert await refusal(room.append(room.make())) == "quota"
+    assert await refusal(room.append(room.make())) == ("quota" if "room" in key else "busy")
     assert machine.conditions() == {"history_full": f"{who} of chat has reached {key}"}
     assert (await machine.command())[0]["largest_rooms"][0]["room"] == room.id.hex()
     await machine.change(**{key: 70_000})

@@ -25,6 +25,11 @@ SETTINGS = {
     "drop_address_bandwidth": "limits.address_out_bytes_per_second",
     "drop_subject_peers": "issuer.peers_per_subject",
     "drop_file_quota": "the files' share of limits.volume_bytes_per_month",
+    "drop_address_limit": "http.connections_per_address",
+    "drop_connection_limit": "http.connections",
+    "drop_sessions": "web.sessions",
+    "drop_address": "web.sessions_per_address",
+    "drop_prefix": "web.sessions_per_prefix",
     "drop_memory": "http.memory_bytes",
     "drop_memory_limit": "http.memory_bytes",
     "drop_session_memory": "web.memory_bytes",
@@ -35,6 +40,9 @@ IN_GATEWAY = {
     "drop_bandwidth": "drop_bandwidth_out",
     "drop_application_bandwidth": "drop_application",
     "drop_session_memory": "drop_memory",
+    "drop_sessions": "drop_sessions",
+    "drop_address": "drop_address",
+    "drop_prefix": "drop_prefix",
 }
 
 
