@@ -167,6 +167,7 @@ def describe(message: Message) -> dict[str, Any]:
         "author": message.author.hex() if message.author else None,
         "clock": message.clock,
         "parent": message.parent.hex() if message.parent else None,
+        "id": message.id.hex(),
         "packetId": message.packet_id.hex(),
         "peerId": message.peer_id or None,
         "hops": message.hops,

@@ -9,7 +9,9 @@ class Message(bytes):
 
     event         its name; "" if the application does not listen to the name
     event_id      SHA-256 of the name; packets have only this hash
-    packet_id     32 bytes; for a fragmented message, that of the first fragment
+    id            32 bytes that identify the event, for all members and also in a replay
+    packet_id     32 bytes; for a fragmented message, that of the first fragment. A member that
+                  replays the event can change it, so recognize repeats by `id`
     public_key    the sender's Ed25519 key, 32 bytes
     author        the same key if its owner provably made the whole event, else None
     verified      a member of the room made payload, name, key and time, and sent it recently
@@ -26,6 +28,7 @@ class Message(bytes):
 
     event: str = ""
     event_id: bytes
+    id: bytes
     packet_id: bytes
     public_key: bytes
     verified: bool

@@ -88,7 +88,7 @@ def test_a_copy_by_another_member_does_not_hide_an_event(size: int, is_signed: b
     member = packer()
     received = map(frame, [copy, *others, first, *others])
     copied, event = filter(None, [member.unpack(each, PEER, asked=False) for each in received])
-    assert copied.verified == is_signed
+    assert (copied.id == event.id) != is_signed  # without the thief's key, it is a mere replay
     assert event.verified
     assert event.public_key == first["usr2"]
     for packet in (copy, first, *others):

@@ -44,7 +44,8 @@ class Courier:
     ) -> None:
         """on_stop gets the roster's label."""
         self.room = room
-        me = context.me._replace(capabilities=context.me.capabilities | TAKES_PARTS)
+        capabilities = context.me.capabilities | TAKES_PARTS
+        me = context.me._replace(capabilities=capabilities, signing_keys=room.signing_keys)
         self.roster = Roster(Handshake(me, room.shared_key, room.subcluster_id), max_peers)
         self.roster.is_sessions_only = room.is_sessions_only
         self._has_warned = False
@@ -235,9 +236,11 @@ class Courier:
                 self.on_stream_frame(self.room, member, bytes(payload))
             return
         message = Message(payload)
+        packet_id = next(self._ids).to_bytes(32)
         message.__dict__ = {  # faster than one assignment for each
             "event_id": event_id,
-            "packet_id": next(self._ids).to_bytes(32),
+            "id": packet_id,  # a session accepts no replay
+            "packet_id": packet_id,
             "author": member.public_key,
             "public_key": member.public_key,
             "verified": True,

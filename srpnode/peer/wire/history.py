@@ -42,6 +42,10 @@ def trace_of(message: Message) -> Trace:
     return make_trace(message.digests, message.author or b"", sent_ms, message.clock)
 
 
+def _key_of(message: Message) -> tuple[bytes, ...]:
+    return (message.digests[0], message.author) if message.author else message.digests
+
+
 class History(Table):
     """The newest published events, and a hybrid logical clock.
 
@@ -61,8 +65,9 @@ class History(Table):
     def add(self, message: Message, time_s: float) -> None:
         if message.verified:
             self.clock = max(self.clock, min(message.clock, clock_at(time_s) + CLOCK_LEAD_MAX))
-        is_new = message.digests not in self._messages
-        self._messages[message.digests] = message
+        key = _key_of(message)
+        is_new = key not in self._messages
+        self._messages[key] = message
         if len(self._messages) > EVENTS_MAX:
             self._evict()
         if is_new:
@@ -70,7 +75,7 @@ class History(Table):
 
     def discard(self, messages: list[Message]) -> None:
         for message in messages:
-            if self._messages.pop(message.digests, None) is not None:
+            if self._messages.pop(_key_of(message), None) is not None:
                 self.resize(-MESSAGE_BYTES - len(message))
 
     def shrink(self) -> None:

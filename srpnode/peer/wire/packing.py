@@ -47,6 +47,7 @@ MESSAGE_BYTES_MAX = 8_000_000  # half of a default cache, which must hold a whol
 EVENT_AGE_S_MAX = 21_600.0  # peers keep a packet for six hours
 TAG_AGE_S_MAX = EVENT_AGE_S_MAX + 86_400  # clocks may be a day apart
 TAG_RENEWAL_S = 3600
+TAG_TIME_MS_MAX = 2**53 - 1  # JavaScript has no larger exact integer
 FAILURES_PER_SECOND = 500  # of one peer; if more messages do not open, only tagged ones are tried
 SEVERAL = ("", 0)  # the source of a message in several packets, which may come from many peers
 TAGGED = itemgetter("cluster_id", "next_id", "usr1", "usr2", "sig", "message")
@@ -143,18 +144,29 @@ class Packer:
         first, *fragments = map(codec.decode, datagrams)
         sealed = b"".join(each["message"] for each in fragments or [first])
         message = self._decrypt(first, sealed, _tag_time_ms(first), own=plain)
-        message.source, message.hops = SEVERAL, 0
+        message.source = SEVERAL
+        message.hops = 0
         self.remember(message)
         return message
 
     def open_record(self, record: bytes) -> Message | None:
-        """The event in a record of the log, however old. None if its maker had no right to."""
+        """The event in a record of the log, however old. None if its maker had no right to.
+
+        The verdict depends on the record alone, so that all ordered readers see one sequence.
+        tests/vectors/records.json holds srpnode.js to the same verdicts.
+        """
         with suppress(logwire.LogError, ValueError, codec.Malformed):
             first, *fragments = map(codec.decode, logwire.split_record(record))
+            if first["index"] != (0 if fragments else -1):
+                return None
             sealed = b"".join([each["message"] for each in fragments or [first]])
-            if self._vouched_digest(first) == sha256(sealed).digest():
-                message = self._decrypt(first, sealed, _tag_time_ms(first), is_logged=True)
-                return self._apply(self._rule, message) if self._rule else message
+            if not self._is_vouched(first, sha256(sealed).digest()):
+                return None
+            message = self._decrypt(first, sealed, _tag_time_ms(first), is_logged=True)
+            if tagged_part(first) and not message.author:  # no honest client makes a false proof
+                self.unopened += 1
+                return None
+            return self._apply(self._rule, message) if self._rule else message
         return None
 
     def _apply(self, rule: Rule, message: Message) -> Message:
@@ -236,7 +248,8 @@ class Packer:
         if not message.peer_id:
             tag_ms = 0  # the ledger recognises a replayed publish
         elif self.seen.may_be_replay(sender, tag_ms):
-            message.verified, message.author = False, None
+            message.verified = False
+            message.author = None
         self.seen.add(message.digests, sender, tag_ms)
         return message
 
@@ -267,27 +280,24 @@ class Packer:
         message.sent_s = tag_ms / 1000
         if first["type"] != codec.STREAM:
             _set_position(message, first, digest, tag_ms, is_own=own is not None)
-        # The author's proof covers more than `sig`. But another `sig` must not make a copy new.
-        is_proved = own is not None or (is_logged and message.author and digest not in self.seen)
-        message.signed = (
-            bool(is_proved)
-            or verify(message, first["sig"], first["usr2"])
-            or bool(message.author and verify(b"", first["sig"], first["usr2"]))
-        )
+        # The author's proof covers more than `sig` does.
+        is_proved = own is not None or message.author is not None
+        message.signed = is_proved or verify(message, first["sig"], first["usr2"])
         message.verified = message.signed and bool(tag_ms)
-        if not message.verified:
-            message.author = None
+        message.id = sha256(digest + (message.author or b"")).digest()
         message.digests = (digest, _exact_key(first, digest)) if tag_ms else (digest,)
         return message
 
-    def _vouched_digest(self, first: Frame) -> bytes:
-        """The digest of the sealed payload, if a member has published this first packet."""
+    def _is_vouched(self, first: Frame, digest: bytes) -> bool:
+        """Whether a member has published this first packet, for a payload with this digest."""
         address = first["type"], first["cluster_id"], first["subcluster_id"]
         is_valid = address == (codec.PUBLISH, self._cluster_id, self.subcluster_id)
-        if first["index"] != -1:
-            is_valid &= sha256(first["message"]).digest() == first["packet_id"]
-            is_valid &= _hash_fields(first).hex().encode() in first["message"]
-        return _stated_digest(first) if is_valid and self._read_tag(first, math.inf) else b""
+        if first["index"] == 0:
+            text = first["message"]
+            is_valid &= sha256(text).digest() == first["packet_id"]
+            is_valid &= _hash_fields(first).hex().encode() in text
+            is_valid &= f'"sha256":"{digest.hex()}"'.encode() in text
+        return is_valid and bool(self._read_tag(first, math.inf))
 
     def _promise(self, head: Frame) -> str:
         """The digest of the sealed message, if its sender has made this head; else "".
@@ -305,7 +315,8 @@ class Packer:
         sent_ms = _tag_time_ms(first)
         if not age_max_s:
             age_max_s = TAG_AGE_S_MAX if first["type"] == codec.STREAM else self.publish_age_max_s
-        if len(tag) != 32 or abs(wall_s() - sent_ms / 1000) > age_max_s or was_altered(first):
+        is_timely = sent_ms <= TAG_TIME_MS_MAX and abs(wall_s() - sent_ms / 1000) <= age_max_s
+        if len(tag) != 32 or not is_timely or was_altered(first):
             return 0
         route = (first["usr3"], first["usr4"]) if first["type"] == codec.STREAM else ()
         return sent_ms if compare_digest(tag, self._tag(first, sent_ms, route)) else 0
@@ -359,7 +370,8 @@ def _set_position(message: Message, first: Frame, digest: bytes, tag_ms: int, is
     if not tag_ms:
         previous = first["previous_id"]
         is_parent = len(previous) == 32 and not previous.startswith(bytes(2))  # else a bad tag
-        message.clock, message.parent = first["clock"], previous if is_parent else None
+        message.clock = first["clock"]
+        message.parent = previous if is_parent else None
         return
     if first["index"] == -1:
         message.packet_id = digest  # the tag does not cover the field
@@ -368,7 +380,8 @@ def _set_position(message: Message, first: Frame, digest: bytes, tag_ms: int, is
         message.author = message.public_key
     elif proof is None or proof.signature:
         proof = Proof(clock_at(tag_ms / 1000), tag_ms)
-    message.clock, message.parent = proof.clock, proof.parent or None
+    message.clock = proof.clock
+    message.parent = proof.parent or None
     message.sent_s = proof.sent_ms / 1000
 
 

@@ -279,6 +279,7 @@ export class Courier {
     message.eventId = eventId
     message.packetId = toUint(++this.delivered, 32)
     message.packetId.set(this.idPrefix)
+    message.id = message.packetId // a session accepts no replay
     message.publicKey = message.author = publicKey
     message.verified = message.signed = true
     message.sentMs = sentMs

@@ -165,6 +165,9 @@ export class Packer {
 
   /**
    * The event in a stored record, at any age, even if it was heard before.
+   *
+   * The verdict depends on the record alone, so that all ordered readers see one sequence.
+   * tests/vectors/records.json holds the Python client to the same verdicts.
    * @param {Packet[]} packets
    * @param {Uint8Array} [digest]
    * @returns {Message | null} null: no member has made it
@@ -174,13 +177,14 @@ export class Packer {
     if (first?.type !== PUBLISH || !isEqual(first.clusterId, this.clusterId)) return null
     // Rooms with different owners, or with none, can share a key.
     if (!isEqual(first.subclusterId, this.subclusterId)) return null
-    const isCovered =
-      first.index === 0
-        ? promiseOf(first) === toHex(digest) && isEqual(sha256(first.message), first.packetId)
-        : packets.length === 1
-    const stamp = isCovered ? findStamp(first) : null
-    const sentMs = stamp ? this.readTag(first, Infinity) : 0
-    return this.decrypt(first, sealedOf(packets), digest, sentMs, stamp)
+    if (first.index !== (packets.length > 1 ? 0 : -1)) return null
+    if (first.index === 0 && !isHeadOf(first, digest)) return null
+    const claimed = findStamp(first)
+    const sentMs = claimed ? this.readTag(first, Infinity) : 0
+    if (!sentMs) return null
+    const message = this.decrypt(first, sealedOf(packets), digest, sentMs, claimed, true)
+    const hasFalseProof = claimed.length > 0 && !message?.author // no honest client makes one
+    return hasFalseProof ? null : message
   }
 
   /**
@@ -201,7 +205,7 @@ export class Packer {
   findHeard(first, digest) {
     if (!this.heard.has(readId(digest))) return undefined
     const provedId = idOf(digest, authorOf(first))
-    if (this.heard.has(provedId)) return provedId
+    if (findStamp(first)?.length && this.heard.has(provedId)) return provedId
     const id = idOf(digest, identify(first))
     return this.heard.has(id) ? id : undefined
   }
@@ -278,11 +282,12 @@ export class Packer {
    * @param {Uint8Array} digest
    * @param {number} sentMs  from the tag; 0 without a valid one
    * @param {Uint8Array | null} claimed  the packet's stamp, not yet verified
+   * @param {boolean} [isCovered]  the tag covers the payload
    */
-  decrypt(first, sealed, digest, sentMs, claimed) {
+  decrypt(first, sealed, digest, sentMs, claimed, isCovered = false) {
     const isStamped = sentMs > 0 && first.type !== STREAM
     const stamp = isStamped ? verifyStamp(claimed, first, digest) : null
-    const opened = this.sealer.open(sealed, Boolean(stamp))
+    const opened = this.sealer.open(sealed, isCovered || Boolean(stamp))
     const plain = opened && (this.rules.role ? stamp && this.applyRule(opened, first) : opened)
     return plain && toMessage(plain, first, digest, sentMs, stamp)
   }
@@ -317,7 +322,7 @@ export class Packer {
     const tag = first.previousId
     if (tag.length !== TAG_BYTES) return 0
     const sentMs = readUint(tag, 0, TIME_BYTES)
-    if (Math.abs(this.clock.time() - sentMs) > ageMaxMs) return 0
+    if (!Number.isSafeInteger(sentMs) || Math.abs(this.clock.time() - sentMs) > ageMaxMs) return 0
     return sodium.memcmp(this.tag(first, sentMs), tag) ? sentMs : 0
   }
 
@@ -357,13 +362,23 @@ const idOf = (digest, origin) => readId(sha256(concat(digest, toBytes(origin))))
 const sealedOf = packets =>
   packets.length === 1 && packets[0].index
     ? packets[0].message
-    : concat(...packets.filter(({ index }) => index !== 0).map(({ message }) => message))
+    : concat(...packets.slice(1).map(({ message }) => message))
 
 /**
  * The hash of an event's sealed payload.
  * @param {Packet[]} packets
  */
 export const digestOf = packets => sha256(sealedOf(packets))
+
+/**
+ * @param {Packet} head
+ * @param {Uint8Array} digest  of a sealed payload
+ */
+function isHeadOf(head, digest) {
+  const text = toText(head.message)
+  const isStated = text.includes(`"sha256":"${toHex(digest)}"`) && text.includes(hashFields(head))
+  return isStated && isEqual(sha256(head.message), head.packetId)
+}
 
 /** @param {Packet} head */
 function promiseOf(head) {
@@ -384,6 +399,7 @@ function toMessage(plain, first, digest, sentMs, stamp) {
   message.eventId = toHex(first.usr1)
   // Views would keep the whole datagram or record in memory for as long as history() has the event.
   message.packetId = sentMs && first.index === -1 ? digest : first.packetId.slice()
+  message.id = sha256(stamp ? concat(digest, first.usr2) : digest)
   message.publicKey = first.usr2.slice()
   message.peerId = first.type === STREAM ? toHex(first.usr4) : ''
   message.signed = Boolean(stamp) || verify(plain, first.sig, first.usr2)

@@ -75,7 +75,8 @@ export const stampFields = bytes => ({
  * The stamp in the first packet of an event; empty if it has none, null if a relay has changed it.
  * @param {Packet} first
  */
-export function findStamp({ index, message, nextId, usr3, usr4 }) {
+export function findStamp({ index, message, nextId, usr1, usr3, usr4 }) {
+  if (usr1.length !== 32) return new Uint8Array()
   if (index === 0) {
     return fromHex(toText(message).match(/"author":"([\da-f]{152}|[\da-f]{216})"/)?.[1] ?? '')
   }
