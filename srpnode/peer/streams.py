@@ -241,7 +241,7 @@ class Streams:
             cluster_id=self._me.cluster_id,
             peer_id=bytes.fromhex(peer.peer_id),
             public_key=peer.public_key or b"",
-            private_key=bytes(self._me.signing_keys.private_key),
+            private_key=bytes(room.signing_keys.private_key),
         )
         return endpoint.add(setup, first, **_describe(room, peer, "quic"))
 

@@ -346,3 +346,22 @@ def test_publish_reports_a_full_quota_in_one_line(site):
     (line,) = refused.stderr.decode().splitlines()
     assert refused.returncode == 1
     assert "history_bytes" in line
+
+
+@asynchronous
+async def test_the_owner_of_a_room_has_its_key_in_sessions_too(join):
+    key, keys = os.urandom(32), Encryption.create_key_pair()
+    async with join() as first, join() as second:
+        owned = await first.net.subcluster(key, writer=keys, presence=True)
+        room = await second.net.subcluster(key, writer=keys.public_key, presence=True)
+        owned.start_server("greeting", lambda _, writer: (writer.write(b"hi"), writer.close()))
+        whispers = collect(room, "whisper")
+
+        owner = await room.find(keys.public_key, None)
+        await (await owned.find(second.net.public_key, None)).emit("whisper", "psst")
+        reader, writer = await owner.open_connection("greeting")
+
+        assert await reader.read() == b"hi"
+        writer.close()
+        await eventually(lambda: whispers, "the direct message")
+        assert (whispers[0].author, whispers[0].id) == (keys.public_key, whispers[0].packet_id)

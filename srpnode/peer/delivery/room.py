@@ -82,6 +82,7 @@ class Member:
 class Room:
     """The keys, history, members and listeners of one room.
 
+    signing_keys     our identity here, in events and in sessions: the owner's keys if we have them
     is_ordered       only the log delivers publishes, one at a time
     saves_reading    False if the application keeps the position in the log itself
     is_log_only      its publishes are never gossiped, and gossip for it is dropped
@@ -100,6 +101,7 @@ class Room:
         self.is_sessions_only = is_sessions_only or self.is_log_only
         self.is_inbox = self.rule is not None and self.rule.is_inbox
         self.is_owner = self.rule is not None and self.rule.keys is not None
+        self.signing_keys = self.rule.keys if self.rule and self.rule.keys else me.signing_keys
         self.packer = Packer(me.cluster_id, shared_key, me.signing_keys, self.rule)
         self.subcluster_id = self.packer.subcluster_id
         self.shared_key = bytes(shared_key)
