@@ -36,7 +36,7 @@ class Closing:
         await runner.jobs.wait(timeout_s)  # they may still need their members
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(left_s()):
-                await self._publisher.wait_for_signatures()
+                await self._publisher.wait_for_members()
         streams_s = loop.time()
         await self._streams.close(left_s())  # our goodbye would end the members' streams
         started_s += loop.time() - streams_s

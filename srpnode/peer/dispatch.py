@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from srpnode.core import codec
+from srpnode.peer.clock import monotonic
 from srpnode.peer.delivery.handshake import LABEL_BYTES, Identity, refuse
 from srpnode.peer.delivery.publisher import Publisher
 from srpnode.peer.delivery.repair import Repair
@@ -75,6 +76,8 @@ class Dispatcher:
                 if not subcluster_id or subcluster_id in couriers:
                     self.access.note_verdict(peer_id, verdict, subcluster_id)
             case ("synced", subcluster_id, is_complete):  # only the log causes #synced
+                if subcluster_id in couriers:
+                    couriers[subcluster_id].room.census.note_response(monotonic())
                 if is_complete and subcluster_id in couriers:
                     self.access.note_served(subcluster_id)
             case ("answer", datagram, source):

@@ -24,6 +24,7 @@ from srpnode.peer.budget import Budget
 from srpnode.peer.closing import Closing
 from srpnode.peer.crypto import Encryption, KeyPair, check_length
 from srpnode.peer.delivery import known
+from srpnode.peer.delivery.census import WITHOUT_LOG
 from srpnode.peer.delivery.context import Context
 from srpnode.peer.delivery.courier import LINGER_S
 from srpnode.peer.delivery.flush import Flusher
@@ -33,7 +34,7 @@ from srpnode.peer.delivery.log.client import LogClient
 from srpnode.peer.delivery.outbox import Outbox
 from srpnode.peer.delivery.publisher import Channels, Publisher
 from srpnode.peer.delivery.repair import Answer, Repair
-from srpnode.peer.delivery.room import WITHOUT_LOG, Restrictions, Room
+from srpnode.peer.delivery.room import Restrictions, Room
 from srpnode.peer.delivery.rooms import Rooms
 from srpnode.peer.delivery.state import State
 from srpnode.peer.dispatch import Dispatcher
@@ -136,6 +137,7 @@ class Network(Emitter):
         self._log = LogClient(me.cluster_id, self._state, self._urls, self.access)
         self._bootstrap.on_listing.append(self._on_listing)
         self._rooms = rooms = Rooms(context, self._log, self.max_peers, self._budget)
+        self.access.watchers.append(self._follow_status)
         channels = Channels(self._log, self._gossip, self._connectivity, self._fallback)
         self._publisher = Publisher(context, self._outbox, channels)
         self._flusher = Flusher(context, self._publisher, self.access)
@@ -500,6 +502,10 @@ class Network(Emitter):
         self._save_peers()
         self._log.recheck()
         self._status.on_discovery(nat_type, endpoint, reflectors)
+        self._follow_status()
+
+    def _follow_status(self) -> None:
+        self._rooms.set_online(self._status.online)
 
     def _on_node(self, peer_id: bytes, answers: bool, max_datagram: int) -> None:
         self._bootstrap.note(peer_id, answers, max_datagram)

@@ -14,7 +14,7 @@ from srpnode.peer.clock import monotonic, wall_ms, wall_s
 from srpnode.peer.delivery.channel import Record
 from srpnode.peer.delivery.courier import LINGER_S, Courier
 from srpnode.peer.delivery.flush import Flusher
-from srpnode.peer.delivery.outbox import Entry
+from srpnode.peer.delivery.outbox import Entry, Signature
 from srpnode.peer.delivery.publisher import Publisher
 from srpnode.peer.delivery.room import Member, Room
 from srpnode.peer.delivery.room_reader import RoomReader
@@ -363,7 +363,8 @@ class Subcluster(Emitter):
         room = self._room
         if room.rule and not room.is_inbox:
             room.check_owner("publish in it")
-        is_constant = await self._services.publisher.policy.choose_signature(room, len(plain))
+        signature = await self._services.publisher.policy.choose_signature(room, len(plain))
+        is_constant = signature is Signature.CONSTANT
         clock = room.history.tick(wall_s(), parent)
         position = clock, b"" if parent is None else parent.packet_id
         packets = room.packer.pack(
@@ -373,6 +374,7 @@ class Subcluster(Emitter):
         entry = Entry(event, room.shared_key, datagrams, monotonic() + (ttl_s or math.inf))
         entry.is_log_only = room.is_log_only
         entry.rule = room.rule
+        entry.signature = signature
         entry.value = plain if room.is_inbox else None
         return entry
 

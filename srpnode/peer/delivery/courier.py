@@ -81,12 +81,15 @@ class Courier:
             self.reach(peer_id, Place(contact.place.nat_type, direct, *endpoint))
 
     def claim(self, peer_id: bytes, claim: Claim) -> None:
+        if claim != Claim.STRANGER and peer_id != self._context.me.peer_id:
+            self.room.census.note_named(peer_id.hex(), monotonic())
         self.roster.claim(peer_id, claim)
         self.alarm.ring()
 
     def lose(self, peer_id: bytes) -> None:
         """The core has no path to a peer any more."""
         if self.roster.find(peer_id):
+            self.room.census.note_gone(peer_id.hex())
             self.roster.lose(peer_id)
             self.alarm.ring()
 
@@ -113,6 +116,7 @@ class Courier:
 
     def wind_down(self) -> None:
         """Closes each session as soon as its messages are acknowledged."""
+        self.room.census.freeze(monotonic())
         self.roster.is_leaving = True
         self.alarm.ring()
 
@@ -127,6 +131,7 @@ class Courier:
         self._on_stop(self.roster.label)
         for task in self._tasks:
             task.cancel()
+        self.room.census.freeze(monotonic())
         self.roster.close()
         self._transmit()
         while event := self.roster.next_event(lambda *_: False):

@@ -5,6 +5,7 @@ import contextlib
 from collections.abc import Callable, Iterable
 
 from srpnode import parse
+from srpnode.peer.delivery.census import Need
 from srpnode.peer.delivery.context import Context
 from srpnode.peer.delivery.outbox import Entry
 from srpnode.peer.delivery.publisher import Publisher
@@ -35,8 +36,8 @@ class Flusher:
         timeout_s = parse.seconds(timeout_s, "timeout_s")
         marks = {peer: peer.session.sender.written for peer in peers if peer.session}
 
-        def is_settled() -> bool:
-            while entries and self._publisher.is_settled(entries[-1]):
+        def is_settled(need: Need = Need.UNKNOWN) -> bool:
+            while entries and self._publisher.is_settled(entries[-1], need):
                 entries.pop()
             return not entries and all(
                 not peer.session or peer.session.sender.acknowledged >= mark
@@ -49,13 +50,14 @@ class Flusher:
         if context.state and (failure := context.state.failure):
             context.state.failure = None
             raise failure
-        if context.listeners.is_closed and not is_settled():
+        if is_settled(Need.CERTAIN):  # a running census is no failure
+            return
+        if context.listeners.is_closed:
             raise ClosedError("this peer is closed; its state folder keeps the unconfirmed events")
-        if not is_settled():
-            if entries and (refusal := self._access.any_refusal()):
-                raise refusal
-            reason = self._publisher.explain_stall()
-            raise StalledError(f"no peer confirmed all events within {timeout_s:g} s: {reason}")
+        if entries and (refusal := self._access.any_refusal()):
+            raise refusal
+        reason = self._publisher.explain_stall()
+        raise StalledError(f"no peer confirmed all events within {timeout_s:g} s: {reason}")
 
     async def _wait(self, is_done: Callable[[], bool], entries: list[Entry]) -> None:
         """Gives up early on publishes that the nodes refuse."""

@@ -73,6 +73,11 @@ class Gossip:
         self._burst = 0
 
     @property
+    def is_throttled(self) -> bool:
+        """Whether packets are waiting for the pace."""
+        return self.was_throttled and any(self._queues)
+
+    @property
     def due_s(self) -> float:
         return min(self._timeout_s(), self._resume_s if self._may_send_new() else math.inf)
 

@@ -4,13 +4,26 @@ from __future__ import annotations
 
 import math
 from dataclasses import dataclass, field
+from enum import Enum, auto
+from typing import TYPE_CHECKING
 
 from srpnode.core import codec
 from srpnode.peer.wire.ownership import Rule
 
+if TYPE_CHECKING:
+    from srpnode.peer.delivery.room import Room
+
 EVENTS_MAX = 4096
 PACKETS_MAX = 16_384  # of small events, and again of large ones
 SMALL_PACKETS_MAX = 8
+
+
+class Signature(Enum):
+    """What the protocol's signature covers; see gossip_policy.py."""
+
+    PAYLOAD = auto()
+    CONSTANT = auto()
+    PROVISIONAL = auto()
 
 
 @dataclass(eq=False)
@@ -27,7 +40,8 @@ class Entry:
     confirmed: int = 0
     uploaded: int = 0  # bytes of a large record that the log has taken
     too_large_s: float = math.inf  # since when no path carries its packets
-    readers: tuple[str, ...] = ()  # peer IDs of members that get it only by gossip
+    room: Room | None = None  # also a left one; None after a restart, until it is joined
+    signature: Signature = Signature.PAYLOAD  # after a restart, only PROVISIONAL is recognized
     keeps_place: bool = False  # it is not passed by later events, even if it is large
     replaces: str | None = None  # the cursor of a snapshot, which only the log takes
     is_partial: bool = False
@@ -37,12 +51,20 @@ class Entry:
     cursor: str = ""  # once it is committed
 
     def __post_init__(self) -> None:
+        self.repack(self.datagrams)
+
+    def repack(self, datagrams: list[bytes]) -> None:
+        self.datagrams = datagrams
         self.ids = [codec.decode(datagram)["packet_id"] for datagram in self.datagrams]
         self.subcluster_id = codec.decode(self.datagrams[0])["subcluster_id"]
 
     @property
     def is_large(self) -> bool:
         return len(self.ids) > SMALL_PACKETS_MAX
+
+    @property
+    def may_be_passed(self) -> bool:
+        return self.is_large and not self.keeps_place
 
 
 class Outbox:

@@ -32,6 +32,7 @@ class Presence:
         if hello := joined.hello:
             member.reliable, member.session = True, joined.session
             member.public_key, member.capabilities = hello.public_key, hello.capabilities
+        self._room.census.note_listed(peer_id, member.capabilities, member.public_key)
         if peer_id not in members:
             members[peer_id] = member
             member.move(place, self._transport)
@@ -60,6 +61,7 @@ class Presence:
         for record in left.undelivered:
             failure = Undelivered(record.event, record.payload, peer_id, left.reason)
             self._context.failures.report(failure, *concerned)
+        room.census.note_gone(peer_id)
         if member:
             del room.members[peer_id]
             member.session = None

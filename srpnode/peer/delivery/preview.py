@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections import deque
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from srpnode.peer.clock import monotonic, wall_s
 from srpnode.peer.delivery.ledger import id_of
@@ -25,10 +25,16 @@ HOLD_S = 3.0  # gossip waits so long for the next page of a catch-up, because th
 HELD_MAX = 8192  # packets
 RETRY_S = 0.02  # while the application has no room for events
 BYPASS_S = 30.0  # for the log to bring an event that came by gossip
+CUT_OFF_S = 3600.0  # the same if its author uses the log, and so is only cut off from it
 EXPECTED_MAX = 1024
 SKEW_S = 60.0
 
 Packet = tuple["Frame", tuple[str, int], bool]  # the arguments of Packer.unpack()
+
+
+class Expected(NamedTuple):
+    since_s: float  # in the time for which the reader has been idle
+    author: bytes | None
 
 
 class Preview:
@@ -41,12 +47,17 @@ class Preview:
         self, room: Room, queue: ListenerQueue, log: LogClient, bookmark: Bookmark
     ) -> None:
         self.is_stopped = False
-        self._room, self._queue, self._log, self._bookmark = room, queue, log, bookmark
+        self._room = room
+        self._queue = queue
+        self._log = log
+        self._bookmark = bookmark
         self._held: deque[Packet] = deque()
         self._hold_until_s = monotonic() + (0 if log.problem else HOLD_S)
-        self._expected: dict[bytes, float] = {}  # events that the log must bring, by idle time
+        self._expected: dict[bytes, Expected] = {}  # events that the log must bring
         self._joined_s = wall_s()
-        self._is_idle, self._idle_s, self._changed_s = False, 0.0, 0.0
+        self._is_idle = False
+        self._idle_s = 0.0
+        self._changed_s = 0.0
         self._alarm = Alarm()
 
     def take(self, packet: Packet) -> None:
@@ -74,7 +85,8 @@ class Preview:
         now_s = monotonic()
         if self._is_idle:
             self._idle_s += now_s - self._changed_s
-        self._is_idle, self._changed_s = is_idle, now_s
+        self._is_idle = is_idle
+        self._changed_s = now_s
         if is_idle and self._expected:
             self._alarm.ring()
 
@@ -108,9 +120,12 @@ class Preview:
         """An older event from a cache may be in a part of the log that we never read."""
         is_live = not message.sent_s or self._joined_s <= message.sent_s <= wall_s() + SKEW_S
         if is_live and len(self._expected) < EXPECTED_MAX:
-            if not self._expected:
-                self._alarm.ring()
-            self._expected[id_of(trace_of(message))] = self._idle_time_s() + BYPASS_S
+            self._alarm.ring()
+            self._expected[id_of(trace_of(message))] = Expected(self._idle_time_s(), message.author)
+
+    def _due_s(self, expected: Expected) -> float:
+        is_cut_off = self._room.census.is_log_user(expected.author)
+        return expected.since_s + (CUT_OFF_S if is_cut_off else BYPASS_S)
 
     def _idle_time_s(self) -> float:
         return self._idle_s + (monotonic() - self._changed_s if self._is_idle else 0)
@@ -120,9 +135,10 @@ class Preview:
         if not self._is_idle or not self._expected:
             return math.inf
         idle_s = self._idle_time_s()
-        if (left_s := next(iter(self._expected.values())) - idle_s) > 0:
+        dues_s = {key: self._due_s(each) for key, each in self._expected.items()}
+        if (left_s := min(dues_s.values()) - idle_s) > 0:
             return monotonic() + max(left_s, RETRY_S)
-        overdue = [key for key, due_s in self._expected.items() if due_s <= idle_s + BYPASS_S / 2]
+        overdue = [key for key, due_s in dues_s.items() if due_s <= idle_s + BYPASS_S / 2]
         self.note_logged(tuple(overdue))
         self._log.counters["history_bypassed"] += len(overdue)
         if connection := self._log.connection:

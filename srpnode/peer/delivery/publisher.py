@@ -2,7 +2,7 @@
 
 If the application has or may have history, only the log's commit confirms an event, and gossip
 carries a copy. Without history, the receipts of another peer confirm it. gossip_policy.py decides
-which events are gossiped, and which members depend on that.
+which events are gossiped, and census.py knows which members depend on that.
 
 States of an event:
 
@@ -28,27 +28,35 @@ Invariants:
     2. A log that stalls, is busy or is unreachable fails no event. The event stays unconfirmed, and
        after two seconds the policy lets gossip take it to the connected members.
     3. Each failure is reported once: to the caller of a snapshot, and else as #undelivered.
-    4. flush() waits for a copy that a member depends on. Skipping such a copy is a failure.
+    4. flush() waits for a copy that a member depends on. Skipping such a copy is a failure, and
+       skipping any other causes #warning.
+    5. While the census of a room is running, its copies are kept, and flush() waits for them. That
+       wait alone never makes flush() fail.
+    6. The log gets a room's events in the order of emit(), except that later ones pass an event
+       without `keeps_place`.
 """
 
 from __future__ import annotations
 
 import asyncio
+import itertools
 import logging
 import math
 from collections import deque
 from typing import NamedTuple
-from weakref import WeakKeyDictionary, WeakSet
 
+from srpnode.core.logwire import PART_BYTES
 from srpnode.peer.clock import monotonic, wall_s
+from srpnode.peer.delivery.advisor import Advisor
+from srpnode.peer.delivery.census import Need
 from srpnode.peer.delivery.context import Context
 from srpnode.peer.delivery.gossip import Gossip
 from srpnode.peer.delivery.gossip_policy import LOG_PATIENCE_S, GossipPolicy
 from srpnode.peer.delivery.ledger import id_of
 from srpnode.peer.delivery.log.appender import Appender
 from srpnode.peer.delivery.log.client import LogClient
-from srpnode.peer.delivery.outbox import Entry, Outbox
-from srpnode.peer.delivery.room import Member, Room
+from srpnode.peer.delivery.outbox import Entry, Outbox, Signature
+from srpnode.peer.delivery.room import Room
 from srpnode.peer.errors import (
     ClosedError,
     HistoryError,
@@ -62,10 +70,11 @@ from srpnode.peer.transport.connectivity import Connectivity
 from srpnode.peer.transport.fallback import Fallback
 from srpnode.peer.waiting import Alarm
 from srpnode.peer.wire.history import trace_of
-from srpnode.peer.wire.packing import Packer, has_old_tag
+from srpnode.peer.wire.packing import Packer, has_old_tag, has_payload_signature
 
 TOO_LARGE_S = 15.0  # for the peer to find a path with a larger MTU
 BURST = 32  # unconfirmed events, after which further appends share a turn of the event loop
+CENSUS_POLL_S = 0.1
 NEEDS_HISTORY = "a snapshot needs history: turn it on for this application"
 
 logger = logging.getLogger("srpnode")
@@ -87,7 +96,8 @@ class Publisher:
     def __init__(self, context: Context, outbox: Outbox, channels: Channels) -> None:
         self.outbox = outbox
         self.copies = Outbox()
-        self.appender = Appender(channels.history, outbox, self._on_appended)
+        self._advisor = Advisor(channels.history)
+        self.appender = Appender(channels.history, outbox, self._on_appended, self._on_limit)
         self.policy = GossipPolicy(channels.history, self.appender)
         self._context = context
         self._history = channels.history
@@ -96,13 +106,14 @@ class Publisher:
         self._fallback = channels.fallback
         self._warns_of_throttling = True
         self._alarm = Alarm()
-        self._blocked: list[deque[Entry]] = [deque(), deque()]  # by is_large
-        self._rooms: WeakKeyDictionary[Entry, Room] = WeakKeyDictionary()  # also left ones
+        self._blocked: deque[Entry] = deque()
+        self._surveyed: set[Room] = set()  # we have published there during its census
         self._awaited: dict[Entry, NetworkError | None] = {}  # snapshots, and why they failed
-        self._warned_of: WeakSet[Member] = WeakSet()
         self._history.watchers.append(self._follow_log)
         self._gossip.is_log_stalled = self._is_log_stalled
         for entry in outbox.entries:
+            if self._history.is_first_contact and has_payload_signature(entry.datagrams):
+                entry.signature = Signature.PROVISIONAL
             self.policy.add(entry, monotonic())
 
     @property
@@ -121,7 +132,8 @@ class Publisher:
         return self.outbox.confirmations, self._gossip.receipts, uploads
 
     def explain_stall(self) -> str:
-        if not self.outbox.entries and any(map(self._readers, self.copies.entries)):
+        needs = (self.policy.need(entry.room) for entry in self.copies.entries)
+        if not self.outbox.entries and Need.CERTAIN in needs:
             return "history has them, but a member without history gets them only at gossip's rate"
         needs_log = any(entry.is_log_only for entry in self.outbox.entries)
         if needs_log and not self._history.urls:
@@ -140,13 +152,24 @@ class Publisher:
         entries = *self.copies.entries, *self.outbox.entries
         return [each for each in entries if subcluster_id in (None, each.subcluster_id)]
 
-    def is_settled(self, entry: Entry) -> bool:
-        is_copy_due = entry in self.copies.entries and self._readers(entry)
+    def is_settled(self, entry: Entry, need: Need = Need.UNKNOWN) -> bool:
+        """need: the least need for which its copy counts."""
+        is_copy_due = entry in self.copies.entries and self.policy.need(entry.room) >= need
         return entry not in self.outbox.entries and not is_copy_due
 
     async def wait_for_signatures(self) -> None:
         """Returns when the events emitted so far have been signed."""
         await self.policy.wait_for_signatures()
+
+    async def wait_for_members(self) -> None:
+        """Returns when we know who misses the events emitted so far, or have waited long enough."""
+        await self.wait_for_signatures()
+
+        def is_known() -> bool:
+            is_sent = not self.unsent and not self._history.refuses_gossip
+            return is_sent or not self._surveyed
+
+        await self._context.waiters.wait(is_known, None)
 
     async def publish(
         self, room: Room, entry: Entry, plain: bytes, timeout_s: float | None
@@ -154,6 +177,9 @@ class Publisher:
         """Accepts an event, then waits for its turn. An exception means that it is not accepted."""
         context = self._context
         outbox = self.outbox
+        entry.room = room
+        is_short = len(plain) <= PART_BYTES
+        entry.keeps_place = room.is_ordered or (is_short and self._history.is_used)
         if not await self._wait_for_space(room, entry, timeout_s):
             raise OutboxFullError(
                 f"the outbox is full, and nothing was confirmed for {timeout_s:g} s: "
@@ -167,6 +193,7 @@ class Publisher:
             raise HistoryError(NEEDS_HISTORY, "no_history")
         if not uses_log and not self._fallback.is_available:  # else it waits for TCP
             self._connectivity.check_size(max(map(len, entry.datagrams)))
+        self._settle_signature(entry)  # the terms may have come while it was blocked
         message = self._read(entry, room.packer, plain)
         trace = trace_of(message)
         if context.state:  # an ordered room delivers our own events too
@@ -174,9 +201,8 @@ class Publisher:
         if not room.is_ordered:
             room.ledger.add(trace)
         room.history.add(message, wall_s())
-        entry.keeps_place = room.is_ordered
         outbox.add(entry)
-        self._rooms[entry] = room
+        self._survey(room)
         self.policy.add(entry, monotonic())
         self._start_gossip(monotonic())
         self.appender.add(entry)
@@ -215,14 +241,15 @@ class Publisher:
 
     def restore_history(self, room: Room) -> None:
         for entry in self.pending(room.subcluster_id):
-            self._rooms[entry] = room
+            entry.room = room
+            self._survey(room)
             room.history.add(self._read(entry, room.packer), wall_s())
 
     def confirm(self, packet_id: bytes) -> None:
         """Another peer has a packet."""
         before = self._gossip.receipts
         entry = self._gossip.confirm(packet_id)
-        if not self._history.is_used or (entry and entry.readers):
+        if not self._history.is_used or (entry and self.policy.need(entry.room) >= Need.UNKNOWN):
             self.outbox.confirmations += self._gossip.receipts - before
         if entry:
             self.copies.remove(entry)
@@ -241,26 +268,17 @@ class Publisher:
             self._start_gossip(now_s)
             for entry, index in self._gossip.transmit(now_s):
                 self._send(entry, index)
-            if (
-                self._gossip.was_throttled
-                and self._warns_of_throttling
-                and not self._history.is_used
-            ):
-                self._warns_of_throttling = False
-                pace_log.warning(
-                    "publishing is throttled to %g packets a second. Send frequent or large "
-                    "messages with room.stream() or peer.emit()",
-                    self._gossip.pace.per_second,
-                )
+            self._warn_if_throttled()
+            self._follow_censuses()
             self._context.waiters.check()
             expiry_s = min(self.outbox.expiry_s, self.copies.expiry_s)
-            await self._alarm.sleep_until(min(self.policy.due_s, self._gossip.due_s, expiry_s))
+            poll_s = now_s + CENSUS_POLL_S if self._surveyed else math.inf
+            due_s = min(self.policy.due_s, self._gossip.due_s, expiry_s, poll_s)
+            await self._alarm.sleep_until(due_s)
 
     def wind_down(self, timeout_s: float | None) -> None:
         """Gives up the copies that gossip cannot complete in this time."""
         budget = math.inf if timeout_s is None else self._gossip.pace.packets_within(timeout_s)
-        for entry in (*self.copies.entries, *self.outbox.entries):
-            self._readers(entry)  # while the members are still listed
         for entry in tuple(self.copies.entries):
             if (unsent := len(entry.ids) - entry.sent) > budget:
                 self._skip_gossip(entry, "gossip cannot keep up")
@@ -272,10 +290,34 @@ class Publisher:
         for entry in tuple(self.copies.entries):
             self._skip_gossip(entry, "the peer was closed first")
         if not self._context.state:
+            reason = "the peer was closed before another peer confirmed it"
+            if self.appender.problem:
+                reason += f": {self.appender.problem}"
             for entry in self.pending():
-                self._fail(entry, "the peer was closed before another peer confirmed it")
+                self._fail(entry, reason)
         elif count := len(self.outbox.entries):
             logger.warning("%d unconfirmed event(s) will be sent after the next start", count)
+
+    def _warn_if_throttled(self) -> None:
+        if self._gossip.was_throttled and self._warns_of_throttling and not self._history.is_used:
+            self._warns_of_throttling = False
+            pace_log.warning(
+                "publishing is throttled to %g packets a second. Send frequent or large "
+                "messages with room.stream() or peer.emit()",
+                self._gossip.pace.per_second,
+            )
+
+    def _survey(self, room: Room) -> None:
+        if self.policy.awaits_census(room):
+            self._surveyed.add(room)
+            self._alarm.ring()
+
+    def _follow_censuses(self) -> None:
+        for room in tuple(self._surveyed):
+            if self._history.connection:
+                self._advisor.check_members(room, self._gossip.is_throttled)
+            if not self.policy.awaits_census(room):
+                self._surveyed.remove(room)
 
     def _start_gossip(self, now_s: float) -> None:
         for entry in self.policy.take_due(now_s):
@@ -289,9 +331,33 @@ class Publisher:
         if not self._history.is_used:
             for entry in self.pending():
                 self._do_without_log(entry)
+        elif self._history.connection:
+            for entry in self.outbox.entries:
+                self._settle_accepted(entry)
         self.policy.follow_history()
         self._start_gossip(monotonic())
+        self.appender.resume()  # last, so that no provisional signature leaves
         self._alarm.ring()
+
+    def _settle_signature(self, entry: Entry) -> bool:
+        """Makes a provisional signature final, given the terms. Returns whether it changed."""
+        refuses_gossip = self._history.refuses_gossip
+        if entry.signature is not Signature.PROVISIONAL or refuses_gossip is None:
+            return False
+        entry.signature = Signature.CONSTANT if refuses_gossip else Signature.PAYLOAD
+        if refuses_gossip:
+            entry.repack(self._packer(entry).sign_constant(entry.datagrams))
+        return refuses_gossip
+
+    def _settle_accepted(self, entry: Entry) -> None:
+        """As _settle_signature(), for an event that the state folder and history() already have."""
+        old_id = entry.ids[0]
+        if not self._settle_signature(entry):
+            return
+        if self._context.state:
+            self._context.state.replace(old_id, entry)
+        if entry.room:
+            entry.room.history.add(self._read(entry, entry.room.packer), wall_s())
 
     def _do_without_log(self, entry: Entry) -> None:
         if entry.is_log_only:
@@ -305,28 +371,40 @@ class Publisher:
     def _on_appended(self, entry: Entry, error: HistoryError | None) -> None:
         if self._context.listeners.is_closed:
             return
-        self.policy.note_response()
         if error:
             self._fail(entry, str(error), error)
             return
         self._finish(entry)
+        if entry.room and not entry.is_log_only:
+            self._survey(entry.room)
+            self._advisor.check_members(entry.room, self._gossip.is_throttled)
         if not self._history.wants_gossip:
             self._gossip.remove(entry)
-            self._warn_of_members(entry)
         elif entry in self._gossip.entries:
-            if self.copies.has_space(entry) or self._readers(entry):  # then emit() waits
-                self.copies.add(entry)
-            else:
-                self._skip_gossip(entry, "gossip cannot keep up")
+            self._keep_copy(entry)
+
+    def _keep_copy(self, entry: Entry) -> None:
+        """A copy that may be needed is kept even beyond the limit, and emit() then waits."""
+        if self.copies.has_space(entry) or self.policy.need(entry.room) >= Need.UNKNOWN:
+            self.copies.add(entry)
+        else:
+            self._skip_gossip(entry, "gossip cannot keep up")
+
+    def _on_limit(self, entry: Entry, refusal: HistoryError) -> None:
+        self._advisor.note_limit(entry.room, refusal)
 
     async def _wait_for_space(self, room: Room, entry: Entry, timeout_s: float | None) -> bool:
         """First in, first out. Returns False after a whole timeout without a confirmation."""
-        blocked = self._blocked[entry.is_large]
+        blocked = self._blocked
         blocked.append(entry)
 
+        def is_next() -> bool:
+            earlier = itertools.takewhile(lambda each: each is not entry, blocked)
+            return all(each.may_be_passed and not entry.may_be_passed for each in earlier)
+
         def has_space() -> bool:
-            is_behind = not self.copies.has_space(entry) and self.policy.find_dependents(room)
-            return blocked[0] is entry and self.outbox.has_space(entry) and not is_behind
+            is_behind = not self.copies.has_space(entry) and self.policy.need(room) >= Need.UNKNOWN
+            return self.outbox.has_space(entry) and not is_behind and is_next()
 
         try:
             return await self._context.waiters.wait(
@@ -368,32 +446,10 @@ class Publisher:
         self._gossip.remove(entry)
         self.copies.remove(entry)
         self._history.counters["gossip_skipped"] += 1
-        if readers := self._readers(entry):
-            self._report(entry, readers[0], f"this member does not read history, and {reason}")
+        if entry.room and (dependents := entry.room.census.dependents):
+            self._report(entry, min(dependents), f"this member does not read history, and {reason}")
         else:
-            self._history.warn_once(
-                "absent clients without history miss some events (%s). Set `gossip = false` on the "
-                "server if the application has no such clients",
-                reason,
-            )
-
-    def _readers(self, entry: Entry) -> tuple[str, ...]:
-        """The peer IDs of the members that get this event only by gossip."""
-        if not entry.readers:
-            dependents = self.policy.find_dependents(self._rooms.get(entry))
-            entry.readers = tuple(member.peer_id for member in dependents)
-        return entry.readers
-
-    def _warn_of_members(self, entry: Entry) -> None:
-        room = self._rooms.get(entry)
-        for member in self.policy.find_dependents(room):
-            if member not in self._warned_of:
-                self._warned_of.add(member)
-                text = (
-                    f"{member} does not read history, so it misses the published events: upgrade "
-                    "it and give it the server's URL, or set `gossip = true` on the server"
-                )
-                self._history.warn(room, HistoryError(text, "member_without_log"))
+            self._advisor.note_skipped(entry.room, reason)
 
     def _fail(self, entry: Entry, reason: str, error: NetworkError | None = None) -> None:
         if entry in self._awaited:
@@ -407,7 +463,7 @@ class Publisher:
         self, entry: Entry, peer_id: str, reason: str, error: NetworkError | None = None
     ) -> None:
         context = self._context
-        room = self._rooms.get(entry)
+        room = entry.room
         value = bytes(self._read(entry, self._packer(entry)))
         failure = Undelivered(entry.event, value, peer_id, reason, error)
         context.failures.report(failure, room.listeners if room else None, context.listeners)

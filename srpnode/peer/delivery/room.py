@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 from srpnode.core.addresses import path_to
 from srpnode.peer.crypto import Encryption, Sealer
+from srpnode.peer.delivery.census import Census
 from srpnode.peer.delivery.handshake import Identity
 from srpnode.peer.delivery.ledger import Ledger
 from srpnode.peer.delivery.session import Session
@@ -19,9 +20,6 @@ from srpnode.peer.listeners import Listeners
 from srpnode.peer.wire.history import History
 from srpnode.peer.wire.ownership import Rule
 from srpnode.peer.wire.packing import TAG_AGE_S_MAX, Packer
-
-SINCE_HISTORY = 4  # in Peer.capabilities: every release with history has streams in the session
-WITHOUT_LOG = 128  # in Peer.capabilities: the member has no URL, or has turned history off
 
 
 class Place(NamedTuple):
@@ -67,11 +65,6 @@ class Member:
     def direct(self) -> bool:
         return self.path != "relay"
 
-    @property
-    def needs_gossip(self) -> bool:
-        """Whether it is known not to read the log."""
-        return self.capabilities & (SINCE_HISTORY | WITHOUT_LOG) != SINCE_HISTORY
-
     def move(self, place: Place, transport: str) -> None:
         path = path_to(place.address)
         is_through_gateway = path == "direct" and transport != "udp"
@@ -113,6 +106,7 @@ class Room:
         self.is_ordered, self.saves_reading = False, True
         self.counters: MutableMapping[str, int] = Counter()
         self.members: dict[str, Member] = {}
+        self.census = Census()
         self.listeners = listeners
         self.handle: object = None  # the Subcluster that the application sees
 

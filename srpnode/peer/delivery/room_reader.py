@@ -164,6 +164,7 @@ class RoomReader:
     ) -> None:
         self._pager.note_event(id_of(trace))
         self.preview.note_logged(ids)
+        self._room.census.note_log_user(trace.author)
         self._queue.when_finished(ids, release)
         finished_ms = self._bookmark.finished_until_ms(record.time_ms)
         self._room.ledger.newer.summary.committed_ms = finished_ms

@@ -2,6 +2,7 @@
 
 from srpnode.core import logwire
 from srpnode.peer.budget import Budget, Pool, Table
+from srpnode.peer.clock import monotonic
 from srpnode.peer.delivery.context import Context
 from srpnode.peer.delivery.courier import Courier
 from srpnode.peer.delivery.finder import tag_of
@@ -32,6 +33,7 @@ class Rooms:
         self._context, self._log, self._max_peers = context, log, max_peers
         self._budget = budget
         self._transport = "udp"
+        self._is_online = False
 
     def join(self, room: Room, latest: int | None, after: str | None) -> RoomReader:
         """Raises NetworkError."""
@@ -61,6 +63,7 @@ class Rooms:
         context = self._context
         tag = tag_of(room, room.signing_keys.public_key)
         context.core.join(context.me.cluster_id, room.subcluster_id, tag)
+        room.census.start(monotonic(), self._is_online)
         courier = Courier(context, room, self._max_peers, self.by_label.pop)
         courier.presence.set_transport(self._transport)
         if previous := self.by_label.get(courier.roster.label):
@@ -86,6 +89,16 @@ class Rooms:
 
     def queued_bytes(self) -> int:
         return sum(courier.queued_bytes() for courier in self.by_label.values())
+
+    def set_online(self, is_online: bool) -> None:
+        if is_online == self._is_online:
+            return
+        self._is_online = is_online
+        for room in self.present.values():
+            if is_online:
+                room.census.start(monotonic(), is_online)
+            else:
+                room.census.note_offline()
 
     def set_transport(self, transport: str) -> None:
         self._transport = transport

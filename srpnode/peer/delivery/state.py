@@ -80,12 +80,7 @@ class State(Store):
 
     def add(self, entry: Entry, event_id: bytes, clock: int) -> None:
         """Stores an event of our own. With its ID it counts as read, because it will come back."""
-        datagrams = [datagram.hex() for datagram in entry.datagrams]
-        expires_s = entry.expires_s - monotonic() + wall_s()
-        fields: list[object] = [entry.event, entry.shared_key.hex(), datagrams, expires_s]
-        if _is_extended(entry):
-            fields.append(_dump_extras(entry))
-        value = dump(fields)
+        value = _dump_entry(entry)
         room = self._shelves.get(entry.subcluster_id) or self.shelf(entry.subcluster_id)
         with self.explained(), room.transaction():
             self.db.execute("INSERT INTO outbox VALUES (?, ?)", [entry.ids[0], value])
@@ -94,6 +89,12 @@ class State(Store):
                 self.db.execute(f"PRAGMA user_version = {EXTENDED_VERSION}")
         if _is_extended(entry):
             self._extended.add(entry)
+
+    def replace(self, old_id: bytes, entry: Entry) -> None:
+        """Stores the new packets of an event. It keeps its place in the outbox."""
+        with self.in_background():
+            statement = "UPDATE outbox SET packet_id = ?, value = ? WHERE packet_id = ?"
+            self.db.execute(statement, [entry.ids[0], _dump_entry(entry), old_id])
 
     def note_done(self, entry: Entry) -> None:
         with self.in_background():
@@ -138,6 +139,15 @@ class State(Store):
             query = "SELECT id FROM rooms WHERE used_day < ?"
             for (subcluster_id,) in self.db.execute(query, [self._day - UNUSED_DAYS]).fetchall():
                 shelf.delete(self, subcluster_id)
+
+
+def _dump_entry(entry: Entry) -> bytes:
+    datagrams = [datagram.hex() for datagram in entry.datagrams]
+    expires_s = entry.expires_s - monotonic() + wall_s()
+    fields: list[object] = [entry.event, entry.shared_key.hex(), datagrams, expires_s]
+    if _is_extended(entry):
+        fields.append(_dump_extras(entry))
+    return dump(fields)
 
 
 def _is_extended(entry: Entry) -> bool:

@@ -116,11 +116,37 @@ class Packer:
                 {"usr3": route[0], "usr4": route[1], "hops": 1} if route else {"clock": position[0]}
             ),
         }
-        digest = sha256(sealed).digest()
-        meta = {"sha256": digest.hex(), "fields": _hash_fields(common).hex()}
         proof = Proof(position[0], time_ms, position[1])
         if not route:
-            proof = proof.sign(common, digest, self._signing_keys.private_key)
+            proof = proof.sign(common, sha256(sealed).digest(), self._signing_keys.private_key)
+        return self._split(common, sealed, proof, route)
+
+    def sign_constant(self, datagrams: list[bytes]) -> list[bytes]:
+        """One of our publishes, with the constant as its `sig`. It keeps its Message.id."""
+        first, *fragments = map(codec.decode, datagrams)
+        proof = read_proof(first)
+        if proof is None or first["usr2"] != self._signing_keys.public_key:
+            return datagrams
+        common = {
+            "kind": codec.PUBLISH,
+            "cluster_id": self._cluster_id,
+            "subcluster_id": self.subcluster_id,
+            "usr1": first["usr1"],
+            "usr2": first["usr2"],
+            "sig": sign(b"", self._signing_keys.private_key),
+            "ttl": first["ttl"],
+            "clock": first["clock"],
+        }
+        sealed = b"".join(each["message"] for each in fragments or [first])
+        return [codec.encode(**packet) for packet in self._split(common, sealed, proof, ())]
+
+    def _split(
+        self, common: dict[str, Any], sealed: bytes, proof: Proof, route: tuple[bytes, ...]
+    ) -> list[dict[str, Any]]:
+        """common: the fields that all packets of the event share."""
+        time_ms = proof.sent_ms
+        meta = {"sha256": sha256(sealed).hexdigest(), "fields": _hash_fields(common).hex()}
+        if not route:
             meta["author"] = proof.for_head()
         text = json.dumps(meta, separators=(",", ":"))
         parts = codec.split(sealed, text, ts=time_ms, with_head=bool(proof.parent))
@@ -343,6 +369,12 @@ def has_constant_signature(datagrams: list[bytes]) -> bool:
     first = codec.decode(datagrams[0])
     is_long = len(datagrams) > 1 or len(first["message"]) > SEAL_BYTES + SIGNATURE_BYTES
     return is_long and verify(b"", first["sig"], first["usr2"])
+
+
+def has_payload_signature(datagrams: list[bytes]) -> bool:
+    """Whether `sig` confirms a guess of the payload."""
+    first = codec.decode(datagrams[0])
+    return not verify(b"", first["sig"], first["usr2"])
 
 
 def has_old_tag(datagram: bytes) -> bool:

@@ -11,7 +11,13 @@ from functools import partial
 from srpnode.core.logwire import PART_BYTES, Frame, join_record
 from srpnode.peer.clock import monotonic
 from srpnode.peer.delivery.log.client import LogClient
-from srpnode.peer.delivery.log.connection import TRANSIENT, Connection, Header, unavailable
+from srpnode.peer.delivery.log.connection import (
+    TRANSIENT,
+    Connection,
+    Header,
+    LimitError,
+    unavailable,
+)
 from srpnode.peer.delivery.outbox import Entry, Outbox
 from srpnode.peer.errors import HistoryError
 from srpnode.peer.waiting import Alarm
@@ -20,6 +26,7 @@ RECORDS_IN_FLIGHT = 128
 PARTS_IN_FLIGHT = 4
 BYTES_IN_FLIGHT = PARTS_IN_FLIGHT * PART_BYTES  # of small records
 PAUSE_S = 0.5
+LIMIT_PAUSE_MAX_S = 5.0  # the operator may raise the limit at any time
 NO_SNAPSHOTS = (
     "this server allows no snapshots: the operator can set `history_snapshots = true` on "
     "srpnode 0.4.0 or later"
@@ -39,6 +46,7 @@ class Appender:
         history: LogClient,
         outbox: Outbox,
         on_end: Callable[[Entry, HistoryError | None], None],
+        on_limit: Callable[[Entry, HistoryError], None],
     ) -> None:
         self.paused: set[bytes] = set()
         self.problem: HistoryError | None = None  # why the last append failed
@@ -46,6 +54,8 @@ class Appender:
         self._history = history
         self._outbox = outbox
         self._on_end = on_end
+        self._on_limit = on_limit
+        self._window = RECORDS_IN_FLIGHT  # starts at 1 after a limit, where few records fit
         self._queue: deque[Entry] = deque()
         self._uploads: deque[Entry] = deque()
         self._in_flight: set[Entry] = set()
@@ -54,7 +64,6 @@ class Appender:
         self._timer: asyncio.TimerHandle | None = None
         self._bytes = 0
         self._alarm = Alarm()
-        history.watchers.append(self._resume)
 
     def add(self, entry: Entry) -> None:
         if self._history.connection:
@@ -84,7 +93,7 @@ class Appender:
 
     def _send(self) -> None:
         while self._queue and (connection := self._history.connection):
-            if len(self._in_flight) >= RECORDS_IN_FLIGHT or self._bytes >= BYTES_IN_FLIGHT:
+            if len(self._in_flight) >= self._window or self._bytes >= BYTES_IN_FLIGHT:
                 return
             if not self._is_due(entry := self._queue.popleft()):
                 continue
@@ -152,10 +161,16 @@ class Appender:
             del self._last[room_id]
         if room_id not in self.paused:  # the later failures only follow from the first
             self.problem = error
-        if error and error.code in TRANSIENT:
+        if isinstance(error, LimitError):
+            self._window = 1
+            self.paused.add(room_id)
+            self._resume_soon(min(max(error.retry_s, PAUSE_S), LIMIT_PAUSE_MAX_S))
+            self._on_limit(entry, error)
+        elif error and error.code in TRANSIENT:
             self.paused.add(room_id)
             self._resume_soon()
         else:
+            self._window = min(self._window + 1, RECORDS_IN_FLIGHT)
             if entry in self._outbox.entries:
                 self._on_end(entry, error)
             self._lift_barrier(entry)
@@ -165,12 +180,15 @@ class Appender:
         if self._barriers.get(entry.subcluster_id) is entry:
             self._refill()
 
-    def _resume_soon(self) -> None:
+    def _resume_soon(self, pause_s: float = PAUSE_S) -> None:
         if self.paused and not self._timer:
-            self._timer = asyncio.get_running_loop().call_later(PAUSE_S, self._resume)
+            self._timer = asyncio.get_running_loop().call_later(pause_s, self.resume)
 
-    def _resume(self) -> None:
-        """A room stays paused until all its appends have a response, or they could swap places."""
+    def resume(self) -> None:
+        """Starts again at the oldest events, after a pause or a change of the connection.
+
+        A room stays paused until all its appends have a response, or they could swap places.
+        """
         if self._timer:
             self._timer.cancel()
             self._timer = None

@@ -99,6 +99,11 @@ class LogClient:
         return self.has_history is not False
 
     @property
+    def is_first_contact(self) -> bool:
+        """Whether no service has ever accepted this client, so that none has an event of it."""
+        return self.refuses_gossip is None and not self._has_seen
+
+    @property
     def refusal(self) -> HistoryError | None:
         """Why the service turns us away, unless waiting is likely to help."""
         if self.problem and self.problem.code == "no_history":

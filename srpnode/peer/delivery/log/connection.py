@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import copy
 import itertools
 import math
 from collections import deque
@@ -42,6 +43,25 @@ class HistoryOffError(HistoryError):
     """The operator has given the application's history up deliberately."""
 
 
+class LimitError(HistoryError):
+    """A limit that refills by itself refuses an append, which fits in `retry_s`."""
+
+    retry_s = 0.0
+
+
+def _read_error(header: Header) -> HistoryError | None:
+    if not (code := header.get("error")):
+        return None
+    text = printable(str(header.get("message")))
+    if code == "busy" and "limit" in header:
+        refusal = LimitError(text, code)
+        if isinstance(retry_s := header.get("retry_s"), int):
+            refusal.retry_s = retry_s
+        return refusal
+    kind = HistoryOffError if header.get("off") is True else HistoryError
+    return kind(text, str(code))
+
+
 def unavailable(reason: str) -> HistoryError:
     return HistoryError(f"history is unavailable: {reason}", "unavailable")
 
@@ -74,7 +94,7 @@ class Request:
 
     def fail(self, error: HistoryError) -> None:
         if not self.response.done():
-            self.response.set_exception(HistoryError(str(error), error.code))
+            self.response.set_exception(copy.copy(error))  # each gets its own traceback
             self.response.exception()  # a caller with several requests reads only the first error
 
 
@@ -212,11 +232,8 @@ class Connection:
             self._enqueue(Request({"op": "close", "room": room_id}))
 
     def _handle(self, frame: Frame) -> None:
-        code = frame.header.get("error")
-        text = printable(str(frame.header.get("message"))) if code else ""
-        kind = HistoryOffError if frame.header.get("off") is True else HistoryError
-        error = kind(text, str(code)) if code else None
-        if error and (frame.request_id == 0 or code == "no_history"):
+        error = _read_error(frame.header)
+        if error and (frame.request_id == 0 or error.code == "no_history"):
             raise error
         if frame.request_id == 0:
             self._nonce = self._nonce or bytes.fromhex(str(frame.header.get("nonce")))
