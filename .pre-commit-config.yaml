@@ -1,4 +1,5 @@
 # `make lint` runs these on all files. After `pre-commit install`, git runs them on each commit.
+# They change no file: `make format` does.
 repos:
   - repo: local
     hooks:
@@ -9,7 +10,7 @@ repos:
         types_or: [python, pyi]
       - id: ruff-format
         name: ruff format
-        entry: .venv/bin/ruff format
+        entry: .venv/bin/ruff format --check
         language: system
         types_or: [python, pyi]
       - id: mypy
@@ -25,7 +26,7 @@ repos:
         files: \.(pyx|pxd)$
       - id: clang-format
         name: clang-format
-        entry: .venv/bin/clang-format -i
+        entry: .venv/bin/clang-format --dry-run --Werror
         language: system
         types_or: [c, header]
       - id: gcc

@@ -1,4 +1,7 @@
-"""Prints what pyproject.toml asks for: requirements/project.py build | oldest | newest"""
+"""Prints the packages that pyproject.toml asks for: requirements/project.py GROUP [oldest|newest]
+
+The group is `build`, `node` or `systemd`. The oldest versions are those of Debian 12.
+"""
 
 import sys
 import tomllib
@@ -6,14 +9,21 @@ from pathlib import Path
 
 WHOLE = tomllib.loads((Path(__file__).parents[1] / "pyproject.toml").read_text())
 EXTRAS = WHOLE["project"]["optional-dependencies"]
-NODE = WHOLE["project"]["dependencies"] + EXTRAS["systemd"] + EXTRAS["http"]
-OLDEST = dict(each.split(">=") for each in NODE)
-if sys.version_info >= (3, 12):
-    OLDEST["aiohttp"] = "3.11.16"  # that of Debian 13; Debian 12's does not compile here
-PACKAGES = {
+GROUPS = {
     "build": WHOLE["build-system"]["requires"],
-    "oldest": [f"{name}=={version}" for name, version in OLDEST.items()],
-    "newest": NODE,
+    "node": WHOLE["project"]["dependencies"],
+    "systemd": EXTRAS["systemd"],
 }
 
-print(*PACKAGES[sys.argv[1]])
+
+def pin_oldest(requirement: str) -> str:
+    if requirement.startswith("aiohttp") and sys.version_info >= (3, 12):
+        return "aiohttp==3.11.16"  # that of Debian 13; Debian 12's does not compile here
+    return requirement.replace(">=", "==")
+
+
+if __name__ == "__main__":
+    packages = GROUPS[sys.argv[1]]
+    if sys.argv[2:] == ["oldest"]:
+        packages = [pin_oldest(each) for each in packages]
+    print(*packages, sep="\n")

@@ -58,6 +58,14 @@ def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, object, object
         return (yield)
 
 
+def pytest_itemcollected(item: pytest.Function) -> None:
+    """The tests of a file that share a fixture go to one worker, so that it is built once."""
+    fixtures = item._fixtureinfo.name2fixturedefs.values()
+    shares_fixture = any(definitions[-1].scope == "module" for definitions in fixtures)
+    if shares_fixture and not item.get_closest_marker("xdist_group"):
+        item.add_marker(pytest.mark.xdist_group(f"{item.path.parent.name} {item.path.stem}"))
+
+
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_setup(item: pytest.Item) -> None:
     needs.check(item)

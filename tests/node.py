@@ -7,6 +7,7 @@ program that SRPNODE_NODE names, `node` of the PATH, the one inside PyPI's nodej
 import contextlib
 import fcntl
 import functools
+import hashlib
 import importlib.util
 import json
 import os
@@ -19,7 +20,8 @@ from pathlib import Path
 MINIMUM = (20, 6)
 REFERENCE = Path(__file__).parent / "reference"
 WEB = Path(__file__).parents[1] / "web"
-INSTALL_TIMEOUT_S = 300
+INSTALL_TIMEOUT_S = 600
+QUIET = ("--ignore-scripts", "--no-audit", "--no-fund")
 
 
 def _version(program: str) -> tuple[int, int]:
@@ -97,21 +99,44 @@ def npm_run(directory: Path, *words: str) -> None:
         raise RuntimeError(f"{' '.join(command)}: {done.stderr.strip()}\n{done.stdout[-8000:]}")
 
 
+def _find_lock(directory: Path) -> Path | None:
+    """The lock file, unless `make test-long` asks for the newest packages."""
+    lock = directory / "package-lock.json"
+    is_wanted = os.environ.get("SRPNODE_PACKAGES") != "newest"
+    return lock if is_wanted and lock.exists() else None
+
+
+def _install(directory: Path, *options: str) -> None:
+    if "PYTEST_XDIST_WORKER" in os.environ:  # these may have no way out of the machine
+        raise RuntimeError(f"{directory} lacks npm packages: run `make reference web`")
+    if _find_lock(directory):
+        npm_run(directory, "ci", *QUIET, *options)
+    else:
+        shutil.rmtree(directory / "node_modules", ignore_errors=True)
+        npm_run(directory, "install", "--no-package-lock", *QUIET, *options)
+
+
 @contextlib.contextmanager
 def _prepared(directory: Path, *options: str) -> Iterator[None]:
-    """Locks a directory, and installs its npm packages if package.json asks for different ones."""
+    """Locks a directory, and installs its npm packages unless the right ones are there."""
     manifest = json.loads((directory / "package.json").read_text())
     wanted = json.dumps([manifest.get("dependencies"), manifest.get("devDependencies")])
+    if package_lock := _find_lock(directory):
+        wanted += hashlib.sha256(package_lock.read_bytes()).hexdigest()
     stamp = directory / "node_modules" / ".installed"
     with (directory / ".lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not stamp.exists() or stamp.read_text() != wanted:
-            if "PYTEST_XDIST_WORKER" in os.environ:  # these have no way out of the machine
-                raise RuntimeError(f"{directory} lacks npm packages: run `make reference web`")
-            quiet = ("--ignore-scripts", "--no-package-lock", "--no-audit", "--no-fund")
-            npm_run(directory, "install", *quiet, *options)
+            _install(directory, *options)
             stamp.write_text(wanted)
         yield
+
+
+def write_locks() -> None:
+    """Writes the lock files, without download addresses, so that they suit any registry."""
+    for directory in (REFERENCE, WEB):
+        options = ("--package-lock-only", "--omit-lockfile-registry-resolved")
+        npm_run(directory, "install", *options, *QUIET)
 
 
 @functools.cache
