@@ -11,6 +11,8 @@ import pytest
 
 from tests.c_files import CEXT, ROOT, built, compile_with
 
+pytestmark = pytest.mark.full
+
 PURE = [name for name in CEXT if name != "udp"]  # it makes system calls
 # Functions that these files may call.
 ALLOWED = re.compile(

@@ -12,6 +12,8 @@ import pytest
 from tests.c_files import ROOT, built
 from tests.interop.waiting import DEADLINE_S
 
+pytestmark = pytest.mark.full
+
 
 @pytest.mark.skipif(
     os.environ.get("SRPNODE_SANITIZE") == "1", reason="the sanitizer brings its own malloc"

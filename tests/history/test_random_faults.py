@@ -28,6 +28,8 @@ from tests.lab.link import OUTAGE
 from tests.replay import dice
 from tests.service.site import Site
 
+pytestmark = pytest.mark.full
+
 ROUNDS = int(os.environ.get("SRPNODE_ROUNDS", 3 if IS_LONG else 1))
 DISK_BYTES = 1_000_000_000
 SKEWS_S = -2 * 86_400, -3600, 3600, 2 * 86_400

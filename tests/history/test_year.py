@@ -11,6 +11,8 @@ import pytest
 from tests.history.machines import DAY_S, clock, machine, new_machine
 from tests.history.stage import refusal, staged
 
+pytestmark = pytest.mark.full
+
 __all__ = ["clock", "machine", "new_machine"]
 
 SETTINGS = {"history": "30d", "history_snapshots": True}
@@ -106,7 +108,6 @@ async def fill_the_disk(users, machine):
 @pytest.mark.parametrize(
     "new_machine", ["sqlite", pytest.param("nats", marks=pytest.mark.long)], indirect=True
 )
-@pytest.mark.full
 @staged
 async def test_a_year_loses_nothing_within_its_retention(machine, new_machine, clock):
     users = Users(clock)

@@ -6,6 +6,8 @@ import pytest
 
 from tests.c_files import FUZZERS, ROOT, replay
 
+pytestmark = pytest.mark.full
+
 CORPORA = ROOT / "fuzz" / "corpus"
 LARGEST_BYTES = 400_000  # of all together
 
@@ -18,7 +20,6 @@ def test_each_target_has_one() -> None:
     assert sum(path.stat().st_size for path in CORPORA.iterdir()) < LARGEST_BYTES
 
 
-@pytest.mark.full
 @pytest.mark.parametrize("target", FUZZERS)
 def test_clean_under_sanitizers(target: str) -> None:
     """AddressSanitizer with its leak checker, UndefinedBehaviorSanitizer, and every check of the target."""

@@ -10,7 +10,11 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from tests.c_files import ROOT, built
+
+pytestmark = pytest.mark.full
 
 DIRECTIVES = (
     "boundscheck=False",

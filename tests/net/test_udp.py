@@ -18,6 +18,8 @@ from tests import needs
 from tests.c_files import built
 from tests.net.udp import MAIN, POOL, PROBE, Datagram, Udp, udp
 
+pytestmark = pytest.mark.full
+
 IP_MTU_DISCOVER, IP_PMTUDISC_PROBE, IP_PMTUDISC_OMIT = 10, 3, 5
 
 
@@ -491,14 +493,12 @@ def test_errors_of_receiving_are_looked_past(io: Udp, inject: ctypes.CDLL) -> No
 
 
 @pytest.mark.parametrize("seed", range(4))
-@pytest.mark.full
 def test_every_datagram_leaves_once_or_is_counted_once(seed: int) -> None:
     program = built("send_property")
     done = subprocess.run([program, str(seed), "2000"], capture_output=True, text=True, timeout=120)
     assert done.returncode == 0, done.stdout + done.stderr
 
 
-@pytest.mark.full
 def test_commands_pass_between_two_threads() -> None:
     program = built("mailbox_stress")
     done = subprocess.run([program, "50000"], capture_output=True, text=True, timeout=120)
