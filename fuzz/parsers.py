@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Any, cast
 from unittest.mock import Mock
 
-from fuzz import history, settings, stored
+from fuzz import exchange, history, settings, stored
 from fuzz.inputs import LOOP, SEPARATOR, Target, one_of, replace_value
 from srpnode.errors import OperatorError
 from srpnode.peer.delivery import multiplex, parts, session
@@ -152,6 +152,7 @@ TARGETS: dict[str, Target] = {
     ),
     "history": history.TARGET,
     "stored": stored.TARGET,
+    "exchange": exchange.TARGET,
     "settings": settings.TARGET,
 }
 

@@ -17,7 +17,6 @@ from fuzz.inputs import LOOP, SEPARATOR, one_of
 from srpnode.config.schema import Application
 from srpnode.core import logwire
 from srpnode.core.logwire import START, LogError
-from srpnode.daemon.health import processes
 from srpnode.history import archive
 from srpnode.history.pace import Pace
 from srpnode.history.quota import Quota
@@ -130,14 +129,6 @@ def read_retention(data: bytes) -> None:
     assert 0 <= engine.trim.call_args.args[1] < 2**53
 
 
-def read_report(data: bytes) -> None:
-    """The node shows the status file of another process, which must not control the terminal."""
-    with tempfile.NamedTemporaryFile(buffering=0) as file:
-        file.write(data)
-        if report := processes._read_report(file.name):
-            assert "".join([report.error, *report.pending]).isprintable()
-
-
 def entry(kind: int, body: str = "", **header: object) -> bytes:
     return bytes([kind]) + f"{json.dumps(header)}\n{body}".encode()
 
@@ -185,11 +176,9 @@ EXPORT = SEPARATOR.join(
 )
 RELEASED_STATE = squeeze((RELEASED / "history/python" / FILE_NAME).read_bytes())
 PACE = Pace(1_800_000_000.5, 604_800, 4000, 1, 604_800, 2)
-REPORT = {"settings": {"a": 1}, "source": ["a"], "pending": ["a"], "loaded": 1.5, "error": "a"}
 TARGET = one_of(
     (read_export, [EXPORT]),
     (read_wreck, [written(write_database)]),
     (read_state, [written(write_state), RELEASED_STATE]),
     (read_retention, [json.dumps({ID.hex(): asdict(PACE)}).encode()]),
-    (read_report, [json.dumps({"configuration": REPORT}).encode()]),
 )

@@ -3,6 +3,7 @@
 import argparse
 import contextlib
 import sys
+from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
@@ -128,7 +129,7 @@ def _identity(identity: Figures) -> Iterator[RenderableType]:
 
 def _gateway(web: Figures) -> Iterator[RenderableType]:
     """The status of the gateway for browsers."""
-    counters = web["counters"]
+    counters: Counter[str] = Counter(web["counters"])
     traffic = (
         f"{way} {amount(counters[name])} datagrams, {amount(counters[name + '_bytes'], 'B')}"
         for way, name in (("in", "from_pages"), ("out", "to_pages"))
@@ -148,7 +149,7 @@ def _gateway(web: Figures) -> Iterator[RenderableType]:
 
 def _http(http: Figures) -> Iterator[RenderableType]:
     """The status of the HTTP service."""
-    counters = http["counters"]
+    counters: Counter[str] = Counter(http["counters"])
     traffic = (f"{way} {amount(counters[way + '_bytes'], 'B')}" for way in ("in", "out"))
     yield Text.assemble((f"\nHTTP  {printable(http['url'])}", "bold"))
     yield fields({"connected": str(http["connections"]), "traffic": "; ".join(traffic)})
@@ -160,7 +161,7 @@ def _http(http: Figures) -> Iterator[RenderableType]:
 
 def _history(history: Figures) -> Iterator[RenderableType]:
     """The status of the room log."""
-    events = history["events"]
+    events: Counter[str] = Counter(history["events"])
     yield Text.assemble((f"\nhistory  {history['engine']}", "bold"))
     yield fields(
         {

@@ -379,7 +379,7 @@ def _unasked_pongs(config: Config, name: str) -> int:
 def _knocks_at_gateway(config: Config) -> int:
     """The counter of the gateway, which the node reads from a file."""
     web = control.ask(config, "status")["web"]
-    return int(web["counters"]["knocks"]) if web else 0
+    return int(web["counters"].get("knocks", 0)) if web else 0
 
 
 def text(findings: list[dict[str, str]]) -> Table:

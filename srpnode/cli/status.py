@@ -98,7 +98,7 @@ def _history(figures: Figures) -> str:
         return f"{history['engine']}, unavailable"
     stored = amount(sum(usage["bytes"] for usage in history["applications"].values()), "B")
     applications = _count(len(history["applications"]), "application")
-    appended = _count(history["events"]["appended"], "event")
+    appended = _count(history["events"].get("appended", 0), "event")
     return f"{history['engine']}, {stored} in {applications}, {appended} since the start"
 
 

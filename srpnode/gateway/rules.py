@@ -41,7 +41,7 @@ class Rules:
                 self._apply_terms(terms)
         except FileNotFoundError:
             pass
-        except (OSError, ValueError, KeyError, TypeError) as error:
+        except (OSError, ValueError) as error:
             problem = (
                 f"{access_path(self._config)}: cannot be read ({error}), so reloads and blocks "
                 "do not reach the gateway; check the permissions of its directory"

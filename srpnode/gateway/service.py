@@ -14,7 +14,7 @@ from srpnode import __version__
 from srpnode.config.load import Loaded
 from srpnode.config.schema import Config, Web
 from srpnode.daemon.shared import follower, interfaces, journal, machine, signals, systemd
-from srpnode.daemon.shared.gateway import report
+from srpnode.daemon.shared.exchange import report
 from srpnode.daemon.shared.journal import Journal
 from srpnode.daemon.shared.service import read_listing
 from srpnode.daemon.state import state_dir

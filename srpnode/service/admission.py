@@ -43,7 +43,7 @@ class NodeAdmission(Admission):
     def follow(self, config: Config) -> None:
         """While the node is stopped, its last terms stay."""
         terms = self._terms
-        with contextlib.suppress(OSError, ValueError, TypeError):  # the gateway logs it
+        with contextlib.suppress(OSError, ValueError):  # the gateway logs it
             terms = read_terms(config)
         if config.access.require_token:  # the file may be that of an earlier, open node
             terms = terms._replace(tokens="required")

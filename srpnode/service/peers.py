@@ -3,7 +3,7 @@
 import hashlib
 from ipaddress import ip_address
 
-from srpnode.daemon.shared.gateway import Figures
+from srpnode.daemon.shared.exchange import Figures
 from srpnode.daemon.shared.service import Listing
 from srpnode.service.clients import Address, networks_of
 

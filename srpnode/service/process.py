@@ -16,7 +16,7 @@ from aiohttp.http import HttpProcessingError
 from srpnode import __version__, parse
 from srpnode.config.schema import Config
 from srpnode.daemon.health import http_server
-from srpnode.daemon.shared import follower, gateway, journal, systemd
+from srpnode.daemon.shared import exchange, follower, journal, systemd
 from srpnode.daemon.shared.journal import Journal
 from srpnode.daemon.state import state_dir
 from srpnode.errors import OperatorError
@@ -118,7 +118,7 @@ class Process:
             "history": server.history.status(),
             "configuration": self._follower.report(),
         }
-        gateway.report(server.config.http.status_file, status, self._log)
+        exchange.report(server.config.http.status_file, status, self._log)
         systemd.alive()
 
     async def _reload(self) -> None:

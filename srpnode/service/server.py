@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 from aiohttp import web
 
 from srpnode.config.schema import Config
-from srpnode.daemon.shared import gateway, journal, machine, service
+from srpnode.daemon.shared import exchange, gateway, journal, machine, service
 from srpnode.daemon.shared.journal import Journal
 from srpnode.history.service import History
 from srpnode.service import peers
@@ -41,7 +41,7 @@ class Server:
         self.history = History(config, self._admission, history_bytes, keeper)
         self.files = Files()
         self.listing: service.Listing | None = None
-        self._web: gateway.Figures | None = None
+        self._web: exchange.Figures | None = None
         self._access = config.access
         self._clients = Clients(config.http, config.access, self.counts)
         memory = Memory(memory_bytes - history_bytes)
@@ -62,7 +62,7 @@ class Server:
     def tick(self) -> None:
         """Follows node and gateway. While the node is stopped, its last entries and rules stay."""
         self._read_entries()
-        with contextlib.suppress(OSError, ValueError, KeyError, TypeError):  # the gateway logs it
+        with contextlib.suppress(OSError, ValueError):  # the gateway logs it
             if (access := gateway.read_access(self.config)) != self._access:
                 self._clients.configure(self.config.http, access)
                 self._access = access

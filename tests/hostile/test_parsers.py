@@ -16,7 +16,8 @@ from srpnode.history.rescue import Wreck
 
 pytestmark = pytest.mark.full
 
-CHANGES = {"history": 100, "stored": 100, "settings": 100}  # these write files; others get 1000
+# These write files. The others get 1000.
+CHANGES = dict.fromkeys(("history", "stored", "exchange", "settings"), 100)
 
 
 @pytest.mark.parametrize("target", TARGETS)

@@ -21,13 +21,13 @@ from srpnode.daemon.health.pending_config import Edits
 from srpnode.daemon.health.processes import Parts
 from srpnode.daemon.node.addresses import Addresses
 from srpnode.daemon.node.identities import Identities
+from srpnode.daemon.node.listing_file import ListingFile
 from srpnode.daemon.node.policy import Policy
 from srpnode.daemon.node.purges import Purges
 from srpnode.daemon.node.web_traffic import GatewayUsage
 from srpnode.daemon.shared import gateway, journal, systemd
 from srpnode.daemon.shared.access_rules import configured_terms
 from srpnode.daemon.shared.journal import Journal
-from srpnode.daemon.shared.service import ListingFile
 from srpnode.daemon.shared.service import read_status as read_http_status
 from srpnode.daemon.state import issuers
 from srpnode.daemon.state.blocks import find_target, is_subject

@@ -119,6 +119,13 @@ def _lines(status: dict[str, Any]) -> Iterator[str]:
     yield from _applications(status["identities"])
     yield from _handling_times(status["identities"])
     yield from _conditions({item["name"] for item in status["conditions"]})
+    yield from of_other_processes(status)
+    for old in compat.old_metrics(status):
+        yield from _metric(*old)
+
+
+def of_other_processes(status: dict[str, Any]) -> Iterator[str]:
+    """The lines for what the gateway and the HTTP service report."""
     if status["web"]:
         yield from _metric("srpnode_browsers", [("", status["web"]["sessions"])])
         yield from _counters("srpnode_browser", status["web"]["counters"])
@@ -127,8 +134,6 @@ def _lines(status: dict[str, Any]) -> Iterator[str]:
         yield from _counters("srpnode_http", status["http"]["counters"])
     for name, samples in history.metrics(status):
         yield from _metric(name, samples)
-    for old in compat.old_metrics(status):
-        yield from _metric(*old)
 
 
 def _conditions(active: set[str]) -> Iterator[str]:

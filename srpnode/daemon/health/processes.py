@@ -3,25 +3,22 @@
 shared/follower.py is their side.
 """
 
-import json
 import os
 import time
 from collections.abc import Iterator
-from typing import Literal, NamedTuple, NotRequired, TypedDict
+from typing import Literal, NotRequired, TypedDict
 
 from srpnode.config.locations import SUPERVISED
 from srpnode.config.schema import Config
 from srpnode.config.settings import Settings, fixed_at_start
-from srpnode.daemon.shared import gateway, journal
+from srpnode.daemon.shared import exchange, journal
+from srpnode.daemon.shared.exchange import Figures
 from srpnode.daemon.shared.follower import TITLES
-from srpnode.daemon.shared.gateway import Figures
 from srpnode.daemon.shared.journal import Journal
-from srpnode.daemon.state import state_dir
-from srpnode.terminal import printable
+from srpnode.daemon.shared.status_files import Configuration, Status
 
 ENABLED = "/etc/systemd/system/srpnode.service.wants/srpnode-{}.service"
 FAILURE = "/run/srpnode-{}/failure"
-FAILURE_BYTES = 1_000
 FAILURE_S = 15.0  # a part that cannot start fails again sooner
 START_S = 15.0  # the parts start after the node
 
@@ -37,16 +34,6 @@ class Part(TypedDict):
     reloading: bool  # it has not yet followed the node's last reload
     refusal: str  # why it could not
     pending: NotRequired[list[str]]  # keys awaiting a restart, if it has its own file or options
-
-
-class Report(NamedTuple):
-    """What part.Follower reports."""
-
-    settings: Settings
-    source: list[str]
-    pending: list[str]
-    loaded_s: float
-    error: str
 
 
 class Parts:
@@ -75,13 +62,14 @@ class Parts:
             processes[name] = part
         return processes
 
-    def _add_report(self, part: Part, report: Report, configured_s: float) -> None:
-        if report.source != self._source:
-            if report.settings.get("control.socket") != part["settings"]["control.socket"]:
+    def _add_report(self, part: Part, report: Configuration, configured_s: float) -> None:
+        if report["source"] != self._source:
+            if report["settings"].get("control.socket") != part["settings"]["control.socket"]:
                 return  # it follows another node, with the same status file
-            part["pending"] = report.pending
-        part["settings"], part["refusal"] = report.settings, report.error
-        part["reloading"] = report.loaded_s != configured_s
+            part["pending"] = report["pending"]
+        part["settings"] = report["settings"]
+        part["refusal"] = report["error"]
+        part["reloading"] = report["loaded"] != configured_s
 
     def log_failures(self) -> None:
         """Copies to the node's journal why a part has ended, even if it already runs again."""
@@ -98,48 +86,25 @@ class Parts:
             return "off"
         if self._is_service and os.path.exists(ENABLED.format(name)):
             return "starting" if uptime_s < START_S else "down"
-        if os.path.exists(self._files[name]):  # an orderly stop removes it
+        if os.path.lexists(self._files[name]):  # an orderly stop removes it
             return "down"
         return "not_started" if SUPERVISED in os.environ else "off"
 
     def _read_failure(self, name: str) -> tuple[float, str]:
-        """Time and reason. Another user owns the file, so a link is not followed."""
+        """Time and reason."""
         if not self._is_service:
             return 0.0, ""
         try:
-            with open(os.open(FAILURE.format(name), state_dir.READ), "rb") as file:
-                text = (file.read(FAILURE_BYTES) or b"").decode(errors="replace")
-                return os.fstat(file.fileno()).st_mtime, _one_line(text)
+            text, failed_s = exchange.read_bytes(FAILURE.format(name))
         except OSError:
             return 0.0, ""
+        return failed_s, exchange.one_line(text.decode(errors="replace"))
 
 
-def _one_line(text: str) -> str:
-    return printable("; ".join(text.splitlines()))
-
-
-def _read_report(path: str) -> Report | None:
+def _read_report(path: str) -> Configuration | None:
     """None for a process of an earlier release."""
-    try:
-        with open(path, "rb") as file:
-            report = json.loads(file.read(gateway.FILE_MAX))["configuration"]
-        return Report(
-            settings=dict(report["settings"]),
-            source=report["source"],
-            pending=[*map(_one_line, report["pending"])],
-            loaded_s=float(report["loaded"]),
-            error=_one_line(report["error"]),
-        )
-    except (
-        OSError,
-        ValueError,
-        KeyError,
-        TypeError,
-        AttributeError,
-        RecursionError,
-        OverflowError,
-    ):
-        return None
+    status = exchange.read(path, Status)
+    return status.get("configuration") if status else None
 
 
 def conditions(processes: dict[str, Part]) -> Iterator[tuple[str, str]]:

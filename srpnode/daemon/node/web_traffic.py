@@ -1,13 +1,12 @@
 """Reads from their status files what gateway and HTTP service have carried past the node."""
 
-import contextlib
-import json
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from srpnode.config.schema import Config
-from srpnode.daemon.shared.gateway import FILE_MAX
+from srpnode.daemon.shared import exchange
+from srpnode.daemon.shared.status_files import GatewayStatus, Status
 
-DAMAGE = (OSError, ValueError, KeyError, TypeError, AttributeError, OverflowError, RecursionError)
+USAGE_KEYS = ("in_bytes", "out_bytes", "dropped")
 
 
 class Reading(NamedTuple):
@@ -20,20 +19,17 @@ class Reading(NamedTuple):
 def read_volumes(config: Config) -> dict[str, Reading]:
     readings = {}
     for name, path in (("web", config.web.status_file), ("http", config.http.status_file)):
-        with contextlib.suppress(*DAMAGE):
-            started_s, total_bytes = _read(path)["volume"]
-            readings[name] = Reading(float(started_s), int(total_bytes))
+        status = exchange.read(path, Status)
+        if status and "volume" in status:
+            readings[name] = Reading(*status["volume"])
     return readings
 
 
 def read_usage(config: Config) -> dict[str, dict[str, int]]:
     """The gateway's counters for each application."""
-    try:
-        rows = _read(config.web.status_file)["applications"]
-        keys = ("in_bytes", "out_bytes", "dropped")
-        return {name: {key: int(row.get(key, 0)) for key in keys} for name, row in rows.items()}
-    except DAMAGE:
-        return {}
+    status = exchange.read(config.web.status_file, GatewayStatus)
+    rows = status.get("applications", {}) if status else {}
+    return {name: {key: row.get(key, 0) for key in USAGE_KEYS} for name, row in rows.items()}
 
 
 class GatewayUsage:
@@ -51,8 +47,3 @@ class GatewayUsage:
         for (name, key), (_, total) in self._counters.items():
             if name in usage:
                 usage[name][key] += total
-
-
-def _read(path: str) -> Any:
-    with open(path, "rb") as file:
-        return json.loads(file.read(FILE_MAX))

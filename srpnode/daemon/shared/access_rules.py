@@ -1,11 +1,11 @@
 """What gateway and HTTP service enforce for the node. The access file (gateway.py) carries it."""
 
-import json
-from typing import NamedTuple
+from typing import NamedTuple, TypedDict
 
 from srpnode.config.applications import cluster_id, effective_access
 from srpnode.config.schema import Config
-from srpnode.daemon.shared.gateway import FILE_MAX, access_path
+from srpnode.daemon.shared import exchange
+from srpnode.daemon.shared.gateway import access_path
 
 
 class Terms(NamedTuple):
@@ -18,7 +18,11 @@ class Terms(NamedTuple):
     guarded_quota_bytes: int  # the quota, if refused clients must not use it up; else 0
     is_exhausted: bool = False  # the quota refuses everybody
     revoked: str = ""  # Gate.pack_revoked(), in hexadecimal
-    stamp: object = None  # changes with issuers and revocations
+    stamp: str = ""  # changes with issuers and revocations
+
+
+# An earlier release publishes only some of the keys.
+_Published = TypedDict("_Published", Terms.__annotations__, total=False)  # type: ignore[misc]
 
 
 def configured_terms(config: Config) -> Terms:
@@ -37,9 +41,7 @@ def configured_terms(config: Config) -> Terms:
 def read_terms(config: Config) -> Terms:
     """The published terms; the configuration supplies what an earlier release does not publish.
 
-    Raises OSError, ValueError or TypeError.
+    Raises OSError or ValueError.
     """
-    with open(access_path(config), "rb") as file:
-        content = json.loads(file.read(FILE_MAX))
-    published = {key: content[key] for key in Terms._fields if key in content}
+    published = exchange.load(access_path(config), _Published)
     return configured_terms(config)._replace(**published)

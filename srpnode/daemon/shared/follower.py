@@ -14,7 +14,7 @@ from srpnode.config import load as configuration
 from srpnode.config.schema import Config
 from srpnode.config.settings import differences, fixed_at_start
 from srpnode.daemon.shared import journal
-from srpnode.daemon.shared.gateway import Figures
+from srpnode.daemon.shared.exchange import Figures
 from srpnode.daemon.shared.journal import Journal
 from srpnode.daemon.shared.service import Listing
 from srpnode.errors import OperatorError
@@ -62,7 +62,7 @@ class Follower:
         return config
 
     def report(self) -> Figures:
-        """The key "configuration" of the status file."""
+        """The key "configuration" of the status file; see status_files.py."""
         return {
             "settings": self._settings,
             "source": self._source,

@@ -1,46 +1,21 @@
-"""Exchanges status and access rules with the gateway.
+"""Exchanges status and access rules with the gateway, through files (exchange.py)."""
 
-The gateway runs as its own user, without access to the control socket. Each process writes a file
-that everybody can read.
-"""
-
-import ipaddress
-import json
-import os
-import re
 import time
-from typing import Any
+from typing import TypedDict
 
 from srpnode.config.schema import Access, Config, Web
-from srpnode.daemon.shared import journal
-from srpnode.daemon.shared.journal import Journal
+from srpnode.daemon.shared import exchange
+from srpnode.daemon.shared.exchange import Figures
+from srpnode.daemon.shared.status_files import GatewayStatus
 
-OLDEST_S = 5.0  # the gateway writes its status twice a second
-FILE_MAX = 1_000_000  # bytes
 ACCESS_VERSION = 1
 IPV4_MAPPED = bytes(10) + b"\xff\xff"  # the gateway takes every address as 16 bytes
 
-Figures = dict[str, Any]
 
-
-def publish(path: str, content: Figures) -> None:
-    """Atomically replaces a file for the other process. Raises OSError."""
-    with open(path + ".new", "w") as file:
-        os.fchmod(file.fileno(), 0o644)
-        json.dump(content, file)
-    os.replace(path + ".new", path)
-
-
-def report(path: str, content: Figures, log: Journal) -> bool:
-    """Publishes a file, or logs why it cannot. Returns whether it succeeded."""
-    try:
-        os.makedirs(os.path.dirname(path) or ".", mode=0o755, exist_ok=True)
-        publish(path, content)
-    except OSError as error:
-        problem = f"{path}: cannot be written ({error.strerror}); make its directory writable"
-        log.write(journal.TROUBLE, problem, source=path)
-        return False
-    return True
+class _PrefixRules(TypedDict):
+    version: int
+    allow: list[str]
+    deny: list[str]
 
 
 def socket_path(web: Web) -> str:
@@ -65,48 +40,29 @@ def write_access(config: Config, access: Access, terms: Figures) -> None:
     """
     rules = {"allow": access.allow_prefixes, "deny": access.deny_prefixes}
     checks = {**terms, "stamp": str(time.time_ns())}
-    publish(access_path(config), {"version": ACCESS_VERSION, **rules, **checks})
+    exchange.publish(access_path(config), {"version": ACCESS_VERSION, **rules, **checks})
 
 
 def read_access(config: Config) -> Access:
-    """The published prefix rules. Raises OSError, ValueError, KeyError or TypeError."""
-    with open(access_path(config), "rb") as file:
-        content = json.loads(file.read(FILE_MAX))
+    """The published prefix rules. Raises OSError or ValueError."""
+    content = exchange.load(access_path(config), _PrefixRules)
     if content["version"] != ACCESS_VERSION:
         raise ValueError("unknown version")
     return Access(allow_prefixes=content["allow"], deny_prefixes=content["deny"])
 
 
 def read_status(web: Web) -> Figures | None:
-    """The status of the gateway. None if it does not run.
-
-    "entry" is for web pages: port, tcpPort, fingerprint, and address6 if there is one.
-    """
-    try:
-        with open(web.status_file, "rb") as file:
-            status = json.loads(file.read(FILE_MAX))
-        if abs(time.time() - status["time"]) > OLDEST_S:
-            return None
-        return {
-            "entry": _read_entry(status["entry"]),
-            "pid": int(status["pid"]),
-            "problems": [str(text) for text in status.get("problems", ())],
-            "sessions": int(status["sessions"]),
-            "counters": {str(name): int(n) for name, n in status["counters"].items()},
-        }
-    except (OSError, ValueError, KeyError, TypeError, AttributeError, RecursionError):
+    """The status of the gateway, as in `srpnode status --json`. None if it does not run."""
+    status = exchange.read(web.status_file, GatewayStatus)
+    if not (status and exchange.is_current(status["time"])):
         return None
-
-
-def _read_entry(status: Figures) -> Figures:
-    if not re.fullmatch("[0-9a-f]{64}", status["fingerprint"]):
-        raise ValueError("fingerprint")
-    entry = {"port": int(status["port"]), "fingerprint": status["fingerprint"]}
-    if "tcpPort" in status:
-        entry["tcpPort"] = int(status["tcpPort"])
-    if "address6" in status:
-        entry["address6"] = str(ipaddress.IPv6Address(status["address6"]))
-    return entry
+    return {
+        "entry": status["entry"],
+        "pid": status["pid"],
+        "problems": status.get("problems", []),
+        "sessions": status["sessions"],
+        "counters": status["counters"],
+    }
 
 
 def add_to(web: Web, entries: list[Figures]) -> list[Figures]:

@@ -1,0 +1,40 @@
+"""Publishes the node's bootstrap entries for the HTTP service, and the time of its last reload."""
+
+import time
+
+from srpnode.daemon.commands import info
+from srpnode.daemon.node.identities import Identities
+from srpnode.daemon.shared import exchange
+from srpnode.daemon.shared.exchange import Figures
+from srpnode.daemon.shared.journal import Journal
+from srpnode.daemon.shared.service import Listing, listing_path
+
+
+class ListingFile:
+    """Keeps the published Listing current."""
+
+    def __init__(self, identities: Identities, log: Journal) -> None:
+        self._identities = identities
+        self._log = log
+        self._config = identities.config
+        self.configured_s = time.time()
+        self._written: Listing | None = None
+
+    def update(self) -> None:
+        """Writes the file if anything has changed."""
+        identities = self._identities
+        if identities.config is not self._config:
+            self._config, self.configured_s = identities.config, time.time()
+        listing = Listing(
+            [worker.entry() for worker in identities.workers],
+            [_entry(remote) for remote in identities.each_remote() if remote["state"] == "up"],
+            self.configured_s,
+        )
+        path = listing_path(self._config)
+        if listing != self._written and exchange.report(path, listing._asdict(), self._log):
+            self._written = listing
+
+
+def _entry(remote: Figures) -> Figures:
+    entry = {key: remote[key] for key in ("address", "port", "peerId")}
+    return {**entry, "natType": info.NAT_UNRESTRICTED, "indexed": True}

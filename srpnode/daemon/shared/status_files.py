@@ -1,0 +1,104 @@
+"""What the gateway and the HTTP service report in their status files.
+
+A key that is not listed here never reaches the node. NotRequired keys are those that an earlier
+release lacks, because its process may still run during an upgrade.
+"""
+
+import ipaddress
+from typing import Annotated, NotRequired, TypedDict
+
+from srpnode.daemon.shared.exchange import Counters, Name, Text, first, matching
+
+Texts = Annotated[list[Text], first(128)]
+
+
+def _ipv6_address(text: str) -> str:
+    return str(ipaddress.IPv6Address(text.partition("%")[0]))
+
+
+class Configuration(TypedDict):
+    """Which configuration the process uses."""
+
+    settings: Annotated[dict[Text, object], first(256)]  # the keys that need a restart
+    source: list[str]  # the file and the --set options
+    pending: Texts  # keys that await a restart
+    loaded: float  # time of the node's reload that it has last followed
+    error: Text  # why it could not
+
+
+class Status(TypedDict):
+    """What both processes report."""
+
+    time: float
+    pid: int
+    counters: Counters
+    volume: NotRequired[tuple[float, int]]  # its start, and the bytes carried past the node
+    configuration: NotRequired[Configuration]
+
+
+class GatewayEntry(TypedDict):
+    """What web pages need to reach the gateway."""
+
+    port: int
+    fingerprint: Annotated[str, matching("[0-9a-f]{64}")]
+    tcpPort: NotRequired[int]
+    address6: NotRequired[Annotated[str, _ipv6_address]]
+
+
+class GatewayStatus(Status):
+    """The content of web.status_file."""
+
+    entry: GatewayEntry
+    sessions: int
+    problems: NotRequired[Texts]
+    applications: NotRequired[Annotated[dict[Name, Counters], first(128)]]
+
+
+class HeldRecords(TypedDict):
+    """Records that a grace period keeps."""
+
+    bytes: int
+    until: int
+    retention_s: int
+    clock_lead_s: int
+
+
+class ApplicationHistory(TypedDict):
+    """The stored history of one application."""
+
+    bytes: int
+    max_bytes: int
+    retention_s: int
+    bypassed_room: NotRequired[Text]
+    uncached_room: NotRequired[Text]
+    damaged_room: NotRequired[Text]
+    crowded: NotRequired[Annotated[list[tuple[Text, Text, bool]], first(32)]]
+    held: NotRequired[HeldRecords | None]
+    clock_lag_s: NotRequired[int]
+
+
+class HistoryStatus(TypedDict):
+    """The room log of the HTTP service."""
+
+    engine: Name
+    ready: bool
+    error: Text
+    warning: Text
+    defect: NotRequired[Text]
+    loss: NotRequired[Text]
+    identities: NotRequired[Texts]
+    location: NotRequired[Text]
+    connections: int
+    open_rooms: int
+    events: Counters
+    refusals: Counters
+    crowded: NotRequired[Texts]
+    applications: Annotated[dict[Name, ApplicationHistory], first(128)]
+
+
+class HttpStatus(Status):
+    """The content of http.status_file."""
+
+    url: Text
+    connections: int
+    history: HistoryStatus | None
