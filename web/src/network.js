@@ -15,6 +15,7 @@ import {
 } from './base/errors.js'
 import { warnOnce } from './base/warn.js'
 import { Emitter } from './base/events.js'
+import { WITHOUT_LOG } from './delivery/census.js'
 import { Failures, report } from './delivery/failures.js'
 import { Ledger } from './delivery/ledger.js'
 import { migrate } from './delivery/migration.js'
@@ -36,7 +37,6 @@ import { RoomState, State, checkStateName, explain, openState } from './delivery
 import {
   Subcluster,
   TIMEOUT_MS,
-  WITHOUT_LOG,
   checkSameOptions,
   readRoomOptions,
   readRules
@@ -199,6 +199,7 @@ export class Network extends Emitter {
     this.core = this.#startCore()
     this.link.failed = error => {
       this.problem = error
+      this.rooms?.setOnline(false)
       this.handOut('#offline', error)
     }
     this.#startDelivery(spool)
@@ -241,7 +242,10 @@ export class Network extends Emitter {
       joined: (peerId, place, id) => subclusters.get(id)?.courier.roster.reach(peerId, place),
       claimed: (peerId, claim, id) => subclusters.get(id)?.courier.roster.noteClaim(peerId, claim),
       left: peerId => this.rooms.lose(peerId),
-      synced: id => subclusters.get(id)?.handOut('#cached', undefined),
+      synced: id => {
+        subclusters.get(id)?.census.noteResponse()
+        subclusters.get(id)?.handOut('#cached', undefined)
+      },
       skipped: id => subclusters.get(id)?.courier.reader.reportSkipped(),
       connected: () => this.outbox.work(),
       confirmed: packetId => this.outbox.confirm(packetId),
@@ -442,8 +446,8 @@ export class Network extends Emitter {
    */
   async flush(timeoutMs = TIMEOUT_MS) {
     const waitMs = milliseconds(timeoutMs, 'timeoutMs')
-    const settling = this.progress.settle(ticket => this.rooms.isPending(ticket), waitMs)
-    await this.failures.check(this.unlessRefused(settling))
+    const settling = this.progress.settle(this.rooms.isPending.bind(this.rooms), waitMs)
+    await this.failures.check(this.unlessRefused(settling), () => this.outbox.explainStall())
   }
 
   /**
@@ -470,7 +474,7 @@ export class Network extends Emitter {
 
   /** @param {number} timeoutMs */
   async #shutDown(timeoutMs) {
-    const isDrained = () => this.rooms.dismissDrained() && !this.outbox.isPending(Infinity)
+    const isDrained = () => this.rooms.dismissDrained() && this.outbox.isDrained
     const endMs = this.clock.now() + timeoutMs
     if (timeoutMs <= TERMS_MS && this.log.awaitsTerms) {
       this.log.termsDueMs = -Infinity
@@ -608,6 +612,7 @@ export class Network extends Emitter {
   #becomeReady() {
     this.isReady = true
     this.problem = null
+    this.rooms.setOnline(true)
     this.log.recheck()
     this.handOut('#ready', this.info)
   }

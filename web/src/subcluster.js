@@ -7,7 +7,6 @@ import { Receipt } from './base/receipt.js'
 import { Failures } from './delivery/failures.js'
 import { find } from './delivery/finder.js'
 import { History } from './delivery/history.js'
-import { SESSION_STREAMS } from './delivery/multiplex.js'
 import { count as parseCount, milliseconds } from './base/parse.js'
 import { warnOnce } from './base/warn.js'
 import { warnOfUnknown } from './options.js'
@@ -15,7 +14,6 @@ import { Streams } from './streams.js'
 import { START, isCursor } from './wire/logwire.js'
 
 export const TIMEOUT_MS = 60_000
-export const WITHOUT_LOG = 1 << 7 // the capability of a peer that reads no history
 const OPEN_MS = 30_000
 const ROOM_OPTIONS = [
   ...['key', 'sharedKey', 'signingKeys', 'replay', 'latest', 'ordered', 'after'],
@@ -208,6 +206,8 @@ export class Subcluster extends Emitter {
   packer
   /** @internal @type {import('./delivery/courier.js').Courier} */
   courier = null // set by the network
+  /** @internal @type {import('./delivery/census.js').Census} */
+  census = null // set by the network; not in a frame
   /** @internal */
   failures = new Failures()
   /** @internal */
@@ -326,7 +326,8 @@ export class Subcluster extends Emitter {
    */
   async flush(timeoutMs = TIMEOUT_MS) {
     const settling = this.courier.settle(milliseconds(timeoutMs, 'timeoutMs'))
-    await this.failures.check(this.network.unlessRefused?.(settling) ?? settling) // not in a frame
+    const waiting = this.network.unlessRefused?.(settling) ?? settling // not in a frame
+    await this.failures.check(waiting, () => this.network.outbox?.explainStall())
   }
 
   /**
@@ -393,6 +394,7 @@ export class Subcluster extends Emitter {
     const known = this.peers.get(peerId)
     const peer = Object.assign(known ?? new Peer(this, peerId, place), { place }, session)
     this.peers.set(peerId, peer)
+    this.census?.noteListed(peer)
     if (!known) this.announce('#join', peer)
     else if (session) this.handOut('#session', peer)
     return peer
@@ -429,6 +431,7 @@ export class Subcluster extends Emitter {
    * @internal
    */
   lose(peerId) {
+    this.census?.noteGone(peerId)
     const peer = this.peers.get(peerId)
     if (!peer) return
     this.peers.delete(peerId)
@@ -453,15 +456,6 @@ export class Subcluster extends Emitter {
     peer?.handOutMessage(message, awaited)
     if (!isSignalling) this.handOut('#message', message, receipt)
     receipt.settle(true)
-  }
-
-  /**
-   * The members that only gossip reaches. Those before 0.3.0 lack SESSION_STREAMS.
-   * @internal
-   */
-  listWithoutLog() {
-    const readsLog = bits => bits & SESSION_STREAMS && !(bits & WITHOUT_LOG)
-    return [...this.peers.values()].filter(({ capabilities }) => !readsLog(capabilities))
   }
 
   /**

@@ -116,6 +116,7 @@ test('with gossip off, the writer is told once of a member without history', asy
   const { lab, writer, errors, warnings } = await start({ hasUrl: false })
 
   for (const text of numbers(3)) await lab.wait(writer.room.emit('news', text))
+  await lab.wait(writer.room.flush())
 
   assert.deepEqual([warnings, errors], [['member_without_log'], []])
 })

@@ -26,7 +26,7 @@ const STREAM_ID = eventIdOf(STREAM_EVENT)
 /**
  * The application's side of a room.
  * @typedef {import('./failures.js').Scope & Pick<import('../subcluster.js').Subcluster,
- *   'id' | 'peers' | 'meet' | 'lose' | 'deliver' | 'keep' | 'streams'>} Audience
+ *   'id' | 'peers' | 'meet' | 'lose' | 'deliver' | 'keep' | 'streams' | 'census'>} Audience
  */
 
 export class Courier {
@@ -36,7 +36,7 @@ export class Courier {
   delivered = 0
 
   /**
-   * @param {Audience} room
+   * @param {import('./roomwriter.js').Audience} room
    * @param {import('../wire/packing.js').Packer} packer
    * @param {import('./roomreader.js').RoomReader} reader
    * @param {import('./rooms.js').Parts & {pace: import('../base/limits.js').Bucket}} parts
@@ -353,9 +353,9 @@ export class Courier {
    * @param {Peer} [peer]  only the direct messages to this peer
    */
   settle(timeoutMs, peer) {
-    /** @param {number} ticket */
-    const isPending = ticket =>
-      this.isPending(ticket, peer) || (!peer && this.reader.isPending(ticket))
+    /** @type {(ticket: number, need: number) => boolean} */
+    const isPending = (ticket, need) =>
+      this.isPending(ticket, peer) || (!peer && this.reader.isPending(ticket, need))
     return this.progress.settle(isPending, timeoutMs)
   }
 }

@@ -55,8 +55,9 @@ export class Failures {
   /**
    * Runs a flush(). Throws StalledError, or DeliveryError, which concurrent flushes throw too.
    * @param {Promise<boolean>} settling  true once no event is in transit
+   * @param {() => string} [explainStall]
    */
-  async check(settling) {
+  async check(settling, explainStall) {
     const flush = { error: undefined }
     this.flushes.add(flush)
     let isSettled
@@ -75,7 +76,8 @@ export class Failures {
     }
     if (flush.error) throw flush.error
     if (!isSettled) {
-      throw new StalledError('events are still unconfirmed: check the connection, then flush again')
+      const reason = explainStall?.() ?? 'check the connection'
+      throw new StalledError(`events are still unconfirmed: ${reason}. Then flush again`)
     }
   }
 }

@@ -2,6 +2,7 @@
 
 import { ClosedError } from '../base/errors.js'
 import { Waiters } from '../base/waiters.js'
+import { Need } from './census.js'
 
 const PATIENCE_MS = 5000 // without any confirmation, when closing or leaving
 
@@ -22,12 +23,13 @@ export class Progress extends Waiters {
 
   /**
    * Waits until all events so far are confirmed or reported. Returns false after the timeout.
-   * @param {(ticket: number) => boolean} isPending
+   * @param {(ticket: number, need: number) => boolean} isPending  `need`: the least for a copy
    * @param {number} timeoutMs
    */
-  settle(isPending, timeoutMs) {
+  async settle(isPending, timeoutMs) {
     const { ticket } = this
-    return this.until(() => !isPending(ticket), timeoutMs)
+    const isSettled = await this.until(() => !isPending(ticket, Need.UNKNOWN), timeoutMs)
+    return isSettled || !isPending(ticket, Need.CERTAIN) // a running census is no failure
   }
 
   /**

@@ -3,7 +3,7 @@
  *
  * If the application has or may have history, only the log's commit confirms an event, and gossip
  * carries a copy. Without history, the receipts of another peer confirm it. gossippolicy.js decides
- * which events are gossiped, and which members depend on that.
+ * which events are gossiped, and census.js knows which members depend on that.
  *
  * States of an event:
  *
@@ -30,14 +30,20 @@
  *     2. A log that stalls, is busy or is unreachable fails no event. The event stays unconfirmed,
  *        and after two seconds the policy lets gossip take it to the connected members.
  *     3. Each failure is reported once: to the caller of a snapshot, and else as #undelivered.
- *     4. flush() waits for a copy that a member depends on. Skipping such a copy is a failure.
+ *     4. flush() waits for a copy that a member depends on. Skipping such a copy is a failure, and
+ *        skipping any other causes #warning.
+ *     5. While the census of a room is running, its copies are kept, and flush() waits for them.
+ *        That wait alone never makes flush() fail.
+ *     6. The log gets a room's events in the order of emit(), except that later small ones pass an
+ *        event with `mayBePassed`.
  *
  * Responses drive the transitions. The timer only covers rate, loss and expiry.
  */
 
 import { ClosedError, HistoryError, OutboxFullError } from '../base/errors.js'
-import { warnOnce } from '../base/warn.js'
 import { checkFit, largestOf } from '../core/mtu.js'
+import { Advisor } from './advisor.js'
+import { Need } from './census.js'
 import { Gossip, isLarge } from './gossip.js'
 import { GossipPolicy, LOG_PATIENCE_MS } from './gossippolicy.js'
 import { Appender } from './log/appender.js'
@@ -47,11 +53,14 @@ const PACKETS_MAX = 16_384 // of small events, and again of large ones
 const STALLED_MS = 60_000
 const TICK_MS = 100
 
+/** @typedef {import('./roomwriter.js').Audience} Audience */
 /** @typedef {import('./spool.js').Spooled} Spooled */
 
 /**
  * @typedef {object} Origin  unknown for an event from before a restart
- * @property {import('./roomreader.js').Audience} [room]
+ * @property {Audience} [room]
+ * @property {import('./gossippolicy.js').Signature} [signature]
+ * @property {() => void} [repacked]  its packets have got another signature
  * @property {boolean} [mayBePassed]  by later small events, if it is large
  * @property {(cursor: string) => void} [committed]
  * @property {(error: Error) => void} [rejected]  tells a waiting caller, instead of #undelivered
@@ -65,14 +74,10 @@ const TICK_MS = 100
  * @property {number} [largest]  datagram size in bytes
  * @property {boolean} [wasGossiped]
  * @property {boolean} [hidesPayload]
- * @property {string[]} [dependents]  peer IDs of the members that only gossip reaches
  */
 
 /** @typedef {Spooled & Origin & Status} Entry */
-/**
- * With `repack`, the event waits for the terms of the log, which decide how it is signed.
- * @typedef {Omit<Spooled, 'expiresMs'> & Origin & {ttlMs?: number, repack?: () => Spooled['packets']}} Publish
- */
+/** @typedef {Omit<Spooled, 'expiresMs'> & Origin & {ttlMs?: number}} Publish */
 
 /**
  * An emit() that waits for space. Its event is not accepted yet.
@@ -96,6 +101,8 @@ export class Publisher {
   /** @type {Set<Entry>} */
   copies = new Set()
   copiesSize = 0
+  /** @type {Set<Audience>} */
+  surveyed = new Set() // rooms in which we have published during their census
   confirmedMs = -Infinity
   isTimerSet = false
   hasWarned = false
@@ -124,8 +131,10 @@ export class Publisher {
       started: entry => this.isOwed(entry) || entry.release(),
       committed: (entry, cursor) => this.commit(entry, cursor),
       refused: (entry, error) => this.fail(entry, error.message, { error }),
+      limited: (entry, refusal) => this.advisor.noteLimit(entry.room, refusal),
       advanced: () => this.noteConfirmation()
     })
+    this.advisor = new Advisor(log)
     this.policy = new GossipPolicy(log, this.appender)
     log.watchers.add(() => this.review())
   }
@@ -137,9 +146,24 @@ export class Publisher {
     if (this.progress.isClosing) return
     const known = new Set([...this.entries].map(({ key }) => key))
     for (const event of events.filter(({ key }) => !known.has(key))) {
-      this.enqueue(this.reserve({ ...event, ticket: this.progress.issueTicket() }))
+      const entry = this.reserve({ ...event, ticket: this.progress.issueTicket() })
+      const isProvisional = this.log.isFirstContact && entry.packer.signsPayload(entry.packets)
+      if (isProvisional) entry.signature = 'provisional'
+      this.enqueue(entry)
     }
-    this.setTimer()
+    this.setTimer() // it starts gossip, as the log client may not have its URL yet
+  }
+
+  /**
+   * Gives a joined room the events that an earlier run has left of it, and returns them.
+   * @param {Audience} room
+   */
+  adopt(room) {
+    const isOrphan = (/** @type {Entry} */ entry) => !entry.room && entry.packer.roomId === room.id
+    const orphans = [...this.entries].filter(isOrphan)
+    for (const entry of orphans) entry.room = room
+    if (orphans.length) this.survey(room)
+    return orphans
   }
 
   /**
@@ -161,8 +185,13 @@ export class Publisher {
 
   /** @param {Publish} publish */
   hasSpace(publish) {
-    if (publish.repack && this.log.awaitsTerms) return false
+    if (this.policy.awaitsTerms(publish)) return false
+    if (this.areCopiesFull && this.policy.need(publish.room) >= Need.UNKNOWN) return false
     return this.entries.size < EVENTS_MAX && this.sizes[laneOf(publish)] < PACKETS_MAX
+  }
+
+  get areCopiesFull() {
+    return this.copies.size >= EVENTS_MAX || this.copiesSize >= PACKETS_MAX
   }
 
   /** Resumes small and large events, each in order, and rejects those that see no progress. */
@@ -179,7 +208,7 @@ export class Publisher {
       } else if (this.idleMs(caller.sinceMs) >= STALLED_MS) {
         const problem = `the outbox is full, and nothing was confirmed for ${STALLED_MS} ms`
         this.blocked.delete(caller)
-        caller.reject(new OutboxFullError(`${problem}: check the connection, then emit again`))
+        caller.reject(new OutboxFullError(`${problem}: ${this.explainStall()}. Then emit again`))
         this.progress.notifySoon()
       } else if (isLarge(caller.publish) && caller.publish.mayBePassed) isLargeWaiting = true
       else return
@@ -196,11 +225,10 @@ export class Publisher {
    * @param {Publish} publish
    * @param {() => void} accepted
    */
-  async accept(ticket, { ttlMs, repack, ...publish }, accepted) {
-    if (repack) publish.packets = repack()
+  async accept(ticket, { ttlMs, ...publish }, accepted) {
     const expiresMs = ttlMs ? this.clock.time() + ttlMs : null
     const entry = this.reserve({ ...publish, ticket, expiresMs })
-    this.policy.findDependents(entry)
+    this.settleSignature(entry)
     try {
       if (this.spool.isDurable) await this.spool.store(entry)
     } catch (error) {
@@ -211,6 +239,8 @@ export class Publisher {
     await new Promise(resolve => {
       entry.release = () => resolve(null)
       this.enqueue(entry)
+      this.gossipIfDue(entry)
+      this.survey(entry.room)
       this.work()
       accepted()
       const needsLog = this.log.hasHistory !== false || entry.packer.isLogOnly
@@ -232,8 +262,27 @@ export class Publisher {
   /** @param {Entry} entry */
   enqueue(entry) {
     entry.queuedMs = this.clock.now()
+    this.settleStored(entry) // the terms may have come while it was stored
     this.appender.add(entry)
-    this.gossipIfDue(entry)
+  }
+
+  /**
+   * Makes a provisional signature final, given the terms. Returns whether it changed.
+   * @param {Entry} entry
+   */
+  settleSignature(entry) {
+    const { wantedGossip } = this.log
+    if (entry.signature !== 'provisional' || wantedGossip === undefined) return false
+    entry.signature = wantedGossip ? 'payload' : 'constant'
+    if (wantedGossip) return false
+    entry.packer.signConstant(entry.packets)
+    entry.repacked?.()
+    return true
+  }
+
+  /** @param {Entry} entry */
+  settleStored(entry) {
+    if (entry.queuedMs !== undefined && this.settleSignature(entry)) this.spool.replace(entry)
   }
 
   // --- sending ---
@@ -243,25 +292,14 @@ export class Publisher {
    * @param {Entry} entry
    */
   isOwed(entry) {
-    return entry.dependents?.length > 0 && this.log.wantsGossip && this.gossip.entries.has(entry)
+    const isNeeded = this.policy.need(entry.room) === Need.CERTAIN
+    return isNeeded && this.log.wantsGossip && this.gossip.entries.has(entry)
   }
 
   /** @param {Entry} entry */
   gossipIfDue(entry) {
     if (entry.queuedMs === undefined) return
-    if (!this.policy.isDue(entry, this.idleMs(entry.queuedMs))) return
-    entry.wasGossiped = true
-    this.gossip.add(entry)
-  }
-
-  /** @param {import('./roomreader.js').Audience} room */
-  avoidsGossip(room) {
-    return this.policy.signsConstant(room, this.isLogStalled)
-  }
-
-  get isLogStalled() {
-    const [oldest] = this.entries
-    return this.idleMs(oldest?.queuedMs ?? Infinity) > LOG_PATIENCE_MS
+    if (this.policy.takeIfDue(entry, this.idleMs(entry.queuedMs))) this.gossip.add(entry)
   }
 
   work() {
@@ -272,7 +310,8 @@ export class Publisher {
   }
 
   setTimer() {
-    if (this.isTimerSet || !(this.entries.size || this.blocked.size || this.copies.size)) return
+    const hasWork = this.entries.size || this.blocked.size || this.copies.size || this.surveyed.size
+    if (this.isTimerSet || !hasWork) return
     this.isTimerSet = true
     this.clock.after(TICK_MS, () => {
       this.isTimerSet = false
@@ -284,9 +323,8 @@ export class Publisher {
   review() {
     if (this.isClosed) return
     const timeMs = this.clock.time()
-    const dependents = new Map()
     for (const entry of [...this.entries, ...this.copies]) {
-      this.policy.findDependents(entry, dependents)
+      this.settleStored(entry)
       if (this.copies.has(entry) && !this.isOwed(entry)) entry.release()
       if (entry.expiresMs && entry.expiresMs < timeMs) this.fail(entry, 'its ttl ran out')
       else if (entry.packer.isLogOnly) this.failIfUnserved(entry)
@@ -294,9 +332,24 @@ export class Publisher {
       else this.gossipIfDue(entry)
     }
     if (this.gossip.entries.size) this.dropOversized()
-    if (this.copies.size) this.progress.notifySoon()
+    if (this.copies.size || this.surveyed.size) this.progress.notifySoon()
+    this.followCensuses()
     this.unblock()
     this.work()
+  }
+
+  /** @param {Audience} [room] */
+  survey(room) {
+    if (!room || !this.policy.awaitsCensus(room)) return
+    this.surveyed.add(room)
+    this.setTimer()
+  }
+
+  followCensuses() {
+    for (const room of this.surveyed) {
+      if (this.log.connection) this.advisor.checkMembers(room, this.gossip.isThrottled)
+      if (!this.policy.awaitsCensus(room)) this.surveyed.delete(room)
+    }
   }
 
   /** @param {Entry} entry  which only the log may carry */
@@ -350,7 +403,7 @@ export class Publisher {
     if (this.log.hasHistory === false) {
       if (isWhole) this.remove(entry)
       this.noteConfirmation()
-    } else if (entry.dependents?.length) this.progress.noteConfirmation()
+    } else if (this.policy.need(entry.room) > Need.NONE) this.progress.noteConfirmation()
     this.work()
   }
 
@@ -361,15 +414,26 @@ export class Publisher {
   commit(entry, cursor) {
     if (this.isClosed || !this.entries.has(entry)) return
     entry.committed?.(cursor)
-    if (!this.log.wantsGossip) this.endGossip(entry)
-    if (this.gossip.entries.has(entry)) {
-      this.copies.add(entry)
-      this.copiesSize += entry.packets.length
-      const isFull = this.copies.size > EVENTS_MAX || this.copiesSize > PACKETS_MAX
-      if (isFull) this.skipGossip(entry, 'gossip cannot keep up')
+    if (entry.room && !entry.packer.isLogOnly) {
+      this.survey(entry.room)
+      this.advisor.checkMembers(entry.room, this.gossip.isThrottled)
     }
+    if (!this.log.wantsGossip) this.endGossip(entry)
+    else if (this.gossip.entries.has(entry)) this.keepCopy(entry)
     this.remove(entry)
     this.noteConfirmation()
+  }
+
+  /**
+   * A copy that may be needed is kept even beyond the limit, and emit() then waits.
+   * @param {Entry} entry
+   */
+  keepCopy(entry) {
+    if (this.areCopiesFull && this.policy.need(entry.room) < Need.UNKNOWN) {
+      return this.skipGossip(entry, 'gossip cannot keep up')
+    }
+    this.copies.add(entry)
+    this.copiesSize += entry.packets.length
   }
 
   noteConfirmation() {
@@ -403,7 +467,7 @@ export class Publisher {
    */
   skipGossip(entry, reason) {
     const { event, packer, packets } = entry
-    const dependents = this.isOwed(entry) ? entry.dependents : []
+    const dependents = this.isOwed(entry) ? [...entry.room.census.dependents] : []
     this.endGossip(entry)
     this.core.count('gossip_skipped')
     for (const peerId of dependents) {
@@ -414,11 +478,7 @@ export class Publisher {
         entry
       )
     }
-    if (dependents.length) return
-    warnOnce(
-      `clients without history miss some events (${reason}). ` +
-        'Set `gossip = false` on the server if the application has no such clients.'
-    )
+    if (!dependents.length) this.advisor.noteSkipped(entry.room, reason)
   }
 
   /** @param {Entry} entry */
@@ -426,7 +486,7 @@ export class Publisher {
     this.gossip.remove(entry)
     if (this.copies.delete(entry)) this.copiesSize -= entry.packets.length
     this.progress.notifySoon()
-    if (entry.dependents?.length) entry.release()
+    entry.release()
   }
 
   /** @param {Entry} entry */
@@ -445,20 +505,45 @@ export class Publisher {
    * Whether an event up to this ticket is unconfirmed.
    * @param {number} ticket
    * @param {string} [roomId]
+   * @param {number} [need]  the least for which a copy counts
    */
-  isPending(ticket, roomId) {
+  isPending(ticket, roomId, need = Need.UNKNOWN) {
     for (const entry of this.entries) {
       if (entry.ticket <= ticket && (!roomId || entry.packer.roomId === roomId)) return true
     }
     for (const entry of this.copies) {
       const isAsked = entry.ticket <= ticket && (!roomId || entry.packer.roomId === roomId)
-      if (isAsked && this.isOwed(entry)) return true
+      if (isAsked && this.policy.need(entry.room) >= need) return true
     }
     for (const caller of this.blocked) {
       if (caller.ticket <= ticket && (!roomId || caller.publish.packer.roomId === roomId))
         return true
     }
     return false
+  }
+
+  /** Whether we may yet learn of a member that misses our events, so must stay in our rooms. */
+  get awaitsMembers() {
+    const isSent = !this.entries.size && !this.blocked.size && !this.copies.size
+    if (isSent && this.log.wantedGossip !== false) return false
+    const isAwaited = (/** @type {Blocked} */ { publish: { room } }) =>
+      room && this.policy.awaitsCensus(room)
+    return this.surveyed.size > 0 || [...this.blocked].some(isAwaited)
+  }
+
+  /** Whether close() may end. Unlike flush(), it also waits for copies that are possibly needed. */
+  get isDrained() {
+    return !this.awaitsMembers && !this.isPending(Infinity, undefined, Need.POSSIBLE)
+  }
+
+  explainStall() {
+    if (this.entries.size && this.log.hasHistory !== false) {
+      const problem = this.log.problem ?? this.appender.problem
+      if (problem) return problem.message
+    } else if ([...this.copies].some(entry => this.isOwed(entry))) {
+      return "history has them, but a member without history gets them only at gossip's rate"
+    }
+    return 'check the connection'
   }
 
   /** @param {string} roomId */
@@ -475,10 +560,12 @@ export class Publisher {
     }
     this.blocked.clear()
     for (const entry of this.copies) this.skipGossip(entry, 'the network was closed')
+    const { problem } = this.appender
+    const reason = problem ? `the network was closed: ${problem.message}` : 'the network was closed'
     for (const entry of this.entries) {
       entry.rejected?.(new ClosedError('this peer was closed before the snapshot was committed'))
       if (this.spool.isDurable) entry.release()
-      else this.fail(entry, 'the network was closed')
+      else this.fail(entry, reason)
     }
   }
 }

@@ -27,7 +27,7 @@ const PAGED_MAX = 32_768
 
 /**
  * @typedef {import('./courier.js').Audience & Pick<import('../subcluster.js').Subcluster,
- *   'ordered' | 'synced' | 'listWithoutLog' | 'kept' | 'noteHistory' | 'noteSynced' | 'noteError' |
+ *   'ordered' | 'synced' | 'census' | 'kept' | 'noteHistory' | 'noteSynced' | 'noteError' |
  *   'noteProblem' | 'noteWarning'>} Audience
  */
 
@@ -143,9 +143,12 @@ export class RoomReader {
     this.room.keep(message)
   }
 
-  /** @param {number} ticket */
-  isPending(ticket) {
-    return this.outbox.isPending(ticket, this.room.id)
+  /**
+   * @param {number} ticket
+   * @param {number} [need]  the least for which a copy counts
+   */
+  isPending(ticket, need) {
+    return this.outbox.isPending(ticket, this.room.id, need)
   }
 
   /**
@@ -270,6 +273,7 @@ export class RoomReader {
     const message = this.archive.open(record, packets, digest)
     if (!message) return done()
     packer.remember(message.trace)
+    this.room.census.noteLogUser(message.trace.author)
     this.noteLogged(message.trace.id)
     if (this.bookmark.isAfterGap && queue.ledger.wasPassed(message.trace, committedMs)) {
       this.core.count('drop_history_replay')

@@ -5,6 +5,7 @@ import { Bucket } from '../base/limits.js'
 import { sendLeave } from '../core/membership.js'
 import { STREAM } from '../wire/packet.js'
 import { HELLO, writeRefusal } from '../wire/session.js'
+import { Census } from './census.js'
 import { Courier } from './courier.js'
 import { RoomReader } from './roomreader.js'
 import { tagOf } from './finder.js'
@@ -35,6 +36,7 @@ export class Rooms {
   couriers = new Map() // by room ID; a room that was left stays while it delivers its last messages
   pace = new Bucket(SEND_PER_SECOND, SEND_BURST)
   refusals = new Bucket(REFUSALS_PER_SECOND, REFUSALS_PER_SECOND)
+  isOnline = false
 
   /** @param {Parts} parts */
   constructor(parts) {
@@ -43,19 +45,31 @@ export class Rooms {
   }
 
   /**
-   * @param {import('./roomreader.js').Audience} room
+   * @param {import('./roomwriter.js').Audience} room
    * @param {import('../wire/packing.js').Packer} packer
    * @param {import('./roomreader.js').Reading} reading
    */
   join(room, packer, reading) {
     const { core, couriers, pace, parts } = this
     if (couriers.has(room.id)) this.dismiss(couriers.get(room.id))
+    room.census = new Census(core.clock)
+    if (packer.rules.presence !== false) room.census.start(this.isOnline)
     const reader = new RoomReader(room, packer, reading, parts)
     const courier = new Courier(room, packer, reader, { ...parts, pace })
     if (packer.rules.presence === false) return courier // no packet is routed to it
     couriers.set(room.id, courier)
     core.subscribe(packer.subclusterId, tagOf(packer, packer.signingKeys.publicKey))
     return courier
+  }
+
+  /** @param {boolean} isOnline */
+  setOnline(isOnline) {
+    if (isOnline === this.isOnline) return
+    this.isOnline = isOnline
+    for (const { room } of this.couriers.values()) {
+      if (isOnline) room.census.start(isOnline)
+      else room.census.noteOffline()
+    }
   }
 
   /** @param {Courier} courier */
@@ -77,6 +91,7 @@ export class Rooms {
 
   /** Says goodbye to each member that has all our messages. Returns whether none is left. */
   dismissDrained() {
+    if (this.parts.outbox.awaitsMembers) return false
     return [...this.couriers.values()].map(({ roster }) => roster.dismissDrained()).every(Boolean)
   }
 
@@ -93,9 +108,10 @@ export class Rooms {
   /**
    * Whether any event up to this ticket is neither confirmed nor reported.
    * @param {number} ticket
+   * @param {number} need  the least for which a copy counts
    */
-  isPending(ticket) {
-    if (this.parts.outbox.isPending(ticket)) return true
+  isPending(ticket, need) {
+    if (this.parts.outbox.isPending(ticket, undefined, need)) return true
     return [...this.couriers.values()].some(courier => courier.isPending(ticket))
   }
 

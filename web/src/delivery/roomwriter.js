@@ -2,14 +2,18 @@
 
 import { HistoryError } from '../base/errors.js'
 import { checkFit, largestOf } from '../core/mtu.js'
-import { UNSIGNED_BYTES } from '../wire/packing.js'
+import { PART_BYTES } from '../wire/logwire.js'
+import { toPayload } from '../wire/packing.js'
+
+/** @typedef {import('../wire/packing.js').Packet} Packet */
+/**
+ * @typedef {import('./roomreader.js').Audience & Pick<import('../subcluster.js').Subcluster,
+ *   'packer'>} Audience
+ */
 
 export class RoomWriter {
-  /** @type {WeakSet<object>} */
-  toldOf = new WeakSet() // members without the log
-
   /**
-   * @param {import('./roomreader.js').Audience} room
+   * @param {Audience} room
    * @param {import('../wire/packing.js').Packer} packer
    * @param {import('./roomreader.js').RoomReader} reader  must know our events, which come back
    * @param {Pick<import('./rooms.js').Parts, 'core' | 'log' | 'outbox'>} parts
@@ -21,6 +25,7 @@ export class RoomWriter {
     this.core = core
     this.log = log
     this.outbox = outbox
+    for (const entry of outbox.adopt(room)) entry.repacked = () => this.renewKept(entry.packets)
   }
 
   /**
@@ -32,28 +37,25 @@ export class RoomWriter {
     const { packer, room } = this
     this.reader.checkWrite(packer.isOwner || packer.rules.role !== 'writer')
     const clock = this.reader.queue.logical.tick(parent?.clock)
-    const how = {
-      ttlMs,
-      clock,
-      parent: parent?.packetId,
-      signsConstant: this.outbox.avoidsGossip(room)
-    }
-    let { packets, message } = packer.packOwn(event, value, how)
-    if (this.log.hasHistory === false && !packer.isLogOnly)
+    const plain = toPayload(value)
+    const signature = this.outbox.policy.chooseSignature(room, plain.length)
+    const how = { ttlMs, clock, parent: parent?.packetId, signsConstant: signature === 'constant' }
+    const { packets, message } = packer.packOwn(event, plain, how)
+    if (this.log.hasHistory === false && !packer.isLogOnly) {
       checkFit(this.core.mtu.checkNodes(), () => largestOf(packets))
-    else if (!this.log.wantsGossip) this.reportMembersWithoutLog()
-    const hide = () => {
-      if (!this.outbox.avoidsGossip(room)) return packets
-      const hidden = packer.packOwn(event, message, { ...how, signsConstant: true })
-      message = hidden.message
-      return (packets = hidden.packets)
     }
-    const mayHide = this.log.awaitsTerms && !packer.isLogOnly && message.length > UNSIGNED_BYTES
-    const repack = mayHide ? hide : undefined
-    /** @param {string} cursor */
-    const committed = cursor => this.reader.noteCommit(cursor, packets, message)
-    const mayBePassed = !room.ordered
-    const publish = { event, room, packer, packets, ttlMs, mark, mayBePassed, committed, repack }
+    const publish = {
+      event,
+      room,
+      packer,
+      packets,
+      ttlMs,
+      mark,
+      signature,
+      mayBePassed: this.mayBePassed(message),
+      committed: (/** @type {string} */ cursor) => this.reader.noteCommit(cursor, packets, message),
+      repacked: () => renew(message, packets)
+    }
     await this.outbox.add(publish, () => this.reader.keepOwn(packets, message))
     return packets.map(({ packetId }) => packetId)
   }
@@ -79,19 +81,31 @@ export class RoomWriter {
         this.reader.noteCommit(cursor, packets, message)
         resolve(cursor)
       }
-      const how = { snapshot, mark: !snapshot.partial, mayBePassed: !room.ordered }
+      const how = { snapshot, mark: !snapshot.partial, mayBePassed: this.mayBePassed(message) }
       const publish = { event, room, packer, packets, committed, rejected, ...how }
       this.outbox.add(publish, () => this.reader.keepOwn(packets, message)).catch(rejected)
     })
   }
 
-  reportMembersWithoutLog() {
-    for (const peer of this.room.listWithoutLog()) {
-      if (this.toldOf.has(peer)) continue
-      this.toldOf.add(peer)
-      const problem = 'a member does not read history, and misses the events of this room'
-      const remedy = "give it the server's URL, or set `gossip = true` on the server"
-      this.room.noteWarning(new HistoryError(`${problem}: ${remedy}`, 'member_without_log'))
-    }
+  /**
+   * Whether later small events may go first. History keeps the order up to one part's size.
+   * @param {Uint8Array} payload
+   */
+  mayBePassed({ length }) {
+    return !this.room.ordered && (length > PART_BYTES || this.log.hasHistory === false)
   }
+
+  /** @param {Packet[]} packets  of an event from an earlier run */
+  renewKept(packets) {
+    const message = this.room.kept.messages.get(this.packer.openRecord(packets)?.trace.id)
+    if (message) renew(message, packets)
+  }
+}
+
+/**
+ * @param {import('../base/events.js').Message} message
+ * @param {Packet[]} packets  with another signature
+ */
+function renew(message, [first]) {
+  message.packetId = first.packetId.slice()
 }

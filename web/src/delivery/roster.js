@@ -76,6 +76,11 @@ export class Roster {
     this.claims = new BoundedMap(CLAIMS_MAX)
   }
 
+  /** A closing writer still meets members while it must learn whether they depend on gossip. */
+  get isLeaving() {
+    return this.room.isClosed && !this.room.census.isRunning()
+  }
+
   // --- candidates ---
 
   /**
@@ -83,6 +88,7 @@ export class Roster {
    * @param {number} claim
    */
   noteClaim(id, claim) {
+    if (claim !== NOT_MEMBER && id !== this.core.id) this.room.census.noteNamed(id)
     const before = this.claims.get(id)
     if (claim === before || (claim === UNKNOWN && before !== undefined)) return
     if (claim === NOT_MEMBER && before > NOT_MEMBER) return
@@ -148,7 +154,7 @@ export class Roster {
   consider(candidate) {
     const { id, channel, place } = candidate
     const claim = this.claims.get(id)
-    if (channel || claim === NOT_MEMBER || this.room.isClosed) return
+    if (channel || claim === NOT_MEMBER || this.isLeaving) return
     if (claim === BEST_EFFORT && !this.packer.rules.sessionsOnly) this.room.meet(id, place)
     else if (claim === HAS_SESSIONS || !this.room.peers.has(id)) this.offer(candidate, NO_ECHO)
   }
@@ -169,6 +175,7 @@ export class Roster {
 
   /** Says goodbye to each member that has all our messages. Returns whether none is left. */
   dismissDrained() {
+    this.room.census.freeze()
     for (const peer of this.room.peers.values()) {
       if (this.traffic.isPending(peer)) continue
       this.candidates.get(peer.peerId)?.channel?.sayGoodbye()
@@ -179,6 +186,7 @@ export class Roster {
 
   /** @param {string} reason */
   sayGoodbye(reason) {
+    if (this.room.isClosed) this.room.census.freeze()
     for (const { id, channel } of this.candidates.values()) {
       channel?.sayGoodbye()
       this.lose(id, reason)
@@ -192,7 +200,7 @@ export class Roster {
    * @param {Uint8Array} echo
    */
   offer(candidate, echo) {
-    if (candidate.offer || this.room.isClosed) return
+    if (candidate.offer || this.isLeaving) return
     candidate.offer = { keys: createEphemeral(), echo, sent: new BoundedMap(RETRY_MS.length) }
     this.repeatOffer(candidate, candidate.offer, 0)
   }

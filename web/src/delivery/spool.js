@@ -42,6 +42,16 @@ const writeRestricted = ({
   value: value && sodium.to_base64(value)
 })
 
+/** @param {Spooled} entry */
+function writeEvent(entry) {
+  const { event, expiresMs, mark, snapshot, packer, packets } = entry
+  const room = packer.isLogOnly
+    ? { restricted: writeRestricted(entry) }
+    : { sharedKey: writeSeed(packer.sealer.keys) }
+  const datagrams = packets.map(({ datagram }) => sodium.to_base64(datagram))
+  return { event, expiresMs, mark, snapshot, ...room, datagrams }
+}
+
 export class Spool {
   number = 0 // in the newest key
   /** @type {Set<string>} */
@@ -97,20 +107,22 @@ export class Spool {
 
   /** @param {Spooled} entry */
   async store(entry) {
-    const { event, expiresMs, mark, snapshot, packer, packets } = entry
-    const room = packer.isLogOnly
-      ? { restricted: writeRestricted(entry) }
-      : { sharedKey: writeSeed(packer.sealer.keys) }
-    const datagrams = packets.map(({ datagram }) => sodium.to_base64(datagram))
+    const { packer } = entry
     const { tabs } = this.state
-    const key = (entry.key = PREFIX + ++this.number + (tabs ? `.${tabs.id}` : ''))
-    const value = { event, expiresMs, mark, snapshot, ...room, datagrams }
+    const key = PREFIX + ++this.number + (tabs ? `.${tabs.id}` : '')
+    const value = writeEvent(entry)
+    entry.key = key
     if (packer.isLogOnly) {
       this.restricted.add(key)
       this.state.noteFormat(true) // the commit includes it
     }
     await this.state.commit(key, value)
     tabs?.post({ type: 'stored', key, value })
+  }
+
+  /** @param {Spooled} entry  whose packets have changed */
+  replace(entry) {
+    if (entry.key) this.state.note(entry.key, writeEvent(entry))
   }
 
   /** @param {Spooled} entry */

@@ -34,7 +34,7 @@ export const MESSAGE_BYTES_MAX = 8_000_000 // half of a default cache: larger on
 const HEARD_MAX = 32_768 // hashes of events, to recognize duplicates: two for each
 const FAILURES_PER_SECOND = 100 // unopened messages; after them a message needs a tag
 const TAG_BYTES = 32
-const AUTHOR_BYTES = 16
+export const AUTHOR_BYTES = 16
 const TIME_BYTES = 8
 const RENEW_TAG_MS = 3_600_000
 const CONSTANT = new Uint8Array() // signed in place of a payload, so that nobody can test a guess
@@ -126,9 +126,37 @@ export class Packer {
     const digest = sha256(sealed)
     const { privateKey } = this.signingKeys
     const stamp = clock && signStamp({ clock, sentMs: time, parent }, common, digest, privateKey)
+    return this.split(common, sealed, digest, { stamp, time, needsHead: Boolean(parent) })
+  }
+
+  /**
+   * Gives one of our publishes the constant as its `sig`, in place. It keeps its Message.id.
+   * @param {Packet[]} packets
+   */
+  signConstant(packets) {
+    const [first] = packets
+    const { type, clusterId, subclusterId, clock, usr1, usr2, ttl } = first
+    const stamp = findStamp(first)
+    if (!stamp?.length || !isEqual(usr2, this.signingKeys.publicKey)) return
+    const sig = sign(CONSTANT, this.signingKeys.privateKey)
+    const common = { type, clusterId, subclusterId, clock, usr1, usr2, sig, ttl }
+    const time = readUint(first.previousId, 0, TIME_BYTES)
+    const how = { stamp, time, needsHead: first.index === 0 }
+    const parts = this.split(common, sealedOf(packets), digestOf(packets), how)
+    for (const [index, part] of parts.entries()) packets[index] = decode(encode(part))
+  }
+
+  /**
+   * @param {Partial<Packet>} common  the fields that all packets of the event share
+   * @param {Uint8Array} sealed
+   * @param {Uint8Array} digest
+   * @param {{stamp?: Uint8Array, time: number, needsHead: boolean}} how
+   * @returns {Partial<Packet>[]}
+   */
+  split(common, sealed, digest, { stamp, time, needsHead }) {
     const author = stamp && toHex(stamp)
     const meta = { sha256: toHex(digest), fields: hashFields(common), author }
-    const packets = split(sealed, time, meta, Boolean(parent)).map(part => ({ ...common, ...part }))
+    const packets = split(sealed, time, meta, needsHead).map(part => ({ ...common, ...part }))
     if (stamp && packets.length === 1) Object.assign(packets[0], stampFields(stamp))
     packets[0].previousId = this.tag(packets[0], time)
     return packets
@@ -228,6 +256,14 @@ export class Packer {
   hidesPayload(packets) {
     const [{ sig, usr2 }] = packets
     return sealedOf(packets).length > SEAL_BYTES + UNSIGNED_BYTES && verify(CONSTANT, sig, usr2)
+  }
+
+  /**
+   * Whether the `sig` of an event confirms a guess of its payload.
+   * @param {Packet[]} packets
+   */
+  signsPayload([{ sig, usr2 }]) {
+    return !verify(CONSTANT, sig, usr2)
   }
 
   /**

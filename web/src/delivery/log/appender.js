@@ -3,7 +3,7 @@
  *
  * A room's events keep their order: each append names the unanswered one that it follows, so the
  * service refuses it if that one fails. The room then pauses, and resumes at its oldest event.
- * Only outside ordered rooms may small events pass a large one.
+ * Small events pass a large one only if that one has `mayBePassed`.
  */
 
 import { HistoryError } from '../../base/errors.js'
@@ -14,6 +14,7 @@ import { isTransient } from './connection.js'
 const RECORDS_IN_FLIGHT = 128
 const BYTES_IN_FLIGHT = PARTS_IN_FLIGHT * PART_BYTES
 const PAUSE_MS = 500
+const LIMIT_PAUSE_MAX_MS = 5000 // the operator may raise the limit at any time
 
 /** @typedef {import('../publisher.js').Entry} Entry */
 
@@ -22,6 +23,7 @@ const PAUSE_MS = 500
  * @property {(entry: Entry) => void} started
  * @property {(entry: Entry, cursor: string) => void} committed
  * @property {(entry: Entry, error: Error) => void} refused
+ * @property {(entry: Entry, refusal: Error) => void} limited  it waits for a limit to refill
  * @property {() => void} advanced  the service has taken one part of a large record
  */
 
@@ -42,6 +44,9 @@ export class Appender {
   newest = new Map() // each room's last small append, while it is unanswered
   /** @type {Set<string>} */
   paused = new Set() // IDs of rooms whose last append failed
+  /** @type {HistoryError | null} */
+  problem = null // why the last append failed
+  window = RECORDS_IN_FLIGHT // starts at 1 after a limit, where few records fit
 
   /**
    * @param {import('./client.js').LogClient} log
@@ -74,7 +79,7 @@ export class Appender {
     }
     for (const entry of this.small) {
       const { roomId } = entry.packer
-      if (inFlight.size >= RECORDS_IN_FLIGHT || this.bytesInFlight >= BYTES_IN_FLIGHT) break
+      if (inFlight.size >= this.window || this.bytesInFlight >= BYTES_IN_FLIGHT) break
       if (inFlight.has(entry) || paused.has(roomId) || entry.ticket > barriers.get(roomId)) continue
       this.appendSmall(entry)
     }
@@ -118,11 +123,27 @@ export class Appender {
       packer.renewTag(packets[0])
       const datagrams = packets.map((packet, i) => (i ? packet.datagram : encode(packet)))
       const { header } = await this.send(entry, writeRecord(datagrams))
+      if (!this.paused.has(packer.roomId)) this.problem = null
+      this.window = Math.min(this.window + 1, RECORDS_IN_FLIGHT)
       this.outcomes.committed(entry, header.cursor)
     } catch (error) {
-      if (isTransient(error)) this.pause(packer.roomId)
-      else this.outcomes.refused(entry, error)
+      this.noteFailure(entry, error)
     }
+  }
+
+  /**
+   * @param {Entry} entry
+   * @param {HistoryError} error
+   */
+  noteFailure(entry, error) {
+    const { roomId } = entry.packer
+    if (!this.paused.has(roomId)) this.problem = error // the later failures follow from the first
+    if (error.retryMs !== undefined) {
+      this.window = 1
+      this.pause(roomId, Math.min(Math.max(error.retryMs, PAUSE_MS), LIMIT_PAUSE_MAX_MS))
+      this.outcomes.limited(entry, error)
+    } else if (isTransient(error)) this.pause(roomId, PAUSE_MS)
+    else this.outcomes.refused(entry, error)
   }
 
   /**
@@ -155,8 +176,11 @@ export class Appender {
     return parts.at(-1)
   }
 
-  /** @param {string} roomId */
-  pause(roomId) {
+  /**
+   * @param {string} roomId
+   * @param {number} pauseMs
+   */
+  pause(roomId, pauseMs) {
     if (this.paused.has(roomId)) return
     this.paused.add(roomId)
     const resume = () => {
@@ -167,6 +191,6 @@ export class Appender {
       this.paused.delete(roomId)
       this.work()
     }
-    this.log.clock.after(PAUSE_MS, resume)
+    this.log.clock.after(pauseMs, resume)
   }
 }

@@ -3,16 +3,18 @@
 import { HistoryError } from '../../base/errors.js'
 
 const PATIENCE_MS = 30_000
+const CUT_OFF_MS = 3_600_000 // the same if the author uses the log, and so is only cut off from it
 const CHECK_MS = 5000
 const WATCHED_MAX = 4096
 
 export class BypassWatch {
-  /** @type {Map<bigint, number>} */
-  watched = new Map() // for how long the room has been synced since each event came
+  /** @type {Map<bigint, {author: string, syncedMs: number}>} */
+  watched = new Map() // with the time for which the room has been synced since each event came
   isTimerSet = false
 
   /**
-   * @param {Pick<import('../roomreader.js').Audience, 'id' | 'isClosed' | 'synced' | 'noteWarning'>} room
+   * @param {Pick<import('../roomreader.js').Audience,
+   *   'id' | 'census' | 'isClosed' | 'synced' | 'noteWarning'>} room
    * @param {import('./client.js').LogClient} log
    */
   constructor(room, log) {
@@ -21,16 +23,18 @@ export class BypassWatch {
   }
 
   /** @param {import('../../wire/packing.js').Trace} trace  of an event from gossip */
-  expect({ id, sentMs }) {
+  expect({ id, author, sentMs }) {
     const { clock, hasHistory, retentionMs } = this.log
     const isExpired = sentMs > 0 && clock.time() - sentMs > retentionMs
     if (!hasHistory || isExpired || this.watched.size >= WATCHED_MAX) return
-    this.watched.set(id, -CHECK_MS)
+    this.watched.set(id, { author, syncedMs: -CHECK_MS })
     this.setTimer()
   }
 
   /** @param {bigint} id  of an event from the log */
   confirm(id) {
+    const { author = '' } = this.watched.get(id) ?? {}
+    this.room.census.noteLogUser(author)
     this.watched.delete(id)
   }
 
@@ -47,9 +51,10 @@ export class BypassWatch {
   check() {
     const { log, room, watched } = this
     const before = watched.size
-    for (const [id, ms] of watched) {
-      if (ms + CHECK_MS < PATIENCE_MS) watched.set(id, ms + CHECK_MS)
-      else watched.delete(id)
+    for (const [id, event] of watched) {
+      const patienceMs = room.census.isLogUser(event.author) ? CUT_OFF_MS : PATIENCE_MS
+      event.syncedMs += CHECK_MS
+      if (event.syncedMs >= patienceMs) watched.delete(id)
     }
     const bypassed = before - watched.size
     if (!bypassed) return

@@ -186,6 +186,11 @@ export class LogClient {
     return this.problem && !isTransient(this.problem) ? this.problem : null
   }
 
+  /** Whether no service has ever accepted this client, so that none has an event of it. */
+  get isFirstContact() {
+    return this.wantedGossip === undefined && !this.isExpected
+  }
+
   /** Whether the first response of a service is about to say if it wants gossip. */
   get awaitsTerms() {
     const isUnknown = this.wantedGossip === undefined && this.hasHistory === null

@@ -173,6 +173,7 @@ export class Connection {
     const { id, header } = message
     const error = header.error && new HistoryError(String(header.message), String(header.error))
     if (error) error.isOff = header.off === true
+    if (header.error === 'busy' && 'limit' in header) error.retryMs = 1000 * header.retry_s || 0
     const request = this.sent.get(id)
     this.silentTicks = 0
     if (request) {
