@@ -10,9 +10,8 @@ import pytest
 from tests.cli.running import DEADLINE_S, SRPNODE, Running
 from tests.compat.release import TODAY
 from tests.compat.stored import stage
-from tests.history.cluster import Cluster
 
-pytestmark = [pytest.mark.xdist_group("stored"), pytest.mark.end_to_end]  # fixed endpoints
+pytestmark = pytest.mark.xdist_group("stored")  # they share fixed endpoints
 
 
 @pytest.fixture(params=sorted(path.parent.name for path in stage.HERE.glob("*/history")))
@@ -28,33 +27,24 @@ def restored_server(stored, source):
     with ExitStack() as stack:
         nats = None
         if source == "nats":
-            nats = Cluster(1)
-            shutil.unpack_archive(stored / "nats.tar.gz", nats.directory)
-            stack.enter_context(nats)
+            nats = stack.enter_context(stage.restored_nats(stored / "nats.tar.gz"))
         site = stage.private_site(TODAY, nats)
-        state = site.node.directory / "state"
-        shutil.copy(stored / "node.secret", state)
+        shutil.copy(stored / "node.secret", site.node.directory / "state")
         if source == "sqlite":
-            (state / "http").mkdir(0o700)
-            shutil.copy(stored / "history.sqlite", state / "http")
+            stage.restore_database(site, stored / "history.sqlite")
         stack.enter_context(site)
         if source == "export":
             stage.run_command(TODAY, site, "history", "import", stored / "export.srph")
         yield
 
 
-@contextmanager
-def restored_client(stored, kind, databases):
-    if kind != "page":
-        yield stage.Application(kind, TODAY, stored)
-        return
-    with stage.open_local_page(TODAY) as page:
-        page.request("restore", databases=databases)
-        yield page
-
-
 @pytest.mark.parametrize(
-    ("source", "kind"), [("sqlite", "python"), ("nats", "nodejs"), ("export", "page")]
+    ("source", "kind"),
+    [
+        ("sqlite", "python"),
+        ("export", "nodejs"),
+        pytest.param("nats", "page", marks=pytest.mark.full),
+    ],
 )
 def test_readers_continue_and_newcomers_get_events_and_documents(stored, source, kind):
     recorded = json.loads((stored / "recorded.json").read_text())
@@ -64,7 +54,7 @@ def test_readers_continue_and_newcomers_get_events_and_documents(stored, source,
 
     with (
         restored_server(stored, source),
-        restored_client(stored, kind, recorded["databases"]) as client,
+        stage.open_client(kind, TODAY, stored, recorded["databases"]) as client,
     ):
         first, second = (
             client.request("read", reader=online | {"state": kind}, **later) for _ in range(2)

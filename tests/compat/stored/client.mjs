@@ -7,6 +7,54 @@ const realNow = Date.now
 const sleep = ms => new Promise(resolve => setTimeout(resolve, ms))
 const hex = bytes => Array.from(bytes, byte => byte.toString(16).padStart(2, '0')).join('')
 
+/** The owner reads `inbox`, and others write to it as `letterbox`. */
+async function join(net, name, Encryption) {
+  const owner = await Encryption.createKeyPair('owner')
+  if (name === 'inbox') return net.inbox(owner)
+  if (name === 'letterbox') return net.inbox(owner.publicKey)
+  const key = await Encryption.createSharedKey(name)
+  if (['feed', 'photo'].includes(name)) return net.subcluster({ key, writer: owner })
+  return net.subcluster({ key, presence: false })
+}
+
+/** A room without presence. Its methods are the actions of a plan. */
+class Visit {
+  delivered = []
+  cursor = null
+
+  constructor(room) {
+    this.room = room
+    room.on('news', message => {
+      const text = String(message).trimEnd()
+      this.delivered.push(message.verified ? text : `unverified ${text}`)
+      this.cursor = message.cursor
+    })
+    room.on('#gap', () => this.delivered.push('#gap'))
+  }
+
+  async read() {
+    while (!this.room.synced) await sleep(50)
+  }
+
+  emit(text, size = 0) {
+    return this.room.emit('news', text.padEnd(size))
+  }
+
+  flush() {
+    return this.room.flush(60_000)
+  }
+
+  erase() {
+    return this.room.erase({ through: this.cursor })
+  }
+
+  /** Resolves once the outbox has it. */
+  async snapshot(text, cursor = this.cursor) {
+    this.room.snapshot('news', text, { replaces: cursor }).catch(() => {})
+    while (!this.room.history().map(String).includes(text)) await sleep(50)
+  }
+}
+
 const steps = {
   async queue(member, { sender, text }) {
     const { room } = await member(sender)
@@ -58,6 +106,20 @@ const steps = {
     const events = provider.room.history().map(each => each.event)
     await provider.destroy()
     return { text, events }
+  },
+
+  async follow(_, { client, plan }, library) {
+    const { Encryption, network } = await import(library)
+    const net = await network({ clusterId: await Encryption.createClusterId('rooms'), ...client })
+    const visits = {}
+    for (const [name, action, ...values] of plan) {
+      visits[name] ??= new Visit(await join(net, name, Encryption))
+      await visits[name][action](...values)
+    }
+    await net.close(0)
+    const collect = key =>
+      Object.fromEntries(Object.entries(visits).map(([name, visit]) => [name, visit[key]]))
+    return { delivered: collect('delivered'), cursors: collect('cursor') }
   },
 
   async idle(member, { reader }) {

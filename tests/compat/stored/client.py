@@ -12,6 +12,7 @@ import time
 import srpnode
 
 KEY = bytes([7] * 32)
+OWNER = srpnode.Encryption.create_key_pair("owner")
 
 
 @contextlib.asynccontextmanager
@@ -65,6 +66,69 @@ async def read(reader):
             await asyncio.sleep(0.05)
         await room.flush(60)
     return delivered
+
+
+async def join(net, name):
+    """The owner reads `inbox`, and others write to it as `letterbox`."""
+    if name == "inbox":
+        return await net.inbox(OWNER)
+    if name == "letterbox":
+        return await net.inbox(OWNER.public_key)
+    key = srpnode.Encryption.create_shared_key(name)
+    if name in ("feed", "photo"):
+        return await net.subcluster(key, writer=OWNER)
+    return await net.subcluster(key, presence=False)
+
+
+class Visit:
+    """A room without presence. Its methods are the actions of a plan."""
+
+    def __init__(self, room):
+        self.room = room
+        self.delivered = []
+        self.cursor = None
+        room.on("news", self._receive)
+        room.on("#gap", lambda _: self.delivered.append("#gap"))
+
+    def _receive(self, message):
+        text = message.decode().rstrip()
+        self.delivered.append(text if message.verified else f"unverified {text}")
+        self.cursor = message.cursor
+
+    async def read(self):
+        while not self.room.synced:
+            await asyncio.sleep(0.05)
+
+    async def emit(self, text, size=0):
+        await self.room.emit("news", text.ljust(size))
+
+    async def flush(self):
+        await self.room.flush(60)
+
+    async def erase(self):
+        await self.room.erase(self.cursor)
+
+    async def snapshot(self, text, cursor=None):
+        """Returns once the outbox has it."""
+        call = self.room.snapshot("news", text, replaces=cursor or self.cursor)
+        self._pending = asyncio.gather(call, return_exceptions=True)
+        while text.encode() not in self.room.history():
+            await asyncio.sleep(0.05)
+
+
+async def follow(client, plan):
+    """Takes each [room, action, argument...] in turn. Returns what the rooms have delivered."""
+    visits = {}
+    net = await srpnode.network(cluster_id=srpnode.Encryption.create_cluster_id("rooms"), **client)
+    for name, action, *arguments in plan:
+        if name not in visits:
+            visits[name] = Visit(await join(net, name))
+        await getattr(visits[name], action)(*arguments)
+    await net.close(0)
+    return {
+        "delivered": {name: visit.delivered for name, visit in visits.items()},
+        "cursors": {name: visit.cursor for name, visit in visits.items()},
+    }
 
 
 async def idle(reader):

@@ -1,4 +1,4 @@
-"""Lets a release write the data that test_stored.py opens. After `make released`, as root:
+"""Lets a release write the data that test_stored*.py open. After `make released`, as root:
 
 unshare --net sh -c 'ip link set lo up; python -m tests.compat.stored.record COMMIT'
 """
@@ -18,6 +18,7 @@ from tests.cli.running import DEADLINE_S, Running, wait_for
 from tests.compat.release import Release
 from tests.compat.stored import stage
 from tests.compat.stored.record_history import record_history
+from tests.compat.stored.record_rooms import record_compact, record_rooms
 from tests.compat.stored.stage import SEEN, TIME_S, WAITING
 from tests.gateway.server import Outside
 
@@ -128,6 +129,8 @@ def main(commit):
     record_cache(release, target)
     record_page(release, target)
     record_history(release, target / "history")
+    record_rooms(release, target / "rooms")
+    record_compact(release, target / "compact")
 
 
 if __name__ == "__main__":

@@ -54,10 +54,21 @@ def record_nats(release, target):
     with Cluster(1) as nats:
         with closing(stage.private_site(release, nats)) as site:
             stage.run_command(release, site, "history", "import", target / "export.srph")
-        nats.processes[0].terminate()
-        nats.processes[0].wait()
-        with tarfile.open(target / "nats.tar.gz", "w:gz") as archive:
-            archive.add(nats.directory / "0", "0")
+        save_nats(nats, target)
+
+
+def save_nats(nats, target):
+    nats.processes[0].terminate()
+    nats.processes[0].wait()
+    with tarfile.open(target / "nats.tar.gz", "w:gz") as archive:
+        archive.add(nats.directory / "0", "0")
+
+
+def save_database(site, target):
+    file = site.node.directory / "state/http/history.sqlite"
+    with closing(sqlite3.connect(file)) as database:
+        database.execute("PRAGMA wal_checkpoint(TRUNCATE)")
+    shutil.copy(file, target)
 
 
 def record_history(release, target):
@@ -69,8 +80,6 @@ def record_history(release, target):
         record_rooms(release, site, target, page)
         recorded = {"time_s": int(time.time()), "databases": page.request("dump")}
         (target / "recorded.json").write_text(json.dumps(recorded, indent=1) + "\n")
-        with closing(sqlite3.connect(state / "http/history.sqlite")) as database:
-            database.execute("PRAGMA wal_checkpoint(TRUNCATE)")
-        shutil.copy(state / "http/history.sqlite", target)
+        save_database(site, target)
         shutil.copy(state / "node.secret", target)
     record_nats(release, target)

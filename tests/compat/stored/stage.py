@@ -1,14 +1,20 @@
 """What recording stored data and opening it have in common."""
 
+import asyncio
 import json
+import shutil
 import subprocess
 from contextlib import closing, contextmanager
 from hashlib import shake_128
 from pathlib import Path
 
+import aiohttp
+
 from tests.browser.pages import Browser, Handler, WebServer
 from tests.cli.running import DEADLINE_S
 from tests.daemon.node import Node
+from tests.history.client import Client
+from tests.history.cluster import Cluster
 from tests.history.members import THIS_NAMESPACE
 from tests.node import node as nodejs
 from tests.service.site import Site
@@ -37,6 +43,13 @@ name = "stored"
 cluster_id = "{"07" * 32}"
 history = "forever"
 gossip = false
+history_snapshots = true
+"""
+PUBLIC = """
+[[application]]
+name = "rooms"
+history = "forever"
+history_snapshots = true
 """
 READ, UNREAD = ["read", "also read"], ["unread", "in parts " * 7500, "last"]
 DOCUMENT = "before and after the snapshot"
@@ -55,10 +68,57 @@ def fixed_node(command, **start):
 
 def private_site(version, nats=None):
     """A private server with history at URL. It starts in a `with` statement."""
+    return _make_site(version, nats, PRIVATE, http={"listen": URL.removeprefix("http://")})
+
+
+def public_site(version, nats=None, gateway=False):
+    """A server with history and without tokens. It starts in a `with` statement."""
+    return _make_site(version, nats, PUBLIC, gateway=gateway)
+
+
+def _make_site(version, nats, configuration, **options):
     engine = ["[history]", f'engine = "{nats.url}"', "replicas = 1"] if nats else []
-    site = Site(PRIVATE, *engine, http={"listen": URL.removeprefix("http://")})
+    site = Site(configuration, *engine, **options)
     (site.node.directory / "state").mkdir(0o700)
     return version.runs(site)
+
+
+@contextmanager
+def restored_nats(archive):
+    nats = Cluster(1)
+    shutil.unpack_archive(archive, nats.directory)
+    with nats:
+        yield nats
+
+
+def restore_database(site, file):
+    folder = site.node.directory / "state/http"
+    folder.mkdir(0o700)
+    shutil.copy(file, folder)
+
+
+@contextmanager
+def open_client(kind, version, folder, databases=None):
+    """An application or a page that runs the steps of client.py or client.mjs."""
+    if kind != "page":
+        yield Application(kind, version, folder)
+        return
+    with open_local_page(version) as page:
+        page.request("restore", databases=databases or {})
+        yield page
+
+
+def append_records(site, records):
+    """Puts records into the log of the room `chat`, without any client."""
+
+    async def append():
+        async with aiohttp.ClientSession() as session:
+            client = await Client.connect(session, site.url, "rooms")
+            room = await client.open("chat")
+            for record in records:
+                await room.append(record)
+
+    asyncio.run(append())
 
 
 def run_command(version, site, *words):

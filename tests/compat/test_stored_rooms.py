@@ -1,0 +1,114 @@
+"""A release's feeds, inboxes, snapshots, floors and compacted client state open whole."""
+
+import json
+import shutil
+from contextlib import ExitStack, contextmanager
+
+import pytest
+
+from tests.compat.release import TODAY
+from tests.compat.stored import stage
+from tests.history.cluster import Cluster
+
+ROOMS = ["feed", "photo", "inbox", "board", "tally"]
+POSTS = ["post by python", "post by nodejs", "large"]
+LETTERS = ["letter by python", "letter by nodejs"]
+
+
+def full(*values):
+    return pytest.param(*values, marks=pytest.mark.full)
+
+
+@pytest.fixture(params=sorted(path.parent.name for path in stage.HERE.glob("*/rooms")))
+def release(request):
+    return stage.HERE / request.param
+
+
+@contextmanager
+def restored_server(folder, restored_from, kind):
+    with ExitStack() as stack:
+        nats = None
+        if restored_from == "nats":
+            nats = stack.enter_context(stage.restored_nats(folder / "nats.tar.gz"))
+        elif restored_from == "export to nats":
+            nats = stack.enter_context(Cluster(1))
+        site = stage.public_site(TODAY, nats, gateway=kind == "page")
+        if restored_from == "sqlite":
+            stage.restore_database(site, folder / "history.sqlite")
+        stack.enter_context(site)
+        if restored_from.startswith("export"):
+            stage.run_command(TODAY, site, "history", "import", folder / "export.srph")
+        yield site
+
+
+@contextmanager
+def restored_client(folder, kind, site):
+    """Yields a function that follows a plan, and returns what each room has delivered."""
+    recorded = json.loads((folder / "recorded.json").read_text())
+    later_s = recorded["time_s"] + 3600
+    with stage.open_client(kind, TODAY, folder, recorded["databases"]) as client:
+
+        def follow(*plan, **options):
+            options["peers"] = site.url
+            return client.request("follow", time_s=later_s, client=options, plan=plan)["delivered"]
+
+        yield follow
+
+
+def in_any_order(delivered):
+    """Small events may pass a large one. Repeats remain visible."""
+    return {room: sorted(texts) for room, texts in delivered.items()}
+
+
+@pytest.mark.parametrize(
+    ("engine", "restored_from", "kind"),
+    [
+        ("sqlite", "sqlite", "python"),
+        ("sqlite", "export", "nodejs"),
+        ("nats", "export", "python"),
+        full("sqlite", "export to nats", "page"),
+        full("nats", "nats", "nodejs"),
+    ],
+)
+def test_readers_continue_at_each_floor_and_send_their_outbox(
+    release, engine, restored_from, kind, tmp_path
+):
+    folder = shutil.copytree(release / "rooms" / engine, tmp_path / "stored")
+    plan = [[room, action] for action in ("read", "flush") for room in ROOMS]
+
+    with (
+        restored_server(folder, restored_from, kind) as site,
+        restored_client(folder, kind, site) as follow,
+    ):
+        returning = follow(*plan, state=kind)
+        newcomer = follow(*plan)
+
+    assert in_any_order(returning) == {
+        "feed": sorted(POSTS),
+        "photo": [],  # it had read all that was erased, so it has no gap
+        "inbox": sorted(LETTERS),
+        "board": ["#gap", "last", "snapshot"],
+        "tally": [],
+    }
+    assert in_any_order(newcomer) == {
+        "feed": sorted(["read", *POSTS, "queued"]),
+        "photo": [],
+        "inbox": sorted(["read", *LETTERS, "queued"]),
+        "board": ["last", "queued", "snapshot"],
+        "tally": ["queued"],
+    }
+
+
+@pytest.mark.parametrize("kind", ["python", "nodejs", full("page")])
+def test_a_compacted_state_recognises_replayed_events(release, kind, tmp_path):
+    folder = shutil.copytree(release / "compact", tmp_path / "stored")
+    records = map(bytes.fromhex, json.loads((folder / "records.json").read_text()))
+
+    with (
+        stage.public_site(TODAY, gateway=kind == "page") as site,
+        restored_client(folder, kind, site) as follow,
+    ):
+        stage.append_records(site, records)
+        delivered = follow(["chat", "read"], state=kind)
+
+    assert delivered == {"chat": ["#gap", "unverified forgotten", "new"]}
