@@ -13,7 +13,7 @@ from srpnode import Encryption
 from tests.browser.internet import CLUSTER, Internet
 from tests.browser.pages import PORT, Handler
 from tests.browser.test_visits import leave, sees, visit
-from tests.compat.release import WITH_HISTORY, WITHOUT_HISTORY
+from tests.compat.release import NEWEST, WITH_HISTORY, WITHOUT_HISTORY, case, since
 from tests.interop.waiting import eventually
 from tests.lab.conftest import laboratory
 from tests.lab.networks import allow_udp
@@ -211,9 +211,13 @@ def test_a_rich_text_editor_starts_with_its_content_and_edits_along(
         assert sees(page, "line 1").count("Welcome") == 1
 
 
-def test_a_released_provider_edits_along_and_its_document_enters_history(internet, pages, title):
-    WITHOUT_HISTORY.require()
-    terminal = start_terminal(internet, WITHOUT_HISTORY.web)
+@pytest.mark.parametrize("release", [case(WITHOUT_HISTORY), NEWEST], ids=str)
+def test_a_released_provider_edits_along_and_its_document_enters_history(
+    internet, pages, title, release
+):
+    """The released provider has no URL, so it uses only gossip."""
+    release.require()
+    terminal = start_terminal(internet, release.web)
     old = Editor(terminal, title, internet.server.entries)
     old.do("type", text="stored")
     old.do("flush")
@@ -236,7 +240,7 @@ def test_a_released_provider_edits_along_and_its_document_enters_history(interne
     editor.do("type", text=" more")
     editor.do("flush")
     editor.do("close")
-    terminal = start_terminal(internet, WITHOUT_HISTORY.web)
+    terminal = start_terminal(internet, release.web)
     Editor(terminal, title, internet.server.entries).wait(text="stored new old more")
     terminal.close()
 
@@ -273,15 +277,16 @@ def edit_through_faults(internet, pages, open_editor, released):
     return saved | set(typed[0])
 
 
-def test_a_latecomer_has_all_that_was_shown_as_saved(internet, pages, title):
-    """The edits exceed the quota, the pages' clocks are wrong, and a provider of 0.3.0 joins in."""
+@pytest.mark.parametrize("release", since(WITH_HISTORY))
+def test_a_latecomer_has_all_that_was_shown_as_saved(internet, pages, title, release):
+    """The edits exceed the quota, the pages' clocks are wrong, and a released provider joins in."""
 
     def open_editor(page):
         skew_ms = 9 * HOUR_MS * (1 if page is pages[0] else -1)
         return Editor(page, title, internet.url, cluster=TIGHT, skewMs=skew_ms)
 
-    WITH_HISTORY.require()
-    terminal = start_terminal(internet, WITH_HISTORY.web)
+    release.require()
+    terminal = start_terminal(internet, release.web)
     released = Editor(terminal, title, internet.url, cluster=TIGHT).wait(synced=True)
     saved = edit_through_faults(internet, pages, open_editor, released)
     for page in pages:

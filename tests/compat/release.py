@@ -69,10 +69,16 @@ WEB, PYTHON, require = BEST_EFFORT.web, BEST_EFFORT.python, BEST_EFFORT.require
 SRPNODE = BEST_EFFORT.srpnode
 
 
-def case(*values, **options):
+def case(*values, marks=(), **options):
     """A parameter set. Only `make test-long` builds the releases between the oldest and newest."""
-    is_long = any(value in RELEASES[1:-1] for value in values)
-    return pytest.param(*values, marks=[pytest.mark.long] * is_long, **options)
+    if any(value in RELEASES[1:-1] for value in values):
+        marks = [*marks, pytest.mark.long]
+    return pytest.param(*values, marks=marks, **options)
+
+
+def since(first):
+    """A case for this release and for each later one."""
+    return [case(release, id=str(release)) for release in RELEASES[RELEASES.index(first) :]]
 
 
 class ReleasedNode(SrpNode):

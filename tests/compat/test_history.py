@@ -1,25 +1,30 @@
-"""Clients of the first release with history and today's share rooms, on either version's server."""
+"""Released clients with history and today's share rooms, on either version's server."""
 
 from contextlib import ExitStack, closing
 
 import pytest
 
-from tests.compat.release import TODAY, WITH_HISTORY
+from tests.compat.release import TODAY, WITH_HISTORY, case, since
 from tests.history.members import Room
 from tests.interop.reference import ReferenceProcess
 from tests.node import node
 from tests.service.site import Site
 
-pytestmark = [pytest.mark.xdist_group("released history"), pytest.mark.end_to_end]
+pytestmark = [pytest.mark.xdist_group("released history"), pytest.mark.full]
 APPLICATION = "[[application]]", 'name = "chat"', 'history = "7d"'
 
 
+@pytest.fixture(scope="module", params=since(WITH_HISTORY))
+def release(request):
+    request.param.require()
+    return request.param
+
+
 @pytest.fixture(scope="module")
-def drivers():
+def drivers(release):
     """Each version runs its own historian, which uses nothing newer."""
-    WITH_HISTORY.require()
     commands = {}
-    for age, version in {"old": WITH_HISTORY, "new": TODAY}.items():
+    for age, version in {"old": release, "new": TODAY}.items():
         commands[f"{age} python"] = [*version.python, version.source / "tests/history/historian.py"]
         commands[f"{age} node"] = [node(), version.web / "tests/historian.js"]
     with ExitStack() as stack:
@@ -36,11 +41,12 @@ def hear_all(member, texts):
 
 
 @pytest.mark.parametrize(
-    ("server", "gossip"),
-    [(WITH_HISTORY, "true"), (TODAY, "true"), (TODAY, "false")],
+    ("is_old", "gossip"),
+    [(True, "true"), (False, "true"), (False, "false")],
     ids=["old server", "new server", "new server without gossip"],
 )
-def test_every_member_gets_each_committed_event_once(drivers, server, gossip):
+def test_every_member_gets_each_committed_event_once(release, drivers, is_old, gossip):
+    server = release if is_old else TODAY
     site = server.runs(Site(*APPLICATION, f"gossip = {gossip}", gateway=False))
     with site, Room(site, None) as room:
         members = {name: room.join(driver) for name, driver in drivers.items()}
@@ -61,8 +67,8 @@ def test_every_member_gets_each_committed_event_once(drivers, server, gossip):
             assert driver.errors() == []
 
 
-def test_a_released_server_is_upgraded_under_running_clients_without_loss(drivers):
-    site = WITH_HISTORY.runs(Site(*APPLICATION, "gossip = false"))  # only the log delivers
+def test_a_released_server_is_upgraded_under_running_clients_without_loss(release, drivers):
+    site = release.runs(Site(*APPLICATION, "gossip = false"))  # only the log delivers
     with site, Room(site, None) as room:
         members = {name: room.join(driver) for name, driver in drivers.items()}
         written = {name: [f"{name} {n}" for n in ("before", "during", "later")] for name in members}
@@ -109,8 +115,9 @@ def test_a_released_client_keeps_reading_a_room_that_a_snapshot_trims(drivers, n
         assert hear_all(room.join(), ["later"]) == ["all", "later"]
 
 
-def test_a_snapshot_at_a_released_service_is_refused_and_stores_nothing(drivers):
-    with WITH_HISTORY.runs(Site(*APPLICATION, gateway=False)) as site, Room(site, None) as room:
+@pytest.mark.parametrize("release", [case(WITH_HISTORY)], ids=str, indirect=True)
+def test_a_snapshot_at_a_released_service_is_refused_and_stores_nothing(release, drivers):
+    with release.runs(Site(*APPLICATION, gateway=False)) as site, Room(site, None) as room:
         room.append("kept")
         for name in "new python", "new node":
             writer = room.join(drivers[name])

@@ -8,18 +8,18 @@ from itertools import permutations, product
 
 import pytest
 
-from tests.compat.release import RELEASES, TODAY, Peers, ReleasedNode
+from tests.compat.release import RELEASES, TODAY, Peers, ReleasedNode, case
 from tests.daemon.command import srpnode
 from tests.gateway.server import Gateway, Outside
 from tests.interop.sut import Settings, SrpNode
 from tests.interop.waiting import DEADLINE_S, eventually
 
-pytestmark = pytest.mark.lossless("bd12910 repairs no direct messages")
+pytestmark = [pytest.mark.full, pytest.mark.lossless("bd12910 repairs no direct messages")]
 
 
 @pytest.fixture(
     scope="module",
-    params=[pytest.param(each, marks=pytest.mark.xdist_group(str(each))) for each in RELEASES],
+    params=[case(each, marks=[pytest.mark.xdist_group(str(each))]) for each in RELEASES],
     ids=str,
 )
 def release(request):

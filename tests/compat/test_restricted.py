@@ -1,4 +1,4 @@
-"""Restricted rooms and constant signatures beside the programs of 0.3.0."""
+"""Restricted rooms and constant signatures beside released programs."""
 
 import asyncio
 import subprocess
@@ -10,14 +10,14 @@ from srpnode import DeliveryError, Encryption, HistoryError, network
 from srpnode.core import codec, logwire
 from srpnode.peer.crypto import verify
 from tests.compat.release import WITH_HISTORY
-from tests.compat.test_history import APPLICATION, drivers, hear_all
+from tests.compat.test_history import APPLICATION, drivers, hear_all, release
 from tests.history.client import Client
 from tests.history.members import Room
 from tests.peer.conftest import asynchronous
 from tests.service.site import Site
 
-__all__ = ["drivers"]
-pytestmark = [pytest.mark.xdist_group("released history"), pytest.mark.end_to_end]
+__all__ = ["drivers", "release"]
+pytestmark = [pytest.mark.xdist_group("released history"), pytest.mark.full]
 
 CHAT, OWNER = Encryption.create_cluster_id("chat"), Encryption.create_key_pair("owner")
 OPEN_STATE = "import sys; from srpnode.peer.delivery.state import State; State(sys.argv[1])"
@@ -46,6 +46,7 @@ def test_released_readers_get_constant_signatures_once_and_with_their_author(dri
         assert [verify(b"", each["sig"], each["usr2"]) for each in packets] == [True] * 6
 
 
+@pytest.mark.long  # only 0.3.0 has history without restricted rooms
 @asynchronous
 async def test_a_released_service_refuses_an_owner_and_carries_a_room_without_presence():
     WITH_HISTORY.require()
@@ -60,6 +61,7 @@ async def test_a_released_service_refuses_an_owner_and_carries_a_room_without_pr
             assert await anext(events) == b"hello"
 
 
+@pytest.mark.long  # only 0.3.0 has history without restricted rooms
 @asynchronous
 async def test_a_released_client_refuses_a_state_only_while_it_has_restricted_events(tmp_path):
     def open_released():

@@ -5,9 +5,10 @@ from itertools import product
 
 import pytest
 
-from tests.compat.release import TODAY, WITH_HISTORY, WITHOUT_HISTORY, Peers
+from tests.compat.release import TODAY, WITHOUT_HISTORY, Peers, since
 from tests.interop.waiting import eventually
 
+pytestmark = pytest.mark.full
 LANGUAGES = ("python", "javascript")
 SIZES = [1, 900, 3000, 40_000, *[50] * 20]
 
@@ -31,7 +32,7 @@ def await_series(sender, receiver):
     return series()
 
 
-@pytest.mark.parametrize("release", [WITHOUT_HISTORY, WITH_HISTORY], ids=str)
+@pytest.mark.parametrize("release", since(WITHOUT_HISTORY))
 def test_direct_messages_are_confirmed_and_arrive_once_and_in_order(net, node, release):
     release.require()
     with ExitStack() as stack:

@@ -8,27 +8,26 @@ import pytest
 
 from tests.browser.internet import CLUSTER, Internet, settle
 from tests.cli.running import DEADLINE_S, Running
-from tests.compat.release import TODAY, WITH_HISTORY, WITHOUT_HISTORY
+from tests.compat.release import RELEASES, TODAY, case
 from tests.interop.reference import Client
 from tests.lab.networks import block_udp
 from tests.lab.reachability import talk
 
-both_ways = pytest.mark.parametrize(
-    ("host", "guest"),
-    [(WITHOUT_HISTORY, TODAY), (TODAY, WITHOUT_HISTORY)],
-    ids=["old host", "old guest"],
-)
+pytestmark = pytest.mark.full
 with_each_release = pytest.mark.parametrize(
     ("host", "guest"),
-    [pair for old in (WITHOUT_HISTORY, WITH_HISTORY) for pair in ((old, TODAY), (TODAY, old))],
+    [case(*pair) for old in RELEASES[1:] for pair in ((old, TODAY), (TODAY, old))],
     ids=lambda version: getattr(version, "commit", "today"),
 )
 
 
+@pytest.fixture(autouse=True)
+def _built(host, guest):
+    (guest if host is TODAY else host).require()
+
+
 @pytest.fixture
 def via(node):
-    WITH_HISTORY.require()
-    WITHOUT_HISTORY.require()
     return "--via=" + ",".join(entry.endpoint for entry in node.entries)
 
 
@@ -66,11 +65,10 @@ def test_an_exposed_port_carries_both_directions_and_a_half_close(host, guest, v
             assert incoming.read() == request
 
 
-@both_ways
+@with_each_release
 def test_clients_fall_back_to_the_tcp_port_of_a_gateway(
     laboratory, host, guest, monkeypatch, tmp_path
 ):
-    WITHOUT_HISTORY.require()
     script = tmp_path / "srpnode"
     script.write_text(f'#!/bin/sh\nexec {shlex.join(host.srpnode)} "$@"\n')
     script.chmod(0o755)

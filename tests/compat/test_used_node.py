@@ -6,22 +6,21 @@ from contextlib import closing
 import pytest
 
 from tests import used
-from tests.compat.release import WITHOUT_HISTORY, Peers
+from tests.compat.release import TODAY, WITHOUT_HISTORY, Peers, case
 from tests.interop.conftest import Clients
 from tests.interop.sut import Settings, SrpNode
 
 CLUSTER = "busy"
-pytestmark = pytest.mark.xdist_group("used node")
+pytestmark = [pytest.mark.full, pytest.mark.xdist_group("used node")]
 
 
 @pytest.fixture(scope="module")
 def stored(shared_net):
     """A node whose cache is full of our cluster's other rooms, and our events after those."""
-    WITHOUT_HISTORY.require()
     events = [os.urandom(200) for _ in range(20)]
     settings = Settings(cached=used.foreign_packets([CLUSTER], used.FULL_PACKETS))
     with closing(SrpNode(shared_net.node(0), shared_net.pinger, settings)) as node:
-        with closing(Peers(shared_net, "python", WITHOUT_HISTORY)) as peers:
+        with closing(Peers(shared_net, "python", TODAY)) as peers:
             writer = peers(node, cluster=CLUSTER)
             writer.ready()
             writer.join("room")
@@ -31,11 +30,17 @@ def stored(shared_net):
         yield node, events
 
 
-@pytest.mark.parametrize("kind", ["python", "javascript", "reference"])
-def test_an_older_client_gets_its_room_from_a_full_cache(stored, net, kind):
+@pytest.mark.parametrize(
+    ("kind", "release"),
+    [case("python", WITHOUT_HISTORY), case("javascript", WITHOUT_HISTORY), ("reference", None)],
+    ids=str,
+)
+def test_an_older_client_gets_its_room_from_a_full_cache(stored, net, kind, release):
     """Without priority for the room, sync_per_minute stretches this to over half an hour."""
     node, events = stored
-    peers = Clients(net) if kind == "reference" else Peers(net, kind, WITHOUT_HISTORY)
+    if release:
+        release.require()
+    peers = Peers(net, kind, release) if release else Clients(net)
     with closing(peers.process):
         reader = peers(node, cluster=CLUSTER)
         reader.ready()

@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 
-from tests.compat.release import TODAY, WITH_HISTORY
+from tests.compat.release import TODAY, WITH_HISTORY, since
 from tests.history.members import Room, start_driver
 from tests.interop.waiting import DEADLINE_S, eventually
 from tests.lab.conftest import laboratory
@@ -85,15 +85,17 @@ def test_the_event_of_a_loop_that_crashes_comes_again(room, state):
     assert run("rest", room, state) == ["first"]
 
 
-def test_the_state_of_the_previous_release_repeats_and_loses_nothing(room, state):
-    WITH_HISTORY.require()
+@pytest.mark.full
+@pytest.mark.parametrize("release", since(WITH_HISTORY))
+def test_the_state_of_a_release_repeats_and_loses_nothing(room, state, release):
+    release.require()
     room.append("old")
-    assert run("rest", room, state, WITH_HISTORY) == ["old"]
+    assert run("rest", room, state, release) == ["old"]
     room.append("new")
 
     assert run("rest", room, state) == ["new"]
     room.append("rollback")
-    assert run("rest", room, state, WITH_HISTORY) == ["rollback"]
+    assert run("rest", room, state, release) == ["rollback"]
 
 
 @pytest.mark.parametrize("heading", ["When an event is read", "Strict order"])

@@ -132,6 +132,7 @@ def test_python_and_javascript_read_each_others_letters_and_feeds(
     assert answers == [(b"re: a letter", other, True), (b"re: news", other, True)]
 
 
+@pytest.mark.long  # it needs 0.3.0
 def test_a_released_provider_cannot_be_asked_for_a_protected_document():
     WITH_HISTORY.require()
     program = "import { ProtectedProvider } from 'srpnode/yjs'"
@@ -151,6 +152,7 @@ def test_the_payload_is_signed_only_where_gossip_needs_it(driver, public, applic
     assert seen == {"isConstant": [is_constant, True], "isProved": True, "isInOrder": True}
 
 
+@pytest.mark.long  # it needs 0.3.0
 def test_a_restored_outbox_keeps_its_restrictions_and_no_release_drops_them(
     driver, public, tmp_path
 ):
@@ -190,6 +192,7 @@ def test_a_server_without_history_is_an_error(driver, public):
     assert play(driver, "unserved", application="other", **public) == ["no_history"] * 6
 
 
+@pytest.mark.long  # it needs 0.3.0
 def test_a_service_that_knows_no_owners_is_an_error(driver):
     WITH_HISTORY.require()
     with WITH_HISTORY.runs(Site(APPLICATIONS, gateway=False)) as site:
