@@ -5,14 +5,15 @@ import { readFileSync, readdirSync } from 'node:fs'
 // JavaScript does not mark the members that are meant for applications, so they are listed here.
 const PUBLIC = {
   Network: `on off once ready info subcluster subclusters counters close peerId clusterId isReady
-    flush signingKeys publicKey online transport events`,
+    flush signingKeys publicKey online transport events inbox forget`,
   Subcluster: `on off once emit stream leave peers id flush history startServer events older
-    hasHistory synced`,
+    hasHistory synced snapshot allowsSnapshots erase owner isOwner ordered find`,
   Peer: 'on off once emit direct peerId place flush openConnection publicKey reliable path events',
   Message: `json event eventId packetId publicKey verified signed sentMs keptMs peerId hops
     author parent clock cursor`,
   SrpProvider: `on off once connect disconnect destroy flush awareness doc roomName room connected
     synced saved`,
+  Encryption: 'createId createClusterId createSharedKey createKeyPair seal open',
   Catalog: 'on off once publish fetch known keepPublished'
 }
 const REST_PARAMETERS = 8
@@ -65,7 +66,7 @@ globalThis.parent = { postMessage() {} } // hosted.js greets the page around its
 for (const file of ['index', 'node', 'hosted']) {
   const library = await import(`${web}/src/${file}.js`)
   describe(file, library)
-  describe(`${file}.Encryption`, library.Encryption)
+  describe(`${file}.Encryption`, library.Encryption, PUBLIC.Encryption.split(/\s+/))
 }
 const { exports } = JSON.parse(readFileSync(`${web}/package.json`))
 facts.push(...Object.keys(exports).map(path => `export ${path}`))

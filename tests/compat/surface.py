@@ -1,12 +1,12 @@
 """Lists the public surface of the importable srpnode by running it: one fact on each line.
 
-To record a release, run as root with a complete build, since `make released` omits the simulator:
+To record a release, use a complete build, since `make released` omits the simulator:
 
-    PYTHONPATH=RELEASE unshare --net sh -c \\
-        'ip link set lo up; python -P tests/compat/surface.py tests/compat/released/COMMIT [WEB]'
+    PYTHONPATH=RELEASE python -P tests/compat/surface.py tests/compat/released/COMMIT [WEB]
 
 This writes COMMIT.txt, and COMMIT.toml with every configuration key. WEB is the release's web/
 folder. The script must work with every release, so it imports nothing from the other tests.
+It listens on 127.0.0.1, at the seven ports in SRPNODE_PORTS or else from 13531.
 """
 
 import argparse
@@ -36,12 +36,16 @@ import srpnode
 
 TIMEOUT_S = 120
 COMMAND = [sys.executable, "-P", "-m", "srpnode"]
-PEERS = ["127.0.0.1:3511", "127.0.0.1:3512"]
+PORTS = [*map(int, os.environ.get("SRPNODE_PORTS", "").split())] or range(13531, 13538)
+NODE_PORTS, PROBE_PORTS = PORTS[:2], PORTS[2:4]
+GATEWAY_PORT, HTTP_PORT, METRICS_PORT = PORTS[4:]
+PEERS = [f"127.0.0.1:{port}" for port in NODE_PORTS]
 VIA = [f"--via={peer}" for peer in PEERS]
 MEMBER = ["--cluster=a", "--subcluster=b", f"--timeout={TIMEOUT_S}", *VIA]
 SMALL_RUN = ["duration_s=40", "peers.count=8", "peers.initial=8", "publish.start_s=20"]
 # The keys of these objects are data.
-MAPS = re.compile(r"\.(views|natTypes|clusters)$|runs\[\]\.counters\.\w+$|blocks\.json \.data$")
+MAPS = re.compile(r"\.(views|natTypes|clusters|readings)$|runs\[\]\.counters\.\w+$|blocks\.json \.data$")
+NOT_SETTINGS = re.compile(r'\n(secret_file = ""|has_given_up_history = false)')
 TYPES = ("Options", "Answer", "Reflector", "Events")
 CONSTRUCTED = ("Answer", "Info", "KeyPair", "Reflector")  # programs get the others from functions
 PEER_MODULES = ("crypto", "errors", "events", "find", "subcluster")
@@ -123,6 +127,8 @@ def members(name, value):
 
 def python_names(is_recording):
     yield from (f"python srpnode.{name}" for name in srpnode.__all__ if hasattr(srpnode, name))
+    for name in srpnode.__all__:
+        yield from members(name, getattr(srpnode, name, None))
     for path in (f"srpnode.{name}" for name in MODULES):
         try:
             module = importlib.import_module(path)
@@ -187,6 +193,7 @@ def commands():
         "history",
         "history export backup",
         "history import backup",
+        "history purge --application=chat",
     ] * HAS_SERVICE
     for words in (
         *([*words.split(), "-c", "srpnode.toml"] for words in local),
@@ -206,10 +213,10 @@ def http():
     pages, client = {}, urllib.request.build_opener(urllib.request.ProxyHandler({}))
     for route in ("/", "/healthz", "/readyz", "/metrics"):
         with contextlib.suppress(urllib.error.HTTPError):
-            pages[route] = client.open(f"http://127.0.0.1:9511{route}", timeout=TIMEOUT_S).read()
+            pages[route] = client.open(f"http://127.0.0.1:{METRICS_PORT}{route}", timeout=TIMEOUT_S).read()
             yield f"route {route}"
     for route in SERVICE_ROUTES * HAS_SERVICE:
-        body = client.open(f"http://127.0.0.1:3516/srp/{route}", timeout=TIMEOUT_S).read()
+        body = client.open(f"http://127.0.0.1:{HTTP_PORT}/srp/{route}", timeout=TIMEOUT_S).read()
         yield f"route /srp/{route}"
         if route == "peers":
             yield from json_keys("json /srp/peers ", json.loads(body))
@@ -251,7 +258,7 @@ def full_configuration():
     )
     Path("all.toml").write_text(toml.dumps({"peer": [peer], **tables}))
     config = import_first("srpnode.config.load", "srpnode.config").load("all.toml").config
-    return toml.dumps(dataclasses.asdict(config)).replace('\nsecret_file = ""', "")
+    return NOT_SETTINGS.sub("", toml.dumps(dataclasses.asdict(config)))
 
 
 @contextlib.contextmanager
@@ -271,9 +278,16 @@ def running(command):
 def collect(web, is_recording):
     here = Path.cwd()
     config = {"state_dir": f"{here}/state", "control": {"socket": f"{here}/control.sock"}}
+    config["metrics"] = {"listen": f"127.0.0.1:{METRICS_PORT}"}
+    config["listen"] = [
+        {"address": "127.0.0.1", "port": port, "probe_port": probe_port}
+        for port, probe_port in zip(NODE_PORTS, PROBE_PORTS, strict=True)
+    ]
     if web:
-        config["web"] = {"state_dir": f"{here}/web", "status_file": f"{here}/web.json"}
+        paths = {"state_dir": f"{here}/web", "status_file": f"{here}/web.json"}
+        config["web"] = {"port": GATEWAY_PORT, **paths}
     if HAS_SERVICE:
+        config["http"] = {"listen": f"127.0.0.1:{HTTP_PORT}"}
         config |= {"application": [{"name": "chat", "history": "7d"}], "issuer": [{"name": "shop"}]}
     Path("srpnode.toml").write_text(toml.dumps(config))
     facts = {*flags(), *python_names(is_recording), *journal_ids()}

@@ -65,6 +65,7 @@ def test_a_folder_keeps_the_known_peers(stored, language):
             assert codec.read_message(sender.recv(2048))["requesterPeerId"] == peer_id
 
 
+@pytest.mark.full
 def test_indexeddb_keeps_identity_outbox_and_delivered_ids(laboratory, stored):
     recorded = json.loads((stored / "indexeddb.json").read_text())
     with Internet(link=None) as internet:

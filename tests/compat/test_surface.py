@@ -1,6 +1,5 @@
 """Everything that a release offered is still there. The snapshots in released/ never change."""
 
-import os
 import subprocess
 import sys
 from pathlib import Path
@@ -8,17 +7,17 @@ from pathlib import Path
 import pytest
 
 from tests.daemon.command import clean_environment, srpnode
+from tests.daemon.node import free_ports
 from tests.node import node, web_dir
 
 HERE = Path(__file__).parent
 RELEASES = sorted(path.stem for path in HERE.glob("released/*.txt"))
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="a network namespace needs root")
 def test_nothing_that_was_released_has_disappeared():
-    isolated = ["unshare", "--net", "sh", "-ec", 'ip link set lo up; exec "$@"', "sh"]
-    command = [*isolated, sys.executable, "-P", HERE / "surface.py", "-", web_dir()]
-    environment = {**clean_environment(), "SRPNODE_NODE": node()}
+    command = [sys.executable, "-P", HERE / "surface.py", "-", web_dir()]
+    ports = " ".join(map(str, free_ports(7)))
+    environment = {**clean_environment(), "SRPNODE_NODE": node(), "SRPNODE_PORTS": ports}
     today = set(subprocess.check_output(command, env=environment, text=True).splitlines())
     missing = [
         f"{release}: {fact}"
