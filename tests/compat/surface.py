@@ -44,7 +44,9 @@ VIA = [f"--via={peer}" for peer in PEERS]
 MEMBER = ["--cluster=a", "--subcluster=b", f"--timeout={TIMEOUT_S}", *VIA]
 SMALL_RUN = ["duration_s=40", "peers.count=8", "peers.initial=8", "publish.start_s=20"]
 # The keys of these objects are data.
-MAPS = re.compile(r"\.(views|natTypes|clusters|readings)$|runs\[\]\.counters\.\w+$|blocks\.json \.data$")
+MAPS = re.compile(
+    r"\.(views|natTypes|clusters|readings)$|runs\[\]\.counters\.\w+$|blocks\.json \.data$"
+)
 NOT_SETTINGS = re.compile(r'\n(secret_file = ""|has_given_up_history = false)')
 TYPES = ("Options", "Answer", "Reflector", "Events")
 CONSTRUCTED = ("Answer", "Info", "KeyPair", "Reflector")  # programs get the others from functions
@@ -213,7 +215,9 @@ def http():
     pages, client = {}, urllib.request.build_opener(urllib.request.ProxyHandler({}))
     for route in ("/", "/healthz", "/readyz", "/metrics"):
         with contextlib.suppress(urllib.error.HTTPError):
-            pages[route] = client.open(f"http://127.0.0.1:{METRICS_PORT}{route}", timeout=TIMEOUT_S).read()
+            pages[route] = client.open(
+                f"http://127.0.0.1:{METRICS_PORT}{route}", timeout=TIMEOUT_S
+            ).read()
             yield f"route {route}"
     for route in SERVICE_ROUTES * HAS_SERVICE:
         body = client.open(f"http://127.0.0.1:{HTTP_PORT}/srp/{route}", timeout=TIMEOUT_S).read()

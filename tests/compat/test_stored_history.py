@@ -23,12 +23,12 @@ def stored(request, tmp_path):
 
 
 @contextmanager
-def restored_server(stored, source):
+def restored_server(stored, source, gateway=False):
     with ExitStack() as stack:
         nats = None
         if source == "nats":
             nats = stack.enter_context(stage.restored_nats(stored / "nats.tar.gz"))
-        site = stage.private_site(TODAY, nats)
+        site = stage.private_site(TODAY, nats, gateway)
         shutil.copy(stored / "node.secret", site.node.directory / "state")
         if source == "sqlite":
             stage.restore_database(site, stored / "history.sqlite")
@@ -53,7 +53,7 @@ def test_readers_continue_and_newcomers_get_events_and_documents(stored, source,
     queued, nodejs = f"queued by {kind}", stage.Application("nodejs", TODAY, stored)
 
     with (
-        restored_server(stored, source),
+        restored_server(stored, source, gateway=kind == "page"),
         stage.open_client(kind, TODAY, stored, recorded["databases"]) as client,
     ):
         first, second = (

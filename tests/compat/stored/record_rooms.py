@@ -13,9 +13,14 @@ from tests.history.cluster import Cluster
 
 KINDS = ["python", "nodejs", "page"]
 READ_ALL = [[name, "read"] for name in ("feed", "photo", "inbox", "board", "tally")]
-# More events than this memory holds, so each client forgets the oldest IDs and keeps a floor.
-CHAT_EVENTS = 1800
-MEMORY_BYTES = 24_000
+# This memory holds the chat's authors, but not all its IDs, so each client keeps floors instead.
+CHAT_EVENTS = 1400
+CHAT_AUTHORS = 1000
+MEMORY = {
+    "python": {"memory_bytes": 1_000_000},
+    "nodejs": {"memoryBytes": 340_000},
+    "page": {"memoryBytes": 340_000},
+}
 
 
 def commit(room, text, size=0):
@@ -93,10 +98,11 @@ def record_rooms(release, target):
 def record_compact(release, target):
     """Each client has read a long chat. Its first and last record are kept, and one more."""
     cluster_id = Encryption.create_cluster_id("rooms")
-    packer = Packer(cluster_id, Encryption.create_shared_key("chat"), Encryption.create_key_pair())
+    shared_key = Encryption.create_shared_key("chat")
 
     def pack(text, clock):
-        packets = packer.pack("news", text, position=(clock, b""))
+        author = Encryption.create_key_pair(f"author {clock if clock <= CHAT_AUTHORS else 1}")
+        packets = Packer(cluster_id, shared_key, author).pack("news", text, position=(clock, b""))
         return logwire.join_record(codec.encode(**packet) for packet in packets)
 
     texts = ["forgotten", *["filler"] * (CHAT_EVENTS - 2), "remembered", "new"]
@@ -105,8 +111,8 @@ def record_compact(release, target):
     with site, open_clients(release, target) as clients:
         stage.append_records(site, records[:-1])
         for kind, client in clients.items():
-            memory = {"memory_bytes" if kind == "python" else "memoryBytes": MEMORY_BYTES}
-            result = follow(client, {"peers": site.url, "state": kind} | memory, ["chat", "read"])
+            options = {"peers": site.url, "state": kind} | MEMORY[kind]
+            result = follow(client, options, ["chat", "read"])
             assert result["delivered"]["chat"] == texts[:-1]
     kept = [record.hex() for record in (records[0], *records[-2:])]
     (target / "records.json").write_text(json.dumps(kept, indent=1) + "\n")

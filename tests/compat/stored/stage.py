@@ -66,9 +66,10 @@ def fixed_node(command, **start):
         yield node
 
 
-def private_site(version, nats=None):
+def private_site(version, nats=None, gateway=True):
     """A private server with history at URL. It starts in a `with` statement."""
-    return _make_site(version, nats, PRIVATE, http={"listen": URL.removeprefix("http://")})
+    http = {"listen": URL.removeprefix("http://")}
+    return _make_site(version, nats, PRIVATE, gateway=gateway, http=http)
 
 
 def public_site(version, nats=None, gateway=False):
