@@ -31,11 +31,11 @@ class Machine:
     """
 
     def __init__(self, release: str) -> None:
-        self.namespace = f"srpnode-{release}-{os.getpid()}"
-        self.directory = Path(tempfile.mkdtemp(prefix="srpnode-machine-"))
+        self.directory = Path(tempfile.mkdtemp(prefix=f"srpnode-{release}-"))
+        self.namespace = self.directory.name.replace("_", "x")  # it is also the host name
         self._groups = [Path(mount, self.namespace) for mount in control_groups()]
         self._process: subprocess.Popen[bytes] | None = None
-        self._leader = 0
+        self.leader = 0
         try:
             # In memory: dpkg waits for the disk after each file, and so would its removal.
             self._run("mount", "-t", "tmpfs", "tmpfs", str(self.directory))
@@ -89,7 +89,7 @@ class Machine:
                 .split()
             )
             if children:
-                self._leader = int(children[0])
+                self.leader = int(children[0])
                 state = self.run("systemctl", "is-system-running", check=False).stdout.strip()
                 if state in ("running", "degraded"):
                     return
@@ -102,7 +102,7 @@ class Machine:
             [
                 "nsenter",
                 "--target",
-                str(self._leader),
+                str(self.leader),
                 "--all",
                 "env",
                 "-i",
