@@ -12,6 +12,7 @@ export class Service {
   requests = []
   sockets = new Set()
   gossip = false
+  delayMs = 10 // of each response
   override = () => undefined
 
   constructor(lab, ...hosts) {
@@ -36,7 +37,9 @@ export class Service {
     const reply = (id, { body = new Uint8Array(), ...header }) => {
       const data = wire.writeMessage({ id, header, body }).buffer
       if (header.error) failed.add(id)
-      this.lab.after(10, () => socket.dispatchEvent(new MessageEvent('message', { data })))
+      this.lab.after(this.delayMs, () =>
+        socket.dispatchEvent(new MessageEvent('message', { data }))
+      )
     }
     const answer = ({ id, header, body }) => {
       const given = failed.has(header.follows) ? { error: 'busy' } : this.override(header, url)

@@ -19,11 +19,11 @@ class Advisor:
         self._warned_s: WeakKeyDictionary[Room, dict[str, float]] = WeakKeyDictionary()
         self._told_of: WeakKeyDictionary[Room, set[str]] = WeakKeyDictionary()  # peer IDs
 
-    def check_members(self, room: Room, is_throttled: bool) -> None:
-        """We have published in this room. is_throttled: copies wait for the publish rate."""
+    def check_members(self, room: Room, is_behind: bool) -> None:
+        """We have published in this room. is_behind: gossip has a backlog."""
         if self._history.refuses_gossip:
             self._warn_of_dependents(room)
-        elif is_throttled and room.census.doubtful:
+        elif is_behind and room.census.doubtful:
             text = (
                 "a member of version 0.3.0 may depend on gossip, which lags behind history. "
                 "flush() does not wait for it: await close() before exiting, or upgrade it"

@@ -73,9 +73,9 @@ class Gossip:
         self._burst = 0
 
     @property
-    def is_throttled(self) -> bool:
-        """Whether packets are waiting for the pace."""
-        return self.was_throttled and any(self._queues)
+    def is_behind(self) -> bool:
+        """Whether events wait for the pace, or more of them than one burst takes."""
+        return sum(map(len, self._queues)) > (0 if self.was_throttled else BURST)
 
     @property
     def due_s(self) -> float:

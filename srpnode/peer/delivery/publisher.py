@@ -315,7 +315,7 @@ class Publisher:
     def _follow_censuses(self) -> None:
         for room in tuple(self._surveyed):
             if self._history.connection:
-                self._advisor.check_members(room, self._gossip.is_throttled)
+                self._advisor.check_members(room, self._gossip.is_behind)
             if not self.policy.awaits_census(room):
                 self._surveyed.remove(room)
 
@@ -377,7 +377,7 @@ class Publisher:
         self._finish(entry)
         if entry.room and not entry.is_log_only:
             self._survey(entry.room)
-            self._advisor.check_members(entry.room, self._gossip.is_throttled)
+            self._advisor.check_members(entry.room, self._gossip.is_behind)
         if not self._history.wants_gossip:
             self._gossip.remove(entry)
         elif entry in self._gossip.entries:

@@ -20,11 +20,11 @@ export class Advisor {
 
   /**
    * @param {Audience} room  in which we have published
-   * @param {boolean} isThrottled  copies wait for the publish rate
+   * @param {boolean} isBehind  gossip has a backlog
    */
-  checkMembers(room, isThrottled) {
+  checkMembers(room, isBehind) {
     if (this.history.wantedGossip === false) this.warnOfDependents(room)
-    else if (isThrottled && room.census.doubtful.size) {
+    else if (isBehind && room.census.doubtful.size) {
       const text =
         'a member of version 0.3.0 may depend on gossip, which lags behind history. ' +
         'flush() does not wait for it: await close() before exiting, or upgrade it'

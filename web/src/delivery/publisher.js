@@ -347,7 +347,7 @@ export class Publisher {
 
   followCensuses() {
     for (const room of this.surveyed) {
-      if (this.log.connection) this.advisor.checkMembers(room, this.gossip.isThrottled)
+      if (this.log.connection) this.advisor.checkMembers(room, this.gossip.isBehind)
       if (!this.policy.awaitsCensus(room)) this.surveyed.delete(room)
     }
   }
@@ -416,7 +416,7 @@ export class Publisher {
     entry.committed?.(cursor)
     if (entry.room && !entry.packer.isLogOnly) {
       this.survey(entry.room)
-      this.advisor.checkMembers(entry.room, this.gossip.isThrottled)
+      this.advisor.checkMembers(entry.room, this.gossip.isBehind)
     }
     if (!this.log.wantsGossip) this.endGossip(entry)
     else if (this.gossip.entries.has(entry)) this.keepCopy(entry)

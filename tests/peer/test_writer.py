@@ -1,0 +1,242 @@
+"""What a writer may rely on, in virtual time. web/tests/writer.test.js has the same cases."""
+
+import asyncio
+import os
+
+import pytest
+
+from srpnode import StalledError
+from srpnode.core import codec
+from srpnode.peer.delivery import outbox
+from srpnode.peer.delivery.census import Census
+from srpnode.peer.delivery.handshake import Hello
+from srpnode.peer.delivery.room import Place
+from srpnode.peer.delivery.roster import Claim, Joined
+from tests.peer import simulated as simulation
+from tests.peer.simulated import simulated
+from tests.peer.test_delivery import collect
+from tests.peer.test_delivery_policy import cases_of
+from tests.peer.test_history import numbers, write
+from tests.peer.test_log_decides import logged
+from tests.peer.test_restricted import READING, confirms, gossiped, stored
+
+__all__ = ["gossiped", "stored"]
+
+MEMBER = bytes(32)
+CURRENT, WITHOUT_URL, OF_0_3_0 = 12, 140, 4  # capabilities
+SLOW = {"publish_per_minute": 120}  # a burst of 48, and then 1.2 a second
+
+
+def meet(room, capabilities, public_key=MEMBER):
+    """The simulation has no sessions, so this stands in for a handshake."""
+    hello = Hello(**dict.fromkeys(Hello._fields, b""))
+    hello = hello._replace(public_key=public_key, capabilities=capabilities)
+    room._courier.presence.add(Joined(MEMBER, Place(0, False, "192.0.2.7", 9), hello, None))
+
+
+def meet_later(room, capabilities, delay_s=1.5):
+    room.net._rooms.set_online(True)
+    room._courier.claim(MEMBER, Claim.SESSIONS)
+    asyncio.get_running_loop().call_later(delay_s, meet, room, capabilities)
+
+
+def codes(warnings):
+    return [each.code for each in warnings]
+
+
+def count_packets(datagrams):
+    return len({codec.decode(each)["packet_id"] for each in datagrams})
+
+
+@cases_of("census")
+def test_the_census_follows_the_shared_policy(case):
+    census, now_s = Census(), 0.0
+    actions = {
+        "start": lambda is_online: census.start(now_s, is_online),
+        "offline": census.note_offline,
+        "response": lambda: census.note_response(now_s),
+        "named": lambda: census.note_named("a", now_s),
+        "listed": lambda capabilities: census.note_listed("a", capabilities, None),
+        "gone": lambda: census.note_gone("a"),
+        "freeze": lambda: census.freeze(now_s),
+    }
+
+    for step in case["steps"]:
+        if isinstance(step, int):
+            now_s += step / 1000
+        else:
+            actions[step[0]](*step[1:])
+
+    assert census.need(now_s).name == case["need"]
+
+
+@simulated
+async def test_flush_waits_for_a_member_that_is_met_after_the_commits(world, gossiped, monkeypatch):
+    monkeypatch.setattr(outbox, "EVENTS_MAX", 10)
+    room = await world.join(options=SLOW)
+    meet_later(room, WITHOUT_URL)
+
+    await write(room, numbers(90))
+
+    assert count_packets(gossiped) == 90
+
+
+@simulated
+async def test_close_reports_what_a_member_that_is_met_late_misses(world, gossiped):
+    room = await world.join(options=SLOW)
+    failures = collect(room, "#undelivered")
+    meet_later(room, WITHOUT_URL)
+    for value in numbers(90):
+        await room.emit("news", value)
+
+    await room.net.close(10)
+
+    assert {each.peer_id for each in failures} == {MEMBER.hex()}
+    assert count_packets(gossiped) + len(failures) >= 90
+
+
+@simulated
+async def test_a_census_delays_flush_but_never_fails_it(world, gossiped):
+    room = await world.join(options=SLOW)
+    meet_later(room, CURRENT, 4)
+    for value in numbers(90):
+        await room.emit("news", value)
+
+    await room.flush(2)
+    await room.flush(None)
+
+    assert count_packets(gossiped) < 60
+
+
+@simulated
+async def test_a_writer_is_warned_of_a_member_of_0_3_0_and_not_slowed(world, gossiped):
+    room = await world.join(options=SLOW)
+    warnings = collect(room, "#warning")
+    meet_later(room, OF_0_3_0)
+
+    await write(room, numbers(70))
+    assert (count_packets(gossiped) < 60, codes(warnings)) == (True, ["gossip_behind"])
+    await room.net.close()
+
+    assert count_packets(gossiped) == 70
+
+
+@simulated
+async def test_without_gossip_a_writer_that_closes_at_once_is_warned(world):
+    await world.configure(gossip=False)
+    room = await world.join()
+    warnings = collect(room, "#warning")
+    meet_later(room, WITHOUT_URL)
+
+    await write(room, numbers(3))
+    await room.net.close()
+
+    assert codes(warnings) == ["member_without_log"]
+
+
+@pytest.mark.parametrize("is_listed", [False, True])
+@simulated
+async def test_a_writer_that_is_cut_off_from_the_log_raises_no_alarm(world, is_listed, monkeypatch):
+    world.loss = 0
+    room, writer = await world.join(), await world.join()
+    news, warnings = collect(room, "news"), collect(room, "#warning")
+    await writer.once("#synced")
+    if is_listed:
+        meet(room, CURRENT, writer.net.public_key)
+    else:
+        await write(writer, [b"known from the log"])
+    with monkeypatch.context() as patch:
+        patch.setattr(writer.net._publisher.appender, "_send", lambda: None)
+        await writer.emit("news", b"by gossip")
+        await asyncio.sleep(600)
+        assert (news[-1], warnings) == (b"by gossip", [])
+
+        await asyncio.sleep(3100)
+
+    assert codes(warnings) == ["bypassed"]
+
+
+@pytest.mark.parametrize(("size", "is_passed"), [(50_000, False), (65_536, False), (70_000, True)])
+@simulated
+async def test_only_an_event_above_64_kb_is_passed(world, size, is_passed):
+    await world.configure(gossip=False)
+    room, sent = await world.join(), [os.urandom(size), b"small"]
+    await room.once("#synced")
+
+    await asyncio.gather(*(room.emit("news", value) for value in sent))
+    await room.flush()
+
+    assert (await logged(world) != sent) == is_passed
+
+
+@simulated
+async def test_a_full_outbox_keeps_the_order_too(world, monkeypatch):
+    monkeypatch.setattr(outbox, "PACKETS_MAX", 10)
+    await world.configure(gossip=False)
+    room, sent = await world.join(), [os.urandom(20_000), os.urandom(20_000), b"small"]
+    await room.once("#synced")
+
+    await asyncio.gather(*(room.emit("news", value) for value in sent))
+    await room.flush()
+
+    assert await logged(world) == sent
+
+
+@simulated
+async def test_events_wait_at_the_daily_limit_and_the_writer_is_told(world):
+    await world.configure(gossip=False, history_source_bytes=3000)
+    room = await world.join()
+    warnings, failures = collect(room, "#warning"), collect(room, "#undelivered")
+    for value in numbers(20):
+        await room.emit("news", value)
+
+    with pytest.raises(StalledError, match="history_source_bytes"):
+        await room.flush(50)
+    await world.configure(gossip=False)
+    await room.flush(10)
+
+    assert (codes(warnings), failures) == (["daily_limit"], [])
+    assert await logged(world) == numbers(20)
+
+
+@pytest.mark.parametrize("size", [0, 3000])
+@pytest.mark.parametrize("gossip", [False, True])
+@simulated
+async def test_a_slow_link_signs_no_payload_unless_gossip_is_wanted(
+    world, gossip, size, stored, gossiped, monkeypatch
+):
+    monkeypatch.setattr(simulation, "DELAY_S", 1.5)
+    await world.configure(gossip=gossip)
+    room, value = await world.join("sensor"), READING.ljust(size)
+    meet(room, CURRENT)
+
+    await room.emit("news", value)
+    assert room.has_history is None
+    await asyncio.sleep(7)  # the terms are known, and the commit is overdue
+    await write(room, [value])
+
+    assert [confirms(each, value) for each in stored] == [gossip, gossip]
+    assert bool(gossiped) == gossip
+    assert {each.packet_id for each in room.history()} == {each["packet_id"] for each in stored}
+    await room.net.close()
+    assert not (await world.join("sensor")).history()
+
+
+@simulated
+async def test_an_offline_writer_queues_at_once_and_hides_its_payload_later(
+    world, stored, gossiped
+):
+    await world.configure(gossip=False)
+    world.is_down, value = True, READING.ljust(3000)
+    room = await world.join("sensor")
+    async with asyncio.timeout(1):
+        await room.emit("news", value)
+    await asyncio.sleep(10)
+    await room.net.crash()
+    world.is_down = False
+
+    room = await world.join("sensor")
+    await room.flush()
+
+    assert ([confirms(each, value) for each in stored], gossiped) == ([False], [])
+    assert [(each, each.author) for each in await logged(world)] == [(value, room.net.public_key)]
