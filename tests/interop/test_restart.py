@@ -11,6 +11,8 @@ from tests.interop.reference import Client
 from tests.interop.sut import free_port
 from tests.interop.waiting import eventually
 
+pytestmark = pytest.mark.full
+
 SUBCLUSTER = "subcluster"
 EVENT = "hello"
 KEEP_ALIVE_S = 2.5
@@ -18,19 +20,28 @@ CLIENT_KEEP_ALIVE_MS = 4000
 
 
 def stream_arrives(sender: Client, receiver: Client, label: str) -> None:
-    """Streams until one arrives: what is sent to a node that does not know the receiver yet is lost."""
+    """Streams until one arrives: a node that does not know the receiver yet drops the packet.
+
+    A reference peer forgets a partner that was silent for one keep-alive, which a restart or a
+    late timer can cause. It then refuses to send until the node has introduced the two again.
+    """
     count = 0
 
     def attempt() -> bool:
         nonlocal count
         count += 1
-        sender.stream(SUBCLUSTER, EVENT, f"{label} {sender} {count}".encode(), to=receiver)
+        try:
+            sender.stream(SUBCLUSTER, EVENT, f"{label} {sender} {count}".encode(), to=receiver)
+        except RuntimeError as error:
+            if "does not know" not in str(error):
+                raise
         return len(receiver.events("stream")) > before
 
     before = len(receiver.events("stream"))
     eventually(attempt, f"a stream from {sender} to {receiver}, {label}", nap_s=0.5)
 
 
+@pytest.mark.main_job
 def test_a_restarted_node_is_found_again(
     start_node: StartNode, clients: Clients, raw: NewRaw
 ) -> None:
