@@ -1,11 +1,10 @@
-"""Unmodified reference peers behind every pair of NATs, through one srpnode process; the long run is `make lab`.
+"""Peers behind every pair of NATs, through one srpnode process; the long run is `make lab`.
 
-Every pair is tried in its hardest order, with either side first: the second comes when the first has announced itself
-for the last time before its next keep-alive.
+The gate tries each pair of NATs with one pair of clients, and `make test-long` with all four.
+The other tests have only unmodified reference peers.
 """
 
 import asyncio
-import functools
 import itertools
 from collections.abc import Mapping, Sequence
 
@@ -20,8 +19,11 @@ from .pairing import Mode, Pair, PairSetup, Start
 
 pytestmark = [pytest.mark.full, pytest.mark.usefixtures("reference_peers")]
 
-WORLDS = 8
+WORLDS = 4
 LATER = [Start(0, Mode.LATER, 1.5), Start(1, Mode.LATER, 1.5)]
+# A reference peer is hardest to meet later: after its last join before the next keep-alive.
+STARTS = [*LATER, Start(0, Mode.TOGETHER, 0.02), Start(1, Mode.SOON, 0.5)]
+CLIENTS = list(itertools.product(("reference", "srpnode"), repeat=2))
 HARD = {NatKind.SYMMETRIC}
 PUNCHED = {
     frozenset(pair) for pair in itertools.product(HARD, (NatKind.PORT_RESTRICTED, NatKind.DOUBLE))
@@ -40,36 +42,62 @@ def _try_all(plan: Mapping[PairSetup, Sequence[Start]]) -> dict[PairSetup, list[
     return dict(zip(plan, asyncio.run(try_all(list(plan.items()), WORLDS)), strict=True))
 
 
-@functools.cache
-def matrix() -> dict[PairSetup, list[Try]]:
-    """All pairs, tried once for all tests of this module, several worlds at a time."""
-    # Behind two NATs of one kind it does not matter who comes first.
-    return _try_all({PairSetup(pair): LATER[: len(set(pair))] for pair in all_pairs()})
+def _cases():
+    """Clients and starts rotate, so that each kind of NAT meets several of them."""
+    for number, kinds in enumerate(all_pairs()):
+        turn, chosen = divmod(number, len(CLIENTS))
+        for clients in CLIENTS:
+            starts = STARTS if "srpnode" in clients else LATER
+            yield pytest.param(
+                PairSetup(kinds, clients=clients),
+                starts[turn % len(starts)],
+                id="-".join((*kinds, *clients)),
+                marks=() if clients == CLIENTS[chosen] else pytest.mark.long,
+            )
 
 
-@pytest.mark.xdist_group("reference pairs")  # one run of the matrix serves all
-@pytest.mark.parametrize("pair", all_pairs(), ids="-".join)
+@pytest.fixture(scope="module")
+def matrix(request: pytest.FixtureRequest) -> dict[PairSetup, list[Try]]:
+    """The tries of all selected cases, which mostly wait and therefore run side by side."""
+    cases = [
+        item.callspec.params
+        for item in request.session.items
+        if item.module is request.module and "matrix" in item.fixturenames
+    ]
+    return _try_all({case["setup"]: [case["start"]] for case in cases})
+
+
+@pytest.mark.xdist_group("pairs")  # one run of the matrix serves all
+@pytest.mark.parametrize(("setup", "start"), list(_cases()))
 def test_pair_discovers_its_types_meets_on_both_sides_and_talks(
-    pair: tuple[NatKind, NatKind],
+    matrix: dict[PairSetup, list[Try]], setup: PairSetup, start: Start
 ) -> None:
-    for result in matrix()[PairSetup(pair)]:
-        evidence = f"{result.start.name}\n{result.evidence}"
-        assert result.nat_types == tuple(NAT_TYPE[kind] for kind in pair), evidence
-        assert result.both_joined_ms is not None, evidence
-        if set(pair) == HARD:
-            assert result.path == ("proxy", "proxy"), evidence
-        elif frozenset(pair) in PUNCHED:
-            # Found by chance, else by proxy. A reference peer that is found after it chose the
-            # proxy sends to the proxy from its new socket, an endpoint that nobody knows; a pong
-            # that comes late, behind its opening bytes, finds the socket deaf. So one direction may
-            # stay silent for a while.
-            assert result.path != (None, None), evidence
-        else:
-            assert result.path == ("direct", "direct"), evidence
-        assert result.errors == (), evidence
+    (result,) = matrix[setup]
+    evidence = f"{start.name}\n{result.evidence}"
+    assert result.nat_types == tuple(NAT_TYPE[kind] for kind in setup.kinds), evidence
+    assert result.both_joined_ms is not None, evidence
+    if set(setup.kinds) == HARD:
+        assert result.path == ("proxy", "proxy"), evidence
+    elif frozenset(setup.kinds) not in PUNCHED:
+        assert result.path == ("direct", "direct"), evidence
+    elif "reference" in setup.clients:
+        # A reference peer that is found after it chose the proxy sends to the proxy from its new
+        # socket, an endpoint that nobody knows; a pong that comes late, behind its opening bytes,
+        # finds the socket deaf. So one direction may stay silent for a while.
+        assert result.path != (None, None), evidence
+    else:  # found by chance, else relayed
+        assert None not in result.path, evidence
+    assert result.errors == (), evidence
 
 
-@pytest.mark.parametrize("kind", [NatKind.NONE, NatKind.FULL_CONE, NatKind.ADDRESS_RESTRICTED])
+@pytest.mark.parametrize(
+    "kind",
+    [
+        pytest.param(NatKind.NONE, marks=pytest.mark.long),
+        pytest.param(NatKind.FULL_CONE, marks=pytest.mark.long),
+        NatKind.ADDRESS_RESTRICTED,
+    ],
+)
 def test_a_symmetric_peer_learns_of_an_easy_one_where_datagrams_overtake_each_other(
     kind: NatKind,
 ) -> None:
