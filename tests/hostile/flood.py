@@ -33,6 +33,7 @@ from tests.hostile import machine
 from tests.hostile.pinger import Pinger, quantile
 from tests.interop import sut
 from tests.interop.reference import Client, Entry, ReferenceProcess, sha256_hex
+from tests.interop.waiting import DEADLINE_S
 
 LOAD: Final = [
     "{load}",
@@ -71,7 +72,6 @@ WORKLOADS: Final[dict[str, list[str]]] = {
 SERVED_AT: Final = {"syncs": 1_500}
 EVENTS: Final = 2  # of each peer
 PEERS_PER_PROCESS: Final = 10
-DEADLINE_S: Final = 60.0
 ALONE_S: Final = 5.0
 QUOTAS_S: Final = 25.0
 QUOTED: Final = {
@@ -81,7 +81,7 @@ QUOTED: Final = {
 }  # their types have a quota each minute
 IDLE_EVERY_S: Final = 0.002
 PINGED_S: Final = 25.0
-FLOOD_MAX_S: Final = 300.0
+FLOOD_MAX_S: Final = DEADLINE_S + 60
 PAIRS_AMONG: Final = 5
 UNLIMITED: Final = tuple(
     f"{name} = 0"
@@ -188,7 +188,7 @@ def end(attacker: subprocess.Popen[str]) -> float:
     """It must have been at work until now; how many datagrams it sent in a second."""
     early = attacker.poll() is not None
     attacker.terminate()
-    output, words = attacker.communicate(timeout=60)
+    output, words = attacker.communicate(timeout=DEADLINE_S)
     if early:
         raise AssertionError(f"the attacker ended: {output} {words}")
     told = json.loads(output)

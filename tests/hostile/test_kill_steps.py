@@ -10,7 +10,9 @@ import pytest
 
 from tests.c_files import built
 from tests.daemon.command import EXECUTABLE, clean_environment
-from tests.daemon.node import Node
+from tests.daemon.node import DEADLINE_S, Node
+
+pytestmark = [pytest.mark.full, pytest.mark.long]  # the gate has test_kill.py
 
 MOST_STEPS = 200
 
@@ -77,7 +79,7 @@ def started(process: subprocess.Popen[str]) -> str:
             process.kill()
             process.communicate()
             return ""
-    assert process.wait(60) == -9, (process.returncode, lines)
+    assert process.wait(DEADLINE_S) == -9, (process.returncode, lines)
     return lines[-1]
 
 
@@ -113,7 +115,7 @@ def test_each_step_of_a_stop(killed: Killed) -> None:
         process = killed.node.process
         assert process is not None
         process.terminate()
-        status = process.wait(60)
+        status = process.wait(DEADLINE_S)
         killed.node.process = None
         killed.check()
         if status == 0:
@@ -131,14 +133,14 @@ def test_each_step_of_a_reload(killed: Killed) -> None:
         done = subprocess.run(
             [EXECUTABLE, "reload", "-c", str(killed.node.file)],
             capture_output=True,
-            timeout=60,
+            timeout=DEADLINE_S,
             env=clean_environment(),
         )
         killed.check()
         if done.returncode == 0:
             break
         assert killed.node.process is not None
-        assert killed.node.process.wait(60) == -9
+        assert killed.node.process.wait(DEADLINE_S) == -9
         killed.serves()
     assert met < MOST_STEPS - 1
     killed.at.write_text("0")
