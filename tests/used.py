@@ -1,6 +1,7 @@
 """Makes a node look used: a full cache, many rooms and applications, and background traffic."""
 
 import contextlib
+import functools
 import itertools
 import random
 import socket
@@ -45,9 +46,10 @@ def foreign_packets(clusters, count, rooms=ROOMS, seed=0):
         yield codec.encode(codec.PUBLISH, message=message, **place, **common)
 
 
+@functools.lru_cache(maxsize=2)
 def full_cache(*clusters, rooms=ROOMS):
     """The same packets each time, so that federated nodes have little to synchronise."""
-    return foreign_packets([*clusters, *OTHER_APPLICATIONS], FULL_PACKETS, rooms)
+    return tuple(foreign_packets([*clusters, *OTHER_APPLICATIONS], FULL_PACKETS, rooms))
 
 
 def restoring(file, packets):

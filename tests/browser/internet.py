@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import functools
 import itertools
-import json
 import os
 import shutil
 import subprocess
@@ -17,6 +16,7 @@ from urllib.parse import urlencode
 
 from tests import replay, used
 from tests.browser.pages import Browser, Page, WebServer
+from tests.daemon.command import await_entries
 from tests.interop.reference import Client, Driver, ReferenceProcess
 from tests.interop.sut import executable
 from tests.interop.waiting import DEADLINE_S, eventually
@@ -91,12 +91,9 @@ class Server:
         if any(process.poll() is not None for process in self._processes):
             self.kill()
             raise RuntimeError(f"the server has exited: {(self._directory / 'log').read_text()}")
-        if not (self._directory / "web.json").exists():  # cheaper than starting `srpnode info`
+        if not (self._directory / "web.json").exists():
             return False
-        command = self.namespace.enter([executable(), "info", "--json", "-c", str(self._config)])
-        done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
-        if done.returncode == 0:
-            self.entries = [PageEntry(entry) for entry in json.loads(done.stdout)]
+        self.entries = [PageEntry(entry) for entry in await_entries(self._config)]
         return any("web" in entry for entry in self.entries)
 
     def set_web(self, line: str) -> None:
@@ -135,7 +132,7 @@ class Server:
     def run(self, *words: str) -> None:
         """Runs a command of srpnode on this server."""
         command = self.namespace.enter([executable(), *words, "-c", str(self._config)])
-        subprocess.run(command, capture_output=True, timeout=60, check=True)
+        subprocess.run(command, capture_output=True, timeout=DEADLINE_S, check=True)
 
     def move(self, address: str) -> None:
         """Restarts with the same identities at a new address of the interface `wan`."""

@@ -4,8 +4,12 @@ import os
 import subprocess
 import sys
 from pathlib import Path
+from typing import Any
 
-from tests.interop.waiting import DEADLINE_S
+from srpnode.config.load import load
+from srpnode.daemon.commands import control
+from srpnode.errors import OperatorError
+from tests.interop.waiting import DEADLINE_S, eventually
 
 EXECUTABLE = str(Path(sys.executable).with_name("srpnode"))
 SERVICE_VARIABLES = (
@@ -36,6 +40,23 @@ def srpnode(
         timeout=DEADLINE_S,
         env=clean_environment(),
     )
+
+
+def query(config: Path, command: str) -> Any:
+    """The running node's response on its control socket, without the cost of starting Python."""
+    return control.ask(load(str(config)).config, command, DEADLINE_S)
+
+
+def await_entries(config: Path) -> list[dict[str, Any]]:
+    """The bootstrap entries of a node that is starting, as soon as its control socket is open."""
+
+    def entries() -> list[dict[str, Any]]:
+        try:
+            return query(config, "info")
+        except OperatorError:
+            return []
+
+    return eventually(entries, f"the control socket of {config}")
 
 
 def refused(config: Path, *arguments: str) -> list[str]:

@@ -16,10 +16,8 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from srpnode.config import load as configuration
-from srpnode.daemon.commands import control
 from tests import parallel, replay
-from tests.daemon.command import EXECUTABLE, clean_environment, srpnode
+from tests.daemon.command import EXECUTABLE, clean_environment, query, srpnode
 from tests.interop import waiting
 
 DEADLINE_S = waiting.DEADLINE_S
@@ -154,14 +152,21 @@ class Node:
         return status
 
     def ask(self, command: str) -> Any:
-        """The JSON that `srpnode COMMAND --json` prints."""
+        """The JSON that `srpnode COMMAND --json` prints.
+
+        The command runs only where it does more than query(): `reload` waits for the other
+        processes, and `info` also works without a node.
+        """
+        is_running = self.process is not None and self.process.poll() is None
+        if is_running and command != "reload":
+            return self.query(command)
         done = srpnode(command, "--json", "-c", str(self.file))
         assert done.returncode == 0, (command, done.stderr, self.lines)
         return json.loads(done.stdout)
 
     def query(self, command: str) -> Any:
-        """Like ask(), but straight from the control socket. Polling by ask() occupies a core."""
-        return control.ask(configuration.load(str(self.file)).config, command)
+        """The response on the control socket."""
+        return query(self.file, command)
 
     def http(self, path: str, method: str = "GET") -> tuple[int, str]:
         """Status and body of a page of the node."""

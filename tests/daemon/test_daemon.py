@@ -118,6 +118,20 @@ def test_status_and_peers_show_what_the_node_counted(node: Node) -> None:
     assert "distance" in srpnode("peers", "-c", str(node.file), check=True).stdout
 
 
+def test_the_commands_print_the_responses_of_the_control_socket_as_json(node: Node) -> None:
+    """Other tests use the socket, because each command starts Python."""
+    srpnode("block", "192.0.2.1", "-c", str(node.file), check=True)
+    printed = {
+        command: json.loads(srpnode(command, "--json", "-c", str(node.file), check=True).stdout)
+        for command in ("info", "status", "peers", "blocks")
+    }
+
+    assert printed["info"] == node.query("info")
+    assert printed["status"].keys() == node.query("status").keys()
+    assert printed["peers"][0].keys() == node.query("peers")[0].keys()
+    assert printed["blocks"][0].keys() == node.query("blocks")[0].keys()
+
+
 def test_reload_applies_all_or_nothing(node: Node) -> None:
     node.write(
         "[limits]", "replicated_per_minute = 5", "[log]", 'level = "debug"', top="keep_alive = 20"

@@ -7,7 +7,6 @@ srpnode's fault, and harness and scenario are known to be right.
 
 from __future__ import annotations
 
-import json
 import os
 import shutil
 import signal
@@ -22,14 +21,13 @@ from pathlib import Path
 from typing import Any, Final, Protocol
 
 from tests import replay, used
+from tests.daemon.command import await_entries, query
 from tests.interop.experiment import REFERENCE
 from tests.interop.raw import RawPeer
 from tests.interop.reference import Entry, ReferenceProcess, sha256_hex
 from tests.interop.waiting import DEADLINE_S, eventually
 
-START_S: Final = DEADLINE_S
 HEAR_S: Final = 0.2
-STOP_S: Final = 20.0
 
 
 @dataclass(frozen=True)
@@ -72,14 +70,13 @@ def answers_or_ended(peer: RawPeer, entry: Entry, ended: Callable[[], bool]) -> 
 
 
 def wait_answering(entries: Iterable[Entry], address: str, ended: Callable[[], bool]) -> None:
-    """Returns when a peer answers pings at every entry's endpoint; AssertionError after START_S, or when it ended."""
+    """Returns when a peer answers pings at every entry's endpoint; AssertionError if it ended."""
     peer = RawPeer(address, answers=False)
     try:
         for entry in entries:
             eventually(
                 partial(answers_or_ended, peer, entry, ended),
                 f"an answer at {entry.endpoint}",
-                START_S,
             )
             if ended():
                 raise AssertionError("the process ended")
@@ -164,19 +161,6 @@ class SrpNode:
         ]
         self._config.write_text("\n".join(lines) + "\n")
 
-    def _json(self, command: str) -> Any:
-        done = subprocess.run(
-            [*self.command(), command, "-c", str(self._config), "--json"],
-            capture_output=True,
-            text=True,
-            timeout=START_S,
-        )
-        if done.returncode != 0:
-            raise AssertionError(
-                f"srpnode {command}: exit {done.returncode}: {done.stderr}{self._tail()}"
-            )
-        return json.loads(done.stdout)
-
     def _tail(self) -> str:
         text = self._log.read_text(errors="replace") if self._log.exists() else ""
         return f"\n--- the node's own words:\n{text[-4000:]}"
@@ -204,7 +188,7 @@ class SrpNode:
             raise AssertionError(f"{error}{self._tail()}") from None
         self.entries = [
             Entry(e["name"], e["address"], e["port"], e["probePort"], e["peerId"])
-            for e in self._json("info")
+            for e in await_entries(self._config)
         ]
         assert [(e.address, e.port, e.probe_port) for e in self.entries] == [
             (e.address, e.port, e.probe_port) for e in probes
@@ -219,7 +203,7 @@ class SrpNode:
             raise AssertionError(f"the node ended by itself, exit {early}{self._tail()}")
         process.send_signal(signal.SIGTERM)
         try:
-            code = process.wait(STOP_S)
+            code = process.wait(DEADLINE_S)
         except subprocess.TimeoutExpired:
             process.kill()
             process.wait()
@@ -235,7 +219,7 @@ class SrpNode:
         shutil.rmtree(self._directory, ignore_errors=True)
 
     def status(self) -> dict[str, Any]:
-        status: dict[str, Any] = self._json("status")
+        status: dict[str, Any] = query(self._config, "status")
         return status
 
     @property
@@ -244,7 +228,7 @@ class SrpNode:
         return int(self._process.pid)
 
     def peers(self) -> list[dict[str, Any]]:
-        peers: list[dict[str, Any]] = self._json("peers")
+        peers: list[dict[str, Any]] = query(self._config, "peers")
         return peers
 
     def drops(self) -> dict[str, int]:

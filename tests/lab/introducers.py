@@ -1,7 +1,6 @@
 """The indexed peers that the clients know: reference peers, or one srpnode process with its two identities."""
 
 import asyncio
-import json
 import secrets
 import sys
 import tempfile
@@ -10,6 +9,8 @@ from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from pathlib import Path
 
+from ..daemon.command import await_entries
+from ..interop.waiting import DEADLINE_S
 from ..node import node
 from .clients import HERE, Known
 from .namespaces import Namespace
@@ -17,7 +18,6 @@ from .programs import Message, Program, Speaker
 from .requirements import missing_reference
 from .world import INTERNET, INTRODUCERS, World
 
-START_S = 60.0
 NODE_KEEP_ALIVE_S = 30.0
 PORTS = (3511, 3512)
 PROBE_PORTS = (3513, 3514)
@@ -52,7 +52,7 @@ class ReferenceIntroducers(Introducers):
 
     async def _expect(self, speaker: Speaker, event: str) -> None:
         try:
-            async with asyncio.timeout(START_S):
+            async with asyncio.timeout(DEADLINE_S):
                 while (await self._events.get())["event"] != event:
                     speaker.check()
         except TimeoutError:
@@ -125,18 +125,15 @@ class SrpnodeIntroducers(Introducers):
         await self._end()
         command = self.command("run", "-c", str(self._file))
         self._program = await Program.start("srpnode", self.namespace, command)
-        deadline = time.monotonic() + START_S
+        deadline = time.monotonic() + DEADLINE_S
         while not self._listening():
             self._program.check()
             if time.monotonic() > deadline:
                 raise self._program.failure("does not listen on its ports")
             await asyncio.sleep(0.01)
         if not self._known:
-            info = self.namespace.run(*self.command("info", "-c", str(self._file), "--json"))
-            self._known = [
-                Known(entry["address"], entry["port"], entry["peerId"])
-                for entry in json.loads(info)
-            ]
+            entries = await asyncio.to_thread(await_entries, self._file)
+            self._known = [Known(at["address"], at["port"], at["peerId"]) for at in entries]
         return self._known
 
     async def _end(self) -> None:
