@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import itertools
 import os
 import shutil
 import subprocess
 import tempfile
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from types import TracebackType
 from typing import Any
@@ -101,6 +102,18 @@ class Server:
         self.kill()
         self._config.write_text(f"{self._config.read_text()}{line}\n")
         self.start()
+
+    @contextlib.contextmanager
+    def web_setting(self, line: str) -> Iterator[None]:
+        """set_web() for the duration of a `with` statement."""
+        before = self._config.read_text()
+        self.set_web(line)
+        try:
+            yield
+        finally:
+            self.kill()
+            self._config.write_text(before)
+            self.start()
 
     def serve_http(self) -> None:
         """Restarts with the HTTP service, on its default port of loopback."""
@@ -218,21 +231,6 @@ class Internet:
         page.wait(lambda: page.events(name, "loaded"), lambda: f"{url} in {browser}", DEADLINE_S)
         return page
 
-    def peer(
-        self, browser: str, server: Server | None = None, hours: int = 0, **options: Any
-    ) -> Client:
-        """A peer in a page of its own, which comes from a server's gateway.
-
-        hours    by which the browser's clock is wrong
-        """
-        page = self.page(browser, hours=hours)
-        entries = (server or self.server).entries
-        return Client(page, page.name, "", entries, cluster=CLUSTER, more=options)
-
-    def member(self, browser: str, server: Server | None = None, **options: Any) -> Client:
-        """The same, as a member of the subcluster that listens."""
-        return settle(self.peer(browser, server, **options))
-
     def terminal(self, command: Sequence[str], nat: NatKind = NatKind.PORT_RESTRICTED) -> Driver:
         """A driver of peers in a program at home, started by a command."""
         home = self.home(f"terminal-{len(self.programs)}", nat)
@@ -269,3 +267,12 @@ def exchange(clients: list[Client], size: int = 2_000) -> None:
         for other in clients:
             if other is not client:
                 other.wait_message(data)
+
+
+def assert_talking(pair: list[Client]) -> None:
+    """Events and direct messages arrive in both directions."""
+    exchange(pair)
+    for sender, receiver in (pair, pair[::-1]):
+        data = os.urandom(5000)
+        sender.stream(SUBCLUSTER, EVENT, data, to=receiver)
+        receiver.wait_message(data)

@@ -20,9 +20,12 @@ from urllib.parse import parse_qs, urlsplit
 
 from tests.cext.vectors import DIRECTORY as VECTORS
 from tests.interop.reference import Driver
+from tests.interop.waiting import IS_LONG
 from tests.lab.namespaces import Namespace
 from tests.node import web_dir
 
+# The partner of Chromium where the kind of browser matters little. Firefox costs twice as much.
+PARTNER = "firefox" if IS_LONG else "chromium"
 POLL_S = 20.0
 STOP_S = 10.0
 PORT = 8080

@@ -11,6 +11,7 @@ from functools import partial
 import pytest
 
 from tests.browser.internet import Internet
+from tests.browser.pages import PARTNER
 from tests.interop.waiting import DEADLINE_S, eventually
 from tests.lab.conftest import laboratory
 from tests.lab.nat import NatKind
@@ -87,7 +88,7 @@ def publish(internet: Internet, tmp_path_factory: pytest.TempPathFactory) -> Pub
 
 @pytest.fixture(scope="module")
 def guests(internet: Internet, publish: Publish) -> list[Guest]:
-    """Alice has a Chromium, Bob a Firefox. Applications are published while these start."""
+    """Applications are published while the browsers of Alice and Bob start."""
     commands = [
         publish("chat.html", "Chat", 1),
         publish("files.html", "File drop", 1),
@@ -95,7 +96,7 @@ def guests(internet: Internet, publish: Publish) -> list[Guest]:
         publish("intruder.html", "Two", 1),
         publish("notebook.html", "Notebook", 1),
     ]
-    made = [Guest(internet, "chromium", "alice"), Guest(internet, "firefox", "bob")]
+    made = [Guest(internet, "chromium", "alice"), Guest(internet, PARTNER, "bob")]
     assert [command.wait(DEADLINE_S) for command in commands] == [0] * len(commands)
     return made
 

@@ -12,12 +12,13 @@ from pathlib import Path
 import pytest
 
 from tests.browser.internet import Internet
-from tests.browser.pages import Page
+from tests.browser.pages import PARTNER, Page
+from tests.browser.test_visits import leave
 from tests.interop.waiting import DEADLINE_S, eventually
 from tests.lab.conftest import laboratory
 from tests.lab.nat import NatKind
 
-pytestmark = pytest.mark.full
+pytestmark = [pytest.mark.full, pytest.mark.xdist_group("examples")]  # they share two browsers
 
 __all__ = ["laboratory"]
 
@@ -50,6 +51,18 @@ def internet(laboratory: None) -> Iterator[Internet]:
         yield made
 
 
+@pytest.fixture(scope="module")
+def browsers(internet: Internet) -> list[Page]:
+    return [internet.page(kind, "/tests/visitor.html") for kind in ("chromium", PARTNER)]
+
+
+@pytest.fixture
+def pages(browsers: list[Page]) -> Iterator[list[Page]]:
+    yield browsers
+    for page in browsers:
+        leave(page)
+
+
 def start(internet: Internet, script: str, *words: str) -> subprocess.Popen[str]:
     """An example for terminals, at home behind a NAT."""
     home = internet.world.site(script, NatKind.PORT_RESTRICTED).hosts[0].namespace
@@ -62,9 +75,9 @@ def start(internet: Internet, script: str, *words: str) -> subprocess.Popen[str]
     )
 
 
-def test_two_pages_and_a_terminal_chat(internet: Internet) -> None:
-    alice = Visitor(internet.page("chromium", "/tests/visitor.html"), "chat.html", "alice")
-    bob = Visitor(internet.page("firefox", "/tests/visitor.html"), "chat.html", "bob")
+def test_two_pages_and_a_terminal_chat(internet: Internet, pages: list[Page]) -> None:
+    alice = Visitor(pages[0], "chat.html", "alice")
+    bob = Visitor(pages[1], "chat.html", "bob")
     carol = start(internet, "chat.py", KEY, "carol")
     assert carol.stdin is not None
     assert carol.stdout is not None
@@ -88,9 +101,11 @@ def test_two_pages_and_a_terminal_chat(internet: Internet) -> None:
         carol.wait()
 
 
-def test_files_go_from_page_to_page_and_to_a_terminal(internet: Internet, tmp_path: Path) -> None:
-    alice = Visitor(internet.page("chromium", "/tests/visitor.html"), "files.html", "alice")
-    bob = Visitor(internet.page("firefox", "/tests/visitor.html"), "files.html", "bob")
+def test_files_go_from_page_to_page_and_to_a_terminal(
+    internet: Internet, pages: list[Page], tmp_path: Path
+) -> None:
+    alice = Visitor(pages[0], "files.html", "alice")
+    bob = Visitor(pages[1], "files.html", "bob")
     alice.does("choose", selector="#drop input", file="holiday.jpg", size=333_333)
     bob.sees("holiday.jpg")
     bob.sees("from alice")
@@ -104,8 +119,8 @@ def test_files_go_from_page_to_page_and_to_a_terminal(internet: Internet, tmp_pa
     assert target.read_bytes() == 333_333 * b"\x07"
 
 
-def test_the_page_of_the_manual_chats_in_a_random_room(internet: Internet) -> None:
-    writer, reader = (internet.page("chromium", "/tests/visitor.html") for _ in range(2))
+def test_the_page_of_the_manual_chats_in_a_random_room(pages: list[Page]) -> None:
+    writer, reader = pages
     writer.request("visit", url="/examples/hello.html", **{"as": ""})
     eventually(lambda: re.search("#[0-9a-f]{64}", writer.request("address")), "a key")
     reader.request("visit", url=writer.request("address"), **{"as": ""})

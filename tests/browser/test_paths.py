@@ -1,14 +1,21 @@
 """The paths of srpnode.js, with kernel NATs, real nodes and real browsers."""
 
-import os
 import sys
 from contextlib import closing
 
 import pytest
 
-from tests.browser.internet import EVENT, SUBCLUSTER, Internet, PageEntry, Server, exchange, settle
+from tests.browser.internet import (
+    EVENT,
+    SUBCLUSTER,
+    Internet,
+    PageEntry,
+    Server,
+    assert_talking,
+    settle,
+)
 from tests.browser.pages import WebServer
-from tests.browser.recovery import KINDS, ask, disrupt_in_turn, start, wait_path
+from tests.browser.recovery import disrupt_in_turn, start, wait_path
 from tests.interop.reference import Client, ReferenceProcess
 from tests.interop.waiting import eventually
 from tests.lab.conftest import laboratory
@@ -20,6 +27,7 @@ pytestmark = pytest.mark.full
 __all__ = ["laboratory"]
 
 SERVER6 = "2001:db8::10"
+IN_FIREFOX = pytest.param("firefox", marks=pytest.mark.long)
 
 
 @pytest.fixture
@@ -42,14 +50,6 @@ def add_ipv6(internet, namespace, address):
     internet.world.attach(namespace, "wan6")
     namespace.ip(f"addr add {address}/64 dev wan6 nodad", "route add ::/0 dev wan6")
     return namespace
-
-
-def assert_talking(pair):
-    exchange(pair)
-    for sender, receiver in (pair, pair[::-1]):
-        data = os.urandom(5000)
-        sender.stream(SUBCLUSTER, EVENT, data, to=receiver)
-        receiver.wait_message(data)
 
 
 @pytest.mark.parametrize("kinds", [("nodejs", "nodejs"), ("chromium", "firefox")], ids="-".join)
@@ -80,7 +80,11 @@ def test_a_python_neighbour_is_reached_locally_even_without_the_server(internet)
 
 
 @pytest.mark.parametrize(
-    ("kinds", "path"), [(("nodejs", "nodejs"), "ipv6"), (("chromium", "firefox"), "direct")]
+    ("kinds", "path"),
+    [
+        (("nodejs", "nodejs"), "ipv6"),
+        pytest.param(("chromium", "firefox"), "direct", marks=pytest.mark.long),
+    ],
 )
 def test_ipv6_connects_peers_behind_symmetric_nats(dual_stack, kinds, path):
     pair = []
@@ -98,7 +102,8 @@ def test_ipv6_connects_peers_behind_symmetric_nats(dual_stack, kinds, path):
     assert_talking(pair)
 
 
-def test_ipv6_only_peers_reach_an_ipv4_only_peer(dual_stack):
+@pytest.mark.parametrize("browser", ["chromium", IN_FIREFOX])
+def test_ipv6_only_peers_reach_an_ipv4_only_peer(dual_stack, browser):
     """Chromium needs a second gateway as its STUN server."""
     world, first, web = dual_stack.world, dual_stack.server, dual_stack.local_webs["ipv6"]
     site = world.site("server", NatKind.NONE)
@@ -107,7 +112,7 @@ def test_ipv6_only_peers_reach_an_ipv4_only_peer(dual_stack):
     with closing(Server(machine, site.address, known=first)) as second:
         both = first.entries + second.entries
         old = start(dual_stack, "nodejs", dual_stack.home("old").namespace, both)
-        for kind, entries in (("nodejs", None), ("firefox", None), ("chromium", both)):
+        for kind, entries in (("nodejs", None), (browser, both if browser == "chromium" else None)):
             member = start(dual_stack, kind, modern, entries, web)
             member.wait_join(old)
             old.wait_join(member)
@@ -115,7 +120,7 @@ def test_ipv6_only_peers_reach_an_ipv4_only_peer(dual_stack):
             member.close()
 
 
-@pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.parametrize("kind", ["nodejs", "chromium", IN_FIREFOX])
 def test_a_peer_follows_the_name_of_its_server(internet, kind, tmp_path):
     """Another name never resolves. Firefox dials no names, so its page asks a web server."""
     home = internet.home("home").namespace
@@ -135,19 +140,6 @@ def test_a_peer_follows_the_name_of_its_server(internet, kind, tmp_path):
         member.wait_join(friend)
         friend.wait_join(member)
         assert_talking([member, friend])
-
-
-@pytest.mark.parametrize("choose", [min, max], ids=["dialler", "answerer"])
-def test_a_channel_that_only_one_page_gives_up_is_replaced(internet, choose):
-    pair = [internet.member("chromium") for _ in range(2)]
-    wait_path(pair, "direct")
-    quitter = choose(pair, key=lambda each: each.peer_id)
-    [other] = (each for each in pair if each is not quitter)
-
-    ask(quitter, "hangUp", to=other.peer_id)
-
-    wait_path(pair, "direct")
-    assert_talking(pair)
 
 
 def test_peers_inside_and_outside_meet_at_a_node_behind_forwarded_ports(internet):

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from tests.browser.pages import Browser, WebServer
+from tests.browser.pages import PARTNER, Browser, WebServer
 from tests.interop.waiting import DEADLINE_S, eventually
 from tests.lab.conftest import laboratory
 from tests.service.proxies import running
@@ -27,7 +27,7 @@ cluster = "srpnode chat"
 
 @pytest.fixture
 def visitors(laboratory):
-    """The node's URL, and a page in each browser. The proxy gives page and service one origin."""
+    """The node's URL, and two pages. The proxy gives page and service one origin."""
 
     def under_a_path(snippet):
         moved = snippet.replace("location /srp/", "location /node/srp/")
@@ -39,10 +39,10 @@ def visitors(laboratory):
         driver = stack.enter_context(WebServer(HERE, "127.0.39.1", list))
         front = stack.enter_context(running("nginx", site.port, edit=under_a_path))
         trusted = {front.url.removeprefix("https://"): front.certificate}
-        pages = [driver.page(kind) for kind in ("chromium", "firefox")]
-        for page in pages:
+        pages = [driver.page(name) for name in ("alice", "bob")]
+        for page, kind in zip(pages, ("chromium", PARTNER), strict=True):
             url = f"{front.url}/tests/visitor.html?name={page.name}"
-            stack.callback(Browser(page.name, HERE, url, "", trusted).close)
+            stack.callback(Browser(kind, HERE, url, "", trusted).close)
         for page in pages:
             page.wait(lambda at=page: at.events(at.name, "loaded"), lambda: "a page", DEADLINE_S)
         yield f"{front.url}/node", pages

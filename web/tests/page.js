@@ -5,11 +5,15 @@ import { Actor } from './actor.js'
 import { say, serve } from './driven.js'
 import { checkVectors } from './vectors.js'
 
-const hours = Number(new URLSearchParams(location.search).get('hours')) // the clock may be wrong
 const now = Date.now
-Date.now = () => now() + hours * 3_600_000
 
 class PageActor extends Actor {
+  /** Makes the page's clock wrong by so many hours. */
+  shiftClock({ hours }) {
+    Date.now = () => now() + hours * 3_600_000
+    return {}
+  }
+
   /** Publishes from a Web Worker, and returns its transport. */
   worker(request) {
     const worker = new Worker('worker.js', { type: 'module' })
