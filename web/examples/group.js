@@ -16,9 +16,13 @@ export const fromHex = text => Uint8Array.from(text.match(/../g), pair => parseI
 export const FROM_LOG = { presence: false, ordered: true, after: '' }
 
 /** @typedef {{admin: string, key: string}} Address  all that an invited member needs */
-/** @typedef {{key: string, end?: number}} Epoch  a room, and its last position that counts */
+/**
+ * A room. Once it is replaced, `end` is its last position that counts for everybody, and `late` has
+ * a later one for each removed member that wrote there while it still was a member.
+ * @typedef {{key: string, end?: number, late?: Record<string, number>}} Epoch
+ */
 
-/** Fires 'change' when its members or lines have changed, and 'error'. */
+/** Fires 'change' when its members or lines have changed, and 'error' and 'warning'. */
 export class Group extends EventTarget {
   number = 0 // of the newest notice
   isMember = false
@@ -28,6 +32,14 @@ export class Group extends EventTarget {
   epochs = []
   /** @type {Map<string, {room: import('srpnode').Subcluster, lines: import('srpnode').Message[]}>} */
   rooms = new Map()
+  /** @type {string[]} in the order of the notices */
+  #removed = []
+  #cursor = '' // of the last notice that was read
+  #isLeft = false
+  /** @type {Promise<unknown>} to use `notices`, which #refresh() replaces */
+  #turn = Promise.resolve()
+  /** @type {Promise<unknown>} */
+  #reading = Promise.resolve()
 
   /**
    * An admin starts a group with a random key. All devices with its signing keys are the admin.
@@ -35,16 +47,15 @@ export class Group extends EventTarget {
    * @param {Address} address
    */
   static async join(net, { admin, key }) {
-    const options = { key: fromHex(key), writer: fromHex(admin), ...FROM_LOG }
-    return new Group(net, { admin, key }, await net.subcluster(options))
+    const group = new Group(net, { admin, key })
+    await group.#joinNotices()
+    return group
   }
 
-  constructor(net, address, notices) {
+  constructor(net, address) {
     super()
     this.net = net
     this.address = address
-    this.notices = this.#watch(notices)
-    notices.on('notice', message => this.#takeNotice(message.json()))
   }
 
   /** The lines, oldest room first. Those that a member wrote after its removal do not count. */
@@ -52,37 +63,102 @@ export class Group extends EventTarget {
     return this.epochs.flatMap(epoch => this.#linesOf(epoch))
   }
 
-  /** Waits for the newest key first: a removed member could read a line under an older one. */
+  /**
+   * Sends a line under the newest key. Returns the removed members that can still read it. There
+   * are such members only if their removal overtook the line. That also fires 'warning'.
+   */
   async say(value) {
-    const room = await this.#until(() => {
-      if (!this.notices.synced) return null
+    const { room, removedBefore } = await this.#inTurn(async () => {
+      await this.#refresh()
       if (!this.isMember) throw new Error('you are not a member of this group: ask its admin')
-      return this.rooms.get(this.epochs.at(-1).key)?.room
+      const removedBefore = this.#removed.length
+      const { key } = this.epochs.at(-1)
+      const room = await this.#until(() => this.rooms.get(key)?.room)
+      await room.emit('line', value)
+      return { room, removedBefore }
     })
-    await room.emit('line', value)
     await room.flush(Infinity)
+    await this.#inTurn(() => this.#refresh())
+    const readers = this.#removed.slice(removedBefore)
+    if (readers.length) {
+      const error = new Error('a member was removed while a line was on its way, and can read it')
+      console.warn(error.message)
+      this.dispatchEvent(Object.assign(new Event('warning'), { error }))
+    }
+    return readers
   }
 
   /** @param {string} member  a public key; send it `address` afterwards */
   invite(member) {
-    return this.#change(members => [...members, member])
+    return this.#inTurn(() => this.#change(members => [...members, member]))
   }
 
   /** @param {string} member */
   remove(member) {
-    return this.#change(members => members.filter(each => each !== member))
+    return this.#inTurn(() => this.#change(members => members.filter(each => each !== member)))
   }
 
   leave() {
+    this.#isLeft = true
     this.notices.leave()
     for (const { room } of this.rooms.values()) room.leave()
     this.#announce()
   }
 
+  get #isOver() {
+    return this.#isLeft || this.net.isClosed
+  }
+
+  #inTurn(work) {
+    const result = this.#turn.then(work)
+    this.#turn = result.catch(() => {})
+    return result
+  }
+
+  async #joinNotices() {
+    const { key, admin } = this.address
+    const options = { key: fromHex(key), writer: fromHex(admin), ...FROM_LOG, after: this.#cursor }
+    this.notices = this.#watch(await this.net.subcluster(options))
+    if (this.#isLeft) return this.notices.leave()
+    this.notices.on('notice', message => {
+      this.#cursor = message.cursor
+      this.#reading = this.#takeNotice(message.json())
+      return this.#reading
+    })
+  }
+
+  /** Joins again, to get a fresh response: `synced` stays true for a while on a dead link. */
+  async #refresh() {
+    this.notices.leave()
+    await Promise.allSettled([this.#reading])
+    if (!this.#isOver) await this.#joinNotices()
+    await this.#until(() => this.notices.synced)
+  }
+
   /** @param {Epoch} epoch */
-  #linesOf({ key, end }) {
-    const counts = line => parseInt(line.cursor) <= end || this.members.includes(toHex(line.author))
+  #linesOf({ key, end, late = {} }) {
+    const counts = line => {
+      const author = toHex(line.author)
+      return this.members.includes(author) || parseInt(line.cursor) <= (late[author] ?? end)
+    }
     return this.rooms.get(key)?.lines.filter(counts) ?? []
+  }
+
+  /**
+   * Keeps the first `end`: a later one would admit what removed members wrote meanwhile.
+   * @param {Epoch} epoch
+   * @param {string[]} members
+   */
+  #closeEpoch(epoch, members) {
+    const lines = this.#linesOf(epoch)
+    const end = epoch.end ?? parseInt(lines.at(-1)?.cursor ?? 0)
+    const late = { ...epoch.late }
+    for (const line of lines) {
+      const author = toHex(line.author)
+      const position = parseInt(line.cursor)
+      if (!members.includes(author) && position > end) late[author] = position
+    }
+    return { ...epoch, end, late }
   }
 
   /** Repeats a change until its notice is the first with its number: another device may compete. */
@@ -91,10 +167,10 @@ export class Group extends EventTarget {
     const keyBytes = await Encryption.createSharedKey()
     await this.#until(() => this.notices.synced && isRead())
     // No `await` may come between the number and the state that it builds on.
-    const [number, key] = [this.number + 1, toHex(keyBytes)]
+    const number = this.number + 1
+    const key = toHex(keyBytes)
     const members = [...new Set([this.address.admin, ...edit(this.members)])]
-    const endOf = epoch => parseInt(this.#linesOf(epoch).at(-1)?.cursor ?? 0)
-    const epochs = [...this.epochs.map(each => ({ ...each, end: endOf(each) })), { key }]
+    const epochs = [...this.epochs.map(each => this.#closeEpoch(each, members)), { key }]
 
     const seal = async (bytes, publicKey) => toHex(await Encryption.seal(bytes, publicKey))
     const boxes = await Promise.all(members.map(member => seal(keyBytes, fromHex(member))))
@@ -113,10 +189,11 @@ export class Group extends EventTarget {
     if (number <= this.number) return
     const state = await this.#openNotice(boxes, body)
     const { members, epochs } = state ?? this
+    this.#removed.push(...this.members.filter(each => !members.includes(each)))
     Object.assign(this, { number, isMember: Boolean(state), members, epochs })
     for (const { key } of this.epochs.filter(({ key }) => !this.rooms.has(key))) {
       const room = await this.net.subcluster({ key: fromHex(key), ...FROM_LOG })
-      if (this.notices.isClosed) return room.leave()
+      if (this.#isOver) return room.leave()
       const lines = []
       this.rooms.set(key, { room: this.#watch(room), lines })
       room.on('line', message => message.author && lines.push(message) && this.#announce())
@@ -143,7 +220,7 @@ export class Group extends EventTarget {
 
   /** Returns the first truthy result. */
   async #until(check) {
-    while (!this.notices.isClosed) {
+    while (!this.#isOver) {
       const result = check()
       if (result) return result
       await new Promise(resolve => this.addEventListener('change', resolve, { once: true }))

@@ -66,6 +66,7 @@ function follow(address) {
     $('chats').append(element('li', {}, open))
     group.addEventListener('change', () => draw(group))
     group.addEventListener('error', ({ error }) => showError(error))
+    group.addEventListener('warning', ({ error }) => showError(error))
     return group
   }
   if (!joined.has(idOf(address))) joined.set(idOf(address), Group.join(net, address).then(show))

@@ -117,4 +117,34 @@ await Promise.all([...invited].map(checkAgreement))
 await removed.until(group => group.number === number)
 assert.ok(!removed.group.rooms.has(epochs.at(-1).key) && !removed.texts.includes('last'))
 await Promise.all(members.map(device => device.stop()))
+
+// Bob's link dies silently while Eve is removed. His line waits for the new key.
+const [bob, eve] = members
+await Promise.all([admin, bob, eve].map(device => device.start()))
+for (const { key } of [bob, eve]) await admin.group.invite(key)
+await bob.until(group => group.number === number + 2 && group.notices.synced)
+bob.group.notices.courier.reader.logReader.sink.take = () => new Promise(() => {})
+await admin.group.remove(eve.key)
+assert.deepEqual(await bob.group.say('secret'), [])
+await eve.until(group => group.number === number + 3)
+assert.ok(!eve.group.rooms.has(bob.group.epochs.at(-1).key))
+
+// Her next removal overtakes his line. He is told, and her later line never counts.
+await admin.group.invite(eve.key)
+const { key } = admin.group.epochs.at(-1)
+for (const device of [bob, eve]) await device.until(({ rooms }) => rooms.has(key))
+const [his, hers] = [bob, eve].map(({ group }) => group.rooms.get(key).room)
+const emit = his.emit.bind(his)
+his.emit = async (...line) => {
+  await admin.group.remove(eve.key)
+  await hers.emit('line', 'after my removal')
+  await hers.flush()
+  await emit(...line)
+}
+console.warn = () => {}
+assert.deepEqual(await bob.group.say('late'), [eve.key])
+await admin.until(() => admin.texts.includes('late'))
+await admin.group.remove(bob.key)
+assert.deepEqual(admin.texts.slice(-2), ['secret', 'late'])
+await Promise.all(everybody.map(device => device.stop()))
 console.log('agreed')
