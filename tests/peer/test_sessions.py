@@ -254,6 +254,22 @@ def test_a_lost_unreliable_message_of_several_datagrams_delays_no_other():
     assert a.roster.due_s == b.roster.due_s == float("inf"), "incomplete messages have expired"
 
 
+def test_each_large_unreliable_message_that_is_dropped_is_counted():
+    net, drops = VirtualNetwork(mbit=1000), []
+    a, b = net.start("a"), net.start("b")
+    a.roster.on_drop = lambda: drops.append("unsent")
+    b.roster.on_drop = lambda: drops.append("incomplete")
+    net.run(1)
+    net.loss = 0.01
+
+    for _ in range(20):  # the backlog takes 17
+        a.send(b, bytes(60_000), reliable=False)
+    net.run(10)
+
+    assert drops.count("unsent") == 3
+    assert len(drops) + len(b.received) == 20 > 3 + len(b.received)
+
+
 @pytest.mark.parametrize("size", [886, 887, 1816, 2_000_000])
 def test_an_unreliable_message_of_any_size_passes_a_link_that_reorders_and_duplicates(size):
     net, a, b = pair()

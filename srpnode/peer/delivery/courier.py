@@ -53,8 +53,10 @@ class Courier:
         self.queue = ListenerQueue(room, context.state)
         self.presence = Presence(context, room, self.roster)
         self.sender = DirectSender(context, room, self.alarm)
+        self.roster.on_drop = self.sender.count_drop
         self.on_stream_frame: Callable[[Room, Member, bytes], None] = lambda *_: None
-        self._context, self._on_stop = context, on_stop
+        self._context = context
+        self._on_stop = on_stop
         self._is_blocked = False
         self._ids = itertools.count(int.from_bytes(os.urandom(24) + bytes(8)))
         self._tasks = [context.tasks.start("delivery", self._run)]

@@ -24,9 +24,12 @@ class DirectSender:
     """Writes to the members' sessions, and rings the alarm of the task that transmits them."""
 
     def __init__(self, context: Context, room: Room, alarm: Alarm) -> None:
-        self._context, self._room, self._alarm = context, room, alarm
+        self._context = context
+        self._room = room
+        self._alarm = alarm
         self._burst = 0
-        self._emitted_s = self._turn_s = 0.0
+        self._emitted_s = 0.0
+        self._turn_s = 0.0
 
     async def send(
         self, member: Member, record: Record, reliable: bool, timeout_s: float | None
@@ -60,9 +63,14 @@ class DirectSender:
             except UnreachableError as error:
                 if reliable:
                     self._report(member, record, str(error))
+                else:
+                    self.count_drop()
         if self._count_emit():
             await self._give_turn()
         return reached
+
+    def count_drop(self) -> None:
+        self._room.counters["drop_unreliable"] += 1
 
     def _session_of(self, member: Member) -> Session | None:
         session = member.session or self._room.current(member).session
@@ -86,6 +94,8 @@ class DirectSender:
         if reliable:
             reason = "the peer is too slow and its queue is full" if session else "the peer left"
             self._report(member, record, reason)
+        else:
+            self.count_drop()
         return False
 
     def _report(self, member: Member, record: Record, reason: str) -> None:

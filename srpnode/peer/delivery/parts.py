@@ -5,6 +5,7 @@ Each part is sent once. A message with a missing part is dropped, and delays no 
 
 import math
 import struct
+from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from srpnode.peer.wire.packing import MESSAGE_BYTES_MAX
@@ -12,7 +13,8 @@ from srpnode.peer.wire.packing import MESSAGE_BYTES_MAX
 TAKES_PARTS = 1 << 3  # in Peer.capabilities
 PART = 5  # the first byte inside a sealed frame
 HEAD = struct.Struct(">BIHH")  # PART, number of the message, index, count
-BURST, BURST_S = 32, 0.02  # of one message, so that it does not overflow the queues on its path
+BURST = 32  # of one message, so that it does not overflow the queues on its path
+BURST_S = 0.02
 BACKLOG_BYTES = 1_000_000  # a longer queue drops unreliable messages
 INCOMPLETE_MAX = 64
 INCOMPLETE_BYTES = MESSAGE_BYTES_MAX + 2 * BACKLOG_BYTES
@@ -39,15 +41,17 @@ class Splitter:
 
     def __init__(self) -> None:
         self._messages: list[Outgoing] = []
-        self._number = self._bytes = 0
+        self._number = 0
+        self._bytes = 0
 
     @property
     def due_s(self) -> float:
         return min((each.due_s for each in self._messages), default=math.inf)
 
-    def add(self, record: bytes, part_bytes: int) -> None:
+    def add(self, record: bytes, part_bytes: int) -> bool:
+        """Returns False if the backlog is full."""
         if self._bytes >= BACKLOG_BYTES:
-            return
+            return False
         self._number = (self._number + 1) % 2**32
         starts = range(0, len(record), part_bytes)
         frames = [
@@ -56,6 +60,7 @@ class Splitter:
         ]
         self._bytes += sum(map(len, frames))
         self._messages.append(Outgoing(frames))
+        return True
 
     def take(self, now_s: float) -> list[bytes]:
         """The frames that are due."""
@@ -74,7 +79,8 @@ class Splitter:
 class Joiner:
     """Collects the parts of records."""
 
-    def __init__(self) -> None:
+    def __init__(self, on_drop: Callable[[], None]) -> None:
+        self._on_drop = on_drop
         self._messages: dict[int, Incomplete] = {}  # in the order of their latest parts
         self._bytes = 0
 
@@ -107,6 +113,7 @@ class Joiner:
             or self._bytes > INCOMPLETE_BYTES
         ):
             self._remove(next(iter(self._messages)))
+            self._on_drop()
 
     def _remove(self, number: int) -> None:
         self._bytes -= self._messages.pop(number).size

@@ -112,6 +112,7 @@ class Roster:
         self.due_s = math.inf  # of the next transmit()
         self.is_leaving = False  # each session closes as soon as its messages are acknowledged
         self.is_sessions_only = False  # whatever a peer or a node claims
+        self.on_drop: Callable[[], None] = lambda: None  # of an unreliable message
         self._handshake = handshake
         self._max_peers = max_peers
         self._random = random
@@ -225,7 +226,8 @@ class Roster:
                 self._repeat(contact, contact.offer, now_s)
         if self._events:
             self.due_s = now_s
-        output, self._output = self._output, []
+        output = self._output
+        self._output = []
         return output
 
     # --- the tables ---
@@ -267,7 +269,8 @@ class Roster:
     def _remove(self, contact: Contact, reason: str) -> None:
         if self.members.pop(contact.peer_id, None) is None:
             return
-        session, contact.session = contact.session, None
+        session = contact.session
+        contact.session = None
         if session:
             session.is_closed = True
         self._readable.pop(contact.peer_id, None)
@@ -331,7 +334,7 @@ class Roster:
         contact.claim = Claim.SESSIONS
         if contact.offer and hello.echo == contact.offer.key:
             keys = self._handshake.derive_keys(contact.offer.secret, contact.peer_id, hello)
-            session = Session(keys, takes_parts=bool(hello.capabilities & TAKES_PARTS))
+            session = Session(keys, bool(hello.capabilities & TAKES_PARTS), self.on_drop)
             session.sender.segment_bytes = contact.segment_bytes
             self._withdraw(contact)
             if contact.session:

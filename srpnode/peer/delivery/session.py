@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import struct
 from collections import deque
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import NamedTuple
 
 from srpnode.peer.delivery.channel import RECORD, SEGMENT_BYTES, Receiver, Record, Sender
@@ -38,8 +38,14 @@ class Keys(NamedTuple):
 class Session:
     """Encrypted messages to and from one peer."""
 
-    def __init__(self, keys: Keys, takes_parts: bool = False) -> None:
-        """takes_parts: the peer can join the parts of an unreliable message."""
+    def __init__(
+        self, keys: Keys, takes_parts: bool = False, on_drop: Callable[[], None] = lambda: None
+    ) -> None:
+        """takes_parts: the peer can join the parts of an unreliable message.
+
+        on_drop is called for each unreliable message that is not sent, or arrives incomplete.
+        """
+        self._on_drop = on_drop
         self.ours, self.theirs, self._cipher = keys
         self.sender = Sender()
         self.receiver = Receiver()
@@ -47,7 +53,8 @@ class Session:
         self.is_closed = False  # by either end
         self._datagrams: deque[bytes] = deque(maxlen=BACKLOG_BYTES // SEGMENT_BYTES)
         self._takes_parts = takes_parts
-        self._splitter, self._joiner = Splitter(), Joiner()
+        self._splitter = Splitter()
+        self._joiner = Joiner(on_drop)
 
     @property
     def due_s(self) -> float:
@@ -55,15 +62,24 @@ class Session:
         return min(self.sender.due_s, self._splitter.due_s, self._joiner.due_s)
 
     def send(self, record: Record, reliable: bool) -> None:
-        size = RECORD.size + len(record.payload)
         if reliable:
             self.sender.write(record)
-        elif self._takes_parts and size > self.sender.segment_bytes:
-            self._splitter.add(record.encode(), self.sender.segment_bytes)
-        elif size <= SEGMENT_BYTES:
+        elif not self._queue_unreliable(record):
+            self._on_drop()
+
+    def _queue_unreliable(self, record: Record) -> bool:
+        """Returns False if a full queue has cost this message or an older one."""
+        size = RECORD.size + len(record.payload)
+        if self._takes_parts and size > self.sender.segment_bytes:
+            return self._splitter.add(record.encode(), self.sender.segment_bytes)
+        if size <= SEGMENT_BYTES:
+            has_space = len(self._datagrams) != self._datagrams.maxlen
             self._datagrams.append(bytes([DATAGRAM]) + record.encode())
-        elif self.sender.queued_bytes < BACKLOG_BYTES:
-            self.sender.write(record._replace(event=""))  # without a name it is never reported
+            return has_space
+        if self.sender.queued_bytes >= BACKLOG_BYTES:
+            return False
+        self.sender.write(record._replace(event=""))  # without a name it is never reported
+        return True
 
     def take_unreliable(self, now_s: float = 0) -> list[bytes]:
         """The datagrams that no congestion control paces."""

@@ -53,6 +53,7 @@ COUNTERS = (
     "drop_history_record",
     "drop_history_replay",
     "drop_gossip_held",
+    "drop_unreliable",
     "history_bypassed",
     "history_unverified",
 )
