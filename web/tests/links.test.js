@@ -29,6 +29,7 @@ test("npm's variables count where the usual ones name no proxy", () => {
   assert.equal(choose({ NPM_CONFIG_PROXY: npm, all_proxy: 'socks5://proxy.test' }), npm)
   assert.equal(choose({ npm_config_https_proxy: npm, https_proxy: usual }), usual)
   assert.equal(choose({ npm_config_proxy: npm, no_proxy: 'node.test' }), '')
+  assert.equal(choose({ npm_config_proxy: npm, npm_config_noproxy: 'a,node.test' }), '')
   assert.equal(choose({ https_proxy: usual, no_proxy: 'a', npm_config_no_proxy: 'node.test' }), '')
 })
 

@@ -59,6 +59,26 @@ test('mint() refuses a missing user or a wrong secret, which it does not quote',
   assert.throws(() => mint(v.secret.slice(1), 'ann'), /^RangeError: secret: [^01]*$/)
 })
 
+test('mint() reads a secret file in UTF-8 and in both byte orders of UTF-16', () => {
+  const text = `\ufeff${v.secret}\r\n`
+  const files = [
+    Buffer.from(text),
+    Buffer.from(text, 'utf16le'),
+    Buffer.from(text, 'utf16le').swap16()
+  ]
+  const subjectOf = secret => new Token(mint(secret, 'ann@example.org')).claims.split(':')[2]
+
+  assert.deepEqual(files.map(subjectOf), Array(3).fill(subjectOf(v.secret)))
+})
+
+test('mint() warns of a misspelt option', t => {
+  const warn = t.mock.method(console, 'warn', () => {})
+
+  mint(v.secret, 'ann', { validFor: '5m' })
+
+  assert.match(warn.mock.calls[0].arguments[0], /'validFor': use issuer, validForMs/)
+})
+
 test('only a node gets a proof', () => {
   const { core, sent } = start()
   const challenge = encode({ type: PING, json: ping, usr1: Uint8Array.of(0x41) })

@@ -2,6 +2,7 @@
 
 import { createHmac } from 'node:crypto'
 import { milliseconds } from '../base/parse.js'
+import { warnOnce } from '../base/warn.js'
 import { CLAIMS_MAX } from '../wire/token.js'
 
 const SECRET_BYTES = 32
@@ -19,7 +20,11 @@ const VALID_MS_MAX = 50 * 366 * 86_400_000
  *   and milliseconds or a duration such as '12h'
  * @returns {string}
  */
-export function mint(secret, user, { issuer = 'node', validForMs = 3_600_000 } = {}) {
+export function mint(secret, user, options = {}) {
+  const { issuer = 'node', validForMs = 3_600_000, ...unknown } = options
+  for (const name of Object.keys(unknown)) {
+    warnOnce(`mint() ignores the option '${name}': use issuer, validForMs`)
+  }
   const key = readSecret(secret)
   const isId = typeof user === 'string' || typeof user === 'bigint' || Number.isSafeInteger(user)
   if (!isId || user === '') throw new RangeError('user: must be a user ID: a text or an integer')
@@ -43,11 +48,17 @@ function subjectOf(key, issuer, user) {
   return hash.digest('base64url').slice(0, Math.min(room, HASH_CHARACTERS))
 }
 
+/** Decodes UTF-8, or the UTF-16 of either byte order that PowerShell writes. */
+function decodeFile(bytes) {
+  const copy = Buffer.from(bytes)
+  if (copy[0] === 0xfe && copy.length % 2 === 0) copy.swap16()
+  return copy.toString(copy[0] === 0xff ? 'utf16le' : 'utf8')
+}
+
 function readSecret(secret) {
   const isBytes = secret instanceof Uint8Array
   if (isBytes && secret.length === SECRET_BYTES) return secret
-  const encoding = isBytes && secret[0] === 0xff ? 'utf-16le' : 'utf-8' // as PowerShell writes
-  const text = (isBytes ? new TextDecoder(encoding).decode(secret) : String(secret)).trim()
+  const text = (isBytes ? decodeFile(secret) : String(secret)).trim()
   if (/^[\da-f]{64}$/i.test(text)) return Buffer.from(text, 'hex')
   throw new RangeError("secret: must be the 64 hexadecimal digits in the issuer's secret file")
 }

@@ -7,6 +7,8 @@
 import { BlockList, isIP } from 'node:net'
 
 const LOOPBACK = /^(localhost|127(\.\d+){3}|::1)$/
+// npm's setting is `noproxy`. Released programs may rely on the other spelling.
+const EXCEPTIONS = ['no_proxy', 'npm_config_noproxy', 'npm_config_no_proxy']
 
 /**
  * The proxy that the environment names, or ''. As in browsers, loopback never uses one.
@@ -18,7 +20,7 @@ export function proxyFor(url, env = process.env) {
   const host = parts.hostname.replace(/[[\]]|\.$/g, '')
   const port = parts.port || (scheme === 'https' ? '443' : '80')
   const read = (/** @type {string} */ name) => readVariable(name, env)
-  const exceptions = `${read('no_proxy')},${read('npm_config_no_proxy')}`.match(/[^\s,]+/g) ?? []
+  const exceptions = EXCEPTIONS.flatMap(name => read(name).match(/[^\s,]+/g) ?? [])
   if (LOOPBACK.test(host) || exceptions.some(entry => matches(entry.toLowerCase(), host, port))) {
     return ''
   }
