@@ -80,6 +80,8 @@ class Encryption:
     def create_key_pair(seed: str | bytes | None = None) -> KeyPair:
         """An Ed25519 key pair from 32 bytes, or from the BLAKE2b of a text.
 
+        Never use the seed of a room's key, or that key itself: each member could derive this pair.
+
         Raises KeyLengthError.
         """
         if seed is None or isinstance(seed, str):

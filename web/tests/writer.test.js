@@ -4,10 +4,12 @@ import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { mock, test } from 'node:test'
 import { toBytes, toHex } from '../src/base/bytes.js'
+import { Clock } from '../src/base/clock.js'
+import { Waiters } from '../src/base/waiters.js'
 import { Census, Need } from '../src/delivery/census.js'
 import { TAKES_PARTS } from '../src/delivery/parts.js'
 import { readRecord } from '../src/wire/logwire.js'
-import { verify } from '../src/wire/seal.js'
+import { Encryption, verify } from '../src/wire/seal.js'
 import { Lab, memoryDisk, numbers } from './rooms.js'
 import { Service } from './scripted.js'
 
@@ -237,4 +239,38 @@ test('an offline writer queues its event, and hides its payload after a restart'
   assert.equal(confirms(stored, value), false)
   assert.deepEqual([reader.heard, withoutLog.heard], [[READING], []])
   assert.deepEqual(room.history()[0].packetId, stored.packetId)
+})
+
+for (const [whose, text] of Object.entries({
+  owner: /its owner/,
+  client: /this client/,
+  nobody: /^$/
+})) {
+  test(`a room whose key yields the key of ${whose} works`, async () => {
+    const { lab, service } = start(false)
+    const key = await Encryption.createSharedKey('secret')
+    const keys = await Encryption.createKeyPair(whose === 'nobody' ? 'another' : 'secret')
+    service.hello = () => ({ gossip: false, owners: true })
+    const { net } = await service.join({}, whose === 'client' ? { signingKeys: keys } : {})
+    const room = await net.subcluster({ key, writer: whose === 'client' ? undefined : keys })
+    const warnings = []
+    room.on('#warning', ({ message }) => warnings.push(message))
+
+    await lab.wait(room.emit('news', 'still works'))
+    await lab.wait(room.flush())
+
+    assert.match(warnings.join(), text)
+  })
+}
+
+test('a wait that has ended leaves no timer behind', async () => {
+  const clock = new Clock()
+  const waiters = new Waiters(clock)
+  let isDone = false
+  const waiting = waiters.until(() => isDone, 60_000)
+
+  isDone = true
+  waiters.notify()
+
+  assert.deepEqual([await waiting, clock.timers.size], [true, 0])
 })

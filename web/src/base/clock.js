@@ -38,6 +38,7 @@ export class Clock {
    * Calls back later, unless the clock is stopped before.
    * @param {number} ms
    * @param {() => void} callback
+   * @returns {(() => void) | void} cancels the timer; a simulated clock may return nothing
    */
   after(ms, callback) {
     const cancel = startTimer(ms, () => {
@@ -45,6 +46,10 @@ export class Clock {
       callback()
     })
     this.timers.add(cancel)
+    return () => {
+      this.timers.delete(cancel)
+      cancel()
+    }
   }
 
   /**

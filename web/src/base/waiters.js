@@ -1,10 +1,17 @@
 /** Callers that wait for a queue, served in order of arrival. */
 
+/**
+ * @typedef {object} Waiter
+ * @property {() => boolean} attempt
+ * @property {(isDone: boolean) => void} resolve
+ * @property {(() => void) | void} cancel  its timer
+ */
+
 export class Waiters {
   /** @param {import('./clock.js').Clock} clock */
   constructor(clock) {
     this.clock = clock
-    /** @type {Map<number, {attempt: () => boolean, resolve: (isDone: boolean) => void}>} */
+    /** @type {Map<number, Waiter>} */
     this.waiting = new Map()
     this.count = 0
     this.isScheduled = false
@@ -20,8 +27,9 @@ export class Waiters {
   async until(attempt, timeoutMs) {
     if (attempt()) return true
     if (this.isClosed) return false
-    if (Number.isFinite(timeoutMs)) this.expire(this.count, timeoutMs)
-    return new Promise(resolve => this.waiting.set(this.count++, { attempt, resolve }))
+    const number = this.count++
+    const cancel = Number.isFinite(timeoutMs) ? this.expire(number, timeoutMs) : undefined
+    return new Promise(resolve => this.waiting.set(number, { attempt, resolve, cancel }))
   }
 
   /**
@@ -30,7 +38,7 @@ export class Waiters {
    * @param {number} timeoutMs
    */
   expire(number, timeoutMs) {
-    this.clock.after(timeoutMs, () => this.finish(number, false))
+    return this.clock.after(timeoutMs, () => this.finish(number, false))
   }
 
   /** Notifies once for many changes. */
@@ -55,8 +63,11 @@ export class Waiters {
    * @param {boolean} isDone
    */
   finish(number, isDone) {
-    this.waiting.get(number)?.resolve(isDone)
+    const waiter = this.waiting.get(number)
+    if (!waiter) return
     this.waiting.delete(number)
+    if (waiter.cancel) waiter.cancel()
+    waiter.resolve(isDone)
   }
 
   close() {

@@ -1,6 +1,7 @@
 /** The couriers of all rooms of a peer: routes packets to them, and winds them down. */
 
 import { isEqual, toHex } from '../base/bytes.js'
+import { HistoryError } from '../base/errors.js'
 import { Bucket } from '../base/limits.js'
 import { sendLeave } from '../core/membership.js'
 import { STREAM } from '../wire/packet.js'
@@ -54,12 +55,29 @@ export class Rooms {
     if (couriers.has(room.id)) this.dismiss(couriers.get(room.id))
     room.census = new Census(core.clock)
     if (packer.rules.presence !== false) room.census.start(this.isOnline)
+    this.checkKeys(room, packer)
     const reader = new RoomReader(room, packer, reading, parts)
     const courier = new Courier(room, packer, reader, { ...parts, pace })
     if (packer.rules.presence === false) return courier // no packet is routed to it
     couriers.set(room.id, courier)
     core.subscribe(packer.subclusterId, tagOf(packer, packer.signingKeys.publicKey))
     return courier
+  }
+
+  /**
+   * Warns if the room's key is also the seed of an identity. Such rooms exist, so they still work.
+   * @param {import('./roomwriter.js').Audience} room
+   * @param {import('../wire/packing.js').Packer} packer
+   */
+  checkKeys(room, { rules, sealer, signingKeys }) {
+    const isExposed = (/** @type {Uint8Array} */ key) => key && isEqual(key, sealer.keys.publicKey)
+    if (!isExposed(rules.owner) && !isExposed(signingKeys.publicKey)) return
+    const whom = isExposed(rules.owner) ? 'its owner' : 'this client'
+    const text =
+      `this room's key also yields the private key of ${whom}, so each member can act as it: ` +
+      'make the two keys from different secrets'
+    // The application first adds its listeners.
+    this.core.clock.after(0, () => room.noteWarning(new HistoryError(text, 'exposed_key')))
   }
 
   /** @param {boolean} isOnline */
