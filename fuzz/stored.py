@@ -18,9 +18,11 @@ from srpnode.config.schema import Application
 from srpnode.core import logwire
 from srpnode.core.logwire import START, LogError
 from srpnode.history import archive
+from srpnode.history.export import Export
 from srpnode.history.pace import Pace
 from srpnode.history.quota import Quota
 from srpnode.history.rescue import PAGE_BYTES, Wreck
+from srpnode.history.restore import import_file
 from srpnode.history.retention import Retention
 from srpnode.history.sqlite import SqliteEngine
 from srpnode.peer.delivery.outbox import Entry
@@ -52,8 +54,8 @@ async def restore(export: bytes, folder: str) -> bytes:
     path.write_bytes(export)
     try:
         with path.open("rb") as file:
-            counts = await archive.import_file(engine, file, {}, lambda _: True)
-        again = archive.Export(written := io.BytesIO())
+            counts = await import_file(engine, file, {}, lambda _: True)
+        again = Export(written := io.BytesIO())
         await again.add_clusters(engine, list(await engine.usage()))
         again.finish(is_whole=True)
         assert (again.records, again.damaged) == (counts["imported"], 0)
@@ -87,7 +89,7 @@ def read_wreck(data: bytes) -> None:
     with tempfile.TemporaryDirectory() as folder:
         Path(folder, "wreck").write_bytes(unsqueeze(database))
         Path(folder, "wreck-wal").write_bytes(unsqueeze(wal))
-        export = archive.Export(file := io.BytesIO())
+        export = Export(file := io.BytesIO())
         with Wreck(Path(folder, "wreck")) as wreck:
             export.add_wreck(wreck, lambda _: True)
         export.finish(is_whole=False)
@@ -167,10 +169,10 @@ DELIVERED = Message(b"")
 DELIVERED.digests = (ID,)
 EXPORT = SEPARATOR.join(
     [
-        entry(archive.ROOM, cluster="$c", room="$r0", floor="7-0000000000000000"),
+        entry(archive.ROOM, "x" * 16, cluster="$c", room="$r0", floor="7-0000000000000000"),
         entry(archive.RECORD, "$s0", time_ms=1, mark=True),
         entry(archive.ROOM, cluster="$c", room="$r1", floor=START),
-        entry(archive.RECORD, "$s1", time_ms=2, mark=False),
+        entry(archive.RECORD, "$s1", time_ms=2, mark=False, holes=[[2, "0123abcd", 2]]),
         entry(archive.END, records=2),
     ]
 )

@@ -124,8 +124,9 @@ CONNECT_TIMEOUT = "how long to wait for the other machine (default: 1m, or no li
 TICKET = option("ticket TICKET", "as the other machine printed it, or @FILE to read it from a file")
 SEND_TIMEOUT = "how long to wait for a receiver (default: no limit, but 10m after a failed attempt)"
 LISTEN = "accept TCP connections on PORT of 127.0.0.1, or on ADDRESS:PORT"
+HISTORY_ACTION = "usage (the default), purge, export, import, or accept (give up a missing history)"
 ACTIONS: dict[str, Any] = {
-    "choices": ("usage", "purge", "export", "import"),
+    "choices": ("usage", "purge", "export", "import", "accept"),
     "default": "usage",
     "nargs": "?",
 }
@@ -164,7 +165,7 @@ COMMANDS: dict[str, tuple[str, tuple[Option, ...]]] = {
         "show, purge, export or import the stored history of rooms",
         (
             *NODE,
-            option("action ACTION", "usage (the default), purge, export or import", **ACTIONS),
+            option("action ACTION", HISTORY_ACTION, **ACTIONS),
             option(
                 "file FILE", "the file to export to or import from; - is a pipe", Path, nargs="?"
             ),

@@ -1,4 +1,7 @@
-"""srpnode history: usage, purge, export and import. It uses the engine beside the service."""
+"""srpnode history: usage, purge, export, import and accept.
+
+It uses the engine beside the service.
+"""
 
 import argparse
 import asyncio
@@ -22,19 +25,20 @@ from srpnode.config.applications import cluster_id, retention_s
 from srpnode.config.schema import Config
 from srpnode.core.logwire import LogError, position
 from srpnode.daemon.commands import control
-from srpnode.daemon.shared.service import read_status
+from srpnode.daemon.shared.journal import Journal
 from srpnode.daemon.shared.units import amount
-from srpnode.daemon.state import state_dir
+from srpnode.daemon.state import histories, state_dir
 from srpnode.errors import OperatorError
-from srpnode.history import archive
+from srpnode.history import backups, identity, restore
 from srpnode.history.database import DamageError
-from srpnode.history.engine import UNLIMITED, Engine, Room
-from srpnode.history.engines import create_engine, database_path, engine_name
+from srpnode.history.engine import UNLIMITED, Engine, Room, is_identity
+from srpnode.history.engines import create_engine, database_path, engine_name, location
+from srpnode.history.export import Export
 from srpnode.history.rescue import Wreck
 from srpnode.history.scan import drop_older
-from srpnode.history.sqlite import SqliteEngine
 
-LARGEST_ROOMS, OVERVIEW_ROOMS = 20, 3  # of an application
+LARGEST_ROOMS = 20  # of an application
+OVERVIEW_ROOMS = 3
 STDIO = Path("-")
 NO_CONFIGURATION = (
     "warning: without a configuration, the names and retention of applications are unknown; "
@@ -42,9 +46,13 @@ NO_CONFIGURATION = (
 )
 IMPORT_NOTES = {
     "expired": "left out {records} that had expired",
+    "erased": "left out or removed {records} that users had erased or replaced",
+    "lost": "{records} had been lost before the export; readers get #gap in their place",
+    "renumbered": "in {rooms}, the other events got new cursors; readers may get them again",
     "reordered": "clients had written to {rooms} first; their events now follow the imported ones",
     "unordered": "in {rooms}, imported events follow newer ones; all of them can be read",
 }
+MISSING_REMEDY = "bring it back, import its export, or give it up with `srpnode history accept`"
 
 Result = tuple[Any, RenderableType]  # for --json, and for people
 
@@ -57,6 +65,8 @@ def history(options: argparse.Namespace) -> int:
         raise OperatorError("only purge and import take --room")
     if options.older_than is not None and options.action != "purge":
         raise OperatorError("only purge takes --older-than")
+    if options.action == "accept" and options.application:
+        raise OperatorError("accept applies to the whole store, so it takes no --application")
     if options.action == "purge" and not options.application:
         raise OperatorError("name what to purge with --application, and perhaps --room")
     try:
@@ -77,17 +87,22 @@ def history(options: argparse.Namespace) -> int:
 
 
 async def _run(config: Config, options: argparse.Namespace) -> Result:
+    known = histories.KnownHistories(config.state_dir, Journal())
     if options.action != "import":
-        _check_engine(config, options.action)
+        _require_file(config, known)
     elif engine_name(config) == "sqlite" and not os.path.exists(config.http.state_dir):
         state_dir.prepare(config.http.state_dir)  # a restore comes before the service's first start
     engine = create_engine(config)
     try:
         if options.action == "export":
-            return await _export(engine, config, options)
+            return await _export(engine, config, options, known)
         await engine.prepare([])
         if options.action == "import":
-            return await _import(engine, config, options)
+            return await _import(engine, config, options, known)
+        if options.action == "accept":
+            return await _accept(engine, config, known)
+        if problem := _describe_missing(config, known, await engine.identities()):
+            print(f"warning: {problem}", file=sys.stderr)
         usage = await engine.usage()
         if not options.application:
             return await _list_applications(engine, config, usage)
@@ -101,18 +116,18 @@ async def _run(config: Config, options: argparse.Namespace) -> Result:
         await engine.close()
 
 
-def _check_engine(config: Config, action: str) -> None:
-    """The configured engine must be the one that holds the history."""
-    name, path = engine_name(config), database_path(config)
-    running = ((read_status(config.http) or {}).get("history") or {}).get("engine", name)
-    if running != name:
-        problem = f"history.engine is {name}, but the running service uses {running}"
-        if action == "export":
-            remedy = f"set it to {running}, or stop the service to export from {name}"
-            raise OperatorError(f"{problem}; {remedy}")
-        print(f"warning: {problem}; this command acts on {name}", file=sys.stderr)
-    if name == "sqlite" and not path.exists():
-        raise OperatorError(f'{path} does not exist; set history = "7d" in an [[application]]')
+def _require_file(config: Config, known: histories.KnownHistories) -> None:
+    """Only the service and an import create the database."""
+    path = database_path(config)
+    if engine_name(config) == "sqlite" and not path.exists():
+        remedy = _describe_missing(config, known, []) or 'set history = "7d" in an [[application]]'
+        raise OperatorError(f"{path} does not exist; {remedy}")
+
+
+def _describe_missing(config: Config, known: histories.KnownHistories, present: list[str]) -> str:
+    """Empty if the store has every history that the server has had."""
+    missing = known.find_missing(present)
+    return f"{histories.describe(missing, location(config))}; {MISSING_REMEDY}" if missing else ""
 
 
 def _resolve(config: Config, name: str) -> str:
@@ -210,7 +225,9 @@ async def _purge(
 # --- import ---
 
 
-async def _import(engine: Engine, config: Config, options: argparse.Namespace) -> Result:
+async def _import(
+    engine: Engine, config: Config, options: argparse.Namespace, known: histories.KnownHistories
+) -> Result:
     wanted = options.application and _resolve(config, options.application)
     cutoffs_ms = {
         bytes.fromhex(cluster_id(each)): int(1000 * (time.time() - retention_s(each)))
@@ -227,10 +244,12 @@ async def _import(engine: Engine, config: Config, options: argparse.Namespace) -
         file = sys.stdin.buffer if is_stdin else stack.enter_context(options.file.open("rb"))
         if not file.seekable():  # it is read twice, and /tmp may be too small
             directory = config.http.state_dir if os.path.isdir(config.http.state_dir) else None
-            pipe, file = file, stack.enter_context(tempfile.TemporaryFile(dir=directory))
+            pipe = file
+            file = stack.enter_context(tempfile.TemporaryFile(dir=directory))
             shutil.copyfileobj(pipe, file)
             file.flush()
-        counts = await archive.import_file(engine, file, cutoffs_ms, is_wanted)
+        identities = list(filter(is_identity, known.locations))
+        counts = await restore.import_file(engine, file, cutoffs_ms, is_wanted, identities)
     if not counts["rooms"] and (wanted or options.room):
         raise OperatorError("the file has no such room or application; nothing was imported")
     found = {key: counts[key] for key in IMPORT_NOTES if counts[key]}
@@ -238,57 +257,82 @@ async def _import(engine: Engine, config: Config, options: argparse.Namespace) -
     for key, number in found.items():
         nouns = {"records": _count(number, "record"), "rooms": _count(number, "room")}
         lines.append(IMPORT_NOTES[key].format_map(nouns))
+    if problem := _describe_missing(config, known, await engine.identities()):
+        lines.append(problem)
     return {"imported": counts["imported"], **found}, Text("\n".join(lines))
+
+
+# --- accept ---
+
+
+async def _accept(engine: Engine, config: Config, known: histories.KnownHistories) -> Result:
+    """The store takes the missing identities, so every server that shares it is satisfied."""
+    missing = list(filter(is_identity, known.find_missing(await engine.identities())))
+    if not missing:
+        return {"given_up": 0}, Text("no history is missing")
+    if not await engine.usage():
+        raise OperatorError(f"no service has used {location(config)}; start the server first")
+    await identity.establish(engine)
+    await engine.add_identities(missing)
+    return {"given_up": len(missing)}, Text(f"{location(config)} is now this server's history")
 
 
 # --- export ---
 
 
-async def _export(engine: Engine, config: Config, options: argparse.Namespace) -> Result:
-    wanted, harm = options.application and _resolve(config, options.application), ""
-    with _open_output(options.file) as file:
-        export = archive.Export(file)
-        try:
-            await engine.prepare([])
-            await _check_migrated(engine, config, usage := await engine.usage())
-            named = wanted and _find_cluster(config, usage, options.application)
-            await export.add_clusters(engine, [named] if named else list(usage))
-        except DamageError:
-            harm = f"{database_path(config)} is damaged, so some may be missing"
-            with Wreck(database_path(config)) as wreck:
-                export.add_wreck(wreck, lambda cluster: not wanted or _is_cluster(cluster, wanted))
-        if export.damaged and not harm:
-            harm = f"left out {_count(export.damaged, 'damaged record')}"
-        export.finish(is_whole=not harm)
-        text = f"exported {_count(export.records, 'record')}" + f"; {harm}" * bool(harm)
-        if (harm or not export.records) and (kept := _keep_earlier(options.file)):
-            text += f"; the earlier export is in {kept}"
-    if harm:
-        raise OperatorError(text)
-    return {"exported": export.records}, Text(text)
+async def _export(
+    engine: Engine, config: Config, options: argparse.Namespace, known: histories.KnownHistories
+) -> Result:
+    """Fails if the export is not the server's whole history, but still writes what there is."""
+    is_stream = _is_stream(options.file)
+    path = options.file if is_stream else options.file.resolve()
+    if not is_stream and path.exists() and not backups.is_export(path):
+        raise OperatorError(f"{path} exists and is not a history export; choose another name")
+    previous = None if is_stream else backups.read_summary(path)
+    with _open_stream(path) if is_stream else _open_temporary(path) as file:
+        export = Export(file)
+        identities, harm = await _read_store(engine, config, options.application, export)
+        export.finish(not harm, identities)
+        problem = harm or _describe_missing(config, known, identities)
+        is_other = previous and not identity.continues(identities, previous.identities)
+        if not export.records and not harm and (problem or is_other):
+            problem = problem or f"{path} is of another history; check history.engine"
+            raise OperatorError(f"nothing to export in {location(config)}: {problem}")
+        earlier = None
+        if not is_stream:
+            os.fsync(file.fileno())
+            earlier = backups.replace(Path(file.name), path)
+    parts = [f"exported {_count(export.records, 'record')}"]
+    if problem:
+        parts.append(problem)
+    if earlier and (problem or is_other or not export.records):
+        parts.append(f"the earlier export is in {earlier}")
+    if problem:
+        raise OperatorError("; ".join(parts))
+    return {"exported": export.records}, Text("; ".join(parts))
 
 
-async def _check_migrated(engine: Engine, config: Config, usage: dict[bytes, int]) -> None:
-    """An empty NATS is no backup while the history is still in SQLite, or in another cluster."""
-    if engine_name(config) == "sqlite" or any(usage.values()):
-        return
-    if not usage:
-        raise OperatorError("no service has used these NATS servers; check history.engine")
-    for cluster in usage:
-        async for _ in engine.rooms(cluster):
-            return  # its records have expired, or were purged
-    if (path := database_path(config)).exists():
-        old = SqliteEngine(path)
-        try:
-            await old.prepare([])
-            has_records = any((await old.usage()).values())
-        except LogError:
-            has_records = True
-        finally:
-            await old.close()
-        if has_records:
-            remedy = 'export it with history.engine = "sqlite", or move it away'
-            raise OperatorError(f"NATS has no history, but {path} has; {remedy}")
+async def _read_store(
+    engine: Engine, config: Config, application: str | None, export: Export
+) -> tuple[list[str], str]:
+    """Returns the store's identities, and what is damaged."""
+    try:
+        await engine.prepare([])
+        await engine.audit()
+        usage = await engine.usage()
+        if not usage and engine_name(config) == "nats":
+            raise OperatorError("no service has used these NATS servers; check history.engine")
+        clusters = [_find_cluster(config, usage, application)] if application else list(usage)
+        identities = await engine.identities()
+        await export.add_clusters(engine, clusters)
+    except DamageError:
+        wanted = application and _resolve(config, application)
+        with Wreck(database_path(config)) as wreck:
+            export.add_wreck(wreck, lambda cluster: not wanted or _is_cluster(cluster, wanted))
+        return wreck.identities, f"{database_path(config)} is damaged, so some may be missing"
+    if export.damaged:
+        return identities, f"left out {_count(export.damaged, 'damaged record')}"
+    return identities, ""
 
 
 def _is_stream(path: Path) -> bool:
@@ -297,40 +341,19 @@ def _is_stream(path: Path) -> bool:
 
 
 @contextmanager
-def _open_output(path: Path) -> Iterator[BinaryIO]:
-    """An earlier export stays intact until the new one is on disk."""
-    if _is_stream(path):
-        with open(os.dup(1) if path == STDIO else path, "wb") as file:
-            if file.isatty():
-                raise OperatorError("an export is binary; name a file, or pipe it to a program")
-            yield file
-        return
-    if path.exists() and not (path.is_file() and _is_replaceable(path)):
-        raise OperatorError(f"{path} exists and is not a history export; choose another name")
-    path = path.resolve()
-    descriptor, temporary = tempfile.mkstemp(prefix=f"{path.name}.", dir=path.parent)
+def _open_stream(path: Path) -> Iterator[BinaryIO]:
+    with open(os.dup(1) if path == STDIO else path, "wb") as file:
+        if file.isatty():
+            raise OperatorError("an export is binary; name a file, or pipe it to a program")
+        yield file
+
+
+@contextmanager
+def _open_temporary(path: Path) -> Iterator[BinaryIO]:
+    """A private file beside `path`. It is removed unless the caller has renamed it."""
+    descriptor, name = tempfile.mkstemp(prefix=f"{path.name}.", dir=path.parent)
     try:
-        with open(descriptor, "wb") as file:
+        with open(name, "wb", opener=lambda *_: descriptor) as file:
             yield file
-            os.fsync(descriptor)
-        os.replace(temporary, path)
     finally:
-        Path(temporary).unlink(missing_ok=True)
-
-
-def _is_replaceable(path: Path) -> bool:
-    with path.open("rb") as file:
-        return file.read(len(archive.MAGIC)) in (b"", archive.MAGIC)
-
-
-def _keep_earlier(path: Path) -> Path | None:
-    """An empty or incomplete export must not destroy the last good one."""
-    if _is_stream(path) or not path.exists():
-        return None
-    with path.open("rb") as file:
-        if not archive.is_whole(file):
-            return None
-    earlier = Path(f"{path.resolve()}.earlier")
-    while earlier.exists() and not (earlier.is_file() and _is_replaceable(earlier)):
-        earlier = Path(f"{earlier}.earlier")
-    return path.resolve().replace(earlier)
+        Path(name).unlink(missing_ok=True)

@@ -138,6 +138,9 @@ class Broker:
             return Message(found["subject"], found["seq"], found["time"], data)
         return None
 
+    async def get_next(self, stream: str, after: int, subject: str) -> Message | None:
+        return await self.get(stream, seq=after + 1, next_by_subj=subject)
+
     async def get_last(self, stream: str, subject: str, may_lag: bool) -> Message | None:
         if may_lag and self._client and self._client.is_connected:
             with _trying():

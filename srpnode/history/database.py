@@ -1,12 +1,24 @@
-"""The SQLite file: its format, its checks, and a thread that commits many writes with one fsync."""
+"""The SQLite file: its format, its checks, and a thread that commits many writes with one fsync.
+
+An open file stays writable after it was moved or deleted. So a write succeeds only if the path
+still names the open file after the commit:
+
+    closed  --open()-->  open  --the path names another file, or none-->  moved
+    moved   --the file is back-->  open
+    moved   --open(), once nothing has changed at the path for SETTLE_S-->  closed
+
+While it is moved, every write fails. A damaged file refuses everything until the process ends.
+"""
 
 import asyncio
+import fcntl
+import math
 import os
 import sqlite3
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
+from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -15,6 +27,10 @@ from srpnode.history.engine import EngineError
 APPLICATION_ID = 0x5352504C
 VERSION = 1
 CHECK_S = 2.0  # in a file too large to check in this time, damage shows when it is read
+SETTLE_S = 5.0  # `mv` or `cp` may still be at work
+BUSY_S = 5.0  # the longest wait for another process's commit
+LOCK_PAUSE_S = 0.002
+READERS_MS = 100  # how long a checkpoint waits for readers, and holds up commits
 WRITES_PER_COMMIT = 512
 SCHEMA = f"""
 BEGIN IMMEDIATE;
@@ -36,6 +52,15 @@ PRAGMA application_id = {APPLICATION_ID};
 PRAGMA user_version = {VERSION};
 COMMIT;
 """
+# Added after 0.4.0, which ignores these tables. Tombstones name their room in full, so that a
+# rescue needs no other table for them.
+ADDITIONS = (
+    "CREATE TABLE IF NOT EXISTS identities (key INTEGER PRIMARY KEY, id TEXT)",
+    "CREATE TABLE IF NOT EXISTS tombstones"
+    " (key INTEGER PRIMARY KEY, cluster BLOB, room BLOB, time_ms INTEGER, data BLOB)",
+    "CREATE INDEX IF NOT EXISTS tombstone_rooms ON tombstones (cluster, room)",
+    "CREATE INDEX IF NOT EXISTS tombstone_ages ON tombstones (cluster, time_ms)",
+)
 
 Result = TypeVar("Result")
 Write = Callable[[sqlite3.Connection], Any]
@@ -48,22 +73,36 @@ class DamageError(EngineError):
 class Database:
     """Reads in the caller's thread, which a commit never blocks. Raises EngineError."""
 
-    def __init__(self, path: Path) -> None:
+    def __init__(self, path: Path, on_leave: Callable[[], None]) -> None:
+        """`on_leave` is called when a moved file is given up."""
         self.path = path
+        self._on_leave = on_leave
         self._connections: list[sqlite3.Connection] = []  # the reader and the writer
+        self._inodes: object = None  # of the open file and its write-ahead log
+        self._found: object = None  # what was last seen at the path of a moved file
+        self._found_s = math.inf  # and since when
         self._thread = ThreadPoolExecutor(1, "history")
         self._queue: list[tuple[Write, asyncio.Future[Any]]] = []
         self._flusher: asyncio.Task[None] | None = None
         self._damage = ""
 
+    @property
+    def has_additions(self) -> bool:
+        """A file of 0.4.0 lacks them while its disk is full. It can still be read and purged."""
+        return bool([*self.select("SELECT 1 FROM sqlite_master WHERE name = 'tombstones'")])
+
     async def open(self) -> None:
+        """Opens the file that the path names now. It may be called again."""
         if self._damage:
             raise DamageError(self._damage)
+        if self._connections and self._is_moved():
+            await self._leave()
+        self._found_s = math.inf
         if not self._connections:
-            try:
-                await asyncio.wrap_future(self._thread.submit(self._open))
-            except (sqlite3.Error, OSError) as error:
-                raise self._explain(error) from None
+            await self._run(self._open)
+        if not self.has_additions:
+            with suppress(EngineError):
+                await self.write(_add_tables)
 
     async def close(self) -> None:
         if self._flusher:
@@ -86,6 +125,52 @@ class Database:
         self._flusher = self._flusher or asyncio.create_task(self._flush())
         return await done
 
+    async def truncate_wal(self) -> bool:
+        """Empties the write-ahead log, which keeps deleted rows. False if a reader prevents it."""
+        self._check_usable()
+        writer = self._connections[1]
+        return await self._run(lambda: self._truncate_wal(writer))
+
+    async def audit(self, is_consistent: Callable[[sqlite3.Connection], bool]) -> None:
+        """Compares every index with its table, then asks `is_consistent`. Raises DamageError."""
+
+        def is_sound() -> bool:
+            with closing(self._connect("ro")) as reader:
+                reader.execute("BEGIN")
+                is_whole = reader.execute("PRAGMA integrity_check(1)").fetchone()[0] == "ok"
+                return is_whole and is_consistent(reader)
+
+        if not await self._run(is_sound):
+            raise self._mark_damaged()
+
+    async def _run(self, job: Callable[[], Result]) -> Result:
+        try:
+            return await asyncio.wrap_future(self._thread.submit(job))
+        except (sqlite3.Error, OSError, UnicodeError) as error:
+            raise self._explain(error) from None
+
+    async def _leave(self) -> None:
+        """Closes a moved file. Raises EngineError until the path has settled."""
+        found = None
+        with suppress(OSError):
+            status = self.path.stat()
+            found = status.st_ino, status.st_size, status.st_mtime_ns
+        if found != self._found or self._found_s == math.inf:
+            self._found = found
+            self._found_s = time.monotonic()
+        if time.monotonic() - self._found_s < SETTLE_S:
+            raise self._moved_error()
+        reader, writer = self._connections
+        self._connections = []
+        self._on_leave()
+
+        def close() -> None:
+            # The write-ahead log may have stayed behind. It belongs into the file that has left.
+            with closing(reader), closing(writer), suppress(sqlite3.Error, EngineError):
+                self._truncate_wal(writer)
+
+        await self._run(close)
+
     async def _flush(self) -> None:
         while group := self._queue[:WRITES_PER_COMMIT]:
             del self._queue[:WRITES_PER_COMMIT]
@@ -103,9 +188,39 @@ class Database:
 
     def _commit(self, changes: list[Write]) -> list[Any]:
         self._check_usable()
-        with self._connections[1] as writer:
+        self._check_place()
+        with self._exclude_others(), self._connections[1] as writer:
             writer.execute("BEGIN IMMEDIATE")
-            return [change(writer) for change in changes]
+            results = [change(writer) for change in changes]
+        self._check_place()
+        return results
+
+    def _truncate_wal(self, writer: sqlite3.Connection) -> bool:
+        with self._exclude_others():
+            writer.execute(f"PRAGMA busy_timeout = {READERS_MS}")
+            try:
+                is_busy = writer.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchone()[0]
+            finally:
+                writer.execute(f"PRAGMA busy_timeout = {int(1000 * BUSY_S)}")
+        return not is_busy
+
+    @contextmanager
+    def _exclude_others(self) -> Iterator[None]:
+        """Lets one process at a time commit or checkpoint, which SQLite does within a commit.
+
+        Up to SQLite 3.51.2, a checkpoint that races with a commit can lose it ("WAL-reset bug").
+        The lock is on the directory, because closing the file would release SQLite's own locks.
+        """
+        deadline_s = time.monotonic() + BUSY_S
+        with ExitStack() as stack:
+            with suppress(OSError):  # the directory has moved, or its file system has no flock
+                directory = os.open(self.path.resolve().parent, os.O_RDONLY | os.O_CLOEXEC)
+                stack.callback(os.close, directory)
+                while not _try_lock(directory):
+                    if time.monotonic() > deadline_s:
+                        raise EngineError(f"{self.path} is locked by another process")
+                    time.sleep(LOCK_PAUSE_S)
+            yield
 
     def _open(self) -> None:
         if not self.path.exists():
@@ -122,13 +237,15 @@ class Database:
             writer.executescript("PRAGMA auto_vacuum = FULL; PRAGMA journal_mode = WAL;" + SCHEMA)
         writer.executescript(
             "PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA foreign_keys = ON;"
-            "PRAGMA journal_size_limit = 16000000; PRAGMA temp_store = MEMORY"
+            "PRAGMA journal_size_limit = 16000000; PRAGMA temp_store = MEMORY;"
+            "PRAGMA secure_delete = ON; SELECT 1 FROM sqlite_master"  # which creates the log
         )
+        self._inodes = self._find_inodes()
         self._connections = [self._connect("rw"), writer]
 
     def _connect(self, mode: str) -> sqlite3.Connection:
         uri = f"{self.path.absolute().as_uri()}?mode={mode}"
-        return sqlite3.connect(uri, uri=True, isolation_level=None, check_same_thread=False)
+        return sqlite3.connect(uri, BUSY_S, uri=True, isolation_level=None, check_same_thread=False)
 
     def _check_file(self, reader: sqlite3.Connection) -> None:
         if reader.execute("PRAGMA application_id").fetchone()[0] != APPLICATION_ID:
@@ -150,14 +267,46 @@ class Database:
         if not self._connections:
             raise EngineError(f"{self.path} is not open")
 
+    def _find_inodes(self) -> list[tuple[int, int]]:
+        path = os.path.realpath(self.path)
+        return [(each.st_dev, each.st_ino) for each in map(os.stat, (path, f"{path}-wal"))]
+
+    def _is_moved(self) -> bool:
+        try:
+            return self._find_inodes() != self._inodes
+        except OSError:
+            return True
+
+    def _check_place(self) -> None:
+        if self._is_moved():
+            raise self._moved_error()
+
+    def _moved_error(self) -> EngineError:
+        remedy = "the service goes on with what is there in a few seconds"
+        return EngineError(f"{self.path} was moved or replaced; {remedy}")
+
     def _mark_damaged(self) -> EngineError:
         remedy = "export what is readable, move the file away, import, and restart"
         self._damage = f"{self.path} is damaged; {remedy}"
         return DamageError(self._damage)
 
     def _explain(self, error: Exception) -> EngineError:
-        if getattr(error, "sqlite_errorname", "").startswith(("SQLITE_CORRUPT", "SQLITE_NOTADB")):
+        code = getattr(error, "sqlite_errorname", "")
+        if code.startswith(("SQLITE_CORRUPT", "SQLITE_NOTADB")) or isinstance(error, UnicodeError):
             return self._mark_damaged()
         if isinstance(error, EngineError):
             return error
         return EngineError(f"{self.path}: {getattr(error, 'strerror', error)}")
+
+
+def _add_tables(db: sqlite3.Connection) -> None:
+    for statement in ADDITIONS:
+        db.execute(statement)
+
+
+def _try_lock(descriptor: int) -> bool:
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except BlockingIOError:
+        return False
+    return True

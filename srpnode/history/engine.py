@@ -1,5 +1,6 @@
 """What the room log needs from a storage engine."""
 
+import re
 from collections.abc import AsyncIterator, Callable
 from typing import NamedTuple, Protocol
 
@@ -10,7 +11,8 @@ START = logwire.START
 UNLIMITED = 1 << 62
 NOTHING_NEW = 0  # as a room's limit: only a repeat is confirmed
 FLOOR_MAX = 10**14  # of an imported room, because a cursor has only 15 digits
-FLOOR_S = 366 * 86_400  # how long an empty room remembers its last cursor
+FLOOR_S = 366 * 86_400  # after the retention, an empty room keeps its floor and tombstones so long
+IDENTITIES_MAX = 128  # of one store
 SKEW_MS = 3_600_000  # a time that is further ahead comes from a wrong clock
 
 
@@ -46,6 +48,11 @@ class Record(NamedTuple):
         return self.size > PART_BYTES
 
     @property
+    def is_hole(self) -> bool:
+        """A hole holds the position of a record that was lost before an export."""
+        return self.size == 0
+
+    @property
     def page_bytes(self) -> int:
         return 0 if self.size > PART_BYTES else self.size
 
@@ -62,6 +69,11 @@ class Append(NamedTuple):
     replaces: str | None = None
     is_partial: bool = False
     keeps_time: bool = False  # of an imported record
+
+    @property
+    def erases(self) -> bool:
+        """Whether it leaves tombstones. An import replaces records only to move them."""
+        return bool(self.replaces) and not self.is_partial and not self.keeps_time
 
     def fits(self, room_bytes: int, replaced_bytes: int) -> bool:
         size = room_bytes + self.record.size
@@ -109,6 +121,17 @@ class Growth(NamedTuple):
 Notify = Callable[[Growth | None], None]  # None: anything may have changed
 
 
+def is_identity(value: object) -> bool:
+    return isinstance(value, str) and bool(re.fullmatch("[0-9a-f]{32}", value))
+
+
+def join_identities(old: list[str], new: list[str]) -> list[str]:
+    """Beyond the limit, the first and the newest stay."""
+    joined = list(dict.fromkeys(old + new))
+    del joined[1 : -IDENTITIES_MAX + 1]
+    return joined
+
+
 class Engine(Protocol):
     """Stores the records of rooms. Every coroutine may raise EngineError."""
 
@@ -120,6 +143,14 @@ class Engine(Protocol):
         """Opens the storage and creates what these clusters need. It may be called again."""
 
     async def close(self) -> None: ...
+
+    async def identities(self) -> list[str]:
+        """See identity.py. A store of 0.4.0 or earlier has none."""
+
+    async def add_identities(self, identities: list[str]) -> None: ...
+
+    async def audit(self) -> None:
+        """Looks for damage that would hide records from a walk through the rooms."""
 
     async def append(self, room: Room, appends: list[Append]) -> list[Stored | None]:
         """Commits at most one page, in order. None stands for a record that did not fit.
@@ -144,8 +175,16 @@ class Engine(Protocol):
     async def watch(self, room: Room, notify: Notify | None) -> None:
         """Reports our appends, and with best effort those of other processes. None ends that."""
 
-    async def drop(self, room: Room, cursor: str) -> bool:
-        """Removes the records up to a cursor, all or none. False if the cursor is unknown."""
+    async def drop(self, room: Room, cursor: str, erases: bool = False) -> bool:
+        """Removes the records up to a cursor, all or none. False if the cursor is unknown.
+
+        With `erases`, they leave tombstones.
+        """
+
+    async def tombstones(self, room: Room) -> bytes:
+        """See tombstones.py. After a failed removal, some may name records that are still there."""
+
+    async def add_tombstones(self, room: Room, data: bytes) -> None: ...
 
     async def trim(self, cluster: bytes, before_ms: int) -> None:
         """Drops the old records at the start of each room. UNLIMITED drops all records."""
@@ -154,10 +193,10 @@ class Engine(Protocol):
         """About how many bytes trim() would remove. It is 0 only if there are none."""
 
     async def start_at(self, room: Room, floor: str) -> None:
-        """Makes a room that never had a record continue after this cursor."""
+        """Makes an empty room continue after this cursor, unless it is already further."""
 
     async def usage(self) -> dict[bytes, int]:
         """The stored bytes of every cluster, also of those that are no longer configured."""
 
     def rooms(self, cluster: bytes) -> AsyncIterator[Room]:
-        """The rooms that have records or a floor."""
+        """The rooms that have records, a floor or tombstones."""

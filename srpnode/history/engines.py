@@ -18,6 +18,14 @@ def engine_name(config: Config) -> str:
     return "sqlite" if config.history.engine == "sqlite" else "nats"
 
 
+def location(config: Config) -> str:
+    """Where the configuration says that the history is, for the operator."""
+    if config.history.engine == "sqlite":
+        return str(database_path(config))
+    servers = (url.strip().rpartition("@")[2] for url in config.history.engine.split(","))
+    return ",".join(servers)
+
+
 def create_engine(config: Config) -> Engine:
     """Returns an engine that is not prepared yet. Raises EngineError."""
     if config.history.engine == "sqlite":

@@ -14,14 +14,13 @@ from functools import partial
 
 from srpnode.config.schema import History
 from srpnode.core.logwire import PAGE_BYTES, PART_BYTES, LogError, position
-from srpnode.history import batches
+from srpnode.history import batches, tombstones
 from srpnode.history.batches import Batch, Link
 from srpnode.history.broker import PATIENCE_S, Broker, Message
 from srpnode.history.capacity import Capacity
 from srpnode.history.engine import (
     SKEW_MS,
     STALE,
-    START,
     Append,
     Bounds,
     EngineError,
@@ -31,7 +30,8 @@ from srpnode.history.engine import (
     Room,
     Stored,
 )
-from srpnode.history.scan import drop_older
+from srpnode.history.floors import Floors
+from srpnode.history.scan import drop_older, scan_readable
 from srpnode.history.streams import NOTICES, Streams, stream_of, subject_of
 
 CACHE_BYTES = 32_000_000
@@ -40,7 +40,7 @@ BATCH_OVERHEAD_BYTES = 2_000  # of Python objects
 REPEAT_MS, REPEAT_BATCHES, REPEAT_RECORDS = 120_000, 256, 16_384
 RECENT_IDS = 100_000
 SWEEP_MS = 86_400_000
-SOUND_VERSION = 2, 10, 27  # the oldest one that has passed bench/durability.py
+SOUND_VERSION = 2, 15, 1  # the oldest one that has passed bench/durability.py
 LOCAL_STORE = "/var/lib/nats"  # of a server on this machine
 
 
@@ -62,6 +62,7 @@ class JetStreamEngine:
         self.warning = self.defect = ""
         self._broker = Broker(settings)
         self._streams = Streams(self._broker, settings.replicas)
+        self._floors = Floors(self._broker)
         self._capacity = Capacity(self._broker, LOCAL_STORE)
         self._is_replicated = settings.replicas > 1
         self._prepared: set[bytes] = set()
@@ -80,29 +81,46 @@ class JetStreamEngine:
     async def close(self) -> None:
         await self._broker.close()
 
+    async def identities(self) -> list[str]:
+        return await self._floors.read_identities()
+
+    async def add_identities(self, identities: list[str]) -> None:
+        await self._floors.add_identities(identities)
+
+    async def audit(self) -> None:
+        """A room is a chain of batches, so a walk notices each missing one by itself."""
+
     async def append(self, room: Room, appends: list[Append]) -> list[Stored | None]:
         if self._capacity.count(sum(each.record.size for each in appends)):
             with suppress(EngineError):  # this room's stream may still work
                 await self.usage()
         self._capacity.require_space()
         appends = [_correct_time(each, self._streams.now_ms()) for each in appends]
+        erases = any(each.erases for each in appends)
         tokens: dict[bytes, bytes] = {}
+        buried = 0  # the last position whose tombstone is written
         deadline_s = time.monotonic() + PATIENCE_S
-        guess = await self._recall(room)
+        guess = None if erases else await self._recall(room)  # tombstones rest on the floor
         while time.monotonic() < deadline_s:
             floor, head = guess or await self._load(room)
             results, new, new_floor = await self._plan(room, floor, head, appends)
-            is_guess, guess = bool(guess), None
+            is_guess = guess is not None
+            guess = None
             if is_guess and len(new) < len(appends):
                 continue  # JetStream checks the head, but a repeat or a refusal rests on the floor
             if large := [each for each in new if each.is_large and each.id not in tokens]:
                 tokens |= {each.id: await self._upload(room, each) for each in large}
                 deadline_s = time.monotonic() + PATIENCE_S
                 continue  # small records may have passed meanwhile
+            if new and erases and new_floor.position > max(floor.position, buried):
+                await self._write_tombstones(room, _to_bounds(floor, head), new_floor.position)
+                buried = new_floor.position
+                deadline_s = time.monotonic() + PATIENCE_S
             new = [each._replace(data=tokens[each.id]) if each.is_large else each for each in new]
             earlier = [new_floor._replace(number=0, sequence=0)]
             earlier += head.links_for_next()[1:] if head else ()
-            subject, data = subject_of(room, "batch"), batches.encode(earlier, new)
+            subject = subject_of(room, "batch")
+            data = batches.encode(earlier, new)
             after = earlier[-1].sequence, floor.cursor
             sequence = await self._broker.publish(subject, data, *after) if new else 0
             if sequence or not new:
@@ -153,15 +171,28 @@ class JetStreamEngine:
         subject = NOTICES + subject_of(room, "batch")
         await self._broker.watch(subject, partial(self._take_notice, room) if notify else None)
 
-    async def drop(self, room: Room, cursor: str) -> bool:
-        if floor := await self._locate(room, *await self._load(room), cursor):
-            await self._drop(room, floor)
-        return floor is not None
+    async def drop(self, room: Room, cursor: str, erases: bool = False) -> bool:
+        old_floor, head = await self._load(room)
+        floor = await self._locate(room, old_floor, head, cursor)
+        if not floor:
+            return False
+        if erases:
+            await self._write_tombstones(room, _to_bounds(old_floor, head), floor.position)
+        await self._drop(room, floor)
+        return True
+
+    async def tombstones(self, room: Room) -> bytes:
+        return await self._floors.read_tombstones(room)
+
+    async def add_tombstones(self, room: Room, data: bytes) -> None:
+        await self._floors.add_tombstones(room, data)
 
     async def trim(self, cluster: bytes, before_ms: int) -> None:
         """A stream expires in order of arrival, so imported records need a look at each room."""
         await self._streams.trim(cluster, before_ms)
-        swept_ms = self._swept_ms[cluster] = min(before_ms, self._swept_ms.get(cluster, before_ms))
+        await self._floors.forget(cluster, before_ms)
+        swept_ms = min(before_ms, self._swept_ms.get(cluster, before_ms))
+        self._swept_ms[cluster] = swept_ms
         if before_ms - swept_ms >= SWEEP_MS:
             self._swept_ms[cluster] = before_ms
             async for room in self.rooms(cluster):
@@ -171,7 +202,7 @@ class JetStreamEngine:
         return await self._streams.estimate_due(cluster, before_ms)
 
     async def start_at(self, room: Room, floor: str) -> None:
-        if (await self.bounds(room)).head == START:
+        if not await self._get_last(room, "batch"):
             await self._streams.raise_floor(room, Link(position=position(floor), cursor=floor))
 
     async def usage(self) -> dict[bytes, int]:
@@ -183,7 +214,8 @@ class JetStreamEngine:
         version = self._broker.version
         is_unsound = self._is_replicated and () < version < SOUND_VERSION
         name = ".".join(map(str, version))
-        self.defect = f"NATS {name} can lose confirmed events in a failover" if is_unsound else ""
+        defect = f"NATS {name} is older than 2.15.1, and may lose confirmed events in a failover"
+        self.defect = defect if is_unsound else ""
         return sizes
 
     def rooms(self, cluster: bytes) -> AsyncIterator[Room]:
@@ -235,6 +267,15 @@ class JetStreamEngine:
             if isinstance(record, Record) and record.cursor == cursor:
                 return path[-1].link_at(at)
         return None
+
+    async def _write_tombstones(self, room: Room, bounds: Bounds, last: int) -> None:
+        """They are in another stream, so they come first: no removal is committed without them."""
+        data = bytearray()
+        async for record in scan_readable(self, room, bounds):
+            if record.position > last:
+                break
+            data += tombstones.encode(record.id, record.time_ms)
+        await self._floors.add_tombstones(room, bytes(data))
 
     async def _drop(self, room: Room, floor: Link) -> None:
         if floor.sequence:

@@ -10,12 +10,13 @@ from collections import defaultdict
 from collections.abc import Iterator
 from contextlib import ExitStack, suppress
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from srpnode.core import codec, logwire
 from srpnode.core.logwire import PART_BYTES, LogError, position
-from srpnode.history.engine import FLOOR_MAX, START, Record, Room
+from srpnode.history.engine import FLOOR_MAX, IDENTITIES_MAX, START, Record, Room, is_identity
 from srpnode.history.scan import is_intact
+from srpnode.history.tombstones import TOMBSTONE
 
 PAGE_BYTES = 4_096  # SQLite's default, which the engine keeps
 TABLE_LEAF = 13
@@ -26,6 +27,23 @@ ZERO, ONE, FIRST_STRING = 8, 9, 12  # serial types
 MALFORMED = (LookupError, ValueError, struct.error, LogError, OSError)
 
 Cell = tuple[int, int]  # page and offset
+
+
+class RoomRow(NamedTuple):
+    cluster: int
+    id: bytes
+    floor: str
+    head: str
+
+
+class Remains(NamedTuple):
+    """What is left of a room. Its records are in order, but some may be missing or damaged."""
+
+    room: Room
+    floor: str
+    head: str
+    tombstones: bytes
+    records: Iterator[Record]
 
 
 class Wreck(ExitStack):
@@ -39,28 +57,68 @@ class Wreck(ExitStack):
         wal = Path(f"{path}-wal")
         with suppress(FileNotFoundError, struct.error):
             self._read_wal(self.enter_context(wal.open("rb")).fileno())
+        self._clusters: dict[int, bytes] = {}  # by key
+        self._rooms: dict[int, RoomRow] = {}  # by key
+        self._places: dict[int, dict[int, Cell]] = defaultdict(dict)  # by room and position
         self._parts: dict[tuple[int, int], Cell] = {}  # by record and offset
-
-    def rooms(self) -> Iterator[tuple[Room, str, Iterator[Record]]]:
-        """Each room with its floor and its records, which may have holes or be damaged."""
-        floors: dict[int, str] = {}
-        places: dict[int, dict[int, Cell]] = defaultdict(dict)  # by room and position
+        self._tombstones: dict[Room, list[bytes]] = defaultdict(list)
+        self._identities: dict[int, str] = {}  # by key
         for cell in self._cells():
             with suppress(*MALFORMED):
-                match self._row(cell):
-                    case [int(key), None, int(), bytes(), str(floor), str(), int(), int()]:
-                        if position(floor) <= FLOOR_MAX:
-                            floors[key] = floor
-                    case [_, None, int(), int(key), int(at), bytes(), int(), int(), bytes(), _]:
-                        places[key][at] = cell
-                    case [_, int(key), int(offset), bytes()]:
-                        self._parts[key, offset] = cell
-        for key, by_position in places.items():
-            first = min(by_position)
-            floor = floors.get(key) or f"{first - 1 if 0 < first <= FLOOR_MAX else 0}{START[1:]}"
-            cells = [by_position[at] for at in sorted(by_position) if at > position(floor)]
-            if room := next(filter(None, map(_room_of, self._records(cells))), None):
-                yield room, floor, self._records(cells)
+                self._sort(cell)
+
+    @property
+    def identities(self) -> list[str]:
+        return [name for _, name in sorted(self._identities.items())][:IDENTITIES_MAX]
+
+    def rooms(self) -> Iterator[Remains]:
+        """Each room of which a row, a record or a tombstone is left."""
+        keys: dict[Room, list[int]] = {room: [] for room in self._tombstones}
+        buried = {room.id: room for room in self._tombstones}
+        for key in self._rooms | self._places:  # a flipped bit can give a room a second key
+            if room := self._identify(key, buried):
+                keys.setdefault(room, []).append(key)
+        for room, its_keys in keys.items():
+            places: dict[int, Cell] = {}
+            for key in reversed(its_keys):
+                places |= self._places[key]
+            if row := next((self._rooms[key] for key in its_keys if key in self._rooms), None):
+                floor = row.floor
+                head = row.head
+            else:
+                first = min(places, default=0)
+                floor = f"{first - 1}{START[1:]}" if 0 < first <= FLOOR_MAX else START
+                head = floor
+            cells = [places[at] for at in sorted(places) if at > position(floor)]
+            yield Remains(room, floor, head, b"".join(self._tombstones[room]), self._records(cells))
+
+    def _sort(self, cell: Cell) -> None:
+        """Tells the table of a row by the types of its columns."""
+        match self._row(cell):
+            case [int(key), None, bytes(cluster), int()]:
+                self._clusters[key] = cluster
+            case [int(key), None, int(of), bytes(name), str(floor), str(head), int(), int()]:
+                if max(position(floor), position(head)) <= FLOOR_MAX:
+                    self._rooms[key] = RoomRow(of, name, floor, head)
+            case [_, None, int(), int(key), int(at), bytes(), int(), int(), bytes(), _]:
+                self._places[key][at] = cell
+            case [_, int(key), int(offset), bytes()]:
+                self._parts[key, offset] = cell
+            case [_, None, bytes(cluster), bytes(name), int(), bytes(data)]:
+                if _is_room(room := Room(cluster, name)) and not len(data) % TOMBSTONE.size:
+                    self._tombstones[room].append(data)
+            case [int(key), None, str(name)] if is_identity(name):
+                self._identities[key] = name
+
+    def _identify(self, key: int, buried: dict[bytes, Room]) -> Room | None:
+        """The room with this key. `buried` has the rooms with tombstones, by ID."""
+        records = self._records(list(self._places.get(key, {}).values()))
+        if room := next(filter(None, map(_room_of, records)), None):
+            return room
+        if not (row := self._rooms.get(key)):
+            return None
+        room = Room(self._clusters.get(row.cluster, b""), row.id)
+        return room if _is_room(room) else buried.get(row.id)
 
     def _records(self, cells: list[Cell]) -> Iterator[Record]:
         for cell in cells:
@@ -142,6 +200,10 @@ def _columns(payload: bytes) -> Iterator[object]:
         else:
             data = payload[end : (end := end + INTEGER_BYTES[kind])]
             yield int.from_bytes(data, signed=True) if kind else None
+
+
+def _is_room(room: Room) -> bool:
+    return len(room.cluster) == len(room.id) == 32
 
 
 def _room_of(record: Record) -> Room | None:

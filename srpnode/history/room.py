@@ -120,9 +120,9 @@ class RoomLog:
         self._writer = self._writer or asyncio.create_task(self._write())
         return await done
 
-    async def drop(self, cursor: str) -> None:
-        """Removes the records up to a cursor."""
-        if not await self._engine.drop(self.room, cursor):
+    async def erase(self, cursor: str) -> None:
+        """Removes the records up to a cursor for good."""
+        if not await self._engine.drop(self.room, cursor, erases=True):
             raise LogError("gone", "the room has no record with that cursor; read the room again")
 
     async def read(self, after: str | None, limit: int) -> Page:
@@ -167,7 +167,7 @@ class RoomLog:
             loading = self._engine.bounds(self.room, True) if certain else self._shared_bounds()
             record = await self._get(await loading, position(cursor))
             if record and record.cursor == cursor:
-                if not await self._is_intact(record):
+                if record.is_hole or not await self._is_intact(record):
                     break
                 if not record.is_large or offset % PART_BYTES or offset >= record.size:
                     raise LogError("malformed", "the record has no part at this offset")
@@ -210,10 +210,11 @@ class RoomLog:
         self._on_damage(self.room)
 
     def _page(self, records: list[Record], **more: object) -> Page:
-        """Lists a damaged record as a large one. Clients fetch it, get `gone`, and report a gap."""
+        """Lists a hole or a damaged record as a large one, so clients get `gone` and a gap."""
         for index, record in enumerate(records):
             if not record.is_large and not is_intact(self.room, record):
-                self._on_damage(self.room)
+                if not record.is_hole:
+                    self._on_damage(self.room)
                 records[index] = record._replace(size=PART_BYTES + 1)
         return make_page(records, **more)
 

@@ -13,10 +13,11 @@ from srpnode import parse
 from srpnode.config.applications import cluster_id
 from srpnode.config.schema import Config
 from srpnode.core import logwire
+from srpnode.history import identity
 from srpnode.history.admission import Admission
 from srpnode.history.connection import Connection
 from srpnode.history.engine import UNLIMITED, Engine, EngineError
-from srpnode.history.engines import create_engine, engine_name
+from srpnode.history.engines import create_engine, engine_name, location
 from srpnode.history.keeper import Keeper
 from srpnode.history.quota import LOW_PERCENT, Quota, address_of
 from srpnode.history.retention import Retention
@@ -55,7 +56,10 @@ class History:
         self._trimming = asyncio.Lock()
         self._store = Store(self._retention.now_ms, memory_bytes)
         self._engine: Engine | None = None
-        self._error = self._trim_error = ""
+        self._error = ""
+        self._trim_error = ""
+        self._identities: list[str] = []
+        self._identified: set[bytes] = set()  # the clusters that the engine had when it got them
         self._connections: dict[Connection, asyncio.Timeout] = {}
         self._tasks: list[asyncio.Task[None]] = []
         self._checker: asyncio.Task[None] | None = None
@@ -102,6 +106,8 @@ class History:
             return None
         return {
             "engine": engine_name(self._config),
+            "location": location(self._config),
+            "identities": [each for each in self._identities if each != identity.UNNAMED],
             "ready": store.engine is not None,
             "error": self._error or _if_recent(store.write_error, WRITE_ERROR_S),
             "warning": self._trim_error or (self._engine.warning if self._engine else ""),
@@ -186,6 +192,7 @@ class History:
             self._engine = self._engine or create_engine(self._config)
             await self._engine.prepare(list(quotas))
             usage = await self._engine.usage()
+            self._identities = await self._identify(self._engine, set(usage))
         except EngineError as error:
             if not self._error:  # waiting readers find out, and try another service
                 for log in self._store.rooms.values():
@@ -193,10 +200,21 @@ class History:
             self._error = str(error)
             return
         for cluster, quota in quotas.items():
-            quota.stored_bytes, quota.is_prepared = usage.get(cluster, 0), True
-        self._store.engine, self._error = self._engine, ""
+            quota.stored_bytes = usage.get(cluster, 0)
+            quota.is_prepared = True
+        self._store.engine = self._engine
+        self._error = ""
         with suppress(EngineError):  # a request for that room reports it
             await self._store.measure_crowded(self._engine)
+
+    async def _identify(self, engine: Engine, clusters: set[bytes]) -> list[str]:
+        """The identities of the store. Raises EngineError."""
+        identities = await engine.identities()
+        if identity.own(identities) == identity.UNNAMED or clusters != self._identified:
+            with suppress(EngineError):  # a full store must still be readable
+                identities = await identity.establish(engine)
+                self._identified = clusters
+        return identities
 
     async def _tick_forever(self) -> None:
         while True:

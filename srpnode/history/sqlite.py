@@ -10,7 +10,8 @@ from pathlib import Path
 from sqlite3 import Connection
 from typing import Any
 
-from srpnode.core.logwire import PAGE_BYTES, PART_BYTES, position
+from srpnode.core.logwire import PAGE_BYTES, PART_BYTES, LogError, position
+from srpnode.history import tombstones
 from srpnode.history.database import Database
 from srpnode.history.engine import (
     FLOOR_S,
@@ -24,6 +25,8 @@ from srpnode.history.engine import (
     Record,
     Room,
     Stored,
+    is_identity,
+    join_identities,
 )
 from srpnode.history.scan import drop_older
 
@@ -32,10 +35,13 @@ LOW_BYTES = 4 * RESERVE_BYTES
 STEP_RECORDS, STEP_BYTES = 1_000, 4_000_000  # deleted in one transaction
 ROOMS_AT_ONCE = 256
 SWEEP_S = 3_600
+SCRUB_S = 10  # deleted rows stay in the write-ahead log so long
 CLUSTER = "(SELECT key FROM clusters WHERE id = ?)"
 IS_ROOM = f"cluster = {CLUSTER} AND id = ?"
 ROOM = f"(SELECT key FROM rooms WHERE {IS_ROOM})"
 FIELDS = "position, id, time_ms, size, mark"
+IDENTITIES = "SELECT id FROM identities ORDER BY key"
+TOMBSTONES = "FROM tombstones WHERE cluster = ? AND room = ? ORDER BY key"
 IS_DROPPED = "room = rooms.key AND position <= CAST(floor AS INTEGER)"
 
 
@@ -43,26 +49,44 @@ class SqliteEngine:
     """Implements Engine.
 
     A drop only raises the room's floor. The rows below it are then deleted in small transactions,
-    which need little free space and hold up no other room.
+    which need little free space and hold up no other room. SQLite overwrites them with zeros.
     """
 
     poll_s = 1.0
 
     def __init__(self, path: Path) -> None:
         self.warning = self.defect = ""
-        self._database = Database(path)
+        self._database = Database(path, self._notify_all)
         self._select = self._database.select
         self._watchers: dict[Room, Notify] = {}
         self._sweep_due_s = 0.0
+        self._scrub_due_s = time.monotonic() + SCRUB_S  # a crash may have prevented the last one
+        self._has_deleted = False
 
     async def prepare(self, clusters: list[bytes]) -> None:
         await self._database.open()
         if new := {(each,) for each in clusters} - {*self._select("SELECT id FROM clusters")}:
             query = "INSERT OR IGNORE INTO clusters VALUES (NULL, ?, 0)"
             await self._database.write(lambda db: db.executemany(query, new).close())
+        if time.monotonic() >= self._scrub_due_s:
+            await self._scrub()
 
     async def close(self) -> None:
+        if self._has_deleted:
+            await self._scrub()
         await self._database.close()
+
+    async def identities(self) -> list[str]:
+        if not self._database.has_additions:
+            return []
+        return [name for (name,) in self._select(IDENTITIES) if is_identity(name)]
+
+    async def add_identities(self, identities: list[str]) -> None:
+        if not {*identities} <= {*await self.identities()}:
+            await self._database.write(lambda db: _add_identities(db, identities))
+
+    async def audit(self) -> None:
+        await self._database.audit(_is_consistent)
 
     async def append(self, room: Room, appends: list[Append]) -> list[Stored | None]:
         if self._free_bytes() < RESERVE_BYTES:
@@ -109,13 +133,21 @@ class SqliteEngine:
         else:
             self._watchers.pop(room, None)
 
-    async def drop(self, room: Room, cursor: str) -> bool:
-        if not await self._database.write(lambda db: _drop(db, room, cursor)):
+    async def drop(self, room: Room, cursor: str, erases: bool = False) -> bool:
+        if not await self._database.write(lambda db: _drop(db, room, cursor, erases)):
             return False
         if notify := self._watchers.get(room):
             notify(None)
         await self._sweep((await self.bounds(room)).address)
         return True
+
+    async def tombstones(self, room: Room) -> bytes:
+        if not self._database.has_additions:
+            return b""
+        return b"".join(data for (data,) in self._select(f"SELECT data {TOMBSTONES}", *room))
+
+    async def add_tombstones(self, room: Room, data: bytes) -> None:
+        await self._database.write(lambda db: _add_tombstones(db, room, data))
 
     async def trim(self, cluster: bytes, before_ms: int) -> None:
         is_old = f"cluster = {CLUSTER} AND time_ms < ?"
@@ -131,6 +163,9 @@ class SqliteEngine:
         is_swept = "NOT EXISTS (SELECT 1 FROM records WHERE room = rooms.key)"
         query = f"DELETE FROM rooms WHERE {is_old} AND size = 0 AND {is_swept}"
         await self._database.write(lambda db: db.execute(query, forgotten).close())
+        if self._database.has_additions:
+            query = "DELETE FROM tombstones WHERE cluster = ? AND time_ms < ?"
+            await self._database.write(lambda db: db.execute(query, forgotten).close())
 
     async def estimate_due(self, cluster: bytes, before_ms: int) -> int:
         """Counts in an index, because adding up the sizes would read the whole file."""
@@ -140,7 +175,7 @@ class SqliteEngine:
         return sum(math.ceil(size * due / total) for size, due, total in rows if total)
 
     async def start_at(self, room: Room, floor: str) -> None:
-        await self._database.write(lambda db: _create_room(db, room, floor))
+        await self._database.write(lambda db: _start_at(db, room, floor))
 
     async def usage(self) -> dict[bytes, int]:
         is_low = self._free_bytes() < LOW_BYTES
@@ -170,8 +205,27 @@ class SqliteEngine:
                     await self._sweep(key)
 
     async def _sweep(self, room: int) -> None:
-        while await self._database.write(lambda db: _delete_dropped(db, room)):
-            pass
+        try:
+            while await self._database.write(lambda db: _delete_dropped(db, room)):
+                pass
+        except EngineError:
+            self._sweep_due_s = 0.0  # the next trim() goes on
+            raise
+        finally:
+            self._has_deleted = True
+            self._scrub_due_s = min(self._scrub_due_s, time.monotonic() + SCRUB_S)
+
+    async def _scrub(self) -> None:
+        """Takes deleted rows out of the write-ahead log, or plans another attempt."""
+        self._scrub_due_s = math.inf
+        with suppress(EngineError):
+            if await self._database.truncate_wal():
+                return
+        self._scrub_due_s = time.monotonic() + SCRUB_S
+
+    def _notify_all(self) -> None:
+        for notify in self._watchers.values():
+            notify(None)
 
     def _free_bytes(self) -> int:
         try:
@@ -185,6 +239,13 @@ def _create_room(db: Connection, room: Room, floor: str) -> None:
     db.execute(query, (*room, floor, floor, int(1000 * time.time())))
 
 
+def _start_at(db: Connection, room: Room, floor: str) -> None:
+    _create_room(db, room, floor)
+    is_behind = "floor = head AND CAST(head AS INTEGER) < ?"
+    query = f"UPDATE rooms SET floor = ?, head = ? WHERE {IS_ROOM} AND {is_behind}"
+    db.execute(query, (floor, floor, *room, position(floor)))
+
+
 def _append(
     db: Connection, room: Room, appends: list[Append]
 ) -> tuple[list[Stored | None], Growth | None]:
@@ -195,10 +256,11 @@ def _append(
         _create_room(db, room, START)
         row = db.execute(query, room).fetchone()
     cluster, key, floor, head, size, time_ms = row
-    old_floor, old_head, old_size = floor, head, size
+    old = Bounds(floor, head, size)
     results: list[Stored | None] = []
     for append in appends:
-        record, replaces = append.record, append.replaces or floor
+        record = append.record
+        replaces = append.replaces or floor
         query = f"SELECT {FIELDS}, x'' FROM records WHERE room = ? AND id = ?"
         original = db.execute(query, (key, record.id)).fetchone()
         if original and original[0] > append.last_dropped(position(floor)):
@@ -208,19 +270,23 @@ def _append(
         elif not append.fits(size, replaced):
             results.append(None)
         else:
+            if append.erases:
+                _add_tombstones(db, room, _make_tombstones(db, key, floor, replaces))
             if original:
                 db.execute("DELETE FROM records WHERE room = ? AND id = ?", (key, record.id))
             time_ms = append.time_after(time_ms if size else 0)
             record = record._replace(position=position(head) + 1, time_ms=time_ms)
             _insert(db, cluster, key, record)
-            head, size = record.cursor, size + record.size
+            head = record.cursor
+            size += record.size
             if not append.is_partial:
-                floor, size = replaces, size - replaced
+                floor = replaces
+                size -= replaced
             results.append(Stored(head, is_new=True, room_bytes=size))
     query = "UPDATE rooms SET floor = ?, head = ?, size = ?, time_ms = ? WHERE key = ?"
     db.execute(query, (floor, head, size, time_ms, key))
-    db.execute("UPDATE clusters SET size = size + ? WHERE key = ?", (size - old_size, cluster))
-    return results, Growth(old_head, head, size - old_size, key) if floor == old_floor else None
+    db.execute("UPDATE clusters SET size = size + ? WHERE key = ?", (size - old.size, cluster))
+    return results, Growth(old.head, head, size - old.size, key) if floor == old.floor else None
 
 
 def _insert(db: Connection, cluster: int, room: int, record: Record) -> None:
@@ -244,15 +310,57 @@ def _measure(db: Connection, room: int, floor: str, cursor: str) -> int | None:
     return int(db.execute(query, (room, position(floor), position(cursor))).fetchone()[0])
 
 
-def _drop(db: Connection, room: Room, cursor: str) -> bool:
+def _drop(db: Connection, room: Room, cursor: str, erases: bool) -> bool:
     query = f"SELECT cluster, key, floor, head, size FROM rooms WHERE {IS_ROOM}"
     if not (row := db.execute(query, room).fetchone()):
         return cursor == START
     cluster, key, floor, head, size = row
-    if (size := size if cursor == head else _measure(db, key, floor, cursor)) is None:
+    if cursor != head:
+        size = _measure(db, key, floor, cursor)
+    if size is None:
         return False
+    if erases:
+        _add_tombstones(db, room, _make_tombstones(db, key, floor, cursor))
     db.execute("UPDATE rooms SET floor = ?, size = size - ? WHERE key = ?", (cursor, size, key))
     db.execute("UPDATE clusters SET size = size - ? WHERE key = ?", (size, cluster))
+    return True
+
+
+def _make_tombstones(db: Connection, room: int, floor: str, cursor: str) -> bytes:
+    query = "SELECT id, time_ms FROM records WHERE room = ? AND position > ? AND position <= ?"
+    rows = db.execute(query, (room, position(floor), position(cursor)))
+    return b"".join(tombstones.encode(*row) for row in rows)
+
+
+def _add_tombstones(db: Connection, room: Room, data: bytes) -> None:
+    """Fills up the room's last row, because an inbox often erases one letter at a time."""
+    _create_room(db, room, START)
+    if last := db.execute(f"SELECT key, data {TOMBSTONES} DESC LIMIT 1", room).fetchone():
+        db.execute("DELETE FROM tombstones WHERE key = ?", last[:1])
+        data = last[1] + data
+    now_ms = int(1000 * time.time())
+    rows = ((*room, now_ms, chunk) for chunk in tombstones.split(data))
+    db.executemany("INSERT INTO tombstones VALUES (NULL, ?, ?, ?, ?)", rows)
+
+
+def _add_identities(db: Connection, identities: list[str]) -> None:
+    joined = join_identities([name for (name,) in db.execute(IDENTITIES)], identities)
+    db.execute("DELETE FROM identities")
+    db.executemany("INSERT INTO identities VALUES (NULL, ?)", ((name,) for name in joined))
+
+
+def _is_consistent(db: Connection) -> bool:
+    """Whether each room has exactly the records that its row promises."""
+    query = "SELECT count(*), total(size) FROM records WHERE room = ? AND position > ?"
+    rooms = "SELECT key, CAST(floor AS BLOB), CAST(head AS BLOB), size FROM rooms"
+    for key, floor, head, size in db.execute(rooms):
+        try:
+            first = position(floor.decode())
+            last = position(head.decode())
+        except (LogError, ValueError, AttributeError):
+            return False
+        if db.execute(query, (key, first)).fetchone() != (last - first, size):
+            return False
     return True
 
 

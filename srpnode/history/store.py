@@ -189,7 +189,7 @@ class Store:
     async def erase(self, log: RoomLog, cursor: str) -> None:
         """It may be repeated, also after a later cursor was erased."""
         if logwire.position(cursor) > await self._floor_of(log):
-            await log.drop(cursor)
+            await log.erase(cursor)
             self.events["erased"] += 1
 
     async def _floor_of(self, log: RoomLog) -> int:

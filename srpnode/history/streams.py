@@ -1,8 +1,8 @@
 """The JetStream streams of an application: their names, subjects, creation and trimming.
 
 Rooms are hashed over a fixed number of streams. One more stream has each room's floor, the link to
-its newest dropped record. JetStream's own expiry is not used for records: it would lose the floors,
-split large records, and go on after an application has left the configuration.
+its newest dropped record, and what floors.py adds. JetStream's own expiry is not used: it would
+lose the floors, split large records, and go on after an application has left the configuration.
 """
 
 import asyncio
@@ -19,7 +19,7 @@ from hashlib import sha256
 from srpnode.history import batches
 from srpnode.history.batches import Batch, Link
 from srpnode.history.broker import NO_STREAM, Broker, Json, Message, NoSpaceError
-from srpnode.history.engine import FLOOR_S, EngineError, Room
+from srpnode.history.engine import EngineError, Room
 from srpnode.history.scan import is_from_future
 
 SHARDS = 8
@@ -35,20 +35,20 @@ ROOM, KIND, TOKEN = 4, 5, 6
 
 
 def stream_of(room: Room) -> str:
-    return _name(room.cluster, room.id[0] % SHARDS)
+    return name_of(room.cluster, room.id[0] % SHARDS)
 
 
 def subject_of(room: Room, kind: str) -> str:
     """The bucket, a room's first byte, lets rooms be listed in portions."""
-    shard = FLOORS if kind == "floor" else room.id[0] % SHARDS
-    return f"{_prefix(room.cluster, shard)}.{room.id[0]}.{room.id.hex()}.{kind}"
+    shard = FLOORS if kind.startswith(("floor", "erased")) else room.id[0] % SHARDS
+    return f"{prefix_of(room.cluster, shard)}.{room.id[0]}.{room.id.hex()}.{kind}"
 
 
-def _name(cluster: bytes, shard: object) -> str:
+def name_of(cluster: bytes, shard: object) -> str:
     return f"srp_{cluster.hex()}_{shard}"
 
 
-def _prefix(cluster: bytes, shard: object) -> str:
+def prefix_of(cluster: bytes, shard: object) -> str:
     return f"srp.{sha256(cluster).hexdigest()[:16]}.{shard}"
 
 
@@ -89,7 +89,7 @@ class Streams:
         return dict(sizes), offline
 
     async def rooms(self, cluster: bytes) -> AsyncIterator[Room]:
-        names = (_name(cluster, shard) for shard in (*range(SHARDS), FLOORS))
+        names = (name_of(cluster, shard) for shard in (*range(SHARDS), FLOORS))
         infos = await asyncio.gather(*(self._broker.call(f"INFO.{name}", {}) for name in names))
         portions: list[tuple[object, Iterable[int]]] = [("*", range(SHARDS))]
         if sum(info["state"].get("num_subjects", 0) for info in infos) > SUBJECTS_AT_ONCE:
@@ -97,8 +97,8 @@ class Streams:
         for bucket, shards in portions:
             found = set()
             for shard in (*shards, FLOORS):
-                request = {"subjects_filter": f"{_prefix(cluster, shard)}.{bucket}.*.*"}
-                info = await self._broker.call(f"INFO.{_name(cluster, shard)}", request)
+                request = {"subjects_filter": f"{prefix_of(cluster, shard)}.{bucket}.*.*"}
+                info = await self._broker.call(f"INFO.{name_of(cluster, shard)}", request)
                 subjects = info["state"].get("subjects", ())
                 if info.get("total", 0) > len(subjects):
                     raise EngineError("the application has more rooms than NATS can list")
@@ -114,7 +114,7 @@ class Streams:
 
     async def read_floor(self, room: Room, may_lag: bool = False) -> tuple[Link, int]:
         """The floor, and the sequence of the message that holds it."""
-        stream = _name(room.cluster, FLOORS)
+        stream = name_of(room.cluster, FLOORS)
         message = await self._broker.get_last(stream, subject_of(room, "floor"), may_lag)
         if not message:
             return Link(), 0
@@ -147,7 +147,7 @@ class Streams:
         link = batches.decode(last.sequence, last.data).link
         if link.position < floor.position or link.number != floor.number:
             return  # the stream was created anew
-        while part := await self._next(stream, sequence, subject_of(room, "part.*.0")):
+        while part := await self._broker.get_next(stream, sequence, subject_of(room, "part.*.0")):
             if (sequence := part.sequence) > floor.sequence:
                 break
             if not await self._is_needed(room, part, floor):
@@ -164,9 +164,6 @@ class Streams:
         shards = (self._estimate_due(cluster, shard, before_ms) for shard in range(SHARDS))
         return sum(await asyncio.gather(*shards))
 
-    async def _next(self, stream: str, after: int, subject: str) -> Message | None:
-        return await self._broker.get(stream, seq=after + 1, next_by_subj=subject)
-
     async def _purge(self, room: Room, kind: str, **limit: int) -> None:
         request = {"filter": subject_of(room, kind), **limit}
         await self._broker.call(f"PURGE.{stream_of(room)}", request)
@@ -174,18 +171,20 @@ class Streams:
     async def _is_needed(self, room: Room, part: Message, floor: Link) -> bool:
         """Whether the record of a part is above the floor, or may still be on its way."""
         token, sequence = bytes.fromhex(part.subject.split(".")[TOKEN]), part.sequence
-        while message := await self._next(stream_of(room), sequence, subject_of(room, "batch")):
+        while message := await self._broker.get_next(
+            stream_of(room), sequence, subject_of(room, "batch")
+        ):
             sequence = message.sequence
             for record in batches.decode(sequence, message.data).records:
                 if record.is_large and record.data == token:
                     return record.position > floor.position
             if sequence > floor.sequence:
                 return True  # a later drop decides
-        return time.time() < _stored_s(part) + UPLOAD_S
+        return time.time() < stored_s(part) + UPLOAD_S
 
     async def _trim(self, cluster: bytes, shard: int, before_ms: int) -> None:
         """Like drop() for each room, but one request frees the messages of all."""
-        stream, has_more = _name(cluster, shard), True
+        stream, has_more = name_of(cluster, shard), True
         due: dict[str, Link] = {}
         while has_more:
             end, floors, has_more = await self._find_expired(stream, before_ms)
@@ -212,8 +211,8 @@ class Streams:
         undated: dict[str, Link] = {}  # the floors after batches from the future
         uploads: dict[str, float] = {}  # the deadlines of those whose record has not appeared yet
         while count < TRIM_STEP or not end:
-            message = await self._next(stream, sequence, ">")
-            now_s = _stored_s(message) if message else time.time()
+            message = await self._broker.get_next(stream, sequence, ">")
+            now_s = stored_s(message) if message else time.time()
             uploads = {token: due_s for token, due_s in uploads.items() if due_s > now_s}
             end = end if uploads or undated else sequence
             if not message:
@@ -237,12 +236,12 @@ class Streams:
 
     async def _estimate_due(self, cluster: bytes, shard: int, before_ms: int) -> int:
         """Bisects the stream for its first batch that is not due."""
-        stream, subject = _name(cluster, shard), f"{_prefix(cluster, shard)}.*.*.batch"
+        stream, subject = name_of(cluster, shard), f"{prefix_of(cluster, shard)}.*.*.batch"
         state = (await self._broker.call(f"INFO.{stream}", {}))["state"]
         start, end = max(state["first_seq"] - 1, 0), state["last_seq"]
         due, high, after = start, end, start
         while due < high:
-            message = await self._next(stream, after, subject)
+            message = await self._broker.get_next(stream, after, subject)
             if message and _newest_ms(batches.decode(message.sequence, message.data)) < before_ms:
                 due = message.sequence
             else:
@@ -252,7 +251,7 @@ class Streams:
         return math.ceil(due_bytes)
 
     async def _create(self, cluster: bytes, shard: object) -> None:
-        name, prefix = _name(cluster, shard), _prefix(cluster, shard)
+        name, prefix = name_of(cluster, shard), prefix_of(cluster, shard)
         if info := await self._broker.call(f"INFO.{name}", {}, NO_STREAM):
             if info["config"].get("description") != FORMAT:
                 raise EngineError("the streams in NATS have a newer format; upgrade srpnode")
@@ -261,7 +260,7 @@ class Streams:
         config |= {"storage": "file", "num_replicas": self._replicas, "allow_direct": True}
         config["duplicate_window"] = CONFLICT_S * 10**9
         if shard == FLOORS:
-            config |= {"max_msgs_per_subject": 1, "max_age": FLOOR_S * 10**9}
+            config["max_msgs_per_subject"] = 1
         else:
             config["republish"] = {"src": f"{prefix}.>", "dest": f"{NOTICES}{prefix}.>"}
         await self._broker.call(f"CREATE.{name}", config)
@@ -271,5 +270,5 @@ def _newest_ms(batch: Batch) -> int:
     return max(record.time_ms for record in batch.records)
 
 
-def _stored_s(message: Message) -> float:
+def stored_s(message: Message) -> float:
     return datetime.fromisoformat(message.time).timestamp()

@@ -2,12 +2,15 @@
 
 import contextlib
 import itertools
+import tempfile
 import time
+from pathlib import Path
 
 import pytest
 
 from srpnode.daemon.health import history
 from srpnode.daemon.shared.journal import Journal
+from srpnode.daemon.state.histories import KnownHistories
 from srpnode.service.keeper import ServiceKeeper
 from tests.history.cluster import Cluster
 from tests.history.stage import Stage
@@ -40,6 +43,8 @@ def clock(monkeypatch):
 class Machine(Stage):
     """A stage whose test decides when records expire."""
 
+    nats = None
+
     def make_keeper(self):
         return ServiceKeeper(self.config.http, Journal())
 
@@ -63,12 +68,32 @@ class Machine(Stage):
         await self.service.trim(self.opened.client.cluster)
 
     def conditions(self):
-        """The texts by name, except what the tested release of NATS causes."""
-        found = history.conditions({"http": {"history": self.service.status()}})
-        return {name: text for name, text in found if "NATS" not in text}
+        """The texts by name, as the node finds them, except what the release of NATS causes."""
+        figures = self.service.status()
+        found = history.conditions({"http": {"history": figures}})
+        conditions = {name: text for name, text in found if "NATS" not in text}
+        if problem := KnownHistories(self.config.state_dir, Journal()).observe(figures):
+            conditions["history_missing"] = problem
+        return conditions
+
+    def change_store(self):
+        """Names a new, empty store, as a failed mount does. Returns a function that undoes it."""
+        history, directory, nats = self.history, self.directory, self.nats
+        if nats:
+            self.nats = self.new_nats()
+            self.history = history | {"engine": self.nats.url}
+        else:
+            self.directory = Path(tempfile.mkdtemp(dir=directory.parent))
+        self.configure(**self.application)
+
+        def undo():
+            self.history, self.directory, self.nats = history, directory, nats
+            self.configure(**self.application)
+
+        return undo
 
 
-@pytest.fixture(params=["sqlite", "nats"])
+@pytest.fixture(params=["sqlite", pytest.param("nats", marks=pytest.mark.full)])
 def new_machine(request, tmp_path):
     """All machines of a test have the same room."""
     numbers = itertools.count()
@@ -77,7 +102,8 @@ def new_machine(request, tmp_path):
         def make():
             machine = Machine(tmp_path / f"machine{next(numbers)}")
             if request.param == "nats":
-                machine.nats = servers.enter_context(Cluster(1))
+                machine.new_nats = lambda: servers.enter_context(Cluster(1))
+                machine.nats = machine.new_nats()
                 machine.history |= {"engine": machine.nats.url, "replicas": 1}
                 machine.configure()
             machine.room_name = "room"

@@ -30,16 +30,19 @@ class Stage(contextlib.AsyncExitStack):
         directory.mkdir(exist_ok=True)
         self.directory, self.name, self.history = directory, name, history
         self.file = directory / "srpnode.toml"
+        self.node_directory = directory.with_name(f"node-of-{directory.name}")
+        self.node_directory.mkdir(0o700, exist_ok=True)
         self.room_name = os.urandom(8).hex()
         self.configure()
 
     def configure(self, **application):
+        self.application = application
         tables = {
             "[http]": {"state_dir": str(self.directory)},
             "[history]": self.history,
             "[[application]]": {"name": self.name, "history": "7d", **application},
         }
-        lines = []
+        lines = [f'state_dir = "{self.node_directory}"']
         for header, keys in tables.items():
             lines += [header, *(f"{key} = {json.dumps(value)}" for key, value in keys.items())]
         self.file.write_text("\n".join(lines))

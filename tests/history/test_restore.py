@@ -5,16 +5,17 @@ import sqlite3
 import subprocess
 import sys
 from contextlib import closing
-from unittest import mock
 
 import pytest
 
 from srpnode.cli.main import main
 from srpnode.core.logwire import PART_BYTES
-from srpnode.history import archive
 from srpnode.history.broker import Broker
 from srpnode.history.engine import EngineError, Room
 from srpnode.history.engines import create_engine
+from srpnode.history.export import Export
+from srpnode.history.rescue import Wreck
+from srpnode.history.restore import RoomImport
 from srpnode.history.streams import stream_of
 from tests.history.cluster import Cluster
 from tests.history.machines import DAY_S, Machine, clock, machine, new_machine
@@ -115,7 +116,7 @@ async def test_an_export_that_a_drop_overtakes_has_no_hole(machine, new_machine,
 
     engine.read = read_and_drop
     with (tmp_path / "backup").open("wb") as file:
-        export = archive.Export(file)
+        export = Export(file)
         await export.add_clusters(engine, [room.client.cluster])
         export.finish(is_whole=True)
     async with new_machine() as new:
@@ -135,20 +136,6 @@ async def test_an_export_can_be_piped_into_an_import(sqlite, tmp_path):
 
 
 @staged
-async def test_an_export_of_the_wrong_engine_fails_and_keeps_the_backup(sqlite, tmp_path):
-    await (await sqlite.room()).fill(3)
-    await sqlite.command("export", file := tmp_path / "backup")
-    before = file.read_bytes()
-    sqlite.history |= {"engine": sqlite.enter_context(Cluster(1)).url, "replicas": 1}
-    sqlite.configure()
-    assert "check history.engine" in await sqlite.command("export", file)
-    await sqlite.serve()
-    assert "NATS has no history" in await sqlite.command("export", file)
-    await sqlite.aclose()
-    assert file.read_bytes() == before
-
-
-@staged
 async def test_an_export_rescues_what_a_bad_page_leaves_readable(sqlite, tmp_path):
     room, file = await sqlite.room(), tmp_path / "backup"
     records, _ = await room.fill(30)
@@ -165,7 +152,10 @@ async def test_an_export_rescues_what_a_bad_page_leaves_readable(sqlite, tmp_pat
     assert max(missing.values()) <= PAGE_BYTES // len(records[0]), missing
     assert (tmp_path / "backup.earlier").read_bytes() == good
     path.unlink()
-    assert await sqlite.command("import", file) == {"imported": 31 - missing[start]}
+    assert await sqlite.command("import", file) == {
+        "imported": 31 - missing[start],
+        "lost": missing[start],
+    }
 
 
 @staged
@@ -174,8 +164,8 @@ async def test_a_rescue_includes_what_only_the_write_ahead_log_has(sqlite, tmp_p
     async with Machine(tmp_path / "crashed") as crashed:
         for name in "history.sqlite", "history.sqlite-wal":
             (crashed.directory / name).write_bytes((sqlite.directory / name).read_bytes())
-        with archive.Wreck(crashed.directory / "history.sqlite") as wreck:
-            assert [len(list(records)) for _, _, records in wreck.rooms()] == [30]
+        with Wreck(crashed.directory / "history.sqlite") as wreck:
+            assert [len(list(remains.records)) for remains in wreck.rooms()] == [30]
 
 
 @pytest.mark.parametrize("size", [500, 100_000])
@@ -252,7 +242,7 @@ async def test_a_repeated_import_finishes_the_order(machine, tmp_path, monkeypat
     await machine.command("export", file)
     await machine.command("purge", "--application=chat")
     early, _ = await room.fill(300)
-    move, allowed = archive.RoomImport._move_oldest, [True] * moves
+    move, allowed = RoomImport._move_oldest, [True] * moves
 
     async def move_or_fail(*arguments):
         if not allowed:
@@ -261,7 +251,7 @@ async def test_a_repeated_import_finishes_the_order(machine, tmp_path, monkeypat
         return await move(*arguments)
 
     with monkeypatch.context() as patch:
-        patch.setattr(archive.RoomImport, "_move_oldest", move_or_fail)
+        patch.setattr(RoomImport, "_move_oldest", move_or_fail)
         assert "crashed" in await machine.command("import", file)
     report = await machine.command("import", file)
     assert report == {"imported": 0, "reordered": 1}
@@ -277,16 +267,6 @@ async def test_an_old_database_is_no_fault_once_nats_has_had_history(sqlite, tmp
     await (await sqlite.room()).fill(1)
     await sqlite.command("purge", "--application=chat")
     assert await sqlite.command("export", tmp_path / "backup") == {"exported": 0}
-
-
-@staged
-async def test_only_an_export_fails_while_the_service_uses_another_engine(sqlite, tmp_path):
-    await (await sqlite.room()).fill(1)
-    status = {"history": {"engine": "nats"}}
-    with mock.patch("srpnode.cli.history.read_status", return_value=status):
-        assert "service uses nats" in await sqlite.command("export", tmp_path / "backup")
-        line = ["history", "purge", "--application=chat", "-c", str(sqlite.file)]
-        assert await asyncio.to_thread(main, line) == 0
 
 
 @staged

@@ -11,7 +11,7 @@ from fuzz import history, stored
 from fuzz.inputs import LOOP, replace_value
 from fuzz.parsers import TARGETS
 from srpnode.core.logwire import LogError
-from srpnode.history import archive
+from srpnode.history.export import Export
 from srpnode.history.rescue import Wreck
 
 pytestmark = pytest.mark.full
@@ -52,8 +52,8 @@ def test_an_export_whose_cursors_would_overflow_is_refused(tmp_path):
 def test_a_rescued_room_with_an_impossible_position_can_be_imported(tmp_path):
     LOOP.run_until_complete(stored.restore(stored.to_export(stored.EXPORT), tmp_path))
     with closing(sqlite3.connect(tmp_path / "history.sqlite")) as db:
-        db.executescript("DELETE FROM rooms; UPDATE records SET position = 1 << 60")
-    export = archive.Export(file := io.BytesIO())
+        db.executescript("DELETE FROM rooms; UPDATE records SET position = key + (1 << 60)")
+    export = Export(file := io.BytesIO())
 
     with Wreck(tmp_path / "history.sqlite") as wreck:
         export.add_wreck(wreck, lambda _: True)

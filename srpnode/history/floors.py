@@ -1,0 +1,113 @@
+"""What the floors stream of an application holds besides floors: tombstones and identities.
+
+The stream keeps the last message of each subject. Services of 0.4.0 ignore these subjects:
+
+    PREFIX.BUCKET.ROOM.erased        the room's newest tombstones, less than a chunk
+    PREFIX.BUCKET.ROOM.erased.HASH   a full chunk
+    PREFIX.identity                  the store's identities; each application has a copy
+"""
+
+import json
+import re
+import time
+from hashlib import sha256
+
+from srpnode.history import tombstones
+from srpnode.history.broker import Broker
+from srpnode.history.engine import FLOOR_S, Room, is_identity, join_identities
+from srpnode.history.streams import FLOORS, TRIM_STEP, name_of, prefix_of, stored_s, subject_of
+
+
+class Floors:
+    """Raises EngineError."""
+
+    def __init__(self, broker: Broker) -> None:
+        self._broker = broker
+
+    async def read_tombstones(self, room: Room) -> bytes:
+        """Reads in the opposite order of add_tombstones(), so it misses none that are moving."""
+        stream = name_of(room.cluster, FLOORS)
+        newest = await self._broker.get(stream, last_by_subj=subject_of(room, "erased"))
+        if not newest:
+            return b""
+        chunks = []
+        sequence = 0
+        while chunk := await self._broker.get_next(stream, sequence, subject_of(room, "erased.*")):
+            chunks.append(chunk.data)
+            sequence = chunk.sequence
+        return b"".join(chunks) + newest.data
+
+    async def add_tombstones(self, room: Room, data: bytes) -> None:
+        stream = name_of(room.cluster, FLOORS)
+        subject = subject_of(room, "erased")
+        while data:
+            old = await self._broker.get(stream, last_by_subj=subject)
+            *full, newest = tombstones.split((old.data if old else b"") + data)
+            for chunk in full:
+                await self._broker.publish(f"{subject}.{sha256(chunk).hexdigest()[:32]}", chunk)
+            if await self._broker.publish(subject, newest, old.sequence if old else 0):
+                return
+
+    async def forget(self, cluster: bytes, before_ms: int) -> None:
+        """Removes the floors and tombstones whose records would have expired a year ago."""
+        stream = name_of(cluster, FLOORS)
+        of_rooms = f"{prefix_of(cluster, FLOORS)}.*.>"
+        before_s = min(before_ms / 1000, time.time()) - FLOOR_S
+        last = 0
+        for _ in range(TRIM_STEP):
+            message = await self._broker.get_next(stream, last, of_rooms)
+            if not message or stored_s(message) >= before_s:
+                break
+            last = message.sequence
+        if last:
+            await self._broker.call(f"PURGE.{stream}", {"filter": of_rooms, "seq": last + 1})
+
+    async def read_identities(self) -> list[str]:
+        identities: list[str] = []
+        for cluster in await self._list_clusters():
+            copy, _ = await self._read_copy(cluster)
+            identities = join_identities(identities, copy)
+        return identities
+
+    async def add_identities(self, identities: list[str]) -> None:
+        for cluster in await self._list_clusters():
+            await self._stop_expiry(cluster)
+            while not await self._add_to_copy(cluster, identities):
+                pass
+
+    async def _add_to_copy(self, cluster: bytes, identities: list[str]) -> bool:
+        """False if another service came first."""
+        old, sequence = await self._read_copy(cluster)
+        new = join_identities(old, identities)
+        if new == old:
+            return True
+        data = json.dumps(new).encode()
+        return bool(await self._broker.publish(_identity_subject(cluster), data, sequence))
+
+    async def _read_copy(self, cluster: bytes) -> tuple[list[str], int]:
+        """The identities, and the sequence of their message. A damaged message has none."""
+        stream = name_of(cluster, FLOORS)
+        message = await self._broker.get(stream, last_by_subj=_identity_subject(cluster))
+        if not message:
+            return [], 0
+        try:
+            return list(filter(is_identity, json.loads(message.data))), message.sequence
+        except (ValueError, TypeError):
+            return [], message.sequence
+
+    async def _list_clusters(self) -> list[bytes]:
+        listed = await self._broker.call("NAMES", {"subject": "srp.>"})
+        pattern = re.compile(rf"srp_([0-9a-f]{{64}})_{FLOORS}")
+        matches = map(pattern.fullmatch, sorted(listed["streams"] or ()))
+        return [bytes.fromhex(match[1]) for match in matches if match]
+
+    async def _stop_expiry(self, cluster: bytes) -> None:
+        """Up to 0.4.0, floors expired after a year, even those that hide a part of a batch."""
+        stream = name_of(cluster, FLOORS)
+        config = (await self._broker.call(f"INFO.{stream}", {}))["config"]
+        if config.get("max_age"):
+            await self._broker.call(f"UPDATE.{stream}", config | {"max_age": 0})
+
+
+def _identity_subject(cluster: bytes) -> str:
+    return f"{prefix_of(cluster, FLOORS)}.identity"

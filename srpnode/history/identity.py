@@ -1,0 +1,34 @@
+"""Gives each history an identity, so that a server can tell its own from an empty or another one.
+
+A store has a list of identities: its own, then those of the histories that were imported into it.
+An export carries that list. The node remembers the identities of the stores in which it has had
+events (daemon/state/histories.py), and raises a condition while the store lacks one of them.
+"""
+
+import os
+from collections.abc import Sequence
+
+from srpnode.history.engine import Engine
+
+UNNAMED = "0" * 32  # stands for every history of 0.4.0 or earlier
+
+
+def own(identities: Sequence[str]) -> str:
+    return next((each for each in identities if each != UNNAMED), UNNAMED)
+
+
+def continues(newer: Sequence[str], older: Sequence[str]) -> bool:
+    """Whether a store or an export is a later state of another, or has imported it."""
+    return own(older) in (newer or [UNNAMED])
+
+
+async def establish(engine: Engine) -> list[str]:
+    """Gives a store its identity unless it has one. Returns its list. Raises EngineError."""
+    identities = await engine.identities()
+    if own(identities) == UNNAMED:
+        is_released = not identities and any((await engine.usage()).values())
+        identities = [os.urandom(16).hex()]
+        if is_released:
+            identities.append(UNNAMED)
+    await engine.add_identities(identities)  # in NATS, also to the streams of a new application
+    return await engine.identities()

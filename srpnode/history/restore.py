@@ -1,0 +1,245 @@
+"""Imports an export into an engine while services run.
+
+An import merges. For each room it takes these steps, and can be repeated after a crash in any:
+
+1. Add the file's tombstones to the store, and remove the records that they name.
+2. Append the file's records and holes that the store lacks, unless they are expired or erased.
+3. If clients wrote to the room first, move their records behind the imported ones.
+
+In a room that no client has written to, each record keeps its position, and so its cursor.
+"""
+
+import asyncio
+from collections import Counter
+from collections.abc import Callable, Iterator
+from itertools import chain, takewhile
+from typing import BinaryIO
+
+from srpnode.core.logwire import PAGE_BYTES, PAGE_RECORDS, position
+from srpnode.history import archive, identity
+from srpnode.history.archive import Section
+from srpnode.history.engine import STALE, START, UNLIMITED, Append, Engine, Record, Room
+from srpnode.history.scan import load, scan_readable
+from srpnode.history.tombstones import Tombstones
+
+ROOMS_AT_ONCE = 16
+
+
+async def import_file(
+    engine: Engine,
+    file: BinaryIO,
+    cutoffs_ms: dict[bytes, int],
+    is_wanted: Callable[[Room], bool],
+    known: list[str] | None = None,
+) -> Counter[str]:
+    """Checks the whole file, then imports the wanted rooms. Raises LogError.
+
+    After an import of all rooms, the store continues the file's history. A file without an identity
+    is taken for the history that the server has had, whose identities are `known`.
+
+    Counts the `rooms` that were wanted, the records `imported`, `expired`, `erased` and `lost`, and
+    the rooms that had newer records: `reordered` if those were moved to the end, else `unordered`.
+    """
+    sections, summary = archive.check(file)
+    wanted = [section for section in sections if is_wanted(section.room)]
+    await engine.prepare(list({section.room.cluster for section in wanted}))
+    if any((await engine.usage()).values()):  # it has a history of its own
+        await identity.establish(engine)
+    counts = Counter(rooms=len(wanted))
+    remaining = iter(wanted)
+
+    async def work() -> None:
+        for section in remaining:
+            cutoff_ms = cutoffs_ms.get(section.room.cluster, 0)
+            await RoomImport(engine, section.room, cutoff_ms, counts).run(section)
+
+    await asyncio.gather(*(work() for _ in range(ROOMS_AT_ONCE)))
+    if len(wanted) == len(sections):
+        await engine.add_identities(summary.identities or [*(known or ()), identity.UNNAMED])
+    return counts
+
+
+class RoomImport:
+    def __init__(self, engine: Engine, room: Room, cutoff_ms: int, counts: Counter[str]) -> None:
+        self._engine = engine
+        self._room = room
+        self._cutoff_ms = cutoff_ms
+        self._counts = counts
+        self._erased = Tombstones()  # of the store and the file
+        self._present: dict[bytes, int] = {}  # the store's positions, by record ID
+        self._times_ms: dict[int, int] = {}  # and its times, by position
+        self._added = 0
+        self._has_moved = False
+        self._oldest_ms = UNLIMITED  # of the added records
+        self._newest_ms = 0
+
+    async def run(self, section: Section) -> None:
+        if removed := section.read_tombstones():
+            stored = Tombstones(await self._engine.tombstones(self._room))
+            if new := stored.add(bytes(removed)):
+                await self._engine.add_tombstones(self._room, new)
+            await self._remove(removed)
+
+        bounds = await self._engine.bounds(self._room)
+        async for record in scan_readable(self._engine, self._room, bounds):
+            self._present[record.id] = record.position
+            self._times_ms[record.position] = record.time_ms
+        # In this order, a record that a client erases meanwhile is either present or erased.
+        self._erased.add(await self._engine.tombstones(self._room))
+
+        records = section.read_records()
+        first = await self._skip_to_first(section.floor, records)
+        if not first:
+            return
+        old_head = position((await self._engine.bounds(self._room)).head)
+        for page in _pages(self._find_missing(chain([first], records), position(bounds.floor))):
+            await self._add(page)
+
+        if self._added:
+            await self._restore_order(old_head)
+        elif await self._move_newer(self._present.get(first.id, 1) - 1, first.time_ms + 1):
+            self._counts["reordered"] += 1  # an earlier import was interrupted
+        if self._has_moved:  # a move may have carried a record past an erase
+            since = self._erased.add(await self._engine.tombstones(self._room))
+            await self._remove(Tombstones(since))
+
+    async def _remove(self, removed: Tombstones) -> None:
+        """Removes the store's records that these tombstones name, and no other."""
+        if not removed:
+            return
+        bounds = await self._engine.bounds(self._room)
+        last = None
+        has_passed_live = False
+        is_prefix = True
+        async for record in scan_readable(self._engine, self._room, bounds):
+            if removed.covers(record):
+                self._counts["erased"] += not record.is_hole
+                last = record
+                is_prefix = not has_passed_live
+            elif not record.is_hole:
+                has_passed_live = True
+        if last and is_prefix:
+            await self._engine.drop(self._room, last.cursor)
+        elif last:  # an engine drops only the oldest records, so all others move, in their order
+            await self._rewrite(position(bounds.head), removed)
+            self._counts["renumbered"] += 1
+
+    async def _rewrite(self, head: int, removed: Tombstones) -> None:
+        while page := await self._read_oldest(head):
+            kept = [await self._load(record) for record in page if not removed.covers(record)]
+            if kept:
+                await self._replace(page[-1].cursor, kept)
+            else:
+                await self._engine.drop(self._room, page[-1].cursor)
+
+    async def _skip_to_first(self, floor: str, records: Iterator[Record]) -> Record | None:
+        """Expired and erased records raise the floor, so that the others keep their cursors."""
+        while (first := next(records, None)) and not self._admit(first):
+            floor = first.cursor
+        if floor != START:
+            await self._engine.start_at(self._room, floor)
+        return first
+
+    def _admit(self, record: Record) -> bool:
+        """Whether a record of the file may be in the store. Counts why not."""
+        if record.time_ms < self._cutoff_ms:
+            reason = "expired"
+        elif self._erased.covers(record) and record.id not in self._present:
+            reason = "erased"
+        else:
+            return True
+        self._counts[reason] += not record.is_hole
+        return False
+
+    def _find_missing(self, records: Iterator[Record], floor: int) -> Iterator[Record]:
+        """Holes go with the record that follows them. The last ones go with the one before."""
+        holes: list[Record] = []
+        is_missing = False
+        for record in records:
+            if record.is_hole:
+                holes.append(record)
+                continue
+            is_missing = record.id not in self._present and self._admit(record)
+            if is_missing:
+                yield from filter(self._is_open, holes)
+                yield record
+            holes = []
+        yield from (h for h in holes if (is_missing or h.position > floor) and self._is_open(h))
+
+    def _is_open(self, hole: Record) -> bool:
+        """An older backup may have filled it. A newer record at its position is another one."""
+        is_filled = self._times_ms.get(hole.position, UNLIMITED) <= hole.time_ms
+        return not is_filled and hole.id not in self._present and self._admit(hole)
+
+    async def _add(self, records: list[Record]) -> None:
+        appends = [Append(record, keeps_time=True) for record in records]
+        results = await self._engine.append(self._room, appends)
+        for record, stored in zip(records, results, strict=True):
+            if stored and stored.is_new:
+                self._added += 1
+                self._counts["lost" if record.is_hole else "imported"] += 1
+                self._oldest_ms = min(self._oldest_ms, record.time_ms)
+                self._newest_ms = max(self._newest_ms, record.time_ms)
+
+    async def _restore_order(self, old_head: int) -> None:
+        """Moves the records of clients that came before the import behind the imported ones."""
+        head = position((await self._engine.bounds(self._room)).head)
+        moved = await self._move_newer(old_head, self._newest_ms)
+        was_interrupted = head > old_head + self._added
+        unmoved_ms = list(self._times_ms.values())[moved:]
+        if was_interrupted or max(unmoved_ms, default=0) > self._oldest_ms:
+            self._counts["unordered"] += 1
+        elif moved:
+            self._counts["reordered"] += 1
+
+    async def _move_newer(self, last: int, since_ms: int) -> int:
+        """Moves the room's first records, up to a position, to its end while they are this new."""
+        moved = 0
+        while count := await self._move_oldest(last, since_ms):
+            moved += count
+        return moved
+
+    async def _move_oldest(self, last: int, since_ms: int) -> int:
+        page = await self._read_oldest(last)
+        newer = takewhile(lambda record: record.time_ms >= since_ms, page)
+        records = [await self._load(record) for record in newer]
+        if records and await self._replace(records[-1].cursor, records):
+            return len(records)
+        return 0
+
+    async def _read_oldest(self, last: int) -> list[Record]:
+        """One page of the room's records, up to a position."""
+        bounds = await self._engine.bounds(self._room)
+        records: list[Record] = []
+        async for record in scan_readable(self._engine, self._room, bounds):
+            if record.position > last or len(records) == PAGE_RECORDS:
+                break
+            records.append(record)
+        return next(_pages(iter(records)), [])
+
+    async def _load(self, record: Record) -> Record:
+        """A record whose parts are lost goes on as a hole."""
+        record = await load(self._engine, self._room, record)
+        return record if len(record.data) == record.size else archive.hole_for(record)
+
+    async def _replace(self, cursor: str, records: list[Record]) -> bool:
+        """Appends records as a snapshot of the room up to a cursor, so that a crash loses none."""
+        self._has_moved = True
+        appends = [Append(record, keeps_time=True) for record in records]
+        appends[0] = appends[0]._replace(replaces=cursor)
+        return (await self._engine.append(self._room, appends))[0] is not STALE
+
+
+def _pages(records: Iterator[Record]) -> Iterator[list[Record]]:
+    """Groups records for Engine.append()."""
+    page: list[Record] = []
+    size = 0
+    for record in records:
+        if page and (size + record.size > PAGE_BYTES or len(page) == PAGE_RECORDS):
+            yield page
+            page = []
+            size = 0
+        page.append(record)
+        size += record.size
+    if page:
+        yield page

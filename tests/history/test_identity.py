@@ -1,0 +1,268 @@
+"""A server knows which history is its own, and an export never costs the last good one."""
+
+import asyncio
+import shutil
+import sqlite3
+import subprocess
+from contextlib import closing
+
+import pytest
+
+from srpnode.history.engines import location
+from srpnode.history.export import Export
+from tests.history.cluster import Cluster
+from tests.history.machines import Machine, machine, new_machine
+from tests.history.stage import refusal, staged, until
+from tests.history.test_engines import retry
+
+__all__ = ["machine", "new_machine"]
+
+
+@pytest.fixture(autouse=True)
+def quick_checks(monkeypatch):
+    monkeypatch.setattr("srpnode.history.service.CHECK_S", 0.2)
+    monkeypatch.setattr("srpnode.history.database.SETTLE_S", 0)
+
+
+async def have_history(machine, count=3):
+    """Writes records, and lets the node see that."""
+    records, _ = await (await machine.join()).fill(count)
+    assert not machine.conditions()
+    return records
+
+
+async def lose_the_volume(machine):
+    """Restarts on an empty store. Returns a function that brings the old one back."""
+    await machine.aclose()
+    undo = machine.change_store()
+    await machine.join()
+    return undo
+
+
+def strip_identities(file):
+    """Makes an export that is as 0.4.0 wrote it, if it has neither holes nor tombstones."""
+    data = file.read_bytes()
+    start = data.rindex(b'{"records":')
+    count = int(data[start + len(b'{"records":') :].split(b",")[0])
+    with file.open("wb") as stripped:
+        export = Export(stripped)
+        stripped.write(data[stripped.tell() : start - 14])
+        export._written = count
+        export.finish(is_whole=True)
+
+
+@staged
+async def test_an_empty_store_raises_a_condition_and_still_confirms(machine):
+    await have_history(machine)
+    old = location(machine.config)
+
+    await lose_the_volume(machine)
+    records, _ = await machine.opened.fill(2)
+
+    text = f"{location(machine.config)} lacks the history that this server had in {old}"
+    assert machine.conditions() == {"history_missing": text}
+    assert await (await machine.restart()).read_all() == records
+    assert machine.conditions() == {"history_missing": text}
+
+
+@staged
+async def test_a_store_that_never_had_an_event_is_not_missed(machine):
+    await have_history(machine)
+    bring_back = await lose_the_volume(machine)
+    assert "history_missing" in machine.conditions()
+
+    bring_back()
+    await machine.restart()
+
+    assert not machine.conditions()
+
+
+@staged
+async def test_events_that_went_into_the_wrong_store_are_missed_until_imported(machine, tmp_path):
+    records = await have_history(machine)
+    bring_back = await lose_the_volume(machine)
+    meanwhile, _ = await machine.opened.fill(2)
+    machine.conditions()
+    await machine.command("export", file := tmp_path / "meanwhile")
+
+    bring_back()
+    room = await machine.restart()
+    assert "history_missing" in machine.conditions()
+    await machine.command("import", file)
+
+    await until(lambda: not machine.conditions())
+    assert await room.read_all() == records + meanwhile
+
+
+@pytest.mark.parametrize("is_released", [False, True], ids=["today's export", "released export"])
+@staged
+async def test_a_restore_settles_it_also_the_second_time(machine, tmp_path, is_released):
+    records = await have_history(machine)
+    await machine.command("export", file := tmp_path / "backup")
+    if is_released:
+        strip_identities(file)
+
+    for _ in range(2):
+        await machine.aclose()
+        machine.change_store()
+        assert await machine.command("import", file) == {"imported": 3}
+        assert await (await machine.join()).read_all() == records
+        assert not machine.conditions()
+
+
+@staged
+async def test_importing_one_room_of_several_settles_nothing(machine, tmp_path):
+    await have_history(machine)
+    await (await machine.opened.client.open("other")).fill(1)
+    await machine.command("export", file := tmp_path / "backup")
+    await lose_the_volume(machine)
+
+    await machine.command("import", file, "--room", machine.opened.id.hex())
+    await machine.restart()
+
+    assert "history_missing" in machine.conditions()
+
+
+@staged
+async def test_a_deliberate_new_start_takes_one_command(machine, tmp_path):
+    await have_history(machine)
+    await lose_the_volume(machine)
+    await machine.opened.fill(1)
+    assert "srpnode history accept" in await machine.command("export", tmp_path / "backup")
+
+    assert await machine.command("accept") == {"given_up": 1}
+
+    await until(lambda: not machine.conditions())
+    assert await machine.command("accept") == {"given_up": 0}
+    assert await machine.command("export", tmp_path / "backup") == {"exported": 1}
+
+
+@pytest.mark.parametrize("is_released", [False, True], ids=["today's export", "released export"])
+@staged
+async def test_nightly_exports_of_the_wrong_store_keep_the_good_one(machine, tmp_path, is_released):
+    await have_history(machine)
+    (folder := tmp_path / "backups").mkdir()
+    await machine.command("export", file := folder / "backup")
+    if is_released:
+        strip_identities(file)
+    good = file.read_bytes()
+    await lose_the_volume(machine)
+
+    assert "nothing to export" in await machine.command("export", file)
+    assert file.read_bytes() == good
+    for _ in range(5):
+        await machine.opened.fill(1)
+        assert "lacks the history" in await machine.command("export", file)
+
+    assert (folder / "backup.earlier").read_bytes() == good
+    assert len(list(folder.iterdir())) == 3
+
+
+@staged
+async def test_each_export_keeps_the_previous_one_and_no_more(machine, tmp_path):
+    await have_history(machine)
+    (folder := tmp_path / "backups").mkdir()
+    exports = []
+    for _ in range(3):
+        await machine.opened.fill(1)
+        await machine.command("export", folder / "backup")
+        exports.append((folder / "backup").read_bytes())
+
+    kept = {path.name: path.read_bytes() for path in folder.iterdir()}
+    assert kept == {"backup": exports[2], "backup.earlier": exports[1]}
+
+
+@pytest.mark.full
+@staged
+async def test_a_change_of_the_engine_is_a_missing_history_until_the_import(tmp_path):
+    async with Machine(tmp_path / "machine") as machine:
+        records = await have_history(machine)
+        await machine.command("export", file := tmp_path / "backup")
+        await machine.aclose()
+        with Cluster(1) as nats:
+            machine.history |= {"engine": nats.url, "replicas": 1}
+            machine.configure()
+            assert "check history.engine" in await machine.command("export", file)
+            room = await machine.join()
+            assert "history_missing" in machine.conditions()
+            assert "lacks the history" in await machine.command("export", file)
+
+            assert await machine.command("import", file) == {"imported": 3}
+
+            await until(lambda: not machine.conditions())
+            assert await room.read_all() == records
+            await machine.aclose()
+
+
+@staged
+async def test_a_released_store_gets_an_identity_and_continues_its_exports(tmp_path):
+    async with Machine(tmp_path / "machine") as machine:
+        records, _ = await (await machine.join()).fill(3)
+        await machine.aclose()
+        with closing(sqlite3.connect(machine.directory / "history.sqlite")) as database:
+            database.executescript("DROP TABLE identities; DROP TABLE tombstones")
+        await machine.command("export", file := tmp_path / "backup")
+
+        assert await (await machine.join()).read_all() == records
+        for _ in range(2):
+            assert await machine.command("export", file) == {"exported": 3}
+
+        assert len(machine.service.status()["identities"]) == 1
+        assert sorted(path.name for path in tmp_path.glob("backup*")) == [
+            "backup",
+            "backup.earlier",
+        ]
+
+
+def move_and_link(directory, target, move):
+    move(directory, target)
+    directory.symlink_to(target)
+
+
+def move_to_another_disk(source, target):
+    """As `mv` does it. A process of its own leaves this one's locks on the files alone."""
+    subprocess.run(["cp", "-a", source, target], check=True)
+    shutil.rmtree(source)
+
+
+@pytest.mark.parametrize("move", [shutil.move, move_to_another_disk])
+@staged
+async def test_a_folder_that_moves_under_the_service_gets_every_confirmed_event(tmp_path, move):
+    async with Machine(tmp_path / "machine") as machine:
+        records, room = await have_history(machine), machine.opened
+        cursor = (await room.page())["cursor"]
+        waiting = asyncio.create_task(retry(room.page, after=cursor, wait=True))
+
+        move_and_link(machine.directory, tmp_path / "volume", move)
+        await retry(room.append, later := room.make())
+
+        assert (await waiting)["data"] == [later]
+        assert await (await machine.restart()).read_all() == [*records, later]
+        assert not machine.conditions()
+
+
+@staged
+async def test_nothing_is_confirmed_while_the_path_names_another_file(tmp_path, monkeypatch):
+    async with Machine(tmp_path / "machine") as machine:
+        await have_history(machine)
+        monkeypatch.setattr("srpnode.history.database.SETTLE_S", 3_600)
+
+        move_and_link(machine.directory, tmp_path / "volume", move_to_another_disk)
+
+        assert await refusal(machine.opened.fill(1)) == "unavailable"
+        assert "was moved or replaced" in machine.conditions()["history_down"]
+
+
+@staged
+async def test_a_file_that_is_taken_away_keeps_its_events_and_is_missed(tmp_path):
+    async with Machine(tmp_path / "machine") as machine:
+        await have_history(machine)
+        room = machine.opened
+
+        (machine.directory / "history.sqlite").rename(taken := tmp_path / "taken.sqlite")
+        await retry(room.append, later := room.make())
+
+        await until(lambda: "history_missing" in machine.conditions())
+        assert await room.read_all() == [later]
+        with closing(sqlite3.connect(taken)) as database:
+            assert database.execute("SELECT count(*) FROM records").fetchone() == (3,)
