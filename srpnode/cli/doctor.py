@@ -21,9 +21,9 @@ from srpnode.cli import trials
 from srpnode.cli.formatting import show
 from srpnode.config import issuers
 from srpnode.config import load as configuration
-from srpnode.config.schema import Application, Config
+from srpnode.config.schema import Application, Config, Listen
 from srpnode.daemon.commands import control
-from srpnode.daemon.health import preflight
+from srpnode.daemon.health import preflight, verdict
 from srpnode.daemon.health.conditions import CRITICAL
 from srpnode.daemon.shared import interfaces
 from srpnode.daemon.shared.units import amount
@@ -41,22 +41,16 @@ KNOCK_TIMEOUT_S = 0.5
 SKEW_MS = 2000  # the Socket runtime drops queries that seem older
 FREE_DISK_BYTES = 16 << 20
 CONNTRACK_SHARE = 0.8
-# name, its value in systemd/60-srpnode.conf, how another value must compare to it, harm otherwise
+LOSS_SHARE = 0.001  # counters run from the start, so a single burst must not warn for ever
+# name, its value in systemd/60-srpnode.conf, how another value must compare to it, what that gains
 SYSCTLS = (
-    ("net.core.rmem_max", 16_777_216, operator.ge, "bursts of datagrams are lost"),
-    (
-        "net.ipv4.neigh.default.unres_qlen_bytes",
-        4_096,
-        operator.le,
-        "pings with forged addresses of our subnet fill the send buffer",
-    ),
+    ("net.core.rmem_max", 16_777_216, operator.ge, "absorb larger bursts"),
+    ("net.ipv4.neigh.default.unres_qlen_bytes", 4_096, operator.le, "withstand forged neighbours"),
 )
 
-CONNTRACK_REMEDY = (
-    "exempt the ports: in nftables chains of priority raw, `udp dport 3511-3514 notrack` in "
-    "prerouting and `udp sport 3511-3514 notrack` in output; or raise "
-    "net.netfilter.nf_conntrack_max"
-)
+CONNTRACK_REMEDY = "raise net.netfilter.nf_conntrack_max with sysctl"
+SYSCTL_REMEDY = "sysctl --system, then restart; if the count still grows, the machine is too slow"
+NO_HISTORY = ("history_down", "history_missing")
 PROXY_REMEDY = "compare the reverse proxy with the snippets in /usr/share/doc/srpnode-web/examples"
 
 Endpoint = tuple[str, int]
@@ -82,7 +76,7 @@ class Port(NamedTuple):
 
 def doctor(options: argparse.Namespace) -> int:
     """Shows all findings. Status 1: something is bad."""
-    findings = [finding._asdict() for finding in _examine(options.config, options.via)]
+    findings = [finding._asdict() for finding in _examine(options.config, options.via or [])]
     show(options, findings, text(findings))
     return int(any(finding["state"] == BAD for finding in findings))
 
@@ -99,29 +93,54 @@ def _examine(path: str | None, via: list[parse.Via]) -> Iterator[Finding]:
     if not problems:
         yield Finding("configuration", FINE, "valid")
     yield from (Finding("configuration", BAD, problem) for problem in problems)
-    yield from (Finding("configuration", WARNING, warning) for warning in loaded.warnings)
+    warnings = (*loaded.warnings, *preflight.find_warnings(loaded))
+    yield from (Finding("configuration", WARNING, warning) for warning in warnings)
     yield from _system(config)
     try:
         status = control.ask(config, "status")
-        yield Finding("node", FINE, f"runs as process {status['pid']}")
-        if status.get("blocks"):
-            yield Finding("blocks", FINE, f"{status['blocks']} active: see `srpnode blocks`")
-        for item in status.get("conditions", ()):  # an older node may still be running
-            state = BAD if item["severity"] == CRITICAL else WARNING
-            yield Finding(item["name"], state, item["text"], item["remedy"])
-        for identity in status["identities"]:
-            yield from _counters(identity)
-        services = [Service(url) for url in via or () if isinstance(url, str)]
-        for service in services:
-            yield asyncio.run(_test_url(service))
-        if status.get("http") and not services:
-            yield asyncio.run(_test_own_service(status["http"]["url"]))
-        yield from _test_tokens(config)
-        yield from _test_history(config, status, services)
-        others = _choose_observers(status, via or [], services)
-        yield from asyncio.run(_outside(config, status, others))
     except OperatorError as error:
-        yield Finding("node", BAD, str(error), "systemctl start srpnode; journalctl -u srpnode")
+        yield Finding("node", BAD, str(error), "journalctl -u srpnode shows why it does not run")
+        return
+    yield from _report(status)
+    try:
+        yield from _test_as_client(config, status, via)
+    except OperatorError as error:
+        yield Finding("tests", BAD, str(error))
+
+
+def _report(status: dict[str, Any]) -> Iterator[Finding]:
+    """What the node says of itself."""
+    yield Finding("node", FINE, f"runs as process {status['pid']}")
+    yield Finding("health", verdict.judge(status).state, verdict.summary(status))
+    for item in status.get("conditions", ()):  # an older node may still be running
+        state = BAD if item["severity"] == CRITICAL else WARNING
+        yield Finding(item["name"], state, item["text"], item["remedy"])
+    if status.get("blocks"):
+        yield Finding("blocks", FINE, f"{status['blocks']} active: see `srpnode blocks`")
+    for identity in status["identities"]:
+        yield from _counters(identity)
+
+
+def _test_as_client(
+    config: Config, status: dict[str, Any], via: list[parse.Via]
+) -> Iterator[Finding]:
+    """Raises OperatorError."""
+    services = [Service(url) for url in via if isinstance(url, str)]
+    for service in services:
+        yield asyncio.run(_test_url(service))
+    if status.get("http") and not services:
+        yield asyncio.run(_test_own_service(status["http"]["url"]))
+    yield from _test_tokens(config)
+    # Reading an empty room may succeed although the stored history is gone.
+    is_history_down = any(at["name"] in NO_HISTORY for at in status.get("conditions", ()))
+    for finding in _test_history(config, status, services):
+        if finding.state != FINE or not is_history_down:
+            yield finding
+    others = _choose_observers(status, via, services)
+    if others:
+        yield from asyncio.run(_outside(config, status, others))
+    else:
+        yield Finding("reachable", FINE, "not tested; name a node on another machine with --via")
 
 
 def _choose_observers(
@@ -160,17 +179,18 @@ def _test_tokens(config: Config) -> Iterator[Finding]:
     for issuer in issuers.effective(config):
         check = f"tokens of {issuer.name}"
         try:
-            verdict = trials.judge_token(config, issuer)
+            result = trials.judge_token(config, issuer)
         except OperatorError as error:
             yield Finding(check, WARNING, f"not tested: {error}")
             continue
-        if verdict == "token_invalid":
+        if result == "token_invalid":
             text = "the node refuses a new token, because it runs with another secret"
-            yield Finding(check, BAD, text, "systemctl reload srpnode")
-        elif verdict == "admitted":
+            remedy = "restore the secret file; or reload, which invalidates the tokens in use"
+            yield Finding(check, BAD, text, remedy)
+        elif result == "admitted":
             yield Finding(check, FINE, "the node accepts a new token")
         else:
-            yield Finding(check, WARNING, f"the node refuses a new token: {verdict}")
+            yield Finding(check, WARNING, f"the node refuses a new token: {result}")
 
 
 def _test_history(
@@ -182,9 +202,6 @@ def _test_history(
     if not services and status.get("http"):
         host = parse.endpoint([*config.history.hosts, "localhost"][0])[0]
         hosts[parse.url(status["http"]["url"])] = host.lower()
-    if applications and not hosts:
-        remedy = "install srpnode-web, set http.listen, and see journalctl -u srpnode"
-        yield Finding("history", BAD, "nothing is stored without the HTTP service", remedy)
     for (url, host), application in itertools.product(hosts.items(), applications):
         yield _test_application(config, application, url, host, is_own=not services)
 
@@ -204,10 +221,14 @@ def _test_application(
             return Finding(check, WARNING, f"not tested: {error}")
         return Finding(check, BAD, str(error), PROXY_REMEDY)
     except (NetworkError, OSError) as error:
-        remedy = "systemctl reload srpnode, then see `srpnode status`"
+        remedy = "see `srpnode status`"
         if "history.hosts" in str(error):
-            remedy = f"add {host} to history.hosts, then systemctl reload srpnode"
+            remedy = (
+                f"test the URL that clients use; if it is this one, add {host} to history.hosts"
+            )
         return Finding(check, BAD, f"{url}: {error}", remedy)
+    if is_own:
+        return Finding(check, FINE, "the HTTP service can read it")
     return Finding(check, FINE, f"can be read at {url}")
 
 
@@ -217,12 +238,12 @@ def _judge(check: str, text: str, harm: str, remedy: str, state: str = WARNING) 
 
 
 def _system(config: Config) -> Iterator[Finding]:
-    for name, wanted, is_enough, harm in SYSCTLS:
+    for name, wanted, is_enough, gain in SYSCTLS:  # actual losses are the finding of _counters()
         value = _read_sysctl(name)
-        remedy = f"sysctl -w {name}={wanted}, then restart; the package also sets it at boot"
-        is_fine = value is None or is_enough(value, wanted)
         text = f"{name} is {value or 'not visible here'}"
-        yield _judge("kernel settings", text, "" if is_fine else harm, remedy)
+        if value is not None and not is_enough(value, wanted):
+            text += f"; {wanted} would {gain}"
+        yield Finding("kernel settings", FINE, text)
     count = _read_sysctl("net.netfilter.nf_conntrack_count")
     most = _read_sysctl("net.netfilter.nf_conntrack_max")
     if count is not None and most:
@@ -251,25 +272,20 @@ def _counters(identity: dict[str, Any]) -> Iterator[Finding]:
     """Problems that the counters of an identity show."""
     name, udp, counters = identity["name"], identity["udp"], identity["counters"]
     lost, forbidden = udp["in_kernel_drops"], udp["out_drop_forbidden"]
-    harm = "they were lost before the node could read them" if lost else ""
-    if identity["filter"] == "on":
-        harm = ""  # the filter drops garbage; the journal reports a full buffer
-    remedy = "raise net.core.rmem_max and restart; if they still grow, the machine is too slow"
-    yield _judge(f"{name}: kernel drops", f"{lost} datagrams", harm, remedy)
+    # The filter's drops are garbage. The journal then reports a full buffer.
+    is_lossy = lost > LOSS_SHARE * udp["in_datagrams"] and identity["filter"] != "on"
+    harm = "they were lost before the node could read them" if is_lossy else ""
+    yield _judge(f"{name}: kernel drops", f"{lost} datagrams", harm, SYSCTL_REMEDY)
     failed = sum(count for key, count in udp.items() if key.startswith("out_drop_"))
-    if failed:
+    text = f"{failed} datagrams could not be sent, {forbidden} of them were forbidden"
+    if forbidden:
         remedy = "allow outgoing UDP in the firewall of this machine: nft list ruleset"
-        yield Finding(
-            f"{name}: sending",
-            BAD if forbidden else WARNING,
-            f"{failed} datagrams could not be sent, {forbidden} of them were forbidden",
-            remedy if forbidden else "srpnode status --json: udp",
-        )
+        yield Finding(f"{name}: sending", BAD, text, remedy)
+    elif failed > LOSS_SHARE * udp["out_datagrams"]:
+        yield Finding(f"{name}: sending", WARNING, text, "srpnode status --json: udp")
     limits = [key for key in counters if key.startswith("drop_rate_") or key == "drop_bandwidth"]
-    limited = sum(counters[key] for key in limits)
-    if limited:
-        remedy = "srpnode top shows which; raise it in [limits], or srpnode block a single source"
-        yield Finding(f"{name}: limits", WARNING, f"{limited} packets were above a limit", remedy)
+    if limited := sum(counters[key] for key in limits):  # a recent one is a condition
+        yield Finding(f"{name}: limits", FINE, f"{limited} packets were above a limit")
     refused = [key for key, on in identity["features"].items() if not on]
     if refused:
         yield Finding(f"{name}: kernel", FINE, f"works without {', '.join(refused)}")
@@ -292,7 +308,7 @@ async def _outside(config: Config, status: dict[str, Any], others: list[Endpoint
             observer = pongs[0].address, pongs[0].port, listen.address
             seen = (pong.seen_as for pong in pongs if pong.seen_as and ":" not in pong.address)
             if views := sorted({endpoint.rpartition(":")[0] for endpoint in seen}):  # NAT is IPv4
-                findings.append(_compare_address(identity, views))
+                findings.append(await _compare_address(identity, listen, views))
             ports = f"{identity['port']} and {identity['probePort']}"
             remedy = f"open UDP ports {ports}: `ufw allow srpnode`, {FIREWALLS}"
             count = partial(_unasked_pongs, config, name)
@@ -327,7 +343,7 @@ def _compare_clock(host: str, skew_ms: int) -> Finding:
     return _judge("clock", text, harm if abs(skew_ms) >= SKEW_MS else "", remedy)
 
 
-def _compare_address(identity: dict[str, Any], views: list[str]) -> Finding:
+async def _compare_address(identity: dict[str, Any], listen: Listen, views: list[str]) -> Finding:
     check, advertised, seen = f"{identity['name']}: address", identity["address"], views[0]
     if len(views) > 1:
         text = f"peers see different addresses of this machine: {', '.join(views)}"
@@ -335,11 +351,22 @@ def _compare_address(identity: dict[str, Any], views: list[str]) -> Finding:
         return Finding(check, BAD, text, remedy)
     if seen == advertised:
         return Finding(check, FINE, f"{advertised}, as others see it")
-    if interfaces.is_private(seen) and not interfaces.is_private(advertised):
+    is_public = not interfaces.is_private(advertised)
+    if seen.startswith("127.") or (is_public and interfaces.is_private(seen)):
         return Finding(check, FINE, f"{advertised}; the other nodes are on our own network")
+    if is_public and await _responds_at_advertised(identity, listen):  # such as a floating address
+        return Finding(check, FINE, f"{advertised} leads here; the machine sends from {seen}")
     text = f"advertised as {advertised}, but others see {seen}"
-    remedy = f'set advertise = "{seen}", then systemctl reload srpnode'
-    return Finding(check, BAD, text, remedy)
+    host, colon, port = listen.advertise.partition(":")
+    remedy = f'set advertise = "{seen}{colon}{port}", then systemctl reload srpnode'
+    if host not in ("auto", advertised):
+        remedy = f"point {host} to {seen} in DNS"
+    return Finding(check, BAD, text, f"if clients cannot connect, {remedy}")
+
+
+async def _responds_at_advertised(identity: dict[str, Any], listen: Listen) -> bool:
+    pong = await _ping(identity["name"], (identity["address"], identity["port"]), listen.address)
+    return isinstance(pong, probe.Pong) and pong.peer_id == identity["peerId"]
 
 
 async def _knock(port: Port, way: tuple[str, int, str]) -> Finding:
@@ -384,9 +411,11 @@ def _knocks_at_gateway(config: Config) -> int:
 
 def text(findings: list[dict[str, str]]) -> Table:
     """The findings for people."""
-    grid = Table.grid("", Column(overflow="fold"), padding=(0, 2))
+    grid = Table.grid(
+        "", Column(overflow="fold", max_width=24), Column(overflow="fold"), padding=(0, 2)
+    )
     for finding in findings:
         remedy = f"\n→ {finding['remedy']}" if finding["remedy"] else ""
-        what = Text.assemble((finding["check"], "bold"), f"  {finding['text']}{remedy}")
-        grid.add_row(Text(finding["state"], finding["state"]), what)
+        state, check = Text(finding["state"], finding["state"]), Text(finding["check"], "bold")
+        grid.add_row(state, check, Text(finding["text"] + remedy))
     return grid

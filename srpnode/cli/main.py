@@ -44,8 +44,8 @@ def main(arguments: list[str] | None = None) -> int:
             override(options.overrides)
         file, function = SHARED.get(options.command, (options.command, options.command))
         command = getattr(import_module(f"srpnode.cli.{file}"), function)
-        if options.command in ("web", "http"):
-            from srpnode.daemon.shared.follower import leaving_reason
+        if options.command in ("run", "web", "http"):
+            from srpnode.daemon.shared.failure import leaving_reason
 
             command = leaving_reason()(command)
         status: int = command(options)

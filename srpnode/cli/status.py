@@ -10,9 +10,8 @@ from rich.text import Text
 from srpnode.cli import answers
 from srpnode.cli.formatting import fields, show
 from srpnode.daemon.commands.info import endpoints
-from srpnode.daemon.health.conditions import CRITICAL
-from srpnode.daemon.shared.follower import TITLES
-from srpnode.daemon.shared.units import amount
+from srpnode.daemon.health import verdict
+from srpnode.daemon.shared.units import amount, count
 
 Figures = dict[str, Any]
 
@@ -27,13 +26,14 @@ def status(options: argparse.Namespace) -> int:
 
 def text(figures: Figures) -> Group:
     """The summary, then each condition with its remedy."""
+    health = verdict.judge(figures)
     rows: dict[str, RenderableType] = {
-        "health": _health(figures),
+        "health": Text(health.text, health.state),
         "URL": _url(figures),
         "UDP": ", ".join(map(endpoints, figures["identities"])),
         "servers": _servers(figures["federation"]),
         "access": _access(figures["access"], figures["blocks"]),
-        "clients": _clients(figures),
+        "clients": verdict.clients(figures),
         "history": _history(figures),
         "traffic": _traffic(figures),
     }
@@ -41,29 +41,15 @@ def text(figures: Figures) -> Group:
     return Group(answers.headline(figures), summary, *answers.conditions(figures))
 
 
-def _count(number: int, noun: str) -> str:
-    return f"{number:,} {noun}{'' if number == 1 else 's'}"
-
-
-def _health(figures: Figures) -> Text:
-    found = figures["conditions"]
-    if critical := sum(item["severity"] == CRITICAL for item in found):
-        return Text(f"failing: {_count(critical, 'critical condition')}", "bad")
-    starting = [
-        TITLES[at] for at, part in figures["processes"].items() if part["state"] == "starting"
-    ]
-    if starting:
-        return Text(f"starting {' and '.join(starting)}", "warning")
-    if found:
-        return Text(f"serving, with {_count(len(found), 'warning')}", "warning")
-    return Text("healthy", "fine")
-
-
 def _url(figures: Figures) -> str:
     if not figures["http"]:
         return "none: the HTTP service is not running"
-    hosts = figures["access"]["hosts"]
-    return str(figures["http"]["url"]) + (f", for {', '.join(hosts)}" if hosts else "")
+    advertised = figures["identities"][0]["address"]
+    listen = figures["processes"]["http"]["settings"].get("http.listen")
+    try:
+        return verdict.client_url(str(listen), figures["access"]["hosts"], advertised)
+    except ValueError:  # it follows another node, and ours has no http.listen
+        return str(figures["http"]["url"])
 
 
 def _servers(remotes: list[Figures]) -> str:
@@ -77,17 +63,7 @@ def _access(access: Figures, blocks: int) -> str:
         limits.insert(0, "tokens required")
     elif access["tokens"] == "optional":
         limits.append("tokens accepted" if limits else "open to everybody, tokens accepted")
-    return ", ".join((limits or ["open to everybody"]) + [_count(blocks, "block")] * bool(blocks))
-
-
-def _clients(figures: Figures) -> str:
-    """A client knows every identity, so their numbers are not added."""
-    gauges = [identity["gauges"] for identity in figures["identities"]]
-    peers = max(at.get("peers", 0) - at.get("indexed", 0) for at in gauges)
-    web = figures["web"]
-    return _count(peers, "peer") + (
-        f", {_count(web['sessions'], 'gateway session')}" if web else ""
-    )
+    return ", ".join((limits or ["open to everybody"]) + [count(blocks, "block")] * bool(blocks))
 
 
 def _history(figures: Figures) -> str:
@@ -97,8 +73,8 @@ def _history(figures: Figures) -> str:
     if history["error"] or not history["ready"]:
         return f"{history['engine']}, unavailable"
     stored = amount(sum(usage["bytes"] for usage in history["applications"].values()), "B")
-    applications = _count(len(history["applications"]), "application")
-    appended = _count(history["events"].get("appended", 0), "event")
+    applications = count(len(history["applications"]), "application")
+    appended = count(history["events"].get("appended", 0), "event")
     return f"{history['engine']}, {stored} in {applications}, {appended} since the start"
 
 

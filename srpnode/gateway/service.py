@@ -13,7 +13,7 @@ from collections.abc import Callable
 from srpnode import __version__
 from srpnode.config.load import Loaded
 from srpnode.config.schema import Config, Web
-from srpnode.daemon.shared import follower, interfaces, journal, machine, signals, systemd
+from srpnode.daemon.shared import failure, follower, interfaces, journal, machine, signals, systemd
 from srpnode.daemon.shared.exchange import report
 from srpnode.daemon.shared.journal import Journal
 from srpnode.daemon.shared.service import read_listing
@@ -35,7 +35,7 @@ def run(loaded: Loaded) -> int:
         with contextlib.ExitStack() as stack:
             Service(loaded.config, next(iter(loaded.files), None), log, stack).serve()
     except OperatorError as error:
-        return follower.fail(error, log)
+        return failure.fail(error, log)
     return 0
 
 

@@ -16,7 +16,7 @@ from aiohttp.http import HttpProcessingError
 from srpnode import __version__, parse
 from srpnode.config.schema import Config
 from srpnode.daemon.health import http_server
-from srpnode.daemon.shared import exchange, follower, journal, systemd
+from srpnode.daemon.shared import exchange, failure, follower, journal, systemd
 from srpnode.daemon.shared.journal import Journal
 from srpnode.daemon.state import state_dir
 from srpnode.errors import OperatorError
@@ -43,7 +43,7 @@ def run(config: Config, path: str | None) -> int:
         with http_server.listen(config.http.listen, "http.listen") as listener:
             asyncio.run(Process(config, path, log).serve(listener))
     except OperatorError as error:
-        return follower.fail(error, log)
+        return failure.fail(error, log)
     return 0
 
 

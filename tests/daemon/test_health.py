@@ -2,6 +2,7 @@
 
 import json
 import re
+import socket
 
 import pytest
 
@@ -104,3 +105,28 @@ def test_an_idle_node_drops_nothing(node):
 def test_a_dead_http_service_is_reported(node):
     (node.directory / "state/http.json").write_text('{"time": 0}')
     assert (active(node), node.http("/readyz")[0]) == ({"http_down"}, 503)
+
+
+def test_a_taken_metrics_port_is_a_condition_until_it_becomes_free(make_node):
+    node = make_node()
+    node.write(top="private_network = true")
+    with socket.create_server(("127.0.0.1", node.ports[4])):
+        node.start()
+        assert "shows its owner" in node.wait_for("health: metrics_down")
+        assert srpnode("ping", "-n", "1", f"127.0.0.1:{node.ports[0]}").returncode == 0
+
+    eventually(lambda: node.query("status")["conditions"] == [], "the port is bound")
+
+    assert node.http("/readyz?strict") == (200, "ready\n")
+
+
+def test_history_that_nobody_serves_warns_but_stops_no_rolling_upgrade(node):
+    node.write("[[application]]", 'name = "chat"', 'history = "7d"', top="private_network = true")
+
+    node.ask("reload")
+
+    assert active(node) == {"history_unserved"}
+    assert node.http("/readyz?strict")[0] == 200
+    assert "serving, with 1 warning" in srpnode("status", "-c", str(node.file), check=True).stdout
+    found = findings(node)
+    assert {check for check in found if found[check] != "fine"} == {"health", "history_unserved"}

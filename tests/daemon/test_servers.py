@@ -2,14 +2,12 @@
 
 import os
 import shutil
-import time
 
 import pytest
 
 from srpnode.config.load import load
 from srpnode.core import tokens
 from srpnode.daemon.commands import control
-from srpnode.daemon.node.identities import SAME_START_S
 from srpnode.daemon.node.refill import Refill
 from tests.daemon.test_access import KEY, PRIVATE, connect, first
 from tests.interop.waiting import eventually
@@ -89,7 +87,6 @@ def test_a_one_sided_list_and_a_copied_key_are_conditions(make_node):
     start(a, [])
     start(b, [a])
     shutil.copytree(a.directory / "state", clone.directory / "state")
-    time.sleep(SAME_START_S)
     start(clone, [a, clone])
     eventually(lambda: "peer_unlisted" in conditions(b), "conditions")
     eventually(lambda: conditions(clone) == {"peer_cloned"}, "conditions")

@@ -13,6 +13,7 @@ from srpnode.config import secret_files
 from srpnode.config.load import load
 from srpnode.core import tokens
 from srpnode.daemon.commands import control
+from srpnode.daemon.commands.handlers import SECRET_DIFFERS
 from srpnode.daemon.state import blocks
 from srpnode.errors import OperatorError
 from tests import needs
@@ -93,7 +94,7 @@ async def test_a_replaced_secret_is_reported_until_a_reload_applies_it(make_node
     minted = srpnode("token", "ann", "-c", str(node.file))
 
     assert "srpnode reload" in minted.stderr
-    assert pending(node) == [f"{file} is not the secret in use"]
+    assert pending(node) == [f"{file} {SECRET_DIFFERS}"]
     control.ask(node.config, "reload")
     assert (pending(node), await refusal(node, leaked)) == ([], "token_invalid")
     async with await connect(node, minted.stdout) as net:

@@ -60,7 +60,8 @@ def test_reload_returns_when_every_process_has_the_change(site):
     lines = run(site, "status").stdout.splitlines()
     rows = dict(line.split(None, 1) for line in lines[1:])
     assert len(lines) <= 10
-    assert (rows["health"], rows["URL"], rows["access"]) == ("healthy", site.url, "tokens required")
+    assert (rows["health"], rows["access"]) == ("healthy", "tokens required")
+    assert rows["URL"] == f"{site.url}, or that of your reverse proxy"
     assert rows["clients"] == "0 peers, 0 gateway sessions"
     assert rows["history"].startswith("sqlite, 0 B in 1 application")
 
@@ -146,7 +147,10 @@ def test_doctor_tries_history_under_each_name_and_a_new_token(site):
     eventually(lambda: site.status()["history"]["ready"], "the engine")
 
     found = findings(site)
-    assert (found["history of chat"]["state"], found["tokens of node"]["state"]) == ("fine", "fine")
+    assert {"history of chat", "tokens of node"} < found.keys()
+    assert [at for at in found.values() if at["state"] != "fine"] == []
+    assert site.url not in found["history of chat"]["text"]
+    assert "URL      https://node.example.org, through" in run(site, "status").stdout
 
     history = findings(site, "--via", site.url)["history of chat"]
     assert history["state"] == "bad"

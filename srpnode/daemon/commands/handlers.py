@@ -36,6 +36,7 @@ from srpnode.errors import OperatorError
 OVERVIEW_S = 5.0  # for this time an overview of the peers is not counted again
 OVERVIEW_CLUSTERS = 10
 SAMPLED_CLIENTS = 32
+SECRET_DIFFERS = "is not the secret in use: restore it first, unless you want to change it"
 UNSAVED = "this cannot be saved, so a restart would undo it; check space and owner of state_dir"
 
 
@@ -104,7 +105,7 @@ class Commands:
         changed = issuers.find_changed(self.identities.config, self.identities.gate)
         self.health.pending = [
             *self._edits.conditions(status["processes"], self._was_refused),
-            *(("reload_pending", f"{path} is not the secret in use") for path in changed),
+            *(("reload_pending", f"{path} {SECRET_DIFFERS}") for path in changed),
         ]
         self._gateway_usage.add_to(status["identities"][0]["applications"], self.identities.config)
         self.health.is_unsaved = volume.is_unsaved or self.policy.blocks.is_unsaved
@@ -181,7 +182,7 @@ class Commands:
             self.log.write(journal.REFUSED, f"keeping the previous configuration: {problems}")
             raise
         finally:
-            systemd.ready(self.identities.summary())
+            systemd.reloaded()
         self._was_refused = False
         self.listing.update()  # the parts follow it
         restart = self._edits.awaiting_restart(self.status()["processes"])

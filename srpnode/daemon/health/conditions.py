@@ -1,6 +1,7 @@
 """The conditions under which the node does not give the service it is configured for.
 
 /readyz, `status`, `doctor`, the status page, the journal and the metrics all show this one list.
+verdict.py sums it up.
 """
 
 from collections.abc import Iterator, Sequence
@@ -22,6 +23,7 @@ HISTORY_REMEDY = (
     "raise that setting and reload, or purge with `srpnode history`; "
     "Yjs documents need history_snapshots"
 )
+UNSERVED_REMEDY = "install srpnode-web, keep http.listen, and systemctl enable --now srpnode-http"
 QUOTA_REMEDY = "raise limits.volume_bytes_per_month and reload, or wait for the next month"
 
 # name: (severity, remedy)
@@ -32,10 +34,12 @@ KINDS = {
     "http_down": (CRITICAL, "see journalctl -u srpnode, or disable srpnode-http"),
     "not_started": (WARNING, "the output of `srpnode run --web` says why"),
     "fallback_down": (WARNING, "change that key, then systemctl restart srpnode"),
+    "metrics_down": (WARNING, "the node tries again every second"),
     "quota_low": (WARNING, QUOTA_REMEDY),
+    "history_unserved": (WARNING, UNSERVED_REMEDY),
     "history_down": (WARNING, "clients queue their events until the engine works again"),
     "history_lost": (WARNING, "check the disk or the NATS servers, then import a backup"),
-    "history_unsound": (WARNING, "upgrade to NATS 2.10.27 or later, which Debian 13 has"),
+    "history_unsound": (WARNING, "export the history, then upgrade NATS to 2.15.1 or later"),
     "history_at_risk": (WARNING, "check the disk, or the NATS servers"),
     "history_full": (WARNING, HISTORY_REMEDY),
     "history_low": (WARNING, HISTORY_REMEDY),
@@ -68,6 +72,18 @@ KINDS = {
     "reload_failed": (WARNING, "fix what `srpnode check` reports, then reload"),
 }
 
+# These do not fail even the strict readiness check, on which rolling upgrades wait. A busy node is
+# always at some limit, an edit alone changes nothing, a server need not run every part, and the
+# version of NATS is the same as before the upgrade.
+HARMLESS = (
+    "limit_reached",
+    "cache_full",
+    "reload_pending",
+    "metrics_down",
+    "history_unserved",
+    "history_unsound",
+)
+
 MISTAKES = {
     "unlisted": "does not accept this server as a [[peer]]",
     "wrong_secret": "does not prove the federation secret",
@@ -96,6 +112,7 @@ class Health:
     log: Journal
     stalled: str = ""  # why a loop does not serve
     pending: Sequence[tuple[str, str]] = ()  # the conditions of pending_config.py
+    metrics_problem: str = ""  # why metrics.listen is not bound
     is_unsaved: bool = False  # the last write of a state file failed
     is_refilling: bool = False
     client_addresses: Sequence[str] = ()  # a sample
@@ -110,8 +127,11 @@ class Health:
         if self.is_unsaved or machine.is_full(config.state_dir):
             found.append(("state_unsaved", f"nothing can be saved in {config.state_dir}"))
         found += history.conditions(status)
+        found += _unserved_history(status)
         if self.is_refilling:
             found.append(("cache_syncing", "the cache of another server is still being received"))
+        if self.metrics_problem:
+            found.append(("metrics_down", self.metrics_problem))
         if self.stalled:
             found.append(("loop_stalled", self.stalled))
         if status["web"]:
@@ -138,9 +158,8 @@ class Health:
 
 
 def fails_readiness(condition: Condition, is_strict: bool) -> bool:
-    """A busy node is always at some limit, and an edit alone changes nothing. Both stay ready."""
-    is_harmless = condition["name"] in ("limit_reached", "cache_full", "reload_pending")
-    return condition["severity"] == CRITICAL or (is_strict and not is_harmless)
+    """Whether /readyz, or /readyz?strict, responds with 503."""
+    return condition["severity"] == CRITICAL or (is_strict and condition["name"] not in HARMLESS)
 
 
 def describe(condition: Condition) -> str:
@@ -157,6 +176,14 @@ def _quota(status: Status, config: Config) -> Found:
         yield name, f"{subject} is exhausted (volume_action: {limits.volume_action})"
     elif quota and 100 * used >= limits.volume_warn_percent * quota:
         yield "quota_low", f"more than {limits.volume_warn_percent} % of {subject} is used"
+
+
+def _unserved_history(status: Status) -> Found:
+    """An HTTP service that should run, but does not, has a condition of its own."""
+    applications, part = status["access"]["history"], status["processes"]["http"]
+    is_ignoring = status["http"] and not status["http"]["history"] and not part["reloading"]
+    if applications and (part["state"] == "off" or is_ignoring):
+        yield "history_unserved", f"no HTTP service stores the history of {', '.join(applications)}"
 
 
 def _peers(status: Status) -> Found:
@@ -207,4 +234,5 @@ def _identities(status: Status, config: Config) -> Found:
         yield "single_identity", "clients need two identities to discover their NAT type"
     for item in identities:
         if identity.was_replaced(config.state_dir, item["name"], item["peerId"]):
-            yield "restart_pending", f"{item['name']}.key is no longer the key in use"
+            text = f"{item['name']}.key is no longer the key in use"
+            yield "restart_pending", f"{text}: restore it first, or the peer ID will change"

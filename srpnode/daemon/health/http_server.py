@@ -1,5 +1,6 @@
 """HTTP for operators: /metrics for Prometheus, /healthz and /readyz, / for people."""
 
+import errno
 import os
 import re
 import socket
@@ -26,8 +27,12 @@ def listen(address: str, key: str = "metrics.listen") -> socket.socket:
         return socket.create_server((host, port), family=family, backlog=16)
     except OSError as error:
         problem = f"TCP port {port} of {host} cannot be bound ({os.strerror(error.errno or 0)})"
-        remedy = f"set another one, or \"\" for none; `ss -tlpn 'sport = :{port}'` shows its owner"
-        raise OperatorError(f"{key}: {problem}; {remedy}") from None
+        hints = {
+            errno.EADDRINUSE: f"`ss -tlpn 'sport = :{port}'` shows its owner",
+            errno.EADDRNOTAVAIL: "no interface has this address",
+        }
+        hint = hints.get(error.errno or 0, 'set another one, or "" for none')
+        raise OperatorError(f"{key}: {problem}; {hint}") from None
 
 
 def handler(commands: dict[str, Command], find_problem: Callable[[], str]) -> Handler:

@@ -14,7 +14,7 @@ from pathlib import Path
 from srpnode import parse
 from srpnode.config.applications import effective_access
 from srpnode.config.load import Loaded
-from srpnode.config.schema import Config, Http
+from srpnode.config.schema import Config
 from srpnode.daemon.health import sandbox
 from srpnode.daemon.shared import gateway, own_names, service
 from srpnode.daemon.state import blocks, identity, issuers, state_dir
@@ -37,14 +37,21 @@ def find_problems(loaded: Loaded) -> list[str]:
     ]
 
 
-def find_taken_ports(config: Config) -> Iterator[str]:
-    """Warnings if other programs have the TCP ports of the gateway or the HTTP service."""
+def find_warnings(loaded: Loaded) -> list[str]:
+    """Reasons why a part of the server would be missing, perhaps only for a while."""
+    metrics = loaded.config.metrics.listen
+    bound = {parse.endpoint(metrics)[0]: "metrics.listen"} if metrics else {}
+    return [*_taken_ports(loaded), *_absent_addresses(bound), *sandbox.find_warnings(loaded)]
+
+
+def _taken_ports(loaded: Loaded) -> Iterator[str]:
+    config = loaded.config
     port, status = config.web.tcp_port, gateway.read_status(config.web)
     is_ours = status and status["entry"].get("tcpPort") == port
     if config.web.tcp and port and not is_ours and has_tcp_listener(port):
         remedy = "choose another, or have that web server forward /srp/ to http.listen"
         yield f"web.tcp_port: TCP port {port} is taken; {remedy}"
-    if config.http.listen not in ("", Http().listen):
+    if config.http.listen and not loaded.is_http_optional:
         port, status = parse.endpoint(config.http.listen)[1] or 0, service.read_status(config.http)
         if not (status and status["url"].endswith(f":{port}")) and has_tcp_listener(port):
             yield f"http.listen: TCP port {port} is taken; `ss -tlpn` names the process"
@@ -63,10 +70,13 @@ def has_tcp_listener(port: int) -> bool:
 def _foreign_addresses(config: Config) -> Iterator[str]:
     bound = {listen.address: "listen.address" for listen in config.listen}
     bound |= {at.address6: "listen.address6" for at in config.listen if ":" in at.address6}
-    if config.metrics.listen:
-        bound.setdefault(parse.endpoint(config.metrics.listen)[0], "metrics.listen")
     if config.http.listen:
         bound.setdefault(parse.endpoint(config.http.listen)[0], "http.listen")
+    return _absent_addresses(bound)
+
+
+def _absent_addresses(bound: dict[str, str]) -> Iterator[str]:
+    """`bound` has the key that names each address."""
     for address, key in bound.items():
         try:
             with socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET) as sock:

@@ -12,6 +12,7 @@ from srpnode import parse
 from srpnode.config import secret_files
 from srpnode.config.load import Loaded
 from srpnode.config.schema import DEFAULT_FILE, Config
+from srpnode.daemon.health.conditions import UNSERVED_REMEDY
 from srpnode.daemon.state import issuers
 
 HIDDEN = {"ProtectHome": ("/home", "/root", "/run/user"), "PrivateTmp": ("/tmp", "/var/tmp")}
@@ -32,15 +33,7 @@ class Needs:
 
 def find_problems(loaded: Loaded) -> Iterator[str]:
     """Nothing unless this is the configuration of the installed services."""
-    if loaded.files[:1] != (DEFAULT_FILE,):
-        return
-    # Without the unit, as in a container, the node may run as any user, who then owns state_dir.
-    owns_state = _show("srpnode").get("LoadState") == "loaded"
-    for needs in _needs(loaded.config, owns_state):
-        unit = _show(needs.unit)
-        is_part = needs.unit != "srpnode"
-        if is_part and unit.get("UnitFileState") != "enabled" and unit.get("MainPID", "0") == "0":
-            continue
+    for needs, unit in _services(loaded):
         user = unit.get("User") or needs.unit
         for path in (f"{DEFAULT_FILE}.d", *loaded.files, *needs.secrets):
             if _is_hidden(unit, path) and not _is_below(path, [*needs.directories.values()]):
@@ -50,6 +43,56 @@ def find_problems(loaded: Loaded) -> Iterator[str]:
                 yield f"{path}:1: file: the user {user} cannot read it; {remedy}"
         yield from _unwritable(needs, unit, user)
         yield from _privileged(needs, unit)
+
+
+def find_warnings(loaded: Loaded) -> Iterator[str]:
+    """What a service lacks, but may get before it starts: a mounted volume, or being enabled."""
+    units = {}
+    for needs, unit in _services(loaded):
+        units[needs.unit] = unit
+        for path in _required_paths(needs, unit):
+            if _is_missing(path):
+                yield f"{needs.unit} cannot start: {path} does not exist; mount or create it"
+    is_installed = units.get("srpnode", {}).get("LoadState") == "loaded"
+    has_history = any(each.history != "off" for each in loaded.config.application)
+    if is_installed and has_history and "srpnode-http" not in units:
+        yield f"history: nothing is stored without the HTTP service; {UNSERVED_REMEDY}"
+
+
+def _services(loaded: Loaded) -> Iterator[tuple[Needs, Properties]]:
+    """The node, and each part that is enabled or running."""
+    if loaded.files[:1] != (DEFAULT_FILE,):
+        return
+    # Without the unit, as in a container, the node may run as any user, who then owns state_dir.
+    owns_state = _show("srpnode").get("LoadState") == "loaded"
+    for needs in _needs(loaded.config, owns_state):
+        unit = _show(needs.unit)
+        is_in_use = unit.get("UnitFileState") == "enabled" or unit.get("MainPID", "0") != "0"
+        if is_in_use or needs.unit == "srpnode":
+            yield needs, unit
+
+
+def _required_paths(needs: Needs, unit: Properties) -> Iterator[str]:
+    """The paths that neither systemd nor the service creates."""
+    for setting in ("ReadWritePaths", "ReadOnlyPaths", "BindPaths", "BindReadOnlyPaths"):
+        for entry in unit.get(setting, "").split():
+            path = entry.partition(":")[0].lstrip("-+")
+            if not entry.startswith("-") or _is_any_below(needs, path):
+                yield path
+    yield from filter(os.path.islink, needs.directories.values())
+
+
+def _is_any_below(needs: Needs, path: str) -> bool:
+    return any(_is_below(directory, [path]) for directory in needs.directories.values())
+
+
+def _is_missing(path: str) -> bool:
+    """A path that only this user cannot see is not missing."""
+    try:
+        os.stat(path)
+    except OSError as error:
+        return isinstance(error, FileNotFoundError)
+    return False
 
 
 def nats_files(config: Config) -> dict[str, str]:

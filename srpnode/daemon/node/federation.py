@@ -28,6 +28,7 @@ REMOTES_MAX = 128
 DNS_WAIT_S = 2.0  # a slower lookup is collected in a later round
 PING_WAITS_S = (0.25, 0.5, 1.0)
 RETRY_S = 1.0
+SLACK_S = 0.1  # a loop reads its clock once for a batch of datagrams
 
 
 class Remote(NamedTuple):
@@ -46,8 +47,16 @@ class Remote(NamedTuple):
 
 
 class Responder(NamedTuple):
+    """An identity that has answered a ping. Times are on our clock."""
+
     peer_id: str
-    started_s: float
+    uptime_s: float  # at some moment between the next two
+    asked_s: float
+    answered_s: float
+
+    def may_have_started_at(self, start_s: float) -> bool:
+        """Whether its uptime fits this start."""
+        return self.asked_s - SLACK_S <= start_s + self.uptime_s <= self.answered_s + SLACK_S
 
 
 @dataclass(frozen=True)
@@ -146,7 +155,7 @@ class Federation:
         self._stopped = False
         self.remotes = self._survey.remotes(self._plan)
         self.has_surveyed = False
-        self.starts_s: dict[Endpoint, float] = {}  # when each responder started, on our clock
+        self.responders: dict[Endpoint, Responder] = {}  # of the last round
 
     def start(self) -> None:
         """Starts the thread."""
@@ -179,7 +188,7 @@ class Federation:
         endpoints = {at for peer in plan.peers for at in survey.endpoints(peer)}
         responders = _identify(endpoints, self._listen)
         reported = {at: responder.peer_id for at, responder in responders.items()}
-        self.starts_s = {at: responder.started_s for at, responder in responders.items()}
+        self.responders = responders
         survey.ids = {at: known for at, known in survey.ids.items() if at in endpoints} | reported
         survey.responding = set(reported)
         self.remotes = survey.remotes(plan)
@@ -211,22 +220,25 @@ def _identify(endpoints: set[Endpoint], listen: Listen) -> dict[Endpoint, Respon
                 sock.bind((local, 0))
                 selector.register(sock, selectors.EVENT_READ, sock)
                 sockets[":" in local] = sock
+        asked_s = now_ns() / 1e9
         for wait_s in PING_WAITS_S:
             for ping_id, at in pending.items():
                 with contextlib.suppress(OSError, KeyError):
                     sockets[":" in at[0]].sendto(encode_ping(pingId=ping_id, isProbe=True), at)
             deadline = time.monotonic() + wait_s
             while pending and (left_s := deadline - time.monotonic()) > 0:
-                for ping_id, responder in _pongs(selector, left_s):
+                for ping_id, responder in _pongs(selector, left_s, asked_s):
                     if ping_id in pending:
                         found[pending.pop(ping_id)] = responder
     return found
 
 
-def _pongs(selector: selectors.BaseSelector, timeout_s: float) -> Iterator[tuple[str, Responder]]:
+def _pongs(
+    selector: selectors.BaseSelector, timeout_s: float, asked_s: float
+) -> Iterator[tuple[str, Responder]]:
     for key, _ in selector.select(timeout_s):
         with contextlib.suppress(OSError, KeyError, ValueError, codec.Malformed):
             message = dict(codec.read_message(key.data.recv(2048)))
-            started_s = now_ns() / 1e9 - message.get("uptime", 0) / 1000
+            uptime_s = message.get("uptime", 0) / 1000
             peer_id = parse.hex_id(message["responderPeerId"])
-            yield str(message["pingId"]), Responder(peer_id, started_s)
+            yield str(message["pingId"]), Responder(peer_id, uptime_s, asked_s, now_ns() / 1e9)

@@ -1,7 +1,6 @@
 """Starts, configures and ends the workers of all identities, and adds up their figures."""
 
 import time
-from collections import Counter
 from collections.abc import Iterator
 from dataclasses import replace
 from typing import Any
@@ -26,7 +25,6 @@ from srpnode.net.sockets import Inherited
 
 CHECK_TIMEOUT_S = 2.0
 OWN_HOSTNAME = "127.0.1.1"  # Debian's /etc/hosts gives the machine's own name this address
-SAME_START_S = 3.0  # more than any round trip of the survey
 STOP_S = 0.8  # all loops have ended by then
 
 
@@ -109,12 +107,12 @@ class Identities:
     def _find_mistake(self, remote: Remote) -> str:
         """A responder with our peer ID but another uptime has a copy of our key."""
         assert self._federation
-        started_s = self._federation.starts_s.get((remote.address, remote.port))
-        if started_s is None:
+        responder = self._federation.responders.get((remote.address, remote.port))
+        if responder is None:
             return ""
         for worker in self.workers:
             if worker.key.peer_id.hex() == remote.reported_id:
-                return "cloned" if abs(started_s - worker.started_s) > SAME_START_S else ""
+                return "" if responder.may_have_started_at(worker.started_s) else "cloned"
         return max(worker.finding(remote.peer_id) for worker in self.workers)
 
     def close(self) -> None:
@@ -197,15 +195,3 @@ class Identities:
     def traffic(self) -> int:
         """The bytes that all identities have added to the volume."""
         return sum(volume_of(worker.node.counters()) for worker in self.workers)
-
-    def summary(self) -> str:
-        """One line for `systemctl status`."""
-        total: Counter[str] = Counter()
-        for worker in self.workers:
-            status = worker.status()
-            total.update({**status["counters"], **status["udp"], **status["gauges"]})
-        dropped = sum(count for name, count in total.items() if name.startswith("drop_"))
-        return (
-            f"{total['peers']} peers, {total['cache_packets']} packets stored, "
-            f"{total['in_datagrams']} datagrams received, {dropped} dropped"
-        )

@@ -7,7 +7,6 @@ only the loops write. One selector waits for signals and requests.
 import contextlib
 import selectors
 import signal
-import sys
 import time
 from collections.abc import Iterator
 
@@ -17,13 +16,15 @@ from srpnode.config.schema import Config
 from srpnode.daemon.commands import control, info
 from srpnode.daemon.commands.handlers import Commands
 from srpnode.daemon.commands.stream_server import StreamServer
-from srpnode.daemon.health import http_server
+from srpnode.daemon.health import http_server, verdict
+from srpnode.daemon.health.conditions import Status
 from srpnode.daemon.node.addresses import Addresses
 from srpnode.daemon.node.identities import Identities
 from srpnode.daemon.node.monitor import Monitor
 from srpnode.daemon.node.policy import Policy
 from srpnode.daemon.node.watchdog import Watchdog
 from srpnode.daemon.shared import gateway, journal, signals, systemd
+from srpnode.daemon.shared.failure import fail
 from srpnode.daemon.shared.interfaces import bound_ipv6
 from srpnode.daemon.shared.journal import Journal, Level
 from srpnode.daemon.shared.service import read_status
@@ -34,7 +35,9 @@ from srpnode.net.sockets import Inherited
 
 TURN_S = 1.0  # longest sleep
 UPKEEP_S = 1.0
-STATUS_LINE_S = 10.0
+VERDICT_S = 2.0
+TIDY_S = 10.0
+STALL_S = 3.0  # a longer sleep means that the machine was paused
 SAVE_S = 60.0
 
 
@@ -58,8 +61,7 @@ def run(
             daemon.announce(loaded.files)
             daemon.serve()
     except OperatorError as error:
-        log.write(journal.FAILED, str(error)) if log.structured else print(error, file=sys.stderr)
-        return 1
+        return fail(error, log)
     return daemon.status
 
 
@@ -73,6 +75,8 @@ class Daemon:
         config = loaded.config
         self.status = 0
         self._log = log
+        self._stack = stack
+        self._announced: list[str] = []
         self._stopping = ""
         self._started_s = time.monotonic()
         self._selector = stack.enter_context(selectors.DefaultSelector())
@@ -88,8 +92,9 @@ class Daemon:
         self._commands = Commands(path, self._identities, self._addresses, self._policy, log)
         self._servers: list[StreamServer] = []
         for server in self._open_servers(config):
-            self._servers.append(server)
-            stack.callback(server.close)
+            self._add_server(server)
+        if config.metrics.listen:
+            self._open_metrics(config.metrics.listen)
         stack.callback(self._identities.close)
         own = {key.peer_id.hex() for key in keys}
         self._known = [KnownPeers(config.state_dir, key.name, own, log) for key in keys]
@@ -124,10 +129,22 @@ class Daemon:
         else:
             handler = control.handler({"check": self._identities.check_access})
             yield StreamServer(self._selector, listener, handler, self._report)
-        if config.metrics.listen:
-            listener = http_server.listen(config.metrics.listen)
-            handler = http_server.handler(commands, lambda: self._commands.health.stalled)
-            yield StreamServer(self._selector, listener, handler, self._report)
+
+    def _open_metrics(self, address: str) -> None:
+        """The node serves without them. Their address may appear later, as that of a VPN does."""
+        health = self._commands.health
+        try:
+            listener = http_server.listen(address)
+        except OperatorError as error:
+            health.metrics_problem = str(error)
+            return
+        health.metrics_problem = ""
+        handler = http_server.handler(self._commands.table(), lambda: health.stalled)
+        self._add_server(StreamServer(self._selector, listener, handler, self._report))
+
+    def _add_server(self, server: StreamServer) -> None:
+        self._servers.append(server)
+        self._stack.callback(server.close)
 
     def _report(self, text: str) -> None:
         self._log.write(journal.FAILED, text)
@@ -140,41 +157,68 @@ class Daemon:
             self._stopping = number.name
 
     def announce(self, files: tuple[str, ...]) -> None:
-        """Prints or logs the identities, then tells systemd that the node is ready."""
+        """Says where the server listens, then tells systemd that the node is ready."""
         entries, config = self._identities.entries(), self._identities.config
         http = read_status(config.http) if config.http.pages else None
+        if not self._log.structured and not (http and config.private_network):
+            print("Bootstrap entries for applications:", info.text(entries), sep="\n", flush=True)
+        for worker in self._identities.workers:
+            if worker.ipv6_problem:
+                text = f"{worker.name}: serves IPv4 only: {worker.ipv6_problem}"
+                self._log.write(journal.ADDRESS, text, level=journal.Level.NOTICE)
+        where = ", ".join(map(info.endpoints, entries))
+        what = "1 identity" if len(entries) == 1 else f"{len(entries)} identities"
+        took_s = time.monotonic() - self._started_s
+        origin = ", ".join(files) or "embedded defaults"
+        text = f"srpnode {__version__} listens at UDP {where} with {what} after {took_s:.2f} s"
+        self._log.write(journal.READY, f"{text}, configuration: {origin}")
+        status = self._commands.status()
         if self._log.structured:
+            self._log_parts(status)
             for entry in entries:
                 text = (
                     f"{entry['name']}: {info.endpoints(entry)}, "
                     f"probe port {entry['probePort']}, peerId {entry['peerId']}"
                 )
                 self._log.write(journal.IDENTITY, text, fields={"peer": entry["peerId"]})
-        elif not (http and config.private_network):
-            print("Bootstrap entries for applications:", info.text(entries), sep="\n", flush=True)
-        for worker in self._identities.workers:
-            if worker.ipv6_problem:
-                text = f"{worker.name}: serves IPv4 only: {worker.ipv6_problem}"
-                self._log.write(journal.ADDRESS, text, level=journal.Level.NOTICE)
-        what = "identity" if len(entries) == 1 else "identities"
-        took_s = time.monotonic() - self._started_s
-        origin = ", ".join(files) or "embedded defaults"
-        text = f"srpnode {__version__} serves {len(entries)} {what} after {took_s:.2f} s"
-        self._log.write(journal.READY, f"{text}, configuration: {origin}")
-        if http and not self._log.structured:
+        elif http:
             self._tidy()  # warnings come first, so that the address is the last line
             print(f"\nStart page: {http['url']}/srp/", flush=True)
-        systemd.ready(self._identities.summary())
+        systemd.ready(verdict.summary(status))
+
+    def _log_parts(self, status: Status) -> None:
+        """The gateway and the HTTP service have their own journals, where nobody would look."""
+        web, http = status["processes"]["web"], status["processes"]["http"]
+        config, lines = self._identities.config, []
+        if http["state"] in ("starting", "running") and config.http.listen:
+            advertised = status["identities"][0]["address"]
+            url = verdict.client_url(config.http.listen, config.history.hosts, advertised)
+            lines.append(f"clients use the URL {url}")
+        if web["state"] in ("starting", "running"):
+            lines.append(f"browsers connect to port {config.web.port}")
+        for line in lines:
+            if line not in self._announced:
+                self._log.write(journal.ADDRESS, line, level=Level.NOTICE)
+        self._announced = lines
 
     def serve(self) -> None:
         """Serves until a signal, or until a loop has ended by itself."""
         config = self._identities.config
         self._plan_greetings()
         save_s = min(SAVE_S, 2 * config.keep_alive)  # by then all live peers have answered a ping
-        tasks = {self._supervise: UPKEEP_S, self._tidy: STATUS_LINE_S, self._save: save_s}
+        tasks = {self._supervise: UPKEEP_S, self._tidy: TIDY_S, self._save: save_s}
+        if systemd.is_managed():
+            tasks[self._show_verdict] = VERDICT_S
         due_s = dict.fromkeys(tasks, 0.0) | {self._save: time.monotonic() + save_s}
         while not self._stopping:
-            for key, mask in self._selector.select(TURN_S):
+            asleep_s = time.monotonic()
+            events = self._selector.select(TURN_S)
+            if (slept_s := time.monotonic() - asleep_s) > STALL_S:
+                self._log.write(journal.KERNEL, f"the node was paused for about {slept_s:.0f} s")
+                # So were the other processes, and their status files are still old.
+                due_s[self._tidy] = time.monotonic() + VERDICT_S
+                due_s[self._show_verdict] = time.monotonic() + VERDICT_S
+            for key, mask in events:
                 key.data(mask)
             for task, interval_s in tasks.items():
                 if time.monotonic() >= due_s[task]:
@@ -197,6 +241,8 @@ class Daemon:
                 self._stopping, self.status = "an I/O loop failed", 1
         self._monitor.look(self._identities.workers)
         self._commands.parts.log_failures()
+        if self._commands.health.metrics_problem:
+            self._open_metrics(self._identities.config.metrics.listen)
         self._greet()
         self._identities.adapt_filter()
         try:
@@ -209,9 +255,14 @@ class Daemon:
         except OperatorError as error:
             self._log.write(journal.STUCK, str(error))
 
+    def _show_verdict(self) -> None:
+        status = self._commands.status()
+        systemd.status(verdict.summary(status))
+        if self._log.structured:
+            self._log_parts(status)
+
     def _tidy(self) -> None:
         self._commands.health.log_changes(self._commands.status()["conditions"])
-        systemd.status(self._identities.summary())
         for server in self._servers:
             server.sweep()
 

@@ -70,7 +70,6 @@ class Worker:
         self._contact: dict[str, tuple[str, float]] = {}  # by peer ID: state, and as of when
         self._findings: dict[str, tuple[str, float]] = {}  # by peer ID: verdict, and since when
         self.synced: set[str] = set()  # the remotes whose cache it has received
-        self.started_s = now_ns() / 1e9
         self._keep_alive_s = start.config.keep_alive
         self._next_question_s = 0.0
         self._views: dict[str, tuple[str, float]] = {}  # peerId: our address, when it was told
@@ -113,6 +112,7 @@ class Worker:
                 for listen, key in zip(config.listen, start.keys, strict=True)
                 if key is not self.key
             ]
+        self.started_s = now_ns() / 1e9  # the uptime in its pongs counts from here
         return Node(
             peer_id=self.key.peer_id,
             seed=os.urandom(32),
@@ -121,7 +121,7 @@ class Worker:
             probe_port=self.listen.probe_port,
             nat_type=self.nat_type,
             keep_alive=config.keep_alive,
-            mono_us=now_ns() // 1000,
+            mono_us=int(1e6 * self.started_s),
             wall_ms=time.time_ns() // 1_000_000,
             indexed_peers=[(address, port, bytes.fromhex(name)) for address, port, name in known],
             cache_max_bytes=config.cache.max_bytes,

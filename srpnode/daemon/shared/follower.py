@@ -3,12 +3,7 @@
 health/processes.py is the node's side.
 """
 
-import contextlib
 import copy
-import os
-import sys
-from collections.abc import Iterator
-from pathlib import Path
 
 from srpnode.config import load as configuration
 from srpnode.config.schema import Config
@@ -70,28 +65,3 @@ class Follower:
             "loaded": self._configured_s,
             "error": self._error,
         }
-
-
-@contextlib.contextmanager
-def leaving_reason() -> Iterator[None]:
-    """Lets the node report an exception that ends this process."""
-    try:
-        yield
-    except Exception as error:
-        _leave_reason(error)
-        raise
-
-
-def _leave_reason(error: BaseException) -> None:
-    """Saves why this process ends. systemd/20-part.conf passes the file on to the node."""
-    if directory := os.environ.get("RUNTIME_DIRECTORY"):
-        text = str(error) if isinstance(error, OperatorError) else repr(error)
-        with contextlib.suppress(OSError):
-            Path(directory, "reason").write_text(text, "utf-8", "replace")
-
-
-def fail(error: OperatorError, log: Journal) -> int:
-    """Reports an error that ends this process. Returns the exit status."""
-    log.write(journal.FAILED, str(error)) if log.structured else print(error, file=sys.stderr)
-    _leave_reason(error)
-    return 1

@@ -40,8 +40,13 @@ def alive() -> None:
 
 
 def reloading() -> None:
-    """A reload begins. ready() ends it. systemd 253 and later need the time."""
+    """A reload begins. reloaded() ends it. systemd 253 and later need the time."""
     _notify(f"RELOADING=1\nMONOTONIC_USEC={time.clock_gettime_ns(time.CLOCK_MONOTONIC) // 1000}")
+
+
+def reloaded() -> None:
+    """A reload has ended."""
+    _notify("READY=1")
 
 
 def stopping() -> None:

@@ -2,7 +2,12 @@
 
 from srpnode.terminal import amount
 
-__all__ = ["amount", "duration"]
+__all__ = ["amount", "count", "duration"]
+
+
+def count(number: int, noun: str) -> str:
+    """1 peer, 1,200 peers."""
+    return f"{number:,} {noun}{'' if number == 1 else 's'}"
 
 
 def duration(seconds: float) -> str:
