@@ -1,7 +1,6 @@
 """The command `srpnode reload`: it succeeds only when every process has applied the change."""
 
 import argparse
-import os
 import sys
 import time
 
@@ -39,11 +38,7 @@ def _await_parts(config: Config) -> list[str]:
         parts: dict[str, Part] = control.ask(config, "status").get("processes", {})
         due |= {name for name, part in parts.items() if part["reloading"] or part["failure"]}
         due -= {name for name, part in parts.items() if _has_followed(part)}
-        # During `systemctl reload`, systemd starts no part.
-        awaited = [
-            at for at in due if "MAINPID" not in os.environ or parts[at]["state"] == "running"
-        ]
-        if not awaited or time.monotonic() > end_s:
+        if not due or time.monotonic() > end_s:
             break
         time.sleep(POLL_S)
     problems = [

@@ -20,7 +20,7 @@ SEND_BYTES = 4 << 20
 RELEASE_TIMEOUT_S = 3.0
 LOW_PORT_REMEDY = (
     "ports below 1024 need CAP_NET_BIND_SERVICE; with `systemctl edit`, add it to "
-    "AmbientCapabilities= and CapabilityBoundingSet=, and set PrivateUsers=no"
+    "AmbientCapabilities= and CapabilityBoundingSet="
 )
 
 

@@ -18,9 +18,9 @@ from srpnode.daemon.shared.journal import Journal
 from srpnode.daemon.shared.status_files import Configuration, Status
 
 ENABLED = "/etc/systemd/system/srpnode.service.wants/srpnode-{}.service"
-FAILURE = "/run/srpnode-{}/failure"
+FAILURE = "/run/srpnode-retry/srpnode-{}"  # written by systemd/retry
 FAILURE_S = 15.0  # a part that cannot start fails again sooner
-START_S = 15.0  # the parts start after the node
+START_S = 15.0  # the parts take longer than the node
 
 State = Literal["running", "starting", "down", "not_started", "off"]
 
@@ -46,7 +46,7 @@ class Parts:
         self._has_http = bool(config.http.listen)
         self._settings = {name: fixed_at_start(config, name) for name in ("node", *TITLES)}
         self._is_service = os.environ.get("RUNTIME_DIRECTORY") == "/run/srpnode"
-        self._logged_s = dict.fromkeys(TITLES, time.time())
+        self._logged_s = dict.fromkeys(TITLES, time.time() - FAILURE_S)
 
     def describe(self, status: Figures, configured_s: float) -> dict[str, Part]:
         """All three processes. `configured_s` is the time of the node's last reload."""
@@ -55,7 +55,8 @@ class Parts:
             part = Part(state="running", failure="", settings=settings, reloading=False, refusal="")
             if name != "node" and not status[name]:
                 failed_s, failure = self._read_failure(name)
-                part["failure"] = failure if time.time() - failed_s < FAILURE_S else ""
+                if time.time() - failed_s < FAILURE_S and self._is_enabled(name):
+                    part["failure"] = failure
                 part["state"] = "down" if part["failure"] else self._judge(name, status["uptime"])
             elif name != "node" and (report := _read_report(self._files[name])):
                 self._add_report(part, report, configured_s)
@@ -80,11 +81,14 @@ class Parts:
                 text = f"{title} failed: {failure}"
                 self._log.write(journal.TROUBLE, text, source=text)
 
+    def _is_enabled(self, name: str) -> bool:
+        return self._is_service and os.path.exists(ENABLED.format(name))
+
     def _judge(self, name: str, uptime_s: float) -> State:
         """The state of a part that reports nothing."""
         if name == "http" and not self._has_http:
             return "off"
-        if self._is_service and os.path.exists(ENABLED.format(name)):
+        if self._is_enabled(name):
             return "starting" if uptime_s < START_S else "down"
         if os.path.lexists(self._files[name]):  # an orderly stop removes it
             return "down"
