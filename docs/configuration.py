@@ -15,8 +15,8 @@ WIDTH = 100
 # Long or rarely changed tables go last.
 ORDER = {"application": 1, "limits": 2, "listen": 3, "web": 4, "control": 5}
 INTRODUCTION = (
-    "srpnode configuration; see srpnode.toml(5). Most servers need only advertise, [access], an "
-    "[[application]] with [history], and perhaps [[peer]] or the quota at the top of [limits].",
+    "Every key of srpnode; see also srpnode.toml(5). Most servers need only the few that the "
+    f"package puts into {DEFAULT_FILE}.",
     'Keys are shown with their defaults: remove the # to change one. Units work: "64MB", "2h", '
     '"100Mbit/s". `srpnode check` validates this file and `systemctl reload srpnode` applies it. '
     f"Drop-ins in {DEFAULT_FILE}.d/*.toml are read afterwards, in name order: a later value wins, "
@@ -91,7 +91,10 @@ def configuration_text() -> str:
             lines += ["#[[listen]]", *_assignments(Listen, first), ""]
             lines += ["#[[listen]]", *_assignments(Listen, second, explained=False)]
         elif table.array:
-            lines += ["# None by default; an example:", f"##{table.header}"]
+            lines += [
+                "# None by default. To use this example, remove both # of each line:",
+                f"##{table.header}",
+            ]
             lines += [t if t.startswith("# ") else f"#{t}" for t in _assignments(table.kind)]
         else:
             lines += [table.header, *_assignments(table.kind)]

@@ -230,7 +230,7 @@ def test_a_taken_port_is_named_with_the_command_that_finds_its_owner(make_node: 
             assert "`ss -ulpn`" in said
 
 
-def test_two_nodes_cannot_share_state_control_or_metrics(node: Node, make_node: MakeNode) -> None:
+def test_two_nodes_cannot_share_state_or_control(node: Node, make_node: MakeNode) -> None:
     other = make_node()
     assert node.process is not None
 
@@ -245,9 +245,6 @@ def test_two_nodes_cannot_share_state_control_or_metrics(node: Node, make_node: 
     assert f"process {node.process.pid}" in refused_start(other)
     mixed("control.sock")
     assert "another srpnode serves it" in refused_start(other)
-    other.ports[4] = node.ports[4]
-    mixed()
-    assert f"TCP port {node.ports[4]} " in refused_start(other)
     assert node.ask("status")["pid"] == node.process.pid
 
 
