@@ -20,6 +20,7 @@ from typing import BinaryIO, Self
 
 from srpnode.errors import OperatorError
 from srpnode.terminal import amount
+from srpnode.transfer import disk
 from srpnode.transfer.listing import Entry
 from srpnode.transfer.protocol import explain
 
@@ -119,7 +120,7 @@ class Staging:
         for root in self._roots:
             if not root.is_file:
                 self._finish_folder(f"{self._target}/{root.path}", root, 0)
-        _sync(self._target)
+        disk.sync(self._target)
         shutil.rmtree(self._folder)
 
     def _recover_parts(self, name: str) -> None:
@@ -154,11 +155,11 @@ class Staging:
 
     def _check_space(self) -> None:
         needed = sum(max(entry.size - self.stored.get(entry.path, 0), 0) for entry in self.files)
-        disk = shutil.disk_usage(self._folder)
-        if disk.total and needed > disk.total - disk.used:  # some file systems report no size
+        usage = shutil.disk_usage(self._folder)
+        if usage.total and needed > usage.total - usage.used:  # some file systems report no size
             raise OperatorError(
                 f"not enough disk space: {needed:,} more bytes are needed and "
-                f"{amount(disk.free, 'B')} are free. Free some, or use another --into"
+                f"{amount(usage.free, 'B')} are free. Free some, or use another --into"
             )
 
     def _create_link(self, entry: Entry) -> None:
@@ -183,7 +184,7 @@ class Staging:
             with contextlib.suppress(PermissionError):  # a mode may lock out the owner
                 for entry in self._entries:
                     if entry.kind != "link" and entry.path not in self._left_out:
-                        _sync(self._tree + entry.path)
+                        disk.sync(self._tree + entry.path)
                 return
         import ctypes  # slow to load
 
@@ -220,14 +221,3 @@ def _move(source: str, target: Path) -> None:
         os.rename(source, target)
     else:
         os.unlink(source)
-
-
-def _sync(path: Path | str) -> None:
-    fd = os.open(path, os.O_RDONLY)
-    try:
-        os.fsync(fd)
-    except OSError as error:
-        if error.errno != errno.EINVAL:  # some file systems cannot sync a folder
-            raise
-    finally:
-        os.close(fd)

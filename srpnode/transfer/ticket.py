@@ -21,6 +21,7 @@ from typing import Any
 from srpnode import parse
 from srpnode.errors import OperatorError
 from srpnode.peer.crypto import Encryption, KeyPair
+from srpnode.transfer import disk
 
 PREFIX = "srp"
 VERSION, KEY_FILE_VERSION = 2, 1
@@ -190,5 +191,6 @@ def _create_key_file(path: Path) -> None:
             )
             os.fsync(file.fileno())
             os.link(file.name, path)
+        disk.sync_name(path)
     except OSError as error:
         raise OperatorError(f"cannot create {path}: {error.strerror}") from None
