@@ -21,7 +21,8 @@ from tests.node import WEB, node, web_dir
 
 __all__ = ["laboratory"]
 
-pytestmark = pytest.mark.xdist_group("documents")  # they share two browsers
+# The tests share two browsers.
+pytestmark = [pytest.mark.full, pytest.mark.xdist_group("documents")]
 
 # Only the requests that drive the page pass.
 OFFLINE = f"""table inet restriction {{ chain forward {{

@@ -10,7 +10,7 @@ from tests.interop.reference import ReferenceProcess
 from tests.node import node
 from tests.service.site import Site
 
-pytestmark = [pytest.mark.xdist_group("released history"), pytest.mark.full]
+pytestmark = [pytest.mark.full, pytest.mark.xdist_group("released history")]
 APPLICATION = "[[application]]", 'name = "chat"', 'history = "7d"'
 
 

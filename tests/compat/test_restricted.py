@@ -17,7 +17,7 @@ from tests.peer.conftest import asynchronous
 from tests.service.site import Site
 
 __all__ = ["drivers", "release"]
-pytestmark = [pytest.mark.xdist_group("released history"), pytest.mark.full]
+pytestmark = [pytest.mark.full, pytest.mark.xdist_group("released history")]
 
 CHAT, OWNER = Encryption.create_cluster_id("chat"), Encryption.create_key_pair("owner")
 OPEN_STATE = "import sys; from srpnode.peer.delivery.state import State; State(sys.argv[1])"

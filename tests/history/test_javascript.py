@@ -15,7 +15,8 @@ from tests.service.site import Site
 
 __all__ = ["laboratory"]
 
-pytestmark = pytest.mark.xdist_group("history javascript")  # they share a server and a browser
+# The tests share a server and a browser.
+pytestmark = [pytest.mark.full, pytest.mark.xdist_group("history javascript")]
 
 CHAT = '[[application]]\nname = "chat"\nhistory = "{}"\ngossip = false'
 
@@ -85,7 +86,6 @@ def test_the_event_of_a_loop_that_crashes_comes_again(room, state):
     assert run("rest", room, state) == ["first"]
 
 
-@pytest.mark.full
 @pytest.mark.parametrize("release", since(WITH_HISTORY))
 def test_the_state_of_a_release_repeats_and_loses_nothing(room, state, release):
     release.require()

@@ -19,7 +19,8 @@ from tests.service.site import Site
 
 __all__ = ["laboratory"]
 
-pytestmark = pytest.mark.xdist_group("owners javascript")  # they share servers and a browser
+# The tests share servers and a browser.
+pytestmark = [pytest.mark.full, pytest.mark.xdist_group("owners javascript")]
 
 APPLICATIONS = """
 [[application]]
