@@ -96,6 +96,7 @@ PLAIN = {
     "kill_at.so": Product(["tests/hostile/kill_at.c"], [*SHARED, "-ldl", "-Wno-pedantic"]),
     "link": Product(["tests/lab/link.c"], ["-O2"]),
     "skew.so": Product(["tests/lab/skew.c"], SHARED),
+    "syncs.so": Product(["tests/promises/syncs.c"], SHARED),
     # In position-independent code, a constant table of pointers would count as writable data.
     **{f"{name}.o": Product([f"cext/{name}.c"], ["-O2", "-fno-pic", "-c"]) for name in CEXT},
 }

@@ -1,0 +1,123 @@
+"""What the server and its commands confirm is on disk, and survives a power failure."""
+
+import json
+import subprocess
+from contextlib import closing
+
+import pytest
+
+from srpnode.core.logwire import LogError
+from tests.interop.waiting import DEADLINE_S, eventually
+from tests.peer.conftest import asynchronous
+from tests.promises.scene import DEADLINE, Room, Server, connect
+
+pytestmark = pytest.mark.xdist_group("promises")
+
+
+def run(command):
+    return subprocess.run(command, capture_output=True, text=True, timeout=DEADLINE_S, check=False)
+
+
+def test_keys_blocks_and_confirmed_events_survive_a_power_failure(server, disk, drivers):
+    with Room(server, drivers["python"]) as room:
+        assert run(server.command("block", "192.0.2.1")).returncode == 0
+        room.join().commit("small")
+        room.join(drivers["nodejs"]).commit("large", size=70_000)
+
+        rebooted = Server(disk)
+        disk.after_power_failure(server.state, rebooted.state)
+
+        with rebooted:
+            assert room.join(peers=rebooted.url).read() == ["small", "large"]
+            assert peer_ids(rebooted) == peer_ids(server)
+            assert [row["what"] for row in rebooted.node.query("blocks")] == ["192.0.2.1/32"]
+
+
+def peer_ids(server):
+    return [entry["peerId"] for entry in server.node.query("info")]
+
+
+@pytest.mark.parametrize("op", ["append", "large append", "snapshot", "erase"])
+@asynchronous
+async def test_the_log_confirms_no_change_before_its_sync(server, disk, op):
+    owner = Room(server, None).owner
+    async with connect(server) as client:
+        room = await client.open_owned("writer", owner.public_key, signer=owner)
+        cursor = await room.append(room.make())
+        change = {
+            "append": lambda: room.append(room.make()),
+            "large append": lambda: room.append(room.make(70_000)),
+            "snapshot": lambda: room.ask("snapshot", room.make(), replaces=cursor),
+            "erase": lambda: room.ask("erase", cursor=cursor),
+        }[op]
+
+        with disk.failing(server.history), pytest.raises(LogError) as refusal:
+            await change()
+
+        assert refusal.value.code == "unavailable"
+        await change()
+
+
+def test_flush_returns_only_after_the_sync(room, server, disk):
+    writer = room.join()
+    writer.read()
+    with disk.failing(server.history) as failed:
+        writer.emit(text="kept")
+        eventually(lambda: len(failed) > 1, "the client repeats its append")
+        assert writer.flush(timeout="50ms") == "StalledError"
+
+    assert writer.flush(timeout=DEADLINE) is None
+    assert room.join().read() == ["kept"]
+
+
+def test_an_export_and_its_import_survive_a_power_failure(server, disk, drivers, tmp_path):
+    backups = disk.make_folder(tmp_path / "backups")
+    with Room(server, drivers["python"]) as room, closing(Server(disk)) as moved:
+        room.append("kept")
+        only_this = "--room", room.id.hex()
+
+        assert run(server.command("history", "export", backups / "all.srph")).returncode == 0
+        file = disk.after_power_failure(backups, tmp_path / "rebooted") / "all.srph"
+        imported = run(moved.command("history", "import", file, *only_this))
+
+        assert imported.returncode == 0, imported.stderr
+        rebooted = Server(disk)
+        rebooted.state.mkdir(0o700)
+        disk.after_power_failure(moved.history, rebooted.history)
+        with rebooted:
+            assert room.join(peers=rebooted.url).read() == ["kept"]
+
+
+def test_an_export_that_cannot_be_synced_fails_and_keeps_the_earlier_one(server, disk, tmp_path):
+    command = server.command("history", "export", tmp_path / "all.srph")
+    Room(server, None).append("first")
+    assert run(command).returncode == 0
+    earlier = (tmp_path / "all.srph").read_bytes()
+    Room(server, None).append("second")
+
+    with disk.failing(tmp_path):
+        done = run(command)
+
+    assert done.returncode == 1
+    assert "Input/output error" in done.stderr
+    assert [path.read_bytes() for path in tmp_path.iterdir()] == [earlier]
+
+
+def test_a_purge_that_cannot_be_synced_fails(server, disk):
+    room = Room(server, None)
+    room.append("unwanted")
+
+    with disk.failing(server.history) as failed:
+        done = run(
+            server.command("history", "purge", "--application=chat", "--room", room.id.hex())
+        )
+
+    assert (done.returncode, bool(failed)) == (1, True)
+
+
+def test_a_block_that_cannot_be_synced_has_a_warning(server, disk):
+    with disk.failing(server.state):
+        done = run(server.command("block", "192.0.2.2", "--json"))
+    run(server.command("unblock", "192.0.2.2"))
+
+    assert "restart" in json.loads(done.stdout)["warnings"][0]
