@@ -58,7 +58,7 @@ def check_delivery(pairs, sizes):
     assert {(one, other): other.received(one) for one, other in expected} == expected
 
 
-@pytest.mark.parametrize("loss", [0.01, 0.05])
+@pytest.mark.parametrize("loss", [pytest.param(0.01, marks=pytest.mark.long), 0.05])
 def test_direct_messages_arrive_in_every_pairing(internet, members, loss):
     set_links(internet, REALISTIC.but(loss=loss))
     check_delivery(itertools.permutations(members.values(), 2), [0, 50_000, *50 * [100]])

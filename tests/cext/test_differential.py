@@ -11,7 +11,7 @@ from tests.cext.reference import Reference
 
 pytestmark = pytest.mark.full
 
-SEEDS = (1, 2, 3, 4)
+SEEDS = (1, 2, *(pytest.param(seed, marks=pytest.mark.long) for seed in (3, 4)))
 CASES_PER_SEED = 5000
 
 

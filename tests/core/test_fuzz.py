@@ -8,11 +8,11 @@ from fuzz import core
 
 pytestmark = pytest.mark.full
 
-SEEDS = 40
+FIRST_SEEDS = (0, 10, *(pytest.param(seed, marks=pytest.mark.long) for seed in (20, 30)))
 STEPS = 400
 
 
-@pytest.mark.parametrize("first", range(0, SEEDS, 10))
+@pytest.mark.parametrize("first", FIRST_SEEDS)
 def test_random_sequences_break_no_rule(first: int) -> None:
     """Fixed seeds; `python -m fuzz.core SEED 1000 2000` tries others."""
     for seed in range(first, first + 10):
