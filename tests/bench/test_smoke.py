@@ -14,6 +14,7 @@ from bench import servers
 from bench.measure import figure, paired
 from bench.rows import ROWS
 from tests.bench.sending import COUNT, ENDPOINTS, free_port, send
+from tests.interop.waiting import DEADLINE_S
 
 pytestmark = pytest.mark.full
 
@@ -101,7 +102,7 @@ def test_a_quick_run_prints_json(tmp_path: Path) -> None:
     ]
     command += ["--workload", "ping", "garbage", "--program", "bare"]
     done = subprocess.run(
-        command, cwd=tmp_path, capture_output=True, text=True, check=False, timeout=120
+        command, cwd=tmp_path, capture_output=True, text=True, check=False, timeout=DEADLINE_S
     )
     assert done.returncode == 0, done.stderr
     assert "| ping " in done.stdout

@@ -8,7 +8,7 @@ from tests.browser.internet import Internet, exchange, settle
 from tests.browser.office import KINDS, Office
 from tests.interop.reference import Client, reference_command
 from tests.interop.sut import executable
-from tests.interop.waiting import eventually
+from tests.interop.waiting import DEADLINE_S, eventually
 from tests.lab.conftest import laboratory
 from tests.service.proxies import running
 
@@ -83,7 +83,9 @@ def test_nat_names_a_reverse_proxy_that_hides_its_clients(office, without):
     ) as front:
         command = ["env", "no_proxy=*", f"SSL_CERT_FILE={front.certificate}", executable(), "nat"]
         command = server.namespace.enter([*command, "--via", front.url])
-        done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+        done = subprocess.run(
+            command, capture_output=True, text=True, timeout=DEADLINE_S, check=False
+        )
 
     assert "X-Forwarded-For" in done.stdout + done.stderr
 

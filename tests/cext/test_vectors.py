@@ -14,6 +14,7 @@ from srpnode.core import codec
 from tests import summaries
 from tests.cext.reference import Reference
 from tests.cext.vectors import DIRECTORY, MAXIMA, datagram, frame, load, verdict_on
+from tests.interop.waiting import DEADLINE_S
 from tests.node import node, reference_dir
 
 DIFFERENCES = Path(__file__).parents[2] / "docs" / "protocol.md"
@@ -38,7 +39,9 @@ def reference() -> Iterator[Reference]:
 
 def test_vectors_are_what_the_reference_makes(tmp_path: Path) -> None:
     reference_dir()
-    subprocess.run([node(), str(DIRECTORY / "make.mjs"), str(tmp_path)], check=True, timeout=120)
+    subprocess.run(
+        [node(), str(DIRECTORY / "make.mjs"), str(tmp_path)], check=True, timeout=DEADLINE_S
+    )
     made = {path.name: path.read_text(encoding="utf-8") for path in tmp_path.iterdir()}
     assert sorted(made) == sorted(f"{name}.json" for name in FILES)
     for name, text in made.items():

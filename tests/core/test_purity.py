@@ -14,6 +14,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.interop.waiting import DEADLINE_S
+
 ROOT = Path(__file__).parents[2]
 CORE = ROOT / "srpnode" / "core"
 SOURCES = sorted(path for path in CORE.iterdir() if path.suffix in (".pyx", ".pxd", ".pxi"))
@@ -49,7 +51,7 @@ def imports(module: str) -> list[str]:
         capture_output=True,
         text=True,
         check=True,
-        timeout=30,
+        timeout=DEADLINE_S,
     ).stdout
     return [line.split()[-1].split("@")[0] for line in table.splitlines()]
 
@@ -137,7 +139,9 @@ def generated() -> dict[str, str]:
             "'wraparound': False, 'cdivision': True, 'initializedcheck': False})"
         )
         sources = [f"srpnode/core/{module}.pyx" for module in MODULES]
-        subprocess.run([sys.executable, "-c", script, *sources], cwd=ROOT, check=True, timeout=300)
+        subprocess.run(
+            [sys.executable, "-c", script, *sources], cwd=ROOT, check=True, timeout=DEADLINE_S
+        )
     return {module: (directory / f"{module}.c").read_text() for module in MODULES}
 
 

@@ -56,11 +56,11 @@ class Net:
 
     def close(self) -> None:
         for full in self.made:
-            subprocess.run(["ip", "netns", "del", full], capture_output=True, timeout=60)
+            subprocess.run(["ip", "netns", "del", full], capture_output=True, timeout=DEADLINE_S)
 
 
 def run(*words: str, text: str | None = None) -> str:
-    done = subprocess.run(words, capture_output=True, text=True, timeout=60, input=text)
+    done = subprocess.run(words, capture_output=True, text=True, timeout=DEADLINE_S, input=text)
     assert done.returncode == 0, (words, done.stderr)
     return done.stdout
 
@@ -226,7 +226,7 @@ def test_finds_the_public_address_of_a_one_to_one_nat(net: Net, make_node: MakeN
         ],
         capture_output=True,
         text=True,
-        timeout=60,
+        timeout=DEADLINE_S,
     )
     assert done.returncode == 0, (done.stdout, done.stderr)
 

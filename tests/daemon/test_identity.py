@@ -11,6 +11,7 @@ from srpnode.daemon.state import identity, state_dir
 from srpnode.errors import OperatorError
 from tests import needs
 from tests.daemon.command import srpnode
+from tests.interop.waiting import DEADLINE_S
 
 
 @pytest.fixture
@@ -121,7 +122,7 @@ def test_a_full_disk_leaves_nothing_behind(config: Path) -> None:
     import subprocess
 
     done = subprocess.run(
-        ["unshare", "-m", "sh", "-c", script], capture_output=True, text=True, timeout=60
+        ["unshare", "-m", "sh", "-c", script], capture_output=True, text=True, timeout=DEADLINE_S
     )
     if "mount:" in done.stderr:
         pytest.skip("no mounts here")

@@ -231,7 +231,7 @@ def test_a_full_disk_leaves_the_old_file_and_the_node_alone(
     subprocess.run(
         ["mount", "-t", "tmpfs", "-o", "size=64k,mode=700", "none", str(state)],
         check=True,
-        timeout=60,
+        timeout=DEADLINE_S,
     )
     try:
         node.write(top="keep_alive = 0.5")
@@ -270,4 +270,4 @@ def test_a_full_disk_leaves_the_old_file_and_the_node_alone(
         if node.process is not None:
             node.process.kill()
             node.process.wait()
-        subprocess.run(["umount", "--lazy", str(state)], check=True, timeout=60)
+        subprocess.run(["umount", "--lazy", str(state)], check=True, timeout=DEADLINE_S)

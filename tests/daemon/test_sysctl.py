@@ -14,6 +14,7 @@ from srpnode.core import codec
 from tests import needs
 from tests.daemon.node import Node
 from tests.hostile.forge import IP_HEADER, UDP_HEADER
+from tests.interop.waiting import DEADLINE_S
 from tests.lab.namespaces import Namespace, Namespaces
 
 pytestmark = pytest.mark.full
@@ -44,6 +45,7 @@ def forge_pings(lan: Namespace, port: int) -> None:
             time.sleep(0.002)
 
 
+@pytest.mark.alone
 @needs.root("a network namespace")
 def test_pings_from_unused_addresses_of_the_subnet_do_not_silence_the_node() -> None:
     node = Node()
@@ -70,7 +72,7 @@ def test_pings_from_unused_addresses_of_the_subnet_do_not_silence_the_node() -> 
                 lan.enter(pinger), stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
             )
             forge_pings(lan, node.ports[0])
-            sent, answered_ms = json.loads(honest.communicate(timeout=60)[0])
+            sent, answered_ms = json.loads(honest.communicate(timeout=DEADLINE_S)[0])
         finally:
             node.close()
     assert len(answered_ms) >= 0.95 * sent

@@ -14,7 +14,6 @@ from tests.interop import datagram
 pytestmark = pytest.mark.full
 
 OTHERS = 200
-RELAYED_S = 1.0  # a join has reached the members at the other introducer by then
 DEADLINE_MS = 30_000
 
 
@@ -42,7 +41,8 @@ def test_a_join_with_the_same_id_hides_no_joiner(stage: Stage) -> None:
         attacker.subcluster._replace(subcluster_id=os.urandom(32)),
     )
     attacker.send(replace(forged, packet_id=join.packet_id), stage.other_entry)
-    time.sleep(RELAYED_S)
+    for _ in range(2):  # the second pong leaves after all that the join has caused
+        attacker.ping(stage.other_entry)
     joiner.join(stage.entry)
 
     assert hears_of(member, joiner)

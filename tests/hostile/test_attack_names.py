@@ -41,6 +41,7 @@ def stream_to(stage: Stage, sender: Member, peer_id: str) -> set[bytes]:
     return messages
 
 
+@pytest.mark.alone  # the silence must end before the node gives the peer up
 def test_a_peer_that_was_silent_for_a_moment_keeps_its_name(stage: Stage) -> None:
     sender, victim, thief = stage.members(3)
 
@@ -53,6 +54,7 @@ def test_a_peer_that_was_silent_for_a_moment_keeps_its_name(stage: Stage) -> Non
     assert victim.count(stream_to(stage, sender, victim.peer_id), datagram.STREAM) == MESSAGES
 
 
+@pytest.mark.alone  # the silence must end before the node gives the peer up
 def test_a_peer_that_gets_a_forged_name_meanwhile_has_its_own_back(stage: Stage) -> None:
     sender, victim, thief = stage.members(3)
 

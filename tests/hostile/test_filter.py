@@ -17,6 +17,7 @@ from srpnode.net.loop import prepare
 from tests.cext.vectors import verdict_on
 from tests.daemon.command import srpnode
 from tests.daemon.node import Node
+from tests.interop.waiting import DEADLINE_S
 from tests.net.echo import Client, Running, behind_hard_nat, introduce, ping, running, until
 
 pytestmark = pytest.mark.full
@@ -119,7 +120,7 @@ def test_the_pool_hears_what_opens_a_way() -> None:
     with behind_hard_nat() as (at, introducer, easy):
         kernel_filter.attach(at.main.fileno())
         introduce(at, introducer, easy)
-        easy.sock.settimeout(30)
+        easy.sock.settimeout(DEADLINE_S)
         _, pool_endpoint = easy.sock.recvfrom(2048)
         easy.sock.sendto(b"\1", pool_endpoint)
         until(

@@ -14,6 +14,7 @@ import pytest
 
 from tests.daemon.command import clean_environment, srpnode
 from tests.daemon.node import Node
+from tests.interop.waiting import DEADLINE_S
 
 pytestmark = pytest.mark.full
 
@@ -98,7 +99,7 @@ def test_killed_while_serving_reloading_and_stopping(node: Node) -> None:
         time.sleep(rng.uniform(0.0, MOMENT_S))
         node.end(signal.SIGKILL)  # does nothing when it has ended already
         if reload is not None:
-            reload.wait(60)
+            reload.wait(DEADLINE_S)
         check_state(node, config)
         node.start()
         assert node.ask("info") == entries

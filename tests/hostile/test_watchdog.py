@@ -20,6 +20,7 @@ from tests.daemon.command import EXECUTABLE, srpnode
 from tests.daemon.node import Node
 from tests.hostile import flood
 from tests.interop.reference import Entry
+from tests.interop.waiting import DEADLINE_S
 
 pytestmark = pytest.mark.full
 
@@ -50,7 +51,7 @@ class Manager:
     def wait(self, more: int) -> None:
         """Until it was fed so many times more."""
         wanted = len(self.fed) + more
-        deadline = time.monotonic() + 60
+        deadline = time.monotonic() + DEADLINE_S
         while len(self.fed) < wanted:
             assert time.monotonic() < deadline, "the watchdog is not fed"
             time.sleep(0.05)
@@ -119,7 +120,7 @@ def stalled(directory: Path) -> Iterator[None]:
 
 
 def run(*words: str) -> None:
-    subprocess.run(words, check=True, timeout=60)
+    subprocess.run(words, check=True, timeout=DEADLINE_S)
 
 
 @needs.root("freezing a file system")
@@ -136,7 +137,7 @@ def test_a_stalled_disk_does_not_starve_it(watched: tuple[Node, Manager]) -> Non
             manager.wait(4)
             assert srpnode("ping", "-n", "1", f"127.0.0.1:{node.ports[0]}").returncode == 0
             assert block.poll() is None
-        assert block.wait(60) == 0
+        assert block.wait(DEADLINE_S) == 0
         assert node.end() == 0
 
 
@@ -182,7 +183,7 @@ def test_a_flood_does_not_starve_it(watched: tuple[Node, Manager]) -> None:
     entries = [Entry("", "127.0.0.1", port, 0, "") for port in node.ports[:2]]
     since = time.monotonic()
     attacker = flood.flood("pings", entries, 0, 8.0)
-    _, words = attacker.communicate(timeout=60)
+    _, words = attacker.communicate(timeout=DEADLINE_S)
     assert attacker.returncode == 0, words
     fed = [moment for moment in manager.fed if moment > since]
     assert len(fed) >= 2

@@ -70,9 +70,7 @@ def test_fifty_clients_in_five_clusters(start_node: StartNode, clients: Clients)
             if b.peer_id not in a.met()
         ]
 
-    eventually(
-        lambda: not strangers_yet(), "every pair of a cluster to meet", deadline_s=120, nap_s=0.5
-    )
+    eventually(lambda: not strangers_yet(), "every pair of a cluster to meet", nap_s=0.5)
 
     # Members of the joiner's cluster take all the places there are.
     late = clients(node, cluster="cluster-0", **options)

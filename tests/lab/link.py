@@ -15,6 +15,7 @@ from pathlib import Path
 
 from .. import replay
 from ..c_files import built
+from ..interop.waiting import DEADLINE_S
 from ..parallel import has_own_network
 from .namespaces import Namespace
 
@@ -98,7 +99,7 @@ class Emulator:
 
 
 def _run(*argv: str, stdin: str = "") -> None:
-    subprocess.run(argv, check=True, input=stdin, text=True, timeout=60)
+    subprocess.run(argv, check=True, input=stdin, text=True, timeout=DEADLINE_S)
 
 
 def _open_tap(name: str, mtu: int = 1500) -> int:

@@ -18,6 +18,8 @@ from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import TypeVar
 
+from ..interop.waiting import DEADLINE_S
+
 CLONE_NEWNET = 0x40000000
 KEEPER_END_S = 5
 # From <linux/netlink.h> and <linux/netfilter/nfnetlink_conntrack.h>.
@@ -82,7 +84,12 @@ class Namespace:
     def run(self, *argv: str, stdin: str = "") -> str:
         """Run a short command inside to its end and give back what it printed."""
         done = subprocess.run(
-            self.enter(argv), input=stdin, capture_output=True, text=True, check=False, timeout=30
+            self.enter(argv),
+            input=stdin,
+            capture_output=True,
+            text=True,
+            check=False,
+            timeout=DEADLINE_S,
         )
         if done.returncode:
             raise CommandError(f"{self.name}: {' '.join(argv)}: {done.stderr.strip()}\n{stdin}")

@@ -8,6 +8,7 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from enum import StrEnum
 
+from ..interop.waiting import DEADLINE_S
 from .capture import Capture
 from .clients import KINDS, Client, ClientHost, Known
 from .introducers import NODE_KEEP_ALIVE_S, introducers
@@ -15,8 +16,7 @@ from .link import Link
 from .nat import NatKind, NatOptions
 from .world import Host, Site, World
 
-READY_S = 30.0
-MEET_S = 20.0
+MEET_S = 20.0  # peers must meet before their next keep-alive
 TEXT_S = 0.7
 TEXT_TRIES = 15  # a reference peer's texts wait for seconds behind its 1024 opening datagrams
 SIDES = ("a", "b")
@@ -108,8 +108,8 @@ class Session:
         a, b = self.clients
         return all(
             await asyncio.gather(
-                a.wait(lambda: a.ready is not None, READY_S),
-                b.wait(lambda: b.ready is not None, READY_S),
+                a.wait(lambda: a.ready is not None, DEADLINE_S),
+                b.wait(lambda: b.ready is not None, DEADLINE_S),
             )
         )
 

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from ..interop.waiting import DEADLINE_S
 from .nat import NatKind
 from .requirements import ROOT
 from .world import INTRODUCERS, World
@@ -140,7 +141,7 @@ def ended(handle: int) -> bool:
 def test_the_two_introducer_addresses_are_reachable_from_every_site() -> None:
     with World() as world, world.introducers.socket(socket.AF_INET, socket.SOCK_DGRAM) as server:
         server.bind(("0.0.0.0", 3511))
-        server.settimeout(5)
+        server.settimeout(DEADLINE_S)
         for index, kind in enumerate(NatKind):
             site = world.site(f"s{index}", kind)
             for address in INTRODUCERS:

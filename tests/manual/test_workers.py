@@ -13,6 +13,7 @@ import pytest
 
 from srpnode import Encryption
 from srpnode.testing import private_node
+from tests.interop.waiting import DEADLINE_S
 from tests.manual.pages import blocks, shell
 from tests.node import node as nodejs
 from tests.node import web_dir
@@ -43,7 +44,7 @@ both_languages = pytest.mark.parametrize("language", ["python", "js"])
 def stored(folder):
     if text := (folder / "orders.txt").read_text():
         return [line.split(",")[0] for line in text.splitlines()]
-    with contextlib.closing(sqlite3.connect(folder / "orders.sqlite", timeout=60)) as db:
+    with contextlib.closing(sqlite3.connect(folder / "orders.sqlite", timeout=DEADLINE_S)) as db:
         is_ready = db.execute("SELECT 1 FROM sqlite_master").fetchone()
         return [row[0] for row in db.execute("SELECT body FROM orders")] if is_ready else []
 

@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 
 from tests.c_files import ROOT, built
+from tests.interop.waiting import DEADLINE_S
 
 pytestmark = pytest.mark.full
 
@@ -50,7 +51,7 @@ def scores(module: Path, folder: Path) -> dict[int, int]:
         str(folder / "annotated.c"),
     ]
     command += [option for directive in DIRECTIVES for option in ("-X", directive)]
-    subprocess.run(command, check=True, cwd=ROOT, timeout=120)
+    subprocess.run(command, check=True, cwd=ROOT, timeout=DEADLINE_S)
     found = {}
     for match in LINE.finditer((folder / "annotated.html").read_text(encoding="utf-8")):
         text = html.unescape(re.sub("<[^>]+>", "", match[2])).replace("+", "")
@@ -99,7 +100,7 @@ def test_a_running_loop_allocates_nothing() -> None:
         check=True,
         capture_output=True,
         text=True,
-        timeout=300,
+        timeout=DEADLINE_S,
     )
     counted = json.loads(done.stdout)
     assert counted["starting"] > 0  # a new thread of Python's: the counting works

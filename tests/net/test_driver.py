@@ -21,6 +21,7 @@ from srpnode.core import node as core
 from srpnode.net import sockets
 from srpnode.net.driver import Driver
 from srpnode.net.loop import prepare
+from tests.interop.waiting import DEADLINE_S
 from tests.lab.namespaces import Namespaces
 from tests.lab.requirements import missing
 from tests.net.echo import (
@@ -170,9 +171,10 @@ def test_several_threads_may_post() -> None:
         def post() -> None:
             try:
                 for _ in range(50):
-                    assert (
-                        at.loop.command(core.GAUGES, size=core.GAUGES_BYTES, timeout_s=30)[0] == 0
+                    result, _ = at.loop.command(
+                        core.GAUGES, size=core.GAUGES_BYTES, timeout_s=DEADLINE_S
                     )
+                    assert result == 0
             except BaseException as error:
                 failures.append(error)
 

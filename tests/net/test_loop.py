@@ -20,6 +20,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.interop.waiting import DEADLINE_S
 from tests.net.echo import Client, behind_hard_nat, calls_of, flood, introduce, ping, running, until
 
 pytestmark = pytest.mark.full
@@ -185,7 +186,7 @@ def test_without_epoll_pwait2_it_waits_in_milliseconds() -> None:
         cwd=ROOT,
         env={**os.environ, "PYTHONPATH": str(ROOT)},
         capture_output=True,
-        timeout=120,
+        timeout=DEADLINE_S,
     )
     assert done.returncode == 0, done.stderr
     told = json.loads(done.stdout)
@@ -210,7 +211,7 @@ def test_the_core_has_the_pool_opened_when_it_needs_one() -> None:
     """
     with behind_hard_nat() as (at, introducer, easy):
         introduce(at, introducer, easy)
-        easy.sock.settimeout(30)
+        easy.sock.settimeout(DEADLINE_S)
         ports = {easy.sock.recvfrom(2048)[1][1] for _ in range(10)}
         assert len(ports) == 10
         assert at.to[1] not in ports

@@ -17,6 +17,7 @@ from typing import Any
 import pytest
 
 from srpnode.core import node as core
+from tests.interop.waiting import DEADLINE_S
 from tests.net.echo import Client, Running, calls_of, ping, running, until
 
 pytestmark = pytest.mark.full
@@ -58,7 +59,7 @@ def test_drops_of_an_earlier_process_are_not_counted():
 
 def strangers(at: Running) -> int:
     """How many the core answers in a second now."""
-    result, answer = at.loop.command(core.GAUGES, size=core.GAUGES_BYTES, timeout_s=30)
+    result, answer = at.loop.command(core.GAUGES, size=core.GAUGES_BYTES, timeout_s=DEADLINE_S)
     assert result == 0
     return int(core.unpack_gauges(answer)["unvalidated_per_second"])
 

@@ -16,6 +16,7 @@ import pytest
 from srpnode.net import filter as filters
 from tests import needs
 from tests.c_files import built
+from tests.interop.waiting import DEADLINE_S
 from tests.net.udp import MAIN, POOL, PROBE, Datagram, Udp, udp
 
 pytestmark = pytest.mark.full
@@ -495,13 +496,15 @@ def test_errors_of_receiving_are_looked_past(io: Udp, inject: ctypes.CDLL) -> No
 @pytest.mark.parametrize("seed", range(4))
 def test_every_datagram_leaves_once_or_is_counted_once(seed: int) -> None:
     program = built("send_property")
-    done = subprocess.run([program, str(seed), "2000"], capture_output=True, text=True, timeout=120)
+    done = subprocess.run(
+        [program, str(seed), "2000"], capture_output=True, text=True, timeout=DEADLINE_S
+    )
     assert done.returncode == 0, done.stdout + done.stderr
 
 
 def test_commands_pass_between_two_threads() -> None:
     program = built("mailbox_stress")
-    done = subprocess.run([program, "50000"], capture_output=True, text=True, timeout=120)
+    done = subprocess.run([program, "50000"], capture_output=True, text=True, timeout=DEADLINE_S)
     assert done.returncode == 0, done.stdout + done.stderr
 
 

@@ -10,6 +10,8 @@ import socket
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from tests.interop.waiting import DEADLINE_S
+
 MAIN, PROBE, POOL = 0, 1, 2
 ANY_LOCAL = "0.0.0.0"
 
@@ -41,7 +43,7 @@ def udp(address: str = "127.0.0.1", receive_bytes: int = 1 << 20) -> socket.sock
     sock = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
     sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, receive_bytes)
     sock.bind((address, 0))
-    sock.settimeout(10)
+    sock.settimeout(DEADLINE_S)
     return sock
 
 

@@ -16,6 +16,7 @@ from srpnode.cli.main import main as srpnode
 from srpnode.errors import OperatorError
 from srpnode.sim import SHIPPED, scenario
 from tests.daemon.command import EXECUTABLE
+from tests.interop.waiting import DEADLINE_S
 
 TOML = """
 title = "small"
@@ -187,7 +188,7 @@ def test_an_interrupt_prints_what_there_is(small: str, jobs: str) -> None:
     subprocess.run([EXECUTABLE, "sim", small], stdout=pipe, check=True, cwd=root)
     running_s = 1 + 2 * (os.times().children_user - before_s)  # no longer setting up
     with subprocess.Popen(command, stdout=pipe, stderr=pipe, text=True, cwd=root) as run:
-        deadline = time.monotonic() + 60
+        deadline = time.monotonic() + DEADLINE_S
         while len([pid for pid in family(run.pid) if cpu_s(pid) > running_s]) < int(
             jobs
         ):  # all of them compute
@@ -195,7 +196,7 @@ def test_an_interrupt_prints_what_there_is(small: str, jobs: str) -> None:
             assert time.monotonic() < deadline
             time.sleep(0.2)
         os.kill(run.pid, signal.SIGINT)
-        out, err = run.communicate(timeout=60)
+        out, err = run.communicate(timeout=DEADLINE_S)
     assert run.returncode == 1, err
     told = json.loads(out)
     assert len(told["runs"]) == int(jobs)
