@@ -55,7 +55,7 @@ CLIENT_BELOW = {
 PYTHON_BASE = {
     *("errors", "crypto", "frames", "options", "compat"),
     *("message", "listeners", "events", "home", "waiting", "tasks"),
-    *("budget", "clock", "jobs"),
+    *("budget", "clock", "jobs", "backlog", "callback", "iterator", "vacancies"),
 }
 JAVASCRIPT_COMMENT = re.compile(r"/\*\*.*?\*/", re.DOTALL)
 JAVASCRIPT_IMPORT = re.compile(r"\b(?:from |import[ (])'(\.[^']+)'")

@@ -26,7 +26,8 @@ class Pool:
     """The tables of one kind. When they exceed the limit together, the largest one shrinks."""
 
     def __init__(self, limit_bytes: int) -> None:
-        self.used_bytes = self.evictions = 0
+        self.used_bytes = 0
+        self.evictions = 0
         self._limit_bytes = limit_bytes
         self._tables: set[Table] = set()
 

@@ -93,11 +93,15 @@ class StateError(NetworkError):
 
 
 class HistoryError(NetworkError):
-    """The history service refused a request. `code` names the reason, such as "quota"."""
+    """The history service refused a request. `code` names the reason, such as "quota".
 
-    def __init__(self, message: str, code: str = "") -> None:
+    As a #warning about unfinished events, it has their cursors in `cursors`.
+    """
+
+    def __init__(self, message: str, code: str = "", cursors: list[str] | None = None) -> None:
         super().__init__(message)
         self.code = code
+        self.cursors = cursors or []
 
 
 @dataclass(frozen=True)

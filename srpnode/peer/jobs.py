@@ -1,162 +1,317 @@
-"""Knows which events the application is working on, and when it has finished with each.
+"""The rule for when a published event is finished, and the work of listeners on events.
 
-A callback has finished when it returns or raises. A loop has finished when it asks for the next
-event, or when its task closes the network or ends, unless an exception or a cancellation has
-interrupted it.
+    1. An event is finished when each listener that got it has succeeded: a callback has returned,
+       or a loop has asked for the next event. A listener that calls close() has succeeded too.
+       An event without a listener is finished at once.
+    2. Every other event stays unfinished, and comes again: after a restart, or in an ordered room
+       at once. The events that wait for a loop go to the next listener (vacancies.py).
+    3. So that no event blocks a room, the client passes an unfinished event once the application
+       has outlived the failure. It reports and counts each such event. It passes
+         - an event whose callback has raised, except in an ordered room;
+         - the event in hand of a loop that was left, because `break` looks like an exception;
+         - waiting events for which no listener returns;
+         - an event that keeps crashing the application while later ones succeed (suspects.py).
+    4. A passed event is not delivered again, but erase() never removes a passed letter.
+
+docs/workers.md states the same rule, and tests/policy/finishing.json holds srpnode.js to it.
+
+A job is the work of one listener on one event. It ends with an Outcome:
+
+    ASKING --event--> RUNNING --returns, asks again, or calls close()--> SUCCEEDED
+    (a loop)           |  |  '--a callback raises----------------------> PASSED
+                       |  '--the loop is left--> LEFT --outlived-------> DOUBTFUL
+                       '--------------------------'--cancelled, crashed,
+                                                     or cut off--------> INTERRUPTED
+
+Invariants: each share of a receipt is settled at most once, and a receipt has the worst outcome of
+its shares. Nothing is saved before that, so a kill at any moment only repeats events.
 """
 
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import signal
 import traceback
-import weakref
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextvars import ContextVar
 from dataclasses import dataclass
-from typing import Any
+from enum import IntEnum
+from typing import Any, Protocol
 
 from srpnode.peer.waiting import Waiters
-
-POLL_S = 0.02  # nothing reports that the task of a loop has ended
-PARENT_S = 5.0  # for a job that has started close() in another task, and probably awaits it
 
 Task = asyncio.Task[Any]
 
 
+class Outcome(IntEnum):
+    """From best to worst."""
+
+    SUCCEEDED = 0
+    DOUBTFUL = 1  # the listener has probably succeeded, so the event must not come again
+    PASSED = 2  # the listener has not succeeded
+    INTERRUPTED = 3
+
+
+@dataclass(eq=False, slots=True, kw_only=True)
 class Receipt:
-    """Runs its actions when every listener has finished with one published event.
+    """Collects the outcomes of all listeners for one delivery of a published event."""
 
-    is_durable    the event comes again after a restart unless it is finished
-    is_ordered    the next event waits for this one, so a failed callback is called again
-    """
+    on_settled: Callable[[Receipt], None]
+    on_crash: Callable[[Receipt], None]  # the event has ended the application or its task
+    cursor: str | None  # None until the log has brought the event
+    has_log: bool
+    is_durable: bool  # it comes again after a restart unless it is finished
+    is_ordered: bool  # the next event waits for it, so a failed callback is called again
+    is_backlog: bool  # it was read while the room caught up
+    has_listener: bool = False
+    has_failed: bool = False  # at least once, although it may not be settled
+    outcome: Outcome = Outcome.SUCCEEDED
+    unsettled: int = 1  # the listeners, and the code that hands the event out
 
-    def __init__(self, is_durable: bool = False, is_ordered: bool = False) -> None:
-        self.is_durable, self.is_ordered = is_durable, is_ordered
-        self.actions: list[Callable[[], object]] = []
-        self.listeners = 1  # the caller, until it has handed the event to all listeners
+    def share(self) -> None:
+        """One more listener has to call settle()."""
+        self.unsettled += 1
+        self.has_listener = True
 
-    def sign(self) -> None:
-        self.listeners -= 1
-        while self.actions and not self.listeners:
-            self.actions.pop(0)()
+    def settle(self, outcome: Outcome) -> None:
+        self.outcome = max(self.outcome, outcome)
+        self.unsettled -= 1
+        if not self.unsettled:
+            self.on_settled(self)
+
+
+class Source(Protocol):
+    """The queue of a callback or of an iterator."""
+
+    @property
+    def label(self) -> str: ...
+    @property
+    def size(self) -> int: ...
+    def report_doubt(self, receipt: Receipt) -> None: ...
 
 
 @dataclass(eq=False, slots=True)
 class Job:
-    """One task's work on one event."""
-
-    task: Task | None
-    receipt: Receipt | None = None
-    iterator: weakref.ref[Any] | None = None  # None for a callback
+    source: Source
+    receipt: Receipt | None = None  # None for a direct message, and while a loop is asking
+    task: Task | None = None
+    is_loop: bool = False
+    is_bare: bool = False  # anext() without `async for`, which may never be called again
+    is_left: bool = False
+    is_closer: bool = False
     cancellations: int = 0  # of the task, before this job
-
-    def finish(self) -> None:
-        receipt, self.receipt = self.receipt, None
-        if receipt:
-            receipt.sign()
+    timer: asyncio.TimerHandle | None = None
 
     @property
-    def is_running(self) -> bool:
-        return self.task is not None and not self.task.done()
-
-    @property
-    def has_failed(self) -> bool:
-        """A cancellation counts even if the task has caught it, as many do to shut down."""
-        if not (task := self.task):
+    def is_cancelled(self) -> bool:
+        """Also if the task has caught the cancellation, as many do to shut down."""
+        if self.task is None:
             return False
-        # exception() would suppress asyncio's report of an exception that nobody retrieves.
-        has_raised = task.done() and (task.cancelled() or task.get_stack(limit=1))
-        return bool(has_raised) or task.cancelling() > self.cancellations
+        return self.task.cancelled() or self.task.cancelling() > self.cancellations
+
+    @property
+    def has_task_ended(self) -> bool:
+        return self.task is not None and self.task.done()
+
+    @property
+    def is_working(self) -> bool:
+        """Whether the listener has an event or is about to take one, and can end by itself."""
+        if self.is_closer or self.is_left:
+            return False
+        if not self.is_loop:
+            return True
+        return not self.has_task_ended and (self.receipt is not None or self.source.size > 0)
 
 
-def is_deliberate_exit(error: BaseException | None) -> bool:
-    """Whether this is sys.exit(0), except in a signal handler, which may interrupt any work."""
-    if not isinstance(error, SystemExit) or error.code:
-        return False
-    handlers = {getattr(signal.getsignal(n), "__code__", None) for n in signal.valid_signals()}
-    return handlers.isdisjoint(frame.f_code for frame, _ in traceback.walk_tb(error.__traceback__))
-
-
-# Tasks inherit it, so close() can tell that a job has called it through gather() or wait_for().
+# Tasks inherit it, so close() knows its caller also through gather() or wait_for().
 current_job: ContextVar[Job | None] = ContextVar("srpnode job", default=None)
 
 
 class Jobs:
-    """The jobs of one Network."""
+    """The jobs of one Network.
+
+    is_closing    close() has begun, so a failure may only mean that a database has closed first
+    is_cut_off    no further event starts if it can come again
+    waiters       are checked when a job stops working
+    """
 
     def __init__(self) -> None:
+        self.is_closing = False
+        self.is_cut_off = False
+        self.waiters = Waiters()
         self._callbacks: set[Job] = set()
-        self._loops: dict[tuple[weakref.ref[Any] | None, Task | None], Job] = {}
-        self._closers: dict[Task | None, bool] = {}  # whether each closes without an exception
-        self._parents: set[Job] = set()
-        self._waiters = Waiters()
+        self._loops: dict[Task | None, dict[Source, Job]] = {}
+        self._orphans: set[Job] = set()  # of loops whose task has returned, perhaps the event
 
-    def add(self, job: Job) -> None:
-        if job.iterator:
-            self._loops[job.iterator, job.task] = job
-        else:
-            self._callbacks.add(job)
+    def each(self) -> Iterator[Job]:
+        for of_task in self._loops.values():
+            yield from of_task.values()
+        yield from self._callbacks
+        yield from self._orphans
 
-    def end(self, job: Job, is_finished: bool) -> None:
-        if job.iterator:
-            del self._loops[job.iterator, job.task]
-        else:
-            self._callbacks.discard(job)
-        if is_finished:
-            job.finish()
-        job.receipt = None
-        self._waiters.check()
+    def all(self) -> list[Job]:
+        return list(self.each())
 
-    def ask(self, iterator: object) -> Job:
-        """The calling task wants an event, so it has finished the last one of this iterator."""
+    def working(self) -> list[Job]:
+        return [job for job in self.each() if job.is_working]
+
+    @property
+    def has_running_callback(self) -> bool:
+        return any(job.receipt for job in self._callbacks)
+
+    def withholds(self, receipt: Receipt | None) -> bool:
+        """Whether an event is left for the next start."""
+        return self.is_cut_off and receipt is not None and receipt.is_durable
+
+    def add_callback(self, job: Job) -> None:
+        self._callbacks.add(job)
+
+    def remove_callback(self, job: Job) -> None:
+        """Its task has ended, and the next waiting call has started."""
+        self._callbacks.discard(job)
+        self.end(job, Outcome.INTERRUPTED)
+
+    def ask(self, source: Source, is_bare: bool) -> Job:
+        """The calling task wants an event, so it has ended its last one from this iterator."""
         task = asyncio.current_task()
-        new = Job(task, None, weakref.ref(iterator), task.cancelling() if task else 0)
-        current_job.set(new)
-        if last := self._loops.get((new.iterator, new.task)):
-            self.end(last, True)
-            return new
-        for job in tuple(self._loops.values()):
-            is_replaced = job.iterator and job.iterator() in (None, iterator)
-            if is_replaced and (job.task is new.task or not job.is_running):
-                self.end(job, not job.has_failed)
-        return new
+        if task not in self._loops:
+            self._watch(task)
+        job = Job(source, task=task, is_loop=True, is_bare=is_bare)
+        job.cancellations = task.cancelling() if task else 0
+        previous = [each for each in self._orphans if each.source is source]
+        if own := self._loops[task].get(source):
+            previous.append(own)
+        self._loops[task][source] = job
+        current_job.set(job)
+        for each in previous:
+            if each.is_left:
+                self.pass_left(each)
+            else:
+                self.end(each, Outcome.SUCCEEDED)
+        return job
+
+    def end(self, job: Job, outcome: Outcome) -> None:
+        """Does nothing if the job has ended before."""
+        of_task = self._loops.get(job.task, {})
+        if of_task.get(job.source) is job:
+            del of_task[job.source]
+        self._orphans.discard(job)
+        receipt = job.receipt
+        job.receipt = None
+        if job.timer:
+            job.timer.cancel()
+        if receipt:
+            receipt.settle(outcome)
+        if self.is_closing:
+            self.waiters.check()
+
+    def end_by_error(self, job: Job, error: BaseException) -> None:
+        """Ends a job whose exception ends its task or the application."""
+        if is_own_exit(error):
+            self.end(job, Outcome.SUCCEEDED)
+            return
+        is_failure = isinstance(error, SystemExit) and error.code and not _is_from_signal(error)
+        if job.receipt:
+            job.receipt.has_failed = True
+        if job.receipt and (is_failure or isinstance(error, Exception)):
+            job.receipt.on_crash(job.receipt)
+        self.end(job, Outcome.INTERRUPTED)
+
+    def leave(self, job: Job, wait_s: float) -> None:
+        """A loop was left with an event in hand. The application has `wait_s` to crash."""
+        if job.receipt and not job.is_left:
+            job.is_left = True
+            job.receipt.has_failed = True
+            job.timer = asyncio.get_running_loop().call_later(wait_s, self.pass_left, job)
+            self.waiters.check()
+
+    def pass_left(self, job: Job) -> None:
+        """The application has outlived the loop."""
+        if job.task and job.task.done():  # its done callback may still be due
+            self._end_if_failed(job, job.task)
+        if job.receipt:
+            job.source.report_doubt(job.receipt)
+        self.end(job, Outcome.DOUBTFUL)
 
     def note_closer(self, error: BaseException | None) -> None:
         """The calling task is in close(), perhaps because it handles this exception."""
-        is_normal = error is None or is_deliberate_exit(error) or isinstance(error, GeneratorExit)
-        self._closers[asyncio.current_task()] = is_normal
-        if job := current_job.get():
-            self._parents.add(job)
+        self.is_closing = True
+        if isinstance(error, GeneratorExit):
+            error = None
+        task = asyncio.current_task()
+        for job in self.all():
+            is_caller = job is current_job.get() or job.task is task
+            has_event = job.receipt is not None or not job.is_loop
+            if is_caller and has_event:
+                job.is_closer = True
+                self.is_cut_off = True
+        if error and not is_own_exit(error):
+            self._abort(error)
+        self.waiters.check()
 
-    def is_closer(self, task: Task | None) -> bool:
-        return task in self._closers
+    def stop(self) -> None:
+        """Ends all jobs, because the state is about to close."""
+        for task in self._loops:
+            if task:
+                task.remove_done_callback(self._on_task_end)
+        for job in self.all():
+            if job.is_cancelled:
+                self.end(job, Outcome.INTERRUPTED)
+            elif job.is_closer:
+                self.end(job, Outcome.DOUBTFUL if job.is_left else Outcome.SUCCEEDED)
+            elif job.is_left and job.has_task_ended:
+                self.pass_left(job)
+            elif job in self._orphans:
+                self.end(job, Outcome.SUCCEEDED)
+            else:
+                self.end(job, Outcome.INTERRUPTED)
+        self._loops.clear()
 
-    def running(self) -> list[Job]:
-        """The jobs that close() can wait for."""
-        loops = (job for job in self._loops.values() if job.is_running)
-        return [job for job in (*self._callbacks, *loops) if job.task not in self._closers]
+    def _abort(self, error: BaseException) -> None:
+        """An exception ends the application, so it has not outlived the loops that it has left."""
+        self.is_cut_off = True
+        for job in self.all():
+            if job.is_closer:
+                self.end_by_error(job, error)
+            elif job.is_loop and job.task and job.task.done():
+                self._end_if_failed(job, job.task)
+                self.end(job, Outcome.INTERRUPTED)
 
-    async def wait(self, timeout_s: float | None) -> None:
-        """Waits for the jobs that run now."""
-        jobs, loop = self.running(), asyncio.get_running_loop()
-        patience_s = loop.time() + PARENT_S
+    def _watch(self, task: Task | None) -> None:
+        self._loops[task] = {}
+        if task:
+            task.add_done_callback(self._on_task_end)
 
-        def is_over() -> bool:
-            if loop.time() > patience_s:
-                for job in self._parents:
-                    self._closers.setdefault(job.task, True)
-            return set(jobs).isdisjoint(self.running())
+    def _on_task_end(self, task: Task) -> None:
+        for job in self._loops.pop(task, {}).values():
+            self._orphans.add(job)
+            self._end_if_failed(job, task)
+        self.waiters.check()
 
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(timeout_s):
-                while not await self._waiters.wait(is_over, POLL_S):
-                    pass
+    def _end_if_failed(self, job: Job, task: Task) -> None:
+        if job.is_cancelled or not job.receipt:
+            self.end(job, Outcome.INTERRUPTED)
+        elif error := task.exception():
+            if isinstance(error, Exception):  # asyncio no longer logs a retrieved exception
+                report_error(f"{job.source.label} failed", error, job.receipt)
+            self.end_by_error(job, error)
 
-    def settle(self) -> None:
-        """Ends the jobs that wait for close(), and those of loops whose task has ended."""
-        is_orderly = all(self._closers.values())
-        for job in (*self._callbacks, *self._loops.values()):
-            if job.task in self._closers or (job.iterator and not job.is_running):
-                self.end(job, is_orderly and not job.has_failed)
+
+def report_error(text: str, error: BaseException, receipt: Receipt | None = None) -> None:
+    if receipt and receipt.cursor:
+        text += f" at the cursor {receipt.cursor}"
+    asyncio.get_running_loop().call_exception_handler({"message": text, "exception": error})
+
+
+def is_own_exit(error: BaseException) -> bool:
+    """Whether a listener has ended the application with sys.exit(0), which is like close()."""
+    return isinstance(error, SystemExit) and not error.code and not _is_from_signal(error)
+
+
+def _is_from_signal(error: SystemExit) -> bool:
+    """A signal handler runs in the middle of any work, so its exit is a kill, not a result.
+
+    Python raises that exit inside the interrupted listener. Only its traceback shows the origin.
+    """
+    handlers = {getattr(signal.getsignal(n), "__code__", None) for n in signal.valid_signals()}
+    return any(frame.f_code in handlers for frame, _ in traceback.walk_tb(error.__traceback__))

@@ -21,6 +21,7 @@ from srpnode import parse
 from srpnode.core import logwire
 from srpnode.peer import compat
 from srpnode.peer.budget import Budget
+from srpnode.peer.callback import Runner
 from srpnode.peer.closing import Closing
 from srpnode.peer.crypto import Encryption, KeyPair, check_length
 from srpnode.peer.delivery import known
@@ -48,7 +49,7 @@ from srpnode.peer.errors import (
 )
 from srpnode.peer.events import Emitter
 from srpnode.peer.home import Home
-from srpnode.peer.listeners import Listeners, Runner
+from srpnode.peer.listeners import Listeners
 from srpnode.peer.options import NO_PEERS, Options, complete
 from srpnode.peer.streams import Streams, own_capabilities
 from srpnode.peer.subcluster import EMIT_TIMEOUT_S, Services, Subcluster, check_count
@@ -131,6 +132,7 @@ class Network(Emitter):
         saved_peers = self._state.get("peers", []) if self._state else []
         me = self._me
         self._home.enter()
+        self._runner.loop = asyncio.get_running_loop()
         self._core = core = Core(me.peer_id, self._bootstrap.known, self._options)
         self._context = context = Context(me, core, self._state, self._runner, self._listeners)
         self._connectivity = Connectivity(core, self._bootstrap, self._options)
@@ -386,6 +388,7 @@ class Network(Emitter):
         lan = {"lan_evicted": self._lan.evicted} if self._lan else {}
         own = {
             "outbox_confirmed": self._outbox.confirmations,
+            "events_passed": self._runner.passed,
             "tasks_restarted": self._context.tasks.restarts,
             **self._log.counters,
             **self._budget.counters(),
@@ -421,10 +424,11 @@ class Network(Emitter):
             await self._flusher.flush(self._listeners, members, entries, timeout_s)
 
     async def close(self, timeout_s: float | str | None = LINGER_S) -> None:
-        """Lets running callbacks end, flushes, notifies the other members, and stops the peer.
+        """Lets listeners work through their waiting events, flushes, and stops the peer.
 
-        After the timeout it cancels the callbacks; with `state`, their events come again after a
-        restart. It gives up flushing then too, or earlier if nothing is confirmed for five seconds.
+        Called from a listener, it finishes that listener's event, and leaves the waiting events for
+        the next start. After the timeout it cancels the callbacks; with `state`, their events come
+        again. It gives up flushing then too, or earlier if nothing is confirmed for five seconds.
         What is left causes #undelivered and a warning. Byte streams that were closed get the same
         timeout before that; open ones are reset.
         """
@@ -434,15 +438,16 @@ class Network(Emitter):
             return
         if not self._home.has_ended:
             self._home.check()
-        self._runner.jobs.note_closer(sys.exc_info()[1])
+        self._closing.note_caller(sys.exc_info()[1])
         if self._is_closing:
             await self._context.waiters.wait(lambda: self._listeners.is_closed, None)
             return
         self._is_closing = True
         failed = self._context.failures.count
         try:
+            self._save_peers()
             await self._closing.wind_down(timeout_s)
-            self._runner.stop()
+            self._closing.stop_listeners()
             await asyncio.sleep(0)  # a callback that counts as called must at least start
         finally:
             await self._stop()
@@ -459,7 +464,7 @@ class Network(Emitter):
 
     async def _stop(self) -> None:
         running = {*self._runner.tasks, *self._context.tasks.running}
-        self._runner.stop()
+        self._closing.stop_listeners()
         self._rooms.stop()
         self._publisher.close()
         for room in self._rooms.joined.values():

@@ -161,7 +161,9 @@ class Subcluster(Emitter):
         self.subcluster_id = room.subcluster_id
         self.owner, self.is_owner = room.rule.owner if room.rule else None, room.is_owner
         self._courier, self._room, self._services = courier, room, services
-        self._reader, self._room.handle = reader, self
+        self._reader = reader
+        self._has_warned_of_memory = False
+        room.handle = self
         if courier:
             courier.presence.on_join, courier.presence.on_leave = self._add_peer, self._remove_peer
             courier.on_stream_frame = services.streams.receive_in_session
@@ -253,11 +255,12 @@ class Subcluster(Emitter):
 
     async def erase(
         self, through: str | None = None, timeout_s: float | str | None = EMIT_TIMEOUT_S
-    ) -> None:
+    ) -> str | None:
         """Removes events from the server's history. Only the room's owner can.
 
         A room with a writer loses all events so far. An inbox first catches up, and then loses the
-        letters that its listeners have finished, so none that is unread.
+        letters before the first one that its listeners have not finished. The result is the cursor
+        of that letter, or None.
 
         through  the cursor of a message: remove the events up to and including it instead
 
@@ -268,7 +271,7 @@ class Subcluster(Emitter):
         self._room.check_open()
         self._room.check_owner("erase it")
         settle = partial(self._services.publisher.settle, self._room)
-        await self._reader.erase(cursor, parse.seconds(timeout_s, "timeout_s"), settle)
+        return await self._reader.erase(cursor, parse.seconds(timeout_s, "timeout_s"), settle)
 
     async def stream(
         self,
@@ -330,6 +333,10 @@ class Subcluster(Emitter):
         This is a list in memory; older() reads the server's history. It holds the latest 4096
         events, also those that came before any listener. All rooms share half of `memory_bytes`.
         """
+        if self._room.history.has_shrunk and not self._has_warned_of_memory:
+            self._has_warned_of_memory = True
+            text = "history() lacks older events: all rooms share half of memory_bytes, so raise it"
+            self._listeners.warn(text, "memory_bytes", [])
         return self._room.history.select(event)
 
     async def older(

@@ -43,7 +43,8 @@ async def test_a_worker_that_closes_handles_each_event_once(world, timeout_s):
     await asyncio.sleep(1.005)
     await room.net.close(timeout_s)
 
-    assert 0 < len(stored) < 600
+    assert stored
+    assert (len(stored) == 600) == (timeout_s == 30)
     assert stored + await rest(world) == numbers(600)
 
 
@@ -182,7 +183,7 @@ async def test_events_that_wait_in_a_discarded_iterator_come_again(world):
 
     assert await anext(events) == b"0"
     del events
-    await asyncio.sleep(600)
+    await asyncio.sleep(10)
     await room.net.close()
 
     assert await rest(world) == [b"1", b"2"]
@@ -269,9 +270,9 @@ def test_an_exit_finishes_an_event_unless_a_signal_causes_it(tmp_path, listen, h
     simulate(second_run, tmp_path)
 
 
-@pytest.mark.parametrize(("timeout_s", "finished"), [(1, 0), (30, 1)])
+@pytest.mark.parametrize(("timeout_s", "finished"), [(1, 0), (15, 1), (30, 3)])
 @simulated
-async def test_close_lets_a_loop_in_another_task_finish_its_event(world, timeout_s, finished):
+async def test_close_lets_a_loop_in_another_task_work_until_the_timeout(world, timeout_s, finished):
     await fill(world, 3)
     room, stored = await world.join("reader"), []
 

@@ -9,9 +9,9 @@ import pytest
 
 from srpnode import DeliveryError, Encryption, PathMtuError, StalledError
 from srpnode.core import codec
-from srpnode.peer import listeners
+from srpnode.peer import iterator
+from srpnode.peer.callback import TASKS_MAX
 from srpnode.peer.delivery import direct, publisher
-from srpnode.peer.listeners import TASKS_MAX
 from tests.compat.release import ReleasedNode
 from tests.interop.sut import ReferenceIntroducers, Settings
 from tests.lab.link import OUTAGE, REALISTIC
@@ -123,8 +123,8 @@ async def test_a_leaving_member_delivers_its_last_message_first(new_world, link,
 
 @asynchronous
 async def test_a_slow_member_holds_up_nobody_and_loses_nothing_silently(new_world, monkeypatch):
-    monkeypatch.setattr(listeners, "EVENTS_MAX", 10)
-    monkeypatch.setattr(listeners, "ABANDONED_S", 600)
+    monkeypatch.setattr(iterator, "EVENTS_MAX", 10)
+    monkeypatch.setattr(iterator, "ABANDONED_S", 600)
     monkeypatch.setattr(direct, "QUEUE_BYTES", 50_000)
     monkeypatch.setattr(direct, "BACKLOG_BYTES", 10_000)
     async with AsyncExitStack() as stack:

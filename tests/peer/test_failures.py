@@ -8,7 +8,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from srpnode import DeliveryError, PathMtuError
-from srpnode.peer import listeners
+from srpnode.peer import iterator
 from srpnode.peer.delivery import channel, direct, outbox
 from srpnode.peer.delivery.room import Place
 from srpnode.peer.delivery.roster import Joined
@@ -62,8 +62,8 @@ async def test_a_stream_that_cannot_leave_for_a_best_effort_member_is_reported(n
 @pytest.mark.full
 @asynchronous
 async def test_a_full_iterator_keeps_acknowledged_messages(new_world, monkeypatch):
-    monkeypatch.setattr(listeners, "EVENTS_MAX", 3)
-    monkeypatch.setattr(listeners, "ABANDONED_S", 600)
+    monkeypatch.setattr(iterator, "EVENTS_MAX", 3)
+    monkeypatch.setattr(iterator, "ABANDONED_S", 600)
     async with AsyncExitStack() as stack:
         room, other, peer = await pair(new_world(stack))
         unread, sent = other.events("data"), [b"1", b"2", b"3"]
@@ -98,8 +98,8 @@ async def test_a_small_mtu_is_named_and_the_next_session_fits_it(new_world, monk
 @pytest.mark.full
 @asynchronous
 async def test_a_stream_to_a_stuck_member_is_reported_and_does_not_raise(new_world, monkeypatch):
-    monkeypatch.setattr(listeners, "EVENTS_MAX", 1)
-    monkeypatch.setattr(listeners, "ABANDONED_S", 600)
+    monkeypatch.setattr(iterator, "EVENTS_MAX", 1)
+    monkeypatch.setattr(iterator, "ABANDONED_S", 600)
     monkeypatch.setattr(direct, "QUEUE_BYTES", 5000)
     monkeypatch.setattr(direct, "BACKLOG_BYTES", 2000)
     async with AsyncExitStack() as stack:

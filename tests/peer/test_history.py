@@ -13,7 +13,7 @@ import pytest
 
 from srpnode import ClosedError, Encryption, HistoryError, StalledError, network
 from srpnode.core import codec, logwire
-from srpnode.peer import listeners
+from srpnode.peer import iterator
 from srpnode.peer.delivery import ledger, outbox
 from srpnode.peer.delivery.log import bookmark, connection
 from srpnode.peer.wire.packing import Packer
@@ -114,8 +114,8 @@ async def test_a_reader_continues_after_the_last_event_that_it_took(join, tmp_pa
 @pytest.mark.parametrize("name", ["quiet", "gossip"])
 @asynchronous
 async def test_a_slow_iterator_loses_nothing(join, monkeypatch, name):
-    monkeypatch.setattr(listeners, "EVENTS_MAX", 5)
-    monkeypatch.setattr(listeners, "ABANDONED_S", 0)
+    monkeypatch.setattr(iterator, "EVENTS_MAX", 5)
+    monkeypatch.setattr(iterator, "ABANDONED_S", 0)
     async with join(name) as writer, join(name) as room:
         events = room.events("news")
         await eventually(lambda: writer.peers and room.synced, "both are connected")
@@ -130,7 +130,7 @@ async def test_a_slow_iterator_loses_nothing(join, monkeypatch, name):
 @asynchronous
 async def test_a_discarded_iterator_stops_no_reader(join, tmp_path, monkeypatch):
     monkeypatch.setattr(bookmark, "LAG_MAX", 10)
-    monkeypatch.setattr(listeners, "EVENTS_MAX", 10)
+    monkeypatch.setattr(iterator, "EVENTS_MAX", 10)
     await fill(join, numbers(50))
     async with join(state=tmp_path, listens=False) as room:
         events = room.events("news")

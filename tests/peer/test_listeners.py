@@ -6,7 +6,7 @@ from contextlib import AsyncExitStack
 import pytest
 
 from srpnode import StalledError
-from srpnode.peer import listeners
+from srpnode.peer import callback, iterator
 from srpnode.peer.tasks import Tasks
 from tests.peer.conftest import asynchronous, eventually
 from tests.peer.test_delivery import collect, pair
@@ -43,8 +43,9 @@ async def test_a_burst_of_callbacks_can_each_await_a_response(new_world):
 @pytest.mark.full
 @asynchronous
 async def test_a_stuck_callback_slows_its_sender_and_is_logged(new_world, monkeypatch, caplog):
-    for name, value in {"TASKS_MAX": 1, "CALLS_MAX": 2, "STUCK_S": 0.01}.items():
-        monkeypatch.setattr(listeners, name, value)
+    limits = {"TASKS_MAX": 1, "STALLED_TASKS_MAX": 1, "CALLS_MAX": 2, "STALL_S": 0.01}
+    for name, value in limits.items():
+        monkeypatch.setattr(callback, name, value)
     async with AsyncExitStack() as stack:
         _, other, peer = await pair(new_world(stack))
         released, received = asyncio.Event(), collect(other, "work")
@@ -76,7 +77,7 @@ async def test_a_callback_that_reads_a_cancelled_future_is_reported(new_world, c
 @pytest.mark.full
 @asynchronous
 async def test_a_few_large_events_fill_an_iterator(new_world, monkeypatch):
-    monkeypatch.setattr(listeners, "BYTES_MAX", 2000)
+    monkeypatch.setattr(iterator, "BYTES_MAX", 2000)
     async with AsyncExitStack() as stack:
         _, other, peer = await pair(new_world(stack))
         unread, sent = other.events("data"), [bytes([number]) * 1000 for number in range(5)]
@@ -117,8 +118,8 @@ async def test_a_byte_stream_takes_another_protocol(new_world):
 @pytest.mark.full
 @asynchronous
 async def test_gossip_waits_for_an_iterator_that_is_behind(new_world, monkeypatch):
-    monkeypatch.setattr(listeners, "EVENTS_MAX", 2)
-    monkeypatch.setattr(listeners, "ABANDONED_S", 600)
+    monkeypatch.setattr(iterator, "EVENTS_MAX", 2)
+    monkeypatch.setattr(iterator, "ABANDONED_S", 600)
     async with AsyncExitStack() as stack:
         room, other, _ = await pair(new_world(stack))
         unread = other.events("news")

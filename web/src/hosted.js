@@ -10,7 +10,7 @@ import { Emitter, Message, eventIdOf } from './base/events.js'
 import { Failures, report } from './delivery/failures.js'
 import { HOSTED_STREAM, pipeThroughHost } from './delivery/hostpipe.js'
 import { milliseconds } from './base/parse.js'
-import { Receipt } from './base/receipt.js'
+import { INTERRUPTED, Receipt } from './base/receipt.js'
 import { Waiters } from './base/waiters.js'
 import { Peer, Subcluster, TIMEOUT_MS, readRoomOptions, readRules } from './subcluster.js'
 
@@ -78,6 +78,8 @@ const remoteCourier = ({ id, peers, streams }) => ({
     publish: (event, value, how) => request('emit', { id, event, value, ...how }),
     publishSnapshot: async () => refuse('snapshot()')
   },
+  // Signed applications bundle the Yjs provider of their day, and 0.3.0 and 0.4.0 call this.
+  feed: { publish: (event, value, how) => request('emit', { id, event, value, ...how }) },
   reader: {
     erase: async () => refuse('erase()'),
     older: async (count, timeoutMs) =>
@@ -113,6 +115,7 @@ class HostedNetwork extends Emitter {
     /** @type {Map<string, Subcluster>} */
     this.subclusters = new Map()
     this.failures = new Failures()
+    this.jobs.clock = new Clock()
   }
 
   async ready(timeoutMs = 30_000) {
@@ -161,7 +164,7 @@ class HostedNetwork extends Emitter {
 
   /** @param {number | string} [timeoutMs] */
   async close(timeoutMs = CLOSE_MS) {
-    this.jobs.noteClose(HostedNetwork.prototype.close)
+    this.jobs.noteClose()
     const settling = this.settle(timeoutMs).catch(() => true) // earlier host pages cannot tell
     this.end()
     for (const subcluster of this.subclusters.values()) this.leave(subcluster)
@@ -173,13 +176,14 @@ class HostedNetwork extends Emitter {
 
   /** @param {number} timeoutMs  for running listeners */
   async drain(timeoutMs) {
-    const clock = new Clock()
+    const { jobs } = this
+    const clock = new Clock() // for each call of close()
     const waiters = new Waiters(clock)
-    const endMs = clock.now() + timeoutMs
-    this.jobs.changed = () => waiters.notifySoon()
-    await this.jobs.drain(waiters.until.bind(waiters), () => Math.max(0, endMs - clock.now()))
+    jobs.changed = () => waiters.notifySoon()
+    await jobs.drain(waiters.until.bind(waiters), timeoutMs)
     clock.stop()
-    setTimeout(() => this.jobs.finishLeftLoops())
+    jobs.clock.stop()
+    jobs.awaitCrash(() => jobs.outliveAll())
   }
 
   /** @param {number | string} timeoutMs */
@@ -263,13 +267,20 @@ const subclusterEvents = {
 }
 
 /** With a state, the host page waits until our listeners have finished a published event. */
-function receiptFor({ receipt: number, fields }, { jobs }) {
+function receiptFor({ receipt: number, fields }, { hasHistory, isCatchingUp, jobs }) {
   const isStored = Boolean(number)
-  const receipt = new Receipt({ isStored, isRepeatable: isStored && Boolean(fields.cursor) })
-  // An event that a loop has given up must not hold up the host page while we go on.
-  const report = isFinished =>
-    (isFinished || !jobs.isClosing) && request('finish', { receipt: number })
-  if (isStored) receipt.watch(report)
+  const terms = {
+    hasLog: hasHistory !== false && !fields.peerId,
+    isStored,
+    isRepeatable: isStored && Boolean(fields.cursor),
+    isBacklog: isCatchingUp
+  }
+  const receipt = new Receipt(terms, ({ outcome }) => {
+    // An event that a loop has given up must not hold up the host page while we go on.
+    const isOver = outcome !== INTERRUPTED || !jobs.isClosing
+    if (isStored && isOver) request('finish', { receipt: number })
+  })
+  receipt.cursor = fields.cursor ?? ''
   return receipt
 }
 

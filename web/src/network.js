@@ -2,7 +2,7 @@
 
 import { Budget } from './base/budget.js'
 import { isEqual } from './base/bytes.js'
-import { Clock, startTimer } from './base/clock.js'
+import { Clock } from './base/clock.js'
 import { Core } from './core/core.js'
 import {
   AccessError,
@@ -48,7 +48,6 @@ const ROOMS_MANY = 256
 const ROOMS_READ_MAX = 1020 // the log serves 1024, and writing to an inbox needs one
 const CLOSE_MS = 30_000
 const COPIES_MS = 3000 // to gossip committed events when closing
-const LATE_MS = 5000 // for listeners that end after close() to be recorded
 const DAY_MS = 86_400_000
 const SAVE_MS = 5000 // for the state to store its last notes
 const GOODBYE_MS = 100 // for the last datagrams to leave
@@ -57,8 +56,18 @@ const USE_KEY =
   'srpnode.js 0.3.0 would ignore the restrictions of this room: write `key` for `sharedKey`, ' +
   'so that it throws instead'
 
-/** @type {Set<Promise<void>>} */
+/** @type {Set<Network>} */
 const closing = new Set() // networks that still hold their port and their state
+
+/** An application that asks for these again has outlived the failures of its earlier listeners. */
+async function waitForClosing() {
+  const releases = [...closing].map(async network => {
+    await network.closed.catch(() => {})
+    network.jobs.outliveAll()
+    await network.released
+  })
+  await Promise.all(releases)
+}
 
 /**
  * An entry of `srpnode info --json`, which has further keys that clients ignore.
@@ -188,6 +197,8 @@ export class Network extends Emitter {
     this.isReady = false
     this.clock = clock
     this.progress = new Progress(clock)
+    this.jobs.clock = clock
+    this.jobs.countPassed = () => this.core.count('events_passed')
     this.jobs.changed = () => this.isClosed && this.progress.notifySoon()
     const spool = new Spool(
       state,
@@ -451,31 +462,50 @@ export class Network extends Emitter {
   }
 
   /**
-   * Refuses further events at once. Then it flushes, reports what is left, says goodbye, and
-   * waits for running listeners.
+   * Refuses further events at once. Then it flushes, reports what is left, and says goodbye, while
+   * the listeners work through their waiting events. Called from a listener, it finishes that
+   * listener's event, and leaves the waiting events for the next start.
    * @param {number | string} [timeoutMs]  it gives up earlier after 5 s without any confirmation
    * @returns {Promise<void>}
    */
   close(timeoutMs = CLOSE_MS) {
     const waitMs = this.isClosed ? 0 : milliseconds(timeoutMs, 'timeoutMs')
-    this.jobs.noteClose(Network.prototype.close)
+    this.jobs.noteClose()
     if (this.isClosed) return this.closed
     this.end()
     this.progress.isClosing = true
-    for (const room of this.subclusters.values()) room.end()
+    for (const room of this.subclusters.values()) {
+      room.courier.reader.queue.windDown()
+      room.end()
+    }
+    const endMs = this.clock.now() + waitMs
     this.closed = this.#shutDown(waitMs)
-    const released = this.closed.then(() => this.#releaseState())
-    this.released = released.catch(() => {}).finally(() => closing.delete(this.released))
-    closing.add(this.released)
+    const released = this.closed.then(() => this.#releaseState(endMs))
+    this.released = released.catch(() => {}).finally(() => closing.delete(this))
+    closing.add(this)
     return this.closed
   }
 
   // --- leaving ---
 
-  /** @param {number} timeoutMs */
+  /**
+   *   OPEN --close()--> FLUSHING --> LISTENING --> CLOSED --> RELEASED
+   *
+   *   FLUSHING   Rooms stop reading, and refuse further events. The outbox and the sessions drain,
+   *              and members get a goodbye. Listeners work through their waiting events meanwhile.
+   *   LISTENING  Only the listeners are left.
+   *   CLOSED     close() has resolved. The state stays open while a listener may still end, or while
+   *              an exception may still end the process (base/jobs.js).
+   *   RELEASED   Another network can open the state.
+   *
+   * Invariants: flushing never waits for a listener, and each finished event is saved at once, so a
+   * kill only repeats the unfinished events. One timeout covers flushing and listeners.
+   * @param {number} timeoutMs
+   */
   async #shutDown(timeoutMs) {
     const isDrained = () => this.rooms.dismissDrained() && this.outbox.isDrained
     const endMs = this.clock.now() + timeoutMs
+    const listening = this.jobs.drain(this.progress.until.bind(this.progress), timeoutMs)
     if (timeoutMs <= TERMS_MS && this.log.awaitsTerms) {
       this.log.termsDueMs = -Infinity
       this.outbox.unblock()
@@ -489,15 +519,15 @@ export class Network extends Emitter {
     const wasConnected = this.sayGoodbye('the network was closed')
     this.outbox.close()
     this.log.close()
-    const [lost, kept] = [this.failures.count - failed, this.outbox.entries.size]
+    const lost = this.failures.count - failed
+    const kept = this.outbox.entries.size
     if (lost) console.warn(`srpnode: closed with ${lost} unconfirmed event(s), which may be lost`)
     if (kept) console.warn(`srpnode: ${kept} unconfirmed event(s) will be sent at the next start`)
     this.link.receive = () => {}
     const goodbye = wasConnected && this.progress.sleep(GOODBYE_MS)
-    const until = this.progress.until.bind(this.progress)
-    await this.jobs.drain(until, () => Math.max(0, endMs - this.clock.now()))
+    await listening
     this.#forgetUnused()
-    if (!this.#hasLateListeners) {
+    if (!this.jobs.hasLateJobs) {
       await Promise.race([this.state.close(), this.progress.sleep(SAVE_MS)])
     }
     await goodbye
@@ -508,19 +538,9 @@ export class Network extends Emitter {
     this.handOut('#closed', undefined)
   }
 
-  get #hasLateListeners() {
-    return [...this.jobs.running].some(({ receipt }) => receipt.terms.isStored)
-  }
-
-  /** A listener that has waited for close() unnoticed ends now, and must still be recorded. */
-  async #releaseState() {
-    if (this.#hasLateListeners) {
-      await new Promise(resolve => {
-        const cancel = startTimer(LATE_MS, () => resolve(null))
-        this.jobs.changed = () => this.#hasLateListeners || resolve(cancel())
-        setTimeout(() => this.jobs.finishLeftLoops())
-      })
-    }
+  /** @param {number} endMs  of the timeout of close() */
+  async #releaseState(endMs) {
+    await this.jobs.waitForLateJobs(endMs - this.clock.now())
     this.state.close()
   }
 
@@ -654,7 +674,7 @@ export async function startNetwork(options, openLink, openStorage) {
     )
   }
   const parsed = parseOptions(options)
-  if (options.state || 'port' in options) await Promise.all(closing)
+  if (options.state || 'port' in options) await waitForClosing()
   const state = await openState(options.state, openStorage)
   try {
     const identity = await state.identify(parsed)
@@ -674,6 +694,6 @@ export async function startNetwork(options, openLink, openStorage) {
  */
 export async function removeStateWith(name, removeStorage) {
   checkStateName(name)
-  await Promise.all(closing)
+  await waitForClosing()
   await removeStorage(name).catch(cause => Promise.reject(explain(name, cause)))
 }

@@ -1,5 +1,7 @@
 /** srpnode.js in Node.js. */
 
+import { AsyncLocalStorage } from 'node:async_hooks'
+import { useAsyncContext } from './base/context.js'
 import { milliseconds } from './base/parse.js'
 import { logChanges } from './changes.js'
 import { followUrls } from './directory.js'
@@ -14,8 +16,10 @@ export * from './api.js'
 export { mint } from './nodejs/mint.js'
 
 const STATE_MS = 15_000
+const CRASH_MS = 1000 // after close(), for the rest of a `finally` that precedes a crash
 
 useNativeExchange()
+useAsyncContext(new AsyncLocalStorage())
 
 /** @type {Set<import('./network.js').Network>} */
 const running = new Set() // until their state is closed
@@ -23,7 +27,7 @@ const finished = new WeakSet()
 
 process.on('exit', code => {
   for (const { jobs, state } of running) {
-    if (!code) jobs.finishLeftLoops()
+    jobs.noteExit(Boolean(code))
     state.saveNotes()
   }
   if (![...running].some(each => !finished.has(each) && each.rooms.isPending(Infinity))) return
@@ -39,6 +43,8 @@ export async function network(options) {
   const started = await startNetwork(options, openWithFallback, folder =>
     openWhenFree(() => openFolder(folder), timeoutMs)
   )
+  // The timer keeps no process alive, because the exit status then decides.
+  started.jobs.awaitCrash = outlived => void setTimeout(outlived, CRASH_MS).unref()
   logChanges(started, line => console.warn(line)) // console.info() would write to stdout
   await followUrls(started, () => import('./nodejs/web.js'))
   if (options.state) keepAcquaintances(started)

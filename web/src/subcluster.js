@@ -1,9 +1,10 @@
 /** A subcluster as a program sees it, and the other peers in it. */
 
 import { toHex } from './base/bytes.js'
-import { NetworkError } from './base/errors.js'
+import { HistoryError, NetworkError } from './base/errors.js'
 import { Emitter, eventIdOf } from './base/events.js'
-import { Receipt } from './base/receipt.js'
+import { Receipt, SUCCEEDED } from './base/receipt.js'
+import { Vacancies } from './base/vacancies.js'
 import { Failures } from './delivery/failures.js'
 import { find } from './delivery/finder.js'
 import { History } from './delivery/history.js'
@@ -212,6 +213,7 @@ export class Subcluster extends Emitter {
   failures = new Failures()
   /** @internal */
   kept = new History()
+  #hasWarnedOfMemory = false
   /** @type {boolean | null} whether the room has a log; null until that is known */
   hasHistory = false
   /** Whether we have caught up with the log and are following it. */
@@ -233,6 +235,7 @@ export class Subcluster extends Emitter {
     /** Whether we have the owner's private key. */
     this.isOwner = Boolean(packer.isOwner)
     this.jobs = network.jobs
+    this.vacancies = new Vacancies(this)
     this.network = network
     this.packer = packer
     this.streams = new Streams({
@@ -286,9 +289,11 @@ export class Subcluster extends Emitter {
   }
 
   /**
-   * Deletes events from the log of a room that we own: all of a writer's, or the letters that the
-   * listeners of an inbox have finished. Throws HistoryError, StalledError.
+   * Deletes events from the log of a room that we own: all of a writer's, or the letters before the
+   * first one that the listeners of an inbox have not finished. Returns the cursor of that letter,
+   * if there is one. Throws HistoryError, StalledError.
    * @param {{through?: string, timeoutMs?: number | string}} [how]  `through`: only up to a cursor
+   * @returns {Promise<string | undefined>}
    */
   async erase(how = {}) {
     warnOfUnknown(how, ['through', 'timeoutMs'])
@@ -296,7 +301,7 @@ export class Subcluster extends Emitter {
     if (through !== undefined && !isCursor(through)) {
       throw new RangeError(`through: pass the cursor of a message from the log, not '${through}'`)
     }
-    await this.courier.reader.erase(
+    return this.courier.reader.erase(
       through,
       milliseconds(how?.timeoutMs ?? TIMEOUT_MS, 'timeoutMs')
     )
@@ -335,6 +340,11 @@ export class Subcluster extends Emitter {
    * @param {string} [event]  only those with this name
    */
   history(event) {
+    if (this.kept.hasShrunk && !this.#hasWarnedOfMemory) {
+      this.#hasWarnedOfMemory = true
+      const text = 'history() lacks older events: all rooms share half of memoryBytes, so raise it'
+      this.warnOfEvents(text, 'memory_bytes', [])
+    }
     const messages = this.kept.list(event && eventIdOf(event))
     for (const message of messages) message.event ||= event ?? this.names.get(message.eventId) ?? ''
     return messages
@@ -455,7 +465,7 @@ export class Subcluster extends Emitter {
     this.handOutMessage(message, awaited)
     peer?.handOutMessage(message, awaited)
     if (!isSignalling) this.handOut('#message', message, receipt)
-    receipt.settle(true)
+    receipt.settle(SUCCEEDED)
   }
 
   /**
@@ -482,7 +492,31 @@ export class Subcluster extends Emitter {
    */
   noteSynced(isSynced) {
     if (isSynced !== this.synced) this.handOut(isSynced ? '#synced' : '#unsynced', this)
+    if (isSynced && !this.synced) this.vacancies.noteSynced()
     this.synced = isSynced
+  }
+
+  /**
+   * While history is unreachable, the events that gossip brings are live ones.
+   * @internal
+   */
+  get isCatchingUp() {
+    return this.hasHistory !== false && !this.synced && !this.network.log?.problem
+  }
+
+  /**
+   * Like noteWarning(), but each one names other events, so none is left out.
+   * @param {string} text
+   * @param {string} code
+   * @param {string[]} cursors
+   * @internal
+   */
+  warnOfEvents(text, code, cursors, isLogged = true) {
+    const error = new HistoryError(text, code)
+    error.cursors = cursors.filter(Boolean)
+    const isHeard = this.hasListener('#warning') && !this.isClosed && !this.jobs.isClosing
+    if (isHeard) this.handOut('#warning', error)
+    else if (isLogged) console.warn(`srpnode: ${text}`)
   }
 
   /**

@@ -35,18 +35,19 @@ async function commit(lab, { room }, texts) {
   await lab.wait(room.flush())
 }
 
-test('close() lets running callbacks end, starts no others, and the rest comes again', async () => {
+test('close() from a callback lets the running ones end, and the rest comes again', async () => {
   const { lab, sleep, run, unread } = await start(300)
   const { net, room } = await run()
   const [started, stored] = [[], []]
   room.on('news', async message => {
     started.push(text(message))
-    await sleep(8000)
+    await sleep(800)
     stored.push(text(message))
+    if (text(message) === '0') net.close()
   })
-  await lab.pass(2000)
 
-  await lab.wait(net.close())
+  await lab.expect(() => net.isClosed)
+  await lab.wait(net.closed)
 
   assert.deepEqual([started, stored], [numbers(256), numbers(256)])
   assert.deepEqual(await unread(), numbers(300).slice(256))
@@ -140,7 +141,7 @@ test('a callback whose close() goes unnoticed is recorded when it ends', async (
   assert.deepEqual(await unread(), [])
 })
 
-test('close() from elsewhere lets a loop finish the event in hand', async () => {
+test('close() from elsewhere lets a loop work until the timeout', async () => {
   const { lab, sleep, run, unread } = await start(3)
   const { net, room } = await run()
   const stored = []
@@ -153,7 +154,7 @@ test('close() from elsewhere lets a loop finish the event in hand', async () => 
   consume()
   await lab.pass(1000)
 
-  await lab.wait(net.close())
+  await lab.wait(net.close('10s'))
 
   assert.deepEqual([stored, await unread()], [['0'], ['1', '2']])
 })
@@ -266,7 +267,6 @@ test('an ordered room skips nothing before its first listener or between loops',
 
   for (let i = 0; i < 3; i++) {
     await lab.pass(1000)
-    await new Promise(resolve => setTimeout(resolve)) // a loop that was left ends in real time
     taken.push(await lab.wait(take()))
   }
 

@@ -1,10 +1,14 @@
 /** Rooms in virtual time, whose members record what their application sees. */
 
 import assert from 'node:assert/strict'
+import { AsyncLocalStorage } from 'node:async_hooks'
 import { Internet } from '../sim/internet.js'
 import { concat } from '../src/base/bytes.js'
+import { useAsyncContext } from '../src/base/context.js'
 import { keepAcquaintances } from '../src/nodejs/acquaintances.js'
 import { openState } from '../src/delivery/state.js'
+
+useAsyncContext(new AsyncLocalStorage()) // as node.js does
 
 export const peerOf = (host, other) => host.room.peers.get(other.net.peerId)
 export const numbers = count => Array.from({ length: count }, (_, i) => String(i))

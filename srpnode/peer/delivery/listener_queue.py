@@ -1,35 +1,77 @@
-"""Delivers the messages of one room to the application, and records that in the state folder."""
+"""Hands each message of a room to its listeners once, and records when an event is finished.
+
+jobs.py has the rule. A published event is in one of these states until it is finished:
+
+    new --> OFFERED --it succeeds, or is passed outside an inbox--> finished, and saved
+     |       ^   |
+     |       |   '--otherwise--> KEPT: a restart brings it again; an ordered room offers it again
+     '--> SET ASIDE: a suspect, until later events have had their turn (suspects.py)
+
+Invariants: the ledger in memory has every delivered event, so no copy is delivered. The state
+folder has only the finished ones, and the bookmark holds the record of each unfinished one.
+"""
 
 from __future__ import annotations
 
-import weakref
+import asyncio
 from collections import deque
 from collections.abc import Callable
+from dataclasses import dataclass, field
 from functools import partial
 
+from srpnode.core.logwire import position
 from srpnode.peer.clock import wall_s
 from srpnode.peer.delivery.ledger import id_of, ids_of
 from srpnode.peer.delivery.room import Room
 from srpnode.peer.delivery.state import State
-from srpnode.peer.jobs import Receipt, is_deliberate_exit
-from srpnode.peer.listeners import Listeners
+from srpnode.peer.delivery.suspects import Suspects
+from srpnode.peer.jobs import Outcome, Receipt, is_own_exit
+from srpnode.peer.listeners import Listeners, describe_cursor
 from srpnode.peer.message import Message
+from srpnode.peer.waiting import Waiters
 from srpnode.peer.wire.history import trace_of
 
 BACKLOG_MAX = 32_768
 BACKLOG_BYTES = 16_000_000
-DISCARDED_MAX = 8192  # events of discarded iterators, for which the log may still need a hold
+UNFINISHED_MAX = 131_072  # beyond it, the oldest event only comes again after a restart
+RETRY_SUSPECTS_S = 10.0  # without later events; a supervisor gives up on faster crashes
+
+
+@dataclass(eq=False, slots=True)
+class Unfinished:
+    id: bytes
+    event_id: bytes  # the hash of its name
+    cursor: str | None
+    receipt: Receipt | None = None  # of its last delivery
+    releases: list[Callable[[], None]] = field(default_factory=list)
+
+    @property
+    def is_offered(self) -> bool:
+        return self.receipt is not None and self.receipt.unsettled > 0
 
 
 class ListenerQueue:
-    """Messages from outside sessions wait in its backlog, because they have no flow control."""
+    """Messages from outside sessions wait in its backlog, because they have no flow control.
+
+    waiters    are checked when the listeners have ended their work on an event
+    """
 
     def __init__(self, room: Room, state: State | None) -> None:
         self.backlog: deque[Message] = deque()
-        self._room, self._state = room, state
+        self.waiters = Waiters()
+        self._room = room
+        self._state = state
+        self._shelf = room.shelf if room.saves_reading else None
         self._bytes = 0
-        self._unfinished: dict[bytes, weakref.ref[Receipt]] = {}  # by ID
-        self._sweep_at = 2 * DISCARDED_MAX
+        self._unfinished: dict[bytes, Unfinished] = {}
+        self._suspects = Suspects(self._shelf.suspects() if self._shelf else {}, self._save_marks)
+        self._set_aside: list[tuple[Unfinished, Message]] = []
+        self._has_succeeded: dict[bytes, bool] = {}  # by the name of each suspect
+        self._has_synced = False
+        self._retry_timer: asyncio.TimerHandle | None = None
+        # Up to this position, the unfinished letters of an earlier run had a listener.
+        self._heard = self._shelf.heard() if self._shelf and room.is_inbox else 0
+        self._heard_earlier = self._heard
 
     @property
     def is_full(self) -> bool:
@@ -85,54 +127,165 @@ class ListenerQueue:
         room.history.add(message, wall_s())
         if not is_known:
             room.ledger.add(trace)
-            self.offer(message, id_of(trace))
+            self._admit(message, id_of(trace))
 
-    def offer(self, message: Message, event_id: bytes) -> None:
-        """Saves the event's ID when all listeners have finished with it."""
-        room, receipt = self._room, None
-        if room.shelf or room.is_ordered or room.is_inbox:
-            has_position = room.shelf is not None or not room.saves_reading
-            receipt = Receipt(has_position and message.cursor is not None, room.is_ordered)
-            receipt.actions.append(partial(self._finish, event_id))
-            self._watch(event_id, receipt)
+    def note_record(self, ids: tuple[bytes, ...], cursor: str, release: Callable[[], None]) -> None:
+        """The log has brought the event with one of these IDs. Releases it once it is finished."""
+        entry = next((self._unfinished[each] for each in ids if each in self._unfinished), None)
+        if entry is None:
+            release()
+            return
+        entry.cursor = entry.cursor or cursor
+        entry.releases.append(release)
+        if entry.receipt:
+            entry.receipt.cursor = entry.cursor
+            entry.receipt.is_durable |= self._room.shelf is not None
+
+    def find(self, event_id: bytes) -> Unfinished | None:
+        return self._unfinished.get(event_id)
+
+    def offer(self, entry: Unfinished, message: Message) -> None:
+        room = self._room
+        has_position = room.shelf is not None or not room.saves_reading
+        receipt = entry.receipt = Receipt(
+            on_settled=partial(self._on_settled, entry),
+            on_crash=partial(self._on_crash, entry),
+            cursor=entry.cursor,
+            has_log=room.listeners.is_lossless,
+            is_durable=has_position and entry.cursor is not None,
+            is_ordered=room.is_ordered,
+            is_backlog=room.listeners.vacancies.is_catching_up,
+        )
+        if room.is_inbox and room.listeners.listens_to(message.event_id):
+            self._note_heard(entry)
         try:
             room.listeners.hand_out_message(message, receipt)
             room.listeners.hand_out("#message", message, receipt)
         except SystemExit as error:
-            if receipt and is_deliberate_exit(error):
-                receipt.sign()
+            if is_own_exit(error):
+                receipt.settle(Outcome.SUCCEEDED)
             raise
-        if receipt:
-            receipt.sign()
+        receipt.settle(Outcome.SUCCEEDED)
 
-    def is_unfinished(self, event_id: bytes) -> bool:
-        return event_id in self._unfinished
+    def _admit(self, message: Message, event_id: bytes) -> None:
+        room = self._room
+        if not (room.shelf or room.listeners.is_lossless or room.is_ordered):
+            room.listeners.hand_out_message(message)
+            room.listeners.hand_out("#message", message)
+            return
+        entry = Unfinished(event_id, message.event_id, message.cursor)
+        self._unfinished[event_id] = entry
+        if len(self._unfinished) > UNFINISHED_MAX:
+            del self._unfinished[next(iter(self._unfinished))]
+        is_suspect = self._suspects.is_suspect(event_id) and not room.is_ordered
+        if self._suspects.is_passed(event_id):
+            self._pass_suspect(entry)
+        elif is_suspect and room.listeners.listens_to(message.event_id):
+            self._set_aside.append((entry, message))
+            self._has_succeeded.setdefault(message.event_id, False)
+            self._retry_suspects()
+        else:
+            self.offer(entry, message)
 
-    def is_in_progress(self, event_id: bytes) -> bool:
-        """Whether a listener has the event, or will get it."""
-        return self.is_unfinished(event_id) and self._unfinished[event_id]() is not None
+    def _on_settled(self, entry: Unfinished, receipt: Receipt) -> None:
+        room = self._room
+        if not room.is_inbox:
+            is_needed_again = receipt.is_ordered or room.shelf is not None
+            if receipt.outcome is not Outcome.INTERRUPTED or not is_needed_again:
+                self._finish(entry)
+        elif receipt.outcome is Outcome.DOUBTFUL:
+            self._suspects.note_passed(entry.id)
+        elif receipt.outcome is Outcome.SUCCEEDED:
+            was_left_earlier = position(entry.cursor) <= self._heard_earlier
+            if receipt.has_listener or not was_left_earlier:
+                self._finish(entry)
+        is_success = receipt.outcome is Outcome.SUCCEEDED and receipt.has_listener
+        if is_success and entry.event_id in self._has_succeeded:
+            self._has_succeeded[entry.event_id] = True
+            self._retry_suspects()
+        self.waiters.check()
 
-    def when_finished(self, ids: tuple[bytes, ...], action: Callable[[], None]) -> None:
-        """Calls back when the application has finished the event with one of these IDs.
+    def _finish(self, entry: Unfinished) -> None:
+        self._unfinished.pop(entry.id, None)
+        if self._shelf:
+            self._shelf.note_finished(entry.id, self._room.history.clock)
+        self._suspects.forget(entry.id)
+        for release in entry.releases:
+            release()
 
-        That never happens if the event waited in an iterator that was discarded.
-        """
-        found = next((self._unfinished[each] for each in ids if each in self._unfinished), None)
-        if found is None:
-            action()
-        elif receipt := found():
-            receipt.is_durable |= self._room.shelf is not None
-            receipt.actions.append(action)
+    # --- letters ---
 
-    def _watch(self, event_id: bytes, receipt: Receipt) -> None:
-        self._unfinished[event_id] = weakref.ref(receipt)
-        if len(self._unfinished) > self._sweep_at:
-            discarded = [key for key, each in self._unfinished.items() if not each()]
-            for key in discarded[:-DISCARDED_MAX]:
-                del self._unfinished[key]
-            self._sweep_at = len(self._unfinished) + DISCARDED_MAX
+    def first_unfinished(self) -> Unfinished | None:
+        logged = (entry for entry in self._unfinished.values() if entry.cursor)
+        return min(logged, key=lambda entry: position(entry.cursor), default=None)
 
-    def _finish(self, event_id: bytes) -> None:
-        self._unfinished.pop(event_id, None)
-        if self._room.shelf and self._room.saves_reading:
-            self._room.shelf.note_finished(event_id, self._room.history.clock)
+    def note_erased(self, last: int) -> None:
+        """The owner has passed the letters up to this position."""
+        for entry in tuple(self._unfinished.values()):
+            if entry.cursor and position(entry.cursor) <= last:
+                self._finish(entry)
+
+    def _note_heard(self, entry: Unfinished) -> None:
+        if self._shelf and position(entry.cursor) > self._heard:
+            self._heard = position(entry.cursor)
+            self._shelf.note_heard(self._heard)
+
+    # --- suspects ---
+
+    def note_synced(self) -> None:
+        self._has_synced = True
+        self._retry_suspects()
+
+    def wind_down(self) -> None:
+        """close() gives the suspects their turn, unless a crash would cut off running callbacks."""
+        if self._has_synced and not self._room.listeners.runner.jobs.has_running_callback:
+            self._offer_suspects(lambda _: True)
+
+    def _on_crash(self, entry: Unfinished, receipt: Receipt) -> None:
+        if self._shelf and not receipt.is_ordered:
+            self._suspects.note_crash(entry.id, self._has_succeeded.get(entry.event_id, False))
+
+    def _retry_suspects(self) -> None:
+        if not self._has_synced:
+            return
+        self._offer_suspects(lambda entry: self._has_succeeded[entry.event_id])
+        if self._set_aside and not self._retry_timer:
+            loop = asyncio.get_running_loop()
+            self._retry_timer = loop.call_later(RETRY_SUSPECTS_S, self._retry_when_idle)
+
+    def _retry_when_idle(self) -> None:
+        """No later event has come. The crashes may have been an outage that is over by now."""
+        self._retry_timer = None
+        if self._room.is_closed:
+            return
+        if not any(entry.is_offered for entry in self._unfinished.values()):
+            self._offer_suspects(lambda _: True)
+        self._retry_suspects()
+
+    def _offer_suspects(self, is_due: Callable[[Unfinished], bool]) -> None:
+        """The suspect with the fewest crashes is first, so that they take turns."""
+        listeners = self._room.listeners
+        if listeners.is_closed:
+            return
+        due = [each for each in self._set_aside if is_due(each[0])]
+        self._set_aside = [each for each in self._set_aside if not is_due(each[0])]
+        for entry, message in sorted(due, key=lambda each: self._suspects.crashes(each[0].id)):
+            if listeners.listens_to(entry.event_id):  # else it waits for the next start
+                self.offer(entry, message)
+
+    def _pass_suspect(self, entry: Unfinished) -> None:
+        """A letter stays, and erase() reports it."""
+        if self._room.is_inbox:
+            return
+        listeners = self._room.listeners
+        listeners.runner.passed += 1
+        text = (
+            f"the event at {describe_cursor(entry.cursor)} is passed: it kept crashing the "
+            "application while later events succeeded. Handle it by hand, and check its writer"
+        )
+        listeners.warn(text, "keeps_crashing", [entry.cursor] if entry.cursor else [])
+        self._finish(entry)
+
+    def _save_marks(self, marks: dict[str, int]) -> None:
+        if self._shelf:
+            self._shelf.note_suspects(marks)

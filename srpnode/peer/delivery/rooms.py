@@ -40,7 +40,8 @@ class Rooms:
         context = self._context
         if room.is_log_only and len(self.joined) >= ROOMS_MAX:
             raise HistoryError(f"{ROOMS_MAX} rooms are joined: leave() one first", "quota")
-        room.saves_reading, room.counters = after is None, self._log.counters
+        room.saves_reading = after is None
+        room.counters = self._log.counters
         if context.state:
             room.shelf = context.state.shelf(room.subcluster_id)
             room.history.clock = room.shelf.clock
@@ -48,9 +49,10 @@ class Rooms:
                 room.ledger = room.shelf.ledger()
         bookmark = Bookmark(room.shelf if room.saves_reading else None, room.is_inbox)
         bookmark.cursor = after or bookmark.cursor
-        queue = (
-            self._appear(room).queue if room.has_presence else ListenerQueue(room, context.state)
-        )
+        if room.has_presence:
+            queue = self._appear(room).queue
+        else:
+            queue = ListenerQueue(room, context.state)
         for pool, table in self._tables(room):
             pool.add(table)
         self.joined[room.subcluster_id] = room
@@ -107,7 +109,7 @@ class Rooms:
 
     def stop_reading(self) -> None:
         for reader in self.readers.values():
-            reader.stop()
+            reader.wind_down()
 
     def wind_down(self) -> None:
         for courier in self.by_label.values():

@@ -9,7 +9,8 @@ from typing import NamedTuple
 from srpnode.peer.delivery.ledger import Generation, IdSet, Ledger, Summary
 from srpnode.peer.delivery.store import Store
 
-SETTINGS = ("clock", "cursor", "stragglers", "ledger", "migrated")  # each followed by the room's ID
+# Each is followed by the room's ID.
+SETTINGS = ("clock", "cursor", "stragglers", "ledger", "migrated", "suspects", "heard")
 MERGE_ROWS = 512  # of one ID each, after which they become a chunk
 CHUNK_BYTES = 32_768  # a chunk that has reached this size is not written again
 
@@ -33,7 +34,9 @@ class Shelf:
         self.clock = int(store.get(f"clock {subcluster_id.hex()}", 0))
         self.is_deleted = False
         self.is_migrated = bool(store.get(f"migrated {subcluster_id.hex()}", False))
-        self._store, self._hex_id, self._number = store, subcluster_id.hex(), number
+        self._store = store
+        self._hex_id = subcluster_id.hex()
+        self._number = number
         self._ledger: Ledger | None = None
         self._stragglers: tuple[str, ...] = ()
         self._loose_rows = 0
@@ -50,7 +53,8 @@ class Shelf:
             ledger.number, *summaries = stored
             newer, older, ledger.forgotten = (Summary(*each) for each in summaries)
         else:
-            newer, older = Summary(), Summary()
+            newer = Summary()
+            older = Summary()
         with self._store.explained():
             ledger.newer = Generation(self._ids(ledger.number), newer)
             ledger.older = Generation(self._ids(ledger.number - 1), older)
@@ -73,6 +77,22 @@ class Shelf:
                         self._put("stragglers", position.stragglers)
                 self._unsaved = None
             self._stragglers = self._stragglers or position.stragglers
+
+    def suspects(self) -> dict[str, int]:
+        """The marks of Suspects."""
+        return dict(self._store.get(f"suspects {self._hex_id}", {}))
+
+    def note_suspects(self, marks: dict[str, int]) -> None:
+        if self.is_open:
+            self._store.note(f"suspects {self._hex_id}", marks)
+
+    def heard(self) -> int:
+        """The position of the last letter that a listener got."""
+        return int(self._store.get(f"heard {self._hex_id}", 0))
+
+    def note_heard(self, last: int) -> None:
+        if self.is_open:
+            self._store.note(f"heard {self._hex_id}", last)
 
     def note_finished(self, event_id: bytes, clock: int) -> None:
         if self.is_open:
@@ -99,7 +119,8 @@ class Shelf:
             with self._store.db:
                 yield
         except BaseException:
-            self.clock, self._loose_rows = clock, MERGE_ROWS
+            self.clock = clock
+            self._loose_rows = MERGE_ROWS
             raise
 
     def put_migrated(self) -> None:
@@ -118,7 +139,8 @@ class Shelf:
 
     def put_ledger(self) -> None:
         """Saves the summaries, merges the newest IDs, and deletes the forgotten ones."""
-        ledger, db = self._ledger, self._store.db
+        ledger = self._ledger
+        db = self._store.db
         if ledger is None:
             return
         summaries = ledger.newer.summary, ledger.older.summary, ledger.forgotten

@@ -55,6 +55,7 @@ class History(Table):
 
     def __init__(self, clock: int = 0) -> None:
         self.clock = clock
+        self.has_shrunk = False  # the memory budget has taken events
         self._messages: OrderedDict[tuple[bytes, ...], Message] = OrderedDict()
 
     def tick(self, time_s: float, parent: Message | None) -> int:
@@ -79,6 +80,7 @@ class History(Table):
                 self.resize(-MESSAGE_BYTES - len(message))
 
     def shrink(self) -> None:
+        self.has_shrunk = True
         for _ in range(1 + len(self._messages) // 32):
             self._evict()
 

@@ -41,8 +41,17 @@ export class Backlog {
     return this.items.shift()
   }
 
-  /** The messages stay unread, so a restart repeats them. */
-  giveUp() {
-    while (this.size) this.shift().receipt?.settle(false)
+  /** @param {Backlog} other  whose values all move to the end of this backlog */
+  takeOver(other) {
+    this.items = this.size ? this.items.concat(other.items) : other.items
+    this.bytes += other.bytes
+    other.items = []
+    other.bytes = 0
+  }
+
+  /** @param {number} outcome */
+  settleAll(outcome) {
+    this.bytes = 0
+    for (const { receipt } of this.items.splice(0)) receipt?.settle(outcome)
   }
 }

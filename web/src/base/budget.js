@@ -25,7 +25,8 @@ export class Budget {
     if (this.spareBytes > 0 && ++this.skipped < this.users.size / USERS_PER_CALL) return
     this.skipped = 0
     for (;;) {
-      let [total, largest] = [0, undefined]
+      let total = 0
+      let largest
       for (const user of this.users) {
         total += user.bytes
         if (!largest || user.bytes > largest.bytes) largest = user

@@ -1,13 +1,24 @@
-/** A callback of the application, with the messages that wait for it. */
+/**
+ * A callback of the application, with the messages that wait for it.
+ *
+ * In a room with history, the number of running calls is limited. They may wait for a later event,
+ * as in a batch, so the limit grows while none of them ends, and returns when the callback is idle.
+ */
 
 import { Backlog } from './backlog.js'
+import { runAs } from './context.js'
 import { ClosedError } from './errors.js'
+import { INTERRUPTED, PASSED, SUCCEEDED } from './receipt.js'
+import { warnOnce } from './warn.js'
 
-const RUNNING_MAX = 256
+const RUNNING_MAX = 256 // as long as some of them end
+const STALL_MS = 1000 // without any end, the limit doubles; so does this time
+const STALLED_MAX = 65_536
+const STALLED_BYTES_MAX = 256_000_000 // of running messages, beyond which the limit stops growing
+const CRASH_MS = 5000 // for an uncaught error to end the process, also through a handler
 
 /** @typedef {import('./receipt.js').Receipt} Receipt */
-
-let calls = 0
+/** @typedef {import('./jobs.js').Job} Job */
 
 /** An error in a program's callback is the program's, and does not disturb the peer. */
 const reportError = (/** @type {unknown} */ error) =>
@@ -18,27 +29,50 @@ const reportError = (/** @type {unknown} */ error) =>
 export class Callback {
   backlog = new Backlog()
   running = 0
+  runningBytes = 0
+  limit = RUNNING_MAX
+  endedMs = 0 // when a call last ended, or calls began to wait
+  isWatching = false
 
   /**
+   * @param {string} event
    * @param {(value: any) => unknown} work
    * @param {import('./jobs.js').Jobs} jobs
    * @param {() => void} advanced  a message has left the backlog
    */
-  constructor(work, jobs, advanced) {
+  constructor(event, work, jobs, advanced) {
+    this.event = event
     this.work = work
     this.jobs = jobs
     this.advanced = advanced
   }
 
+  get label() {
+    return `the callback ${this.work.name || '(anonymous)'} for '${this.event}'`
+  }
+
   /**
    * @param {unknown} value
-   * @param {Receipt} [receipt]
+   * @param {Receipt} [receipt]  none for a built-in event, which is no job
    */
   put(value, receipt) {
-    if (!receipt) return void Promise.resolve(value).then(this.work).catch(reportError)
+    const { work } = this
+    if (receipt) return this.schedule(() => this.backlog.push(value, receipt))
+    Promise.resolve(value)
+      .then(resolved => runAs(undefined, () => work(resolved)))
+      .catch(reportError)
+  }
+
+  /** @param {Backlog} backlog  the events that an earlier listener has left */
+  inherit(backlog) {
+    this.backlog.takeOver(backlog)
+    this.schedule()
+  }
+
+  schedule(prepare = () => {}) {
     this.jobs.scheduled++
     queueMicrotask(() => {
-      this.backlog.push(value, receipt)
+      prepare()
       this.startWaiting()
       this.jobs.scheduled--
       this.jobs.changed()
@@ -47,59 +81,86 @@ export class Callback {
 
   startWaiting() {
     const { backlog, jobs } = this
-    while (backlog.size && (this.running < RUNNING_MAX || !backlog.first.receipt.terms.hasLog)) {
+    while (backlog.size && (this.running < this.limit || !backlog.first.receipt.terms.hasLog)) {
       const { value, receipt } = backlog.shift()
-      if (jobs.isPostponed(receipt)) receipt.settle(false)
+      if (jobs.withholds(receipt)) receipt.settle(INTERRUPTED)
       else this.start(value, receipt)
       this.advanced()
     }
+    if (!backlog.size && !this.running) this.limit = RUNNING_MAX
+    if (!backlog.size || this.isWatching) return
+    this.isWatching = true
+    this.endedMs = jobs.clock.now()
+    this.watchForStall()
   }
 
-  /**
-   * @param {unknown} value
-   * @param {Receipt} receipt
-   */
-  start(value, receipt) {
-    const job = this.jobs.start({ receipt, name: `srpnode callback ${++calls}` })
-    const { work } = this
-    const run = async () => {
-      let [isFinished, hasWaited] = [undefined, false]
-      for (let failures = 1; isFinished === undefined; failures++) {
-        try {
-          const result = /** @type {any} */ (work(value))
-          hasWaited ||= Boolean(result?.then)
-          if (result?.then) await result
-          isFinished = true
-        } catch (error) {
-          hasWaited = true
-          isFinished = await this.judge(error, receipt, failures)
-        }
-      }
-      this.running--
-      this.jobs.end(job, isFinished)
-      if (hasWaited) this.startWaiting()
+  watchForStall() {
+    const { clock } = this.jobs
+    const leftMs = this.endedMs + (STALL_MS * this.limit) / RUNNING_MAX - clock.now()
+    if (this.backlog.size && leftMs >= 1) return clock.after(leftMs, () => this.watchForStall())
+    this.isWatching = false
+    if (!this.backlog.size) return
+    if (this.limit >= STALLED_MAX || this.runningBytes >= STALLED_BYTES_MAX) {
+      return warnOnce(`none of the callbacks for '${this.event}' ends: give them a timeout`)
     }
-    this.running++
-    Object.defineProperty(run, 'name', { value: job.name })() // close() finds it in the stack
+    this.limit *= 2
+    this.startWaiting()
   }
 
   /**
-   * Whether a call that has thrown counts as finished; undefined if it is to be repeated.
-   * @param {unknown} error
+   * @param {Uint8Array} message
    * @param {Receipt} receipt
-   * @param {number} failures
    */
-  async judge(error, receipt, failures) {
-    const { jobs } = this
-    if (receipt.isOrdered) return (await receipt.terms.pause(error, failures)) ? undefined : false
-    const isInterrupted = error instanceof ClosedError && jobs.isClosing && receipt.terms.isStored
-    if (!isInterrupted) reportError(error)
-    return !jobs.isClosing
+  start(message, receipt) {
+    const job = this.jobs.start({ receipt, source: this })
+    runAs(job, () => this.run(message, job))
   }
 
-  /** The application has stopped listening. */
-  dropWaiting() {
-    this.backlog.giveUp()
-    this.advanced()
+  /**
+   * @param {Uint8Array} message
+   * @param {Job} job
+   */
+  async run(message, job) {
+    const { jobs, work } = this
+    const sizeBytes = message.length
+    let hasWaited = false
+    this.running++
+    this.runningBytes += sizeBytes
+    for (let failures = 1; ; failures++) {
+      try {
+        const result = /** @type {any} */ (work(message))
+        hasWaited ||= Boolean(result?.then)
+        if (result?.then) await result
+        jobs.end(job, SUCCEEDED)
+      } catch (error) {
+        job.receipt.hasFailed = true
+        hasWaited ||= job.receipt.isOrdered
+        if (!job.receipt.isOrdered) this.fail(job, error)
+        else if (await job.receipt.terms.pause(error, failures)) continue
+        else jobs.end(job, INTERRUPTED)
+      }
+      break
+    }
+    this.running--
+    this.runningBytes -= sizeBytes
+    if (this.isWatching) this.endedMs = jobs.clock.now()
+    if (hasWaited) this.startWaiting() // else its caller does
+  }
+
+  /**
+   * @param {Job} job
+   * @param {unknown} error
+   */
+  fail(job, error) {
+    const { jobs } = this
+    const { hasLog, isStored } = job.receipt.terms
+    if (jobs.isClosing && isStored && error instanceof ClosedError) {
+      return jobs.end(job, INTERRUPTED)
+    }
+    reportError(error)
+    if (jobs.isClosing) return jobs.crash(job)
+    if (isStored) return jobs.doubt(job, { outcome: PASSED, report: jobs.countPassed }, CRASH_MS)
+    if (hasLog) jobs.countPassed()
+    jobs.end(job, PASSED)
   }
 }

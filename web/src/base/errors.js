@@ -151,6 +151,8 @@ export class HistoryError extends NetworkError {
   name = 'HistoryError'
   /** @internal */
   isOff = false // with 'no_history': the operator has turned history off
+  /** @type {string[]} of the events that a #warning is about */
+  cursors = []
   /** @internal @type {number | undefined} */
   retryMs // with 'busy': a limit that refills by itself lets the append in after this time
 

@@ -7,7 +7,10 @@ import { startTimer } from './clock.js'
 import { ClosedError, SilentError } from './errors.js'
 import { EventIterator } from './iterator.js'
 import { Jobs } from './jobs.js'
+import { Once } from './once.js'
 import { milliseconds } from './parse.js'
+import { DOUBTFUL, INTERRUPTED } from './receipt.js'
+import { carriesMessages } from './vacancies.js'
 import { warnOnce } from './warn.js'
 
 const IDLE_NAMES_MAX = 1024 // without a listener; history() and #message still show them
@@ -73,7 +76,7 @@ export const eventIdOf = event => toHex(sha256(toBytes(event)))
  * @template [Events={}]
  */
 export class Emitter {
-  /** @internal @type {Map<string, Map<(value: any) => unknown, Callback>>} */
+  /** @internal @type {Map<string, Map<object, Callback | Once>>} */
   callbacks = new Map()
   /** @internal @type {Map<EventIterator<any>, string>} */
   iterators = new Map() // with the names of their events
@@ -83,6 +86,8 @@ export class Emitter {
   idleNames = new Set()
   /** @internal */
   jobs = new Jobs() // rooms and peers use those of their network
+  /** @internal @type {import('./vacancies.js').Vacancies | null} */
+  vacancies = null // only rooms have them
   /** @internal @type {(() => void)[]} */
   sleepers = []
   /** @internal @type {Set<(error: Error) => void>} */
@@ -96,26 +101,20 @@ export class Emitter {
    * @param {(value: ValueOf<Events, Name>) => unknown} callback
    */
   on(event, callback) {
-    this.learnName(event)
-    if (!this.callbacks.has(event)) this.callbacks.set(event, new Map())
-    const listeners = this.callbacks.get(event)
-    if (!listeners.has(callback)) {
-      listeners.set(callback, new Callback(callback, this.jobs, () => this.notifyWaiting()))
-    }
+    if (this.callbacks.get(event)?.has(callback)) return this
+    const listener = new Callback(event, callback, this.jobs, () => this.notifyWaiting())
+    this.attach(event, callback, listener)
     return this
   }
 
   /**
+   * Removes a callback. The events that already wait for it are still delivered.
    * @template {(keyof Events & string) | (string & {})} Name
    * @param {Name} event
    * @param {(value: ValueOf<Events, Name>) => unknown} callback
    */
   off(event, callback) {
-    const listeners = this.callbacks.get(event)
-    listeners?.get(callback)?.dropWaiting()
-    listeners?.delete(callback)
-    if (!listeners?.size) this.callbacks.delete(event)
-    this.retireName(event)
+    if (this.detach(event, callback)) this.vacancies?.dismiss(event)
     return this
   }
 
@@ -129,19 +128,25 @@ export class Emitter {
   once(event, timeoutMs = 60_000) {
     return new Promise((resolve, reject) => {
       timeoutMs = milliseconds(timeoutMs, 'timeoutMs')
-      const end = (settle, value) => {
+      const end = () => {
         cancel()
-        this.off(event, heard)
         this.waiting.delete(closed)
-        settle(value)
+        if (this.detach(event, listener)) this.vacancies?.leaveOnce(event, listener.backlog)
       }
-      const heard = value => end(resolve, value)
-      const closed = error => end(reject, error)
+      const listener = new Once(value => {
+        end()
+        queueMicrotask(() => resolve(value)) // the callbacks for this event start first
+      })
+      /** @param {Error} error */
+      const closed = error => {
+        end()
+        reject(error)
+      }
       const silence = `no '${event}' within ${timeoutMs} ms: does any peer send it?`
       const cancel = startTimer(timeoutMs, () => closed(new SilentError(silence)))
-      this.on(event, heard)
       this.waiting.add(closed)
       if (this.isClosed) closed(new ClosedError('this peer is closed'))
+      else this.attach(event, listener, listener)
     })
   }
 
@@ -154,11 +159,62 @@ export class Emitter {
    */
   events(event) {
     this.learnName(event)
-    const detach = () => this.iterators.delete(iterator) && this.retireName(event)
-    const iterator = new EventIterator(this.jobs, () => this.notifyWaiting(), detach)
+    const iterator = new EventIterator(event, this.jobs, {
+      advanced: () => this.notifyWaiting(),
+      detach: () => this.iterators.delete(iterator) && this.retireName(event),
+      left: inHand => {
+        if (this.vacancies) return this.vacancies.leaveLoop(iterator, inHand)
+        for (const job of inHand) this.jobs.end(job, DOUBTFUL)
+        iterator.backlog.settleAll(INTERRUPTED)
+      }
+    })
     this.iterators.set(iterator, event)
+    this.vacancies?.admit(event, iterator)
     if (this.isClosed) iterator.end()
     return iterator
+  }
+
+  /**
+   * @internal
+   * @param {string} event
+   * @param {object} key
+   * @param {Callback | Once} listener
+   */
+  attach(event, key, listener) {
+    this.learnName(event)
+    if (!this.callbacks.has(event)) this.callbacks.set(event, new Map())
+    this.callbacks.get(event).set(key, listener)
+    this.vacancies?.admit(event, listener)
+  }
+
+  /**
+   * Returns whether it was there.
+   * @internal
+   * @param {string} event
+   * @param {object} key
+   */
+  detach(event, key) {
+    const listeners = this.callbacks.get(event)
+    if (!listeners?.delete(key)) return false
+    if (!listeners.size) this.callbacks.delete(event)
+    this.retireName(event)
+    return true
+  }
+
+  /**
+   * The names of the listeners for messages, #message included.
+   * @internal
+   */
+  get listenedNames() {
+    return [...this.callbacks.keys(), ...this.iterators.values()].filter(carriesMessages)
+  }
+
+  /**
+   * @internal
+   * @param {string} eventId
+   */
+  listensTo(eventId) {
+    return this.hasListener('#message') || this.hasListener(this.names.get(eventId))
   }
 
   /**
@@ -200,6 +256,7 @@ export class Emitter {
    * @param {import('./receipt.js').Receipt} [receipt]  learns when the listeners have finished
    */
   handOut(event, value, receipt) {
+    if (receipt) this.vacancies?.put(event, value, receipt)
     for (const [iterator, name] of this.iterators) {
       if (name === event) iterator.put(value, receipt?.share())
     }
@@ -219,10 +276,11 @@ export class Emitter {
   }
 
   /**
-   * Whether a listener has a long backlog.
+   * Whether a listener has a long backlog, or reading waits for one to return.
    * @internal
    */
   get isBehind() {
+    if (this.vacancies?.isWaiting) return true
     for (const { backlog } of this.iterators.keys()) if (backlog.isBehind) return true
     for (const listeners of this.callbacks.values()) {
       for (const { backlog } of listeners.values()) if (backlog.isBehind) return true
@@ -247,6 +305,7 @@ export class Emitter {
   /** @internal */
   end() {
     this.isClosed = true
+    this.vacancies?.close()
     this.notifyWaiting()
     for (const iterator of this.iterators.keys()) iterator.end()
     for (const closed of [...this.waiting]) {

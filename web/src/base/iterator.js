@@ -1,8 +1,18 @@
 /** The iterator behind events(). A message is finished when the loop asks for the next one. */
 
 import { Backlog } from './backlog.js'
+import { continueAs, prepareContext } from './context.js'
 import { StalledError } from './errors.js'
-import { listCallers } from './stack.js'
+import { INTERRUPTED, SUCCEEDED } from './receipt.js'
+
+/** @typedef {import('./jobs.js').Job} Job */
+
+/**
+ * @typedef {object} Hooks
+ * @property {() => void} advanced  a value has left the backlog
+ * @property {() => void} detach  stops the supply of events
+ * @property {(inHand: Job[]) => void} left  takes the jobs and the backlog of a loop that was left
+ */
 
 /**
  * @template T
@@ -10,27 +20,32 @@ import { listCallers } from './stack.js'
  */
 export class EventIterator {
   backlog = new Backlog()
-  /** @type {import('./jobs.js').Job[]} */
+  /** @type {Job[]} */
   inHand = [] // several after concurrent calls of next()
   /** @type {(() => void)[]} */
   sleepers = []
-  /** @type {import('./jobs.js').Loop | undefined} */
-  loop
+  taken = 0
+  hasBacklog = false // events of a catch-up or of an earlier loop may still wait
   isBare = true
-  isFirst = true
   isEnded = false
+  isLeft = false
   /** @type {Error | null} */
   error = null
 
   /**
+   * @param {string} event
    * @param {import('./jobs.js').Jobs} jobs
-   * @param {() => void} advanced  a value has left the backlog
-   * @param {() => void} detach  stops the supply of events
+   * @param {Hooks} hooks
    */
-  constructor(jobs, advanced, detach) {
+  constructor(event, jobs, hooks) {
+    this.event = event
     this.jobs = jobs
-    this.advanced = advanced
-    this.detach = detach
+    this.hooks = hooks
+    prepareContext()
+  }
+
+  get label() {
+    return `the loop over '${this.event}'`
   }
 
   /**
@@ -40,20 +55,27 @@ export class EventIterator {
   put(value, receipt) {
     if (this.backlog.isFull) {
       this.error = new StalledError('events() overflowed and missed later events: read it faster')
-      receipt?.settle(false)
+      receipt?.settle(INTERRUPTED)
       return this.end()
     }
+    if (!this.backlog.size) this.hasBacklog = false
+    if (receipt?.terms.isBacklog) this.hasBacklog = true
     this.backlog.push(value, receipt)
     this.wake()
+  }
+
+  /** @param {Backlog} backlog  the events that an earlier listener has left */
+  inherit(backlog) {
+    this.hasBacklog = backlog.size > 0
+    this.backlog.takeOver(backlog)
   }
 
   /** Ends the iteration after the queued events. */
   end() {
     this.isEnded = true
-    this.jobs.endLoop(this.loop)
-    this.detach()
+    this.hooks.detach()
     this.wake()
-    this.advanced()
+    this.hooks.advanced()
   }
 
   wake() {
@@ -63,30 +85,38 @@ export class EventIterator {
   /** @returns {Promise<IteratorResult<T>>} */
   async next() {
     const { backlog, jobs } = this
-    this.loop ??= { ...listCallers(this.next, 1)?.[0] }
-    if (!this.isEnded) jobs.loops.add(this.loop)
-    for (const job of this.inHand.splice(0)) jobs.end(job, true)
+    for (const job of this.inHand.splice(0)) jobs.end(job, SUCCEEDED)
     for (;;) {
-      while (jobs.isPostponed(backlog.first?.receipt)) backlog.shift().receipt.settle(false)
+      while (jobs.withholds(backlog.first?.receipt)) backlog.shift().receipt.settle(INTERRUPTED)
       if (backlog.size) break
       if (this.error) throw this.error
       if (this.isEnded) return { done: true, value: undefined }
       await new Promise(resolve => this.sleepers.push(() => resolve(null)))
     }
     const { value, receipt } = backlog.shift()
-    const { isBare, isFirst, loop } = this
-    if (receipt) this.inHand.push(jobs.start({ receipt, loop, isBare, isFirst }))
-    this.isFirst = false
-    this.advanced()
-    return { done: false, value }
+    this.taken++
+    this.hooks.advanced()
+    if (!receipt) return { done: false, value }
+    const isFirst = this.taken === 1
+    const job = jobs.start({ receipt, source: this, isLoop: true, isBare: this.isBare, isFirst })
+    this.inHand.push(job)
+    return {
+      done: false,
+      // The loop reads this after its `await`, which is the only place where we run in its context.
+      get value() {
+        if (!job.isRead) continueAs(job)
+        job.isRead = true
+        return value
+      }
+    }
   }
 
   /** @returns {Promise<IteratorResult<T>>} */
   async return() {
     this.error = null
     this.end()
-    for (const job of this.inHand.splice(0)) this.jobs.leaveLoop(job)
-    this.backlog.giveUp()
+    if (!this.isLeft) this.hooks.left(this.inHand.splice(0))
+    this.isLeft = true
     return { done: true, value: undefined }
   }
 

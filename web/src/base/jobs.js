@@ -1,40 +1,82 @@
 /**
- * The messages that the callbacks and loops of a network are working on. close() waits for them,
- * except for the one whose listener has called close(), which would wait for itself.
+ * The rule for when a published event is finished, and the work of listeners on events.
+ *
+ *   1. An event is finished when each listener that got it has succeeded: a callback has returned,
+ *      or a loop has asked for the next event. A listener that calls close() has succeeded too.
+ *      An event without a listener is finished at once.
+ *   2. Every other event stays unfinished, and comes again: after a restart, or in an ordered room
+ *      at once. The events that wait for a loop go to the next listener (vacancies.js).
+ *   3. So that no event blocks a room, the client passes an unfinished event once the application
+ *      has outlived the failure. It reports and counts each such event. It passes
+ *        - an event whose callback has thrown, except in an ordered room;
+ *        - the event in hand of a loop that was left, because `break` looks like an exception;
+ *        - waiting events for which no listener returns;
+ *        - an event that keeps crashing the application while later ones succeed (suspects.js).
+ *   4. A passed event is not delivered again, but erase() never removes a passed letter.
+ *
+ * docs/workers.md states the same rule, and tests/policy/finishing.json holds Python to it.
+ *
+ * A job is the work of one listener on one event. It ends with an outcome (receipt.js):
+ *
+ *   RUNNING --returns, asks again, or calls close()--------------> SUCCEEDED
+ *     |  |----a callback throws--> IN DOUBT --outlived-----------> PASSED
+ *     |  '----the loop is left---> IN DOUBT --outlived-----------> DOUBTFUL
+ *     '-------------------------------'-------crashed or cut off--> INTERRUPTED
+ *
+ * Invariants: each share of a receipt is settled at most once, and a receipt has the worst outcome
+ * of its shares. Nothing is saved before that, so a kill at any moment only repeats events.
  */
 
-import { listCallers } from './stack.js'
+import { startTimer } from './clock.js'
+import { currentJob, hasAsyncContext } from './context.js'
+import { INTERRUPTED, PASSED, SUCCEEDED } from './receipt.js'
 import { warnOnce } from './warn.js'
 
-const BLIND_MS = 1000 // for close() to wait if the engine hides its caller
-const BARE_MS = 5000 // for close() to wait for a caller of next(), which may never call again
+const SLOW_MS = 5000 // for one event, before close() names its listener in a warning
+const BLIND_MS = 1000 // for one event in a page, where its listener may be waiting for close()
+const LATE_MS = 5000 // for listeners that end after close() to be recorded
+
+/** @typedef {import('./receipt.js').Receipt} Receipt */
 
 /**
- * The code that reads an iterator. `hasTwin`: another call of its function has left the same loop,
- * and a stack trace cannot tell the two calls apart.
- * @typedef {Partial<import('./stack.js').Frame> & {hasTwin?: boolean}} Loop
+ * A callback or an iterator.
+ * @typedef {{label: string, backlog: import('./backlog.js').Backlog}} Source
+ */
+
+/**
+ * @typedef {object} Doubt
+ * @property {number} outcome  if the application outlives the failure
+ * @property {() => void} report
  */
 
 /**
  * @typedef {object} Job
- * @property {import('./receipt.js').Receipt} receipt
- * @property {string} [name]  of the function that awaits the callback
- * @property {Loop} [loop]
+ * @property {Receipt} receipt
+ * @property {Source} source
+ * @property {boolean} [isLoop]
+ * @property {boolean} [isBare]  the message came from next(), which may never be called again
  * @property {boolean} [isFirst]  it has the first message of its iterator
- * @property {boolean} [isBare]  the message came from next(), outside a `for await`
+ * @property {boolean} [isRead]  the caller of next() has looked at the message
  * @property {boolean} [isCloser]  its listener has called close()
- * @property {boolean} [hasLeftLoop]  by `break` or by an exception, which look the same
+ * @property {Doubt} [doubt]
  */
 
+/** @typedef {(isDone: () => boolean, timeoutMs: number) => Promise<boolean>} Until */
+
+/** The jobs of one network. */
 export class Jobs {
   /** @type {Set<Job>} */
   running = new Set()
-  /** @type {Set<Loop>} */
-  loops = new Set()
+  /** @type {import('./clock.js').Clock} set by the network */
+  clock = null
   scheduled = 0 // callbacks that start in a later microtask
-  isClosing = false
-  isBlind = false
+  abandoned = 0 // events that waited for a loop which was left while close() waited
+  isClosing = false // so a failure may only mean that a database has closed first
+  isCutOff = false // no further event starts if it can come again
   changed = () => {}
+  countPassed = () => {}
+  /** Gives an exception time to end the application after close(). */
+  awaitCrash = (/** @type {() => void} */ outlived) => void setTimeout(outlived)
 
   /** @param {Job} job */
   start(job) {
@@ -43,82 +85,189 @@ export class Jobs {
   }
 
   /**
+   * Does nothing if the job has ended before.
    * @param {Job} job
-   * @param {boolean} isFinished
+   * @param {number} outcome
    */
-  end(job, isFinished) {
+  end(job, outcome) {
     if (!this.running.delete(job)) return
-    job.receipt.settle(isFinished)
+    job.receipt.settle(outcome)
+    this.changed()
+  }
+
+  /** @param {Job} job  whose failure ends the application */
+  crash(job) {
+    if (this.running.has(job)) job.receipt.terms.crashed?.()
+    this.end(job, INTERRUPTED)
+  }
+
+  /**
+   * The job may have failed. The application has `waitMs` to crash.
+   * @param {Job} job
+   * @param {Doubt} doubt
+   * @param {number} waitMs
+   */
+  doubt(job, doubt, waitMs) {
+    job.doubt = doubt
+    job.receipt.hasFailed = true
+    this.clock.after(waitMs, () => this.isClosing || this.outlive(job))
+    this.changed()
+  }
+
+  /** @param {Job} job  in doubt */
+  outlive(job) {
+    if (!this.running.has(job)) return
+    // A handler of uncaught errors that closes the network ends the application.
+    if (job.isCloser && job.doubt.outcome === PASSED) return this.crash(job)
+    if (!job.isCloser) job.doubt.report()
+    this.end(job, job.doubt.outcome)
+  }
+
+  outliveAll() {
+    for (const job of this.running) if (job.doubt) this.outlive(job)
+  }
+
+  /**
+   * Whether a message is left for the next start.
+   * @param {Receipt | undefined} receipt
+   */
+  withholds(receipt) {
+    return this.isCutOff && Boolean(receipt?.terms.isRepeatable || receipt?.isOrdered)
+  }
+
+  get hasRunningCallback() {
+    return [...this.running].some(job => !job.isLoop && !job.doubt && job.receipt.terms.isStored)
+  }
+
+  /** For each call of close(). */
+  noteClose() {
+    this.isClosing = true
+    const caller = currentJob()
+    if (!this.running.has(caller)) return
+    caller.isCloser = true
+    this.isCutOff = true
     this.changed()
   }
 
   /**
-   * Whether a message must not be started now, because the next run gets it.
-   * @param {import('./receipt.js').Receipt | undefined} receipt
+   * The process ends now. A listener that exits with 0 is like one that calls close().
+   * @param {boolean} isFailure
    */
-  isPostponed(receipt) {
-    return this.isClosing && Boolean(receipt?.terms.isRepeatable || receipt?.isOrdered)
+  noteExit(isFailure) {
+    this.noteClose()
+    for (const job of this.running) {
+      if (!job.doubt && !job.isCloser) continue
+      if (isFailure) this.crash(job)
+      else if (job.doubt) this.outlive(job)
+      else this.end(job, SUCCEEDED)
+    }
   }
 
   /**
-   * An exception that has ended the loop gets a turn to end the program, so that its event repeats.
+   * Lets the listeners work through their waiting events. It never waits for the caller of close().
+   * @param {Until} until
+   * @param {number} timeoutMs
+   */
+  async drain(until, timeoutMs) {
+    const endMs = this.clock.now() + timeoutMs
+    const patienceMs = hasAsyncContext() ? SLOW_MS : BLIND_MS
+    /** @type {Set<Job>} */
+    const ignored = new Set()
+    const isAwaited = (/** @type {Job} */ job) => isWorking(job) && !ignored.has(job)
+    const isIdle = () => {
+      for (const job of this.running) if (isAwaited(job)) return false
+      return !this.scheduled
+    }
+    if ([...this.running].some(job => job.isBare)) await until(() => false, 0)
+    else await null // a loop whose event has just come takes it
+    for (const job of this.running) if (job.isBare && !job.isRead) ignored.add(job)
+
+    let hasWarned = false
+    for (;;) {
+      const before = [...this.running]
+      const waitMs = Math.max(0, Math.min(patienceMs, endMs - this.clock.now()))
+      if ((await until(isIdle, waitMs)) || waitMs < patienceMs) break
+      const slow = before.filter(job => this.running.has(job) && isAwaited(job))
+      for (const job of slow) if (job.isBare && !job.receipt.isOrdered) ignored.add(job)
+      const stuck = slow.find(isAwaited)
+      if (stuck && !hasAsyncContext()) break
+      if (stuck && !hasWarned) warnOfSlow(stuck, timeoutMs)
+      hasWarned ||= Boolean(stuck)
+    }
+
+    const cutOff = [...this.running].filter(isAwaited)
+    if (cutOff.length) this.isCutOff = true
+    if (hasAsyncContext()) this.#reportCutOff(cutOff)
+    for (const job of this.running) {
+      if (job.isCloser && !job.doubt) this.end(job, SUCCEEDED)
+      else if (ignored.has(job) && !job.doubt) this.#endBare(job)
+    }
+  }
+
+  get hasLateJobs() {
+    return [...this.running].some(({ receipt }) => receipt.terms.isStored)
+  }
+
+  /**
+   * After close(): waits for the jobs that a state must still record. In a page, close() has not
+   * waited for slow listeners, so they get the rest of its timeout here.
+   * @param {number} leftMs
+   */
+  async waitForLateJobs(leftMs) {
+    if (this.hasLateJobs) {
+      await new Promise(resolve => {
+        const isWorked = [...this.running].some(isWorking)
+        const waitMs = hasAsyncContext() ? LATE_MS : Math.max(LATE_MS, leftMs)
+        const cancel = isWorked ? startTimer(waitMs, () => resolve(null)) : () => {}
+        let isCrashAwaited = false
+        this.changed = () => {
+          if (!this.hasLateJobs) return resolve(cancel())
+          if (isCrashAwaited || ![...this.running].some(job => job.doubt)) return
+          isCrashAwaited = true
+          this.awaitCrash(() => {
+            this.outliveAll()
+            isCrashAwaited = false
+          })
+        }
+        this.changed()
+      })
+      if (!hasAsyncContext()) this.#reportCutOff([...this.running].filter(isWorking))
+    }
+    this.outliveAll()
+  }
+
+  /**
+   * The caller of next() has not asked again. If that was its only event, the application takes one
+   * event in each run, and must advance.
    * @param {Job} job
    */
-  leaveLoop(job) {
-    job.hasLeftLoop = true
-    setTimeout(() => this.isClosing || this.end(job, true))
-    this.changed()
-  }
-
-  /** @param {Loop | undefined} ended */
-  endLoop(ended) {
-    if (!this.loops.delete(ended)) return
-    for (const loop of this.loops) loop.hasTwin ||= loop.call === ended.call
-  }
-
-  /** The program has survived the end of its loops. */
-  finishLeftLoops() {
-    for (const job of this.running) if (job.hasLeftLoop) this.end(job, true)
-  }
-
-  /** @param {Function} close  which is running */
-  noteClose(close) {
-    this.isClosing = true
-    if (!this.running.size) return
-    const callers = listCallers(close)
-    this.isBlind = !callers
-    const jobs = [...this.running]
-    for (const { name, site } of callers ?? []) {
-      const found = jobs.filter(job => (job.name ? job.name === name : job.loop.site === site))
-      // Several loops can share a function.
-      if (found.length === 1 && !found[0].loop?.hasTwin) found[0].isCloser = true
+  #endBare(job) {
+    if (job.receipt.terms.isRepeatable && job.isRead) {
+      if (!job.isFirst) return
+      warnOnce('the only event from next() counts as read: use `for await` to have it repeated')
     }
-    this.changed()
+    this.end(job, SUCCEEDED)
   }
 
-  /**
-   * Waits for the listeners that are not waiting for close().
-   * @param {(isDone: () => boolean, timeoutMs: number) => Promise<boolean>} until
-   * @param {() => number} leftMs
-   */
-  async drain(until, leftMs) {
-    /** @param {(job: Job) => boolean} isAwaited */
-    const hasNone = isAwaited => () =>
-      !this.scheduled &&
-      ![...this.running].some(job => !job.isCloser && !job.hasLeftLoop && isAwaited(job))
-    const isBrief = (/** @type {Job} */ job) => job.isBare && !job.receipt.isOrdered
-    await until(hasNone(isBrief), Math.min(leftMs(), this.isBlind ? BLIND_MS : BARE_MS))
-    await until(
-      hasNone(job => !isBrief(job)),
-      Math.min(leftMs(), this.isBlind ? BLIND_MS : Infinity)
-    )
-    for (const job of this.running) {
-      if (job.hasLeftLoop) continue
-      if (isBrief(job) && !job.isCloser && job.receipt.terms.isRepeatable) {
-        if (!job.isFirst) continue // the program has advanced, so the event can come again
-        warnOnce('the only event from next() counts as read: use `for await` to have it repeated')
-      }
-      if (job.isCloser || isBrief(job)) this.end(job, true)
-    }
+  /** @param {Job[]} jobs */
+  #reportCutOff(jobs) {
+    let count = this.abandoned + jobs.length
+    for (const source of new Set(jobs.map(job => job.source))) count += source.backlog.size
+    if (!count) return
+    const remedy = 'give close() more time. Those from history come again at the next start'
+    console.warn(`srpnode: closed with ${count} unfinished event(s): ${remedy}`)
   }
+}
+
+/** @param {Job} job */
+const isWorking = job => !job.isCloser && !job.doubt
+
+/**
+ * @param {Job} job
+ * @param {number} timeoutMs
+ */
+function warnOfSlow({ source }, timeoutMs) {
+  const limit = Number.isFinite(timeoutMs) ? `a ${timeoutMs / 1000} s` : 'no'
+  const problem = `close() has waited ${SLOW_MS / 1000} s for ${source.label}`
+  console.warn(`srpnode: ${problem}, and has ${limit} timeout: end it, or pass a timeout`)
 }

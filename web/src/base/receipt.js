@@ -1,23 +1,36 @@
-/** Finds out when all listeners have finished with a message. */
+/** Collects the outcomes of all listeners for one delivery of a message. See jobs.js. */
+
+// From best to worst.
+export const SUCCEEDED = 0
+export const DOUBTFUL = 1 // the listener has probably succeeded, so the event must not come again
+export const PASSED = 2 // the listener has not succeeded
+export const INTERRUPTED = 3
 
 /**
  * @typedef {object} Terms
- * @property {boolean} [hasLog]  the log can wait, so the number of running callbacks is limited
+ * @property {boolean} [hasLog]  its room has history, which can wait for the listeners
  * @property {boolean} [isStored]  a state records it when it is finished
  * @property {boolean} [isRepeatable]  it comes again after a restart unless it is finished
+ * @property {boolean} [isBacklog]  it was read while the room caught up
+ * @property {() => void} [crashed]  it has ended the application
  * @property {(error: unknown, failures: number) => Promise<unknown>} [pause]  ordered rooms: waits
  *   before a callback that has thrown is called again
  */
 
 export class Receipt {
   unsettled = 1 // the listeners, and the code that hands the message out
-  isFinished = true
-  /** @type {((isFinished: boolean) => void)[]} */
-  watchers = []
+  outcome = SUCCEEDED
+  hasListener = false
+  hasFailed = false // at least once, although it may not be settled
+  cursor = '' // until the log has brought the event
 
-  /** @param {Terms} [terms] */
-  constructor(terms = {}) {
+  /**
+   * @param {Terms} [terms]
+   * @param {(receipt: Receipt) => void} [settled]
+   */
+  constructor(terms = {}, settled = undefined) {
     this.terms = terms
+    this.settled = settled
   }
 
   get isOrdered() {
@@ -27,19 +40,17 @@ export class Receipt {
   /** One more listener has to call settle(). */
   share() {
     this.unsettled++
+    this.hasListener = true
     return this
   }
 
-  /** @param {boolean} isFinished  false: the listener gives the message up */
-  settle(isFinished) {
-    this.isFinished &&= isFinished
-    if (--this.unsettled) return
-    for (const watcher of this.watchers.splice(0)) watcher(this.isFinished)
-  }
-
-  /** @param {(isFinished: boolean) => void} watcher */
-  watch(watcher) {
-    if (this.unsettled) this.watchers.push(watcher)
-    else watcher(this.isFinished)
+  /** @param {number} outcome */
+  settle(outcome) {
+    this.outcome = Math.max(this.outcome, outcome)
+    this.unsettled--
+    if (this.unsettled) return
+    const { settled } = this
+    this.settled = undefined // a timer or an async context can keep the receipt for long
+    settled?.(this)
   }
 }

@@ -60,6 +60,13 @@ export class Courier {
     })
   }
 
+  /** For the Yjs providers of 0.3.0 and 0.4.0, which a page may bundle beside a server's client. */
+  get feed() {
+    const { archive, bookmark } = this.reader
+    const isPending = this.reader.isPending.bind(this.reader)
+    return { archive, bookmark, isPending, publish: this.writer.publish.bind(this.writer) }
+  }
+
   /**
    * Takes a published packet, or a stream outside any session.
    * @param {import('../core/core.js').Received} packet

@@ -25,6 +25,7 @@ export class History {
   /** @type {Map<bigint | Message, Message>} */
   messages = new Map() // in order of arrival
   bytes = 0
+  hasShrunk = false // the memory budget has taken events
 
   constructor() {
     this.share(new Budget(BYTES_MAX))
@@ -45,13 +46,17 @@ export class History {
     if (this.messages.has(id)) return false
     this.messages.set(id, message)
     this.bytes += message.length + OVERHEAD_BYTES
-    if (this.messages.size > EVENTS_MAX) this.shrink()
+    if (this.messages.size > EVENTS_MAX) this.forgetOldest()
     this.budget.enforce(message.length + OVERHEAD_BYTES)
     return true
   }
 
-  /** Forgets the oldest event. */
   shrink() {
+    this.hasShrunk = true
+    return this.forgetOldest()
+  }
+
+  forgetOldest() {
     const [[key, oldest] = []] = this.messages
     if (oldest) this.bytes -= oldest.length + OVERHEAD_BYTES
     return this.messages.delete(key)

@@ -1,13 +1,27 @@
 /**
- * The sources of a room's published events: we, gossip, other tabs and the log.
+ * Reads a room: merges its log with gossip, our own events and those of other tabs.
  *
- * Where a room has history, the log decides what was read. Gossip only makes an event arrive sooner,
- * and in an ordered room it delivers nothing.
+ * The log decides what was read and in which order. Gossip only makes an event arrive sooner.
+ *
+ *   log (log/reader.js) --records--> RoomReader --> ListenerQueue --> listeners
+ *   gossip, other tabs -----------------^                '--finished--> Bookmark, state
+ *
+ *   CATCHING UP --the end of the log--> SYNCED --the connection fails--> CATCHING UP
+ *   either --leave() or close()--> CLOSED
+ *
+ * Invariants:
+ *   - The ledger recognises an event that came by gossip when the log brings it, and the reverse.
+ *   - Each record gets a hold in the bookmark before its event is delivered. The hold lasts until
+ *     the event is finished (base/jobs.js), so the saved cursor never passes one unnoticed.
+ *   - Reading waits while a listener is behind, so no event of the log is dropped.
+ *   - An ordered room delivers only from the log, one event at a time, and waits without a listener.
+ *   - #synced means that every record was handed out, not that its event is finished.
  */
 
 import { HistoryError, StalledError } from '../base/errors.js'
 import { RecentIds } from '../base/ids.js'
 import { BoundedMap } from '../base/limits.js'
+import { describeCursor } from '../base/vacancies.js'
 import { warnOnce } from '../base/warn.js'
 import { START, positionOf } from '../wire/logwire.js'
 import { digestOf } from '../wire/packing.js'
@@ -19,6 +33,7 @@ import { Reader } from './log/reader.js'
 
 const HOLD_MS = 3000 // gossip waits so long for the next record, because the log has the order
 const HELD_MAX = 16_384 // packets
+const POLL_MS = 100
 const OWN_MAX = 256
 const PAGED_MAX = 32_768
 
@@ -28,7 +43,8 @@ const PAGED_MAX = 32_768
 /**
  * @typedef {import('./courier.js').Audience & Pick<import('../subcluster.js').Subcluster,
  *   'ordered' | 'synced' | 'census' | 'kept' | 'noteHistory' | 'noteSynced' | 'noteError' |
- *   'noteProblem' | 'noteWarning'>} Audience
+ *   'noteProblem' | 'noteWarning' | 'listensTo' | 'vacancies'> &
+ *   import('../base/vacancies.js').Audience} Audience
  */
 
 /**
@@ -65,7 +81,7 @@ export class RoomReader {
     this.outbox = outbox
     this.progress = parts.progress
     this.joinedMs = core.clock.time()
-    this.queue = new ListenerQueue(room, store, parts)
+    this.queue = new ListenerQueue(room, store, parts, this.isInbox)
     this.bypass = new BypassWatch(room, log)
     this.bookmark = new Bookmark(store, after)
     this.queue.ledger.getFinishedMs = () => this.bookmark.finishedMs
@@ -99,8 +115,12 @@ export class RoomReader {
     if (this.mayRead) this.logReader.run(latest)
   }
 
+  get isInbox() {
+    return this.packer.rules.role === 'reader'
+  }
+
   get mayRead() {
-    return this.packer.rules.role !== 'reader' || this.packer.isOwner
+    return !this.isInbox || this.packer.isOwner
   }
 
   /**
@@ -159,20 +179,54 @@ export class RoomReader {
     const endMs = this.core.clock.now() + timeoutMs
     this.checkWrite(this.packer.isOwner)
     await this.reachLog(endMs)
-    const cursor = (through ?? (await this.findErasable(endMs))) || START
+    const isErasingLetters = through === undefined && this.isInbox
+    if (isErasingLetters) await this.readAllLetters(endMs)
+    const kept = isErasingLetters ? this.queue.findFirstUnfinished() : undefined
+    const last = isErasingLetters
+      ? this.bookmark.finished
+      : (through ?? (await this.findEnd(endMs)))
+    const cursor = last || START
     await this.archive.request({ op: 'erase', cursor }, endMs)
     this.room.kept.erase(each => each.cursor && positionOf(each.cursor) <= positionOf(cursor))
+    if (this.isInbox) this.queue.noteErased(positionOf(cursor))
+    if (kept) this.reportKept(kept)
+    return kept?.cursor
   }
 
   /**
-   * The end of a writer's log, or the last letter that the listeners have finished.
+   * An ordered inbox reads nothing beyond a letter whose listener has failed.
    * @param {number} endMs
    */
-  async findErasable(endMs) {
-    if (this.packer.rules.role === 'reader') {
-      await this.archive.until(() => this.room.synced, endMs)
-      return this.bookmark.finished
+  async readAllLetters(endMs) {
+    const { core, log, queue, room } = this
+    const isOver = () => room.synced || queue.current?.receipt.hasFailed
+    const poll = () => {
+      log.waiters.notify()
+      if (!isOver() && !room.isClosed && core.clock.now() < endMs) core.clock.after(POLL_MS, poll)
     }
+    if (room.ordered) poll()
+    await this.archive.until(isOver, endMs)
+    room.vacancies.passDismissed()
+  }
+
+  /**
+   * A letter that a listener is working on is no problem: the next erase() removes it.
+   * @param {import('./listenerqueue.js').Unfinished} letter
+   */
+  reportKept({ cursor, receipt, trace }) {
+    const isInWork = [...this.room.jobs.running].some(job => job.receipt === receipt)
+    if (!this.queue.unfinished.has(trace.id) || (isInWork && !receipt.hasFailed)) return
+    const text =
+      `erase() stopped before the letter at ${describeCursor(cursor)}, because no listener has ` +
+      'finished it. To give it up, pass that cursor to erase() as `through`'
+    this.room.warnOfEvents(text, 'letter_kept', [cursor])
+  }
+
+  /**
+   * The end of a writer's log.
+   * @param {number} endMs
+   */
+  async findEnd(endMs) {
     const leftMs = endMs - this.core.clock.now()
     if (!(await this.progress.settle(ticket => this.isPending(ticket), leftMs))) {
       throw new StalledError('events are still unconfirmed: check the connection, then erase again')
@@ -265,11 +319,12 @@ export class RoomReader {
   /** @type {import('./log/reader.js').Sink['take']} */
   takeRecord(record, packets, done) {
     const { queue, packer } = this
-    const { committedMs } = record
+    const { committedMs, cursor } = record
+    const logged = { cursor, committedMs, done }
     const digest = digestOf(packets)
     const heardId = packer.recall(packets, digest)
     queue.ledger.noteCommit(committedMs)
-    if (heardId !== undefined && queue.follow(heardId, done)) return this.noteLogged(heardId)
+    if (heardId !== undefined && queue.follow(heardId, logged)) return this.noteLogged(heardId)
     const message = this.archive.open(record, packets, digest)
     if (!message) return done()
     packer.remember(message.trace)
@@ -279,7 +334,7 @@ export class RoomReader {
       this.core.count('drop_history_replay')
       return done()
     }
-    queue.deliver(message, { committedMs, done })
+    queue.deliver(message, logged)
   }
 
   /** @param {bigint} id */
@@ -340,8 +395,9 @@ export class RoomReader {
   /** @param {boolean} isSynced */
   noteSynced(isSynced) {
     this.releaseGossip()
+    if (isSynced) this.queue.noteSynced()
     this.room.noteSynced(isSynced)
-    if (this.packer.rules.role === 'reader') this.log.waiters.notifySoon() // erase() may wait
+    if (this.isInbox) this.log.waiters.notifySoon() // erase() may wait
   }
 
   reportGap() {

@@ -4,7 +4,8 @@
  *   identity            {format, clusterId, peerId, seed}
  *   peers               endpoints of nodes and members (acquaintances.js)
  *   outbox/NUMBER       an unconfirmed event of ours; the decimals name its tab (spool.js)
- *   room/ID/…           clock (logical.js), cursor (log/bookmark.js), and the age when it was last used
+ *   room/ID/…           clock (logical.js), cursor (log/bookmark.js), heard (listenerqueue.js),
+ *                       suspects (suspects.js), and the age when it was last used
  *   age                 how long the state has been in use
  *   hasHistory          the application has history, and has not given it up (log/client.js)
  *   noHistory           the service said so at the last contact (log/client.js)
@@ -25,7 +26,7 @@ const RESTRICTED_FORMAT = 2
 const SEED_BYTES = 32
 const UNUSED_MS = 400 * 86_400_000 // after which a room is forgotten
 const ABSENCE_MAX_MS = 30 * 86_400_000 // counts towards that, so a wrong clock expires nothing
-const ROOM_KEYS = ['clock', 'cursor', 'used']
+const ROOM_KEYS = ['clock', 'cursor', 'heard', 'suspects', 'used']
 
 /** @typedef {[key: string, value: any]} Change  null deletes the key */
 

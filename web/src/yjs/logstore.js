@@ -67,7 +67,7 @@ export class LogStore {
   }
 
   async read() {
-    const known = new Map(this.room.history().map(message => [message.cursor, message]))
+    const known = new Map(this.room.kept.list().map(message => [message.cursor, message]))
     /** @param {Listed} listed */
     const load = async listed => {
       const message = known.get(listed.cursor) ?? (await this.reader.archive.load(listed))

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import weakref
 from collections import OrderedDict
 from collections.abc import Callable
 from itertools import chain
@@ -12,6 +11,7 @@ from typing import NamedTuple
 from srpnode.peer.delivery.shelf import Position, Shelf
 
 LAG_MAX = 32_768  # records between the saved cursor and the last one read
+STRAGGLERS_MAX = 1024  # beyond it, the saved cursor waits instead
 SAVE_S = 0.05
 
 Release = Callable[[], None]
@@ -21,7 +21,6 @@ class Hold(NamedTuple):
     after: str  # the cursor before the unfinished record
     committed_ms: int  # of that record; 0 if unknown
     number: int  # of records that this run had read by then
-    release: weakref.ref[Release]  # dead if the event waited in an iterator that was discarded
 
 
 class Bookmark:
@@ -64,17 +63,23 @@ class Bookmark:
     def advance(self, cursor: str) -> None:
         self.cursor = cursor
         self._number += 1
-        while self._holds and next(iter(self._holds.values())).number + LAG_MAX < self._number:
+        while self._has_straggler() and len(self._passed) < STRAGGLERS_MAX:
             key, hold = self._holds.popitem(last=False)
-            if hold.release():
-                self._passed[key] = hold
+            self._passed[key] = hold
         self._save_soon()
 
-    def close(self) -> None:
+    def save(self) -> None:
         if self._timer:
             self._timer.cancel()
             self._save()
+
+    def close(self) -> None:
+        self.save()
         self._shelf = None
+
+    def _has_straggler(self) -> bool:
+        oldest = next(iter(self._holds.values()), None)
+        return oldest is not None and oldest.number + LAG_MAX < self._number
 
     def _hold(self, holds: dict[object, Hold], after: str, committed_ms: int) -> Release:
         key = object()
@@ -84,7 +89,7 @@ class Bookmark:
                 self._save_soon()
 
         if self._shelf or self._is_watched:
-            holds[key] = Hold(after, committed_ms, self._number, weakref.ref(release))
+            holds[key] = Hold(after, committed_ms, self._number)
         return release
 
     def _save_soon(self) -> None:
