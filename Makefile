@@ -172,12 +172,12 @@ layers: $(STAMPS)/venv
 	$(call install,graphviz)
 	python -m tests.layers docs/pictures/layers.svg
 
-$(STAMPS)/pytest: requirements/test.txt $(STAMPS)/nodejs
+$(STAMPS)/pytest: requirements/test.txt requirements/nats.txt $(STAMPS)/nodejs
 	@echo "Installing pytest"
 	@$(PIP_INSTALL) -r requirements/test.txt
 	@touch $@
 
-$(STAMPS)/test-tools: requirements/test-all.txt requirements/nats.txt requirements/release.txt $(STAMPS)/pytest
+$(STAMPS)/test-tools: requirements/test-all.txt requirements/release.txt $(STAMPS)/pytest
 	$(PIP_INSTALL) -r requirements/test-all.txt
 	@touch $@
 

@@ -9,7 +9,7 @@ from collections.abc import Callable, Generator, Iterator
 import hypothesis
 import pytest
 
-from tests import needs, parallel, replay, tiers
+from tests import needs, parallel, replay, tiers, used
 from tests.daemon.node import Node
 from tests.lab import link as links
 
@@ -31,6 +31,7 @@ def pytest_configure(config: pytest.Config) -> None:
         "markers", "lossless(reason): tests best-effort traffic, so its link has no random loss"
     )
     needs.find_unpacked_programs()
+    used.fills_cache = not tiers.is_for_everybody(config)
     if parallel.is_worker(config) and not tiers.is_for_everybody(config) and needs.is_privileged():
         parallel.enter_own_network()
 

@@ -27,6 +27,10 @@ HANDOVER_HEADER = b"srpnode-cache\x01"
 RECORDS_PER_CHUNK = 100
 KEPT_S = 3600
 
+# A node gets a saved cache from systemd, through a package that `make test` does not install.
+# There it starts empty, and has only the background traffic.
+fills_cache = True
+
 
 def cluster_id(cluster):
     return sha256(cluster.encode()).digest()
@@ -49,11 +53,15 @@ def foreign_packets(clusters, count, rooms=ROOMS, seed=0):
 @functools.lru_cache(maxsize=2)
 def full_cache(*clusters, rooms=ROOMS):
     """The same packets each time, so that federated nodes have little to synchronise."""
+    if not fills_cache:
+        return ()
     return tuple(foreign_packets([*clusters, *OTHER_APPLICATIONS], FULL_PACKETS, rooms))
 
 
 def restoring(file, packets):
     """Saves packets in the handover format. Returns the words to put before `srpnode run`."""
+    if not packets:
+        return []
     expiry_s = int(time.clock_gettime(time.CLOCK_BOOTTIME)) + KEPT_S
     records = (struct.pack(">II", expiry_s, len(packet)) + packet for packet in packets)
     with file.open("wb") as out:

@@ -13,6 +13,8 @@ from srpnode.daemon.state.cache_records import CacheRecord
 from srpnode.daemon.state.handover import MAGIC, Handover
 from tests.core.test_handover import Host
 
+pytestmark = pytest.mark.full  # needs systemd-python
+
 
 def test_the_cache_is_saved_without_the_wrapper(monkeypatch):
     stored = []
