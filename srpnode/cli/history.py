@@ -52,7 +52,6 @@ IMPORT_NOTES = {
     "reordered": "clients had written to {rooms} first; their events now follow the imported ones",
     "unordered": "in {rooms}, imported events follow newer ones; all of them can be read",
 }
-MISSING_REMEDY = "bring it back, import its export, or give it up with `srpnode history accept`"
 
 Result = tuple[Any, RenderableType]  # for --json, and for people
 
@@ -87,7 +86,7 @@ def history(options: argparse.Namespace) -> int:
 
 
 async def _run(config: Config, options: argparse.Namespace) -> Result:
-    known = histories.KnownHistories(config.state_dir, Journal())
+    known = histories.KnownHistories(config.state_dir, Journal("error"))
     if options.action != "import":
         _require_file(config, known)
     elif engine_name(config) == "sqlite" and not os.path.exists(config.http.state_dir):
@@ -126,8 +125,9 @@ def _require_file(config: Config, known: histories.KnownHistories) -> None:
 
 def _describe_missing(config: Config, known: histories.KnownHistories, present: list[str]) -> str:
     """Empty if the store has every history that the server has had."""
-    missing = known.find_missing(present)
-    return f"{histories.describe(missing, location(config))}; {MISSING_REMEDY}" if missing else ""
+    if missing := known.find_missing(present):
+        return f"{histories.describe(missing, location(config))}; {histories.MISSING_REMEDY}"
+    return ""
 
 
 def _resolve(config: Config, name: str) -> str:

@@ -1,5 +1,6 @@
 """History in the real processes: crashes, status, conditions and metrics."""
 
+import shutil
 import signal
 
 import aiohttp
@@ -49,3 +50,27 @@ async def test_records_survive_a_kill_and_the_node_reports_usage_and_damage():
         await wait_for_condition(site, "history_down")
         assert "srpnode_history_up 0\n" in site.node.http("/metrics")[1]
         assert site.node.http("/readyz")[0] == site.get("/srp/peers").status == 200
+
+
+@staged
+async def test_the_node_misses_a_history_whose_volume_is_gone(tmp_path):
+    with Site(*APPLICATION, gateway=False) as site:
+        options, state = ("-c", str(site.node.file)), site.node.directory / "state"
+        async with aiohttp.ClientSession() as session:
+            await (await open_room(session, site)).fill(3)
+            await until((state / "histories.json").exists)
+            srpnode("history", "export", str(tmp_path / "backup"), *options)
+            for process in site.service, site.node:
+                process.end(signal.SIGTERM)
+            shutil.rmtree(state / "http")
+            for process in site.node, site.service:
+                process.start()
+            await (await open_room(session, site)).fill(1)
+
+        await wait_for_condition(site, "history_missing")
+        status = " ".join(srpnode("status", *options).stdout.split())
+        assert "history.sqlite lacks the history that this server had there" in status
+        assert srpnode("history", "export", str(tmp_path / "backup"), *options).returncode == 1
+        imported = srpnode("history", "import", str(tmp_path / "backup.earlier"), *options)
+        assert "imported 3 records" in imported.stdout
+        await until(lambda: "history_missing" not in str(site.node.query("status")["conditions"]))

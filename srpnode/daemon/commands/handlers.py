@@ -17,6 +17,7 @@ from srpnode.config.schema import Config
 from srpnode.daemon.commands.control import Command
 from srpnode.daemon.health.compat import add_old_status
 from srpnode.daemon.health.conditions import Health
+from srpnode.daemon.health.history import figures_of
 from srpnode.daemon.health.pending_config import Edits
 from srpnode.daemon.health.processes import Parts
 from srpnode.daemon.node.addresses import Addresses
@@ -31,6 +32,7 @@ from srpnode.daemon.shared.journal import Journal
 from srpnode.daemon.shared.service import read_status as read_http_status
 from srpnode.daemon.state import issuers
 from srpnode.daemon.state.blocks import find_target, is_subject
+from srpnode.daemon.state.histories import KnownHistories
 from srpnode.errors import OperatorError
 
 OVERVIEW_S = 5.0  # for this time an overview of the peers is not counted again
@@ -61,6 +63,7 @@ class Commands:
         self._was_refused = False  # the last reload
         self.purges = Purges(self.identities, self.log)
         self._gateway_usage = GatewayUsage()
+        self._histories = KnownHistories(self.identities.config.state_dir, self.log)
 
     def table(self) -> dict[str, Command]:
         """The commands by name."""
@@ -108,12 +111,19 @@ class Commands:
             *(("reload_pending", f"{path} {SECRET_DIFFERS}") for path in changed),
         ]
         self._gateway_usage.add_to(status["identities"][0]["applications"], self.identities.config)
-        self.health.is_unsaved = volume.is_unsaved or self.policy.blocks.is_unsaved
+        self.health.missing_history = self._histories.observe(figures_of(status))
+        state_files = volume, self.policy.blocks, self._histories
+        self.health.is_unsaved = any(each.is_unsaved for each in state_files)
         self.health.is_refilling = self.identities.refill.is_running
         if not self.health.stalled:
             with contextlib.suppress(OperatorError):  # the watchdog reports it
                 self.health.client_addresses = self._sample_clients()
         return {**status, "conditions": self.health.conditions(status, self.identities.config)}
+
+    def watch_history(self) -> None:
+        """Remembers a history soon after its first event, also if nobody asks for the status."""
+        http = read_http_status(self.identities.config.http)
+        self._histories.observe(figures_of({"http": http}))
 
     def _sample_clients(self) -> list[str]:
         """The addresses of a few clients that reach the first identity over UDP."""

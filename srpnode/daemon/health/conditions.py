@@ -16,6 +16,7 @@ from srpnode.daemon.shared import interfaces, journal, machine, own_names
 from srpnode.daemon.shared.journal import Journal, Level
 from srpnode.daemon.shared.units import amount
 from srpnode.daemon.state import identity
+from srpnode.daemon.state.histories import MISSING_REMEDY
 
 CRITICAL, WARNING = "critical", "warning"  # critical: clients are not being served
 PROXIED_CLIENTS = 4  # fewer at one private address may be the operator's own
@@ -38,6 +39,7 @@ KINDS = {
     "quota_low": (WARNING, QUOTA_REMEDY),
     "history_unserved": (WARNING, UNSERVED_REMEDY),
     "history_down": (WARNING, "clients queue their events until the engine works again"),
+    "history_missing": (WARNING, MISSING_REMEDY),
     "history_lost": (WARNING, "check the disk or the NATS servers, then import a backup"),
     "history_unsound": (WARNING, "export the history, then upgrade NATS to 2.15.1 or later"),
     "history_at_risk": (WARNING, "check the disk, or the NATS servers"),
@@ -113,6 +115,7 @@ class Health:
     stalled: str = ""  # why a loop does not serve
     pending: Sequence[tuple[str, str]] = ()  # the conditions of pending_config.py
     metrics_problem: str = ""  # why metrics.listen is not bound
+    missing_history: str = ""  # which history the store lacks
     is_unsaved: bool = False  # the last write of a state file failed
     is_refilling: bool = False
     client_addresses: Sequence[str] = ()  # a sample
@@ -128,6 +131,8 @@ class Health:
             found.append(("state_unsaved", f"nothing can be saved in {config.state_dir}"))
         found += history.conditions(status)
         found += _unserved_history(status)
+        if self.missing_history:
+            found.append(("history_missing", self.missing_history))
         if self.is_refilling:
             found.append(("cache_syncing", "the cache of another server is still being received"))
         if self.metrics_problem:

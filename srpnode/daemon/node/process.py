@@ -241,6 +241,7 @@ class Daemon:
                 self._stopping, self.status = "an I/O loop failed", 1
         self._monitor.look(self._identities.workers)
         self._commands.parts.log_failures()
+        self._commands.watch_history()
         if self._commands.health.metrics_problem:
             self._open_metrics(self._identities.config.metrics.listen)
         self._greet()

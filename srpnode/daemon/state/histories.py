@@ -11,6 +11,7 @@ from srpnode.daemon.shared.journal import Journal
 from srpnode.daemon.state.state_files import StateFile
 
 KNOWN_MAX = 16  # beyond these, the first and the newest stay
+MISSING_REMEDY = "bring it back, import its export, or give it up with `srpnode history accept`"
 
 
 class KnownHistories:
