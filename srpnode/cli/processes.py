@@ -86,7 +86,8 @@ def check(options: argparse.Namespace) -> int:
     try:
         loaded = configuration.load(options.config)
         problems = preflight.find_problems(loaded)
-        warnings = (*loaded.warnings, *preflight.find_warnings(loaded))
+        advice = preflight.find_advice(loaded.config)
+        warnings = (*loaded.warnings, *preflight.find_warnings(loaded), *advice)
         loaded = configuration.Loaded(loaded.config, loaded.files, warnings)
     except OperatorError as error:
         loaded, problems = configuration.Loaded(Config(), ()), str(error).split("\n")

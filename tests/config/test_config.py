@@ -288,6 +288,21 @@ def test_check_without_a_file_uses_embedded_defaults(tmp_path: Path) -> None:
     assert os.listdir(tmp_path) == []
 
 
+@pytest.mark.parametrize(
+    ("lines", "warning"),
+    [
+        ('engine = "nats://127.0.0.1"\ncredentials_file = "/none"', "history.credentials_file"),
+        ('[[application]]\nname = "chat"\nhistory = "1d"', "history.hosts"),
+    ],
+    ids=["credentials of another machine", "no hosts"],
+)
+def test_check_only_warns(tmp_path: Path, lines: str, warning: str) -> None:
+    path = tmp_path / "srpnode.toml"
+    path.write_text(f"[history]\n{lines}")
+
+    assert f"warning: {warning}: " in srpnode("check", "-c", str(path), check=True).stderr
+
+
 def test_check_prints_json(tmp_path: Path) -> None:
     path = tmp_path / "srpnode.toml"
     path.write_text("")

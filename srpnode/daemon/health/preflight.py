@@ -32,7 +32,6 @@ def find_problems(loaded: Loaded) -> list[str]:
         *_foreign_addresses(config),
         *_unusable_state(config),
         *issuers.find_problems(config),
-        *_missing_nats_files(config),
         *sandbox.find_problems(loaded),
     ]
 
@@ -41,7 +40,23 @@ def find_warnings(loaded: Loaded) -> list[str]:
     """Reasons why a part of the server would be missing, perhaps only for a while."""
     metrics = loaded.config.metrics.listen
     bound = {parse.endpoint(metrics)[0]: "metrics.listen"} if metrics else {}
-    return [*_taken_ports(loaded), *_absent_addresses(bound), *sandbox.find_warnings(loaded)]
+    return [
+        *_taken_ports(loaded),
+        *_absent_addresses(bound),
+        *_missing_nats_files(loaded.config),  # the configuration may be for another machine
+        *sandbox.find_warnings(loaded),
+    ]
+
+
+def find_advice(config: Config) -> list[str]:
+    """Defaults that work, but that an operator who reviews the configuration should change."""
+    has_history = any(application.history != "off" for application in config.application)
+    if not has_history or config.history.hosts:
+        return []
+    return [
+        "history.hosts: it is empty, so another server that a client contacts can open that "
+        "client's rooms here, and erase those that it owns; list this server's host names"
+    ]
 
 
 def _taken_ports(loaded: Loaded) -> Iterator[str]:
