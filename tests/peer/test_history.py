@@ -224,6 +224,8 @@ async def test_without_history_receipts_confirm(join):
 async def test_slow_gossip_delays_no_commit_and_is_reported(join, monkeypatch, caplog):
     monkeypatch.setattr(outbox, "EVENTS_MAX", 10)
     async with join("gossip", publish_per_minute=10) as room:
+        census = room._room.census  # copies are kept until it is known that nobody needs them
+        await eventually(lambda: not census.is_running(time.monotonic()), "the census")
         await write(room, numbers(50))
         assert room.net.counters()["gossip_skipped"] >= 30
     assert caplog.text.count("gossip cannot keep up") == 1

@@ -5,7 +5,7 @@ import os
 
 import pytest
 
-from srpnode import StalledError
+from srpnode import Encryption, StalledError
 from srpnode.core import codec
 from srpnode.peer.delivery import outbox
 from srpnode.peer.delivery.census import Census
@@ -240,3 +240,18 @@ async def test_an_offline_writer_queues_at_once_and_hides_its_payload_later(
 
     assert ([confirms(each, value) for each in stored], gossiped) == ([False], [])
     assert [(each, each.author) for each in await logged(world)] == [(value, room.net.public_key)]
+
+
+@pytest.mark.parametrize("whose", ["its owner", "this client", None])
+@simulated
+async def test_a_room_whose_key_yields_a_private_key_works_and_warns(world, whose):
+    keys = Encryption.create_key_pair("secret" if whose else "another")
+    net = (await world.join(options={"signing_keys": keys} if whose == "this client" else {})).net
+    writer = None if whose == "this client" else keys
+    room = await net.subcluster(Encryption.create_shared_key("secret"), writer=writer)
+    warnings = collect(room, "#warning")
+
+    await write(room, [b"still works"])
+
+    expected = [("exposed_key", True)] if whose else []
+    assert [(each.code, whose in str(each)) for each in warnings] == expected

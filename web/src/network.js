@@ -1,8 +1,9 @@
 /** A peer for programs: the draft's API. */
 
 import { Budget } from './base/budget.js'
-import { isEqual } from './base/bytes.js'
+import { fromHex, isEqual } from './base/bytes.js'
 import { Clock } from './base/clock.js'
+import { roomOf } from './core/cache.js'
 import { Core } from './core/core.js'
 import {
   AccessError,
@@ -438,6 +439,7 @@ export class Network extends Emitter {
     const { roomId: id } = await this.#createPacker(sharedKey, readRules({ writer }), writer)
     if (this.isClosed) throw new ClosedError('this peer is closed: call forget() before close()')
     this.subclusters.get(id)?.leave()
+    this.core.cache.forget(roomOf({ clusterId: this.clusterId, subclusterId: fromHex(id) }))
     await this.state.forgetRoom(id)
   }
 

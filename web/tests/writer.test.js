@@ -274,3 +274,16 @@ test('a wait that has ended leaves no timer behind', async () => {
 
   assert.deepEqual([await waiting, clock.timers.size], [true, 0])
 })
+
+test('a forgotten room leaves no packet in the cache', async () => {
+  const { lab, service } = start(true)
+  const { net, room } = await service.join()
+  await lab.wait(room.emit('news', 'gossiped'))
+  await lab.pass(5000)
+  assert.equal(net.core.cache.entries.size, 1)
+
+  await lab.wait(net.forget(new Uint8Array(32)))
+  await lab.pass(60_000)
+
+  assert.equal(net.core.cache.entries.size, 0)
+})

@@ -1,5 +1,7 @@
 """Joins and leaves rooms, and finds the courier of each."""
 
+import asyncio
+
 from srpnode.core import logwire
 from srpnode.peer.budget import Budget, Pool, Table
 from srpnode.peer.clock import monotonic
@@ -59,7 +61,25 @@ class Rooms:
         reader = self.readers[room.subcluster_id] = RoomReader(room, queue, self._log, bookmark)
         if self._log.urls:
             reader.start(context.tasks, latest)
+        self._check_keys(room)
         return reader
+
+    def _check_keys(self, room: Room) -> None:
+        """Warns if the room's key is also the seed of an identity. The room still works."""
+        if room.rule and room.keys.public_key == room.rule.owner:
+            whom = "its owner"
+        elif room.keys.public_key == room.signing_keys.public_key:
+            whom = "this client"
+        else:
+            return
+        text = (
+            f"this room's key also yields the private key of {whom}, so each member can act as it: "
+            "make the two keys from different secrets"
+        )
+        # The application first adds its listeners.
+        asyncio.get_running_loop().call_soon(
+            self._log.warn, room, HistoryError(text, "exposed_key")
+        )
 
     def _appear(self, room: Room) -> Courier:
         context = self._context

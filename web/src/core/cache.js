@@ -191,6 +191,11 @@ export class Cache {
     return [...(room?.entries ?? [])]
   }
 
+  /** @param {string} key  of a room */
+  forget(key) {
+    for (const entry of [...(this.rooms.get(key)?.entries ?? [])]) this.remove(entry)
+  }
+
   /**
    * Removes the packets whose time is over, and returns them.
    * @param {number} now

@@ -126,7 +126,7 @@ export class Rooms {
   /**
    * Whether any event up to this ticket is neither confirmed nor reported.
    * @param {number} ticket
-   * @param {number} need  the least for which a copy counts
+   * @param {number} [need]  the least for which a copy counts
    */
   isPending(ticket, need) {
     if (this.parts.outbox.isPending(ticket, undefined, need)) return true
