@@ -9,7 +9,7 @@ import { concat, fromHex, toBytes, toHex, toText } from '../src/base/bytes.js'
 import { Channel, writeRecord } from '../src/delivery/channel.js'
 import { decode, encode } from '../src/wire/packet.js'
 import { Packer, hashName } from '../src/wire/packing.js'
-import { Encryption, sign, verify } from '../src/wire/seal.js'
+import { Encryption, Sealer, sign, verify } from '../src/wire/seal.js'
 import { Framer, NO_ECHO, createEphemeral, writeRefusal } from '../src/wire/session.js'
 
 const vectors = JSON.parse(
@@ -58,6 +58,20 @@ test('the handshake', () => {
   assert.deepEqual(b.framer.readHello(read(hellos[0])).publicKey, a.packer.signingKeys.publicKey)
   assert.equal(a.framer.readHello(read(hellos[0])), null, 'a reflected HELLO')
 })
+
+for (const key of ['room key', 'signing key']) {
+  test(`a HELLO without the right ${key} is refused`, () => {
+    const [a, b] = ends()
+    const other = sodium.crypto_sign_seed_keypair(new Uint8Array(32))
+    const { publicKey } = a.packer.signingKeys
+    if (key === 'room key') a.packer.sealer = new Sealer(other)
+    else a.packer.signingKeys = { publicKey, privateKey: other.privateKey }
+
+    const forged = a.framer.writeHello({ capabilities: 0, ephemeral: a.cipher.ours, echo: NO_ECHO })
+
+    assert.equal(b.framer.readHello(forged), null)
+  })
+}
 
 test('messages, acknowledgements and the goodbye', () => {
   const [a, b] = ends()
