@@ -1,94 +1,63 @@
 """Counts confirmed writes that a NATS cluster loses under faults: python -m bench.durability
 
-Three servers suffer one fault at a time. Afterwards each of them leads in turn, and must have every
+Three servers suffer a sequence of faults. Afterwards each leads in turn, and must have every
 confirmed write at its confirmed place. srpnode and two plain NATS clients share each run.
+Each writes to several streams, because every stream is replicated by a Raft group of its own.
 Needs root: a run has its own network and disks. SRPNODE_NATS names the nats-server to test.
 """
 
 import argparse
 import asyncio
 import json
-import os
 import random
 import shutil
 import subprocess
 import sys
 import time
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import AsyncExitStack, ExitStack, contextmanager, suppress
+from contextlib import AsyncExitStack, ExitStack, suppress
 from functools import partial
+from itertools import chain
 from pathlib import Path
 
 from nats.aio.client import Client
 from nats.errors import Error as NatsError
 
+from bench import durability_faults as faults
+from bench.durability_faults import FAULTS, SERVERS, Pace, Step, shell
 from bench.durability_writers import Conditional, Entry, Plain, Services, Writers, connect
 from srpnode.core.logwire import LogError
-from tests.history.cluster import Cluster
+from srpnode.history.streams import SHARDS
+from tests.history.cluster import UNPACKED, Cluster
 
-SERVERS = range(3)
-FAULTS = "kill", "kill_all", "cut", "fill"
-FAULT_S, CALM_S = (2, 8), (1, 5)
-WRITE_PAUSE_S = 0.2
+UPGRADES = "upgrade", "rolling"
+SEQUENCES = "random", "rejoin", *UPGRADES
+OLD_NATS = UNPACKED / "old/usr/sbin/nats-server"
+KINDS = "plain", "conditional", "srpnode"
+OUTCOMES = "lost", "stalled", "unformed", "sound"  # the first word of a verdict, worst first
+WRITE_PAUSE_S = 1
+RUSH_PAUSE_S = 0.01
+FINAL_WRITES = 10  # after the faults, to each stream
 RECOVERY_S = 60  # a log that cannot be written or read for longer has stalled
 DISK = "size=200m"
 FIRST_GROUP = 60_000
 FAILURES = NatsError, LogError, TimeoutError, AssertionError
-
-
-def shell(*words: object) -> None:
-    subprocess.run([*map(str, words)], check=True)
-
-
-@contextmanager
-def suffering(cluster: Cluster, fault: str, index: int) -> Iterator[None]:
-    filler = cluster.directory / f"{index}/filler"
-    victims = {"kill": [index], "kill_all": [*SERVERS]}.get(fault, [])
-    for victim in victims:
-        cluster.kill(victim)
-    if fault == "cut":  # from the other servers, but not from its clients
-        sender, ports = f"meta skgid {cluster.groups[index]}", ",".join(map(str, cluster.routes))
-        rules = "".join(f"{sender} tcp {end} {{ {ports} }} drop;" for end in ("sport", "dport"))
-        shell(
-            "nft", f"table ip cut {{ chain c {{ type filter hook output priority 0; {rules} }}; }}"
-        )
-    elif fault == "fill":
-        with filler.open("wb") as file, suppress(OSError):
-            while free := shutil.disk_usage(filler).free:
-                os.posix_fallocate(file.fileno(), filler.stat().st_size, max(free // 2, 4096))
-    yield
-    if fault == "cut":
-        shell("nft", "delete table ip cut")
-    elif fault == "fill":
-        filler.unlink()
-        cluster.kill(index)
-        victims = [index]
-    for victim in victims:
-        cluster.start(victim)
-
-
-def disturb(cluster: Cluster, options: argparse.Namespace) -> None:
-    dice, end_s = random.Random(options.seed), time.monotonic() + options.seconds
-    with (cluster.directory / "faults.log").open("w", buffering=1) as log:
-        while time.monotonic() < end_s:
-            time.sleep(dice.uniform(*CALM_S))
-            fault, index = dice.choice(options.faults), dice.choice(SERVERS)
-            print(time.strftime("%T"), fault, index, file=log)
-            with suffering(cluster, fault, index):
-                time.sleep(dice.uniform(*FAULT_S))
+Verdicts = dict[str, list[str]]  # by kind of client, one for each stream
 
 
 async def keep_writing(
-    writers: Writers, writer: int, confirmed: set[Entry], stop: asyncio.Event
+    writers: Writers, writer: int, confirmed: set[Entry], stop: asyncio.Event, pace: Pace
 ) -> None:
     data = writers.make()
     while not stop.is_set():  # nats-py may swallow a cancellation
-        with suppress(*FAILURES):
-            confirmed.add(await writers.write(writer, data))
-            data = writers.make()
-        await asyncio.sleep(WRITE_PAUSE_S * random.uniform(0.5, 1.5))
+        if not pace.is_held:
+            with suppress(*FAILURES):
+                confirmed.add(await writers.write(writer, data))
+                data = writers.make()
+        pause_s = RUSH_PAUSE_S if pace.is_rushing else WRITE_PAUSE_S
+        await asyncio.sleep(pause_s * random.uniform(0.5, 1.5))
 
 
 async def judge(writers: Writers, confirmed: set[Entry], client: Client) -> str:
@@ -112,11 +81,15 @@ async def judge(writers: Writers, confirmed: set[Entry], client: Client) -> str:
     return "sound" if len(leaders) == len(SERVERS) else f"stalled in reading: {problem}"
 
 
-async def exercise(writers: Writers, faults: asyncio.Future[None], client: Client) -> str:
+async def exercise(
+    writers: Writers, disturbance: asyncio.Future[None], pace: Pace, client: Client
+) -> str:
     confirmed, stop = set[Entry](), asyncio.Event()
-    tasks = [asyncio.create_task(keep_writing(writers, each, confirmed, stop)) for each in SERVERS]
-    await faults
-    goal, deadline_s = len(confirmed) + 30, time.monotonic() + RECOVERY_S
+    loops = (keep_writing(writers, each, confirmed, stop, pace) for each in SERVERS)
+    tasks = [*map(asyncio.create_task, loops)]
+    await disturbance
+    goal = len(confirmed) + FINAL_WRITES
+    deadline_s = time.monotonic() + RECOVERY_S
     while len(confirmed) < goal and time.monotonic() < deadline_s:
         await asyncio.sleep(0.5)
     stop.set()
@@ -128,16 +101,59 @@ async def exercise(writers: Writers, faults: asyncio.Future[None], client: Clien
     return await judge(writers, confirmed.copy(), client)
 
 
-async def measure(cluster: Cluster, options: argparse.Namespace) -> dict[str, str]:
-    kinds: dict[str, Writers] = {"plain": Plain(), "conditional": Conditional()}
-    kinds["srpnode"] = Services(cluster.directory / "service")
+def plan(options: argparse.Namespace) -> Iterable[Step]:
+    dice = random.Random(options.seed)
+    match options.sequences[0]:
+        case "rejoin":
+            return chain(*(faults.plan_rejoin(dice) for _ in range(options.rounds)))
+        case "upgrade":
+            return faults.plan_upgrade(dice)
+        case "rolling":
+            return faults.plan_rolling(dice)
+        case _:
+            return faults.plan_random(dice, options.faults, options.seconds)
+
+
+async def measure(cluster: Cluster, options: argparse.Namespace) -> Verdicts:
+    makers: dict[str, Callable[[int], Writers]] = {
+        "plain": Plain,
+        "conditional": Conditional,
+        "srpnode": partial(Services, directory=cluster.directory / "service"),
+    }
+    kinds = {kind: [*map(makers[kind], range(options.streams))] for kind in options.clients}
     async with AsyncExitStack() as stack:
         client = await connect(cluster.urls, stack)
-        for writers in kinds.values():
+        for writers in chain(*kinds.values()):
             await writers.start(cluster.urls, stack)
-        faults = asyncio.ensure_future(asyncio.to_thread(disturb, cluster, options))
-        results = await asyncio.gather(*(exercise(each, faults, client) for each in kinds.values()))
-    return dict(zip(kinds, results, strict=True))
+        pace = Pace()
+        thread = asyncio.to_thread(faults.disturb, cluster, [*plan(options)], pace)
+        disturbance = asyncio.ensure_future(thread)
+        tasks = {
+            kind: asyncio.gather(*(exercise(each, disturbance, pace, client) for each in logs))
+            for kind, logs in kinds.items()
+        }
+        return {kind: await task for kind, task in tasks.items()}
+
+
+def worst(verdicts: list[str]) -> str:
+    return min(verdicts, key=lambda verdict: OUTCOMES.index(verdict.split()[0]))
+
+
+def keep_logs(cluster: Cluster, options: argparse.Namespace) -> None:
+    kept = options.logs / f"{options.sequences[0]}-{options.seed}"
+    kept.mkdir(parents=True, exist_ok=True)
+    for log in cluster.directory.glob("*.log"):
+        shutil.copy(log, kept)
+    reports = [cluster.report(index, "jsz?streams=true") for index in SERVERS]
+    (kept / "replicas.json").write_text(json.dumps(reports, indent=1))
+
+
+def form(cluster: Cluster, options: argparse.Namespace) -> None:
+    tested = cluster.program
+    if options.sequences[0] in UPGRADES:
+        cluster.program = options.old
+    cluster.form()
+    cluster.program = tested
 
 
 def run_here(options: argparse.Namespace) -> None:
@@ -146,36 +162,44 @@ def run_here(options: argparse.Namespace) -> None:
     cluster = Cluster()
     cluster.groups = {index: FIRST_GROUP + index for index in SERVERS}
     with ExitStack() as stack:
-        for disk in (cluster.directory / str(index) for index in SERVERS):
+        stack.push(cluster)
+        for index in SERVERS:
+            disk = cluster.directory / str(index)
             disk.mkdir()
             shell("mount", "-t", "tmpfs", "-o", DISK, "tmpfs", disk)
-        stack.enter_context(cluster)
-        for index in SERVERS:
-            stack.callback(shell, "umount", "--lazy", cluster.directory / str(index))
-        results = asyncio.run(measure(cluster, options))
-        if {*results.values()} != {"sound"}:
-            (kept := options.logs / f"seed-{options.seed}").mkdir(parents=True, exist_ok=True)
-            for log in cluster.directory.glob("*.log"):
-                shutil.copy(log, kept)
-            reports = [cluster.report(index, "jsz?streams=true") for index in SERVERS]
-            (kept / "replicas.json").write_text(json.dumps(reports, indent=1))
+            stack.callback(shell, "umount", "--lazy", disk)
+        try:
+            form(cluster, options)
+        except TimeoutError:
+            results = {kind: ["unformed"] * options.streams for kind in options.clients}
+        else:
+            results = asyncio.run(measure(cluster, options))
+        if {*chain(*results.values())} != {"sound"}:
+            keep_logs(cluster, options)
     print(json.dumps(results))
 
 
-def run_apart(seed: int) -> dict[str, str]:
-    command = "unshare", "--net", "--mount", sys.executable, "-m", "bench.durability"
-    output = subprocess.check_output([*command, *sys.argv[1:], f"--seed={seed}", "--here"])
-    results: dict[str, str] = json.loads(output)
-    print(f"seed {seed}:", "; ".join(map(" ".join, results.items())), flush=True)
+def run_apart(sequence: str, seed: int) -> Verdicts:
+    command = ["unshare", "--net", "--mount", sys.executable, "-m", "bench.durability"]
+    command += [*sys.argv[1:], f"--sequences={sequence}", f"--seed={seed}", "--here"]
+    results: Verdicts = json.loads(subprocess.check_output(command))
+    summary = "; ".join(f"{kind} {worst(verdicts)}" for kind, verdicts in results.items())
+    print(f"{sequence}, seed {seed}: {summary}", flush=True)
     return results
 
 
-def run_all(options: argparse.Namespace) -> None:
+def count(verdicts: Iterable[str]) -> str:
+    counts = Counter(verdict.split()[0] for verdict in verdicts)
+    return ", ".join(f"{counts[outcome]} {outcome}" for outcome in OUTCOMES)
+
+
+def run_all(sequence: str, options: argparse.Namespace) -> None:
+    seeds = range(options.seed, options.seed + options.runs)
     with ThreadPoolExecutor(options.parallel) as pool:
-        runs = [*pool.map(run_apart, range(options.seed, options.seed + options.runs))]
+        runs = [*pool.map(partial(run_apart, sequence), seeds)]
     for kind in runs[0]:
-        counts = Counter(run[kind].split()[0] for run in runs)
-        print(f"{kind}:", ", ".join(f"{count} {result}" for result, count in counts.items()))
+        results = [run[kind] for run in runs]
+        print(f"{kind}: runs {count(map(worst, results))}; streams {count(chain(*results))}")
 
 
 def main() -> None:
@@ -184,15 +208,21 @@ def main() -> None:
     add("--runs", default=12)
     add("--parallel", default=4, help="runs side by side")
     add("--seed", default=1, help="of the first run")
-    add("--seconds", default=60, help="of faults in a run")
-    add("--faults", type=str, nargs="+", choices=FAULTS, default=FAULTS)
+    add("--streams", default=3, choices=range(1, SHARDS + 1), help="of each kind of client")
+    add("--sequences", type=str, nargs="+", choices=SEQUENCES, default=SEQUENCES[:-1])
+    add("--old", type=Path, default=OLD_NATS, help="the nats-server before the upgrade")
+    add("--clients", type=str, nargs="+", choices=KINDS, default=KINDS)
+    add("--rounds", default=3, help="of the rejoin sequence in a run")
+    add("--seconds", default=60, help="of the random sequence")
+    add("--faults", type=str, nargs="+", choices=FAULTS, default=FAULTS, help="that it draws from")
     add("--logs", type=Path, default="build/durability", help="where failed runs leave theirs")
     parser.add_argument("--here", action="store_true", help=argparse.SUPPRESS)
     options = parser.parse_args()
     if options.here:
         run_here(options)
     else:
-        run_all(options)
+        for sequence in options.sequences:
+            run_all(sequence, options)
 
 
 if __name__ == "__main__":

@@ -1,6 +1,7 @@
 """Three ways to write to one NATS cluster, so that its faults can be told from those of srpnode."""
 
 import asyncio
+import itertools
 import os
 from contextlib import AsyncExitStack, suppress
 from pathlib import Path
@@ -13,7 +14,8 @@ from nats.js.errors import APIError, NotFoundError
 
 from srpnode.core import logwire
 from srpnode.history.engine import Room
-from srpnode.history.streams import stream_of
+from srpnode.history.streams import SHARDS, stream_of
+from srpnode.peer.crypto import Encryption
 from tests.history.client import OpenRoom
 from tests.history.stage import Stage
 
@@ -54,7 +56,8 @@ def nearest_first(urls: list[str]) -> list[list[str]]:
 class Plain:
     """Publishes with nats-py, without any code of srpnode."""
 
-    stream = "plain"
+    def __init__(self, number: int) -> None:
+        self.stream = f"{type(self).__name__.lower()}-{number}"
 
     async def start(self, urls: list[str], stack: AsyncExitStack) -> None:
         clients = [await connect(each, stack) for each in nearest_first(urls)]
@@ -95,8 +98,6 @@ class Plain:
 class Conditional(Plain):
     """Names the previous message, as srpnode and the key-value store of NATS do."""
 
-    stream = "conditional"
-
     async def _make_headers(self, writer: int) -> dict[str, str] | None:
         last = 0
         with suppress(NotFoundError):
@@ -104,12 +105,19 @@ class Conditional(Plain):
         return {"Nats-Expected-Last-Subject-Sequence": str(last)}
 
 
+def name_room_in(shard: int) -> str:
+    names = (f"durability-{number}" for number in itertools.count())
+    create_keys = Encryption.create_key_pair
+    return next(name for name in names if create_keys(name).public_key[0] % SHARDS == shard)
+
+
 class Services:
     """Appends to one room through three log services."""
 
     stream = ""
 
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, shard: int, directory: Path) -> None:
+        self._room_name = name_room_in(shard)
         self._directory = directory
         self._rooms: list[OpenRoom] = []
 
@@ -138,6 +146,6 @@ class Services:
 
     async def _open(self, url: str, stack: AsyncExitStack) -> OpenRoom:
         stage = await stack.enter_async_context(Stage(self._directory, engine=url))
-        stage.room_name = "durability"
+        stage.room_name = self._room_name
         room: OpenRoom = await stage.room()
         return room

@@ -15,7 +15,7 @@ import pytest
 
 from tests.daemon.node import free_ports
 
-BUILT = Path(__file__).parents[2] / "build/nats/usr/sbin"
+UNPACKED = Path(__file__).parents[2] / "build/nats"
 
 
 class Cluster:
@@ -23,8 +23,8 @@ class Cluster:
 
     def __init__(self, size=3, settings="", store_bytes=None):
         name = os.environ.get("SRPNODE_NATS", "nats-server")
-        self._program = shutil.which(name, path=f"{BUILT}:/usr/sbin")
-        if not self._program:
+        self.program = shutil.which(name, path=f"{UNPACKED}/usr/sbin:/usr/sbin")
+        if not self.program:
             pytest.skip("nats-server is missing: make nats")
         self.directory = Path(tempfile.mkdtemp(prefix="nats-"))
         ports = free_ports(3 * size)
@@ -50,10 +50,7 @@ class Cluster:
 
     def __enter__(self):
         try:
-            for index in range(len(self.ports)):
-                self.start(index)
-            self.wait_ready()
-            self._wait(self.is_complete)
+            self.form()
         except BaseException:
             self.__exit__()
             raise
@@ -64,18 +61,25 @@ class Cluster:
             self.kill(index)
         shutil.rmtree(self.directory)
 
+    def form(self):
+        """Starts all servers, and waits until they can place streams. Raises TimeoutError."""
+        for index in range(len(self.ports)):
+            self.start(index)
+        self.wait_ready()
+        self._wait(self.is_complete)
+
     def start(self, index):
         base = self.directory / str(index)
-        command = [self._program, "-c", f"{base}.conf", "-l", f"{base}.log"]
-        # Mostly under load, NATS 2.10.27 can lose a race between its threads at the start, and then
-        # never sends a Raft message. Benchmarks keep all threads.
-        threads = {"GOMAXPROCS": "1"} if "PYTEST_CURRENT_TEST" in os.environ else {}
-        group = self.groups.get(index)
-        self.processes[index] = subprocess.Popen(command, group=group, env=os.environ | threads)
+        command = [self.program, "-c", f"{base}.conf", "-l", f"{base}.log"]
+        self.processes[index] = subprocess.Popen(command, group=self.groups.get(index))
 
     def kill(self, index):
         with self.processes.pop(index) as process:
             process.kill()
+
+    def stop(self, index):
+        with self.processes.pop(index) as process:
+            process.terminate()
 
     def pause(self, index):
         """The server stays connected but silent, as behind a partition."""
@@ -97,7 +101,8 @@ class Cluster:
     def _wait(self, is_done):
         deadline_s = time.monotonic() + 90
         while not is_done():
-            assert time.monotonic() < deadline_s, (self.directory / "0.log").read_text()
+            if time.monotonic() > deadline_s:
+                raise TimeoutError((self.directory / "0.log").read_text())
             time.sleep(0.1)
 
     def report(self, index, page):
