@@ -6,6 +6,7 @@ import socket
 
 import pytest
 
+from srpnode.daemon.health.conditions import KINDS, fails_readiness
 from tests import used
 from tests.daemon.command import srpnode
 from tests.interop.waiting import eventually
@@ -43,6 +44,12 @@ def test_a_warning_fails_only_the_strict_check(node):
     node.write(top='advertise = "203.0.113.9"')
     node.ask("reload")
     assert node.http("/readyz?strict") == (200, "ready\n")
+
+
+def test_an_old_nats_does_not_stop_a_rolling_upgrade():
+    severity, remedy = KINDS["history_unsound"]
+    condition = {"name": "history_unsound", "severity": severity, "text": "", "remedy": remedy}
+    assert not fails_readiness(condition, is_strict=True)
 
 
 def test_a_node_with_an_overflowing_cache_is_ready_and_says_so(make_node):
