@@ -17,7 +17,9 @@ from srpnode.peer.waiting import Alarm
 QUEUE_BYTES = 8_000_000  # unacknowledged, for one peer
 BURST = 16  # emits in quick succession, after which further ones share datagrams
 BURST_GAP_S = 0.005
-TURN_EMITS, TURN_S = 256, 0.002  # within a burst, other tasks get a turn after either
+# Within a burst, other tasks get a turn after either:
+TURN_EMITS = 256
+TURN_S = 0.002
 
 
 class DirectSender:

@@ -103,7 +103,8 @@ class Room:
         self.history = History()
         self.ledger = Ledger()
         self.shelf: Shelf | None = None
-        self.is_ordered, self.saves_reading = False, True
+        self.is_ordered = False
+        self.saves_reading = True
         self.counters: MutableMapping[str, int] = Counter()
         self.members: dict[str, Member] = {}
         self.census = Census()

@@ -32,7 +32,9 @@ class Rooms:
         self.couriers: dict[bytes, Courier] = {}
         self.by_label: dict[bytes, Courier] = {}
         self.readers: dict[bytes, RoomReader] = {}
-        self._context, self._log, self._max_peers = context, log, max_peers
+        self._context = context
+        self._log = log
+        self._max_peers = max_peers
         self._budget = budget
         self._transport = "udp"
         self._is_online = False
@@ -58,7 +60,8 @@ class Rooms:
         for pool, table in self._tables(room):
             pool.add(table)
         self.joined[room.subcluster_id] = room
-        reader = self.readers[room.subcluster_id] = RoomReader(room, queue, self._log, bookmark)
+        reader = RoomReader(room, queue, self._log, bookmark)
+        self.readers[room.subcluster_id] = reader
         if self._log.urls:
             reader.start(context.tasks, latest)
         self._check_keys(room)
@@ -91,7 +94,8 @@ class Rooms:
         if previous := self.by_label.get(courier.roster.label):
             previous.stop()
         self.present[room.subcluster_id] = room
-        self.couriers[room.subcluster_id] = self.by_label[courier.roster.label] = courier
+        self.couriers[room.subcluster_id] = courier
+        self.by_label[courier.roster.label] = courier
         return courier
 
     def leave(self, room: Room) -> None:

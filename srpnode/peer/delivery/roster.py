@@ -174,8 +174,10 @@ class Roster:
 
         more: the envelopes of further sealed frames from the same sender and place.
         """
-        peer_id, envelope = frame["usr4"], Envelope(frame["message"], frame["packet_id"])
-        kind, contact = envelope.message[:1], self.find(peer_id)
+        peer_id = frame["usr4"]
+        envelope = Envelope(frame["message"], frame["packet_id"])
+        kind = envelope.message[:1]
+        contact = self.find(peer_id)
         try:
             if kind == HELLO and len(peer_id) == 32 and not self.is_leaving:
                 hello = self._handshake.read(peer_id, envelope)

@@ -15,7 +15,8 @@ CLOCK_LEAD_MAX = 100_000_000  # over the time of day, so that no member can exha
 EVENTS_MAX = 4096
 SEEN_MAX = 131_072  # two keys for each event
 SENDERS_MAX = 4096
-MESSAGE_BYTES, KEY_BYTES = 1200, 260  # of memory for a message without its payload, and for a key
+MESSAGE_BYTES = 1200  # of memory for a message without its payload
+KEY_BYTES = 260  # of memory for a key
 
 
 def clock_at(time_s: float) -> int:

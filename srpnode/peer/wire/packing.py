@@ -424,7 +424,9 @@ def _exact_key(first: Frame, digest: bytes) -> bytes:
 
 def _hash_fields(first: Mapping[str, Any]) -> bytes:
     """A hash of what the sender says of an event: its name, its key and its signature."""
-    name, key, signature = sha256(first["usr1"]), sha256(first["usr2"]), sha256(first["sig"])
+    name = sha256(first["usr1"])
+    key = sha256(first["usr2"])
+    signature = sha256(first["sig"])
     return sha256(name.digest() + key.digest() + signature.digest()).digest()
 
 

@@ -94,12 +94,17 @@ class Split:
         if self.head is not None and (self.digest or not digest):
             return []
         waiting = [part for index, parts in self.parts.items() if index > 0 for part in parts]
-        self.head, self.count, self.digest, self.failures = head, count, digest, 0
+        self.head = head
+        self.count = count
+        self.digest = digest
+        self.failures = 0
         root = Part(0, head["packet_id"], head["next_id"], b"")
         root.digest = sha256()
-        self.parts, self.size = {0: [root]}, 1
+        self.parts = {0: [root]}
+        self.size = 1
         for part in waiting:
-            part.before = part.digest = None
+            part.before = None
+            part.digest = None
         return [last for part in waiting for last in self.add(part, asked=True)]
 
     def add(self, part: Part, asked: bool = False) -> list[Part]:
@@ -140,7 +145,8 @@ class Split:
         """
         self.count = 0
         if self.digest or is_crowded:
-            self.parts, self.size = {}, 1
+            self.parts = {}
+            self.size = 1
 
     def gaps(self) -> list[bytes]:
         """Ids of missing packets that others name as their next. Those of linked packets are first.

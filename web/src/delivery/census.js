@@ -1,8 +1,8 @@
 /**
  * Knows which members of a room depend on gossip. srpnode/peer/delivery/census.py is its twin.
  *
- * The log can commit a burst before a new writer has met anybody, so an empty list of members proves
- * nothing. The census says when the list can be trusted.
+ * The log can commit a burst before a new writer has met anybody, so an empty list of members
+ * proves nothing. The census says when the list can be trusted.
  *
  * States:
  *
@@ -10,8 +10,8 @@
  *     complete   A node has responded to our join, and each member that it named is listed or gone.
  *     overdue    It is incomplete after PATIENCE_MS: we are offline, or a member does not respond.
  *
- * It runs again whenever we come online. When we leave, it freezes: it then keeps its members, and a
- * running census becomes overdue.
+ * It runs again whenever we come online. When we leave, it freezes: it then keeps its members, and
+ * a running census becomes overdue.
  */
 
 import { toHex } from '../base/bytes.js'

@@ -287,8 +287,10 @@ export class Courier {
     message.packetId = toUint(++this.delivered, 32)
     message.packetId.set(this.idPrefix)
     message.id = message.packetId // a session accepts no replay
-    message.publicKey = message.author = publicKey
-    message.verified = message.signed = true
+    message.publicKey = publicKey
+    message.author = publicKey
+    message.verified = true
+    message.signed = true
     message.sentMs = sentMs
     message.peerId = peerId
     this.room.deliver(message)

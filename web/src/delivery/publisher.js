@@ -8,7 +8,7 @@
  * States of an event:
  *
  *     blocked       in `blocked`. emit() waits for space; the event is not accepted yet.
- *     storing       in `entries`, without `queuedMs`. The state is writing it, and nothing sends it.
+ *     storing       in `entries`, without `queuedMs`. The state is writing it; nothing sends it.
  *     unconfirmed   in `entries`, the state and the appender; in `gossip` if the policy says so.
  *     copy          in `copies` and `gossip`. It is committed, but lacks a peer's receipts.
  *     done          in no collection.

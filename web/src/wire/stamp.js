@@ -53,7 +53,8 @@ export function verifyStamp(bytes, first, digest) {
   const signed = signedPart(first, digest, bytes.subarray(0, TIMES_BYTES), parent)
   const signature = bytes.subarray(TIMES_BYTES, PARENT_AT)
   if (!sodium.crypto_sign_verify_detached(signature, signed, first.usr2)) return null
-  const [clock, sentMs] = [readUint(bytes, 0, 4), readUint(bytes, 4, 8)]
+  const clock = readUint(bytes, 0, 4)
+  const sentMs = readUint(bytes, 4, 8)
   return { clock, sentMs, parent: parent.length ? parent : null }
 }
 

@@ -108,15 +108,21 @@ class Connection:
     """
 
     def __init__(self, socket: ClientWebSocketResponse, cluster_id: bytes, host: str) -> None:
-        self.last_id = self.upload_ticks = 0
-        self.has_owners = self._has_engine_failed = False
-        self._socket, self._cluster_id, self._host = socket, cluster_id, host
+        self.last_id = 0
+        self.upload_ticks = 0
+        self.has_owners = False
+        self._has_engine_failed = False
+        self._socket = socket
+        self._cluster_id = cluster_id
+        self._host = host
         self._nonce = b""
         self._has_nonce = asyncio.Event()
         self._queue: deque[tuple[int, Request]] = deque()
         self._sent: dict[int, Request] = {}
         self._rooms: dict[str, OpenRoom] = {}
-        self._in_flight = self._silent_ticks = self._received_bytes = 0
+        self._in_flight = 0
+        self._silent_ticks = 0
+        self._received_bytes = 0
         self._alarm = Alarm()
         self._is_closed = False
 
@@ -188,7 +194,8 @@ class Connection:
 
     def _check_progress(self) -> None:
         """Raises HistoryError if the service has been silent for too long."""
-        before, self._received_bytes = self._received_bytes, web.count_received(self._socket)
+        before = self._received_bytes
+        self._received_bytes = web.count_received(self._socket)
         if self._received_bytes != before:
             self._silent_ticks = 0
         self._silent_ticks += bool(self._in_flight)
@@ -216,13 +223,15 @@ class Connection:
         proof = sign_whole(challenge, keys.private_key)
         room = self._rooms.get(room_id.hex())
         if room is None or room.error:
-            room = self._rooms[room_id.hex()] = OpenRoom()
+            room = OpenRoom()
+            self._rooms[room_id.hex()] = room
         header = {"op": "open", "room": room_id.hex(), "proof": proof.hex()}
         if rule := key.rule:
             header |= {"role": rule.role, "owner": rule.owner.hex(), "key": keys.public_key.hex()}
             if rule.keys:
                 proof = sign_whole(logwire.owner_challenge(challenge), rule.keys.private_key)
-                header["owner_proof"], room.is_owner = proof.hex(), True
+                header["owner_proof"] = proof.hex()
+                room.is_owner = True
         self._enqueue(Request(header, room=room))
         return room
 

@@ -127,7 +127,8 @@ export class LogClient {
     this.allowsSnapshots = terms.snapshots === true
     this.retentionMs = 1000 * terms.retention_s || Infinity
     this.offSinceMs = undefined
-    this.isAbsent = this.isMissing = false
+    this.isAbsent = false
+    this.isMissing = false
     if (!this.isExpected) this.state.note(NO_HISTORY_KEY, null)
     if (!this.state.entries.has(HISTORY_KEY)) this.state.note(HISTORY_KEY, true)
     this.isExpected = true
@@ -143,7 +144,8 @@ export class LogClient {
     const isLackingAll = isLacking && this.urls.every(url => this.lacking.has(url))
     const isAbsent = isLackingAll && (!this.isExpected || this.offSinceMs !== undefined)
     if (this.connection && clock.now() - this.connectedMs > RETRY_MAX_MS) this.retryMs = RETRY_MS
-    this.connection = this.attempt = null
+    this.connection = null
+    this.attempt = null
     // An expired token must not fail the waiting events while its successor is on the way.
     const mayRenew = error.message === EXPLANATIONS.token_expired && this.core.credential.reject()
     this.problem = mayRenew ? unavailable(error.message) : error
