@@ -210,7 +210,11 @@ export class Packer {
     const claimed = findStamp(first)
     const sentMs = claimed ? this.readTag(first, Infinity) : 0
     if (!sentMs) return null
-    const message = this.decrypt(first, sealedOf(packets), digest, sentMs, claimed, true)
+    const message = this.decrypt(first, sealedOf(packets), digest, {
+      sentMs,
+      claimed,
+      isCovered: true
+    })
     const hasFalseProof = claimed.length > 0 && !message?.author // no honest client makes one
     return hasFalseProof ? null : message
   }
@@ -299,7 +303,7 @@ export class Packer {
     if (isHeard) return null
     // To open a message takes 50 times as long as to read a tag.
     if (!sentMs && this.failures.wait(this.clock.now()) > 0) return undefined
-    const message = this.decrypt(first, sealed, digest, sentMs, stamp)
+    const message = this.decrypt(first, sealed, digest, { sentMs, claimed: stamp })
     if (!message) {
       this.failures.take(this.clock.now())
       return undefined
@@ -316,11 +320,12 @@ export class Packer {
    * @param {Packet} first
    * @param {Uint8Array} sealed
    * @param {Uint8Array} digest
-   * @param {number} sentMs  from the tag; 0 without a valid one
-   * @param {Uint8Array | null} claimed  the packet's stamp, not yet verified
-   * @param {boolean} [isCovered]  the tag covers the payload
+   * @param {object} tag
+   * @param {number} tag.sentMs  0 without a valid one
+   * @param {Uint8Array | null} tag.claimed  the packet's stamp, not yet verified
+   * @param {boolean} [tag.isCovered]  the tag covers the payload
    */
-  decrypt(first, sealed, digest, sentMs, claimed, isCovered = false) {
+  decrypt(first, sealed, digest, { sentMs, claimed, isCovered = false }) {
     const isStamped = sentMs > 0 && first.type !== STREAM
     const stamp = isStamped ? verifyStamp(claimed, first, digest) : null
     const opened = this.sealer.open(sealed, isCovered || Boolean(stamp))
