@@ -254,6 +254,20 @@ async def test_nothing_is_confirmed_while_the_path_names_another_file(tmp_path, 
 
 
 @staged
+async def test_an_event_that_the_copy_lacks_is_a_gap_and_a_condition(tmp_path):
+    async with Machine(tmp_path / "machine") as machine:
+        await have_history(machine)
+        room = machine.opened
+        subprocess.run(["cp", "-a", machine.directory, tmp_path / "volume"], check=True)
+        cursor = await room.append(room.make())
+
+        move_and_link(machine.directory, tmp_path / "volume", lambda old, _: shutil.rmtree(old))
+
+        await until(lambda: "history_lost" in machine.conditions())
+        assert (await room.page(after=cursor))["gap"]
+
+
+@staged
 async def test_a_file_that_is_taken_away_keeps_its_events_and_is_missed(tmp_path):
     async with Machine(tmp_path / "machine") as machine:
         await have_history(machine)
