@@ -234,12 +234,32 @@ export class SrpProvider {
    * @returns {Promise<void>}
    */
   flush(timeoutMs) {
+    return this.save(saver => saver.flush(), timeoutMs)
+  }
+
+  /**
+   * Saves like flush(), and removes deleted content from the server's history. Also throws
+   * HistoryError, if the room cannot be compacted.
+   * @param {number | string} [timeoutMs]
+   * @returns {Promise<void>}
+   */
+  compact(timeoutMs) {
+    return this.save(saver => saver.compact(), timeoutMs)
+  }
+
+  /**
+   * @param {(saver: Binding['saver']) => Promise<void>} work
+   * @param {number | string} [timeoutMs]
+   * @returns {Promise<void>}
+   * @internal
+   */
+  save(work, timeoutMs) {
     return new Promise((resolve, reject) => {
       const waitMs = milliseconds(timeoutMs ?? FLUSH_MS, 'timeoutMs')
       const problem = `changes are unsaved after ${waitMs} ms: keep the document open, and flush again`
       const cancel = startTimer(waitMs, () => reject(new StalledError(problem)))
       this.changing
-        .then(() => this.binding?.saver.flush() ?? Promise.reject(disconnected()))
+        .then(() => (this.binding ? work(this.binding.saver) : Promise.reject(disconnected())))
         .then(resolve, reject)
         .finally(cancel)
     })

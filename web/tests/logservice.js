@@ -109,6 +109,7 @@ export class LogService {
       const gap = (Boolean(after) && start < floor) || first === this.hole
       return { ...this.page(found), more: rest.length > found.length, gap }
     },
+    erase: ({ cursor }) => void (this.dropped = Math.max(this.dropped, wire.positionOf(cursor))),
     snapshot: (header, ...rest) =>
       this.operations.append({ ...header, mark: !header.partial }, ...rest),
     append: ({ mark, size, offset, replaces, partial }, body, socket) => {

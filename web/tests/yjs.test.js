@@ -271,10 +271,16 @@ for (const [{ seed, label }, history] of cases) {
         ...(await open(lab, { skewMs: history && (draw(19) - 9) * 3_600_000 })),
         typed: []
       }
+      editor.undoer = new Y.UndoManager(editor.text, { captureTimeout: 0 })
       editor.provider.on('saved', now => now.saved && saved.push(...editor.typed.splice(0)))
       return editor
     }
     const editors = [await start(), await start(), await start()]
+    const pasteAndUndo = async ({ text, undoer }, bytes) => {
+      text.insertEmbed(draw(text.length + 1), { image: 'x'.repeat(bytes) })
+      await lab.pass(draw(1000))
+      undoer.undo()
+    }
     const faults = [
       async i => (editors[i].host.crash(), (editors[i] = await start())),
       async i => (editors[i].provider.destroy(), (editors[i] = await start())),
@@ -284,12 +290,19 @@ for (const [{ seed, label }, history] of cases) {
     ].slice(0, history ? undefined : -1)
 
     for (let step = 0; step < STEPS; step++) {
-      const { text, typed } = editors[draw(3)]
+      const editor = editors[draw(3)]
+      const { text, typed } = editor
+      if (step % 30 === 10) await pasteAndUndo(editor, 8_000_001)
+      if (step % 10 === 5) await pasteAndUndo(editor, 100 * STEPS) // more than the quota
       typed.push(String.fromCodePoint(0x4e00 + step))
       text.insert(draw(text.length + 1), typed.at(-1))
       await lab.pass(draw(200))
       await faults[draw(30)]?.(draw(3))
       await lab.pass(draw(1500))
+    }
+    if (seed % 2) {
+      lab.mend()
+      await lab.expect(() => editors.every(({ provider }) => provider.saved), 120_000)
     }
     for (const host of lab.hosts) if (host.net) host.crash()
 

@@ -57,6 +57,8 @@ const PAGED_MAX = 32_768
 const denied = text => new HistoryError(text, 'denied')
 
 export class RoomReader {
+  /** @type {Set<() => Promise<string | undefined>>} of Yjs providers, which would undo an erase() */
+  eraseHooks = new Set()
   /** @type {[Packet, boolean][] | null} */
   held = []
   /** @type {Map<string, bigint>} */
@@ -179,6 +181,7 @@ export class RoomReader {
     const endMs = this.core.clock.now() + timeoutMs
     this.checkWrite(this.packer.isOwner)
     await this.reachLog(endMs)
+    through ??= await this.prepareErase(endMs)
     const isErasingLetters = through === undefined && this.isInbox
     if (isErasingLetters) await this.readAllLetters(endMs)
     const kept = isErasingLetters ? this.queue.findFirstUnfinished() : undefined
@@ -191,6 +194,16 @@ export class RoomReader {
     if (this.isInbox) this.queue.noteErased(positionOf(cursor))
     if (kept) this.reportKept(kept)
     return kept?.cursor
+  }
+
+  /**
+   * Returns the cursor through which the hooks want the log erased, if any.
+   * @param {number} endMs
+   */
+  async prepareErase(endMs) {
+    let through
+    for (const hook of this.eraseHooks) through = await this.archive.within(hook(), endMs)
+    return through
   }
 
   /**

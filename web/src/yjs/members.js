@@ -3,6 +3,7 @@
 import * as Y from 'yjs'
 import { NOT_MEMBER } from '../core/membership.js'
 import { AWARENESS } from './cursors.js'
+import { encodeUpdate } from './encoding.js'
 import { Forwarder } from './forwarder.js'
 import { splitUpdate } from './parts.js'
 import { isReadOnly, mayEdit } from './viewer.js'
@@ -97,7 +98,7 @@ export class Members {
    */
   async sendDifference(peer, vector) {
     if (this.isReadOnly) return
-    const parts = splitUpdate(Y.encodeStateAsUpdate(this.doc, vector))
+    const parts = splitUpdate(encodeUpdate(this.doc, vector))
     for (const part of parts) await peer.emit(part === parts.at(-1) ? DIFFERENCE : UPDATE, part)
   }
 
@@ -163,7 +164,7 @@ export class Members {
     const { cursors, doc, neighbours } = this
     if (event === AWARENESS) return cursors.apply(value)
     if (event === UPDATE) return this.handlers.apply(value)
-    if (!this.isReadOnly) neighbours.post(UPDATE, Y.encodeStateAsUpdate(doc, value))
+    if (!this.isReadOnly) neighbours.post(UPDATE, encodeUpdate(doc, value))
     if (event === HELLO) neighbours.post(STATE, Y.encodeStateVector(doc))
     cursors.greetNeighbours()
   }

@@ -19,6 +19,20 @@ export function splitUpdate(update) {
 }
 
 /**
+ * Whether an item holds a value that no event can carry.
+ * @param {Y.Item} item
+ */
+export function isTooLarge(item) {
+  if (item.content instanceof Y.ContentString) return false
+  try {
+    splitUpdate(encode([item]))
+    return false
+  } catch {
+    return true
+  }
+}
+
+/**
  * @param {Struct[]} structs
  * @returns {Uint8Array[]}
  */

@@ -2,6 +2,7 @@
 
 import * as Y from 'yjs'
 import { concat, toBytes, toText } from '../base/bytes.js'
+import { encodeUpdate, encodeUpdateV2 } from './encoding.js'
 
 export const BATCH = 'yjs batch' // an update
 export const SNAPSHOT = 'yjs snapshot' // cursor length (1 byte), cursor, the document as V2 update
@@ -15,7 +16,7 @@ const RECORD_OVERHEAD_BYTES = 600
  * @param {string} cursor  the document contains all records up to here
  */
 export const writeSnapshot = (doc, cursor) =>
-  concat(Uint8Array.of(cursor.length), toBytes(cursor), Y.encodeStateAsUpdateV2(doc))
+  concat(Uint8Array.of(cursor.length), toBytes(cursor), encodeUpdateV2(doc))
 
 /** @param {Uint8Array} snapshot */
 export const cursorOf = snapshot => toText(snapshot.subarray(1, 1 + snapshot[0]))
@@ -109,7 +110,7 @@ export class Replica {
 
   /** @param {Y.Doc} doc */
   findMissing(doc) {
-    return Y.encodeStateAsUpdate(doc, Y.encodeStateVector(this.doc))
+    return encodeUpdate(doc, Y.encodeStateVector(this.doc))
   }
 }
 

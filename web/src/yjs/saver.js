@@ -5,12 +5,16 @@
  * publishes what is missing: content from before the connection, a refused batch, or the edits of
  * a member that crashed or has no history. It also writes the snapshots, and keeps the document in
  * the caches of nodes for clients without history.
+ *
+ * Edits that follow a refused one are unreadable without it. So when the user deletes refused
+ * content, we publish what is missing at once, without waiting for the next audit.
  */
 
 import { DeliveryError } from 'srpnode'
 import * as Y from 'yjs'
 import { isEqual } from '../base/bytes.js'
 import { useAliasDuring } from './alias.js'
+import { encodeUpdate, eraseContent } from './encoding.js'
 import { splitUpdate } from './parts.js'
 import { BATCH, SNAPSHOT } from './records.js'
 import { Snapshots } from './snapshots.js'
@@ -45,8 +49,9 @@ export class Saver {
   /**
    * Reasons for an audit. `doubts` make the document unsaved. `borrowed` changes came from members,
    * and become a doubt when we edit, because our edit may be unreadable without them.
+   * `compactions` were requested by the application.
    */
-  noted = { edits: 0, borrowed: 0, doubts: 0 }
+  noted = { edits: 0, borrowed: 0, doubts: 0, compactions: 0 }
   audited = { ...this.noted }
   /** @type {Promise<void> | null} */
   auditing = null
@@ -55,6 +60,8 @@ export class Saver {
   failure = null // the latest
   retryMs = 0
   isFull = false // the log has refused a record for lack of space
+  refusedBytes = 0 // of the largest update that was refused since the last successful audit
+  mayHaveShrunk = false // what the server lacks, since we last measured it
   isRepairing = false
   cacheCheckedMs = -Infinity
 
@@ -84,6 +91,10 @@ export class Saver {
       // Without history, a member may have confirmed our last edits in place of the node.
       if (!server.usesLog && this.noted.edits && server.room.peers.size) this.doubt()
     })
+    const { eraseHooks } = server.room.courier.reader // a hosted application has none
+    const prepareErase = () => this.prepareErase()
+    eraseHooks?.add(prepareErase)
+    tasks.cleanups.push(() => eraseHooks?.delete(prepareErase))
     if (this.doc.store.clients.has(this.doc.clientID)) {
       tasks.schedule('earlier', 2 * BATCH_MS, () => this.keepEarlierEdits())
     }
@@ -106,10 +117,11 @@ export class Saver {
    * @param {Uint8Array} update
    * @param {Y.Transaction} transaction
    */
-  addEdit(update, { local, beforeState }) {
+  addEdit(update, { local, beforeState, deleteSet }) {
     const { batch, server, tasks } = this
     if (!local && !server.isLoaded) return this.doubt() // a local copy, which the server may have
     this.noted.edits++
+    if (deleteSet.clients.size) this.mayHaveShrunk = true
     if (local && server.isLoaded) this.stranded.forget()
     if (update.length > LARGE_BYTES) {
       this.publishBatch()
@@ -125,14 +137,33 @@ export class Saver {
   }
 
   publishBatch() {
+    this.publishIfShrunk()
     const updates = this.batch.splice(0)
     if (!updates.length) return
     const update =
       updates.length > MERGED_MAX
-        ? Y.encodeStateAsUpdate(this.doc, Y.encodeStateVector(this.beforeBatch))
+        ? encodeUpdate(this.doc, Y.encodeStateVector(this.beforeBatch))
         : Y.mergeUpdates(updates)
     this.tasks.schedule('batch', BATCH_MS, () => this.publishBatch())
     this.publish(update)
+  }
+
+  /** Publishes what the server lacks, if that has become smaller than what was refused. */
+  publishIfShrunk() {
+    if (!this.refusedBytes || !this.mayHaveShrunk) return
+    this.mayHaveShrunk = false
+    const missing = this.server.store.replica.findMissing(this.doc)
+    if (missing.length >= this.refusedBytes) return
+    this.refusedBytes = 0
+    this.retryMs = 0
+    this.publish(missing)
+    this.planAudit()
+  }
+
+  /** @param {Uint8Array} update  Its content may have been deleted while it was on its way. */
+  noteRefused(update) {
+    this.refusedBytes = Math.max(this.refusedBytes, update.length)
+    this.tasks.schedule('batch', BATCH_MS, () => this.publishBatch())
   }
 
   /** The outbox holds edits of an earlier visit, which the document may not show yet. */
@@ -150,7 +181,7 @@ export class Saver {
     if ((server.isConnected && server.isLoaded) || !server.net.options?.state) return
     const others = Y.snapshot(doc).sv
     others.delete(doc.clientID)
-    this.publish(Y.encodeStateAsUpdate(doc, Y.encodeStateVector(others)))
+    this.publish(encodeUpdate(doc, Y.encodeStateVector(others)))
   }
 
   /** @param {Uint8Array} update */
@@ -158,7 +189,10 @@ export class Saver {
     const publishAll = async () =>
       Promise.all(splitUpdate(update).map(part => this.server.publish(BATCH, part)))
     this.unconfirmed++
-    const upload = publishAll().catch(error => this.fail(error))
+    const upload = publishAll().catch(error => {
+      this.noteRefused(update)
+      this.fail(error)
+    })
     await (update.length > LARGE_BYTES ? useAliasDuring(this.doc, upload) : upload)
     this.unconfirmed--
     this.changed()
@@ -170,6 +204,7 @@ export class Saver {
     if (event !== BATCH && event !== SNAPSHOT) return
     const { code } = /** @type {{code?: string}} */ (cause ?? {})
     this.server.cache.discard(value)
+    if (event === BATCH) this.noteRefused(value)
     this.isFull ||= code === 'quota'
     const mayCompact = code === 'quota' && this.server.room.allowsSnapshots && !this.isRepairing
     if (code === 'gone' || mayCompact) this.doubt()
@@ -228,6 +263,7 @@ export class Saver {
     await this.auditing
     this.auditing = null
     this.retryMs = this.failure === failure ? 0 : Math.min(retryMs + AUDIT_MS, RETRY_MAX_MS)
+    if (this.isSaved) this.refusedBytes = 0
     this.planAudit()
     this.changed()
   }
@@ -235,11 +271,14 @@ export class Saver {
   async compareAndRepair() {
     const { doc, server } = this
     await this.tasks.until(() => server.isLoaded)
-    const [noted, version, isEdited] = [{ ...this.noted }, Y.snapshot(doc), this.hasNew('edits')]
+    const noted = { ...this.noted }
+    const version = Y.snapshot(doc)
+    const isEdited = this.hasNew('edits')
+    const isRequested = this.hasNew('compactions')
     if (version.sv.size) {
       this.publishBatch()
       await server.settle()
-      await this.repair(version, isEdited)
+      await this.repair(version, { isEdited, isRequested })
       await server.settleTabs()
     }
     this.audited = noted
@@ -249,15 +288,16 @@ export class Saver {
 
   /**
    * @param {Y.Snapshot} version
-   * @param {boolean} isEdited
+   * @param {{isEdited: boolean, isRequested: boolean}} reasons  for a snapshot
    */
-  async repair(version, isEdited) {
+  async repair(version, reasons) {
     const { store, usesLog } = this.server
     const isStored = await this.waitUntilStored(store, version)
-    const situation = { isEdited: isEdited || !isStored, isFull: this.isFull && !isStored }
+    const isEdited = reasons.isEdited || !isStored
+    const situation = { ...reasons, isEdited, isFull: this.isFull && !isStored }
     const plan = usesLog && (await this.snapshots.planIfDue(situation))
     if (plan) {
-      if (await this.writeSnapshot(plan)) return this.repair(version, isEdited)
+      if (await this.writeSnapshot(plan)) return this.repair(version, reasons)
       if (plan.error) throw plan.error
     } else if (!isStored) {
       await this.reportingRefusals(() => this.publish(store.replica.findMissing(this.doc)))
@@ -347,6 +387,39 @@ export class Saver {
     }
     if (this.failure !== failure) throw this.failure.error
     this.stranded.check()
+  }
+
+  /** Replaces the log by a snapshot, which has no deleted content. */
+  async compact() {
+    await this.tasks.until(() => this.server.isLoaded)
+    this.snapshots.checkAllowed()
+    await this.saveSnapshot()
+    this.snapshots.checkUnblocked()
+  }
+
+  /**
+   * Empties the document for room.erase(). Returns the cursor through which to erase the log.
+   * A snapshot of the deletions stays, or the next editor with a copy would restore everything.
+   */
+  async prepareErase() {
+    const { doc, server } = this
+    await this.tasks.until(() => server.isLoaded)
+    await server.log.refresh()
+    this.tasks.checkOpen()
+    eraseContent(doc, server.room)
+    try {
+      await this.saveSnapshot()
+      return doc.store.clients.size ? server.log.start : undefined
+    } catch (error) {
+      if (!this.isFull) throw error
+      return undefined // the snapshot follows once the whole log is gone
+    }
+  }
+
+  async saveSnapshot() {
+    this.noted.compactions++
+    this.doubt()
+    await this.flush()
   }
 
   /** Leaves whatever the server may lack to the network's outbox. */

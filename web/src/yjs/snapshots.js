@@ -5,7 +5,9 @@
  * the space of older records if the operator allows that.
  */
 
+import { HistoryError } from 'srpnode'
 import * as Y from 'yjs'
+import { encodeUpdate, encodeUpdateV2 } from './encoding.js'
 import { EVENT_BYTES_MAX, splitUpdate } from './parts.js'
 import { NO_PREFIX, findPrefix } from './prefix.js'
 import { BATCH, SNAPSHOT, writeSnapshot } from './records.js'
@@ -15,8 +17,9 @@ const PASS_BYTES = 32_000_000 // of old records that one snapshot replaces
 const MEASURE_MS = 60_000 // a document can also shrink
 
 const GROWS = 'the server keeps every edit of this document, so its room will fill up'
-const NOT_ALLOWED = `${GROWS}: ask the operator for \`history_snapshots = true\` (0.4.0 or later)`
-const SHARED = `${GROWS}: publish the application's own events in another room`
+const STAYS = 'deleted text stays on the server, because the document cannot be compacted'
+const ALLOW = 'ask the operator for `history_snapshots = true` (0.4.0 or later)'
+const SEPARATE = "publish the application's own events in another room"
 
 /** @typedef {{event: string, value: Uint8Array}} Publish */
 
@@ -52,23 +55,33 @@ export class Snapshots {
   }
 
   /**
-   * @param {{isEdited: boolean, isFull: boolean}} situation
+   * @param {{isEdited: boolean, isFull: boolean, isRequested: boolean}} situation
    * @returns {Promise<Plan | null>}
    */
-  async planIfDue({ isEdited, isFull }) {
+  async planIfDue({ isEdited, isFull, isRequested }) {
     const { store, tasks } = this
     const { cursor = '', replica, room } = store
     const isLong = isEdited && this.isWasteful(replica.bytes)
-    const isNeeded = isLong || store.needsRenewal(isEdited)
+    const isNeeded = isRequested || isLong || store.needsRenewal(isEdited)
     const mayFree = room.allowsSnapshots && ((await this.inspect()) || isNeeded || isFull)
-    const bytesMax = Math.max(PASS_BYTES, 4 * this.documentBytes)
+    const bytesMax = isRequested ? Infinity : Math.max(PASS_BYTES, 4 * this.documentBytes)
     const prefix = mayFree ? await findPrefix(store.reader.archive, cursor, bytesMax) : NO_PREFIX
     tasks.checkOpen() // after the end, the document no longer gets the records that are read
     if (mayFree) this.isBlocked = prefix.isBlocked
-    if (isLong && !room.allowsSnapshots) tasks.warn('no_compaction', NOT_ALLOWED)
-    if (prefix.isBlocked && (isLong || isFull)) tasks.warn('no_compaction', SHARED)
+    if (isLong && !room.allowsSnapshots) tasks.warn('no_compaction', `${GROWS}: ${ALLOW}`)
+    if (prefix.isBlocked && (isLong || isFull)) tasks.warn('no_compaction', `${GROWS}: ${SEPARATE}`)
     const isDue = isNeeded || (isFull && prefix.bytes > 0) || this.isWasteful(prefix.bytes)
     return isDue ? { ...this.encode(cursor, replica), replaces: prefix.cursor } : null
+  }
+
+  /** Throws HistoryError if the operator allows no snapshot to replace records. */
+  checkAllowed() {
+    if (!this.store.room.allowsSnapshots) throw new HistoryError(`${STAYS}: ${ALLOW}`, 'denied')
+  }
+
+  /** Throws HistoryError if the latest snapshot had to leave records in the log. */
+  checkUnblocked() {
+    if (this.isBlocked) throw new HistoryError(`${STAYS}: ${SEPARATE}`, 'denied')
   }
 
   /** Looks once for each base. Returns whether a snapshot might free much space. */
@@ -114,8 +127,8 @@ export class Snapshots {
 
 /** @param {Y.Doc} doc  Its parts have the older encoding, which can be several times larger. */
 function measure(doc) {
-  const { length } = Y.encodeStateAsUpdateV2(doc)
-  return length < EVENT_BYTES_MAX ? length : Y.encodeStateAsUpdate(doc).length
+  const { length } = encodeUpdateV2(doc)
+  return length < EVENT_BYTES_MAX ? length : encodeUpdate(doc).length
 }
 
 /**
@@ -128,6 +141,6 @@ function measure(doc) {
 function encodeRecords(doc, cursor) {
   const whole = writeSnapshot(doc, cursor)
   if (whole.length <= EVENT_BYTES_MAX) return [{ event: SNAPSHOT, value: whole }]
-  const parts = splitUpdate(Y.encodeStateAsUpdate(doc)).map(value => ({ event: BATCH, value }))
+  const parts = splitUpdate(encodeUpdate(doc)).map(value => ({ event: BATCH, value }))
   return [...parts, { event: SNAPSHOT, value: writeSnapshot(new Y.Doc(), cursor) }]
 }

@@ -29,7 +29,7 @@ export class Stranded {
     if (!this.exist) return
     throw new DeliveryError(
       'edits of an earlier visit were not saved, because the text that they build on has ' +
-        'expired: open the document where a copy of it exists, or start anew'
+        'expired or was refused: open the document where a copy of it exists, or start anew'
     )
   }
 

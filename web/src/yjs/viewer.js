@@ -46,6 +46,10 @@ export class Viewer {
     if (!this.isSaved) throw new HistoryError(READ_ONLY, 'denied')
   }
 
+  async compact() {
+    throw new HistoryError(READ_ONLY, 'denied')
+  }
+
   start() {}
   awaitEarlierVisit() {}
   noteBorrowed() {}
