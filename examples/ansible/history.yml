@@ -1,6 +1,120 @@
-# Adds shared history to the three servers of srpnode.yml: each gets NATS and the HTTP service.
+# Adds one shared history to the servers of srpnode.yml, whatever their groups. It needs at least
+# three, and gives each NATS and the HTTP service. A later run also upgrades NATS.
 #   ansible-playbook --inventory inventory.ini --user root srpnode.yml history.yml
 # The first run writes a password to nats.password beside this file. Keep it for later runs.
+- name: Install or upgrade NATS
+  hosts: all
+  become: true
+  vars:
+    nats_release: forky
+    older_releases: [bookworm, trixie]
+    # Of the servers that have NATS already, one would get another version.
+    is_upgrade: "{{ ansible_play_hosts | map('extract', hostvars, 'pending') | select('changed') | list | length > 0 }}"
+  tasks:
+    - name: Take NATS from Debian testing, because older ones lose confirmed events
+      when: ansible_facts.distribution_release in older_releases
+      block:
+        - name: Find the mirror of Debian
+          ansible.builtin.command: >-
+            apt-get indextargets --format '$(REPO_URI)'
+            'Created-By: Packages' 'Label: Debian' 'Codename: {{ ansible_facts.distribution_release }}'
+          register: mirrors
+          changed_when: false
+          check_mode: false
+
+        - name: Take no other package from there
+          ansible.builtin.copy:
+            content: |
+              Package: nats-server
+              Pin: release n={{ nats_release }}
+              Pin-Priority: 600
+
+              Package: *
+              Pin: release n={{ nats_release }}
+              Pin-Priority: -1
+            dest: /etc/apt/preferences.d/srpnode-nats
+            mode: "0644"
+
+        # apt verifies Debian's signature of the index, and with it the checksum of the package.
+        - name: Add Debian testing
+          ansible.builtin.copy:
+            content: "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] {{ mirrors.stdout_lines[0] | default('http://deb.debian.org/debian') }} {{ nats_release }} main\n"
+            dest: /etc/apt/sources.list.d/srpnode-nats.list
+            mode: "0644"
+
+    - name: Remove that source after an upgrade of Debian
+      when: ansible_facts.distribution_release not in older_releases
+      ansible.builtin.file:
+        path: "{{ item }}"
+        state: absent
+      loop: [/etc/apt/sources.list.d/srpnode-nats.list, /etc/apt/preferences.d/srpnode-nats]
+
+    - name: Install the HTTP service
+      ansible.builtin.apt:
+        name: srpnode-web
+        update_cache: true
+
+    - name: Find out whether NATS is installed
+      ansible.builtin.stat:
+        path: /usr/sbin/nats-server
+      register: installed
+
+    - name: Find out whether there is a newer one
+      when: installed.stat.exists
+      ansible.builtin.apt:
+        name: nats-server
+        state: latest
+        allow_change_held_packages: true
+      check_mode: true
+      register: pending
+
+    # Versions decide differently which of two concurrent writes to refuse. Replicas of different
+    # versions then diverge, so no two versions may run together or apply the same write.
+    - name: Stop the old NATS on all servers
+      when: is_upgrade
+      any_errors_fatal: true
+      block:
+        - name: Require all servers
+          ansible.builtin.assert:
+            that: ansible_play_hosts | length == groups['all'] | length
+            fail_msg: NATS must be upgraded on all servers at once. Run the playbook for all of them.
+
+        - name: Stop the writes; clients queue their events meanwhile
+          ansible.builtin.service:
+            name: srpnode-http
+            state: stopped
+
+        - name: Let the replicas apply the last writes
+          ansible.builtin.wait_for:
+            timeout: 5
+
+        - name: Stop NATS
+          when: installed.stat.exists
+          ansible.builtin.service:
+            name: nats-server
+            state: stopped
+      always:
+        - name: Serve URLs again
+          ansible.builtin.service:
+            name: srpnode-http
+            state: started
+
+    - name: Install the newest NATS
+      ansible.builtin.apt:
+        name: nats-server
+        state: latest
+        allow_change_held_packages: true
+
+    - name: Keep `apt upgrade` from upgrading one server alone
+      ansible.builtin.dpkg_selections:
+        name: nats-server
+        selection: hold
+
+    - name: Start NATS
+      ansible.builtin.service:
+        name: nats-server
+        state: started
+
 - name: History on NATS JetStream
   hosts: all
   become: true
@@ -12,54 +126,6 @@
     addresses: "{{ groups['all'] | map('extract', hostvars, 'private_address') | list }}"
     password: "{{ lookup('password', playbook_dir + '/nats.password', chars=['hexdigits'], length=40) }}"
   tasks:
-    - name: Take NATS from Debian 13, because that of Debian 12 can lose confirmed events
-      when: ansible_facts.distribution_release == "bookworm"
-      block:
-        - name: Find the mirror of Debian
-          ansible.builtin.command: >-
-            apt-get indextargets --format '$(REPO_URI)'
-            'Created-By: Packages' 'Label: Debian' 'Codename: bookworm'
-          register: mirrors
-          changed_when: false
-          check_mode: false
-
-        - name: Take no other package from Debian 13
-          ansible.builtin.copy:
-            content: |
-              Package: nats-server
-              Pin: release n=trixie
-              Pin-Priority: 600
-
-              Package: *
-              Pin: release n=trixie
-              Pin-Priority: -1
-            dest: /etc/apt/preferences.d/srpnode-nats
-            mode: "0644"
-
-        - name: Add Debian 13
-          ansible.builtin.copy:
-            content: "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] {{ mirrors.stdout_lines[0] }} trixie main\n"
-            dest: /etc/apt/sources.list.d/srpnode-nats.list
-            mode: "0644"
-
-    - name: Remove that source after an upgrade of Debian
-      when: ansible_facts.distribution_release != "bookworm"
-      ansible.builtin.file:
-        path: "{{ item }}"
-        state: absent
-      loop: [/etc/apt/sources.list.d/srpnode-nats.list, /etc/apt/preferences.d/srpnode-nats]
-
-    - name: Install or upgrade NATS
-      ansible.builtin.apt:
-        name: [adduser, nats-server]
-        state: latest
-        update_cache: true
-      notify: Restart NATS
-
-    - name: Install the HTTP service
-      ansible.builtin.apt:
-        name: srpnode-web
-
     - name: Let the servers reach each other's NATS
       ansible.builtin.command: ufw allow proto tcp from {{ item }} to {{ private_address }} port 4222,6222
       loop: "{{ addresses }}"

@@ -1,0 +1,233 @@
+"""The playbooks of examples/ansible on three booted machines, which share a private network."""
+
+import contextlib
+import json
+import os
+import shutil
+import subprocess
+import sys
+
+import pytest
+
+from srpnode import mint
+from tests.compat.release import WITH_FEEDS
+from tests.history.cluster import UNPACKED
+from tests.interop.waiting import eventually
+from tests.packaging import writer
+from tests.packaging.machine import ROOT, Machine, MachineError
+from tests.packaging.test_package import missing, package
+
+pytestmark = [pytest.mark.full, pytest.mark.xdist_group("playbook")]
+
+PLAYBOOKS = ROOT / "examples/ansible"
+ADDRESSES = {
+    "a1.example.org": "10.0.0.1",
+    "a2.example.org": "10.0.0.2",
+    "b.example.org": "10.0.0.3",
+}
+SECRET = "/var/lib/srpnode/node.secret"
+URL = "http://127.0.0.1:3516"
+WHERE = f"--cluster={writer.APPLICATION}", f"--subcluster={writer.ROOM}", f"--via={URL}"
+# Ansible calls this in place of ssh. The last two arguments are a machine's PID and a command.
+ENTER = """#!/bin/bash
+exec nsenter --target "${@: -2:1}" --all env -i HOME=/root PATH=/usr/sbin:/usr/bin sh -c "${@: -1}"
+"""
+
+
+def shell(script, **options):
+    return subprocess.run(["sh", "-ec", script], check=True, **options)
+
+
+def connect(machines):
+    hub = machines[0].namespace
+    shell(f"ip -n {hub} link add hub up type bridge")
+    for index, (machine, address) in enumerate(zip(machines, ADDRESSES.values(), strict=True)):
+        own = machine.namespace
+        shell(f"""
+            ip -n {hub} link add port{index} up master hub type veth peer name lan netns {own}
+            ip -n {own} address add {address}/24 dev lan
+            ip -n {own} link set lan up""")
+        with machine.path("/etc/hosts").open("a") as hosts:
+            hosts.writelines(f"{at} {name}\n" for name, at in ADDRESSES.items())
+
+
+@pytest.fixture(scope="module")
+def repository(tmp_path_factory):
+    if reason := missing():
+        pytest.skip(reason)
+    directory = tmp_path_factory.mktemp("apt") / "srpnode"
+    packages = package(), package("srpnode-web")
+    subprocess.run([ROOT / "packaging/build-repo", directory, *packages], check=True)
+    return directory
+
+
+@pytest.fixture(scope="module")
+def machines(repository):
+    """Three servers after a run of srpnode.yml with groups.ini."""
+    with contextlib.ExitStack() as stack:
+        try:
+            made = [stack.enter_context(contextlib.closing(Machine("trixie"))) for _ in ADDRESSES]
+        except MachineError as error:
+            pytest.skip(f"no machine can be booted here: {error}")
+        connect(made)
+        for machine in made:
+            machine.path("/etc/apt/sources.list").write_text("")
+            shutil.copytree(repository, machine.path("/srv/srpnode"))
+        play(made, PLAYBOOKS / "srpnode.yml")
+        yield made
+
+
+def play(machines, playbook):
+    """Runs the Ansible of the first machine, from outside so that it can enter all of them."""
+    folder = machines[0].path("/root")
+    shutil.copy(playbook, folder)
+    (folder / "enter").write_text(ENTER)
+    (folder / "enter").chmod(0o755)
+    inventory = (PLAYBOOKS / "groups.ini").read_text()
+    for machine, (name, address) in zip(machines, ADDRESSES.items(), strict=True):
+        variables = f"ansible_host={machine.leader} advertise={address} private_address={address}"
+        inventory = inventory.replace(name, f"{name} {variables}")
+    (folder / "groups.ini").write_text(inventory)
+    variables = {
+        "repository": "file:///srv/srpnode",
+        "url_hosts": ["127.0.0.1"],
+        "ansible_ssh_executable": "/root/enter",
+        "ansible_ssh_transfer_method": "piped",
+        "ansible_pipelining": True,
+        "ansible_python_interpreter": "/usr/bin/python3",
+    }
+    script = f"""
+        mount --rbind /proc proc
+        mount --rbind /dev dev
+        exec chroot . env -i HOME=/root LC_ALL=C.UTF-8 PATH=/usr/bin \
+            ansible-playbook --inventory /root/groups.ini --user root \
+            -e '{json.dumps(variables)}' /root/{playbook.name}
+    """
+    command = ["unshare", "--mount", "--net", "sh", "-ec", script]
+    options = {"stdin": subprocess.DEVNULL, "capture_output": True, "text": True}
+    done = subprocess.run(command, cwd=machines[0].directory, **options)
+    assert done.returncode == 0, done.stdout + done.stderr
+    return done.stdout
+
+
+def status(machine):
+    return json.loads(machine.run("srpnode", "status", "--json", check=False).stdout)
+
+
+def test_groups_are_not_linked_and_accept_the_same_token(machines):
+    first, _, last = machines
+    last.path("/etc/srpnode.toml.d/access.toml").write_text("access.require_token = true")
+    last.run("srpnode", "reload")
+    publish = "srpnode", "publish", "said", "hi", "--cluster=a", "--subcluster=b"
+
+    token = mint(first.path(SECRET).read_text(), "alice")
+    first.run(*publish, "--via=b.example.org", "--token", token)
+
+    last.path("/etc/srpnode.toml.d/access.toml").unlink()
+    last.run("srpnode", "reload")
+    federations = [{row["host"] for row in status(machine)["federation"]} for machine in machines]
+    pair = {"a1.example.org", "a2.example.org"}
+    assert federations == [pair, pair, {"b.example.org"}]
+
+
+@pytest.mark.long
+def test_a_secret_that_differs_is_kept_and_reported(machines):
+    secret = machines[-1].path(SECRET)
+    shared = secret.read_text()
+    secret.write_text("5e" * 32)
+
+    assert play(machines, PLAYBOOKS / "srpnode.yml").count("may refuse the tokens") == 1
+    assert secret.read_text() == "5e" * 32
+
+    secret.unlink()
+    assert "may refuse the tokens" not in play(machines, PLAYBOOKS / "srpnode.yml")
+    assert secret.read_text() == shared
+
+
+@pytest.fixture(scope="module")
+def debian(machines, repository):
+    """Gives each machine a mirror with only the NATS of two releases, signed by the tests' key."""
+    mirror = repository.parent / "debian"
+    environment = os.environ | {"GNUPGHOME": f"{repository}.key"}
+    architecture = subprocess.check_output(["dpkg", "--print-architecture"], text=True).strip()
+    index = f"main/binary-{architecture}/Packages"
+    for codename, folder in ("trixie", UNPACKED / "old"), ("forky", UNPACKED):
+        script = f"""
+            install -D {folder}/nats-server.deb {mirror}/pool/{codename}/nats-server.deb
+            cd {mirror}
+            mkdir -p dists/{codename}/{os.path.dirname(index)}
+            dpkg-scanpackages pool/{codename} >dists/{codename}/{index}
+            cd dists/{codename}
+            printf '%s\\n' 'Label: Debian' 'Codename: {codename}' "Date: $(date -Ru)" SHA256: \
+                " $(sha256sum <{index} | cut -c -64) $(stat -c %s {index}) {index}" >Release
+            gpg --batch --clearsign --output InRelease Release
+            gpg --batch --export >{mirror}/keyring.gpg
+            gpgconf --kill gpg-agent"""
+        shell(script, env=environment)
+    keyring = "/usr/share/keyrings/debian-archive-keyring.gpg"
+    for machine in machines:
+        shutil.copytree(mirror, machine.path("/srv/debian"))
+        machine.run("cp", "/srv/debian/keyring.gpg", keyring)
+        source = f"deb [signed-by={keyring}] file:/srv/debian trixie main"
+        machine.path("/etc/apt/sources.list").write_text(source)
+        machine.run("apt-get", "update")
+
+
+def newest_nats():
+    said = subprocess.check_output([UNPACKED / "usr/sbin/nats-server", "--version"], text=True)
+    return said.strip().removeprefix("nats-server: v")
+
+
+def running_nats(machine):
+    fetch = (
+        "import urllib.request as r; print(r.urlopen('http://127.0.0.1:8222/varz').read().decode())"
+    )
+    return json.loads(machine.run("python3", "-c", fetch).stdout)["version"]
+
+
+def read_numbers(machine, count):
+    lines = machine.run("srpnode", "listen", writer.EVENT, *WHERE, "-n", str(count)).stdout
+    events = (line for line in map(json.loads, lines.splitlines()) if "event" in line)
+    return sorted((event["data"] for event in events), key=int)
+
+
+@pytest.mark.long
+def test_nats_is_upgraded_without_loss_while_a_client_writes(machines, debian, tmp_path):
+    WITH_FEEDS.require()
+    released = (WITH_FEEDS.source / "examples/ansible/history.yml").read_text()
+    (at_once := tmp_path / "history.yml").write_text(released.replace("serial: 1", ""))
+    play(machines, at_once)
+    assert {*map(running_nats, machines)} == {"2.10.27"}
+    for machine in machines:  # until the next play, only the log gets the events
+        with machine.path("/etc/srpnode.toml.d/history.toml").open("a") as settings:
+            settings.write("gossip = false\n")
+        machine.run("srpnode", "reload")
+    eventually(lambda: status(machines[0])["http"]["history"]["ready"], "the history")
+    command = machines[0].network(sys.executable, writer.__file__, URL)
+    pipes = dict.fromkeys(("stdin", "stdout"), subprocess.PIPE)
+
+    with subprocess.Popen(command, text=True, **pipes) as client:
+        confirmed = [client.stdout.readline().strip() for _ in range(10)]
+        play(machines, PLAYBOOKS / "history.yml")
+        client.stdin.close()
+        confirmed += client.stdout.read().split()
+
+    assert client.returncode == 0
+    for machine in machines:
+        assert running_nats(machine) == newest_nats()
+        assert read_numbers(machine, len(confirmed)) == confirmed
+        assert "history_unsound" not in {each["name"] for each in status(machine)["conditions"]}
+        assert machine.run("apt-mark", "showhold").stdout == "nats-server\n"
+
+
+@pytest.mark.long
+def test_servers_without_nats_get_the_newest_and_share_a_history(machines, debian):
+    for machine in machines:
+        machine.run("dpkg", "--purge", "--force-hold", "nats-server")
+        machine.run("rm", "-rf", "/var/lib/nats", "/etc/apt/sources.list.d/srpnode-nats.list")
+
+    play(machines, PLAYBOOKS / "history.yml")
+
+    machines[0].run("srpnode", "publish", writer.EVENT, "0", *WHERE, "--timeout=150s")
+    assert read_numbers(machines[-1], 1) == ["0"]
+    assert {*map(running_nats, machines)} == {newest_nats()}
