@@ -226,7 +226,7 @@ class CallQueue(Backlog):
         """Calls until the callback succeeds, because skipping the event would break the order."""
         pause_s = RETRY_S
         closing = self._runner.closing
-        while True:
+        while not receipt.is_erased:
             try:
                 if inspect.isawaitable(result := self.callback(message)):
                     await result

@@ -11,7 +11,7 @@
          - the event in hand of a loop that was left, because `break` looks like an exception;
          - waiting events for which no listener returns;
          - an event that keeps crashing the application while later ones succeed (suspects.py).
-    4. A passed event is not delivered again, but erase() never removes a passed letter.
+    4. A passed event counts as finished, except in an inbox: erase() never removes such a letter.
 
 docs/workers.md states the same rule, and tests/policy/finishing.json holds srpnode.js to it.
 
@@ -65,6 +65,7 @@ class Receipt:
     is_backlog: bool  # it was read while the room caught up
     has_listener: bool = False
     has_failed: bool = False  # at least once, although it may not be settled
+    is_erased: bool = False  # so an ordered room stops retrying it
     outcome: Outcome = Outcome.SUCCEEDED
     unsettled: int = 1  # the listeners, and the code that hands the event out
 
@@ -264,6 +265,8 @@ class Jobs:
             elif job in self._orphans:
                 self.end(job, Outcome.SUCCEEDED)
             else:
+                if job.is_left and job.receipt:  # its exception may still be on its way out
+                    job.receipt.on_crash(job.receipt)
                 self.end(job, Outcome.INTERRUPTED)
         self._loops.clear()
 

@@ -211,7 +211,8 @@ class Listeners:
         self._has_logged_live_doubt |= is_live
         text = (
             f"{queue.label} was left at {describe_cursor(receipt.cursor)}, and that event is "
-            "passed. If an exception ended the loop, catch it inside; else consider once()"
+            "passed. Live events before the next loop may be too. Catch errors inside the loop, "
+            "or use a callback or once()"
         )
         self.warn(text, "loop_left", _cursors_of([receipt]), is_logged)
 

@@ -41,6 +41,7 @@ RETRY_SUSPECTS_S = 10.0  # without later events; a supervisor gives up on faster
 class Unfinished:
     id: bytes
     event_id: bytes  # the hash of its name
+    name: str  # under which the listeners get it
     cursor: str | None
     receipt: Receipt | None = None  # of its last delivery
     releases: list[Callable[[], None]] = field(default_factory=list)
@@ -66,7 +67,7 @@ class ListenerQueue:
         self._unfinished: dict[bytes, Unfinished] = {}
         self._suspects = Suspects(self._shelf.suspects() if self._shelf else {}, self._save_marks)
         self._set_aside: list[tuple[Unfinished, Message]] = []
-        self._has_succeeded: dict[bytes, bool] = {}  # by the name of each suspect
+        self._has_succeeded: dict[str, bool] = {}  # by the name of each suspect
         self._has_synced = False
         self._retry_timer: asyncio.TimerHandle | None = None
         # Up to this position, the unfinished letters of an earlier run had a listener.
@@ -173,7 +174,8 @@ class ListenerQueue:
             room.listeners.hand_out_message(message)
             room.listeners.hand_out("#message", message)
             return
-        entry = Unfinished(event_id, message.event_id, message.cursor)
+        name = room.listeners.name_of(message.event_id) or "#message"
+        entry = Unfinished(event_id, message.event_id, name, message.cursor)
         self._unfinished[event_id] = entry
         if len(self._unfinished) > UNFINISHED_MAX:
             del self._unfinished[next(iter(self._unfinished))]
@@ -182,7 +184,7 @@ class ListenerQueue:
             self._pass_suspect(entry)
         elif is_suspect and room.listeners.listens_to(message.event_id):
             self._set_aside.append((entry, message))
-            self._has_succeeded.setdefault(message.event_id, False)
+            self._has_succeeded.setdefault(entry.name, False)
             self._retry_suspects()
         else:
             self.offer(entry, message)
@@ -200,8 +202,8 @@ class ListenerQueue:
             if receipt.has_listener or not was_left_earlier:
                 self._finish(entry)
         is_success = receipt.outcome is Outcome.SUCCEEDED and receipt.has_listener
-        if is_success and entry.event_id in self._has_succeeded:
-            self._has_succeeded[entry.event_id] = True
+        if is_success and entry.name in self._has_succeeded:
+            self._has_succeeded[entry.name] = True
             self._retry_suspects()
         self.waiters.check()
 
@@ -223,6 +225,8 @@ class ListenerQueue:
         """The owner has passed the letters up to this position."""
         for entry in tuple(self._unfinished.values()):
             if entry.cursor and position(entry.cursor) <= last:
+                if entry.receipt:
+                    entry.receipt.is_erased = True
                 self._finish(entry)
 
     def _note_heard(self, entry: Unfinished) -> None:
@@ -243,12 +247,12 @@ class ListenerQueue:
 
     def _on_crash(self, entry: Unfinished, receipt: Receipt) -> None:
         if self._shelf and not receipt.is_ordered:
-            self._suspects.note_crash(entry.id, self._has_succeeded.get(entry.event_id, False))
+            self._suspects.note_crash(entry.id, self._has_succeeded.get(entry.name, False))
 
     def _retry_suspects(self) -> None:
         if not self._has_synced:
             return
-        self._offer_suspects(lambda entry: self._has_succeeded[entry.event_id])
+        self._offer_suspects(lambda entry: self._has_succeeded[entry.name])
         if self._set_aside and not self._retry_timer:
             loop = asyncio.get_running_loop()
             self._retry_timer = loop.call_later(RETRY_SUSPECTS_S, self._retry_when_idle)

@@ -136,8 +136,9 @@ export class Callback {
         job.receipt.hasFailed = true
         hasWaited ||= job.receipt.isOrdered
         if (!job.receipt.isOrdered) this.fail(job, error)
-        else if (await job.receipt.terms.pause(error, failures)) continue
-        else jobs.end(job, INTERRUPTED)
+        else if (!(await job.receipt.terms.pause(error, failures))) jobs.end(job, INTERRUPTED)
+        else if (job.receipt.isErased) jobs.end(job, PASSED)
+        else continue
       }
       break
     }

@@ -12,7 +12,7 @@
  *        - the event in hand of a loop that was left, because `break` looks like an exception;
  *        - waiting events for which no listener returns;
  *        - an event that keeps crashing the application while later ones succeed (suspects.js).
- *   4. A passed event is not delivered again, but erase() never removes a passed letter.
+ *   4. A passed event counts as finished, except in an inbox: erase() never removes such a letter.
  *
  * docs/workers.md states the same rule, and tests/policy/finishing.json holds Python to it.
  *

@@ -22,6 +22,7 @@ export class Receipt {
   outcome = SUCCEEDED
   hasListener = false
   hasFailed = false // at least once, although it may not be settled
+  isErased = false // so an ordered room stops retrying it
   cursor = '' // until the log has brought the event
 
   /**

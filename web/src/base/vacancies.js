@@ -250,7 +250,8 @@ export class Vacancies {
     this.hasLoggedLiveDoubt ||= isLive
     const text =
       `${loop.label} was left at ${describeCursor(cursor)}, and that event is passed. ` +
-      'If an exception ended the loop, catch it inside; else consider once()'
+      'Live events before the next loop may be too. Catch errors inside the loop, ' +
+      'or use a callback or once()'
     this.room.jobs.countPassed()
     this.room.warnOfEvents(text, 'loop_left', [cursor], isLogged)
   }

@@ -36,6 +36,7 @@ const SAVE_MS = 5000
  * @typedef {object} Unfinished
  * @property {import('../wire/packing.js').Trace} trace
  * @property {string} eventId  the hash of its name
+ * @property {string} name  under which the listeners get it
  * @property {string} cursor
  * @property {number} [committedMs]
  * @property {Receipt} [receipt]  of its last delivery
@@ -150,14 +151,15 @@ export class ListenerQueue {
     }
     const { cursor, eventId, trace } = message
     const releases = record ? [record.done] : []
-    const entry = { trace, eventId, cursor, committedMs: record?.committedMs, releases }
+    const name = room.names.get(eventId) ?? '#message'
+    const entry = { trace, eventId, name, cursor, committedMs: record?.committedMs, releases }
     this.unfinished.set(trace.id, entry)
     if (suspects.isPassed(trace.id)) {
       room.keep(message)
       this.passSuspect(entry)
     } else if (suspects.isSuspect(trace.id) && !room.ordered && room.listensTo(eventId)) {
       this.setAside.push({ entry, message })
-      if (!this.hasSucceeded.has(eventId)) this.hasSucceeded.set(eventId, false)
+      if (!this.hasSucceeded.has(name)) this.hasSucceeded.set(name, false)
       this.retrySuspects()
     } else this.offer(entry, message)
     return true
@@ -199,8 +201,8 @@ export class ListenerQueue {
       const wasLeftEarlier = positionOf(entry.cursor) <= this.heardEarlier
       if (hasListener || !wasLeftEarlier) this.finish(entry)
     }
-    if (outcome === SUCCEEDED && hasListener && this.hasSucceeded.has(entry.eventId)) {
-      this.hasSucceeded.set(entry.eventId, true)
+    if (outcome === SUCCEEDED && hasListener && this.hasSucceeded.has(entry.name)) {
+      this.hasSucceeded.set(entry.name, true)
       this.retrySuspects()
     }
     this.current = null
@@ -236,7 +238,9 @@ export class ListenerQueue {
   /** @param {number} last  the owner has passed the letters up to this position */
   noteErased(last) {
     for (const entry of this.unfinished.values()) {
-      if (entry.cursor && positionOf(entry.cursor) <= last) this.finish(entry)
+      if (!entry.cursor || positionOf(entry.cursor) > last) continue
+      if (entry.receipt) entry.receipt.isErased = true
+      this.finish(entry)
     }
   }
 
@@ -259,14 +263,14 @@ export class ListenerQueue {
   }
 
   /** @param {Unfinished} entry */
-  noteCrash({ eventId, trace }) {
+  noteCrash({ name, trace }) {
     if (!this.store.isDurable || this.room.ordered) return
-    this.suspects.noteCrash(trace.id, this.hasSucceeded.get(eventId) ?? false)
+    this.suspects.noteCrash(trace.id, this.hasSucceeded.get(name) ?? false)
   }
 
   retrySuspects() {
     if (!this.hasSynced || !this.setAside.length) return
-    this.offerSuspects(({ eventId }) => this.hasSucceeded.get(eventId))
+    this.offerSuspects(({ name }) => this.hasSucceeded.get(name))
     if (!this.setAside.length || this.isRetryDue) return
     this.isRetryDue = true
     this.core.clock.after(RETRY_SUSPECTS_MS, () => this.retryWhenIdle())
