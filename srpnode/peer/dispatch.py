@@ -113,11 +113,14 @@ class Dispatcher:
         courier = self.rooms.couriers.get(frame["subcluster_id"])
         if courier is None or frame["cluster_id"] != self.me.cluster_id:
             return
-        room, reader = courier.room, self.rooms.readers[frame["subcluster_id"]]
-        if room.is_sessions_only if frame["type"] == codec.STREAM else room.is_log_only:
+        room = courier.room
+        reader = self.rooms.readers[frame["subcluster_id"]]
+        is_direct = frame["type"] == codec.STREAM
+        is_refused = room.is_sessions_only if is_direct else room.is_log_only
+        if is_refused:
             room.packer.unopened += 1
             return
-        if frame["type"] != codec.STREAM and reader.uses_log:
+        if not is_direct and reader.uses_log:
             reader.preview.take((frame, source, asked))
         elif (message := room.packer.unpack(frame, source, asked)) is not None:
             await courier.receive(message)

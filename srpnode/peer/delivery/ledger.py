@@ -83,7 +83,9 @@ class Ledger(Table):
 
     def __init__(self) -> None:
         self.number = 0  # of the newer generation
-        self.newer, self.older, self.forgotten = Generation(), Generation(), Summary()
+        self.newer = Generation()
+        self.older = Generation()
+        self.forgotten = Summary()
         self.on_rotate: Callable[[], None] = lambda: None
 
     def has(self, event_id: bytes) -> bool:
@@ -118,7 +120,8 @@ class Ledger(Table):
         for author, newest in summary.authors.items():
             self.forgotten.note(author, *newest)
         self.forgotten.committed_ms = summary.committed_ms or self.forgotten.committed_ms
-        self.newer, self.older = Generation(), self.newer
+        self.older = self.newer
+        self.newer = Generation()
         self.number += 1
         self.on_rotate()
 

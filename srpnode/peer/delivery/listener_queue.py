@@ -121,9 +121,12 @@ class ListenerQueue:
 
     def deliver_published(self, message: Message) -> None:
         """Hands an event to its listeners, unless it is a duplicate."""
-        room, trace, is_known = self._room, trace_of(message), self.knows(message)
+        room = self._room
+        trace = trace_of(message)
+        is_known = self.knows(message)
         if not is_known and room.ledger.is_below_floor(trace):
-            message.verified, message.author = False, None
+            message.verified = False
+            message.author = None
             room.counters["history_unverified"] += 1
         room.history.add(message, wall_s())
         if not is_known:
@@ -148,7 +151,7 @@ class ListenerQueue:
     def offer(self, entry: Unfinished, message: Message) -> None:
         room = self._room
         has_position = room.shelf is not None or not room.saves_reading
-        receipt = entry.receipt = Receipt(
+        receipt = Receipt(
             on_settled=partial(self._on_settled, entry),
             on_crash=partial(self._on_crash, entry),
             cursor=entry.cursor,
@@ -157,6 +160,7 @@ class ListenerQueue:
             is_ordered=room.is_ordered,
             is_backlog=room.listeners.vacancies.is_catching_up,
         )
+        entry.receipt = receipt
         if room.is_inbox and room.listeners.listens_to(message.event_id):
             self._note_heard(entry)
         try:

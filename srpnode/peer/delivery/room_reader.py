@@ -234,7 +234,8 @@ class RoomReader:
 
     async def _wait_until_finished(self, message: Message, event_id: bytes) -> None:
         """An event whose listener was interrupted goes to the next listener."""
-        entry = self._current = self._queue.find(event_id)
+        entry = self._queue.find(event_id)
+        self._current = entry
         while entry and (receipt := entry.receipt):
             await self._queue.waiters.wait(lambda: not entry.is_offered, None)
             if receipt.outcome is not Outcome.INTERRUPTED:

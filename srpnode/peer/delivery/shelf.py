@@ -48,7 +48,8 @@ class Shelf:
 
     def ledger(self) -> Ledger:
         """Loads the IDs of the finished events. The result saves itself when it rotates."""
-        ledger = self._ledger = Ledger()
+        ledger = Ledger()
+        self._ledger = ledger
         if stored := self._store.get(f"ledger {self._hex_id}", None):
             ledger.number, *summaries = stored
             newer, older, ledger.forgotten = (Summary(*each) for each in summaries)

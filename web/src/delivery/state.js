@@ -369,7 +369,8 @@ export class RoomState {
 
 /** @param {Uint8Array[]} parts  possibly too many for the arguments of a call */
 function join(parts) {
-  const [batch, batches] = [1024, []]
+  const batch = 1024
+  const batches = []
   for (let at = 0; at < parts.length; at += batch)
     batches.push(concat(...parts.slice(at, at + batch)))
   return concat(...batches)

@@ -37,13 +37,17 @@ class Bookmark:
     def __init__(self, shelf: Shelf | None, is_watched: bool = False) -> None:
         """is_watched: `finished` is needed, also without a shelf."""
         self._is_watched = is_watched
-        self.cursor, self.horizon_s, afters = shelf.position() if shelf else Position()
+        saved = shelf.position() if shelf else Position()
+        self.cursor = saved.cursor
+        self.horizon_s = saved.horizon_s
         self._shelf = shelf
         self._holds: OrderedDict[object, Hold] = OrderedDict()
         self._passed: dict[object, Hold] = {}
         self._number = 0
         self._timer: asyncio.TimerHandle | None = None
-        self.stragglers = [(after, self._hold(self._passed, after, 0)) for after in afters]
+        self.stragglers = [
+            (after, self._hold(self._passed, after, 0)) for after in saved.stragglers
+        ]
 
     @property
     def finished(self) -> str:

@@ -34,7 +34,9 @@ class Pager:
         needs_log: bool = False,
     ) -> None:
         self._needs_log = needs_log  # so there is no empty result without history
-        self._log, self._archive, self._report_gap = log, archive, report_gap
+        self._log = log
+        self._archive = archive
+        self._report_gap = report_gap
         self._edge: Edge | None = None
         self._turn = asyncio.Lock()
         self._brought = IdSet()  # the first events of the reader
@@ -70,7 +72,8 @@ class Pager:
     async def _page_back(self, edge: Edge, count: int) -> list[Message]:
         """A failure leaves the edge where it was, so the next call skips nothing."""
         found: dict[bytes, Message] = {}
-        before, has_more = edge.before, True
+        before = edge.before
+        has_more = True
         while has_more and len(found) < count:
             page = await self._archive.back(before, count - len(found))
             for record in reversed(page.records):

@@ -39,7 +39,9 @@ class Reader:
 
     def __init__(self, archive: Archive, bookmark: Bookmark, sink: Sink, is_ordered: bool) -> None:
         self._is_ordered = is_ordered
-        self._archive, self._bookmark, self._sink = archive, bookmark, sink
+        self._archive = archive
+        self._bookmark = bookmark
+        self._sink = sink
         self._downloads: deque[tuple[Listed, Release]] = deque()
         self._waiters = Waiters()
         self._is_at_end = False
@@ -65,9 +67,11 @@ class Reader:
                 await asyncio.sleep(PAUSE_S if error.code in TRANSIENT else REFUSED_S)
 
     async def _skip_all_but(self, latest: int) -> None:
-        before, missing = None, latest + 1  # the one more is where reading starts
+        before = None
+        missing = latest + 1  # the one more is where reading starts
         while records := (await self._archive.back(before, missing)).records:
-            before, missing = records[0].cursor, missing - len(records)
+            before = records[0].cursor
+            missing -= len(records)
             if missing <= 0:
                 self._bookmark.horizon_s = records[0].time_ms / 1000
                 self._bookmark.advance(before)

@@ -49,7 +49,8 @@ export class Bookmark {
    * @param {{cursor: string, committedMs: number}} record
    */
   pass({ cursor, committedMs }) {
-    const hold = { cursor: this.cursor, count: this.count++, committedMs }
+    const hold = { cursor: this.cursor, count: this.count, committedMs }
+    this.count++
     this.readMs = committedMs
     const [oldest] = this.holds.add(hold)
     if (this.count - oldest.count > this.lagMax && this.stragglers.size < STRAGGLERS_MAX) {
