@@ -1,5 +1,6 @@
 """Python, Node.js and a page write and read on the lossy link while faults strike by a seed.
 
+Their listeners fail, start again and wait for batches: see writer.py.
 SRPNODE_SEED chooses their order and their victims. SRPNODE_LONG=1 repeats and lengthens them, and
 SRPNODE_ROUNDS sets by how much.
 """
@@ -307,4 +308,6 @@ def test_every_flushed_event_is_handled_and_strict_readers_agree(link, tmp_path,
             check_only_unfinished_repeated(client, room)
             if client.strict[room]:
                 check_strict_order(client, room, log)
+            else:
+                assert client.said("unfinished", room), "its loop has failed and started again"
             assert client.said("problem") == [], client.name

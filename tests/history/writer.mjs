@@ -2,6 +2,10 @@
 
 const PAUSE_MS = 500
 const WORK_MS = 20
+const FAILS_EVERY = 50 // calls in a strict room
+const BATCH = 5
+const BATCH_MS = 300
+const RESTART_MS = 200
 
 const isPage = Boolean(globalThis.document)
 const sleep = ms => new Promise(resolve => setTimeout(resolve, ms))
@@ -31,22 +35,67 @@ class Writer {
     this.net.on('#undelivered', lost => say('problem', `undelivered: ${lost.reason}`))
     for (const [name, ordered] of Object.entries(strict)) {
       const sharedKey = await Encryption.createSharedKey(name)
-      this.listen(name, await this.net.subcluster({ sharedKey, ordered }))
+      this.listen(name, await this.net.subcluster({ sharedKey, ordered }), run)
     }
     this.isWriting = true
     this.writing = this.write(run).catch(error => this.isClosing || say('problem', error.stack))
   }
 
-  listen(name, room) {
-    this.rooms.set(name, room)
-    room.on('said', async message => {
-      const facts = [name, String(message).trim(), message.cursor ?? null]
-      this.running.add(facts)
-      say('started', ...facts)
-      await sleep(WORK_MS)
-      await say('handled', ...facts)
-      this.running.delete(facts)
+  /** Reports the work on one event. */
+  async handle(name, message, work) {
+    const facts = [name, String(message).trim(), message.cursor ?? null]
+    this.running.add(facts)
+    say('started', ...facts)
+    await work()
+    await say('handled', ...facts)
+    this.running.delete(facts)
+    return facts
+  }
+
+  listenAndFail(name, room) {
+    let calls = 0
+    room.on('said', message => {
+      if (++calls % FAILS_EVERY === 0) throw new Error('the database is down')
+      return this.handle(name, message, () => sleep(WORK_MS))
     })
+  }
+
+  listenInBatches(name, room) {
+    const rows = []
+    const write = () => rows.splice(0).forEach(resolve => resolve())
+    const add = resolve => (rows.push(resolve) < BATCH ? setTimeout(write, BATCH_MS) : write())
+    room.on('said', message => this.handle(name, message, () => new Promise(add)))
+  }
+
+  /** Fails only while events wait for it. A loop that has caught up leaves no backlog. */
+  async loopAndRestart(name, room) {
+    let waiting = 0
+    room.on('said', () => void waiting++)
+    const consume = async () => {
+      let taken = 0
+      for await (const message of room.events('said')) {
+        const facts = await this.handle(name, message, () => sleep(WORK_MS))
+        waiting--
+        if (++taken <= FAILS_EVERY / 5 || !waiting) continue
+        say('unfinished', ...facts)
+        throw new Error('the database is down')
+      }
+    }
+    for (;;) {
+      try {
+        return await consume()
+      } catch {
+        await sleep(RESTART_MS)
+      }
+    }
+  }
+
+  listen(name, room, run) {
+    this.rooms.set(name, room)
+    if (room.ordered) this.listenAndFail(name, room)
+    else if (run.split(' ')[1] % 2) this.listenInBatches(name, room)
+    else this.loopAndRestart(name, room)
+    room.on('#warning', ({ code, message }) => code === 'no_listener' && say('problem', message))
     room.on('#gap', () => say('problem', `a gap in ${name}`))
   }
 

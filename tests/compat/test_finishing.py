@@ -1,0 +1,31 @@
+"""The cases of tests/policy/finishing.json in which a real process ends, or finds its caller."""
+
+import asyncio
+
+import pytest
+
+from tests.compat import finishing
+from tests.compat.release import TODAY
+from tests.peer.test_finishing import CASES
+
+pytestmark = pytest.mark.full
+
+
+@pytest.mark.parametrize(
+    ("language", "name"),
+    [
+        ("python", "so it is if the job closes at #synced"),
+        ("javascript", "so it is if the job closes at #synced"),
+        ("javascript", "a callback's error that ends the process repeats its event"),
+        ("javascript", "one event in each run: break"),
+    ],
+)
+def test_a_real_process_follows_the_shared_rule(language, name):
+    async def play():
+        async with finishing.serving() as server:
+            return await finishing.play(server, TODAY, language, CASES[name])
+
+    expected, outcomes, missing_warnings = zip(*asyncio.run(play()), strict=True)
+
+    assert outcomes == expected
+    assert not any(missing_warnings)
