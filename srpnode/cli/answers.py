@@ -9,7 +9,7 @@ from typing import Any
 
 from rich.columns import Columns
 from rich.console import Group, RenderableType
-from rich.table import Table
+from rich.table import Column, Table
 from rich.text import Text
 
 from srpnode.cli.formatting import fields, meter, show, table
@@ -61,7 +61,9 @@ def conditions(figures: Figures) -> Iterator[RenderableType]:
     """The active conditions, each with its remedy."""
     for item in figures.get("conditions", ()):  # an older node may still be running
         style = "bad" if item["severity"] == CRITICAL else "warning"
-        yield Text.assemble((item["severity"], style), f"  {item['text']}; {item['remedy']}")
+        row = Table.grid("", Column(overflow="fold"), padding=(0, 2))
+        row.add_row(Text(item["severity"], style), Text(f"{item['text']}; {item['remedy']}"))
+        yield row
 
 
 def _health(figures: Figures) -> Iterator[RenderableType]:
