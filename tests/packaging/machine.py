@@ -30,7 +30,8 @@ class Machine:
     Its network is loopback only, shared with whoever enters the namespace.
     """
 
-    def __init__(self, release: str) -> None:
+    def __init__(self, release: str, *options: str) -> None:
+        """`options` are those of systemd-nspawn."""
         self.directory = Path(tempfile.mkdtemp(prefix=f"srpnode-{release}-"))
         self.namespace = self.directory.name.replace("_", "x")  # it is also the host name
         self._groups = [Path(mount, self.namespace) for mount in control_groups()]
@@ -44,7 +45,7 @@ class Machine:
             self._run("ip", "-n", self.namespace, "link", "set", "lo", "up")
             for group in self._groups:
                 group.mkdir()
-            self._boot()
+            self._boot(options)
         except BaseException:
             self.close()
             raise
@@ -54,7 +55,7 @@ class Machine:
         if done.returncode != 0:
             raise MachineError(f"{words[0]}: {done.stderr.strip()}")
 
-    def _boot(self) -> None:
+    def _boot(self, options: tuple[str, ...]) -> None:
         log = (self.directory.parent / f"{self.directory.name}.log").open("wb")
         enter = "".join(f"echo $$ >{group}/cgroup.procs; " for group in self._groups)
         self._process = subprocess.Popen(
@@ -72,6 +73,7 @@ class Machine:
                 "--register=no",
                 "--keep-unit",
                 "--console=pipe",
+                *options,
             ],
             stdin=subprocess.DEVNULL,
             stdout=log,
@@ -118,6 +120,15 @@ class Machine:
             said = "\n".join((done.stdout, done.stderr, journal))
             raise AssertionError(f"{' '.join(words)}: exit {done.returncode}\n{said}")
         return done
+
+    def pause(self, seconds: float) -> None:
+        """Freezes every process, as a container's host does for a backup. The clocks go on."""
+        (switch,) = (at / "cgroup.freeze" for at in self._groups if (at / "cgroup.freeze").exists())
+        switch.write_text("1")
+        try:
+            time.sleep(seconds)
+        finally:
+            switch.write_text("0")
 
     def network(self, *words: str) -> list[str]:
         """The command line that runs a program of the host in the machine's network."""

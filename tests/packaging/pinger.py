@@ -20,11 +20,12 @@ def main(port: int, seconds: float, per_second: float) -> None:
         start = time.monotonic()
         while True:
             now = time.monotonic()
-            if now < start + seconds and len(sent) + len(waits) < (now - start) * per_second:
+            if len(sent) + len(waits) < min(now - start, seconds) * per_second:
                 ping_id = secrets.token_hex(6)
                 message = codec.write_message({"requesterPeerId": "ab" * 32, "pingId": ping_id})
                 sent[ping_id] = now
                 sock.sendto(codec.encode(codec.PING, message=message), ("127.0.0.1", port))
+                continue  # a busy machine may have fallen behind
             if now > start + seconds and (not sent or now > start + seconds + LAST_ANSWER_S):
                 break
             sock.settimeout(1.0 / per_second / 4)

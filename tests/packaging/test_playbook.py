@@ -15,7 +15,7 @@ from tests.history.cluster import UNPACKED
 from tests.interop.waiting import eventually
 from tests.packaging import writer
 from tests.packaging.machine import ROOT, Machine, MachineError
-from tests.packaging.test_package import missing, package
+from tests.packaging.server import missing, package
 
 pytestmark = [pytest.mark.full, pytest.mark.xdist_group("playbook")]
 

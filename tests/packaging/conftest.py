@@ -1,0 +1,94 @@
+"""Booted machines. They need root, `make machines` and `make deb`; `make test-all` does both.
+
+Every test runs on Debian 12. On Debian 13, only those marked `on_both` run in `make test-all`, and
+the others in `make test-long`. Each test also runs alone.
+"""
+
+import contextlib
+import shutil
+import subprocess
+import sys
+
+import pytest
+
+from tests.packaging import server
+from tests.packaging.machine import Machine, MachineError
+
+MAIN, OTHER = "bookworm", "trixie"
+
+
+def on_both(test):
+    test.is_on_both = True
+    return test
+
+
+def pytest_generate_tests(metafunc):
+    if "shared_machine" not in metafunc.fixturenames:
+        return
+    cases = []
+    for debian in (MAIN, OTHER):
+        sequence = metafunc.module.__name__ if debian == MAIN else "packaging"
+        marks = [pytest.mark.xdist_group(f"{sequence} {debian}")]
+        if debian == OTHER and not hasattr(metafunc.function, "is_on_both"):
+            marks.append(pytest.mark.long)
+        cases.append(pytest.param(debian, marks=marks))
+    metafunc.parametrize("shared_machine", cases, indirect=True, scope="package")
+
+
+@contextlib.contextmanager
+def booted(debian, *options):
+    """A machine without srpnode."""
+    if reason := server.missing():
+        pytest.skip(reason)
+    try:
+        machine = Machine(debian, *options)
+    except MachineError as error:
+        pytest.skip(f"no machine can be booted here: {error}")
+    with contextlib.closing(machine):
+        machine.path("/etc/apt/sources.list").write_text("")  # apt would wait for Debian's servers
+        yield machine
+
+
+@contextlib.contextmanager
+def repository_of(machine, directory):
+    """Serves a directory on port 8000 of the machine's network."""
+    command = machine.network(sys.executable, "-m", "http.server", "8000", "-d", str(directory))
+    with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as web:
+        try:
+            yield directory
+        finally:
+            web.kill()
+
+
+@pytest.fixture(scope="package")
+def shared_machine(request):
+    """The tests that follow each other on one worker share it."""
+    with booted(request.param) as machine:
+        yield machine
+
+
+@pytest.fixture
+def machine(shared_machine):
+    """All three processes run, with the settings of a new installation and an empty journal."""
+    machine = shared_machine
+    if not machine.path("/usr/lib/systemd/system/srpnode-web.service").exists():
+        server.install(machine)
+    if _undo_settings(machine) or not all(server.process_ids(machine)):
+        machine.run("systemctl", "enable", *server.UNITS)
+        assert all(server.systemctl(machine, "restart", "srpnode"))
+    machine.run("journalctl", "--rotate", "--vacuum-time=1us")
+    return machine
+
+
+def _undo_settings(machine):
+    """Returns whether an earlier test has left any."""
+    initial = machine.path("/usr/share/srpnode/initial.toml").read_text()
+    drop_ins = list(machine.path(f"{server.CONF}.d").iterdir())
+    overrides = list(machine.path("/etc/systemd/system").glob("srpnode*.service.d"))
+    is_edited = machine.path(server.CONF).read_text() != initial
+    machine.path(server.CONF).write_text(initial)
+    for path in drop_ins:
+        path.unlink()
+    for path in overrides:
+        shutil.rmtree(path)
+    return bool(is_edited or drop_ins or overrides)
