@@ -221,8 +221,8 @@ class BuildWithPages(build_py):
         super().run()
         if Path("web/dist/srpnode.js").exists():
             target = Path(self.build_lib, "srpnode/service")
-            for path in (*Path("web/dist").glob("*.js"), *Path("web/examples").rglob("*")):
-                if path.suffix in (".html", ".js", ".css"):
+            for path in (*Path("web/dist").glob("*.js*"), *Path("web/examples").rglob("*")):
+                if path.suffix in (".html", ".js", ".css", ".br"):
                     (target / path).parent.mkdir(parents=True, exist_ok=True)
                     shutil.copyfile(path, target / path)
 

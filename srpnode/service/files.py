@@ -2,6 +2,7 @@
 
 import gzip
 import hashlib
+import re
 from collections.abc import AsyncIterator
 from pathlib import Path
 
@@ -19,6 +20,7 @@ LIBRARIES = ("srpnode.js", "yjs.js")
 TYPES = {".html": "text/html", ".js": "text/javascript", ".css": "text/css"}
 START = "/srp/"
 CHUNK_BYTES = 16_384
+REFUSAL = re.compile(r"q=0(\.0*)?")  # RFC 9110, 12.4.2
 MISSING = (
     "srpnode.js and its pages are not installed: run `make web` in the clone, or install the wheel "
     "or the Debian package srpnode-web"
@@ -26,11 +28,15 @@ MISSING = (
 
 
 class File:
-    """One file, plain and compressed."""
+    """One file, plain and compressed. `make web` puts a Brotli file beside each library."""
 
     def __init__(self, path: Path) -> None:
         self._plain = path.read_bytes()
-        self._compressed = gzip.compress(self._plain, compresslevel=6)
+        self._compressed: dict[str, bytes] = {}  # by content coding, the shortest first
+        brotli = path.with_name(f"{path.name}.br")
+        if brotli.exists():
+            self._compressed["br"] = brotli.read_bytes()
+        self._compressed["gzip"] = gzip.compress(self._plain, compresslevel=6)
         self._tag = f'"{hashlib.sha256(self._plain).hexdigest()[:20]}"'
         self._headers = {
             **ANY_ORIGIN,
@@ -45,11 +51,20 @@ class File:
         """The shortest response that the client can use."""
         if self._tag in request.headers.get("If-None-Match", ""):
             return web.Response(status=304, headers=self._headers)
-        body, headers = self._plain, self._headers
-        if "gzip" in request.headers.get("Accept-Encoding", ""):
-            body, headers = self._compressed, {**headers, "Content-Encoding": "gzip"}
-        headers = {**headers, "Content-Length": str(len(body))}
+        accepted = _list_codings(request.headers.get("Accept-Encoding", ""))
+        body = self._plain
+        headers = dict(self._headers)
+        if coding := next((each for each in self._compressed if each in accepted), None):
+            body = self._compressed[coding]
+            headers["Content-Encoding"] = coding
+        headers["Content-Length"] = str(len(body))
         return web.Response(body=_paced_by_reader(request, body), headers=headers)
+
+
+def _list_codings(accept_encoding: str) -> set[str]:
+    """The content codings that a client names, without those of weight zero."""
+    entries = (entry.partition(";") for entry in accept_encoding.lower().split(","))
+    return {name.strip() for name, _, weight in entries if not REFUSAL.fullmatch(weight.strip())}
 
 
 async def _paced_by_reader(request: web.BaseRequest, body: bytes) -> AsyncIterator[bytes]:

@@ -45,6 +45,16 @@ def test_one_key_turns_the_pages_off_and_leaves_the_libraries():
         assert site.count("out_bytes") > len(response.body)
 
 
+def test_the_library_comes_in_the_shortest_coding_that_the_client_accepts():
+    web_dir()
+    offers = ("gzip, deflate, br, zstd", "gzip, br;q=0", "BR;q=0.5", "identity")
+    with Site(gateway=False) as site:
+        responses = [site.get("/srp/srpnode.js", {"Accept-Encoding": each}) for each in offers]
+
+    assert [each.headers["Content-Encoding"] for each in responses] == ["br", "gzip", "br", None]
+    assert responses[0].body == (WEB / "dist/srpnode.js.br").read_bytes()
+
+
 def test_run_with_web_outlives_and_restarts_its_children_and_leaves_none_behind():
     with contextlib.closing(Site(web={"state_dir": None, "status_file": None})) as site:
         node, command = site.node, site.node.command
