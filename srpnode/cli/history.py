@@ -30,6 +30,7 @@ from srpnode.daemon.shared.units import amount
 from srpnode.daemon.state import histories, state_dir
 from srpnode.errors import OperatorError
 from srpnode.history import backups, identity, restore
+from srpnode.history.archive import Summary
 from srpnode.history.database import DamageError
 from srpnode.history.engine import UNLIMITED, Engine, Room, is_identity
 from srpnode.history.engines import create_engine, database_path, engine_name, location
@@ -294,7 +295,7 @@ async def _export(
         identities, harm = await _read_store(engine, config, options.application, export)
         export.finish(not harm, identities)
         problem = harm or _describe_missing(config, known, identities)
-        is_other = previous and not identity.continues(identities, previous.identities)
+        is_other = _is_other_history(previous, identities)
         if not export.records and not harm and (problem or is_other):
             problem = problem or f"{path} is of another history; check history.engine"
             raise OperatorError(f"nothing to export in {location(config)}: {problem}")
@@ -310,6 +311,12 @@ async def _export(
     if problem:
         raise OperatorError("; ".join(parts))
     return {"exported": export.records}, Text("; ".join(parts))
+
+
+def _is_other_history(previous: Summary | None, identities: list[str]) -> bool:
+    if not (previous and previous.records):
+        return False
+    return not identity.continues(identities, previous.identities)
 
 
 async def _read_store(

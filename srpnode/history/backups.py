@@ -31,7 +31,7 @@ def read_summary(path: Path) -> Summary | None:
 
 
 def supersedes(newer: Summary | None, older: Summary | None) -> bool:
-    if not older:
+    if not (older and older.records):
         return True
     if not newer or (_is_good(older) and not _is_good(newer)):
         return False

@@ -78,6 +78,7 @@ class Database:
         self.path = path
         self._on_leave = on_leave
         self._connections: list[sqlite3.Connection] = []  # the reader and the writer
+        self._real_path = path  # without links, as of the last open()
         self._inodes: object = None  # of the open file and its write-ahead log
         self._found: object = None  # what was last seen at the path of a moved file
         self._found_s = math.inf  # and since when
@@ -214,7 +215,7 @@ class Database:
         deadline_s = time.monotonic() + BUSY_S
         with ExitStack() as stack:
             with suppress(OSError):  # the directory has moved, or its file system has no flock
-                directory = os.open(self.path.resolve().parent, os.O_RDONLY | os.O_CLOEXEC)
+                directory = os.open(self._real_path.parent, os.O_RDONLY | os.O_CLOEXEC)
                 stack.callback(os.close, directory)
                 while not _try_lock(directory):
                     if time.monotonic() > deadline_s:
@@ -240,6 +241,7 @@ class Database:
             "PRAGMA journal_size_limit = 16000000; PRAGMA temp_store = MEMORY;"
             "PRAGMA secure_delete = ON; SELECT 1 FROM sqlite_master"  # which creates the log
         )
+        self._real_path = self.path.resolve()
         self._inodes = self._find_inodes()
         self._connections = [self._connect("rw"), writer]
 
@@ -268,8 +270,8 @@ class Database:
             raise EngineError(f"{self.path} is not open")
 
     def _find_inodes(self) -> list[tuple[int, int]]:
-        path = os.path.realpath(self.path)
-        return [(each.st_dev, each.st_ino) for each in map(os.stat, (path, f"{path}-wal"))]
+        files = map(os.stat, (self.path, f"{self._real_path}-wal"))
+        return [(each.st_dev, each.st_ino) for each in files]
 
     def _is_moved(self) -> bool:
         try:

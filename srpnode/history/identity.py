@@ -22,11 +22,19 @@ def continues(newer: Sequence[str], older: Sequence[str]) -> bool:
     return own(older) in (newer or [UNNAMED])
 
 
+async def has_rooms(engine: Engine) -> bool:
+    """Whether a store has been written to, even if its records have expired since."""
+    for cluster, size in (await engine.usage()).items():
+        if size or await anext(engine.rooms(cluster), None):
+            return True
+    return False
+
+
 async def establish(engine: Engine) -> list[str]:
     """Gives a store its identity unless it has one. Returns its list. Raises EngineError."""
     identities = await engine.identities()
     if own(identities) == UNNAMED:
-        is_released = not identities and any((await engine.usage()).values())
+        is_released = not identities and await has_rooms(engine)
         identities = [os.urandom(16).hex()]
         if is_released:
             identities.append(UNNAMED)

@@ -43,7 +43,7 @@ async def import_file(
     sections, summary = archive.check(file)
     wanted = [section for section in sections if is_wanted(section.room)]
     await engine.prepare(list({section.room.cluster for section in wanted}))
-    if any((await engine.usage()).values()):  # it has a history of its own
+    if await identity.has_rooms(engine):  # it has a history of its own
         await identity.establish(engine)
     counts = Counter(rooms=len(wanted))
     remaining = iter(wanted)

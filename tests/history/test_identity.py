@@ -194,18 +194,22 @@ async def test_a_change_of_the_engine_is_a_missing_history_until_the_import(tmp_
             await machine.aclose()
 
 
+@pytest.mark.parametrize("has_expired", [False, True])
 @staged
-async def test_a_released_store_gets_an_identity_and_continues_its_exports(tmp_path):
+async def test_a_released_store_gets_an_identity_and_continues_its_exports(tmp_path, has_expired):
     async with Machine(tmp_path / "machine") as machine:
         records, _ = await (await machine.join()).fill(3)
         await machine.aclose()
         with closing(sqlite3.connect(machine.directory / "history.sqlite")) as database:
             database.executescript("DROP TABLE identities; DROP TABLE tombstones")
         await machine.command("export", file := tmp_path / "backup")
+        if has_expired:
+            await machine.command("purge", "--application=chat")
+            records = []
 
         assert await (await machine.join()).read_all() == records
         for _ in range(2):
-            assert await machine.command("export", file) == {"exported": 3}
+            assert await machine.command("export", file) == {"exported": len(records)}
 
         assert len(machine.service.status()["identities"]) == 1
         assert sorted(path.name for path in tmp_path.glob("backup*")) == [

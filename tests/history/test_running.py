@@ -10,6 +10,7 @@ from srpnode.config.load import load
 from srpnode.history.engines import database_path
 from tests.daemon.command import srpnode
 from tests.history.client import Client
+from tests.history.members import Room, start_driver
 from tests.history.stage import refusal, staged, until
 from tests.service.site import Site
 
@@ -74,3 +75,30 @@ async def test_the_node_misses_a_history_whose_volume_is_gone(tmp_path):
         imported = srpnode("history", "import", str(tmp_path / "backup.earlier"), *options)
         assert "imported 3 records" in imported.stdout
         await until(lambda: "history_missing" not in str(site.node.query("status")["conditions"]))
+
+
+@pytest.mark.parametrize("kind", ["python", "node"])
+def test_after_the_repair_of_a_bad_page_a_reader_gets_the_rest_and_a_gap(kind, tmp_path):
+    site = Site("[[application]]", 'name = "chat"', 'history = "7d"', gateway=False)
+    with site, start_driver(kind) as driver, Room(site, driver) as room:
+        options, texts = ("-c", str(site.node.file)), [f"line {n}" for n in range(40)]
+        events = [room.pack(text) for text in texts]
+        room.append(*events)
+        site.service.end(signal.SIGTERM)
+        path = database_path(load(str(site.node.file)).config)
+        with path.open("r+b") as file:
+            file.seek(file.read().index(events[20][0]["message"]) // 4_096 * 4_096)
+            file.write(bytes(4_096))
+
+        assert srpnode("history", "export", str(tmp_path / "rescued"), *options).returncode == 1
+        for file in path.parent.glob("history.sqlite*"):
+            file.unlink()
+        imported = srpnode("history", "import", str(tmp_path / "rescued"), *options).stdout
+        site.service.start()
+        heard = room.join().hear()
+
+        lost = [text for text in texts if text not in heard]
+        assert "line 20" in lost
+        assert f"{len(lost)} records had been lost" in imported
+        assert "#gap" in heard
+        assert "history_" not in str(site.node.query("status")["conditions"])
