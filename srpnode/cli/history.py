@@ -156,7 +156,9 @@ def _count(number: int, noun: str) -> str:
 
 async def _list_applications(engine: Engine, config: Config, usage: dict[bytes, int]) -> Result:
     configured = {cluster_id(each): each for each in config.application}
-    figures, rows, room_rows = [], [], []
+    figures = []
+    rows = []
+    room_rows = []
     for cluster, size in sorted(usage.items()):
         entry = configured.get(cluster.hex())
         name, kept = (entry.name, entry.history) if entry else (None, "off")
@@ -207,7 +209,8 @@ async def _purge(
     else:
         size = (await engine.usage())[cluster]
         await engine.trim(cluster, before_ms)
-    text, packets = f"purged {amount(size, 'B')}", 0
+    text = f"purged {amount(size, 'B')}"
+    packets = 0
     try:
         request = {"cluster": cluster.hex(), "room": options.room, "age_s": age_s, "bytes": size}
         answer = control.ask(config, "purge", **request)

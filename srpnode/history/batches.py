@@ -67,11 +67,15 @@ def decode(sequence: int, message: bytes) -> Batch:
             raise ValueError(version)
         earlier = [Link(*fields) for fields in header["earlier"]]
         number, _, position, _, total_bytes = earlier[-1]
-        records, end = [], 0
+        records = []
+        end = 0
         for name, time_ms, size, mark in header["records"]:
-            start, end = end, end + (TOKEN_BYTES if size > logwire.PART_BYTES else size)
-            position, total_bytes = position + 1, total_bytes + size
-            name, mark = bytes.fromhex(name), bytes.fromhex(mark)
+            start = end
+            end = end + (TOKEN_BYTES if size > logwire.PART_BYTES else size)
+            position = position + 1
+            total_bytes = total_bytes + size
+            name = bytes.fromhex(name)
+            mark = bytes.fromhex(mark)
             records.append(Record(position, name, time_ms, size, mark, body[start:end]))
         link = Link(number + 1, sequence, position, records[-1].cursor, total_bytes)
     except (logwire.LogError, ValueError, LookupError, TypeError):

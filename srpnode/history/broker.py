@@ -30,7 +30,9 @@ PAUSE_S = 0.2
 CONFLICT_PAUSE_S = 0.005
 REQUESTS_MAX = 256
 # Error codes of JetStream.
-NO_LEADER, NO_MESSAGE, NO_STREAM = 10008, 10037, 10059
+NO_LEADER = 10008
+NO_MESSAGE = 10037
+NO_STREAM = 10059
 CONFLICTS = {10071, 10158, 10164}  # another message came first, or is being replicated
 TOO_FEW_SERVERS = {10005, 10074}
 NO_SPACE = {10002, 10023}  # in the account, or on the server
@@ -85,7 +87,8 @@ class Broker:
             key = "ca_file" if "certificate" in self._problem else key
             problem = self._problem.removeprefix("nats: ")
             raise EngineError(f"cannot connect to NATS: {problem}; check history.{key}") from None
-        self._client, self._subscriptions = client, {}
+        self._client = client
+        self._subscriptions = {}
         for subject in list(self._watchers):
             await self._update_subscription(subject)
         await self.notify_all()
@@ -218,7 +221,8 @@ class Broker:
         self._problem = "connection refused" if is_refused else str(error) or "no response"
 
     def _read_credentials(self) -> Json:
-        settings, path = self._settings, ""
+        settings = self._settings
+        path = ""
         options: Json = {}
         try:
             if path := settings.credentials_file:

@@ -14,7 +14,8 @@ from srpnode.history.engine import EngineError
 
 RESERVE_BYTES = 64_000_000  # or a quarter of what is stored, so that a small NATS stays usable
 LOW_RESERVES = 4
-IDLE_S, CREATED_S = 10, 60  # between probes: while nothing is stored, and if one made a stream
+IDLE_S = 10  # between probes while nothing is stored
+CREATED_S = 60  # between probes if one has made a stream
 REPORT_S = 12  # the servers of a cluster tell each other their usage every 10 s
 STEP_BYTES = 250_000  # the least that is appended between two checks
 PROBE = "srp_probe"
@@ -27,10 +28,13 @@ class Capacity:
 
     def __init__(self, broker: Broker, directory: str) -> None:
         self._warning = ""
-        self._broker, self._directory = broker, directory
+        self._broker = broker
+        self._directory = directory
         self._refusal = ""
-        self._stored_bytes = self._appended_bytes = 0
-        self._due_s = self._idle_s = 0.0
+        self._stored_bytes = 0
+        self._appended_bytes = 0
+        self._due_s = 0.0
+        self._idle_s = 0.0
         self._samples: deque[tuple[float, int]] = deque()  # when, and the stored bytes
 
     def count(self, size: int) -> bool:
@@ -55,13 +59,15 @@ class Capacity:
 
     async def check(self, stored_bytes: int) -> None:
         """Keeps the last result if NATS does not respond."""
-        now_s, growth = time.monotonic(), stored_bytes - self._stored_bytes
+        now_s = time.monotonic()
+        growth = stored_bytes - self._stored_bytes
         if now_s < (self._due_s if growth else max(self._due_s, self._idle_s)):
             return
         self._samples.append((now_s, stored_bytes))
         while len(self._samples) > 1 and self._samples[1][0] < now_s - REPORT_S:
             self._samples.popleft()
-        self._stored_bytes, self._idle_s = stored_bytes, now_s + IDLE_S
+        self._stored_bytes = stored_bytes
+        self._idle_s = now_s + IDLE_S
         reserve = _reserve_for(stored_bytes)
         with suppress(EngineError):
             is_low = reserve and await self._lacks(LOW_RESERVES * reserve)

@@ -19,7 +19,9 @@ from srpnode.history.store import DailyLimitError, HistoryOffError, Store
 from srpnode.history.turns import Turn, Turns
 from srpnode.parse import ascii_host
 
-HELLO_S, IDLE_S, PART_S = 10, 120, 120  # on a slow link, a part waits behind other records
+HELLO_S = 10
+IDLE_S = 120
+PART_S = 120  # on a slow link, a part waits behind other records
 REQUEST_OVERHEAD_BYTES = 4_000  # of its task
 ROW_BYTES = 200  # of a record in the header of a page
 SPARE_TASKS = 8  # of a connection, which no budget counts
@@ -45,8 +47,11 @@ class Connection:
         self.grant: Grant | None = None
         self.cluster = b""
         self.deadline_s = time.monotonic() + HELLO_S
-        self._store, self._source, self._send = store, source_of(address), send
-        self._admission, self._address = admission, address
+        self._store = store
+        self._source = source_of(address)
+        self._send = send
+        self._admission = admission
+        self._address = address
         self._nonce = os.urandom(32)
         self._host = ""
         self._rooms: dict[bytes, RoomLog] = {}
@@ -148,7 +153,8 @@ class Connection:
         context = tokens.log_context(self._nonce, request.cluster, request.host)
         applicant = Applicant(self._address, request.cluster, *request.access, context)
         self.grant = await self._admission.admit(applicant)
-        self.cluster, self._host = request.cluster, request.host
+        self.cluster = request.cluster
+        self._host = request.host
         return Page(terms)
 
     async def _open(self, request: Request) -> None:
@@ -251,7 +257,8 @@ class Connection:
             return await self._append(request, log, turn)
         match request.op:
             case "read":
-                return await (log.wait if request.wait else log.read)(request.after, request.limit)
+                read = log.wait if request.wait else log.read
+                return await read(request.after, request.limit)
             case "back":
                 return await log.back(request.before, request.limit)
             case "erase":

@@ -37,7 +37,9 @@ from srpnode.history.streams import NOTICES, Streams, stream_of, subject_of
 CACHE_BYTES = 32_000_000
 BATCH_OVERHEAD_BYTES = 2_000  # of Python objects
 # Repeats are looked for this far back from a room's newest record.
-REPEAT_MS, REPEAT_BATCHES, REPEAT_RECORDS = 120_000, 256, 16_384
+REPEAT_MS = 120_000
+REPEAT_BATCHES = 256
+REPEAT_RECORDS = 16_384
 RECENT_IDS = 100_000
 SWEEP_MS = 86_400_000
 SOUND_VERSION = 2, 15, 1  # the oldest one that has passed bench/durability.py
@@ -59,7 +61,8 @@ class JetStreamEngine:
     poll_s = 15.0
 
     def __init__(self, settings: History) -> None:
-        self.warning = self.defect = ""
+        self.warning = ""
+        self.defect = ""
         self._broker = Broker(settings)
         self._streams = Streams(self._broker, settings.replicas)
         self._floors = Floors(self._broker)
@@ -147,7 +150,9 @@ class JetStreamEngine:
 
     async def read(self, room: Room, bounds: Bounds, positions: range) -> list[Record]:
         head = await self._follow(room, Link(sequence=bounds.address, cursor=bounds.head))
-        path, records, size = [head] if head else [], [], 0
+        path = [head] if head else []
+        records = []
+        size = 0
         for wanted in positions:
             record = await self._seek(room, path, wanted)
             if not isinstance(record, Record) or (size := size + record.page_bytes) > PAGE_BYTES:
@@ -225,9 +230,11 @@ class JetStreamEngine:
         self, room: Room, floor: Link, head: Batch | None, appends: list[Append]
     ) -> tuple[list[Stored | None], list[Record], Link]:
         """If `head` is still the last batch: each result, the records to add, and the new floor."""
-        last, time_ms = floor, 0
+        last = floor
+        time_ms = 0
         if head:
-            last, time_ms = head.link, head.records[-1].time_ms
+            last = head.link
+            time_ms = head.records[-1].time_ms
             await self._learn_recent(room, head)
             needed = last.total_bytes + sum(each.record.size for each in appends)
             if not floor.position and any(0 < each.room_bytes_max < needed for each in appends):
@@ -236,7 +243,8 @@ class JetStreamEngine:
         results: list[Stored | None] = []
         new: dict[bytes, Record] = {}
         for append in appends:
-            record, replaces = append.record, append.replaces or floor.cursor
+            record = append.record
+            replaces = append.replaces or floor.cursor
             original: Record | Link | None = new.get(record.id)
             recent = self._recent.get(record.id, 0)
             if not original and head and recent > append.last_dropped(floor.position):
@@ -249,8 +257,10 @@ class JetStreamEngine:
                 results.append(None)
             else:
                 if not append.is_partial:
-                    floor, size = raised, size - replaced
-                size, time_ms = size + record.size, append.time_after(time_ms)
+                    floor = raised
+                    size = size - replaced
+                size = size + record.size
+                time_ms = append.time_after(time_ms)
                 record = record._replace(position=last.position + len(new) + 1, time_ms=time_ms)
                 new[record.id] = record
                 results.append(Stored(record.cursor, is_new=True, room_bytes=size))
@@ -329,7 +339,8 @@ class JetStreamEngine:
         if head and not (floor.sequence and floor.position >= head.earlier[0].position):
             floor = head.earlier[0]
         if not may_lag and (watch := self._watches.get(room)):
-            watch.floor, watch.head = floor, head.link if head else None
+            watch.floor = floor
+            watch.head = head.link if head else None
         return floor, head
 
     async def _find_floor(self, room: Room, floor: Link, head: Batch) -> Link:
@@ -373,7 +384,8 @@ class JetStreamEngine:
         """A notice is a copy of the batch, so live readers cost no request."""
         if not (watch := self._watches.get(room)):
             return
-        watch.head = growth = None
+        watch.head = None
+        growth = None
         if notice:
             with suppress(EngineError):  # reading the room reports it
                 link, earlier, records = self._decode(room, notice)
@@ -385,7 +397,8 @@ class JetStreamEngine:
     def _decode(self, room: Room, message: Message) -> Batch:
         """Decodes a batch and caches it."""
         batch = batches.decode(message.sequence, message.data)
-        key, size = (room, batch.link.cursor), len(message.data) + BATCH_OVERHEAD_BYTES
+        key = (room, batch.link.cursor)
+        size = len(message.data) + BATCH_OVERHEAD_BYTES
         self._cache_bytes += size - self._cache.pop(key, (None, 0))[1]
         self._cache[key] = batch, size
         while self._cache_bytes > CACHE_BYTES:

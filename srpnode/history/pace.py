@@ -8,7 +8,9 @@ import math
 from dataclasses import dataclass
 
 GRACE_S = 7 * 86_400
-TOLERANCE_MIN_S, TOLERANCE_MAX_S = 300, 86_400  # a smaller jump is a restart, or the clock's drift
+# A smaller jump of the clock is a restart, or drift.
+TOLERANCE_MIN_S = 300
+TOLERANCE_MAX_S = 86_400
 TRUSTED_S = 3_600  # a clock that has run this long outweighs one that is set back
 
 
@@ -55,14 +57,18 @@ class Pace:
 
     def advance(self, now_s: float, elapsed_s: float, retention_s: float) -> None:
         """`now_s` is the time of day. `elapsed_s` comes from a clock that cannot be set."""
-        was_holding, asked_s, lead_s = self.is_holding, self.asked_s, self.lead_s
+        was_holding = self.is_holding
+        asked_s = self.asked_s
+        lead_s = self.lead_s
         self.time_s += elapsed_s
         self.trusted_s += elapsed_s
-        self.asked_s, self.lead_s = retention_s, now_s - self.time_s
+        self.asked_s = retention_s
+        self.lead_s = now_s - self.time_s
         if not self.is_shortened:
             self.retention_s = retention_s
         if self.lead_s <= self.tolerance_s and not self.is_set_back(self.lead_s):
-            self.time_s, self.lead_s = now_s, 0
+            self.time_s = now_s
+            self.lead_s = 0
         is_worse = retention_s < asked_s or self.lead_s > lead_s + self.tolerance_s
         self.held_s = self.held_s + elapsed_s if was_holding and not is_worse else 0
         if self.grace_left_s <= 0 or not self.is_holding:
@@ -71,5 +77,7 @@ class Pace:
     def adopt(self) -> None:
         """Accepts the clock and the configured retention."""
         self.trusted_s = 0 if self.lead_s else self.trusted_s
-        self.time_s, self.retention_s = self.time_s + self.lead_s, self.asked_s
-        self.held_s = self.lead_s = 0
+        self.time_s = self.time_s + self.lead_s
+        self.retention_s = self.asked_s
+        self.held_s = 0
+        self.lead_s = 0

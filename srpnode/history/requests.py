@@ -65,7 +65,8 @@ def parse(frame: Frame) -> Request:
         raise LogError("malformed", f"op must be one of {', '.join(REQUIRED)}")
     request = Request(frame.request_id, op, b"")
     if op in ("append", "snapshot"):
-        request.op, request.body = "append", frame.body
+        request.op = "append"
+        request.body = frame.body
     for key in REQUIRED[op]:
         if frame.header.get(key) is None:
             raise LogError("malformed", f"{op} needs the key {key}")
@@ -84,7 +85,8 @@ def parse(frame: Frame) -> Request:
     if op == "open" and (any(rule) or request.owner_proof) and not all(rule):
         raise LogError("malformed", "a room with an owner needs the keys role, owner and key")
     if op != "snapshot":
-        request.replaces, request.partial = None, False
+        request.replaces = None
+        request.partial = False
     request.limit = min(request.limit, logwire.PAGE_RECORDS)
     request.size = request.size or len(request.body)
     return request

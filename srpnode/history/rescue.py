@@ -23,7 +23,10 @@ TABLE_LEAF = 13
 WAL_HEADER = struct.Struct(">16x8s8x")  # the salt
 WAL_FRAME = struct.Struct(">II8s8x")  # the page, the file's pages after a commit or 0, the salt
 INTEGER_BYTES = (0, 1, 2, 3, 4, 6, 8)  # by serial type
-ZERO, ONE, FIRST_STRING = 8, 9, 12  # serial types
+# Serial types.
+ZERO = 8
+ONE = 9
+FIRST_STRING = 12
 MALFORMED = (LookupError, ValueError, struct.error, LogError, OSError)
 
 Cell = tuple[int, int]  # page and offset
@@ -132,7 +135,8 @@ class Wreck(ExitStack):
 
     def _read_wal(self, file: int) -> None:
         (salt,) = WAL_HEADER.unpack(os.pread(file, WAL_HEADER.size, 0))
-        uncommitted, step = {}, WAL_FRAME.size + PAGE_BYTES
+        uncommitted = {}
+        step = WAL_FRAME.size + PAGE_BYTES
         for offset in range(WAL_HEADER.size, os.fstat(file).st_size - step + 1, step):
             page, pages, frame_salt = WAL_FRAME.unpack(os.pread(file, WAL_FRAME.size, offset))
             if frame_salt != salt:
@@ -140,7 +144,8 @@ class Wreck(ExitStack):
             uncommitted[page] = file, offset + WAL_FRAME.size
             if pages:
                 self._logged |= uncommitted
-                self._pages, uncommitted = min(pages, self._pages + len(uncommitted) + 1), {}
+                self._pages = min(pages, self._pages + len(uncommitted) + 1)
+                uncommitted = {}
 
     def _page(self, number: int) -> bytes:
         file, offset = self._logged.get(number, (self._file, (number - 1) * PAGE_BYTES))
@@ -161,16 +166,19 @@ class Wreck(ExitStack):
         if size > 2 * PART_BYTES:
             raise ValueError(size)
         end = at + _local_bytes(size)
-        payload, link = page[at:end], page[end : end + 4]
+        payload = page[at:end]
+        link = page[end : end + 4]
         for _ in range(len(payload), size, PAGE_BYTES - 4):
             page = self._page(int.from_bytes(link))
-            payload, link = payload + page[4:], page[:4]
+            payload = payload + page[4:]
+            link = page[:4]
         return [key, *_columns(payload)]
 
 
 def _local_bytes(size: int) -> int:
     """The part of a row that is in its leaf page. The rest is in a chain of overflow pages."""
-    most, least = PAGE_BYTES - 35, (PAGE_BYTES - 12) * 32 // 255 - 23
+    most = PAGE_BYTES - 35
+    least = (PAGE_BYTES - 12) * 32 // 255 - 23
     if size <= most:
         return size
     local = least + (size - least) % (PAGE_BYTES - 4)

@@ -42,7 +42,8 @@ class Retention:
     def now_ms(self, cluster: bytes) -> int:
         """The time of a new record. With a clock that was set back, it would expire early."""
         schedule = self._schedules[cluster]
-        now_s, paced_s = time.time(), schedule.pace.time_s + time.monotonic() - schedule.advanced_s
+        now_s = time.time()
+        paced_s = schedule.pace.time_s + time.monotonic() - schedule.advanced_s
         return int(1000 * (paced_s if schedule.pace.is_set_back(now_s - paced_s) else now_s))
 
     def status(self, cluster: bytes) -> dict[str, Any]:
@@ -51,8 +52,10 @@ class Retention:
 
     async def trim(self, engine: Engine, cluster: bytes, quota: Quota) -> None:
         """One round for one application. Raises EngineError."""
-        schedule, now_s = self._schedules[cluster], time.monotonic()
-        pace, elapsed_s = schedule.pace, now_s - schedule.advanced_s
+        schedule = self._schedules[cluster]
+        now_s = time.monotonic()
+        pace = schedule.pace
+        elapsed_s = now_s - schedule.advanced_s
         schedule.advanced_s = now_s
         pace.advance(time.time(), elapsed_s, quota.retention_s or math.inf)
 
@@ -92,7 +95,8 @@ def _to_pace(fields: dict[str, Any]) -> Pace:
 
 
 def _note_held(schedule: Schedule, size: int) -> None:
-    pace, old = schedule.pace, schedule.held
+    pace = schedule.pace
+    old = schedule.held
     schedule.held_before_s = pace.asked_cutoff_s
     is_current = old and pace.held_s and 1 / REPORTED_CHANGE < size / old["bytes"] < REPORTED_CHANGE
     if not size:

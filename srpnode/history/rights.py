@@ -35,7 +35,9 @@ class Rights(NamedTuple):
 
 def prove(request: Request, challenge: bytes) -> Rights:
     """Checks an `open`. Raises LogError."""
-    role, owner, key = request.role, request.owner, request.key or request.room
+    role = request.role
+    owner = request.owner
+    key = request.key or request.room
     if role and logwire.owned_room_id(role, owner, key) != request.room:
         raise LogError("denied", "the room's ID does not follow from role, owner and key")
     _verify(request.proof + challenge, key, "the proof is wrong; check the room key")

@@ -26,7 +26,8 @@ from srpnode.history.witness import Witness
 SHARED_PAGE_BYTES = 4_096
 SHARED_PAGES = 16
 ATTEMPTS = 3
-LINGER_S, LINGER_RECORDS = 0.01, 16
+LINGER_S = 0.01
+LINGER_RECORDS = 16
 
 
 @dataclass(slots=True)
@@ -61,7 +62,8 @@ class RoomLog:
         self.room = room
         self.users = 0
         self.witness = Witness()
-        self._engine, self._on_damage = engine, on_damage
+        self._engine = engine
+        self._on_damage = on_damage
         self._checked = ""  # the cursor of the large record that was last found intact
         self._queue: deque[tuple[Append, Turn, asyncio.Future[Stored | None]]] = deque()
         self._writer: asyncio.Task[None] | None = None
@@ -78,7 +80,9 @@ class RoomLog:
         if known and growth and known.head == growth.head:
             return
         self._changed.set()
-        self._changed, self._bounds, self._pages = asyncio.Event(), None, {}
+        self._changed = asyncio.Event()
+        self._bounds = None
+        self._pages = {}
         if known and growth and known.head == growth.previous:
             size = known.size + growth.size
             self._bounds = asyncio.Future()
@@ -131,7 +135,8 @@ class RoomLog:
     async def wait(self, after: str | None, limit: int) -> Page:
         """Like read(), but returns only with a record or a gap."""
         while not (page := self._pages.get((after, limit))):
-            changed, pages = self._changed, self._pages
+            changed = self._changed
+            pages = self._pages
             bounds = await self._shared_bounds()
             if after != bounds.head:
                 page = pages.get((after, limit)) or await self._read(bounds, after, limit)
@@ -146,7 +151,8 @@ class RoomLog:
     async def back(self, before: str | None, limit: int) -> Page:
         for attempt in range(ATTEMPTS):
             bounds = await self._engine.bounds(self.room, certain=attempt > 0)
-            floor, head = position(bounds.floor), position(bounds.head)
+            floor = position(bounds.floor)
+            head = position(bounds.head)
             last = head if before is None else position(before) - 1
             if last > head and not attempt:
                 continue
@@ -240,7 +246,8 @@ class RoomLog:
 
     async def _write(self) -> None:
         while self._queue:
-            group, size = [], 0
+            group = []
+            size = 0
             for _ in range(min(len(self._queue), PAGE_RECORDS)):
                 if (size := size + self._queue[0][0].record.size) > PAGE_BYTES:
                     break

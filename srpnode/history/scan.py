@@ -18,7 +18,8 @@ async def scan(engine: Engine, room: Room, bounds: Bounds, after: int = 0) -> As
     while rest and (records := await engine.read(room, bounds, rest[:limit])):
         for record in records:
             yield record
-        rest, limit = rest[len(records) :], PAGE_RECORDS
+        rest = rest[len(records) :]
+        limit = PAGE_RECORDS
         await asyncio.sleep(0)  # SQLite reads without yielding
 
 
@@ -31,10 +32,14 @@ async def find_readable(engine: Engine, room: Room, bounds: Bounds, missing: int
 
     step = 1
     while not await is_readable(found := min(missing + step, end)):
-        missing, step = found, 2 * step
+        missing = found
+        step = 2 * step
     while found - missing > 1:
         middle = (missing + found) // 2
-        missing, found = (missing, middle) if await is_readable(middle) else (middle, found)
+        if await is_readable(middle):
+            found = middle
+        else:
+            missing = middle
     return found
 
 

@@ -80,7 +80,8 @@ class History:
         """Ends the connections of applications whose terms change, so that they learn of it."""
         old = self._store.quotas
         old_terms = {cluster: quota.terms() for cluster, quota in old.items()}
-        quotas = self._store.quotas = {}
+        quotas: dict[bytes, Quota] = {}
+        self._store.quotas = quotas
         for application in config.application:
             if application.history != "off":
                 cluster = bytes.fromhex(cluster_id(application))
@@ -229,7 +230,8 @@ class History:
     async def _review_forever(self) -> None:
         while True:
             await asyncio.sleep(REVIEW_S)
-            now_s, revision = time.time(), self._admission.revision
+            now_s = time.time()
+            revision = self._admission.revision
             for connection in list(self._connections):
                 grant = connection.grant
                 is_due = grant and (grant.revision != revision or now_s >= grant.expires_s)

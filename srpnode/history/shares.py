@@ -24,7 +24,8 @@ class Share:
     def add(self, position: int, size: int, limit: int) -> None:
         if self.steps and self.steps[-1][1] < limit / STEPS:
             last, earlier = self.steps.pop()
-            position, size = max(position, last), size + earlier
+            position = max(position, last)
+            size = size + earlier
         self.steps.append((position, size))
 
     def drop(self, floor: int) -> None:

@@ -32,7 +32,9 @@ from srpnode.history.scan import drop_older
 
 RESERVE_BYTES = 64_000_000  # of the disk, because removing records needs space too
 LOW_BYTES = 4 * RESERVE_BYTES
-STEP_RECORDS, STEP_BYTES = 1_000, 4_000_000  # deleted in one transaction
+# Deleted in one transaction.
+STEP_RECORDS = 1_000
+STEP_BYTES = 4_000_000
 ROOMS_AT_ONCE = 256
 SWEEP_S = 3_600
 SCRUB_S = 10  # deleted rows stay in the write-ahead log so long
@@ -55,7 +57,8 @@ class SqliteEngine:
     poll_s = 1.0
 
     def __init__(self, path: Path) -> None:
-        self.warning = self.defect = ""
+        self.warning = ""
+        self.defect = ""
         self._database = Database(path, self._notify_all)
         self._select = self._database.select
         self._watchers: dict[Room, Notify] = {}
@@ -109,7 +112,8 @@ class SqliteEngine:
         order = ">= ? ORDER BY position" if positions.step > 0 else "<= ? ORDER BY position DESC"
         query = f"SELECT {FIELDS}, data FROM records WHERE room = ? AND position {order} LIMIT ?"
         rows = self._select(query, bounds.address, positions.start, len(positions))
-        records, size = [], 0
+        records = []
+        size = 0
         for record, expected in zip(map(Record._make, rows), positions, strict=False):
             size += record.page_bytes
             if record.position != expected or size > PAGE_BYTES:

@@ -31,7 +31,9 @@ CONFLICT_S = 30  # longer than a message can take to replicate
 TRIM_STEP = 256  # messages
 SUBJECTS_AT_ONCE = 2_000  # their list fits into one response
 # The tokens of a subject: srp.CLUSTER.SHARD.BUCKET.ROOM.KIND, and .TOKEN.OFFSET for a part.
-ROOM, KIND, TOKEN = 4, 5, 6
+ROOM = 4
+KIND = 5
+TOKEN = 6
 
 
 def stream_of(room: Room) -> str:
@@ -121,7 +123,8 @@ class Streams:
         return batches.decode_floor(message.data), message.sequence
 
     async def raise_floor(self, room: Room, floor: Link) -> None:
-        subject, data = subject_of(room, "floor"), json.dumps(floor).encode()
+        subject = subject_of(room, "floor")
+        data = json.dumps(floor).encode()
         while True:
             old, after = await self.read_floor(room)
             if old.position >= floor.position:
@@ -140,7 +143,8 @@ class Streams:
             await self._free(room, floor)
 
     async def _free(self, room: Room, floor: Link) -> None:
-        stream, sequence = stream_of(room), 0
+        stream = stream_of(room)
+        sequence = 0
         last = await self._broker.get(stream, seq=floor.sequence)
         if not last or last.subject != subject_of(room, "batch"):
             return
@@ -170,7 +174,8 @@ class Streams:
 
     async def _is_needed(self, room: Room, part: Message, floor: Link) -> bool:
         """Whether the record of a part is above the floor, or may still be on its way."""
-        token, sequence = bytes.fromhex(part.subject.split(".")[TOKEN]), part.sequence
+        token = bytes.fromhex(part.subject.split(".")[TOKEN])
+        sequence = part.sequence
         while message := await self._broker.get_next(
             stream_of(room), sequence, subject_of(room, "batch")
         ):
@@ -184,7 +189,8 @@ class Streams:
 
     async def _trim(self, cluster: bytes, shard: int, before_ms: int) -> None:
         """Like drop() for each room, but one request frees the messages of all."""
-        stream, has_more = name_of(cluster, shard), True
+        stream = name_of(cluster, shard)
+        has_more = True
         due: dict[str, Link] = {}
         while has_more:
             end, floors, has_more = await self._find_expired(stream, before_ms)
@@ -206,7 +212,9 @@ class Streams:
         The flag says whether more may have expired. A batch from the future goes with the first
         batch that has expired and was also stored before that time.
         """
-        end = sequence = count = 0
+        end = 0
+        sequence = 0
+        count = 0
         floors: dict[str, Link] = {}
         undated: dict[str, Link] = {}  # the floors after batches from the future
         uploads: dict[str, float] = {}  # the deadlines of those whose record has not appeared yet
@@ -217,7 +225,9 @@ class Streams:
             end = end if uploads or undated else sequence
             if not message:
                 return end, floors, False
-            sequence, tokens, count = message.sequence, message.subject.split("."), count + 1
+            sequence = message.sequence
+            tokens = message.subject.split(".")
+            count = count + 1
             if tokens[KIND] == "part":
                 uploads[tokens[TOKEN]] = now_s + UPLOAD_S
             elif tokens[KIND] == "batch":
@@ -226,7 +236,8 @@ class Streams:
                 if (time_ms := _newest_ms(batch)) < before_ms:
                     if len(undated) > 1 and 1000 * now_s >= before_ms:
                         return end, floors, False
-                    floors, undated = floors | undated, {}
+                    floors = floors | undated
+                    undated = {}
                 elif not is_from_future(time_ms):
                     return end, floors, False
                 for record in batch.records:
@@ -236,10 +247,14 @@ class Streams:
 
     async def _estimate_due(self, cluster: bytes, shard: int, before_ms: int) -> int:
         """Bisects the stream for its first batch that is not due."""
-        stream, subject = name_of(cluster, shard), f"{prefix_of(cluster, shard)}.*.*.batch"
+        stream = name_of(cluster, shard)
+        subject = f"{prefix_of(cluster, shard)}.*.*.batch"
         state = (await self._broker.call(f"INFO.{stream}", {}))["state"]
-        start, end = max(state["first_seq"] - 1, 0), state["last_seq"]
-        due, high, after = start, end, start
+        start = max(state["first_seq"] - 1, 0)
+        end = state["last_seq"]
+        due = start
+        high = end
+        after = start
         while due < high:
             message = await self._broker.get_next(stream, after, subject)
             if message and _newest_ms(batches.decode(message.sequence, message.data)) < before_ms:
@@ -251,7 +266,8 @@ class Streams:
         return math.ceil(due_bytes)
 
     async def _create(self, cluster: bytes, shard: object) -> None:
-        name, prefix = name_of(cluster, shard), prefix_of(cluster, shard)
+        name = name_of(cluster, shard)
+        prefix = prefix_of(cluster, shard)
         if info := await self._broker.call(f"INFO.{name}", {}, NO_STREAM):
             if info["config"].get("description") != FORMAT:
                 raise EngineError("the streams in NATS have a newer format; upgrade srpnode")

@@ -14,7 +14,8 @@ class Turn:
         self.has_failed = False
         self._previous = previous
         self._queue: object = None
-        self._placed, self._ended = asyncio.Event(), asyncio.Event()
+        self._placed = asyncio.Event()
+        self._ended = asyncio.Event()
 
     @property
     def has_ended(self) -> bool:
@@ -25,7 +26,8 @@ class Turn:
 
         A queue commits in order and fails as a whole. The caller joins it without awaiting.
         """
-        previous, self._previous = self._previous, None
+        previous = self._previous
+        self._previous = None
         if previous:
             await previous._placed.wait()
             if queue is None or previous._queue is not queue:
@@ -57,7 +59,8 @@ class Turns:
         if follows and not previous and not has_passed:
             previous = Turn()
             previous.end(has_failed=True)
-        turn = self._running[request_id] = Turn(previous)
+        turn = Turn(previous)
+        self._running[request_id] = turn
         return turn
 
     def end(self, request_id: int, error: str | None, turn: Turn | None = None) -> None:

@@ -27,7 +27,8 @@ class Witness:
 
     async def check(self, verify: Callable[[str], Awaitable[tuple[bool, str]]]) -> int:
         """The position of a record that is lost, or 0. `verify` is RoomLog.verify()."""
-        cursor, self.has_doubt = self.cursor, False
+        cursor = self.cursor
+        self.has_doubt = False
         try:
             is_intact, head = await verify(cursor)
         except BaseException:
