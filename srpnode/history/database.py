@@ -270,7 +270,7 @@ class Database:
             raise EngineError(f"{self.path} is not open")
 
     def _find_inodes(self) -> list[tuple[int, int]]:
-        files = map(os.stat, (self.path, f"{self._real_path}-wal"))
+        files = os.stat(self.path), os.stat(f"{self._real_path}-wal")
         return [(each.st_dev, each.st_ino) for each in files]
 
     def _is_moved(self) -> bool:
@@ -294,7 +294,8 @@ class Database:
 
     def _explain(self, error: Exception) -> EngineError:
         code = getattr(error, "sqlite_errorname", "")
-        if code.startswith(("SQLITE_CORRUPT", "SQLITE_NOTADB")) or isinstance(error, UnicodeError):
+        has_bad_schema = isinstance(error, UnicodeError) or "no such column" in str(error)
+        if code.startswith(("SQLITE_CORRUPT", "SQLITE_NOTADB")) or has_bad_schema:
             return self._mark_damaged()
         if isinstance(error, EngineError):
             return error

@@ -25,7 +25,9 @@ def continues(newer: Sequence[str], older: Sequence[str]) -> bool:
 async def has_rooms(engine: Engine) -> bool:
     """Whether a store has been written to, even if its records have expired since."""
     for cluster, size in (await engine.usage()).items():
-        if size or await anext(engine.rooms(cluster), None):
+        if size:
+            return True
+        async for _ in engine.rooms(cluster):
             return True
     return False
 

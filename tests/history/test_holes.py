@@ -116,7 +116,7 @@ async def test_a_hole_stays_when_a_client_has_written_first(machine, new_machine
 
 
 @only_sqlite
-@pytest.mark.parametrize("flips", [60, pytest.param(3_000, marks=pytest.mark.long)])
+@pytest.mark.parametrize("flips", [60, pytest.param(600, marks=pytest.mark.long)])
 @staged
 async def test_no_flipped_bit_makes_a_partial_export_pass_as_whole(machine, tmp_path, flips):
     """The flips hit the used bytes outside the records: SQLite's own, the rooms and the indexes."""

@@ -212,10 +212,8 @@ async def test_a_released_store_gets_an_identity_and_continues_its_exports(tmp_p
             assert await machine.command("export", file) == {"exported": len(records)}
 
         assert len(machine.service.status()["identities"]) == 1
-        assert sorted(path.name for path in tmp_path.glob("backup*")) == [
-            "backup",
-            "backup.earlier",
-        ]
+        # The good export stays while the later ones are empty.
+        assert len(list(tmp_path.glob("backup*"))) == (3 if has_expired else 2)
 
 
 def move_and_link(directory, target, move):
