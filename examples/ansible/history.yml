@@ -1,5 +1,5 @@
 # Adds one shared history to the servers of srpnode.yml, whatever their groups. It needs at least
-# three, and gives each NATS and the HTTP service. A later run also upgrades NATS.
+# three, and gives each NATS and the HTTP service. A later run also upgrades NATS: export the history first.
 #   ansible-playbook --inventory inventory.ini --user root srpnode.yml history.yml
 # The first run writes a password to nats.password beside this file. Keep it for later runs.
 - name: Install or upgrade NATS
@@ -69,7 +69,7 @@
       register: pending
 
     # Versions decide differently which of two concurrent writes to refuse. Replicas of different
-    # versions then diverge, so no two versions may run together or apply the same write.
+    # versions then diverge, so two versions must never run together.
     - name: Stop the old NATS on all servers
       when: is_upgrade
       any_errors_fatal: true
