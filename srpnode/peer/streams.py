@@ -44,6 +44,7 @@ Pair = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 QUIC, SESSION_STREAMS = 1, 4  # in Peer.capabilities
 CONNECTION_ID_BYTES = 8  # in the subclusterId field, where no other packet has this length
+RANDOM_ID_BYTES = 6  # of a connection ID; the rest tells rooms apart that share a key
 TOKEN = slice(6, 26)  # the destination connection ID in a QUIC long header
 NAME_BYTES, PROOF_BYTES = 32, 24
 ACCEPTED, NO_SERVER, BUSY = b"\0", b"\1", b"\2"
@@ -136,7 +137,7 @@ class Streams:
         has_quic = self._me.capabilities & peer.capabilities & QUIC and peer not in self._narrow
         if has_quic or not has_fallback:
             usable = [each for each in self._find(peer) if not each.on_stream and not each.reason]
-            connection_id = secrets.token_bytes(CONNECTION_ID_BYTES)
+            connection_id = _complete_id(room, secrets.token_bytes(RANDOM_ID_BYTES))
             connection = usable[0] if usable else self._add(room, peer, connection_id)
             try:
                 return await _request_on(connection, name_hash)
@@ -165,9 +166,13 @@ class Streams:
     def receive(self, frame: Frame, datagram: bytes) -> None:
         """Handles a carrier of an unknown connection. A member's first packet starts one."""
         connection_id, sender = frame["subcluster_id"], frame["usr4"].hex()
-        for room in () if self._is_closing else self._rooms.values():
-            peer = room.members.get(sender)
-            if peer is None or not self._me.capabilities & peer.capabilities & QUIC:
+        shared = [room for room in self._rooms.values() if sender in room.members]
+        start = connection_id[:RANDOM_ID_BYTES]
+        # Up to 0.4.0 the whole ID is random, so the other rooms get their turn too.
+        shared.sort(key=lambda room: _complete_id(room, start) != connection_id)
+        for room in () if self._is_closing else shared:
+            peer = room.members[sender]
+            if not self._me.capabilities & peer.capabilities & QUIC:
                 continue
             token = _make_token(room, connection_id, sender, self._me.peer_id.hex())
             if (
@@ -334,6 +339,11 @@ def _hash_name(name: str) -> bytes:
     if not isinstance(name, str):
         raise TypeError(f"name: must be a str, not {type(name).__name__}")
     return sha256(name.encode()).digest()
+
+
+def _complete_id(room: Room, start: bytes) -> bytes:
+    code = room.sealer.authenticate(b"stream room", start, room.subcluster_id)
+    return (start + code)[:CONNECTION_ID_BYTES]
 
 
 def _make_token(room: Room, connection_id: bytes, client: str, server: str) -> bytes:

@@ -7,7 +7,7 @@ import signal
 import subprocess
 import sys
 import time
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, closing
 
 import pytest
 
@@ -367,3 +367,31 @@ async def test_the_owner_of_a_room_has_its_key_in_sessions_too(join):
         writer.close()
         await eventually(lambda: whispers, "the direct message")
         assert (whispers[0].author, whispers[0].id) == (keys.public_key, whispers[0].packet_id)
+
+
+@asynchronous
+async def test_streams_tell_rooms_with_one_key_apart(join):
+    key, keys = os.urandom(32), Encryption.create_key_pair()
+
+    def greet(text):
+        return lambda _, writer: (writer.write(text), writer.close())
+
+    async def hear(room, member):
+        reader, writer = await (await room.find(member, None)).open_connection("greeting")
+        with closing(writer):
+            return await reader.read()
+
+    async with join() as first, join() as second:
+        served = {
+            b"ordinary": await first.net.subcluster(key),
+            b"owned": await first.net.subcluster(key, writer=keys, presence=True),
+        }
+        ordinary = await second.net.subcluster(key)
+        owned = await second.net.subcluster(key, writer=keys.public_key, presence=True)
+        for text, room in served.items():
+            room.start_server("greeting", greet(text))
+            await room.find(second.net.peer_id, None)
+
+        heard = [await hear(room, first.net.peer_id) for room in (ordinary, owned)]
+
+        assert heard == list(served)
