@@ -20,7 +20,7 @@ import asyncio
 import contextlib
 import logging
 import math
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 
 from srpnode.peer.delivery.context import Context
 from srpnode.peer.delivery.publisher import Publisher
@@ -70,12 +70,11 @@ class Closing:
         running = set(self._runner.jobs.all())
         await self._wait_for_jobs(lambda job: job in running or _is_from_log(job))
 
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(self._left_s()):
-                await self._publisher.wait_for_members()
+        await self._wait_in_time(self._publisher.wait_for_signatures)
         streams_s = loop.time()
         await self._streams.close(self._left_s())  # our goodbye would end the members' streams
         self._end_s += loop.time() - streams_s
+        await self._wait_in_time(self._publisher.wait_for_members)
         self._publisher.wind_down(self._left_s())
         self._rooms.wind_down()
         await self._wait_for_jobs(lambda _: True)
@@ -102,6 +101,11 @@ class Closing:
         if self._timeout_s is None:
             return None
         return max(0.0, self._end_s - asyncio.get_running_loop().time())
+
+    async def _wait_in_time(self, wait: Callable[[], Awaitable[None]]) -> None:
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(self._left_s()):
+                await wait()
 
     async def _wait_for_jobs(self, is_awaited: Callable[[Job], bool]) -> None:
         jobs = self._runner.jobs
