@@ -84,9 +84,7 @@ class GossipPolicy:
 
     def _is_cut_off(self, room: Room | None) -> bool:
         """Whether the log has failed, and gossip could reach a member meanwhile."""
-        refusal = self._appender.problem
-        has_engine_failed = refusal is not None and refusal.code == "unavailable"
-        has_failed = bool(self._history.problem) or has_engine_failed
+        has_failed = bool(self._history.problem) or self._appender.has_engine_failed
         return has_failed and room is not None and bool(room.members)
 
     # --- when it is gossiped ---

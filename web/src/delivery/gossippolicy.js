@@ -71,9 +71,9 @@ export class GossipPolicy {
    * @param {Audience} [room]
    */
   isCutOff(room) {
-    const { problem, urls } = this.history
-    const hasEngineFailed = this.appender.problem?.code === 'unavailable'
-    return Boolean(problem || !urls.length || hasEngineFailed) && room?.peers.size > 0
+    const { mayBeSlow, problem, urls } = this.history
+    const isUnreachable = (problem !== null && !mayBeSlow) || !urls.length
+    return (isUnreachable || this.appender.hasEngineFailed) && room?.peers.size > 0
   }
 
   // --- when it is gossiped ---

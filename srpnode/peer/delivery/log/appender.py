@@ -50,6 +50,7 @@ class Appender:
     ) -> None:
         self.paused: set[bytes] = set()
         self.problem: HistoryError | None = None  # why the last append failed
+        self.has_engine_failed = False  # says the service's last response
         self.advanced_s = -math.inf  # when the service last took a record or a part
         self._history = history
         self._outbox = outbox
@@ -161,6 +162,8 @@ class Appender:
             del self._last[room_id]
         if room_id not in self.paused:  # the later failures only follow from the first
             self.problem = error
+            if self._history.connection:  # else the failure is the connection's
+                self.has_engine_failed = error is not None and error.code == "unavailable"
         if isinstance(error, LimitError):
             self._window = 1
             self.paused.add(room_id)

@@ -46,6 +46,7 @@ export class Appender {
   paused = new Set() // IDs of rooms whose last append failed
   /** @type {HistoryError | null} */
   problem = null // why the last append failed
+  hasEngineFailed = false // says the service's last response
   window = RECORDS_IN_FLIGHT // starts at 1 after a limit, where few records fit
 
   /**
@@ -123,7 +124,7 @@ export class Appender {
       packer.renewTag(packets[0])
       const datagrams = packets.map((packet, i) => (i ? packet.datagram : encode(packet)))
       const { header } = await this.send(entry, writeRecord(datagrams))
-      if (!this.paused.has(packer.roomId)) this.problem = null
+      this.noteResult(packer.roomId, null)
       this.window = Math.min(this.window + 1, RECORDS_IN_FLIGHT)
       this.outcomes.committed(entry, header.cursor)
     } catch (error) {
@@ -132,12 +133,23 @@ export class Appender {
   }
 
   /**
+   * @param {string} roomId
+   * @param {HistoryError | null} error
+   */
+  noteResult(roomId, error) {
+    if (this.paused.has(roomId)) return // the later failures follow from the first
+    this.problem = error
+    // Without a connection, the failure is the connection's.
+    if (this.log.connection) this.hasEngineFailed = error?.code === 'unavailable'
+  }
+
+  /**
    * @param {Entry} entry
    * @param {HistoryError} error
    */
   noteFailure(entry, error) {
     const { roomId } = entry.packer
-    if (!this.paused.has(roomId)) this.problem = error // the later failures follow from the first
+    this.noteResult(roomId, error)
     if (error.retryMs !== undefined) {
       this.window = 1
       this.pause(roomId, Math.min(Math.max(error.retryMs, PAUSE_MS), LIMIT_PAUSE_MAX_MS))

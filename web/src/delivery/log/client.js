@@ -36,6 +36,7 @@ export class LogClient {
   attempt = null
   /** @type {HistoryError | null} */
   problem = null // why there is no connection
+  mayBeSlow = false // `problem` may only be a slow response; the next attempt will tell
   /** @type {Set<() => void>} */
   watchers = new Set() // called when any of the above changes
   /** @type {string[]} */
@@ -144,6 +145,7 @@ export class LogClient {
     const isLackingAll = isLacking && this.urls.every(url => this.lacking.has(url))
     const isAbsent = isLackingAll && (!this.isExpected || this.offSinceMs !== undefined)
     if (this.connection && clock.now() - this.connectedMs > RETRY_MAX_MS) this.retryMs = RETRY_MS
+    this.mayBeSlow = Boolean(this.connection?.mayBeSlow)
     this.connection = null
     this.attempt = null
     // An expired token must not fail the waiting events while its successor is on the way.

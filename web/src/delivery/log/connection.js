@@ -34,6 +34,7 @@ export const unavailable = reason =>
 export const isTransient = ({ code }) => TRANSIENT.includes(code)
 
 export class Connection {
+  mayBeSlow = false // it has timed out in a page, which sees no part of a response
   /** @type {Socket | null} */
   socket = null
   /** @type {Request[]} */
@@ -193,7 +194,8 @@ export class Connection {
     if (this.error) return
     this.clock.after(TICK_MS, () => this.tick())
     if (this.nonce ? this.countSilence() > this.patience.ticks : ++this.silentTicks > DIAL_TICKS) {
-      if (this.nonce && !this.socket.countReceived) this.patience.extend()
+      this.mayBeSlow = Boolean(this.nonce && !this.socket.countReceived)
+      if (this.mayBeSlow) this.patience.extend()
       return this.end(unavailable(`${this.url} does not respond; check the network`))
     }
     // A hidden page may get only one tick a minute.
