@@ -83,12 +83,12 @@ def test_readers_continue_at_each_floor_and_send_their_outbox(
         returning = follow(*plan, state=kind)
         newcomer = follow(*plan)
 
-    # The client has queued its letter as a stranger, so it may also get it as the owner.
-    returning["inbox"] = [text for text in returning["inbox"] if text != "queued"]
+    # The client has queued a letter as a stranger, which Python 0.4.0 stored as read.
+    is_stored_as_read = kind == "python" and release.name == "d6ba1205"
     assert in_any_order(returning) == {
         "feed": sorted(POSTS),
         "photo": [],  # it had read all that was erased, so it has no gap
-        "inbox": sorted(LETTERS),
+        "inbox": sorted(LETTERS if is_stored_as_read else [*LETTERS, "queued"]),
         "board": ["#gap", "last", "snapshot"],
         "tally": [],
     }

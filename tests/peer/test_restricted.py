@@ -342,3 +342,20 @@ async def test_a_peer_that_seems_to_have_no_sessions(world, how, monkeypatch):
     await asyncio.sleep(120)
     assert (len(room.peers), news) == ((0, []) if how else (1, [b"direct"]))
     assert bool(offers) == bool(how)
+
+
+@pytest.mark.parametrize("is_restored", [False, True])
+@simulated
+async def test_the_owner_gets_a_letter_that_its_client_sent_as_a_stranger(world, is_restored):
+    world.is_down = is_restored
+    net = await client(world, "both")
+    await (await KINDS["inbox"](net)).emit("news", b"to myself")
+    await (net.crash() if is_restored else net.close())
+    world.is_down = False
+
+    inbox = await READERS["inbox"](await client(world, "both"))
+    letters = collect(inbox, "news")
+    await inbox.flush()
+    await inbox.erase()
+
+    assert letters == [b"to myself"]

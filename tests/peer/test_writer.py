@@ -2,12 +2,13 @@
 
 import asyncio
 import os
+from unittest import mock
 
 import pytest
 
 from srpnode import Encryption, StalledError
 from srpnode.core import codec
-from srpnode.peer.delivery import outbox
+from srpnode.peer.delivery import outbox, outbox_sync
 from srpnode.peer.delivery.census import Census
 from srpnode.peer.delivery.handshake import Hello
 from srpnode.peer.delivery.room import Place
@@ -106,6 +107,20 @@ async def test_a_census_delays_flush_but_never_fails_it(world, gossiped):
     await room.flush(None)
 
     assert count_packets(gossiped) < 60
+
+
+@simulated
+async def test_a_census_takes_no_time_from_the_byte_streams_of_close(world):
+    """The simulation has no streams, so this looks at the time that they get."""
+    await world.configure(gossip=False)
+    room = await world.join()
+    meet_later(room, CURRENT, 4)
+    await write(room, numbers(1))
+
+    with mock.patch.object(room.net._streams, "close") as close_streams:
+        await room.net.close(1)
+
+    close_streams.assert_awaited_once_with(pytest.approx(1, abs=0.01))
 
 
 @simulated
@@ -223,6 +238,23 @@ async def test_a_slow_link_signs_no_payload_unless_gossip_is_wanted(
 
 
 @simulated
+async def test_a_connection_that_is_back_signs_no_payload(world, stored, gossiped):
+    await world.configure(gossip=False)
+    room = await world.join()
+    meet(room, CURRENT)
+    await room.once("#synced")
+    await room.emit("news", READING)
+    world.cut()
+    history = room.net._log  # no event tells of a connection before its first commit
+    await history.waiters.wait(lambda: history.problem, None)
+    await history.connected()
+
+    await write(room, [READING])
+
+    assert ({confirms(each) for each in stored}, gossiped) == ({False}, [])
+
+
+@simulated
 async def test_an_offline_writer_queues_at_once_and_hides_its_payload_later(
     world, stored, gossiped
 ):
@@ -240,6 +272,25 @@ async def test_an_offline_writer_queues_at_once_and_hides_its_payload_later(
 
     assert ([confirms(each, value) for each in stored], gossiped) == ([False], [])
     assert [(each, each.author) for each in await logged(world)] == [(value, room.net.public_key)]
+
+
+@simulated
+async def test_a_burst_shares_syncs_and_its_last_event_gets_one_too(world, monkeypatch):
+    loop, synced = asyncio.get_running_loop(), []
+
+    def sync_slowly(store):
+        loop.selector.now_s += 0.01
+        synced.append(len(store.outbox()))
+
+    monkeypatch.setattr(outbox_sync, "_sync_commits", sync_slowly)
+    world.is_down = True
+    room = await world.join("sensor")
+
+    for value in numbers(50):
+        await room.emit("news", value)
+    await asyncio.sleep(1)
+
+    assert synced == [1, 50]
 
 
 @pytest.mark.parametrize("whose", ["its owner", "this client", None])

@@ -41,8 +41,6 @@ def test_an_emitted_event_survives_a_kill(room, language, disk, state, silent):
     assert room.join().read() == ["kept"]
 
 
-# Python does not sync each event, as the manual says.
-@pytest.mark.parametrize("language", ["nodejs"])
 def test_an_emitted_event_survives_a_power_failure(room, disk, state, tmp_path):
     offline = room.join(peers=room.server.url + "/absent", state=str(state))
     assert offline.emit(text="kept") is None
@@ -51,6 +49,19 @@ def test_an_emitted_event_survives_a_power_failure(room, disk, state, tmp_path):
 
     assert room.join(state=str(rebooted)).flush(timeout=DEADLINE) is None
     assert room.join().read() == ["kept"]
+
+
+def test_a_burst_survives_a_power_failure_after_flush(room, disk, state, tmp_path):
+    texts = [f"event {number}" for number in range(20)]
+    offline = room.join(peers=room.server.url + "/absent", state=str(state))
+    for text in texts:
+        offline.emit(text=text)
+    assert offline.flush(timeout=0.001) == "StalledError"
+
+    rebooted = disk.after_power_failure(state, tmp_path / "rebooted")
+
+    assert room.join(state=str(rebooted)).flush(timeout=DEADLINE) is None
+    assert room.join().read() == texts
 
 
 def test_a_state_that_was_compacted_at_closing_survives_a_power_failure(

@@ -220,6 +220,25 @@ for (const [gossip, size] of [
   })
 }
 
+test('a page that gives up on a slow response signs no payload', async () => {
+  const { lab, service } = start(false)
+  await lab.join()
+  const { net, room } = await service.join()
+  await lab.expect(() => room.synced && room.peers.size)
+  service.override = ({ op }) => (op === 'append' ? null : undefined)
+  await lab.wait(room.emit('news', READING))
+  net.log.watchers.add(() => room.emit('news', READING)) // at the timeout, and when it is back
+
+  await lab.expect(() => net.log.problem)
+  service.override = () => undefined
+  await lab.expect(() => service.records.length === 3)
+
+  assert.deepEqual(
+    firstPackets(service).map(packet => confirms(packet, READING)),
+    [false, false, false]
+  )
+})
+
 test('an offline writer queues its event, and hides its payload after a restart', async () => {
   const { lab, service } = start(false)
   const value = READING.padEnd(3000)
@@ -262,6 +281,23 @@ for (const [whose, text] of Object.entries({
     assert.match(warnings.join(), text)
   })
 }
+
+test('the owner gets a restored letter that its client sent as a stranger', async () => {
+  const { lab, service } = start(false)
+  const keys = await Encryption.createKeyPair('owner')
+  service.hello = () => ({ gossip: false, owners: true })
+  service.override = ({ op }) => (op === 'append' ? { error: 'busy' } : undefined)
+  const first = await service.join({ disk: memoryDisk() })
+  await lab.wait((await first.net.inbox(keys.publicKey)).emit('letter', 'to myself'))
+  first.crash()
+
+  const { net } = await service.join({ disk: first.disk.copy() })
+  const inbox = await net.inbox(keys)
+  const letter = inbox.once('letter')
+  service.override = () => undefined
+
+  assert.equal(String(await lab.wait(letter)), 'to myself')
+})
 
 test('a wait that has ended leaves no timer behind', async () => {
   const clock = new Clock()

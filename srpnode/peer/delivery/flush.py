@@ -47,6 +47,7 @@ class Flusher:
         with context.failures.flushing(scope), contextlib.suppress(TimeoutError):
             async with asyncio.timeout(timeout_s):
                 await self._wait(lambda: context.listeners.is_closed or is_settled(), entries)
+        self._publisher.disk.sync()  # only unconfirmed events need it
         if context.state and (failure := context.state.failure):
             context.state.failure = None
             raise failure

@@ -56,6 +56,7 @@ from srpnode.peer.delivery.ledger import id_of
 from srpnode.peer.delivery.log.appender import Appender
 from srpnode.peer.delivery.log.client import LogClient
 from srpnode.peer.delivery.outbox import Entry, Outbox, Signature
+from srpnode.peer.delivery.outbox_sync import OutboxSync
 from srpnode.peer.delivery.room import Room
 from srpnode.peer.errors import (
     ClosedError,
@@ -99,6 +100,7 @@ class Publisher:
         self._advisor = Advisor(channels.history)
         self.appender = Appender(channels.history, outbox, self._on_appended, self._on_limit)
         self.policy = GossipPolicy(channels.history, self.appender)
+        self.disk = OutboxSync(context.state)
         self._context = context
         self._history = channels.history
         self._gossip = channels.gossip
@@ -163,7 +165,6 @@ class Publisher:
 
     async def wait_for_members(self) -> None:
         """Returns when we know who misses the events emitted so far, or have waited long enough."""
-        await self.wait_for_signatures()
 
         def is_known() -> bool:
             is_sent = not self.unsent and not self._history.refuses_gossip
@@ -196,9 +197,12 @@ class Publisher:
         self._settle_signature(entry)  # the terms may have come while it was blocked
         message = self._read(entry, room.packer, plain)
         trace = trace_of(message)
-        if context.state:  # an ordered room delivers our own events too
-            context.state.add(entry, b"" if room.is_ordered else id_of(trace), room.history.clock)
-        if not room.is_ordered:
+        # An ordered room delivers our own events too. We may later join an inbox as its owner.
+        counts_as_read = not room.is_ordered and (room.is_owner or not room.is_inbox)
+        if context.state:
+            context.state.add(entry, id_of(trace) if counts_as_read else b"", room.history.clock)
+            self.disk.add(entry)
+        if counts_as_read:
             room.ledger.add(trace)
         room.history.add(message, wall_s())
         outbox.add(entry)
@@ -270,10 +274,11 @@ class Publisher:
                 self._send(entry, index)
             self._warn_if_throttled()
             self._follow_censuses()
+            self.disk.sync_if_due()
             self._context.waiters.check()
             expiry_s = min(self.outbox.expiry_s, self.copies.expiry_s)
             poll_s = now_s + CENSUS_POLL_S if self._surveyed else math.inf
-            due_s = min(self.policy.due_s, self._gossip.due_s, expiry_s, poll_s)
+            due_s = min(self.policy.due_s, self._gossip.due_s, self.disk.due_s, expiry_s, poll_s)
             await self._alarm.sleep_until(due_s)
 
     def wind_down(self, timeout_s: float | None) -> None:
@@ -438,6 +443,7 @@ class Publisher:
     def _finish(self, entry: Entry) -> None:
         self.outbox.remove(entry)
         self.policy.remove(entry)
+        self.disk.remove(entry)
         if self._context.state:
             self._context.state.note_done(entry)
         self._alarm.ring()

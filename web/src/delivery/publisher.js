@@ -546,9 +546,14 @@ export class Publisher {
     return 'check the connection'
   }
 
-  /** @param {string} roomId */
-  eventsOf(roomId) {
-    const entries = [...this.entries].filter(({ packer }) => packer.roomId === roomId)
+  /**
+   * Our events in a room. For an inbox's owner, a letter that we sent as a stranger is not its own.
+   * @param {import('../wire/packing.js').Packer} reader
+   */
+  eventsOf({ roomId, isOwner }) {
+    const entries = [...this.entries].filter(
+      ({ packer }) => packer.roomId === roomId && (packer.isOwner || !isOwner)
+    )
     return entries.map(({ packets }) => packets)
   }
 

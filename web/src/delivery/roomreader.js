@@ -110,7 +110,7 @@ export class RoomReader {
     for (const table of this.idTables) memory.ids.users.add(table)
     memory.ids.enforce(this.queue.ledger.bytes)
     room.kept.share(memory.events)
-    for (const packets of this.outbox.eventsOf(room.id)) this.keepOwn(packets)
+    for (const packets of this.outbox.eventsOf(this.packer)) this.keepOwn(packets)
     this.log.watchers.add(this.followLog)
     this.followLog()
     if (this.held) this.holdWhileReading()
