@@ -423,15 +423,15 @@ def test_doctor_finds_and_suggests(node: Node, make_node: MakeNode) -> None:
     node.file.write_text(text.replace("[[listen]]", '[[listen]]\nadvertise = "198.51.100.7"', 1))
     node.ask("reload")
     done = srpnode("doctor", "-c", str(node.file), "--via", f"127.0.0.1:{other.ports[0]}")
-    assert done.returncode == 0 or 'set advertise = "127.0.0.1"' in done.stdout
+    assert (done.returncode, "set advertise" in done.stdout) == (0, False)
     node.end()
     done = srpnode("doctor", "-c", str(node.file))
     assert done.returncode == 1
-    assert "no srpnode is running" in done.stdout
+    assert "no srpnode is running" in " ".join(done.stdout.split())
     node.file.write_text("pears = 1\n")
     done = srpnode("doctor", "-c", str(node.file))
     assert done.returncode == 1
-    assert f"{node.file}:1: pears: unknown key" in done.stdout
+    assert f"{node.file}:1: pears: unknown key" in " ".join(done.stdout.split())
 
 
 def test_top_draws_frames(node: Node) -> None:

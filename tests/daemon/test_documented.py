@@ -33,7 +33,7 @@ def test_everything_that_a_running_system_reports_is_documented():
     assert set(identity["udp"]) <= documented("I/O loop", old)
     assert set(status["web"]["counters"]) <= documented("Gateway")
     assert set(status["http"]["counters"]) <= documented("HTTP service")
-    assert set(client) <= documented("Core", "Python client", "History in both clients", old)
+    assert set(client) <= documented("Core", "Python client", "Both clients", old)
     served = set(re.findall(r"^# HELP (\w+) .+\.$", page, re.M))
     assert served == set(METRICS) <= documented("Prometheus metrics", old)
     for family in text_string_to_metric_families(page):
@@ -46,7 +46,7 @@ def test_every_counter_of_srpnode_js_is_documented():
     calls = re.findall(r"(?<!parse)\.count\((.*?)\)", source)
     names = set(re.findall(r"'(\w+)'", " ".join(calls)))
     assert "drop_forged" in names
-    assert names <= documented("srpnode.js", "History in both clients")
+    assert names <= documented("srpnode.js", "Both clients")
 
 
 def test_descriptions_use_the_standard_terms():
