@@ -139,7 +139,7 @@ class Database:
             with closing(self._connect("ro")) as reader:
                 reader.execute("BEGIN")
                 is_whole = reader.execute("PRAGMA integrity_check(1)").fetchone()[0] == "ok"
-                return is_whole and is_consistent(reader)
+                return is_whole and _has_our_tables(reader) and is_consistent(reader)
 
         if not await self._run(is_sound):
             raise self._mark_damaged()
@@ -305,6 +305,14 @@ class Database:
 def _add_tables(db: sqlite3.Connection) -> None:
     for statement in ADDITIONS:
         db.execute(statement)
+
+
+def _has_our_tables(db: sqlite3.Connection) -> bool:
+    """A flipped bit can leave a table's definition valid, but change what queries find."""
+    query = "SELECT CAST(sql AS BLOB) FROM sqlite_master WHERE type = 'table'"
+    with closing(sqlite3.connect(":memory:")) as model:
+        model.executescript(SCHEMA)
+        return {*model.execute(query)} <= {*db.execute(query)}
 
 
 def _try_lock(descriptor: int) -> bool:

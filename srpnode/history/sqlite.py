@@ -4,7 +4,7 @@ import asyncio
 import math
 import shutil
 import time
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterable
 from contextlib import suppress
 from pathlib import Path
 from sqlite3 import Connection
@@ -42,7 +42,7 @@ CLUSTER = "(SELECT key FROM clusters WHERE id = ?)"
 IS_ROOM = f"cluster = {CLUSTER} AND id = ?"
 ROOM = f"(SELECT key FROM rooms WHERE {IS_ROOM})"
 FIELDS = "position, id, time_ms, size, mark"
-IDENTITIES = "SELECT id FROM identities ORDER BY key"
+IDENTITIES = "SELECT CAST(id AS BLOB) FROM identities WHERE id NOT NULL ORDER BY key"
 TOMBSTONES = "FROM tombstones WHERE cluster = ? AND room = ? ORDER BY key"
 IS_DROPPED = "room = rooms.key AND position <= CAST(floor AS INTEGER)"
 
@@ -82,7 +82,7 @@ class SqliteEngine:
     async def identities(self) -> list[str]:
         if not self._database.has_additions:
             return []
-        return [name for (name,) in self._select(IDENTITIES) if is_identity(name)]
+        return _to_identities(self._select(IDENTITIES))
 
     async def add_identities(self, identities: list[str]) -> None:
         if not {*identities} <= {*await self.identities()}:
@@ -347,15 +347,24 @@ def _add_tombstones(db: Connection, room: Room, data: bytes) -> None:
     db.executemany("INSERT INTO tombstones VALUES (NULL, ?, ?, ?, ?)", rows)
 
 
+def _to_identities(rows: Iterable[tuple[bytes]]) -> list[str]:
+    """Leaves out a damaged one, which must not stop the service."""
+    return list(filter(is_identity, (name.decode(errors="replace") for (name,) in rows)))
+
+
 def _add_identities(db: Connection, identities: list[str]) -> None:
-    joined = join_identities([name for (name,) in db.execute(IDENTITIES)], identities)
+    joined = join_identities(_to_identities(db.execute(IDENTITIES)), identities)
     db.execute("DELETE FROM identities")
     db.executemany("INSERT INTO identities VALUES (NULL, ?)", ((name,) for name in joined))
 
 
 def _is_consistent(db: Connection) -> bool:
     """Whether each room has exactly the records that its row promises."""
-    query = "SELECT count(*), total(size) FROM records WHERE room = ? AND position > ?"
+    if db.execute("SELECT 1 FROM parts WHERE typeof(data) != 'blob'").fetchone():
+        return False
+    is_usable = "typeof(data) = 'blob' AND typeof(mark) = 'blob'"
+    is_live = "room = ? AND position > ?"
+    query = f"SELECT count(*), total(size) FROM records WHERE {is_live} AND {is_usable}"
     rooms = "SELECT key, CAST(floor AS BLOB), CAST(head AS BLOB), size FROM rooms"
     for key, floor, head, size in db.execute(rooms):
         try:
