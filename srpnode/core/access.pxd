@@ -251,7 +251,7 @@ cdef inline void update_stream_checks(State *s) noexcept nogil:
 cdef inline void use_rules(State *s, const state.Rules *rules) noexcept nogil:
     s.rules = rules[0]
     if rules.clusters != 0 or rules.clusters_allow:
-        s.access.rules_since_s = s.now.s + 1
+        s.rejoin_before_s = s.now.s + 1  # only a join passes the new rules
     update_stream_checks(s)
 
 cdef inline int32_t configure(State *s, const Gate *gate) noexcept nogil:

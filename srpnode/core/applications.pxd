@@ -4,7 +4,7 @@ from libc.stdint cimport int32_t, int64_t, uint8_t, uint32_t, uint64_t
 from srpnode.core cimport counters, rate, srp, state
 from srpnode.core.state cimport Packet, State
 
-# Rows of the commands APPLICATIONS and USAGE. daemon/applications.py packs and unpacks them.
+# Rows of the commands APPLICATIONS and USAGE. daemon/node/applications.py packs and unpacks them.
 ctypedef struct Setting:
     uint8_t cluster_id[32]
     uint64_t peers

@@ -5,8 +5,8 @@ that goes down or comes back. A node relies on heartbeats alone.
 """
 from libc.stdint cimport int64_t, uint8_t, uint32_t
 
-from srpnode.core cimport events, keepalive, mtu, peers, reflection, srp, state, subscriptions
-from srpnode.core cimport validation
+from srpnode.core cimport events, keepalive, mtu, peers, rebinding, reflection, srp, state
+from srpnode.core cimport subscriptions, validation
 from srpnode.core.state cimport Agreement, State, Watched
 
 cdef enum:
@@ -130,22 +130,18 @@ cdef inline bint note_pong(State *s, const srp.Peer *p) noexcept nogil:
         report(s, node)
     return was_offline and s.bootstrap.up != 0
 
-cdef inline int64_t keep_alive_interval_us(const State *s) noexcept nogil:
-    """Short keep-alives cost so little that they can hold even a NAT mapping of 15 s open."""
-    return s.keep_alive_us * 2 // 5
-
 cdef inline bint is_kept_alive(State *s, const srp.Peer *p) noexcept nogil:
     """Whether short keep-alives replace the heartbeat to a node."""
     cdef const Watched *node = state.find_watched(s, p)
     return node != NULL and (keepalive.may_be_sent(s, p)
-                             or s.now.us - node.kept_us < keep_alive_interval_us(s))
+                             or s.now.us - node.kept_us < rebinding.interval_us(s))
 
 cdef inline int64_t keep_alive(State *s, Watched *node) noexcept nogil:
     """Sends a short keep-alive if that is due. Returns when to look again.
 
     An agreement outlasts two lost ones.
     """
-    cdef int64_t every_us = keep_alive_interval_us(s)
+    cdef int64_t every_us = rebinding.interval_us(s)
     if s.now.us - node.compared_us > every_us * 7 // 2:
         keepalive.note_agreement(s, node, Agreement(0, 0))
     if s.now.us < node.kept_us + every_us:
@@ -174,6 +170,7 @@ cdef inline int64_t watch_nodes(State *s) noexcept nogil:
     cdef uint32_t i
     if not s.reflection.ready:
         return s.now.us + state.MINUTE_US  # NAT discovery wakes this task
+    rebinding.expire(s)
     if is_greeting(s):
         if s.now.us >= s.bootstrap.greet_us:
             greet_all(s)

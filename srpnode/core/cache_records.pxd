@@ -1,7 +1,7 @@
 """Exports and imports the cache as records that do not depend on the layout of its tables.
 
 A record is a packet's expiry (seconds of CLOCK_BOOTTIME), its size, both 32 bits in network byte
-order, and the datagram. Changing this requires a new version in daemon/handover.py.
+order, and the datagram. Changing this requires a new version in daemon/state/handover.py.
 The datagram may be padded with the address that its room is charged to. 0.2.0 ignores padding.
 """
 from libc.stdint cimport int32_t, uint8_t, uint32_t

@@ -7,7 +7,7 @@ from libc.stdint cimport int32_t, uint8_t, uint16_t, uint32_t, uint64_t
 from srpnode.core cimport access, admission, applications, bootstrap, cache_records, custody
 from srpnode.core cimport events, ipv6, lan, membership, output, paths, presence, publish, query
 from srpnode.core cimport reflection, srp, state, stream, subscriptions, validation
-from srpnode.core cimport forget
+from srpnode.core cimport forget, parting, rebinding
 from srpnode.core.applications cimport Setting, Usage
 from srpnode.core.state cimport Gate, Interfaces, Limits, Packet, Rules, State, Token
 
@@ -35,6 +35,8 @@ cdef enum:
     DEPART = 121                # none: tells the bootstrap nodes that we stop
     MEET = 122                  # lan.Neighbour
     LOOK_UP = 123               # cluster id, subcluster id, and a member's peer ID or tag
+    HOLD = 124                  # the two ids and a peer ID: the application lists this member
+    RELEASE = 125               # the same: it no longer does
     BURST = 129                 # stream packets of a session, end to end; as stream.carry()
     APPLICATIONS = 140          # an applications.Setting for each
     USAGE = 141                 # an applications.Usage for each slot
@@ -184,6 +186,16 @@ cdef inline int32_t configure(State *s, uint32_t kind, BootstrapNode node) noexc
         return bootstrap.replace(s, node.endpoint, node.id)
     return bootstrap.remove(s, node.endpoint, node.id)
 
+cdef inline int32_t note_roster(State *s, uint32_t kind, const uint8_t *ids) noexcept nogil:
+    cdef const state.Subscription *own = membership.find_subscription(s, ids, ids + 32)
+    if own == NULL:
+        return -srp.ENOENT
+    if kind == HOLD:
+        parting.hold(s, ids + 64, own)
+    else:
+        parting.release(s, ids + 64, own)
+    return 0
+
 cdef inline int32_t execute(State *s, uint32_t kind, void *data, uint32_t size) noexcept nogil:
     """Executes one command."""
     if kind == PEERS and size == sizeof(PeersQuestion):
@@ -211,6 +223,7 @@ cdef inline int32_t execute(State *s, uint32_t kind, void *data, uint32_t size) 
         reflection.assign(s, (<srp.Endpoint *>data)[0])
         paths.on_network_change(s)
     elif kind == REFLECT:
+        rebinding.forget(s)
         paths.on_network_change(s)
     elif ADD_BOOTSTRAP <= kind <= REMOVE_BOOTSTRAP and size == sizeof(BootstrapNode):
         return configure(s, kind, (<BootstrapNode *>data)[0])
@@ -221,6 +234,8 @@ cdef inline int32_t execute(State *s, uint32_t kind, void *data, uint32_t size) 
                                        <uint8_t *>data + 64 if size > 64 else NULL)
     elif kind == LOOK_UP and (size == 96 or size == 64 + state.TAG_BYTES):
         return subscriptions.look_up(s, <uint8_t *>data, <uint8_t *>data + 64, size - 64)
+    elif HOLD <= kind <= RELEASE and size == 96:
+        return note_roster(s, kind, <uint8_t *>data)
     elif kind == LEAVE and size == 64:
         return subscriptions.unsubscribe(s, <uint8_t *>data, <uint8_t *>data + 32)
     elif kind == APPLICATIONS and size % sizeof(Setting) == 0:

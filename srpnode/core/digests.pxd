@@ -9,6 +9,11 @@ The node computes the same from its own tables, renews the memberships in the bu
 and names these buckets in its response. Rooms of the other buckets go on with joins and walks, so
 a difference is repaired as it would be without digests. The last bucket holds the clusters.
 
+In a federation, a client also knows members that use other servers, so it never agrees with this
+node. Once a difference has outlasted two minutes of renewals, the client sends that bucket without
+members. The node accepts that unless a recent renewal lacked one of its members, and the client
+compares members again as soon as it loses one.
+
 Two clients compare only which rooms they share. The salt changes each minute, so a collision does
 not last.
 """
@@ -16,21 +21,23 @@ from libc.stdint cimport int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 
 from srpnode.core cimport lookup, membership, rate, renewal, routes, srp, state, summary
 from srpnode.core cimport validation
-from srpnode.core.state cimport Agreement, Route, State, Subscription
+from srpnode.core.state cimport BUCKETS, Agreement, Route, State, Subscription, Watched
 
 cdef enum:
-    BUCKETS = 32
     CLUSTERS = BUCKETS - 1      # their bucket
     BUCKET_BYTES = 4
     MAX_BYTES = 4 + BUCKETS * BUCKET_BYTES
     MEMBERS_MAX = 65            # nobody is introduced to all members of a larger room
     AGREED_KEEP_ALIVES = 64     # joins and walks still happen this often, in case digests mislead
+    LASTING = 10                # responses in a row, after which renewals will not end a difference
 
 ctypedef struct Digests:
     uint32_t salt
     uint32_t used               # a bit for each bucket
     uint32_t doubted            # buckets that need a join, whatever their digests say
+    uint32_t sampled            # buckets with a room of which a renewal checks only some members
     uint32_t members[BUCKETS]
+    uint32_t rooms[BUCKETS]     # what `members` is without any
     uint32_t caches[BUCKETS]
 
 cdef inline uint32_t mix(uint32_t x) noexcept nogil:
@@ -54,6 +61,7 @@ cdef inline void add(Digests *d, uint32_t bucket, const uint8_t *id, uint32_t me
     cdef uint32_t name = hash_id(d.salt, id)
     d.used |= <uint32_t>1 << bucket
     d.members[bucket] += mix(name + members)
+    d.rooms[bucket] += mix(name - 1)  # differs from a room whose members are all missing
     d.caches[bucket] += mix(name + cache)
 
 cdef inline uint32_t cache_digest(State *s, uint64_t room) noexcept nogil:
@@ -98,13 +106,39 @@ cdef inline bint is_first_of_cluster(const State *s, const Subscription *own) no
         other += 1
     return other == own
 
-cdef inline void add_own_rooms(State *s, Digests *d) noexcept nogil:
+cdef inline void count_differences(Watched *node, Agreement same) noexcept nogil:
+    """From LASTING on, both forms take turns until one agrees: version 0.4.0 knows only one."""
+    cdef uint32_t bucket
+    cdef uint8_t *count
+    for bucket in range(CLUSTERS):
+        count = &node.differences[bucket]
+        if not same.members >> bucket & 1:
+            count[0] = LASTING if count[0] > LASTING else count[0] + 1
+        elif count[0] != LASTING:
+            count[0] = 0
+
+cdef inline void omit_members(Digests *d, Watched *node, const uint16_t *settled) noexcept nogil:
+    """Leaves the members out of the buckets whose difference lasts.
+
+    settled: the number of members in each bucket
+    """
+    cdef uint32_t bucket
+    for bucket in range(CLUSTERS):
+        if settled[bucket] < node.settled[bucket]:
+            node.differences[bucket] = 0
+        node.settled[bucket] = settled[bucket]
+        if node.differences[bucket] == LASTING:
+            d.members[bucket] = d.rooms[bucket]
+
+cdef inline void add_own_rooms(State *s, Digests *d, Watched *node) noexcept nogil:
     cdef uint32_t members[state.ROOMS_MAX]
+    cdef uint16_t settled[BUCKETS]
     cdef uint32_t i
     cdef state.Rooms rooms
     cdef const Route *r
     cdef const Subscription *own
     srp.memset(members, 0, sizeof(members))
+    srp.memset(settled, 0, sizeof(settled))
     for i in range(s.routing.high):
         r = &s.routing.route[i]
         rooms = r.announced
@@ -112,6 +146,7 @@ cdef inline void add_own_rooms(State *s, Digests *d) noexcept nogil:
             own = routes.take_next(s, &rooms)
             if renewal.is_settled(s, r, own):
                 members[own - s.subscriptions.item] += hash_id(d.salt, r.id)
+                settled[bucket_of(own.subcluster_id)] += 1
     for i in range(s.subscriptions.high):
         own = &s.subscriptions.item[i]
         if not own.used:
@@ -120,6 +155,7 @@ cdef inline void add_own_rooms(State *s, Digests *d) noexcept nogil:
             cache_digest(s, own.subcluster))
         if is_first_of_cluster(s, own):
             add(d, CLUSTERS, own.cluster_id, 0, 0)
+    omit_members(d, node, settled)
 
 cdef inline uint32_t hash_ring(State *s, const Digests *d, uint32_t first,
                                const srp.Peer *asker) noexcept nogil:
@@ -149,9 +185,11 @@ cdef inline bint add_membership(State *s, Digests *d, srp.Peer *p, uint32_t at) 
         return False
     if is_listed:
         members = hash_ring(s, d, c.ring, p) + hash_ring(s, d, c.crowd, p)
-    # Only a join passes new access rules, and puts an evicted tag back.
-    if is_listed != is_room or m.renewed_s < s.access.rules_since_s or lookup.is_evicted(s, at):
+    # Only a join passes new access rules, reaches another node, and puts an evicted tag back.
+    if is_listed != is_room or m.renewed_s < s.rejoin_before_s or lookup.is_evicted(s, at):
         d.doubted |= <uint32_t>1 << bucket
+    if c.members > 2 * s.limits.introductions + 1:
+        d.sampled |= <uint32_t>1 << bucket
     add(d, bucket, c.prefix, members, cache_digest(s, c.key) if is_room else 0)
     return True
 
@@ -167,6 +205,9 @@ cdef inline Agreement renew_at_node(State *s, srp.Peer *p, uint32_t salt,
             return Agreement(0, 0)
         at = s.peers.member[at].peer_next
     same = compare(&ours, theirs)
+    if ~same.members != 0 and p.lacking == 0:
+        srp.memcpy(ours.members, ours.rooms, sizeof(ours.members))
+        same.members |= compare(&ours, theirs).members & ~ours.sampled
     at = p.members
     while at != srp.NONE:
         m = &s.peers.member[at]

@@ -10,7 +10,7 @@ from srpnode.core.state cimport State
 cdef enum:
     ENTRIES_AT_ONCE = 4096
 
-# The data of the command FORGET. daemon/worker.py packs it.
+# The data of the command FORGET. daemon/node/worker.py packs it.
 ctypedef struct Question:
     uint8_t cluster_id[32]
     uint8_t room_id[32]

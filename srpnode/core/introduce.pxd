@@ -234,21 +234,25 @@ cdef inline void introduce_to_members(State *s, Packet *join, bint joined_before
     else:
         selection.take_members(s, &choice, join, enough_introductions(s, join), met)
         if not joiner.flags & srp.PEER_METERED:
-            selection.take_others(s, &choice, OTHERS, met)
+            selection.take_others(s, &choice, OTHERS, met, True)
     for i in range(choice.count):
         output.prefetch_receiver(s, choice.peer[i])
     for i in range(choice.count):
         other = choice.peer[i]
         is_member = i < choice.members
-        if renewal.is_renewal(join) and not lookup.is_lookup(join) \
-                and not is_missing(s, join, other):
-            selection.add(met, other)
-            continue
+        if renewal.is_renewal(join) and not lookup.is_lookup(join):
+            if not is_missing(s, join, other):
+                selection.add(met, other)
+                continue
+            renewal.note_lack(joiner)
         if not is_member and srp.nat_is_hard(joiner.nat_type) and srp.nat_is_hard(other.nat_type):
             continue
         if joiner.flags & srp.PEER_METERED and not membership.has_joined(s, other, join):
             continue
         if not other.flags & srp.PEER_NAMED:
+            continue
+        # A membership of the cluster outlasts the last room.
+        if not selection.may_be_introduced(s, other) and not membership.has_joined(s, other, join):
             continue
         if not validation.are_in_one_scope(s, joiner.endpoint.addr, other.endpoint.addr):
             bridge(s, join, other)

@@ -8,8 +8,8 @@ relayed join   it comes from another peer. It goes on to members of its cluster.
 from libc.stdint cimport int64_t, uint16_t, uint32_t, uint64_t
 
 from srpnode.core cimport applications, counters, dedup, introduce, ipv6, lookup, membership
-from srpnode.core cimport output, peers, presence, publish, punch, rate, renewal, selection, srp
-from srpnode.core cimport state, subscriptions, sync, traits, validation, verdicts
+from srpnode.core cimport output, parting, peers, presence, publish, punch, rate, renewal, selection
+from srpnode.core cimport srp, state, subscriptions, sync, traits, validation, verdicts
 from srpnode.core.state cimport Choice, Deferred, Packet, State, Subscription
 
 cdef enum:
@@ -17,6 +17,7 @@ cdef enum:
     RESTART_MS = 2000
     LOOKUP_MS = 500             # after this time a lookup may be repeated
     LOOKUP_RELAYS = 6           # indexed peers that get a lookup: the member may have moved there
+    JOIN_RELAYS = 2             # at least: one may be of this process, which got the join itself
     RELAY_US = 600000           # a relayed join waits so long for the direct join of the same peer
     TO_MEMBERS = 3              # receivers of a join from its rendezvous peer
     TO_MEMBERS_AT_SECOND_HAND = 1  # receivers of a join that was relayed again
@@ -130,7 +131,7 @@ cdef inline void stamp(State *s, output.Writer *w, const Packet *packet) noexcep
 cdef inline void choose_relays(State *s, Choice *choice, Packet *packet,
                                const Choice *met) noexcept nogil:
     """Chooses the receivers of a direct join. A lookup goes only to other nodes."""
-    cdef uint32_t _
+    cdef uint32_t _, nodes = JOIN_RELAYS
     cdef bint quiet
     choice.count = choice.members = 0
     if lookup.is_lookup(packet):
@@ -141,9 +142,10 @@ cdef inline void choose_relays(State *s, Choice *choice, Packet *packet,
     quiet = publish.count_packet(s, packet.source)
     if selection.allow_crossing(s, &s.selection.relayed_joins, quiet):
         selection.take_others(s, choice, 1, met)
-    selection.take_indexed(s, choice, met)
-    # A second one, because the first may be an identity of this process, which got the join itself.
-    selection.take_indexed(s, choice, met)
+    if not renewal.is_renewal(packet):
+        nodes = max(nodes, min(s.peers.indexed_count // 4, <uint32_t>LOOKUP_RELAYS))
+    for _ in range(nodes):
+        selection.take_indexed(s, choice, met)
 
 cdef inline void relay_direct(State *s, Packet *packet, const Choice *met) noexcept nogil:
     """Stamps a direct join and relays it, if everybody can reach us.
@@ -199,6 +201,7 @@ cdef inline void on_direct_join(State *s, Packet *packet) noexcept nogil:
             validation.park_and_ask(s, packet)
         return
     presence.note_own_claim(s, packet)
+    parting.note_need(s, p)
     if drop_repeated(s, packet):
         if not srp.has(&packet.message, srp.RENDEZVOUS_REQUESTER_PEER_ID) \
                 and not renewal.is_renewal(packet):

@@ -5,7 +5,7 @@ peers with the trait SHORT_KEEP_ALIVES.
 
     both        challenge (4), the receiver's last challenge (4), cookie (4), uptime in seconds (4),
                 traits (1), wall clock (6)
-    request     then the client's nodes (4; 0 to other peers), and the digests of digests.pxd
+    request     then all ones to a node or 0 to other peers (4), and the digests of digests.pxd
     response    then the buckets whose members agree (4), and those whose caches agree (4)
 
 A peer that echoes our challenge has proven its endpoint, as it would with a pong. The response
@@ -17,8 +17,8 @@ sees us at another endpoint, it gets no response, and each further try is a ping
 """
 from libc.stdint cimport int64_t, uint8_t, uint32_t
 
-from srpnode.core cimport access, counters, digests, output, pages, peers, routes, srp, state, sync
-from srpnode.core cimport traits, validation, verdicts, volume
+from srpnode.core cimport access, counters, digests, output, pages, parting, peers, routes, srp
+from srpnode.core cimport state, sync, traits, validation, verdicts, volume
 from srpnode.core.state cimport Agreement, Packet, Route, State, Watched
 
 cdef enum:
@@ -30,6 +30,9 @@ cdef enum:
     COMMON_BYTES = 23
     DIGESTS_AT = COMMON_BYTES + 4
     RESPONSE_BYTES = COMMON_BYTES + 8
+
+cdef enum:
+    TO_NODE = 0xffffffff        # version 0.4.0 agrees only if a bit is set for each of its peers
 
 cdef inline bint is_current(State *s, const srp.Peer *p) noexcept nogil:
     """Whether the last proof is recent enough that both ends still know each other."""
@@ -103,37 +106,20 @@ cdef inline void note_proof(State *s, const Packet *packet) noexcept nogil:
 
 # --- requests ---
 
-cdef inline uint32_t bit_of(const srp.Peer *node, uint32_t salt) noexcept nogil:
-    return <uint32_t>1 << (digests.hash_id(salt, node.id) & 31)
-
-cdef inline uint32_t own_nodes(const State *s, uint32_t salt) noexcept nogil:
-    cdef uint32_t i, nodes = 0
-    for i in range(s.bootstrap.count):
-        if s.bootstrap.node[i].is_up:
-            nodes |= bit_of(s.bootstrap.node[i].peer, salt)
-    return nodes
-
-cdef inline bint lists_all_nodes(const State *s, uint32_t nodes, uint32_t salt) noexcept nogil:
-    """Whether a client is at every server. Else only its relayed joins find the other members."""
-    cdef uint32_t i
-    for i in range(s.peers.indexed_count):
-        if not nodes & bit_of(&s.peers.peer[s.peers.indexed[i]], salt):
-            return False
-    return True
-
 cdef inline void send(State *s, srp.Peer *p) noexcept nogil:
     cdef uint8_t body[DIGESTS_AT + digests.MAX_BYTES]
     cdef uint8_t *at = output.reserve(s)
+    cdef Watched *node = state.find_watched(s, p)
     cdef digests.Digests ours
     cdef uint32_t size
     if at == NULL:
         return
     digests.start(&ours, challenge_for(s, p, 0))
-    if p.flags & srp.PEER_INDEXED:
-        digests.add_own_rooms(s, &ours)
+    if node != NULL:
+        digests.add_own_rooms(s, &ours, node)
     else:
         digests.add_shared_rooms(s, &ours, p)
-    srp.put32(body + COMMON_BYTES, own_nodes(s, ours.salt) if p.flags & srp.PEER_INDEXED else 0)
+    srp.put32(body + COMMON_BYTES, <uint32_t>TO_NODE if node != NULL else 0)
     size = write(s, p, pages.KEEP_ALIVE, body, DIGESTS_AT + digests.write(&ours, body + DIGESTS_AT),
                  at)
     if output.send(s, p, at, size, output.URGENT):
@@ -142,20 +128,20 @@ cdef inline void send(State *s, srp.Peer *p) noexcept nogil:
 cdef inline Agreement compare_rooms(State *s, const Packet *request) noexcept nogil:
     cdef srp.Peer *p = request.sender
     cdef const uint8_t *body = body_of(request)
-    cdef uint32_t nodes = srp.get32(body + COMMON_BYTES)
+    cdef bint is_to_node = srp.get32(body + COMMON_BYTES) != 0
     cdef Agreement same = Agreement(0, 0)
     cdef digests.Digests ours
     if p.flags & srp.PEER_INDEXED or not p.flags & srp.PEER_NAMED:
         return same
-    if s.events.for_program and nodes == 0:
+    if s.events.for_program and not is_to_node:
         digests.start(&ours, p.challenge)
         digests.add_shared_rooms(s, &ours, p)
         same = digests.compare(&ours, body + DIGESTS_AT)
         digests.renew_shared_rooms(s, p, same)
-    elif not s.events.for_program and nodes != 0:
+    elif s.events.for_program:
+        parting.note_need(s, p)
+    elif is_to_node:
         same = digests.renew_at_node(s, p, p.challenge, body + DIGESTS_AT)
-        if not lists_all_nodes(s, nodes, p.challenge):
-            same.members = 0
     return same
 
 cdef inline void on_request(State *s, Packet *packet) noexcept nogil:
@@ -185,7 +171,7 @@ cdef inline void on_request(State *s, Packet *packet) noexcept nogil:
 
 cdef inline void note_agreement(State *s, Watched *node, Agreement same) noexcept nogil:
     """Joins and walks that were put off are due as soon as their bucket differs."""
-    if node.same.members & ~same.members:
+    if node.same.members != same.members:
         state.wake(s, state.JOINS, s.now.us)
     if node.same.caches & ~same.caches:
         state.wake(s, state.CATCH_UP, s.now.us)
@@ -209,6 +195,7 @@ cdef inline void on_response(State *s, Packet *packet) noexcept nogil:
     validation.note_answered(s, p)
     same = Agreement(srp.get32(body + COMMON_BYTES), srp.get32(body + COMMON_BYTES + 4))
     if node != NULL:
+        digests.count_differences(node, same)
         note_agreement(s, node, same)
     if r != NULL and routes.direct_peer(s, r) == p:
         routes.set_direct(s, r, p)

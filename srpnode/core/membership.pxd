@@ -10,6 +10,9 @@ from srpnode.core.state cimport Names, Packet, State, Subscription
 
 cdef enum:
     STALE_KEEP_ALIVES = 16      # some peers renew their join only every eighth keep-alive
+    # Others forget a membership after eight minutes by default, whatever our own keep-alive is.
+    RENEWAL_MAX_US = 240000000
+    CLIENT_KEEP_ALIVE_MAX_US = 90000000  # a longer one saves nothing: the nodes would ping us
 
 cdef inline Subscription *find_subscription(State *s, const uint8_t *cluster,
                                             const uint8_t *subcluster) noexcept nogil:
@@ -88,6 +91,14 @@ cdef inline void end_stale(State *s, srp.Peer *p) noexcept nogil:
 cdef inline bint is_member(State *s, const srp.Peer *p, uint64_t key) noexcept nogil:
     cdef uint32_t cluster = srp.find_cluster(&s.peers, key)
     return cluster != srp.NONE and srp.is_member(&s.peers, p, cluster)
+
+cdef inline bint is_in_a_room(const State *s, const srp.Peer *p) noexcept nogil:
+    cdef uint32_t at = p.members
+    while at != srp.NONE:
+        if s.peers.cluster[s.peers.member[at].cluster].key & srp.ROOM_BIT:
+            return True
+        at = s.peers.member[at].peer_next
+    return False
 
 cdef inline uint64_t room_of(const Packet *packet) noexcept nogil:
     """The key of a packet's subcluster, or of its cluster if it has none."""

@@ -22,6 +22,8 @@ HAND_OVER: int
 DEPART: int
 MEET: int
 LOOK_UP: int
+HOLD: int
+RELEASE: int
 APPLICATIONS: int
 USAGE: int
 EXPORT_CACHE: int

@@ -13,8 +13,8 @@ call the system: all memory is allocated at construction, and random numbers com
 from libc.stdint cimport int32_t, int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 
 from srpnode.core cimport admission, bootstrap, catchup, commands, counters, events, ipv6, join
-from srpnode.core cimport lookup, output, paths, ping, publish, punch, receive, reflection
-from srpnode.core cimport selection, srp, state, stream, subscriptions, summary, sync
+from srpnode.core cimport lookup, membership, output, paths, ping, publish, punch, receive
+from srpnode.core cimport reflection, selection, srp, state, stream, subscriptions, summary, sync
 from srpnode.core.state cimport Attempt, Deferred, Interfaces, Limits, Packet, Parked, Prefetch
 from srpnode.core.state cimport Route, Rules, State, Subscription, SyncJob
 
@@ -301,6 +301,8 @@ cdef class Node:
         s.me.browsers, s.me.browsers_mask = browsers
         s.reflection.wanted = nat_type == srp.NAT_UNKNOWN
         s.keep_alive_us = <int64_t>(keep_alive * 1e6)
+        if for_program:
+            s.keep_alive_us = min(s.keep_alive_us, <int64_t>membership.CLIENT_KEEP_ALIVE_MAX_US)
         s.publish.ttl_s = cache_ttl
         begin(s, srp.Now(mono_us=mono_us, wall_ms=wall_ms))
         for peer_address, peer_port, other_id in indexed_peers:
@@ -441,6 +443,8 @@ HAND_OVER = commands.HAND_OVER
 DEPART = commands.DEPART
 MEET = commands.MEET
 LOOK_UP = commands.LOOK_UP
+HOLD = commands.HOLD
+RELEASE = commands.RELEASE
 APPLICATIONS = commands.APPLICATIONS
 USAGE = commands.USAGE
 EXPORT_CACHE = commands.EXPORT_CACHE

@@ -19,16 +19,16 @@ relayed paths end to end.
 
 From the first miss on, the relays are probed too. Both ends of a relayed route ping the direct
 candidates, which keeps both NATs open until the path returns. A network change, however it was
-noticed, counts as a miss on every route.
+noticed, counts as a miss on every route. parting.pxd ends the routes that have no shared room.
 
 Reference peers and older releases answer no relay probes. For them a relay counts as working while
 it answers pings, and introductions and streams are the signs of life.
 """
 from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t
 
-from srpnode.core cimport bootstrap, counters, events, ipv6, membership, mtu, output, peers
-from srpnode.core cimport presence, punch, reflection, relay_probe, renewal, routes, srp, state
-from srpnode.core cimport validation
+from srpnode.core cimport bootstrap, counters, events, ipv6, membership, mtu, output, parting
+from srpnode.core cimport peers, presence, punch, rebinding, reflection, relay_probe, renewal
+from srpnode.core cimport routes, srp, state, subscriptions, validation
 from srpnode.core.state cimport Names, Packet, Route, State, Subscription
 
 cdef enum:
@@ -242,7 +242,8 @@ cdef inline int64_t leave_us(State *s, const Route *r) noexcept nogil:
 
 cdef inline int64_t tend_direct(State *s, Route *r, srp.Peer *p) noexcept nogil:
     cdef int64_t next_us = probe(s, r, p)
-    if s.now.us - r.renewed_us >= RENEW_KEEP_ALIVES * s.keep_alive_us:
+    if s.now.us - r.renewed_us >= min(RENEW_KEEP_ALIVES * s.keep_alive_us,
+                                      <int64_t>membership.RENEWAL_MAX_US):
         renew_memberships(s, r, p)
     if r.misses <= 1 and (is_in_use(s, r) or 0 < p.mtu_round < mtu.DONE):
         next_us = min(next_us, mtu.measure(s, p))
@@ -264,6 +265,8 @@ cdef inline int64_t tend_relayed(State *s, Route *r) noexcept nogil:
 cdef inline void tend(State *s, Route *r) noexcept nogil:
     """Runs the timers of one route."""
     cdef srp.Peer *p = routes.direct_peer(s, r)
+    if not parting.tend(s, r):
+        return
     if p != NULL:
         r.heard_us = max(r.heard_us, p.last_update_us)
     if s.now.us >= leave_us(s, r):
@@ -316,6 +319,8 @@ cdef inline void note_node_pong(State *s, Packet *pong) noexcept nogil:
     cdef bint was_offline = bootstrap.note_pong(s, pong.sender)
     cdef bint has_moved = reflection.note_mapping(s, pong.sender, pong)
     reflection.hurry(s)
+    if has_moved and not was_offline:
+        rebinding.note(s)
     if s.reflection.ready and (has_moved or (was_offline and not bootstrap.is_greeting(s))):
         on_network_change(s)
 
@@ -325,6 +330,8 @@ cdef inline void note_pong(State *s, Packet *pong) noexcept nogil:
     """The endpoint that holds a peer ID has answered: the path works in both directions."""
     cdef srp.Peer *p = pong.sender
     cdef Route *r = routes.find(s, p.id)
+    if parting.is_parted(r):
+        r = routes.get(s, p.id, False)
     if r == NULL:
         return
     if reflection.note_mapping(s, p, pong):  # only a node is believed
@@ -340,9 +347,12 @@ cdef inline void on_intro(State *s, Packet *packet) noexcept nogil:
     cdef Route *r = NULL
     if not punch.accept_intro(s, packet):
         return
+    parting.forgive(s, packet.message.requester_peer_id)
     if own != NULL:
         r = routes.get(s, packet.message.requester_peer_id, packet.sender.flags & srp.PEER_INDEXED)
     if r != NULL:
+        if srp.is_true(&packet.message, srp.IS_RENDEZVOUS) and not routes.has(s, &r.shared, own):
+            subscriptions.note_remote_member(own)
         routes.add(s, &r.shared, own)
         punch.set_introducer(s, r, packet.sender, ipv6.named_in(s, packet), packet.message.nat_type)
         if punch.strategy_to(s, r.candidate[state.PUBLIC], r.nat_type) == punch.PROXY:
@@ -370,7 +380,8 @@ cdef inline void on_answer(State *s, Packet *answer, Route *r) noexcept nogil:
         r.relay_max_datagram = relay_probe.max_datagram_of(answer)
     r.answers_probes = True
     r.heard_us = r.relayed_us = s.now.us
-    if answer.sender.flags & srp.PEER_INDEXED:
+    # A ping to a candidate shows our address, which only members may learn.
+    if answer.sender.flags & srp.PEER_INDEXED and routes.has_any(&r.shared):
         if relay_probe.is_neighbour(s, r):
             take_candidate(s, answer, r, state.LOCAL)
         if s.interfaces.ipv6.addr != 0:
@@ -401,12 +412,14 @@ cdef inline bint take_stream(State *s, Packet *packet) noexcept nogil:
     cdef srp.Span sender = packet.frame.field[srp.USR4]
     cdef Route *r = routes.find(s, packet.data + sender.at) if sender.len == 32 else NULL
     if not relay_probe.has_label(packet):
-        if r != NULL:
+        if r != NULL and not r.is_parted:
             note_use(s, r)
             if not r.answers_probes:
                 r.heard_us = s.now.us
         return False
-    if sender.len == 32 and relay_probe.is_probe(packet):
+    if parting.is_parted(r):
+        state.drop(s, counters.DROP_PARTED)
+    elif sender.len == 32 and relay_probe.is_probe(packet):
         relay_probe.answer(s, packet, r)
         if r != NULL:
             note_probe(s, r)
@@ -425,6 +438,7 @@ cdef inline int choose(State *s, const uint8_t *peer_id, uint32_t size,
         if not r.answers_probes and r.opening_us == 0:  # nobody has introduced it
             start_exploring(s, r, 0)
         note_use(s, r)
+        r.needed_us = s.now.us
     hop[0] = p
     if p != NULL and validation.is_validated(s, p) and mtu.fits(size, p.max_datagram):
         return 0

@@ -1,7 +1,8 @@
 """The table of peers: admits endpoints, connects peers and assigns peerIds."""
 from libc.stdint cimport int64_t, uint8_t, uint32_t
 
-from srpnode.core cimport counters, events, membership, punch, rate, routes, srp, state, validation
+from srpnode.core cimport counters, events, membership, punch, rate, rebinding, routes, srp, state
+from srpnode.core cimport validation
 from srpnode.core.state cimport Packet, Route, State
 
 cdef enum:
@@ -15,12 +16,15 @@ cdef enum:
 cdef inline int64_t heartbeat_interval_us(State *s) noexcept nogil:
     """Time between two heartbeats to a peer: one keep-alive.
 
-    Behind a NAT it is shorter, so that a mapping with a lifetime of 30 s stays open. If peers have
-    short uptimes it is down to a third, or many receivers of packets would already be gone.
+    Behind a NAT it is shorter, so that a mapping with a lifetime of 30 s stays open, or one that
+    has proven to be shorter. If peers have short uptimes it is down to a third, or many receivers
+    of packets would already be gone.
     """
     cdef int64_t interval = s.keep_alive_us, wanted
     if s.reflection.wanted:
         interval = interval * 4 // 5
+    if rebinding.is_frequent(s):
+        interval = rebinding.interval_us(s)
     if s.heartbeat.typical_uptime_ms != 0:
         wanted = max(250 * <int64_t>s.heartbeat.typical_uptime_ms, s.keep_alive_us // 3)
         interval = min(interval, max(wanted, EARLY_PING_US * <int64_t>s.peers.count))

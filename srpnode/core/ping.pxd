@@ -6,9 +6,9 @@ from libc.stdint cimport int64_t, uint8_t, uint16_t, uint32_t
 from libc.string cimport memmove
 
 from srpnode.core cimport access, bootstrap, counters, dedup, events, ipv6, keepalive, membership
-from srpnode.core cimport mtu, output, paths, peers, pong_form, proofs, punch, rate, reflection
-from srpnode.core cimport routes, srp, state, subscriptions, summary, sync, traits, validation
-from srpnode.core cimport verdicts
+from srpnode.core cimport mtu, output, parting, paths, peers, pong_form, proofs, punch, rate
+from srpnode.core cimport reflection, routes, srp, state, subscriptions, summary, sync, traits
+from srpnode.core cimport validation, verdicts
 from srpnode.core.state cimport Packet, Route, State
 
 cdef enum:
@@ -157,6 +157,9 @@ cdef inline void on_ping(State *s, Packet *packet) noexcept nogil:
         return
     if s.access.token.is_awaited and proofs.is_challenge(packet):
         return
+    if s.events.for_program and parting.ignores_ping(s, packet):
+        state.drop(s, counters.DROP_PARTED)
+        return
     set_pong(s, packet, &pong)
     if send_pong(s, packet, &pong) \
             and srp.has(&packet.message, srp.PROBE_EXTERNAL_PORT) and s.me.probe_port != 0:
@@ -221,6 +224,15 @@ cdef inline void note_proof(State *s, Packet *packet) noexcept nogil:
             peers.adapt_heartbeats(s, p)
     validation.note_answered(s, p)
 
+cdef inline void note_link(State *s) noexcept nogil:
+    """Another node is reachable, and has missed the joins that we relayed: clients repeat them.
+
+    They go on for a while, because that node may need a keep-alive longer to validate us. Soon
+    after our own start they repeat their joins anyway.
+    """
+    if s.now.us - s.me.started_us > validation.VALID_KEEP_ALIVES * s.keep_alive_us:
+        s.rejoin_before_s = s.now.s + 1 + state.keep_alives_ms(s, 3) // 2000
+
 cdef inline void note_introducer(State *s, Packet *packet) noexcept nogil:
     """Handles the answer of an indexed peer: joins again if the peer may have forgotten us.
 
@@ -239,6 +251,8 @@ cdef inline void note_introducer(State *s, Packet *packet) noexcept nogil:
         rate.of_endpoint(s, p.endpoint, rate.REFILLS)[0] = 0  # its cache is empty
     if s.events.for_program:
         verdicts.note_mark(s, p, packet)
+    elif not validation.is_validated(s, p):
+        note_link(s)
     if not p.flags & srp.PEER_LIVE:
         peers.set_connected(s, p)
     if srp.has(m, srp.ADDRESS | srp.PORT):
@@ -378,4 +392,6 @@ cdef inline int64_t send_heartbeats(State *s) noexcept nogil:
         elif p.traits & traits.SHORT_KEEP_ALIVES:  # its keep-alives have told its uptime
             peers.adapt_heartbeats(s, p)
         p.has_pinged = False
+        if p.lacking != 0:
+            p.lacking -= 1
     return s.now.us + state.SECOND_US // 1000

@@ -5,9 +5,10 @@ claim    one byte in usr3 of a join or an introduction, about the peer that it d
 leave    a stream without a receiver, with "leave" in usr1 and the receiver's cookie. It ends the
          membership that it names, or else the whole connection.
 """
-from libc.stdint cimport uint8_t, uint32_t
+from libc.stdint cimport uint8_t, uint32_t, uint64_t
 
-from srpnode.core cimport counters, events, membership, output, selection, srp, validation
+from srpnode.core cimport counters, events, membership, output, parting, selection, srp
+from srpnode.core cimport traits, validation
 from srpnode.core.state cimport Packet, State, Subscription
 
 cdef enum:
@@ -84,9 +85,12 @@ cdef inline bint is_leave(State *s, Packet *packet) noexcept nogil:
 cdef inline void on_leave(State *s, Packet *packet) noexcept nogil:
     """Ends a membership, or forgets the peer."""
     cdef srp.Peer *p = packet.sender
+    cdef const Subscription *own = membership.subscription_of(s, packet)
     selection.end_runs(s)
     membership.find_clusters(s, packet)
     p.leaves += 1
+    if own != NULL and p.flags & srp.PEER_NAMED:
+        parting.release(s, p.id, own)
     if packet.subcluster != 0:
         srp.leave(&s.peers, p, srp.find_cluster(&s.peers, packet.subcluster))
         return
@@ -99,10 +103,15 @@ cdef inline void on_leave(State *s, Packet *packet) noexcept nogil:
 
 cdef inline void send_leave(State *s, const uint8_t *cluster,
                             const uint8_t *subcluster) noexcept nogil:
-    """Tells the bootstrap nodes that we leave a subcluster, or the network if both IDs are NULL."""
+    """Tells the bootstrap nodes and connected members that we leave a subcluster.
+
+    If both IDs are NULL, it tells the nodes that we leave the network.
+    """
     cdef output.Writer w
     cdef uint8_t data[srp.DATAGRAM_MAX]
     cdef uint32_t i, size
+    cdef srp.Peer *p
+    cdef uint64_t room
     output.start(&w, srp.STREAM)
     output.set_new_id(s, &w)
     output.set_clusters(&w, cluster, subcluster)
@@ -111,3 +120,10 @@ cdef inline void send_leave(State *s, const uint8_t *cluster,
     for i in range(LEAVE_COPIES * s.peers.indexed_count):
         output.send_with_cookie(s, &s.peers.peer[s.peers.indexed[i // LEAVE_COPIES]], data, size,
                                 output.URGENT)
+    if subcluster == NULL:
+        return
+    room = srp.cluster_key(&s.peers, cluster, 32, subcluster, 32)
+    for i in range(LEAVE_COPIES * s.peers.live_count):
+        p = &s.peers.peer[s.peers.live[i // LEAVE_COPIES]]
+        if p.traits & traits.FETCHES_ROOMS and membership.is_member(s, p, room):
+            output.send_with_cookie(s, p, data, size, output.URGENT)

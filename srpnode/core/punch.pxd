@@ -16,6 +16,8 @@ proxy     no attempt: the route stays relayed (paths.pxd), as it does if another
 
 An introduction makes us send to an address that another peer told us. So each attempt needs an
 allowance of datagrams (output.allow_probes). Without one its strategy is proxy.
+Each opened port takes an entry in the table of our router, whatever the outcome. So all attempts
+together open at most 2048 in any 30 s.
 """
 from libc.stdint cimport int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 
@@ -44,8 +46,10 @@ cdef enum:
     BURST = 8                   # most datagrams that a late tick sends together
     ROUND = 256                 # pings, one from each socket
     DIRECT_PINGS = 6
-    PUNCHES = 8                 # attempts that may fail, because a home router has little room …
+    PUNCHES = 8                 # attempts that may fail, because each sends so many datagrams …
     PUNCHES_US = 600000000      # … in this time
+    OPEN_PORTS_MAX = 2048       # a home router has room for a few thousand …
+    OPEN_US = 30000000          # … and forgets an unanswered one after this time
     KNOWN_MS = 4000             # further introductions of a peer in this time are ignored
     PORT_OPENER = 1             # the byte that opens a port
 
@@ -211,6 +215,19 @@ cdef inline void ping_from(State *s, Attempt *a, uint16_t socket) noexcept nogil
         output.probe(s, to, w.data, w.size, &a.allowance)
     a.sent += 1
 
+cdef inline uint32_t count_open_ports(const State *s) noexcept nogil:
+    return s.punch.ports if s.now.us - s.punch.opened_us < OPEN_US else 0
+
+cdef inline bint allow_port(State *s, const Attempt *a) noexcept nogil:
+    """Whether the next datagram of an attempt may leave. `connect` reuses its first ports."""
+    if a.strategy == CONNECT and a.sent >= ROUND:
+        return True
+    if count_open_ports(s) == OPEN_PORTS_MAX:
+        return False
+    s.punch.ports = count_open_ports(s) + 1
+    s.punch.opened_us = s.now.us
+    return True
+
 cdef inline void open_port(State *s, Attempt *a) noexcept nogil:
     """Sends one byte to a port of the other side. It need not arrive: it opens our own NAT."""
     cdef uint8_t *at = output.reserve(s)
@@ -229,19 +246,23 @@ cdef inline void send_direct(State *s, Attempt *a) noexcept nogil:
 cdef inline void send_paced(State *s, Attempt *a) noexcept nogil:
     """Sends the datagrams that are due. Small bursts make up for a late tick."""
     cdef int64_t burst = min((s.now.us - a.next_us) // STEP_US + 1, <int64_t>BURST)
-    cdef uint16_t socket
+    cdef uint16_t socket = srp.SOCKET_MAIN
     a.next_us = s.now.us + STEP_US
     while burst > 0:
         burst -= 1
         if a.sent >= PUNCH_DATAGRAMS:
             a.next_us = a.deadline_us
             return
+        if a.strategy == CONNECT:
+            socket = free_socket(s, a.sent)
+            if socket == srp.SOCKET_MAIN:
+                return
+        if not allow_port(s, a):
+            a.next_us = a.deadline_us
+            return
         if a.strategy == OPEN:
             open_port(s, a)
             continue
-        socket = free_socket(s, a.sent)
-        if socket == srp.SOCKET_MAIN:
-            return
         ping_from(s, a, socket)
         if a.sent % ROUND == 0:
             a.next_us = a.started_us + round_at_us(a.sent // ROUND)
@@ -386,7 +407,8 @@ cdef inline Attempt *new_attempt(State *s, const srp.Peer *introducer) noexcept 
 cdef inline bint allow_punch(State *s, bint trusted) noexcept nogil:
     """Whether one more attempt may use many ports (counted if not)."""
     cdef srp.Rate limit = srp.rate_of(PUNCHES, 1000 * <int64_t>PUNCHES_US)
-    if trusted and rate.take(s, &s.punch.punches, &limit, 1, rate.ALL):
+    if trusted and count_open_ports(s) < OPEN_PORTS_MAX \
+            and rate.take(s, &s.punch.punches, &limit, 1, rate.ALL):
         return True
     state.drop(s, counters.DROP_PROBE_BUDGET)
     return False

@@ -13,6 +13,7 @@ cdef enum:
     BITS = 8 * (BYTES - 1)
     HASHES = 3
     PUNCHES = 3                 # failed attempts after which an introduction promises nothing
+    LACKING_HEARTBEATS = 4      # longer than the time between two renewals that are no duplicates
 
 cdef inline uint32_t bit_for(const uint8_t *peer_id, uint8_t salt, uint32_t i) noexcept nogil:
     cdef uint32_t at = (salt + 2 * i) % 31
@@ -32,6 +33,10 @@ cdef inline bint is_settled(State *s, const Route *r, const Subscription *own) n
 cdef inline bint is_heard(const State *s, const srp.Peer *member) noexcept nogil:
     """Whether a node offers a member again. The others have given up one that is silent."""
     return s.now.us - member.last_update_us < s.keep_alive_us * 7 // 6
+
+cdef inline void note_lack(srp.Peer *p) noexcept nogil:
+    """A renewal has shown that its sender lacks a member. Heartbeats count this down."""
+    p.lacking = LACKING_HEARTBEATS
 
 cdef inline void write(State *s, const Subscription *own, uint8_t *out) noexcept nogil:
     cdef uint32_t slot, i, bit

@@ -34,6 +34,14 @@ cdef inline void remove(State *s, Route *r) noexcept nogil:
     srp.index_remove(&s.routing.by_id, srp.hash(&s.key, r.id, 32), <uint32_t>(r - s.routing.route))
     r.used = False
 
+cdef inline void clear(Route *r) noexcept nogil:
+    """Forgets everything but the peer ID."""
+    cdef uint8_t peer_id[32]
+    srp.copy_id(peer_id, r.id)
+    srp.memset(r, 0, sizeof(Route))
+    srp.copy_id(r.id, peer_id)
+    r.used = True
+
 cdef inline bint is_weaker(const Route *a, const Route *b) noexcept nogil:
     if a.is_trusted != b.is_trusted:
         return b.is_trusted
@@ -69,10 +77,12 @@ cdef inline void set_direct(State *s, Route *r, const srp.Peer *p) noexcept nogi
     r.misses = r.punches = 0
 
 cdef inline Route *get(State *s, const uint8_t *peer_id, bint is_trusted) noexcept nogil:
-    """Finds or adds a route. NULL without room, and for a bootstrap node."""
+    """Finds or adds a route, and renews a parted one. NULL without room, and for a node."""
     cdef Route *r = find(s, peer_id)
     cdef srp.Peer *p
-    if r != NULL or s.routing.capacity == 0:
+    if r != NULL and r.is_parted:
+        remove(s, r)
+    elif r != NULL or s.routing.capacity == 0:
         return r
     p = srp.peer_named(&s.peers, peer_id)
     r = free_slot(s, is_trusted) if p == NULL or not p.flags & srp.PEER_INDEXED else NULL
@@ -82,7 +92,7 @@ cdef inline Route *get(State *s, const uint8_t *peer_id, bint is_trusted) noexce
     srp.copy_id(r.id, peer_id)
     srp.index_add(&s.routing.by_id, srp.hash(&s.key, peer_id, 32), <uint32_t>(r - s.routing.route))
     r.used = True
-    r.heard_us = r.renewed_us = r.retried_us = s.now.us
+    r.heard_us = r.renewed_us = r.retried_us = r.needed_us = s.now.us
     r.used_us = s.now.us - state.MINUTE_US
     if p != NULL and validation.is_validated(s, p):
         set_direct(s, r, p)
@@ -118,21 +128,41 @@ cdef inline void add(const State *s, Rooms *rooms, const Subscription *own) noex
 cdef inline void note_failed_punch(const State *s, Route *r,
                                    const Subscription *own) noexcept nogil:
     """The route is relayed from now on, and the application learns of the peer in this room."""
+    if r.is_parted:
+        return
     if not r.answers_probes:  # from now on its introductions show that it is alive
         r.was_direct = False
     r.direct = 0
     r.punches += 1
     add(s, &r.announced, own)
 
-cdef inline void unshare(const State *s, Route *r, const Subscription *own) noexcept nogil:
+cdef inline void discard(const State *s, Rooms *rooms, const Subscription *own) noexcept nogil:
     cdef size_t slot = own - s.subscriptions.item
-    r.shared.word[slot // 64] &= ~(<uint64_t>1 << slot % 64)
-    r.announced.word[slot // 64] &= ~(<uint64_t>1 << slot % 64)
+    rooms.word[slot // 64] &= ~(<uint64_t>1 << slot % 64)
+
+cdef inline void unshare(const State *s, Route *r, const Subscription *own) noexcept nogil:
+    if has(s, &r.shared, own) or has(s, &r.listed, own):
+        r.needed_us = s.now.us
+    discard(s, &r.shared, own)
+    discard(s, &r.announced, own)
+
+cdef inline void release(const State *s, Route *r, const Subscription *own) noexcept nogil:
+    """One of the two ends has left a room."""
+    unshare(s, r, own)
+    discard(s, &r.listed, own)
 
 cdef inline bint has_any(const Rooms *rooms) noexcept nogil:
     cdef uint32_t i
     for i in range(state.ROOM_WORDS):
         if rooms.word[i] != 0:
+            return True
+    return False
+
+cdef inline bint is_shared(const State *s, const Subscription *own) noexcept nogil:
+    """Whether we have a route to any member of a room."""
+    cdef uint32_t i
+    for i in range(s.routing.high):
+        if s.routing.route[i].used and has(s, &s.routing.route[i].shared, own):
             return True
     return False
 
@@ -152,8 +182,3 @@ cdef inline bint note_member(State *s, const srp.Peer *p, const Subscription *ow
         add(s, &r.shared, own)
         add(s, &r.announced, own)
     return r == NULL or r.direct != 0
-
-cdef inline void unsubscribe(State *s, const Subscription *own) noexcept nogil:
-    cdef uint32_t i
-    for i in range(s.routing.high):
-        unshare(s, &s.routing.route[i], own)

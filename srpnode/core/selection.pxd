@@ -6,7 +6,7 @@ docs/simulation.md has the figures behind these rules.
 """
 from libc.stdint cimport int64_t, uint16_t, uint32_t, uint64_t
 
-from srpnode.core cimport counters, membership, rate, routes, srp, state
+from srpnode.core cimport counters, membership, rate, routes, srp, state, traits
 from srpnode.core.output cimport LIVE, STORED
 from srpnode.core.state cimport Choice, Packet, Run, State
 from srpnode.core.validation cimport is_silent, is_validated
@@ -253,11 +253,19 @@ cdef inline void take_members(State *s, Choice *choice, const Packet *packet, ui
     take_of_cluster(s, choice, packet, min(want, <uint32_t>FANOUT), exclude)
     choice.members = choice.count
 
-cdef inline bint may_carry(State *s, const srp.Peer *p) noexcept nogil:
-    return not p.flags & srp.PEER_METERED and not is_silent(s, p)
+cdef inline bint may_be_introduced(const State *s, const srp.Peer *p) noexcept nogil:
+    """A client that has joined no room here keeps its address to itself.
 
-cdef inline void take_others(State *s, Choice *choice, uint32_t want,
-                             const Choice *exclude) noexcept nogil:
+    Reference peers promise nothing like that, and carry packets for each other in any case.
+    """
+    return not p.traits & traits.FETCHES_ROOMS or membership.is_in_a_room(s, p)
+
+cdef inline bint may_carry(State *s, const srp.Peer *p, bint to_introduce) noexcept nogil:
+    return not p.flags & srp.PEER_METERED and not is_silent(s, p) \
+        and (not to_introduce or may_be_introduced(s, p))
+
+cdef inline void take_others(State *s, Choice *choice, uint32_t want, const Choice *exclude,
+                             bint to_introduce=False) noexcept nogil:
     """Adds random connected peers until there are `want`.
 
     It draws two at a time and takes the one with the shorter round trip. All packets of a batch get
@@ -287,9 +295,9 @@ cdef inline void take_others(State *s, Choice *choice, uint32_t want,
         far = drawn[2 * ahead + 1]
         if far.distance_ms < near.distance_ms:
             near, far = far, near
-        if not may_carry(s, near) or not is_free(s, choice, exclude, near):
+        if not may_carry(s, near, to_introduce) or not is_free(s, choice, exclude, near):
             near = far
-        if may_carry(s, near) and is_free(s, choice, exclude, near):
+        if may_carry(s, near, to_introduce) and is_free(s, choice, exclude, near):
             add(choice, near)
             add(others, near)
 

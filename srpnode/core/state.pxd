@@ -15,6 +15,7 @@ cdef enum:
     TAG_BYTES = 8               # of a member's public key (lookup.pxd)
     ROOMS_MAX = 256             # subscriptions of an application
     ROOM_WORDS = 4              # a bit for each
+    BUCKETS = 32                # of rooms, in keep-alives (digests.pxd)
     PAGE_PACKETS = 64
     WATCHED_MAX = 64            # bootstrap nodes of an application
     SUBNETS = 4                 # local addresses that are offered as candidates
@@ -305,6 +306,7 @@ ctypedef struct Route:
     uint8_t answers_probes      # through a relay
     uint8_t was_direct
     uint8_t has_candidates      # it has answered a relay probe since its introduction
+    uint8_t is_parted           # it holds only the peer ID and needed_us (parting.pxd)
     uint8_t is_our_turn         # the last relay probe was the peer's
     uint8_t nat_type
     uint8_t openings            # tries left to learn or ping its candidates
@@ -316,8 +318,10 @@ ctypedef struct Route:
     uint16_t relay_max_datagram  # between the relay and the peer; 0: unknown
     Rooms shared                # those that it was introduced for
     Rooms announced             # the same, as far as the application knows
+    Rooms listed                # those in which the application has it as a member
     srp.Endpoint candidate[CANDIDATES]  # addr 0: none
     int64_t used_us             # the last stream in either direction
+    int64_t needed_us           # the last reason to keep it without a shared room
     int64_t heard_us            # the last sign of life on any path
     int64_t answered_us         # the last answer on the current path
     int64_t relayed_us          # the last answer through a relay
@@ -353,6 +357,8 @@ ctypedef struct Watched:
     int64_t kept_us             # our last keep-alive
     int64_t compared_us         # the response that brought `same`
     Agreement same
+    uint8_t differences[BUCKETS]  # responses in a row that reported other members
+    uint16_t settled[BUCKETS]   # members in the last request
     uint16_t max_datagram
     bint is_up
 
@@ -364,12 +370,19 @@ ctypedef struct Bootstrap:
     uint32_t greetings          # rounds left after a network change
     int64_t greet_us            # the next round
 
+ctypedef struct Rebinding:
+    uint32_t halvings           # of the interval between keep-alives
+    int64_t halved_us           # the last change of `halvings`
+    int64_t noted_us            # the last new mapping; 0: none
+
 ctypedef struct Punch:
     Attempt *attempt
     uint32_t capacity
     uint32_t active
     srp.Bucket datagrams
     srp.Bucket punches          # attempts that used many ports without success
+    uint32_t ports              # opened in our NAT since the last pause
+    int64_t opened_us           # the last of them
     bint pool_wanted
     uint32_t pool_open          # number of open sockets
     uint32_t pool_user[256]     # for each socket the handle of the peer that answered there last
@@ -528,7 +541,6 @@ ctypedef struct Access:
     bint checks_streams         # for that reason, or because there are cluster rules
     bint challenges             # for tokens or for the federation secret
     bint is_checked             # one of a client's bootstrap nodes checks tokens
-    uint32_t rules_since_s      # earlier joins have not passed the present cluster rules
     Gate *gate                  # NULL in a client
     Holder *holder              # for each peer, to show to the operator
     Token token
@@ -541,6 +553,7 @@ ctypedef struct State:
     Time now
     int64_t due_us[TASKS]       # when each task runs next
     int64_t keep_alive_us
+    uint32_t rejoin_before_s    # keep-alives renew no older membership: it needs a join
     srp.Key key                 # for the hashes of all tables
     srp.ContentKey content_key
     uint64_t random
@@ -561,6 +574,7 @@ ctypedef struct State:
     Routing routing
     Interfaces interfaces
     Bootstrap bootstrap
+    Rebinding rebinding
     Publish publish
     srp.Recent routes           # query id -> handle of the peer that asked
     Sync sync

@@ -1,8 +1,8 @@
 """The subclusters that our application joined, and the joins that we send for them."""
 from libc.stdint cimport int64_t, uint8_t, uint32_t
 
-from srpnode.core cimport catchup, counters, digests, ipv6, membership, output, presence, proofs
-from srpnode.core cimport renewal, routes, selection, srp, state, sync, validation
+from srpnode.core cimport catchup, counters, digests, ipv6, membership, output, parting, presence
+from srpnode.core cimport proofs, renewal, routes, selection, srp, state, sync, validation
 from srpnode.core.state cimport Choice, Packet, State, Subscription
 
 cdef enum:
@@ -89,7 +89,7 @@ cdef inline int unsubscribe(State *s, const uint8_t *cluster,
         return -srp.ENOENT
     presence.send_leave(s, cluster, subcluster)
     own.used = False
-    routes.unsubscribe(s, own)
+    parting.leave(s, own)
     s.subscriptions.count -= 1
     return 0
 
@@ -170,14 +170,29 @@ cdef inline int64_t until_next_join(State *s, const Subscription *own) noexcept 
         return SECOND_JOIN_US
     if own.joins > 2 and cluster != srp.NONE \
             and s.peers.cluster[cluster].members >= ENOUGH_MEMBERS:
-        return FEW_JOINS * s.keep_alive_us
+        return min(FEW_JOINS * s.keep_alive_us, <int64_t>membership.RENEWAL_MAX_US)
     return s.keep_alive_us
 
 cdef inline int64_t join_due_us(const State *s, const Subscription *own) noexcept nogil:
-    """Keep-alives replace all renewals but the first, as long as the nodes agree with us."""
-    if own.joins > 2 and digests.are_members_agreed(s, own):
-        return own.due_us + digests.respite_us(s)
-    return own.due_us
+    """Renewals back off as long as the nodes agree with us.
+
+    No digest shows a member on another server. So two more renewals follow the first, after two and
+    four keep-alives, in case its relayed copies were lost. In a room that seems empty, the first
+    comes early.
+    """
+    if own.joins < 2 or not digests.are_members_agreed(s, own):
+        return own.due_us
+    if own.joins == 2:
+        return own.due_us if routes.is_shared(s, own) else own.due_us - s.keep_alive_us // 2
+    if own.joins == 3:
+        return own.due_us + s.keep_alive_us
+    if own.joins == 4:
+        return own.due_us + 3 * s.keep_alive_us
+    return own.due_us + digests.respite_us(s)
+
+cdef inline void note_remote_member(Subscription *own) noexcept nogil:
+    """A relayed join has found a member. It reaches only a few, so the backoff starts again."""
+    own.joins = min(own.joins, <uint32_t>3)
 
 cdef inline int64_t send_joins(State *s) noexcept nogil:
     """Sends the joins that are due. Returns the time of the next one."""
@@ -240,6 +255,8 @@ cdef inline void answer_rendezvous(State *s, Packet *packet,
     if packet.sender.flags & srp.PEER_INDEXED:
         proofs.expect_rendezvous(s, to)
         validate_rendezvous(s, to)
+        if srp.has(m, srp.RENDEZVOUS_PEER_ID):
+            parting.consider(s, m.rendezvous_peer_id)
     start_join(s, &w, own)
     w.draft.clock = validation.cookie_of(s, to)
     w.message.has |= srp.RENDEZVOUS_REQUESTER_PEER_ID | srp.RENDEZVOUS_TYPE

@@ -1,4 +1,4 @@
-"""Counts the traffic that the monthly quota leaves out (daemon/volume.py).
+"""Counts the traffic that the monthly quota leaves out (daemon/state/volume.py).
 
 Otherwise someone whom the node refuses could exhaust the quota, and so shut out its users.
 """

@@ -8,17 +8,19 @@ from typing import Any
 
 import pytest
 
-from srpnode.core import codec
+from srpnode.core import codec, node
 from tests import summaries
 from tests.core import inside
 from tests.core.test_access import REFUSED, intercepted, refusing
 from tests.core.test_applications import crowded, saturated
 from tests.core.world import (
+    CLUSTER,
     KEEP_ALIVE,
     NODE_ADDRESS,
     NODE_ID,
     PROBE,
     START_MS,
+    SUB,
     Endpoint,
     Peer,
     World,
@@ -150,6 +152,16 @@ SCENARIOS: dict[str, Callable[[], World]] = {
 def drop(scenario: Callable[[], World]) -> None:
     """A longer scenario, for the reason of its name."""
     SCENARIOS[scenario.__name__] = scenario
+
+
+@drop
+def parted() -> World:
+    world, member = client(), Peer("198.51.100.7", subcluster=SUB)
+    world.connect(member)
+    world.node.ask(node.LEAVE, CLUSTER + SUB)
+    world.advance(80)
+    world.send(member, member.ping())
+    return world
 
 
 @drop

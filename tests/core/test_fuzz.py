@@ -28,6 +28,7 @@ def test_sequences_reach_everything() -> None:
     # The sequences drive an open node; test_access.py covers the refusals of a private one.
     private = ("drop_token_", "drop_subject_peers", "drop_federation_secret")
     total = {name: value for name, value in total.items() if not name.startswith(private)}
+    del total["drop_parted"]  # only clients part
     idle = {name for name, value in total.items() if value == 0}
     assert len(idle) < 0.25 * len(total), idle
     for name in core.TYPES:

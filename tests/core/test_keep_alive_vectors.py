@@ -28,9 +28,25 @@ def fill(world: World, asker: Peer, rooms: list[dict]) -> None:
             world.send(asker, packet)
 
 
-@pytest.mark.parametrize("row", VECTORS["exchanges"], ids=lambda row: row["name"])
+AGREED = VECTORS["exchanges"][0]
+WITHOUT_MEMBERS = {
+    **AGREED,
+    "name": "a node lacks the members, which the client leaves out",
+    "receiverRooms": [{**room, "members": []} for room in AGREED["receiverRooms"]],
+    "request": VECTORS["withoutMembers"],
+}
+EARLIER = {
+    **AGREED,
+    "name": "version 0.4.0 names only some of the nodes",
+    "request": AGREED["request"].replace("ffffffff8c", "000000048c"),
+}
+
+
+@pytest.mark.parametrize(
+    "row", [*VECTORS["exchanges"], WITHOUT_MEMBERS, EARLIER], ids=lambda row: row["name"]
+)
 def test_a_request_gets_the_response_of_the_vectors(row):
-    sibling = Peer("203.0.113.5", 3512, peer_id=bytes.fromhex(VECTORS["nodeIds"][1]))
+    sibling = Peer("203.0.113.5", 3512)
     world = World(siblings=(sibling,)) if row["toNode"] else World(**PROGRAM)
     if not row["toNode"]:
         for room in row["receiverRooms"]:

@@ -153,7 +153,7 @@ def test_ports_opened_in_one_network_are_limited() -> None:
     targets = [Peer(f"198.51.100.{i + 1}", nat_type=5) for i in range(50)]
     sent = aim(world, CONFIGURED, targets)
     assert {item.data for item in sent} == {b"\1"}
-    assert len(sent) == 1024 * 4
+    assert len(sent) == 2048  # four attempts share the ports that our router has room for
     assert world.count("drop_probe_budget") == 46
     told = events(world, "join")
     assert {event[1] for event in told} == {target.peer_id for target in targets}
@@ -329,7 +329,7 @@ def test_nobody_else_takes_the_name_of_a_member_that_misses_a_ping() -> None:
 
 
 def test_no_more_ports_than_a_router_has_room_for() -> None:
-    """Eight attempts may fail in ten minutes; only configured peers cause any."""
+    """Attempts open 2048 ports in any 30 s; only configured peers cause any."""
     world = peer(nat_type=7, probes_per_minute=0)
     member = world.connect(Peer("203.0.113.50"))
     sent = []
@@ -337,7 +337,13 @@ def test_no_more_ports_than_a_router_has_room_for() -> None:
         targets = [Peer(f"198.{turn}.{i}.1", nat_type=5) for i in range(50)]
         assert aim(world, member, targets) == []
         sent += aim(world, CONFIGURED, targets)
-    assert len(sent) == 8 * 1024
+    assert len(sent) == 2048
+
+
+def test_eight_attempts_with_many_ports_may_fail_in_ten_minutes() -> None:
+    world = peer(nat_type=7, probes_per_minute=0)
+    aim(world, CONFIGURED, [Peer(f"198.0.{i}.1", nat_type=5) for i in range(9)])
+    assert (world.count("attempts"), world.count("drop_probe_budget")) == (9, 1)
 
 
 def test_a_way_through_many_ports_that_succeeds_leaves_room_for_the_next() -> None:

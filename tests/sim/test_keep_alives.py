@@ -82,13 +82,15 @@ def test_silent_members_stay_members_while_cookies_change():
 def test_a_room_that_keeps_differing_renews_few_others():
     internet = Internet()
     a = internet.peer(rooms=ROOMS, subclusters=len(ROOMS))
-    member = internet.peer(SYMMETRIC)
     internet.wait(10)
-    internet.restrict(member.host, internet.nodes[:1])  # which forgets it
+    for host in internet.nodes:
+        internet.world.restrict(host, a.host, 250)  # passes no introduction
+    member = internet.peer(SYMMETRIC)
+    internet.restrict(member.host, [a.host])
     internet.wait(400)
     [joins] = growth(internet, a, 1200, ["out_join"])
     assert 2 * 40 <= joins <= 2 * 40 * 10
-    assert memberships(internet) == [len(ROOMS) + 1, len(ROOMS) + 3]
+    assert memberships(internet) == [len(ROOMS) + 3] * 2
 
 
 @pytest.mark.parametrize("who", ["nodes", "client"])

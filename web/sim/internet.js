@@ -9,9 +9,9 @@ import { randomBytes, toHex } from '../src/base/bytes.js'
 import { Clock } from '../src/base/clock.js'
 import { roomOf } from '../src/core/cache.js'
 import { Core } from '../src/core/core.js'
-import { HAS_SESSIONS, NOT_MEMBER } from '../src/core/membership.js'
+import { HAS_SESSIONS, NOT_MEMBER, isLeave } from '../src/core/membership.js'
 import { DEFAULTS, Network } from '../src/network.js'
-import { Digests } from '../src/wire/digests.js'
+import { Digests, EACH_BUCKET } from '../src/wire/digests.js'
 import { INTRO } from '../src/wire/packet.js'
 import { describe, isInFilter } from '../src/wire/pathwire.js'
 import { keyOf } from '../src/core/peers.js'
@@ -23,6 +23,7 @@ import { World } from './world.js'
 const START_MS = 1_700_000_000_000
 const HEADER_BYTES = 28
 const MAPPING_MS = 30_000
+const LACKING_MS = 120_000
 
 export class VirtualClock extends Clock {
   constructor(host) {
@@ -59,12 +60,15 @@ class Router {
   changeAddress() {
     this.address = this.internet.allocate()
     this.ports = new Map()
+    this.usedMs = new Map()
     this.flows = new Map()
   }
 
   translate(socket, to) {
     const key = `${socket.port} ${this.isSymmetric && keyOf(to)}`
-    if (!this.ports.has(key)) this.ports.set(key, this.internet.nextPort++)
+    const isExpired = this.internet.nowMs - this.usedMs.get(key) >= this.mappingMs
+    if (!this.ports.has(key) || isExpired) this.ports.set(key, this.internet.nextPort++)
+    this.usedMs.set(key, this.internet.nowMs)
     const from = { address: this.address, port: this.ports.get(key) }
     this.flows.set(`${from.port} ${keyOf(to)}`, { socket, usedMs: this.internet.nowMs })
     return from
@@ -247,16 +251,23 @@ function startNode(host, port) {
     sender.rooms = (sender.rooms ?? new Map()).set(toHex(subclusterId), roomOf(join))
     for (const other of core.peers) {
       if (other === sender || !other.natType || isInFilter(sig, other.id)) continue
+      if (!other.rooms?.size) continue
+      if (sig.length > 1 && other.rooms.has(toHex(subclusterId))) sender.lackedMs = clock.now()
       tell(other, sender)
       tell(sender, other)
     }
+  }
+  const handle = core.handle.bind(core)
+  core.handle = packet => {
+    if (isLeave(packet)) packet.sender.rooms?.delete(toHex(packet.subclusterId))
+    handle(packet)
   }
   core.agreements.compare = (asker, request) => compareAtNode(core, asker, request)
   return { address, address6, port, peerId }
 }
 
 /** As renew_at_node() in srpnode/core/digests.pxd. */
-function compareAtNode({ cache, peers }, asker, { challenge, digests }) {
+function compareAtNode({ cache, clock, peers }, asker, { challenge, digests }) {
   const ours = new Digests(challenge)
   for (const [id, key] of asker.rooms ?? []) {
     const isMember = peer => peer !== asker && !peer.missed && peer.rooms?.get(id) === key
@@ -264,5 +275,8 @@ function compareAtNode({ cache, peers }, asker, { challenge, digests }) {
     ours.addRoom(id, members, cache.rooms.get(key)?.digest)
   }
   if (asker.rooms) ours.addCluster(asker.cluster)
-  return ours.compare(digests)
+  const same = ours.compare(digests)
+  if (clock.now() - asker.lackedMs < LACKING_MS) return same
+  EACH_BUCKET.forEach(bucket => ours.omitMembers(bucket))
+  return { ...same, members: (same.members | ours.compare(digests).members) >>> 0 }
 }

@@ -7,7 +7,7 @@ import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { test } from 'node:test'
 import { concat, fromHex, randomBytes, toHex } from '../src/base/bytes.js'
-import { BUCKETS, Digests } from '../src/wire/digests.js'
+import { BUCKETS, CLUSTERS, Digests } from '../src/wire/digests.js'
 import * as wire from '../src/wire/keepalive.js'
 import { INTRO, JOIN, PING, PONG, PUBLISH, SYNC, decode, encode } from '../src/wire/packet.js'
 import { REQUEST } from '../src/core/pages.js'
@@ -34,12 +34,19 @@ function digest(rooms, toNode) {
   return digests
 }
 
+test('a digest without members matches the vectors', () => {
+  const digests = digest(VECTORS.rooms, true)
+  for (let bucket = 0; bucket < CLUSTERS; bucket++) digests.omitMembers(bucket)
+  const request = encode(wire.writeRequest(VECTORS.common, wire.TO_NODE, digests))
+  assert.equal(toHex(request), VECTORS.withoutMembers)
+})
+
 const messageOf = datagram => decode(fromHex(datagram)).message
 
 for (const { name, toNode, receiverRooms, request, same, response } of VECTORS.exchanges) {
   test(`an exchange matches the vectors: ${name}`, () => {
-    const { common, nodeIds, rooms } = VECTORS
-    const nodes = toNode ? wire.maskOf(nodeIds, common.challenge) : 0
+    const { common, rooms } = VECTORS
+    const nodes = toNode ? wire.TO_NODE : 0
     assert.equal(toHex(encode(wire.writeRequest(common, nodes, digest(rooms, toNode)))), request)
     const { digests, ...rest } = wire.readRequest(messageOf(request))
     assert.deepEqual(rest, { ...common, nodes })
@@ -149,18 +156,26 @@ test('a NAT mapping of 15 s stays open towards the nodes', async () => {
   assert.equal(await lab.until(isClosed, 10 * KEEP_ALIVE_MS), Infinity)
 })
 
-test('the mask names only the nodes that get our joins', async () => {
+test('members at two of three servers each send no joins', async () => {
+  const lab = new Lab()
+  const servers = [lab.node, lab.server(), lab.server()]
+  const hosts = []
+  for (const left of servers) {
+    const peers = servers.filter(server => server !== left).flatMap(server => server.entries)
+    hosts.push(await lab.join({}, { peers, metered: true }))
+  }
+  await lab.pass(2 * SETTLE_MS)
+  assert.ok(hosts.every(({ room }) => room.peers.size === 2))
+  assert.ok(!record(lab, 20 * KEEP_ALIVE_MS).some(({ type }) => type === JOIN))
+})
+
+test('a third server costs a client only its keep-alives', async () => {
   const lab = new Lab()
   const peers = [lab.node, lab.server(), lab.server()].flatMap(server => server.entries)
-  const host = await lab.join({}, { peers })
+  const host = await lab.join({}, { peers, metered: true })
+  for (let i = 0; i < 10; i++) await host.net.subcluster({ sharedKey: randomBytes(32) })
   await lab.pass(SETTLE_MS)
-  const packets = record(lab, KEEP_ALIVE_MS)
-  const requests = packets.filter(each => each.from === host && hasLabel(each, wire.KEEP_ALIVE))
-  assert.equal(new Set(requests.map(({ to }) => to)).size, 3)
-  const ids = peers.slice(0, 4).map(({ peerId }) => peerId)
-  for (const { nodes, challenge } of requests.map(({ message }) => wire.readRequest(message))) {
-    assert.equal(nodes, wire.maskOf(ids, challenge))
-  }
+  assert.ok(record(lab, 20 * KEEP_ALIVE_MS).every(isShort))
 })
 
 // --- repairs ---

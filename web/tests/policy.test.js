@@ -46,7 +46,7 @@ test('joins repair lost introductions before they become rare', () => {
     const joins = new Joins({
       clock: { now: () => nowMs, every() {} },
       keepAliveMs: 30_000,
-      agreements: { joinRespiteMs: () => 0 },
+      agreements: { areMembersAgreed: () => false },
       nodes: { all: [], answering: [] },
       peers: Array(members).fill({ subclusters: new Set(['room']) })
     })

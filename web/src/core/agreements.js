@@ -16,6 +16,7 @@ import { roomOf } from './cache.js'
 
 const RESPITE_KEEP_ALIVES = 64 // joins and walks still happen this often, in case digests mislead
 const LAPSE_INTERVALS = 3.5 // an agreement outlasts two lost keep-alives
+const LASTING = 10 // responses in a row, after which renewals will not end a difference
 
 /** @typedef {import('./peers.js').Known} Known */
 /** @typedef {import('../wire/digests.js').Agreement} Agreement */
@@ -23,6 +24,8 @@ const LAPSE_INTERVALS = 3.5 // an agreement outlasts two lost keep-alives
 export class Agreements {
   /** @type {WeakMap<Known, Agreement & {untilMs: number}>} */
   #ofNodes = new WeakMap()
+  /** @type {WeakMap<Known, {differences: number, settled: number}[]>} */
+  #comparisons = new WeakMap() // with each node, for each bucket of rooms
 
   /** @param {import('./core.js').Core} core */
   constructor(core) {
@@ -36,7 +39,7 @@ export class Agreements {
    */
   digest(peer, salt) {
     const digests = new Digests(salt)
-    if (peer.isIndexed) this.#addOwnRooms(digests)
+    if (peer.isIndexed) this.#addOwnRooms(digests, peer)
     else for (const id of peer.subclusters) digests.addRoom(id)
     return digests
   }
@@ -64,6 +67,7 @@ export class Agreements {
       return
     }
     const before = this.#with(peer)
+    this.#countDifferences(peer, same)
     const untilMs = clock.now() + LAPSE_INTERVALS * liveness.nodeIntervalMs
     this.#ofNodes.set(peer, { ...same, untilMs })
     if (before.members & ~same.members) joins.sendDue()
@@ -81,14 +85,14 @@ export class Agreements {
   }
 
   /**
-   * How long a room's renewal is put off: not at all unless every node agrees on its members.
+   * Whether a renewal would change nothing at any node.
    * @param {string} id
    * @param {Known[]} nodes  that get our joins
    */
-  joinRespiteMs(id, nodes) {
+  areMembersAgreed(id, nodes) {
     const agrees = (/** @type {Known} */ node) =>
       [bucketOf(id), CLUSTERS].every(bucket => hasBucket(this.#with(node).members, bucket))
-    return nodes.length && nodes.every(agrees) ? this.#respiteMs : 0
+    return nodes.length > 0 && nodes.every(agrees)
   }
 
   /**
@@ -97,10 +101,11 @@ export class Agreements {
    * @param {Known} [node]
    */
   walkRespiteMs(id, node) {
-    return hasBucket(this.#with(node).caches, bucketOf(id)) ? this.#respiteMs : 0
+    return hasBucket(this.#with(node).caches, bucketOf(id)) ? this.respiteMs : 0
   }
 
-  get #respiteMs() {
+  /** How long joins and walks are put off at most. */
+  get respiteMs() {
     return RESPITE_KEEP_ALIVES * this.core.keepAliveMs
   }
 
@@ -110,13 +115,56 @@ export class Agreements {
     return this.core.clock.now() < same?.untilMs && !node.missed ? same : NO_AGREEMENT
   }
 
-  /** @param {Digests} digests */
-  #addOwnRooms(digests) {
+  /** @param {Known} node */
+  #comparisonsWith(node) {
+    if (!this.#comparisons.has(node)) {
+      const comparisons = Array.from({ length: CLUSTERS }, () => ({ differences: 0, settled: 0 }))
+      this.#comparisons.set(node, comparisons)
+    }
+    return this.#comparisons.get(node)
+  }
+
+  /**
+   * From LASTING on, both forms take turns until one agrees: version 0.4.0 knows only one.
+   * @param {Known} node
+   * @param {Agreement} same
+   */
+  #countDifferences(node, same) {
+    for (const [bucket, each] of this.#comparisonsWith(node).entries()) {
+      if (!hasBucket(same.members, bucket)) {
+        each.differences = each.differences > LASTING ? LASTING : each.differences + 1
+      } else if (each.differences !== LASTING) each.differences = 0
+    }
+  }
+
+  /**
+   * Leaves the members out of the buckets whose difference lasts, unless we have lost one.
+   * @param {Digests} digests
+   * @param {Known} node
+   * @param {Uint16Array} settled  the number of members in each bucket
+   */
+  #omitMembers(digests, node, settled) {
+    for (const [bucket, each] of this.#comparisonsWith(node).entries()) {
+      if (settled[bucket] < each.settled) each.differences = 0
+      each.settled = settled[bucket]
+      if (each.differences === LASTING) digests.omitMembers(bucket)
+    }
+  }
+
+  /**
+   * @param {Digests} digests
+   * @param {Known} node
+   */
+  #addOwnRooms(digests, node) {
     const { cache, clusterId, paths, subclusters } = this.core
+    const settled = new Uint16Array(CLUSTERS)
     for (const [id, subclusterId] of subclusters) {
       const cached = cache.rooms.get(roomOf({ clusterId, subclusterId }))
-      digests.addRoom(id, paths.settledIn(id), cached?.digest)
+      const members = paths.settledIn(id)
+      digests.addRoom(id, members, cached?.digest)
+      settled[bucketOf(id)] += members.length
     }
+    this.#omitMembers(digests, node, settled)
     if (subclusters.size) digests.addCluster(toHex(clusterId))
   }
 }

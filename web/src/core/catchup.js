@@ -342,8 +342,11 @@ export class Catchup {
       peer => peer.isIndexed && peer !== other && this.isUsable(peer)
     )
     const answering = nodes.filter(node => !node.missed)
+    // Only the nodes that get our joins can agree on a room's cache, which spares the walks.
+    const joined = this.core.joins.nodes.filter(node => answering.includes(node))
     return (
-      anyOf(answering.filter(node => node.address !== other?.address)) ??
+      anyOf(joined.filter(node => node.address !== other?.address)) ??
+      anyOf(joined) ??
       anyOf(answering) ??
       anyOf(nodes)
     )

@@ -168,6 +168,8 @@ export class Contacts {
     const { json, sender, source } = packet
     if (json.requesterPeerId === this.core.id) return
     if (isChallenge(packet) && this.core.credential.isAwaited) return
+    // A ping that names one of our rooms is answered, because its introduction may be lost.
+    if (!this.core.ownSubcluster(packet) && this.core.parting.refuses(json.requesterPeerId)) return
     if (sender && this.checkCookie(packet)) sender.pingedMs = this.core.clock.now()
     if (json.natType && sender) this.welcome(packet)
     else if (json.natType) this.park(packet)
@@ -280,6 +282,7 @@ export class Contacts {
       if (!peer.id && core.paths.isIntroduced(peer, id)) this.noteProof(peer, packet)
       return
     }
+    if (core.parting.forgive(id)) core.parting.consider(id)
     const wasSilent = peer.missed > 0 || now - peer.provenMs > 2 * core.keepAliveMs
     const isStranger = wasSilent || json.uptime < peer.uptime - REORDERING_MS
     this.noteProof(peer, packet)

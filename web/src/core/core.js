@@ -30,14 +30,19 @@ import {
   decode,
   encode
 } from '../wire/packet.js'
+import { Parting } from './parting.js'
 import { Paths } from './paths.js'
 import { Peers } from './peers.js'
 import { Punch } from './punch.js'
+import { Rebinding } from './rebinding.js'
 import { Relay } from './relay.js'
 import { Sync } from './sync.js'
 import { isVerdict } from '../wire/token.js'
 
 const VALID_KEEP_ALIVES = 4
+// Timers tick once a second, and others forget a membership after eight minutes by default.
+const KEEP_ALIVE_MIN_MS = 1000
+const KEEP_ALIVE_MAX_MS = 90_000
 const REPLY_FACTOR = 3 // bytes sent back for each byte received (RFC 9000, section 8)
 
 /** @typedef {{address: string, port: number}} Endpoint */
@@ -63,6 +68,8 @@ const REPLY_FACTOR = 3 // bytes sent back for each byte received (RFC 9000, sect
  * @property {() => void} [stalled]  called about once a second while no node answers
  * @property {(isServed: boolean, answering: Endpoint[]) => void} [review]  called each second;
  *   isServed: a node answers, and its path has no known size limit
+ * @property {(silent: Endpoint[], isOnline: boolean) => void} [watch]  called each second, with the
+ *   nodes that do not answer
  * @property {'udp' | 'tcp' | 'websocket'} [transport]
  * @property {(entries: import('../base/parse.js').Bootstrap[],
  *   services: import('./service.js').Service[]) => void} [use]  takes what the URLs list now
@@ -121,7 +128,7 @@ export class Core {
     this.clusterId = options.clusterId
     this.link = options.link
     this.clock = options.clock
-    this.keepAliveMs = options.keepAliveMs
+    this.keepAliveMs = Math.min(Math.max(options.keepAliveMs, KEEP_ALIVE_MIN_MS), KEEP_ALIVE_MAX_MS)
     this.isMetered = Boolean(options.metered)
     this.program = program
     /** @type {Map<string, Uint8Array>} */
@@ -133,11 +140,13 @@ export class Core {
     this.credential = new Credential(options.token, options.clock)
     this.access = new Access(this)
     this.contacts = new Contacts(this)
+    this.rebinding = new Rebinding(this.clock, this.keepAliveMs)
     this.liveness = new Liveness(this)
     this.keepAlives = new KeepAlives(this)
     this.agreements = new Agreements(this)
     this.mtu = new Mtu(this)
     this.punch = new Punch(this)
+    this.parting = new Parting(this)
     this.paths = new Paths(this)
     this.nodes = new Nodes(this, options.indexed)
     this.joins = new Joins(this)
@@ -148,7 +157,10 @@ export class Core {
     this.link.opened = () => this.nodes.onOpened()
     this.link.count = name => this.count(name)
     this.link.refusedForQuota = () => this.access.noteQuota()
-    this.link.changed = () => this.nodes.recover()
+    this.link.changed = () => {
+      this.rebinding.forget()
+      this.nodes.recover()
+    }
   }
 
   /**
@@ -186,8 +198,9 @@ export class Core {
     this.joins.tags.delete(id)
     this.catchup.rooms.delete(id)
     this.cache.assign(roomOf({ clusterId: this.clusterId, subclusterId: fromHex(id) }), false)
-    for (const peer of this.peers) peer.subclusters.delete(id)
     this.paths.release(id)
+    // Each join also brought peers of other rooms.
+    for (const peer of this.peers.byId.values()) this.parting.consider(peer.id)
   }
 
   /** @param {string} name */

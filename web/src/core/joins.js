@@ -14,6 +14,8 @@ const SECOND_JOIN_MS = 1024 // some meetings with reference peers need it
 const FULL_JOINS = 2 // later joins name the members that need no introduction
 const ENOUGH_MEMBERS = 32 // who knows so many …
 const FEW_JOINS = 8 // … joins so much more seldom
+const RENEWAL_MAX_MS = 240_000 // nodes forget a membership after eight minutes by default
+const RESPITE_KEEP_ALIVES = [0, 0, 0, 1, 3] // by the number of joins sent
 const INDEXED = 4 // well-known peers that a join goes to
 const INTRODUCED = 2 // members that a joiner is told of
 
@@ -45,6 +47,11 @@ export class Joins {
     if (!core.contacts.requireCookie(packet) || !id || !endpoint || !natType) return
     if (id === core.id || !core.subclusters.size || packet.hops >= HOPS_MAX) return
     const subcluster = packet.usr3[0] === NOT_MEMBER ? '' : core.ownSubcluster(packet)
+    const join = this.due.get(subcluster)
+    // A relayed join reaches only a few members, so the backoff starts again when it finds one.
+    if (join && packet.json.isRendezvous && !core.paths.isShared(subcluster, id)) {
+      join.sent = Math.min(join.sent, FULL_JOINS + 1)
+    }
     core.paths.onIntro(id, { ...endpoint, natType }, packet.sender, subcluster)
   }
 
@@ -85,23 +92,44 @@ export class Joins {
   }
 
   sendDue() {
-    const { agreements, clock, keepAliveMs } = this.core
-    let nodes
+    const { agreements, clock } = this.core
+    const { nodes } = this
     for (const [subcluster, join] of this.due) {
-      if (join.dueMs > clock.now()) continue
-      // Keep-alives replace all renewals but the first, as long as the nodes agree with us.
-      const mayWait = join.sent > FULL_JOINS
-      const respiteMs = mayWait ? agreements.joinRespiteMs(subcluster, (nodes ??= this.nodes)) : 0
+      const isAgreed = agreements.areMembersAgreed(subcluster, nodes)
+      const respiteMs = isAgreed ? this.respiteMs(subcluster, join.sent) : 0
       if (join.dueMs + respiteMs > clock.now()) continue
       const members = this.membersOf(subcluster)
-      const isRenewal = join.sent >= FULL_JOINS
-      this.send(subcluster, members, isRenewal)
-      // The first renewal is never put off: it makes up for lost introductions.
-      const knowsEnough = isRenewal && members.length >= ENOUGH_MEMBERS
-      const pause = knowsEnough ? FEW_JOINS * keepAliveMs : keepAliveMs
+      this.send(subcluster, members, join.sent >= FULL_JOINS)
       join.sent++
-      join.dueMs = clock.now() + (join.sent === 1 ? SECOND_JOIN_MS : pause)
+      join.dueMs = clock.now() + this.pauseMs(join.sent, members.length)
     }
+  }
+
+  /**
+   * The time until the next join. The first renewal is never put off: it makes up for lost
+   * introductions.
+   * @param {number} sent  joins
+   * @param {number} members  that are connected
+   */
+  pauseMs(sent, members) {
+    const { keepAliveMs } = this.core
+    if (sent < FULL_JOINS) return SECOND_JOIN_MS
+    if (sent === FULL_JOINS || members < ENOUGH_MEMBERS) return keepAliveMs
+    return Math.min(FEW_JOINS * keepAliveMs, RENEWAL_MAX_MS)
+  }
+
+  /**
+   * How much longer a join waits while the nodes agree with us. No digest shows a member on another
+   * server, so two more renewals follow the first, in case its relayed copies were lost. In a room
+   * that seems empty, the first comes early.
+   * @param {string} subcluster
+   * @param {number} sent  joins
+   */
+  respiteMs(subcluster, sent) {
+    const { agreements, keepAliveMs, paths } = this.core
+    if (sent === FULL_JOINS && !paths.isShared(subcluster)) return -keepAliveMs / 2
+    if (sent >= RESPITE_KEEP_ALIVES.length) return agreements.respiteMs
+    return RESPITE_KEEP_ALIVES[sent] * keepAliveMs
   }
 
   /** @param {string} subcluster */
@@ -163,6 +191,7 @@ export class Joins {
     const subcluster = core.ownSubcluster(packet)
     if (!json.requesterPeerId || json.requesterPeerId === core.id || !json.natType) return
     if (sender && !core.contacts.requireCookie(packet)) return
+    if (sender && packet.hops <= 1) core.parting.noteNeed(sender.id)
     if (packet.hops > 1) {
       if (subcluster) this.answerRendezvous(packet, subcluster)
     } else if (!sender) {
@@ -189,6 +218,7 @@ export class Joins {
     if (!core.contacts.requireFresh(sender, json.rendezvousDeadline)) return
     if (!core.punch.allowEndpoint(to, to.address === source.address)) return
     if (sender.isIndexed) core.access.expectChallenge(to)
+    if (sender.isIndexed && json.rendezvousPeerId) core.parting.consider(json.rendezvousPeerId)
     core.send(
       core.peers.at(to) ?? to,
       this.write(subcluster, {

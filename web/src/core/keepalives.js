@@ -6,7 +6,7 @@
 
 import {
   SHORT_KEEP_ALIVES,
-  maskOf,
+  TO_NODE,
   readRequest,
   readResponse,
   writeRequest,
@@ -43,10 +43,9 @@ export class KeepAlives {
 
   /** @param {Known} peer */
   send(peer) {
-    const { agreements, joins } = this.core
+    const { agreements } = this.core
     const common = this.#describe(peer)
-    const nodeIds = peer.isIndexed ? joins.nodes.map(node => node.id) : []
-    const nodes = maskOf(nodeIds, common.challenge)
+    const nodes = peer.isIndexed ? TO_NODE : 0
     this.core.send(peer, writeRequest(common, nodes, agreements.digest(peer, common.challenge)))
   }
 
@@ -61,6 +60,7 @@ export class KeepAlives {
     if (!sender.check && this.#isCurrent(sender) && this.#hasEcho(sender, request)) {
       this.#noteProof(sender, request)
     }
+    if (request.nodes) this.core.parting.noteNeed(sender.id)
     const same = agreements.compare(sender, request)
     this.core.send(sender, writeResponse(this.#describe(sender), same))
   }

@@ -10,7 +10,6 @@ const DOWN_TIMEOUTS = 3
 const GONE_TIMEOUTS = 12
 const GREET_KEEP_ALIVES = 4 // memberships at other peers expire unless a ping names them
 // When a heartbeat is due, in keep-alives.
-const SHORT_TO_NODE = 0.4 // holds even a NAT mapping of 15 s open
 const UNSHARED = 0.8
 const LEADING = 0.9
 const FOLLOWING = 1.05
@@ -30,7 +29,7 @@ export class Liveness {
 
   /** The time between short keep-alives to a node. */
   get nodeIntervalMs() {
-    return Math.max(SHORT_TO_NODE * this.core.keepAliveMs, TICK_MS)
+    return Math.max(this.core.rebinding.intervalMs, TICK_MS)
   }
 
   /**
@@ -80,11 +79,13 @@ export class Liveness {
    * @param {Known} peer
    */
   isHeartbeatDue(peer) {
-    const { clock, id, keepAlives, keepAliveMs } = this.core
+    const { clock, id, keepAlives, keepAliveMs, rebinding } = this.core
     const proofAge = (clock.now() - peer.provenMs) / keepAliveMs
+    const isIntervalOver = clock.now() - peer.keptMs > this.nodeIntervalMs - TICK_MS / 2
+    if (rebinding.isFrequent) return isIntervalOver
     if (keepAlives.areTakenBy(peer)) {
       // A node needs our digests, however often it answers pings.
-      if (peer.isIndexed) return clock.now() - peer.keptMs > this.nodeIntervalMs - TICK_MS / 2
+      if (peer.isIndexed) return isIntervalOver
       if (peer.subclusters.size && this.isGreetingDue(peer)) return true
       // If the follower's pings delayed us, each end's proof would stay too old for keep-alives.
       if (id < peer.id) return proofAge >= LEADING

@@ -62,8 +62,9 @@ export const isLeave = packet => isEqual(packet.usr1, LEAVE)
 export function onLeave(core, packet) {
   const { sender, subclusterId } = packet
   if (!core.contacts.checkCookie(packet)) return core.count('drop_forged')
-  if (subclusterId.length === 32) sender.subclusters.delete(core.ownSubcluster(packet))
-  else if (!sender.isIndexed) {
+  if (subclusterId.length === 32) {
+    if (sender.id) core.paths.release(core.ownSubcluster(packet), sender.id)
+  } else if (!sender.isIndexed) {
     core.peers.remove(sender)
     core.paths.remove(sender.id)
   }

@@ -101,7 +101,7 @@ export class Mtu {
     const search = { startedMs: clock.now(), answered: 0, limit: this.limitOf(peer) }
     this.searches.set(peer, search)
     const probe = (round = 0) => {
-      if (search.answered === SIZES[0]) return
+      if (search.answered === SIZES[0] || this.searches.get(peer) !== search) return
       if (round === ROUNDS) {
         search.limit = search.answered || Infinity
         return

@@ -53,6 +53,13 @@ export class Nodes {
     return this.all.filter(node => !node.missed && this.core.isValidated(node))
   }
 
+  /** The endpoints of silent nodes. While none answers, that includes those not known yet. */
+  get silent() {
+    const { answering } = this
+    if (answering.length) return this.all.filter(node => !answering.includes(node))
+    return this.bootstrap.searches.flatMap(search => search.endpoints)
+  }
+
   /** Whether we wait for something that only onPong() starts. */
   get needsPongs() {
     return !this.isReady || (this.needsDiscovery && Boolean(this.core.link.discover))
@@ -64,6 +71,7 @@ export class Nodes {
     const wasAsleep = clock.time() - this.tickedMs > ASLEEP_MS
     this.tickedMs = clock.time()
     if (wasAsleep) this.recover()
+    this.core.rebinding.expire()
     this.bootstrap.retry()
     if (!this.bootstrap.searches.length) return // until a URL lists entries
     if (!this.all.length) link.stalled?.() // entries with names have no node that could time out
@@ -74,6 +82,7 @@ export class Nodes {
       alive.some(node => mtu.limitOf(node) === Infinity),
       alive
     )
+    link.watch?.(this.silent, this.answering.length > 0)
     if (link.discover && !this.wasReady && !this.answering.length) this.reportOffline()
   }
 
@@ -124,6 +133,7 @@ export class Nodes {
     const wasOffline = this.problem !== ''
     if (seen) node.seesUsAt = keyOf(seen)
     this.problem = ''
+    if (hasMoved && !wasOffline) this.core.rebinding.note()
     if (hasMoved || wasOffline || isOnlyNode) this.recover()
     else if (isStranger && link.natType) {
       contacts.greet(node)

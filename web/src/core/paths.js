@@ -70,6 +70,7 @@ export class Paths {
     const route = this.routes.get(id) ?? this.open(id)
     if (!route) return false
     this.use(id)
+    this.core.parting.noteNeed(id)
     const fits = (/** @type {Known} */ hop) => datagram.length <= this.limitOf(route, hop)
     const hop =
       this.isUp(route.direct) && fits(route.direct) ? route.direct : this.hopsOf(route).find(fits)
@@ -137,6 +138,7 @@ export class Paths {
     if (isEqual(packet.usr1, PROBE_LABEL)) {
       const probe = packet.usr4.length === 32 && readProbe(packet.message)
       if (!probe) this.core.count('drop_malformed')
+      else if (this.core.parting.refuses(id)) return false
       else if (probe.kind === PROBE) this.onProbe(id, probe, packet.sender)
       else this.onAnswer(id, probe, packet.sender)
       return false
@@ -177,6 +179,7 @@ export class Paths {
     }
     const route = this.departed.get(id) ?? new Route(id, clock.now())
     this.departed.delete(id)
+    this.core.parting.forgive(id)
     this.routes.set(id, route)
     this.choose(route)
     return route
@@ -262,6 +265,7 @@ export class Paths {
     if (!route) return null
     if (packet.sender.id !== id) route.relay ??= route.inboundRelay = packet.sender
     route.subclusters.add(subcluster)
+    if (route.direct?.natType) route.direct.subclusters.add(subcluster)
     route.answersProbes ||= isSessionFrame(packet)
     route.isAnnounced = true
     return route.place
@@ -331,15 +335,31 @@ export class Paths {
   }
 
   /**
+   * Whether we have a route to a member of a subcluster, or to this one.
+   * @param {string} subcluster
+   * @param {string} [id]
+   */
+  isShared(subcluster, id) {
+    const routes = id ? [this.routes.get(id)] : [...this.routes.values()]
+    return routes.some(route => route?.subclusters.has(subcluster))
+  }
+
+  /**
    * Stops tracking the members of a subcluster, or one of them.
    * @param {string} subcluster
    * @param {string} [id]
    */
   release(subcluster, id) {
+    const { parting, peers } = this.core
+    for (const peer of peers) {
+      if ((!id || peer.id === id) && peer.subclusters.delete(subcluster)) parting.consider(peer.id)
+    }
     for (const table of [this.routes, this.departed]) {
       for (const route of table.values()) {
         if (id && route.id !== id) continue
-        if (route.subclusters.delete(subcluster) && !route.subclusters.size) table.delete(route.id)
+        if (!route.subclusters.delete(subcluster) || route.subclusters.size) continue
+        table.delete(route.id)
+        parting.consider(route.id)
       }
     }
   }
@@ -436,6 +456,7 @@ export class Paths {
       if (now - route.punchedMs > PUNCH_MS) this.routes.delete(route.id)
       return
     }
+    if (!route.subclusters.size) this.core.parting.consider(route.id)
     this.choose(route)
     if (this.isGone(route)) return this.depart(route)
     const isInUse = this.isInUse(route)

@@ -121,10 +121,11 @@ export class Punch {
   }
 
   /**
-   * Our other endpoints that a peer may learn.
+   * Our other endpoints that a peer may learn: none unless it is a member.
    * @param {Route} route
    */
   offer(route) {
+    if (!route.subclusters.size) return []
     const own = this.core.link.candidates?.() ?? []
     return own.filter(({ address }) => isIpv6(address) || this.isNeighbour(route))
   }

@@ -46,6 +46,7 @@ export const hasBucket = (buckets, bucket) => ((buckets >>> bucket) & 1) === 1
 export class Digests {
   used = 0
   members = new Uint32Array(BUCKETS)
+  rooms = new Uint32Array(BUCKETS) // what `members` is without any
   caches = new Uint32Array(BUCKETS)
 
   /** @param {number} salt  the challenge of the request */
@@ -66,6 +67,11 @@ export class Digests {
   /** @param {string} id */
   addCluster(id) {
     this.#add(CLUSTERS, id, 0, 0)
+  }
+
+  /** @param {number} bucket */
+  omitMembers(bucket) {
+    this.members[bucket] = this.rooms[bucket]
   }
 
   write() {
@@ -96,6 +102,7 @@ export class Digests {
   #add(bucket, id, members, cache) {
     this.used = (this.used | (1 << bucket)) >>> 0
     this.members[bucket] += mix(hashId(id, this.salt) + members)
+    this.rooms[bucket] += mix(hashId(id, this.salt) - 1) // not as if all members were missing
     this.caches[bucket] += mix(hashId(id, this.salt) + cache)
   }
 

@@ -1,12 +1,13 @@
 /** The messages of short keep-alives. srpnode/core/keepalive.pxd has the format. */
 
 import { concat, readUint, toUint } from '../base/bytes.js'
-import { EACH_BUCKET, hasBucket, hashId } from './digests.js'
+import { EACH_BUCKET, hasBucket } from './digests.js'
 import { SYNC } from './packet.js'
 
 export const SHORT_KEEP_ALIVES = 32 // trait: responds to them
 export const KEEP_ALIVE = 4 // labels, in usr1 of a sync packet
 export const KEPT_ALIVE = 5
+export const TO_NODE = 0xffffffff // version 0.4.0 agrees only if a bit is set for each of its peers
 
 const COMMON_SIZES = { challenge: 4, echo: 4, cookie: 4, uptimeS: 4, traits: 1, timeMs: 6 }
 const COMMON_BYTES = 23
@@ -16,14 +17,6 @@ const WORD_BYTES = 4
  * What both ends tell. `echo` is the receiver's last challenge.
  * @typedef {Record<keyof typeof COMMON_SIZES, number>} Common
  */
-
-/**
- * A bit for each of a client's nodes.
- * @param {string[]} ids
- * @param {number} salt  the challenge of the request
- */
-export const maskOf = (ids, salt) =>
-  ids.reduce((mask, id) => mask | (1 << (hashId(id, salt) & 31)), 0) >>> 0
 
 /**
  * @param {number} label
@@ -39,7 +32,7 @@ function write(label, common, ...rest) {
 
 /**
  * @param {Common} common
- * @param {number} nodes  maskOf() our nodes; 0 to other peers
+ * @param {number} nodes  TO_NODE, or 0 to other peers
  * @param {import('./digests.js').Digests} digests
  */
 export const writeRequest = (common, nodes, digests) =>
