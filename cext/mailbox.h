@@ -26,6 +26,8 @@
     1 /* to the loop; data: uint32_t, the only address of this machine, 0: there are several */
 #define SRP_COMMAND_TRANSPORT 2 /* to the loop; data: a pointer to a Transport (transport.pxd) */
 #define SRP_COMMAND_TUNNEL 3    /* to the loop; data: Settings (tunnel.pxd) */
+#define SRP_COMMAND_SOCKETS 4   /* to the loop; data: Replacement (loop.pxd) */
+#define SRP_COMMAND_PAUSE 5     /* to the loop; data: the srp_endpoints that get no UDP datagrams */
 #define SRP_COMMAND_CORE 100    /* this kind and larger ones go to the core */
 
 typedef struct srp_command {

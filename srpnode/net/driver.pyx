@@ -14,7 +14,7 @@ from libc.string cimport memcpy
 from srpnode.core cimport srp
 from srpnode.core.node cimport Node
 from srpnode.net cimport mailbox, tunnel, udp
-from srpnode.net.loop cimport HANDLING_TIMES, Loop
+from srpnode.net.loop cimport HANDLING_TIMES, REPLACED, Loop, Replacement
 from srpnode.net.transport cimport Transport
 
 cdef extern from "wire.h" nogil:
@@ -204,6 +204,30 @@ cdef class Driver:
         result = self._post(mailbox.TUNNEL, (<char *>&settings)[: sizeof(settings)], 0, timeout_s)
         if result[0] < 0:
             raise OSError(-result[0], os.strerror(-result[0]))
+
+    def replace_sockets(self, sockets, double timeout_s=1.0):
+        """Moves to new sockets: main, probe, and their twins if the loop has some. Raises OSError.
+
+        The old socket objects stand for the new sockets from now on. The caller closes `sockets`.
+        """
+        cdef Replacement fresh
+        cdef int i
+        for i in range(REPLACED):
+            fresh.fd[i] = os.dup(sockets[i].fileno()) if i < len(sockets) else -1
+        result = self._post(mailbox.SOCKETS, (<char *>&fresh)[: sizeof(fresh)], 0, timeout_s)[0]
+        if result < 0:
+            raise OSError(-result, os.strerror(-result))
+        self.bound = self.main.getsockname()
+        self.earlier_drops = dict.fromkeys(self.earlier_drops, 0)
+
+    def pause(self, bytes endpoints, double timeout_s=1.0):
+        """Sends no UDP datagrams to these endpoints until the next call. Raises OSError.
+
+        endpoints: at most 64 results of node.pack_endpoint(), end to end
+        """
+        result = self._post(mailbox.PAUSE, endpoints, 0, timeout_s)[0]
+        if result < 0:
+            raise OSError(-result, os.strerror(-result))
 
     def _post(self, kind, bytes data, size, double timeout_s):
         cdef PostedCommand posted = PostedCommand(kind, data, max(size, len(data)))

@@ -15,6 +15,11 @@ cdef extern from "<sys/epoll.h>" nogil:
 cdef enum:
     EVENTS = 64           # of one epoll call
     HANDLING_TIMES = 24   # counters of batches that took less than 1, 2, 4 … us; the last: longer
+    REPLACED = 4          # sockets: main, probe, and their IPv6 twins
+    PAUSED_MAX = 64       # endpoints
+
+ctypedef struct Replacement:
+    int fd[REPLACED]      # prepared, and owned by the loop; -1: that socket stays
 
 cdef class Loop:
     cdef Node node
@@ -40,6 +45,8 @@ cdef class Loop:
     cdef Transport *transport       # of byte streams, or NULL
     cdef int64_t transport_due_us
     cdef tunnel.Tunnel *tcp         # NULL while datagrams use UDP
+    cdef srp.Endpoint paused[PAUSED_MAX]  # get no UDP datagrams, so that their flows expire
+    cdef uint32_t paused_count
 
     cdef uint32_t busy_turns        # in which the main socket had datagrams, without a break
     cdef bint ipv6_busy             # its IPv6 twin filled the last batch
@@ -79,6 +86,11 @@ cdef class Loop:
     cdef void count_handling_time(self) noexcept nogil
     cdef void read_clock(self) noexcept nogil
     cdef int32_t add_socket(self, uint32_t index, int fd) noexcept nogil
+    cdef int32_t replace_sockets(self, const Replacement *fresh) noexcept nogil
+    cdef int32_t replace_socket(self, uint32_t index, int fd) noexcept nogil
+    cdef int32_t pause(self, const srp.Endpoint *endpoints, uint32_t count) noexcept nogil
+    cdef bint is_paused(self, const srp.Endpoint *to) noexcept nogil
+    cdef uint32_t withhold(self, srp.Datagram *items, uint32_t count) noexcept nogil
     cdef int add_ipv6(self, uint32_t twin_of, int fd) except -1
     cdef bint has_room(self) noexcept nogil
     cdef int32_t ask_for_own_address(self, uint32_t index) noexcept nogil

@@ -16,10 +16,11 @@ from libc.errno cimport errno as c_errno
 from libc.stdint cimport INT64_MAX, int32_t, int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 from libc.stdlib cimport calloc, free
 from libc.string cimport memset
+from posix.fcntl cimport O_CLOEXEC
 from posix.time cimport CLOCK_BOOTTIME, CLOCK_REALTIME, clock_gettime, timespec
 from posix.unistd cimport close, usleep, write
 
-from srpnode.core cimport commands, counters, srp
+from srpnode.core cimport commands, counters, ipv6, srp
 from srpnode.core.node cimport Node
 from srpnode.net cimport mailbox, tunnel, udp
 from srpnode.net.transport cimport Transport
@@ -35,6 +36,9 @@ cdef extern from "<sys/epoll.h>" nogil:
     int epoll_wait(int epfd, epoll_event *events, int maxevents, int timeout_ms)
     int epoll_pwait2(int epfd, epoll_event *events, int maxevents, const timespec *timeout,
                      const void *sigmask)
+
+cdef extern from "<unistd.h>" nogil:
+    int dup3(int source, int target, int flags)
 
 cdef extern from "<sys/eventfd.h>" nogil:
     enum:
@@ -214,6 +218,8 @@ cdef class Loop:
         cdef uint32_t count = self.node.output(&items)
         if self.tcp != NULL:
             count = tunnel.divert(self.tcp, items, count, &self.count[udp.DROP_BUFFER_FULL])
+        if self.paused_count != 0:
+            count = self.withhold(items, count)
         if count > received:  # packets went to several peers each
             udp.send_sorted(&self.sender, items, count)
         else:
@@ -246,6 +252,11 @@ cdef class Loop:
             return self.set_only_address((<uint32_t *>command.data)[0])
         if command.kind == mailbox.TUNNEL:
             return self.set_tunnel(<tunnel.Settings *>command.data)
+        if command.kind == mailbox.SOCKETS:
+            return self.replace_sockets(<Replacement *>command.data)
+        if command.kind == mailbox.PAUSE:
+            return self.pause(<srp.Endpoint *>command.data,
+                              <uint32_t>(command.size // sizeof(srp.Endpoint)))
         if command.kind == mailbox.TRANSPORT:
             self.transport = (<Transport **>command.data)[0]
             return 0
@@ -313,6 +324,60 @@ cdef class Loop:
             close(self.tcp.fd)
             free(self.tcp)
             self.tcp = NULL
+
+    # --- dead flows (peer/transport/flows.py) ---
+
+    cdef int32_t replace_sockets(self, const Replacement *fresh) noexcept nogil:
+        """Returns 0 or a negative errno."""
+        cdef uint32_t i, index
+        cdef int32_t error = 0
+        for i in range(REPLACED):
+            if fresh.fd[i] >= 0:
+                index = i if i < srp.SOCKET_POOL else udp.IPV6 + i - srp.SOCKET_POOL
+                error = self.replace_socket(index, fresh.fd[i]) or error
+                close(fresh.fd[i])
+        self.main_watched = True
+        self.kernel_drops = udp.look(self.sockets[srp.SOCKET_MAIN].fd).drops
+        return error
+
+    cdef int32_t replace_socket(self, uint32_t index, int fd) noexcept nogil:
+        """Closes a socket, and gives its descriptor to another one. So its owner stays valid."""
+        cdef udp.Socket *socket = &self.sockets[index]
+        cdef int32_t error = 0
+        epoll_ctl(self.epoll, EPOLL_CTL_DEL, socket.fd, NULL)
+        if dup3(fd, socket.fd, O_CLOEXEC) < 0:
+            error = -c_errno
+        else:
+            socket.df = False
+        if index < udp.IPV6:
+            error = self.ask_for_own_address(index) or error
+        return self.watch(index, socket.fd) or error
+
+    cdef int32_t pause(self, const srp.Endpoint *endpoints, uint32_t count) noexcept nogil:
+        cdef uint32_t i
+        if count > PAUSED_MAX:
+            return -EINVAL
+        for i in range(count):
+            self.paused[i] = endpoints[i]
+            ipv6.adopt(self.node.state, &self.paused[i])
+        self.paused_count = count
+        return 0
+
+    cdef bint is_paused(self, const srp.Endpoint *to) noexcept nogil:
+        cdef uint32_t i
+        for i in range(self.paused_count):
+            if srp.is_same_endpoint(self.paused[i], to[0]):
+                return True
+        return False
+
+    cdef uint32_t withhold(self, srp.Datagram *items, uint32_t count) noexcept nogil:
+        """Moves the datagrams that may leave to the front. Returns their number."""
+        cdef uint32_t i, kept = 0
+        for i in range(count):
+            if not self.is_paused(&items[i].endpoint):
+                items[kept] = items[i]
+                kept += 1
+        return kept
 
     # --- waiting ---
 

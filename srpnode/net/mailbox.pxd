@@ -7,6 +7,8 @@ cdef extern from "mailbox.h" nogil:
         ADDRESS "SRP_COMMAND_ADDRESS"
         TRANSPORT "SRP_COMMAND_TRANSPORT"
         TUNNEL "SRP_COMMAND_TUNNEL"
+        SOCKETS "SRP_COMMAND_SOCKETS"
+        PAUSE "SRP_COMMAND_PAUSE"
         CORE "SRP_COMMAND_CORE"
     ctypedef struct Command "srp_command":
         uint32_t kind

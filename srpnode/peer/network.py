@@ -59,6 +59,7 @@ from srpnode.peer.transport.bootstrap import Bootstrap
 from srpnode.peer.transport.connectivity import Connectivity
 from srpnode.peer.transport.core import Core
 from srpnode.peer.transport.fallback import Fallback
+from srpnode.peer.transport.flows import Flows
 from srpnode.peer.transport.service import Service
 from srpnode.peer.transport.status import Info, Reflector, Status
 from srpnode.peer.wire.ownership import INBOX_KEY, Rule
@@ -69,6 +70,7 @@ if TYPE_CHECKING:
 __all__ = ["Answer", "Info", "Network", "Reflector", "network"]
 
 BUSY_STATE_S = 0.05, 0.15  # between attempts; two peers that start together may both fail
+NODES_FIRST_S = 3.0  # before a peer without rooms turns to its saved peers
 ABORT_S = 1.0  # to flush when an exception leaves `async with`
 PUBLISH_PER_MINUTE = 900  # for each indexed peer; nodes accept 1024 from one endpoint
 
@@ -164,7 +166,7 @@ class Network(Emitter):
         self._is_started = True
         self._start_tasks()
         for address, port in saved_peers:
-            core.greet(address, port)
+            core.add_acquaintance(address, port)
 
     def _start_tasks(self) -> None:
         start = self._context.tasks.start
@@ -176,11 +178,21 @@ class Network(Emitter):
         start("history upload", self._publisher.appender.upload)
         start("bootstrap", partial(self._bootstrap.run, self._core))
         start("connectivity", self._connectivity.run)
-        start("TCP fallback", partial(self._fallback.run, self._core))
+        flows = Flows(self._core, self._bootstrap, self._options)
+        start("UDP flows", flows.run)
+        start("TCP fallback", partial(self._fallback.run, self._core, flows))
         if self._lan:
             start("LAN discovery", partial(self._lan.run, self._status.on_lan))
         if self._state and (self._bootstrap.entries or self._bootstrap.services):
             start("offline warning", self._warn_if_offline)
+            start("known peers", self._greet_if_alone)
+
+    async def _greet_if_alone(self) -> None:
+        """Without a room or a node, saved peers are the only way in. A room decides by itself."""
+        await asyncio.sleep(NODES_FIRST_S)
+        if not self._bootstrap.answering and not self._rooms.joined:
+            with contextlib.suppress(NetworkError):
+                self._core.greet_acquaintances()
 
     async def _warn_if_offline(self) -> None:
         """network() does not wait for this peer's nodes, so it cannot raise the reason."""

@@ -25,7 +25,8 @@ class Options(TypedDict, total=False):
     signing_keys        the key pair that signs this peer's events; by default from `state`, or new
     peer_id             this peer's ID, as 64 hex digits; by default from `state`, or new
     address, port       the local UDP endpoint; by default all addresses and a free port
-    keep_alive_s        the heartbeat interval; NAT mappings are refreshed a little more often
+    keep_alive_s        the heartbeat interval, in effect at most 90 s; NAT mappings are refreshed
+                        more often
     cache_bytes         memory for the published packets that this peer caches for others
     memory_bytes        memory that all rooms share for history() and the IDs of past events
     max_peers           the most members that a room has in `peers`

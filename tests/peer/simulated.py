@@ -131,7 +131,7 @@ class Core:
     def join(self, *_):
         pass
 
-    leave = query = greet = join
+    leave = query = add_acquaintance = note_member = join
 
 
 class Client(Network):

@@ -11,5 +11,5 @@ if (cluster.isPrimary) {
   for (const worker of workers) worker.kill()
 } else {
   const link = new UdpLink({ address: '127.0.0.1' }, new Clock())
-  link.changed = () => process.send(link.ipv4.main.address().port)
+  link.changed = () => process.send(link.flows.sockets.ipv4.main.address().port)
 }

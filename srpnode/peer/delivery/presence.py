@@ -27,6 +27,7 @@ class Presence:
     def add(self, joined: Joined) -> None:
         peer_id, contact = joined.peer_id.hex(), self._roster.find(joined.peer_id)
         place = contact.place if contact and contact.place else joined.place
+        self._tell_core(joined.peer_id, is_listed=True)
         members = self._room.members
         member = members.get(peer_id) or Member(peer_id, place, Listeners(self._context.runner))
         if hello := joined.hello:
@@ -55,6 +56,7 @@ class Presence:
     def remove(self, left: Left) -> None:
         """Also reports the messages that the member has not acknowledged."""
         room, peer_id = self._room, left.peer_id.hex()
+        self._tell_core(left.peer_id, is_listed=False)
         member = room.members.get(peer_id)
         concerned = [each.listeners for each in (member, *member.predecessors)] if member else []
         concerned += room.listeners, self._context.listeners
@@ -68,6 +70,11 @@ class Presence:
             self.on_leave(member)
             self._announce("#leave", member)
             member.listeners.close()
+
+    def _tell_core(self, peer_id: bytes, is_listed: bool) -> None:
+        if not self._roster.is_leaving:  # the core may have this room again, for another roster
+            ids = self._context.me.cluster_id + self._room.subcluster_id + peer_id
+            self._context.core.note_member(ids, is_listed)
 
     def _announce(self, event: str, member: Member) -> None:
         if not self._roster.is_leaving:

@@ -65,7 +65,7 @@ class Bootstrap:
         self.nodes: dict[bytes, BootstrapNode] = {}
         self.known: list[tuple[str, int, bytes]] = []
         self._changed = asyncio.Event()
-        self._hurry = asyncio.Event()
+        self._hurries = 0
         self._pause_max_s = PAUSE_MAX_S
         for entry in self.entries:
             if entry.pinned and find.is_address(entry.hosts[0]):
@@ -90,7 +90,8 @@ class Bootstrap:
 
     def hurry(self) -> None:
         """The network has changed: looks silent entries up at once."""
-        _pulse(self._hurry)
+        self._hurries += 1
+        _pulse(self._changed)
 
     async def wait(self, timeout_s: float, nodes: int = 0) -> None:
         """Waits until enough nodes are known. Raises UnreachableError."""
@@ -172,11 +173,12 @@ class Bootstrap:
             await find.search(entry, SEARCH_S, functools.partial(self._adopt, core, entry))
             pause_s = min(max(2 * pause_s, find.LOOKUP_AGAIN_S), self._pause_max_s)
 
-    async def pause(self, seconds: float) -> None:
-        """Sleeps, but not beyond the next change of network."""
+    async def pause(self, seconds: float, is_over: Callable[[], bool] = lambda: False) -> None:
+        """Sleeps, but not beyond the next change of network, or a change that ends the pause."""
+        hurries = self._hurries
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(seconds):
-                await self._hurry.wait()
+                await self.until(lambda: self._hurries != hurries or is_over())
 
     async def until(self, condition: Callable[[], bool]) -> None:
         while not condition():

@@ -9,7 +9,7 @@ import logging
 import os
 import socket
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
 from srpnode.core import codec, node
@@ -19,7 +19,6 @@ from srpnode.core.tokens import Token
 from srpnode.errors import OperatorError
 from srpnode.net.clock import now_ns
 from srpnode.net.driver import Driver
-from srpnode.net.sockets import open_twins, open_udp
 from srpnode.peer.errors import (
     ClosedError,
     NetworkError,
@@ -29,6 +28,7 @@ from srpnode.peer.errors import (
     UnreachableError,
 )
 from srpnode.peer.options import Options
+from srpnode.peer.transport.sockets import Endpoint, Sockets
 
 COMMAND_TIMEOUT_S = 2.0
 EVENT_BYTES = 8 << 20  # packets that wait for the program in the core
@@ -53,21 +53,22 @@ class Core:
         """
         self._news = asyncio.Event()
         self._sent = 0
+        self._interfaces: tuple[Sequence[tuple[str, int]], str] | None = None
+        self._acquaintances: list[Endpoint] = []
         self._loop: Driver | None = None
         with contextlib.ExitStack() as stack:
             self._notify_fd = os.eventfd(0, os.EFD_NONBLOCK | os.EFD_CLOEXEC)
             stack.callback(os.close, self._notify_fd)
             try:
-                main = stack.enter_context(open_udp(options["address"], int(options["port"])))
-                probe = stack.enter_context(open_udp(options["address"], 0))
+                self.sockets = Sockets(options["address"], int(options["port"]))
             except OperatorError as error:
                 raise NetworkError(str(error)) from None
-            twins = []
-            with contextlib.suppress(OperatorError):  # IPv6 is off
-                if options["address"] == "0.0.0.0":
-                    twins = [stack.enter_context(each) for each in open_twins("::", (main, probe))]
+            stack.callback(self.sockets.close)
+            main = self.sockets.main
+            probe = self.sockets.probe
+            twins = self.sockets.twins
             self.has_ipv6 = bool(twins)
-            self.port: int = main.getsockname()[1]
+            self.port = self.sockets.port
             self._node = _make_node(
                 peer_id, known, options, ports=(self.port, probe.getsockname()[1])
             )
@@ -108,6 +109,25 @@ class Core:
         with contextlib.suppress(TimeoutError):  # the loop still executes the command
             self._loop.set_tunnel(connection, assigned, COMMAND_TIMEOUT_S)
 
+    def move_to(self, fresh: Sockets) -> None:
+        """Uses other sockets from now on. The caller closes `fresh`. Raises OSError."""
+        if self._loop is None:
+            raise ClosedError("this peer is closed")
+        twins = fresh.twins if self.has_ipv6 else []
+        with contextlib.suppress(TimeoutError):  # the loop still executes the command
+            self._loop.replace_sockets([fresh.main, fresh.probe, *twins], COMMAND_TIMEOUT_S)
+        self.port = fresh.port
+        if self._interfaces:
+            self.set_interfaces(*self._interfaces)
+        self.reflect()
+
+    def pause(self, nodes: Iterable[Endpoint]) -> None:
+        """Sends these nodes nothing over UDP until the next call. Raises OSError."""
+        endpoints = b"".join(node.pack_endpoint(*each) for each in nodes)
+        if self._loop is not None:
+            with contextlib.suppress(TimeoutError):  # the loop still executes the command
+                self._loop.pause(endpoints, COMMAND_TIMEOUT_S)
+
     def counters(self) -> dict[str, int]:
         return self._node.counters()
 
@@ -121,6 +141,12 @@ class Core:
 
     def join(self, cluster_id: bytes, subcluster_id: bytes, tag: bytes = b"") -> None:
         self._command(node.JOIN, cluster_id + subcluster_id + tag)
+        self.greet_acquaintances()
+
+    def note_member(self, ids: bytes, is_listed: bool) -> None:
+        """A path lasts while its peer is a member. ids: of cluster, subcluster and peer"""
+        with contextlib.suppress(NetworkError):
+            self._ask(node.HOLD if is_listed else node.RELEASE, ids)
 
     def look_up(self, cluster_id: bytes, subcluster_id: bytes, wanted: bytes) -> bool:
         """Asks the nodes for the member with a peer ID or tag. Returns False if it is too early."""
@@ -144,11 +170,16 @@ class Core:
         self._command(node.REMOVE_BOOTSTRAP, node.pack_bootstrap(address, port, peer_id))
 
     def set_interfaces(self, subnets: Sequence[tuple[str, int]], address6: str) -> None:
+        self._interfaces = subnets, address6
         self._command(node.INTERFACES, node.pack_interfaces(self.port, subnets, address6))
 
-    def greet(self, address: str, port: int) -> None:
-        """Pings a peer known from before a restart."""
-        self._ask(node.GREET, node.pack_endpoint(address, port))
+    def add_acquaintance(self, address: str, port: int) -> None:
+        """Notes a peer known from before a restart. A ping shows our address, so that waits."""
+        self._acquaintances.append((address, port))
+
+    def greet_acquaintances(self) -> None:
+        while self._acquaintances:
+            self._ask(node.GREET, node.pack_endpoint(*self._acquaintances.pop()))
 
     def meet(self, peer: tuple[str, int, bytes], cluster_id: bytes, subcluster_id: bytes) -> None:
         """Pings a member on our LAN, given by address, port and peer ID."""

@@ -11,6 +11,8 @@ from srpnode.peer.options import Options
 from srpnode.peer.transport import find, probe, tunnel
 from srpnode.peer.transport.bootstrap import Bootstrap
 from srpnode.peer.transport.core import Core
+from srpnode.peer.transport.flows import Flows
+from srpnode.peer.transport.sockets import Endpoint
 from srpnode.peer.transport.tunnel import Target, Tunnel
 
 HEAD_START_S = 1.0  # of UDP
@@ -50,7 +52,7 @@ class Fallback:
         """Whether TCP is in use or still worth waiting for."""
         return bool(self._targets) and not self.problem
 
-    async def run(self, core: Core) -> None:
+    async def run(self, core: Core, flows: Flows) -> None:
         if self.transport != "udp":  # the task has restarted
             self._switch(core, None)
         while True:
@@ -58,8 +60,8 @@ class Fallback:
             await asyncio.sleep(HEAD_START_S)
             opened = await self._open_when_needed()
             with opened.socket, contextlib.suppress(OSError):
-                if not await self._has_udp_returned(opened) and self._is_needed():
-                    await self._use(core, opened)
+                if not await self._has_udp_returned(flows, opened) and self._is_needed():
+                    await self._use(core, flows, opened)
 
     def _is_needed(self) -> bool:
         return all(0 < node.max_datagram < probe.SIZES[0] for node in self._bootstrap.answering)
@@ -80,22 +82,21 @@ class Fallback:
             self.problem = ""
             return opened
 
-    async def _has_udp_returned(self, opened: Tunnel) -> bool:
+    async def _has_udp_returned(self, flows: Flows, opened: Tunnel) -> bool:
         """After an outage, a TCP attempt may get through before the core's next ping."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(GRACE_S + 2 * opened.pongs[0].took_ms / 1000):
-                await self._wait_for_udp()
-                return True
+                return await flows.reaches_any(await self._find_nodes(), probe.SIZES[0])
         return False
 
-    async def _use(self, core: Core, opened: Tunnel) -> None:
+    async def _use(self, core: Core, flows: Flows, opened: Tunnel) -> None:
         """Returns when UDP works, the connection closes, or its nodes fall silent."""
         self._labels[opened.target] = opened.label
         self._switch(core, opened)
         self._bootstrap.adopt_server(core, opened.target.host, opened.pongs)
         settled_s = monotonic() + SETTLE_S
         async with asyncio.TaskGroup() as tasks:
-            udp = tasks.create_task(self._wait_for_udp())
+            udp = tasks.create_task(self._wait_for_udp(flows))
             while opened.is_open() and not udp.done():
                 if not self._bootstrap.answering and monotonic() > settled_s:
                     self._silent_s[opened.target] = monotonic()
@@ -111,17 +112,21 @@ class Fallback:
         logging.getLogger("srpnode").info(text, before, self.transport)
         self._on_switch()
 
-    async def _wait_for_udp(self) -> None:
+    async def _wait_for_udp(self, flows: Flows) -> None:
         wait_s = RETRY_S
-        while not any(await asyncio.gather(*map(self._try_entry, self._bootstrap.entries))):
+        while not await flows.revive(await self._find_nodes(), probe.SIZES[0]):
             await self._bootstrap.pause(wait_s)
             wait_s = min(2 * wait_s, RETRY_MAX_S)
 
-    async def _try_entry(self, entry: find.Entry) -> bool:
-        """Whether a full-size ping arrives at the address that the peer would use."""
+    async def _find_nodes(self) -> list[Endpoint]:
+        found = await asyncio.gather(*map(self._find_node, self._bootstrap.entries))
+        return [node for node in found if node]
+
+    async def _find_node(self, entry: find.Entry) -> Endpoint | None:
+        """The endpoint that the peer would use: the first one that answers a small ping."""
         for address in await find.addresses_of(entry):
             with contextlib.suppress(UnreachableError):
                 async with probe.opened(address, entry.port, self._local) as node:
                     await node.ping(PING_S)
-                    return await node.carries(probe.SIZES[0], PING_S)
-        return False
+                    return address, entry.port
+        return None

@@ -99,7 +99,7 @@ class Lan:
         self._announced: dict[Room, ServiceInfo] = {}
 
     async def run(self, on_ready: Callable[[str, int], None]) -> None:
-        """Starts afresh whenever this machine's addresses change."""
+        """Starts afresh whenever this machine's addresses or our port change."""
         has_warned = False
         while True:
             try:
@@ -119,8 +119,9 @@ class Lan:
         addresses = [str(each.ip) for each in interfaces]
         async with AsyncZeroconf(interfaces=addresses) as mdns:
             try:
-                on_ready(addresses[0], self._core.port)
-                while read_interfaces(self._bound) == interfaces:
+                port = self._core.port
+                on_ready(addresses[0], port)
+                while read_interfaces(self._bound) == interfaces and self._core.port == port:
                     await self._browse(mdns, interfaces)
             finally:
                 self._announced.clear()
@@ -130,9 +131,12 @@ class Lan:
     async def _browse(self, mdns: AsyncZeroconf, interfaces: list[IPv4Interface]) -> None:
         """One round of queries. A link change ends it, and is announced (RFC 6762, section 8)."""
         end_s, links = monotonic() + BROWSE_S, netlink.read_addresses()
+        port = self._core.port
         browser = AsyncServiceBrowser(mdns.zeroconf, SERVICE, handlers=[self._on_change])
         try:
             while monotonic() < end_s and read_interfaces(self._bound) == interfaces:
+                if self._core.port != port:
+                    return
                 if netlink.read_addresses() != links:
                     for service in self._announced.values():
                         await mdns.async_update_service(service)

@@ -2,11 +2,10 @@
 
 import { connect } from 'node:net'
 import { isIpv6, scopeOf } from '../wire/address.js'
-import { randomBytes, toHex, toText } from '../base/bytes.js'
-import { PING_ID_DIGITS, SIZES, pad } from '../core/mtu.js'
-import { PING, PONG, decode, encode } from '../wire/packet.js'
+import { SIZES } from '../core/mtu.js'
 import { DEFAULT_PORTS, bootstrap } from '../base/parse.js'
 import { keyOf } from '../core/peers.js'
+import { Probe } from './sockets.js'
 import { Tunnel } from './tunnel.js'
 import { UdpLink } from './udp.js'
 
@@ -42,36 +41,11 @@ function targetsOf(entries) {
   return [...targets.values()]
 }
 
-/** A full-size ping that binds no peer ID to its path. */
-class Probe {
-  pingId = `${toHex(randomBytes(PING_ID_DIGITS / 2))}0`
-  datagram = pad(
-    encode({ type: PING, json: { requesterPeerId: toHex(randomBytes(32)), pingId: this.pingId } }),
-    SIZES[0]
-  )
-
-  /** @param {Uint8Array} datagram */
-  isAnsweredBy(datagram) {
-    const packet = decode(datagram)
-    return packet?.type === PONG && packet.json.pingId === this.pingId
-  }
-
-  /**
-   * Only a node at its quota refuses a ping.
-   * @param {Uint8Array} datagram
-   */
-  isRefusedBy(datagram) {
-    const packet = decode(datagram)
-    return packet?.type === PONG && packet.json.rejected && toText(packet.usr3) === this.pingId
-  }
-}
-
 export class FallbackLink extends UdpLink {
   /** @type {Tunnel | null} */
   tunnel = null
   /** @type {Set<Tunnel> | null} */
   dials = null // in progress: the first one whose node answers wins
-  probe = new Probe()
   count = _name => {}
   tunnelled = _nodes => {}
   refusedForQuota = () => {}
@@ -134,7 +108,7 @@ export class FallbackLink extends UdpLink {
     this.dueMs = now + this.waitMs
     this.waitMs = Math.min(2 * this.waitMs, RETRY_MAX_MS)
     if (this.tunnel) this.tryUdp()
-    else if (this.ipv4.main || this.ipv6.main) this.tryTcp()
+    else if (this.flows.sockets.isOpen) this.tryTcp()
   }
 
   reset() {
@@ -173,10 +147,10 @@ export class FallbackLink extends UdpLink {
     await new Promise(resolve => this.clock.after(delayMs, () => resolve(null)))
     if (this.dials !== dials) return null
     const tunnel = new Tunnel(target, open())
-    const probe = new Probe()
+    const probe = new Probe(SIZES[0])
     dials.add(tunnel)
     tunnel.greeted = () => {
-      this.tryUdp() // after an outage, TCP may get through before the core's next ping
+      this.preferUdp()
       for (const node of tunnel.nodes) tunnel.send(node, probe.datagram)
     }
     const win = () => this.dials === dials && tunnel.socket.writable && this.switchTo(tunnel)
@@ -192,21 +166,32 @@ export class FallbackLink extends UdpLink {
     return tunnel
   }
 
-  tryUdp() {
+  /** The endpoints at which UDP would reach the nodes, as each entry resolves. */
+  findNodes() {
     // IPv4 is preferred whenever it answers, so a wide IPv6 path is no reason to return to it.
     const needsIpv4 = this.narrow.some(({ address }) => !isIpv6(address))
-    this.probe = new Probe()
-    this.entries.forEach(async entry => {
-      for (const address of await super.resolve(entry).catch(() => [])) {
-        if (needsIpv4 && isIpv6(address)) continue
-        super.send({ address, port: entry.port }, this.probe.datagram, 'probe')
+    return this.entries.map(async entry => {
+      const addresses = await super.resolve(entry).catch(() => [])
+      const usable = addresses.filter(address => !needsIpv4 || !isIpv6(address))
+      return usable.map(address => ({ address, port: entry.port }))
+    })
+  }
+
+  /** After an outage, TCP may get through before the core's next ping. */
+  preferUdp() {
+    this.findNodes().forEach(async nodes => {
+      for (const node of await nodes) {
+        this.flows.reaches(node, SIZES[0]).then(isReached => isReached && this.useUdp())
       }
     })
   }
 
-  /** @param {Uint8Array} datagram */
-  probed(datagram) {
-    if (!this.probe.isAnsweredBy(datagram)) return
+  async tryUdp() {
+    const nodes = await Promise.all(this.findNodes())
+    if (await this.flows.revive(nodes.flat(), SIZES[0])) this.useUdp()
+  }
+
+  useUdp() {
     if (this.tunnel) this.switchTo(null)
     else this.reset()
   }

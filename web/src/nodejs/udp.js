@@ -6,6 +6,7 @@ import { once } from 'node:events'
 import { networkInterfaces } from 'node:os'
 import { formatAddress, hasPrefix, isIpv6, parseAddress, scopeOf } from '../wire/address.js'
 import { concat } from '../base/bytes.js'
+import { Flows } from './flows.js'
 import { Reflection } from './reflection.js'
 
 const RECEIVE_BYTES = 1 << 20
@@ -19,7 +20,6 @@ const DISCARD_PORT = 9
 /** @typedef {import('../core/core.js').Endpoint} Endpoint */
 /** @typedef {import('../core/core.js').Link} Link */
 /** @typedef {import('./reflection.js').Role} Role */
-/** @typedef {import('node:dgram').Socket} Socket */
 
 /** What the link needs of the operating system. A simulation has its own. */
 const SYSTEM = {
@@ -92,51 +92,23 @@ export class UdpLink {
     this.bound = address === '::' ? ANY : [address || ANY[0]]
     this.offersLocal = localAddresses
     this.isClosed = false
-    /** @type {Partial<Record<Role, Socket>>} */
-    this.ipv4 = {}
-    /** @type {Partial<Record<Role, Socket>>} */
-    this.ipv6 = {}
+    this.flows = new Flows(system, clock, this.bound, port)
+    this.flows.receive = (from, datagram, role) => this.take(from, datagram, role)
+    this.flows.moved = () => this.changed()
     /** @type {Map<string, Promise<string[]>>} */
     this.lookups = new Map() // in progress, by name
     this.interfaces = this.readInterfaces()
     this.reflection = new Reflection(peerId, clock, (...what) => this.send(...what))
     clock.every(WATCH_MS, () => this.watchInterfaces())
-    this.open(port).catch(error => {
+    this.open().catch(error => {
       this.failed(error)
       this.failed = () => {} // the silence of the nodes would hide the cause
     })
   }
 
-  /** @param {number} port */
-  async open(port) {
-    const [required, optional] = this.bound
-    await this.openFamily(required, port)
-    if (optional) await this.openFamily(optional, port).catch(() => {}) // IPv6 may be off
+  async open() {
+    await this.flows.open()
     if (!this.isClosed) this.changed()
-  }
-
-  /**
-   * @param {string} address
-   * @param {number} port
-   */
-  async openFamily(address, port) {
-    for (const role of /** @type {Role[]} */ (['main', 'probe'])) {
-      const socket = await this.system.bind(address, role === 'main' ? port : 0)
-      this.socketsFor(address)[role] = socket
-      if (this.isClosed) return this.close()
-      socket.on('message', (datagram, from) => {
-        if (this.reflection.take(datagram, role)) return
-        if (role === 'probe') return this.probed(datagram)
-        if (isIpv6(from.address) && /[%.]/.test(from.address)) return // link-local, or embeds IPv4
-        // slice() of a Buffer is no copy.
-        this.receive({ address: from.address, port: from.port }, new Uint8Array(datagram))
-      })
-    }
-  }
-
-  /** @param {string} address */
-  socketsFor(address) {
-    return isIpv6(address) ? this.ipv6 : this.ipv4
   }
 
   // --- our addresses ---
@@ -160,9 +132,6 @@ export class UdpLink {
     this.opened()
   }
 
-  /** Takes what arrives at the probe socket and is no part of NAT discovery. */
-  probed(_datagram) {}
-
   readInterfaces() {
     return this.system
       .interfaces()
@@ -174,7 +143,9 @@ export class UdpLink {
   watchInterfaces() {
     const before = this.interfaces
     this.interfaces = this.readInterfaces()
-    if (JSON.stringify(before) !== JSON.stringify(this.interfaces)) this.changed()
+    if (JSON.stringify(before) === JSON.stringify(this.interfaces)) return
+    this.flows.hurry()
+    this.changed()
   }
 
   /** Our private IPv4 endpoints and one public IPv6 endpoint. */
@@ -182,13 +153,13 @@ export class UdpLink {
     if (!this.offersLocal || scopeOf(this.address) === 'loopback') return []
     const isBound = address => this.bound.some(each => each === address || ANY.includes(each))
     const own = this.interfaces.filter(
-      ({ address }) => isBound(address) && this.socketsFor(address).main
+      ({ address }) => isBound(address) && this.flows.sockets.familyOf(address).main
     )
     const local = own.filter(({ address, scope }) => !isIpv6(address) && scope === 'private')
     const ipv6 = own.filter(({ address, scope }) => isIpv6(address) && scope === 'public')
     return [...local.slice(0, LOCAL_MAX), ...ipv6.slice(0, 1)].map(({ address }) => ({
       address,
-      port: this.socketsFor(address).main.address().port
+      port: this.flows.sockets.familyOf(address).main.address().port
     }))
   }
 
@@ -250,14 +221,31 @@ export class UdpLink {
    * @param {Uint8Array} datagram
    * @param {Role} [role]
    */
-  send({ address, port }, datagram, role = 'main') {
-    this.socketsFor(address)[role]?.send(datagram, port, address)
+  send(to, datagram, role = 'main') {
+    this.flows.send(to, datagram, role)
+  }
+
+  /**
+   * @param {Endpoint} from
+   * @param {Uint8Array} datagram
+   * @param {Role} role  of the socket that received it
+   */
+  take({ address, port }, datagram, role) {
+    if (this.reflection.take(datagram, role) || role === 'probe') return
+    if (isIpv6(address) && /[%.]/.test(address)) return // link-local, or embeds IPv4
+    this.receive({ address, port }, new Uint8Array(datagram)) // slice() of a Buffer is no copy
+  }
+
+  /**
+   * @param {Endpoint[]} silent
+   * @param {boolean} isOnline
+   */
+  watch(silent, isOnline) {
+    this.flows.watch(silent, isOnline)
   }
 
   close() {
-    const sockets = [...Object.values(this.ipv4), ...Object.values(this.ipv6)]
-    Object.assign(this, { isClosed: true, ipv4: {}, ipv6: {} })
-    // send() passes its datagram to the kernel in the next tick.
-    process.nextTick(() => sockets.forEach(socket => socket.close()))
+    this.isClosed = true
+    this.flows.close()
   }
 }
