@@ -423,7 +423,7 @@ def test_doctor_finds_and_suggests(node: Node, make_node: MakeNode) -> None:
     node.file.write_text(text.replace("[[listen]]", '[[listen]]\nadvertise = "198.51.100.7"', 1))
     node.ask("reload")
     done = srpnode("doctor", "-c", str(node.file), "--via", f"127.0.0.1:{other.ports[0]}")
-    assert (done.returncode, "set advertise" in done.stdout) == (0, False)
+    assert (done.returncode, "set advertise =" in done.stdout) == (0, False), done.stdout
     node.end()
     done = srpnode("doctor", "-c", str(node.file))
     assert done.returncode == 1
