@@ -39,7 +39,7 @@
     X(intro_ignored)      /* introduction sent to a node; only clients use them */                 \
     X(intro_stale)        /* the introduction is too old or has too many hops */                   \
     X(intro_known)        /* the same peer was introduced a moment ago */                          \
-    X(parted)             /* a ping or probe of a peer with which we no longer share a room */     \
+    X(parted)             /* a ping or probe of a peer whose last shared room has ended */         \
     X(attempts_full)      /* too many concurrent connection attempts */                            \
     X(no_destination)     /* stream packet for an unknown peer */                                  \
     X(no_route)           /* query response without a return route */                              \

@@ -71,5 +71,10 @@ def test_both_ends_forget_each_other(node, leaver):
     # The node has other clients, to which only a metered one is not introduced.
     with idler(leaver, node, metered=True) as leaving, idler(stayer, node, metered=True) as staying:
         eventually(lambda: leaving()["members"] == staying()["members"] == 1, "a meeting")
+        # A greeting of the meeting that arrives after the goodbye would hold for ten minutes.
+        met = staying()["keep_alives"] + leaving()["keep_alives"]
+        eventually(
+            lambda: staying()["keep_alives"] + leaving()["keep_alives"] > met, "a keep-alive"
+        )
         leaving("leave")
         eventually(lambda: leaving()["peers"] == staying()["peers"] == 0, "no connection")

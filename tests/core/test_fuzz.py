@@ -22,13 +22,12 @@ def test_random_sequences_break_no_rule(first: int) -> None:
 def test_sequences_reach_everything() -> None:
     """They make the node do, and refuse, nearly all that it can."""
     total: dict[str, int] = {}
-    for seed in range(110, 150):
+    for seed in range(110, 180):
         for name, value in core.run(seed, 400).items():
             total[name] = total.get(name, 0) + value
     # The sequences drive an open node; test_access.py covers the refusals of a private one.
     private = ("drop_token_", "drop_subject_peers", "drop_federation_secret")
     total = {name: value for name, value in total.items() if not name.startswith(private)}
-    del total["drop_parted"]  # only clients part
     idle = {name for name, value in total.items() if value == 0}
     assert len(idle) < 0.25 * len(total), idle
     for name in core.TYPES:

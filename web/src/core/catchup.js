@@ -193,7 +193,7 @@ export class Catchup {
 
   /**
    * @param {Pick<import('./core.js').Core, 'clock' | 'cache' | 'peers' | 'clusterId' | 'program' |
-   *   'keepAliveMs' | 'isValidated' | 'send' | 'count' | 'agreements'>} core
+   *   'keepAliveMs' | 'isValidated' | 'send' | 'count' | 'agreements' | 'joins'>} core
    */
   constructor(core) {
     this.core = core
