@@ -36,11 +36,10 @@ class Listeners:
         self.is_lossless = False
         self.is_ordered = False
         self.retained: dict[str, Any] = {}
-        self.vacancies = Vacancies(self._report_unclaimed, self._may_pass)
+        self.vacancies = Vacancies(self._report_unclaimed, self._may_pass, self._forget_if_unused)
         self._callbacks: dict[str, list[CallQueue]] = {}
         self._iterators: dict[str, list[ReadQueue]] = {}
         self._names: dict[bytes, str] = {}  # by the hash that travels
-        self._idle_names: set[str] = set()  # those with a vacancy instead of a listener
         self._left: list[tuple[str, Job]] = []  # loops that were left with an event in hand
         self._has_logged_live_doubt = False
 
@@ -96,11 +95,12 @@ class Listeners:
     def _admit(self, event: str, queue: CallQueue | ReadQueue) -> None:
         """A new listener shows that the application has outlived the loop that it replaces."""
         self.runner.run_deferred()
-        self._learn_name(event)
         for name, job in tuple(self._left):
             if name == event or (self.is_ordered and _carries_messages(event)):
                 self.runner.jobs.pass_left(job)
-        if vacancy := self.vacancies.claim(event):
+        vacancy = self.vacancies.claim(event)
+        self._learn_name(event)  # after the claim, which forgets a name that has no listener
+        if vacancy:
             queue.inherit(vacancy)
 
     def _vacate(self, queue: ReadQueue, heir: ReadQueue | None) -> None:
@@ -238,13 +238,8 @@ class Listeners:
         if not self._callbacks.get(event) and not self._iterators.get(event):
             self._callbacks.pop(event, None)
             self._iterators.pop(event, None)
-            self._idle_names.add(event)
-        for name in tuple(self._idle_names):
-            if name in self._callbacks or name in self._iterators:
-                self._idle_names.remove(name)
-            elif not self.vacancies.has(name):
-                self._idle_names.remove(name)
-                self._names.pop(sha256(name.encode()).digest(), None)
+            if not self.vacancies.has(event):
+                self._names.pop(sha256(event.encode()).digest(), None)
 
     def _listened_names(self) -> list[str]:
         return list(filter(_carries_messages, (*self._callbacks, *self._iterators)))

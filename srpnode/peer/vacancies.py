@@ -18,7 +18,7 @@ is passed when the room ends, so that the saved cursor moves on.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 
 from srpnode.peer.backlog import Backlog
 from srpnode.peer.clock import monotonic
@@ -46,15 +46,19 @@ class Vacancy(Backlog):
 
 
 class Vacancies:
-    """The vacancies of one room, oldest first."""
+    """The vacancies of one room, by event name and oldest first."""
 
     def __init__(
-        self, report: Callable[[list[Receipt]], None], may_pass: Callable[[], bool]
+        self,
+        report: Callable[[list[Receipt]], None],
+        may_pass: Callable[[], bool],
+        on_removed: Callable[[str], None],
     ) -> None:
         self.is_catching_up = False
-        self.open: list[Vacancy] = []
+        self.open: dict[str, list[Vacancy]] = {}
         self._report = report
         self._may_pass = may_pass
+        self._on_removed = on_removed
 
     def add(
         self, event: str, waiting: Backlog, *, is_dismissed: bool = False, pause_s: float = 0.0
@@ -64,22 +68,21 @@ class Vacancies:
             vacancy = self._find("")
         if vacancy is None:
             vacancy = Vacancy(event, is_dismissed, pause_s)
-            self.open.append(vacancy)
+            self.open.setdefault(event, []).append(vacancy)
             self._start_timer(vacancy)
         vacancy.take_over(waiting)
         if not event and vacancy.is_full:
             self._pass(vacancy)
 
     def put(self, event: str, value: object, receipt: Receipt) -> None:
-        for vacancy in tuple(self.open):
-            if vacancy.event == event:
-                receipt.share()
-                vacancy.push(value, receipt)
-                if vacancy.is_dismissed and vacancy.is_full:
-                    self._pass(vacancy)
+        for vacancy in self._list([event]):
+            receipt.share()
+            vacancy.push(value, receipt)
+            if vacancy.is_dismissed and vacancy.is_full:
+                self._pass(vacancy)
 
     def has(self, event: str) -> bool:
-        return self._find(event) is not None
+        return event in self.open
 
     def claim(self, event: str) -> Vacancy | None:
         if vacancy := self._find(event):
@@ -88,32 +91,35 @@ class Vacancies:
 
     def is_waiting(self, events: tuple[str, ...]) -> bool:
         """Whether reading must wait before the next event with one of these names."""
-        for vacancy in self.open:
+        for vacancy in self._list(events):
             is_paused = self.is_catching_up and monotonic() < vacancy.pause_until_s
-            if vacancy.event and vacancy.event in events and (is_paused or vacancy.is_full):
+            if vacancy.event and (is_paused or vacancy.is_full):
                 return True
         return False
 
     def note_synced(self) -> None:
         """A listener that has missed nothing by the end of the catch-up is no longer behind."""
         self.is_catching_up = False
-        for vacancy in tuple(self.open):
+        for vacancy in self._list(self.open):
             if not vacancy.items:
                 self._remove(vacancy)
 
     def pass_dismissed(self) -> None:
-        for vacancy in tuple(self.open):
+        for vacancy in self._list(self.open):
             if vacancy.is_dismissed:
                 self._pass(vacancy)
 
     def close(self) -> None:
         self.pass_dismissed()
-        for vacancy in tuple(self.open):
+        for vacancy in self._list(self.open):
             self._remove(vacancy)
             vacancy.settle_all(Outcome.INTERRUPTED)
 
     def _find(self, event: str) -> Vacancy | None:
-        return next((each for each in self.open if each.event == event), None)
+        return self.open[event][0] if event in self.open else None
+
+    def _list(self, events: Iterable[str]) -> list[Vacancy]:
+        return [vacancy for event in events for vacancy in self.open.get(event, ())]
 
     def _start_timer(self, vacancy: Vacancy) -> None:
         vacancy.timer = asyncio.get_running_loop().call_later(RETURN_S, self._expire, vacancy)
@@ -131,6 +137,9 @@ class Vacancies:
         vacancy.settle_all(Outcome.PASSED)
 
     def _remove(self, vacancy: Vacancy) -> None:
-        self.open.remove(vacancy)
+        self.open[vacancy.event].remove(vacancy)
+        if not self.open[vacancy.event]:
+            del self.open[vacancy.event]
         if vacancy.timer:
             vacancy.timer.cancel()
+        self._on_removed(vacancy.event)
