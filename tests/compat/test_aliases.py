@@ -90,6 +90,7 @@ def test_the_old_alert_rules_fire(node, tmp_path):
     assert subprocess.call(["promtool", "test", "rules", "test.yml"], cwd=tmp_path) == 0
 
 
+@pytest.mark.full  # needs matplotlib
 def test_the_simulator_compares_selections_and_draws_a_png(tmp_path):
     (tmp_path / "a.toml").write_text(TOML + "[introducers]\nrelayed_joins_per_minute = 0\n")
     done = srpnode("sim", "a.toml", "--compare", "--json", "--png=chart", cwd=tmp_path, check=True)

@@ -68,6 +68,7 @@ def test_readers_continue_and_newcomers_get_events_and_documents(stored, source,
     assert document["text"] == stage.DOCUMENT
 
 
+@pytest.mark.full
 def test_tickets_with_a_url_and_a_token_reach_their_hosts(stored):
     where = f"--via={stage.URL}", "--token=@token", "--key-file=../key"
     with restored_server(stored, "sqlite"), socket.create_server(("127.0.0.1", 0)) as service:

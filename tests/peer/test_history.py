@@ -21,6 +21,8 @@ from tests.peer.conftest import aside, asynchronous, eventually
 from tests.peer.test_delivery import collect
 from tests.service.site import Site
 
+pytestmark = pytest.mark.full
+
 APPLICATIONS = """
 [history]
 hosts = ["127.0.0.1"]

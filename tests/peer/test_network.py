@@ -283,6 +283,7 @@ async def test_a_cancelled_emit_ends_at_once(new_world: NewWorld) -> None:
         await net.close(0)
 
 
+@pytest.mark.full
 @asynchronous
 async def test_emit_waits_when_no_more_can_be_kept() -> None:
     """Without any peer, emit fills the core, then waits, then raises StalledError."""

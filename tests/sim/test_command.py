@@ -83,6 +83,7 @@ def test_refusal_is_exit_1(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -
     assert "bad.toml:2: peers.count: must be from 1 to" in capsys.readouterr().err
 
 
+@pytest.mark.full  # needs matplotlib
 def test_json_and_svg_show_all_runs(
     small: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -106,6 +107,7 @@ def test_set_replaces_a_key_of_the_scenario(small: str, capsys: pytest.CaptureFi
     assert "reach in 0.72 s" in told
 
 
+@pytest.mark.full  # needs matplotlib
 def test_figures_that_cannot_be_drawn_are_refused_before_the_run(
     small: str, tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -173,6 +175,7 @@ def cpu_s(pid: int) -> float:
 
 
 @pytest.mark.parametrize("jobs", ["1", "2"])
+@pytest.mark.full
 def test_an_interrupt_prints_what_there_is(small: str, jobs: str) -> None:
     command = [
         EXECUTABLE,

@@ -96,6 +96,7 @@ async def test_the_first_receiver_to_finish_does_not_cut_off_another(peers, tmp_
     assert [path.read_text() for path in tmp_path.glob("*/.file")] == ["data", "data"]
 
 
+@pytest.mark.full
 @asynchronous
 async def test_more_guests_than_a_node_introduces_all_reach_the_host(peers):
     ticket, keys = issue_ticket(Kind.CONNECT, read_nodes(peers), None)
