@@ -20,7 +20,7 @@ from tests.browser.idle import DAY_S, count_bytes
 from tests.browser.internet import Internet
 from tests.node import node, web_dir
 
-SETTLE_S = 180
+SETTLE_S = 240
 MEASURE_S = 288  # a multiple of every keep-alive interval
 FURTHER_ROOMS = 20
 MEMBERS = 10
