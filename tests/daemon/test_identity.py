@@ -2,6 +2,7 @@
 
 import multiprocessing
 import os
+import sys
 from pathlib import Path
 
 import pytest
@@ -116,7 +117,7 @@ def test_a_full_disk_leaves_nothing_behind(config: Path) -> None:
     script = (
         f"mount -t tmpfs -o size=4k,mode=700 none {state} && head -c 4096 /dev/zero > "
         f"{state}/fill; "
-        f"{Path(identity.__file__).parents[2]}/.venv/bin/srpnode info -c {config}; status=$?; ls "
+        f"{Path(sys.executable).with_name('srpnode')} info -c {config}; status=$?; ls "
         f"{state}; exit $status"
     )
     import subprocess

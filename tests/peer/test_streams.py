@@ -256,8 +256,8 @@ async def test_an_unused_connection_is_closed_and_replaced_on_demand(new_world, 
 async def test_an_end_without_the_announced_signing_key_is_rejected(new_world, end):
     """No option makes a peer announce one key and use another."""
     async with two_members(new_world) as pair:
-        own = getattr(pair, end)._streams
-        own._me = own._me._replace(signing_keys=Encryption.create_key_pair())
+        (room,) = getattr(pair, end)._streams._rooms.values()
+        room.signing_keys = Encryption.create_key_pair()
         with pytest.raises(UnreachableError, match="signing key"):
             await pair.peer.open_connection("echo")
         assert pair.server.counters()["streams_accepted"] == 0
