@@ -17,6 +17,7 @@ from srpnode.daemon.health.reached_limits import Ceilings
 from srpnode.daemon.node.web_traffic import GatewayUsage, read_volumes
 from srpnode.daemon.shared import gateway, service
 from srpnode.daemon.shared.journal import Journal
+from srpnode.daemon.state.histories import KnownHistories
 from srpnode.terminal import printable
 
 COMMON = {
@@ -77,6 +78,7 @@ def read_status(name: str, data: bytes) -> None:
         parts = processes.Parts(config, ["b"], Journal()).describe(status, 1.5)
         usage = {"chat": {"in_bytes": 0, "out_bytes": 0, "dropped": 0}}
         GatewayUsage().add_to(usage, config)
+        KnownHistories(folder, Journal()).observe(history.figures_of(status))
         json.dumps([status, parts, usage, read_volumes(config)], allow_nan=False)
     texts = [
         *history.conditions(status),

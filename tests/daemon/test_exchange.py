@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 from pathlib import Path
 
 import pytest
@@ -45,6 +46,12 @@ def test_an_unusable_file_counts_as_absent(tmp_path, make):
 
     assert exchange.read(f"{tmp_path}/good", GatewayStatus)["sessions"] == 1
     assert exchange.read(f"{tmp_path}/bad", GatewayStatus) is None
+
+
+@pytest.mark.parametrize(("name", "seed"), [("web", GATEWAY), ("http", HTTP)], ids=["web", "http"])
+def test_any_missing_key_is_harmless(name, seed):
+    for key in re.finditer(rb'"\w+":', seed):
+        seeds.read_status(name, seed[: key.start()] + b'"other":' + seed[key.end() :])
 
 
 @pytest.mark.long

@@ -35,7 +35,7 @@ class KnownHistories:
         """Takes the history's status from the HTTP service. Returns the problem, if any."""
         if not figures or not figures["ready"] or not figures.get("location"):  # or a 0.4.0 service
             return ""
-        identities = figures["identities"]
+        identities = figures.get("identities", [])
         missing = self.find_missing(identities)
         own = identities[0] if identities else None
         has_events = any(usage["bytes"] for usage in figures["applications"].values())
