@@ -202,6 +202,9 @@ def _test_history(
     if not services and status.get("http"):
         host = parse.endpoint([*config.history.hosts, "localhost"][0])[0]
         hosts[parse.url(status["http"]["url"])] = host.lower()
+    if applications and not hosts:
+        remedy = "see `srpnode status` and journalctl -u srpnode"
+        yield Finding("history", BAD, "nothing is stored without the HTTP service", remedy)
     for (url, host), application in itertools.product(hosts.items(), applications):
         yield _test_application(config, application, url, host, is_own=not services)
 

@@ -135,5 +135,5 @@ def test_history_that_nobody_serves_warns_but_stops_no_rolling_upgrade(node):
     assert active(node) == {"history_unserved"}
     assert node.http("/readyz?strict")[0] == 200
     assert "serving, with 1 warning" in srpnode("status", "-c", str(node.file), check=True).stdout
-    found = findings(node)
-    assert {check for check in found if found[check] != "fine"} == {"health", "history_unserved"}
+    found = {check: state for check, state in findings(node).items() if state != "fine"}
+    assert found == {"health": "warning", "history_unserved": "warning", "history": "bad"}

@@ -137,7 +137,9 @@ def test_history_that_nobody_serves_shows_everywhere(machine):
 
     summary = "serving, with 1 warning (history_unserved); 0 peers, 0 gateway sessions"
     wait_verdict(machine, summary)
-    assert summary in machine.run("srpnode", "doctor").stdout
+    doctor = machine.run("srpnode", "doctor", check=False)
+    assert summary in doctor.stdout
+    assert doctor.returncode == 1
     assert "serving, with 1 warning" in machine.run("srpnode", "status").stdout
     strict = READINESS.replace("readyz", "readyz?strict")
     assert "history_unserved" in machine.run("python3", "-c", strict).stdout
