@@ -258,6 +258,8 @@ class Jobs:
         for job in self.all():
             if job.is_cancelled:
                 self.end(job, Outcome.INTERRUPTED)
+            elif job.is_closer and job.is_left and not job.is_bare:  # it may have caught an error
+                self.pass_left(job)
             elif job.is_closer:
                 self.end(job, Outcome.DOUBTFUL if job.is_left else Outcome.SUCCEEDED)
             elif job.is_left and job.has_task_ended:

@@ -107,6 +107,10 @@ class Programs:
         await self.synced()
         await asyncio.sleep(self.lasts_s)
 
+    async def close_after_failure(self):
+        with contextlib.suppress(DatabaseError):
+            await self.consume()
+
     async def killed_loop(self):
         self.consuming = asyncio.create_task(self.consume())
         await asyncio.sleep(self.lasts_s)

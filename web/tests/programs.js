@@ -100,6 +100,14 @@ export class Programs {
     await this.stage.sleep(this.lastsMs)
   }
 
+  async close_after_failure() {
+    try {
+      for await (const message of this.room.events('news')) await this.work(message)
+    } catch {
+      await this.net.close()
+    }
+  }
+
   async killed_loop() {
     this.consume()
     await this.stage.sleep(this.lastsMs)

@@ -119,7 +119,8 @@ export class Jobs {
     if (!this.running.has(job)) return
     // A handler of uncaught errors that closes the network ends the application.
     if (job.isCloser && job.doubt.outcome === PASSED) return this.crash(job)
-    if (!job.isCloser) job.doubt.report()
+    // A loop that was left before close() may have caught an error.
+    if (!job.isCloser || !job.isBare) job.doubt.report()
     this.end(job, job.doubt.outcome)
   }
 
