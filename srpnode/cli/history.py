@@ -333,6 +333,7 @@ async def _read_store(
         if not usage and engine_name(config) == "nats":
             raise OperatorError("no service has used these NATS servers; check history.engine")
         clusters = [_find_cluster(config, usage, application)] if application else list(usage)
+        export.is_selection = any(size for each, size in usage.items() if each not in clusters)
         identities = await engine.identities()
         await export.add_clusters(engine, clusters)
     except DamageError:

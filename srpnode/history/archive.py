@@ -45,6 +45,7 @@ class Summary(NamedTuple):
     records: int
     is_whole: bool
     identities: list[str]
+    is_selection: bool  # the store had other applications too
 
 
 @dataclass(slots=True)
@@ -135,7 +136,9 @@ def read_summary(file: BinaryIO) -> Summary | None:
 
 def _to_summary(entry: Frame) -> Summary:
     identities = list(filter(is_identity, entry.header.get("identities", ())))
-    return Summary(int(entry.header["records"]), not entry.header.get("damaged"), identities)
+    is_whole = not entry.header.get("damaged")
+    is_selection = bool(entry.header.get("selection"))
+    return Summary(int(entry.header["records"]), is_whole, identities, is_selection)
 
 
 def _to_room(entry: Frame) -> tuple[Room, str]:

@@ -60,4 +60,4 @@ def _may_overwrite(path: Path, newer: Summary) -> bool:
 
 
 def _is_good(summary: Summary) -> bool:
-    return summary.is_whole and summary.records > 0
+    return summary.is_whole and not summary.is_selection and summary.records > 0

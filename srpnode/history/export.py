@@ -26,6 +26,7 @@ class Export:
     def __init__(self, file: BinaryIO) -> None:
         self.records = 0  # that an import would find
         self.damaged = 0  # records that were left out
+        self.is_selection = False  # whether an application was left out
         self._file = file
         self._written = 0
         self._done = 0  # the last position of the current room that is accounted for
@@ -53,11 +54,15 @@ class Export:
                 for record in remains.records:
                     self._add_record(remains.room, record)
                 self._end_room(remains.head)
+            else:
+                self.is_selection = True
 
     def finish(self, is_whole: bool, identities: Sequence[str] = ()) -> None:
         header: dict[str, Any] = {"records": self._written}
         if not is_whole:
             header["damaged"] = True
+        if self.is_selection:
+            header["selection"] = True
         if identities:
             header["identities"] = identities
         self._write(archive.END, header)

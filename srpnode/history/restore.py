@@ -54,7 +54,7 @@ async def import_file(
             await RoomImport(engine, section.room, cutoff_ms, counts).run(section)
 
     await asyncio.gather(*(work() for _ in range(ROOMS_AT_ONCE)))
-    if len(wanted) == len(sections):
+    if len(wanted) == len(sections) and not summary.is_selection:
         await engine.add_identities(summary.identities or [*(known or ()), identity.UNNAMED])
     return counts
 

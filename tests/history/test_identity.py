@@ -124,6 +124,28 @@ async def test_importing_one_room_of_several_settles_nothing(machine, tmp_path):
 
 
 @staged
+async def test_an_export_of_one_application_of_several_is_not_the_history(tmp_path):
+    async with Machine(tmp_path / "machine", name="notes") as machine:
+        await have_history(machine)
+        await machine.aclose()
+        machine.name = "chat"
+        machine.configure()
+        await have_history(machine)
+        file = tmp_path / "backup"
+        assert await machine.command("export", file) == {"exported": 6}
+        good = file.read_bytes()
+
+        for _ in range(3):
+            assert await machine.command("export", "--application=chat", file) == {"exported": 3}
+        await lose_the_volume(machine)
+        assert await machine.command("import", file) == {"imported": 3}
+        await machine.restart()
+
+        assert "history_missing" in machine.conditions()
+        assert (tmp_path / "backup.earlier").read_bytes() == good
+
+
+@staged
 async def test_a_deliberate_new_start_takes_one_command(machine, tmp_path):
     await have_history(machine)
     await lose_the_volume(machine)
