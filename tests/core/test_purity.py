@@ -26,6 +26,7 @@ SANITIZED = os.environ.get("SRPNODE_SANITIZE") == "1"
 ALLOWED = re.compile(
     r"mem(chr|cpy|move|set|cmp)|str(len|rchr)|SHA(1|256)_(Init|Update|Final)"
     r"|PyEval_EvalCode|PySys_GetObject"  # of Cython, with the stable ABI
+    r"|__mem(cpy|move|set)_chk"  # the same moves in a package, which has _FORTIFY_SOURCE
     r"|__stack_chk_fail|__cxa_finalize|__gmon_start__|_ITM_\w+TMCloneTable"
 )
 # Of Python only what makes and handles objects. Not: threads, time, files, running code.
