@@ -48,6 +48,7 @@ def test_two_clients_of_one_subcluster_meet(node: Introducer, clients: Clients) 
 
 
 # The reference picks three of any cluster at random before it thinks of the joiner's own.
+@pytest.mark.alone  # one process must keep fifty clients alive in real time
 @pytest.mark.reference_fails("introduces strangers although members of the cluster are there")
 def test_fifty_clients_in_five_clusters(start_node: StartNode, clients: Clients) -> None:
     node = start_node(keep_alive_s=2.5)
