@@ -84,11 +84,28 @@ def talk(clients):
         sender.wait_join(receiver)
     exchange(clients, EVENT_BYTES)
     for (sender, receiver), data in pairs.items():
-        sender.stream(SUBCLUSTER, EVENT, data, to=receiver)
+        send_when_known(sender, receiver, data)
         if receiver.name.startswith("reference"):  # it reassembles only one message at a time
             await_message(sender, receiver, data)
     for (sender, receiver), data in pairs.items():
         await_message(sender, receiver, data)
+
+
+def send_when_known(sender, receiver, data):
+    """Sends a message once. A reference peer forgets a partner that was silent for a keep-alive,
+    and refuses to send until the node has introduced the two again.
+    """
+
+    def is_accepted():
+        try:
+            sender.stream(SUBCLUSTER, EVENT, data, to=receiver)
+        except RuntimeError as error:
+            if sender.name.startswith("reference") and "does not know" in str(error):
+                return False
+            raise
+        return True
+
+    eventually(is_accepted, f"{sender} to know {receiver}", nap_s=0.5)
 
 
 def await_message(sender, receiver, data):
