@@ -16,7 +16,7 @@ import pytest
 from srpnode.errors import OperatorError
 from srpnode.net import sockets
 from srpnode.net.sockets import Inherited, open_udp
-from tests import needs
+from tests import needs, parallel
 
 pytestmark = pytest.mark.full
 
@@ -26,9 +26,8 @@ IP_PKTINFO = 8
 
 @pytest.fixture
 def free_port() -> int:
-    with open_udp("127.0.0.1", 0) as sock:
-        port: int = sock.getsockname()[1]
-        return port
+    """It lies below the ephemeral ports, so that the kernel gives it to no other socket."""
+    return 9700 + parallel.worker_number()
 
 
 def test_a_socket_has_what_the_loop_needs() -> None:
