@@ -41,7 +41,7 @@ class Server(ExitStack):
         for command in ("run", "web", "http"):
             words = self.world.introducers.enter([SRPNODE, command, "-c", "node.toml"])
             process = self.enter_context(Running(*words, cwd=self.folder))
-            wait_for(lambda process=process: " serves " in process.log, command)
+            wait_for(lambda process=process: re.search(" (serves|listens) ", process.log), command)
 
     def configure(self, revoked=()):
         (self.folder / "node.toml").write_text(f"""
