@@ -27,6 +27,11 @@ def quick_checks(monkeypatch):
 async def have_history(machine, count=3):
     """Writes records, and lets the node see that."""
     records, _ = await (await machine.join()).fill(count)
+
+    def is_measured():
+        return any(each["bytes"] for each in machine.service.status()["applications"].values())
+
+    await until(is_measured)  # on NATS, the service's next check of its usage
     assert not machine.conditions()
     return records
 
@@ -36,6 +41,7 @@ async def lose_the_volume(machine):
     await machine.aclose()
     undo = machine.change_store()
     await machine.join()
+    await until(lambda: machine.service.status()["ready"])
     return undo
 
 
