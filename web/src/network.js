@@ -161,7 +161,8 @@ export class Network extends Emitter {
    */
   constructor(options, openLink, state = new State(), clock = new Clock()) {
     super()
-    const parts = new Wiring(options, openLink, { state, clock, scope: this })
+    const closeNow = () => this.close(0)
+    const parts = new Wiring(options, openLink, { state, clock, scope: this, closeNow })
     this.parts = parts
     this.clusterId = options.clusterId
     this.peerId = options.peerId
@@ -223,6 +224,10 @@ export class Network extends Emitter {
   /** Whether the network has been ready at least once. */
   get isReady() {
     return this.parts.isReady
+  }
+
+  set isReady(isReady) {
+    this.parts.isReady = isReady
   }
 
   /** Whether a bootstrap node answers. #offline and #ready report changes. */

@@ -50,9 +50,10 @@ export class Wiring {
   /**
    * @param {Options} options
    * @param {(options: Options, clock: Clock) => import('./core/core.js').Link} openLink
-   * @param {{state: State, clock: Clock, scope: Scope}} services  scope: the network's listeners
+   * @param {{state: State, clock: Clock, scope: Scope, closeNow: () => void}} services  scope: the
+   *   network's listeners; closeNow: the public close(), which an application may have wrapped
    */
-  constructor(options, openLink, { state, clock, scope }) {
+  constructor(options, openLink, { state, clock, scope, closeNow }) {
     this.options = options
     this.state = state
     this.clock = clock
@@ -78,15 +79,16 @@ export class Wiring {
     this.closing = this.#prepareClosing()
     this.publisher.restore(unsent)
     if (state.tabs) this.siblings = this.#shareOutbox(spool)
-    if (state.storage) state.storage.removed = () => this.#loseState()
+    if (state.storage) state.storage.removed = () => this.#loseState(closeNow)
     clock.every(DAY_MS, () => this.#forgetUnused())
   }
 
-  #loseState() {
+  /** @param {() => void} closeNow */
+  #loseState(closeNow) {
     const text = `the state '${this.state.name}' was removed, so this network is closed`
     this.state.storage = null
     this.#reportRefusal(new StateError(`${text}: start a new one`), false)
-    queueMicrotask(() => this.closing.close(0)) // once('#error') gets the error first
+    queueMicrotask(closeNow) // once('#error') gets the error first
   }
 
   #forgetUnused() {

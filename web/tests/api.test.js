@@ -11,7 +11,7 @@ import { randomBytes, toBytes, toText } from '../src/base/bytes.js'
 import { Emitter } from '../src/base/events.js'
 import { startNetwork } from '../src/network.js'
 import { toPayload } from '../src/wire/packing.js'
-import { Lab, peerOf } from './rooms.js'
+import { Lab, memoryDisk, peerOf } from './rooms.js'
 
 const { cases } = JSON.parse(readFileSync(new URL('../../tests/policy/api.json', import.meta.url)))
 const warn = mock.method(console, 'warn', () => {})
@@ -147,4 +147,19 @@ test('each worker of node:cluster has its own port', () => {
   const ports = execFileSync(process.execPath, [program], { encoding: 'utf8' }).trim().split('\n')
 
   assert.equal(new Set(ports).size, 2)
+})
+
+test('an application can assign isReady, and wrap close()', async () => {
+  const lab = new Lab()
+  const disk = memoryDisk()
+  const [{ net }] = await lab.gather({ disk })
+  const close = mock.method(net, 'close')
+  net.on('#error', () => {})
+
+  net.isReady = false
+  assert.equal(net.online, false)
+
+  disk.removed()
+  await lab.expect(() => net.isClosed)
+  assert.equal(close.mock.callCount(), 1)
 })
