@@ -20,7 +20,7 @@ POLL_S = 0.1
 def reload(options: argparse.Namespace) -> int:
     """Shows what was applied. Raises OperatorError."""
     config, answer = query(options.config, "reload", {})
-    warnings = _await_parts(config)
+    warnings = await_parts(config)
     titles = {"applied": "applied", "restart": "needs a restart"}
     rows = {title: ", ".join(answer[key]) or "nothing" for key, title in titles.items()}
     show(options, answer, fields(rows))
@@ -29,8 +29,11 @@ def reload(options: argparse.Namespace) -> int:
     return 0
 
 
-def _await_parts(config: Config) -> list[str]:
-    """Returns warnings. A part that was stopped reads the file when it starts."""
+def await_parts(config: Config) -> list[str]:
+    """Waits until the other processes have followed a reload. Raises OperatorError.
+
+    Returns warnings. A part that was stopped reads the file when it starts.
+    """
     end_s = time.monotonic() + PATIENCE_S
     due: set[str] = set()
     while True:

@@ -16,7 +16,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from srpnode.cli import reload
+from srpnode.cli.reload import await_parts
 from srpnode.config.load import load
 from srpnode.peer.transport.probe import Ping
 from tests import parallel, replay
@@ -163,7 +163,7 @@ class Node:
         if self.process is not None and self.process.poll() is None:
             response = self.query(command)
             if command == "reload":
-                reload._await_parts(load(str(self.file)).config)
+                await_parts(load(str(self.file)).config)
             return response
         done = srpnode(command, "--json", "-c", str(self.file))
         assert done.returncode == 0, (command, done.stderr, self.lines)
