@@ -185,9 +185,15 @@ def test_several_paths_arrive_once_a_hidden_name_has_consent(srpnode, via, tmp_p
     [("missing", "No such file"), ("/dev/null", "not a regular file"), (".", "no receiver")],
 )
 def test_send_says_why_it_gives_up(srpnode, via, path, problem):
-    sender = srpnode("send", path, "--via", via, "--timeout", "10ms")
+    sender = srpnode("send", path, "--via", via, "--timeout", EXPIRING_S)
     assert sender.finish() == 1
     assert problem in sender.log
+
+
+def test_a_short_timeout_of_send_leaves_time_to_reach_the_node(srpnode):
+    sender = srpnode("send", ".", "--via", f"127.0.0.1:{free_port()}", "--timeout", "10ms")
+    assert sender.finish() == 1
+    assert "within 5 s" in sender.log
 
 
 def test_a_wrong_secret_a_wrong_host_and_a_closed_port_are_reported(srpnode, via):

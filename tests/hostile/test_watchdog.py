@@ -20,11 +20,12 @@ from tests.daemon.command import EXECUTABLE
 from tests.daemon.node import Node
 from tests.hostile import flood
 from tests.interop.reference import Entry
-from tests.interop.waiting import DEADLINE_S
+from tests.interop.waiting import DEADLINE_S, eventually
 
 pytestmark = pytest.mark.full
 
 WATCHDOG_S = 3.0
+FLOOD_DATAGRAMS = 100_000
 PTRACE_INTERRUPT, PTRACE_SEIZE, PTRACE_DETACH = 0x4207, 0x4206, 17
 WALL = 0x40000000  # __WALL: also threads
 
@@ -181,13 +182,15 @@ def test_a_flood_does_not_starve_it(watched: tuple[Node, Manager]) -> None:
     node, manager = watched
     manager.wait(1)
     entries = [Entry("", "127.0.0.1", port, 0, "") for port in node.ports[:2]]
-    since = time.monotonic()
-    attacker = flood.flood("pings", entries, 0, 8.0)
-    _, words = attacker.communicate(timeout=DEADLINE_S)
-    assert attacker.returncode == 0, words
-    fed = [moment for moment in manager.fed if moment > since]
-    assert len(fed) >= 2
-    udp = [identity["udp"] for identity in node.ask("status")["identities"]]
-    came = sum(figures["in_datagrams"] + figures["in_kernel_drops"] for figures in udp)
-    assert came > 100_000, "there was no flood"
+
+    def count_datagrams() -> int:
+        udp = [identity["udp"] for identity in node.ask("status")["identities"]]
+        return sum(figures["in_datagrams"] + figures["in_kernel_drops"] for figures in udp)
+
+    attacker = flood.flood("pings", entries, 0, flood.FLOOD_MAX_S)
+    try:
+        eventually(lambda: count_datagrams() > FLOOD_DATAGRAMS, "a flood")
+        manager.wait(6)  # two periods of the watchdog
+    finally:
+        flood.end(attacker)
     assert not [line for line in node.lines if "received neither" in line]

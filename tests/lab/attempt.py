@@ -10,6 +10,7 @@ from . import trace
 from .capture import Datagram
 from .pairing import INTRODUCERS, SIDES, Pair, PairSetup, Session, Start
 
+MEET_S = 20.0  # after 30 s, a keep-alive would hide that the first introduction failed
 PUNCH_S = 2.5
 
 
@@ -81,7 +82,7 @@ async def attempt(pair: Pair, start: Start) -> Try:
         a, b = session.clients
         result = Try(start)
         if await session.ready():
-            await session.meet()
+            await session.meet(MEET_S)
         readies = [a.ready, b.ready]
         result.nat_types = tuple(ready.nat_type if ready else None for ready in readies)
         result.ready_ms = tuple(

@@ -16,7 +16,6 @@ from .link import Link
 from .nat import NatKind, NatOptions
 from .world import Host, Site, World
 
-MEET_S = 20.0  # peers must meet before their next keep-alive
 TEXT_S = 0.7
 TEXT_TRIES = 15  # a reference peer's texts wait for seconds behind its 1024 opening datagrams
 SIDES = ("a", "b")
@@ -113,13 +112,13 @@ class Session:
             )
         )
 
-    async def meet(self) -> bool:
+    async def meet(self, limit_s: float = DEADLINE_S) -> bool:
         """Wait until both have the #join of the other; False when one never gets it."""
         a, b = self.clients
         return all(
             await asyncio.gather(
-                a.wait(lambda: b.peer_id in a.joins, MEET_S),
-                b.wait(lambda: a.peer_id in b.joins, MEET_S),
+                a.wait(lambda: b.peer_id in a.joins, limit_s),
+                b.wait(lambda: a.peer_id in b.joins, limit_s),
             )
         )
 

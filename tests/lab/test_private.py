@@ -1,5 +1,6 @@
 """A private server relays transfers between two homes, over UDP, TCP and WebSocket."""
 
+import json
 import os
 import re
 import time
@@ -7,10 +8,13 @@ from contextlib import ExitStack
 
 import pytest
 
+from srpnode.cli.reload import await_parts
 from srpnode.config.load import load
 from srpnode.core import tokens
 from srpnode.daemon.commands import control
+from srpnode.daemon.node.process import UPKEEP_S
 from tests.cli.running import SRPNODE, Running, partial_bytes, wait_for
+from tests.interop.waiting import eventually, settled
 
 from .nat import NatKind
 from .networks import block_udp
@@ -22,7 +26,7 @@ NODE = INTRODUCERS[0]
 URL = f"http://{NODE}:3516"
 NO_TUNNEL = "table inet office { chain forward {\ntype filter hook forward priority 0; tcp dport 3515 reject\n}\n}"
 TRANSPORTS = ["udp", "tcp", "websocket"]
-REPORT_S = 2  # until the node has read the status of the other processes
+FILE_BYTES = 100_000_000
 
 
 class Server(ExitStack):
@@ -57,8 +61,12 @@ class Server(ExitStack):
             issuer = [{{name = "node", revoked = {list(revoked)}}}]
             """)
 
+    @property
+    def config(self):
+        return load(str(self.folder / "node.toml")).config
+
     def ask(self, command):
-        return control.ask(load(str(self.folder / "node.toml")).config, command)
+        return control.ask(self.config, command)
 
     def run(self, home, *words):
         return Running(*self.homes[home].hosts[0].namespace.enter([SRPNODE, *words]))
@@ -69,7 +77,14 @@ class Server(ExitStack):
 
     def volumes(self):
         """Bytes by the node's count, and by that of its interface."""
-        time.sleep(REPORT_S)
+        asked_s = time.time()
+        files = self.folder / "web.json", self.folder / "state/http.json"
+        eventually(
+            lambda: all(json.loads(file.read_text())["time"] > asked_s for file in files),
+            "a new status of the gateway and the HTTP service",
+        )
+        time.sleep(UPKEEP_S)
+        self.ask("status")  # after this response, the node does the upkeep that is due
         row = re.search("wan:(.*)", self.world.introducers.run("cat", "/proc/net/dev"))[1].split()
         return self.ask("status")["volume"]["used"], int(row[0]) + int(row[8])
 
@@ -83,7 +98,7 @@ def server(laboratory, tmp_path_factory):
 
 @pytest.mark.parametrize("transport", TRANSPORTS)
 def test_a_guests_transfer_is_counted_and_ends_at_revocation(server, transport, tmp_path):
-    (tmp_path / "file").write_bytes(os.urandom(1_000_000) * 100)
+    (tmp_path / "file").write_bytes(os.urandom(FILE_BYTES // 100) * 100)
     access = "--via", URL, "--token", server.mint(transport)
     before = server.volumes()
     with (
@@ -93,11 +108,10 @@ def test_a_guests_transfer_is_counted_and_ends_at_revocation(server, transport, 
         wait_for(lambda: partial_bytes(tmp_path / "in") > 3_000_000, "a first part")
         server.configure(revoked=[transport])
         server.ask("reload")
+        await_parts(server.config)
         after = server.volumes()
-        received = partial_bytes(tmp_path / "in")
-        time.sleep(1)
 
-        assert 0 < partial_bytes(tmp_path / "in") == received
+        assert 0 < settled(lambda: partial_bytes(tmp_path / "in"), 1) < FILE_BYTES
     counted, moved = after[0] - before[0], after[1] - before[1]
     print(f"{transport}: counted {counted} of {moved} bytes")
     assert counted == pytest.approx(moved, rel=0.1)
