@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict'
 import { beforeEach, mock, test } from 'node:test'
 import { DeliveryError, OutboxFullError, StalledError, StateError } from '../src/base/errors.js'
+import { NO_COOKIE } from '../src/core/contacts.js'
 import { PUBLISH, decode } from '../src/wire/packet.js'
 import { isSessionFrame } from '../src/wire/session.js'
 import { Lab, memoryDisk, numbers, peerOf } from './rooms.js'
@@ -212,6 +213,22 @@ test('a member confirms an event only if no node responds, or none takes it', as
   lab.isolate(lab.node)
   await publish(4000)
   assert.equal(countCached(), before + 1)
+})
+
+test('a member confirms no event while a node without cookies responds', async t => {
+  const lab = new Lab()
+  const [a] = await lab.gather({}, {})
+  const { peers, relay } = a.net.core
+  const nodes = [...peers].filter(peer => peer.isIndexed)
+  for (const node of nodes) node.cookie = NO_COOKIE
+  const askForReceipt = t.mock.method(relay, 'askForReceipt')
+  const askForEcho = t.mock.method(relay, 'askForEcho')
+
+  await a.room.emit('news', 'text')
+  await lab.expect(() => askForReceipt.mock.callCount() + askForEcho.mock.callCount())
+
+  assert.equal(askForReceipt.mock.callCount(), 0)
+  assert.ok(nodes.includes(askForEcho.mock.calls[0].arguments[0]))
 })
 
 test('an expired ttl and close() report what no peer has confirmed', async () => {

@@ -307,32 +307,29 @@ export class Relay {
 }
 
 /**
- * The receivers to ask for a receipt, best first: a bootstrap node, then a member. A reference peer
- * is the last resort, and always the same one, so that a late echo still counts.
+ * The receivers to ask for a receipt, best first.
  *
- * A lost packet is no reason to ask a member: its receipt would end the retransmissions, and the
- * event would be gone when the members leave.
+ * While a bootstrap node responds, only nodes are candidates: a member's receipt would end the
+ * retransmissions, and the event would be gone when the members leave. Among the candidates, a
+ * reference peer is the last resort, and always the same one, so that a late echo still counts.
  * @param {Known[]} receivers
  * @param {string} subcluster
  * @param {number} tries
  */
 function chooseWitnesses(receivers, subcluster, tries) {
-  const ours = receivers.filter(peer => peer.cookie > NO_COOKIE)
+  const responding = receivers.filter(peer => peer.isIndexed && !peer.missed)
+  const candidates = responding.length && tries < NODE_TRIES ? responding : receivers
+  const ours = candidates.filter(peer => peer.cookie > NO_COOKIE)
   const nodes = ours.filter(peer => peer.isIndexed)
   const members = ours.filter(peer => peer.subclusters.has(subcluster))
   /** @type {Set<Known>} */
   const chosen = new Set()
-  const responding = nodes.filter(node => !node.missed)
-  if (responding.length && tries < NODE_TRIES) {
-    addRandom(chosen, responding, 2)
-    return [...chosen]
-  }
-  addRandom(chosen, nodes, 1)
+  addRandom(chosen, nodes, members.length ? 1 : 2)
   addRandom(chosen, members, 2)
   addRandom(chosen, ours, 1)
   if (chosen.size) return [...chosen]
   const byRank = (a, b) => b.isIndexed - a.isIndexed || a.id.localeCompare(b.id)
-  return receivers.sort(byRank).slice(0, 1)
+  return candidates.sort(byRank).slice(0, 1)
 }
 
 /**
