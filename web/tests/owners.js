@@ -149,7 +149,7 @@ export function createScenes({ Encryption, network }) {
       if (isSent) await net.flush()
       const reader = isSent ? await start() : net
       const feed = await reader.subcluster({ key, writer: keys })
-      const inbox = await reader.queue(isSent ? keys : keys.publicKey)
+      const inbox = await reader.inbox(isSent ? keys : keys.publicKey)
       if (isSent) return Promise.all([feed, inbox].map(room => listen(room).count(1)))
       await feed.emit('post', 'a post')
       await inbox.emit('post', 'a letter')
