@@ -405,10 +405,11 @@ $(STAMPS)/wheel: $(STAMPS)/deb-$(ARCH)
 # The wheel with pip and all that it needs, for both releases of Debian: the tests install it without network.
 wheelhouse: $(STAMPS)/wheelhouse
 
-$(STAMPS)/wheelhouse: $(STAMPS)/wheel
+$(STAMPS)/wheelhouse: $(STAMPS)/wheel requirements/wheelhouse-lock.txt
 	@rm -rf build/wheelhouse
 	for version in 3.11 3.13; do \
-	  $(PIP) download --only-binary=:all: --python-version $$version --dest build/wheelhouse pip dist/srpnode-*.whl || exit; \
+	  $(PIP) download $(if $(filter oldest,$(PACKAGES)),--constraint requirements/wheelhouse-lock.txt) \
+	    --only-binary=:all: --python-version $$version --dest build/wheelhouse pip dist/srpnode-*.whl || exit; \
 	done
 	@touch $@
 

@@ -1,6 +1,7 @@
 """Writes the lock files for pip, which pin every package that no other file pins: `make lock`."""
 
 import json
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -28,3 +29,7 @@ oldest = [pin_oldest(each) for each in GROUPS["node"] + GROUPS["systemd"]]
 tests = [f"--requirement={HERE / name}" for name in ("test.txt", "test-all.txt")]
 lock("lock.txt", [*GROUPS["build"], *oldest, *tests], {"wheel"})
 lock("docs-lock.txt", [f"--requirement={HERE / 'docs.txt'}"], set())
+
+# What `pip install` of the wheel gets in the booted machines.
+newest = ["pip", *GROUPS["node"]]
+lock("wheelhouse-lock.txt", newest, {re.split(r"[<>=]", each)[0].lower() for each in newest})
