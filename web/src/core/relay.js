@@ -327,6 +327,9 @@ function chooseWitnesses(receivers, subcluster, tries) {
   addRandom(chosen, nodes, members.length ? 1 : 2)
   addRandom(chosen, members, 2)
   addRandom(chosen, ours, 1)
+  // Nodes of 0.1.0 have no cookies. They share the queries, which count towards their rate limit.
+  const early = candidates.filter(peer => peer.isIndexed && peer.traits & EARLY_RELEASE)
+  addRandom(chosen, early, 1)
   if (chosen.size) return [...chosen]
   const byRank = (a, b) => b.isIndexed - a.isIndexed || a.id.localeCompare(b.id)
   return candidates.sort(byRank).slice(0, 1)
