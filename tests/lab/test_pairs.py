@@ -12,7 +12,7 @@ from collections.abc import Mapping, Sequence
 import pytest
 
 from . import introducers
-from .attempt import Try, try_all
+from .attempt import MEET_S, Try, try_all
 from .link import Link
 from .matrix import all_pairs
 from .nat import NAT_TYPE, NatKind, NatOptions
@@ -156,7 +156,7 @@ async def _texts_after_silence(silence_s: float) -> tuple[str | None, str | None
     kinds = (NatKind.PORT_RESTRICTED, NatKind.PORT_RESTRICTED)
     async with Pair(PairSetup(kinds, options=options)) as pair, pair.session(LATER[0]) as session:
         assert await session.ready()
-        assert await session.meet()
+        assert await session.meet(MEET_S)
         await asyncio.sleep(silence_s)
         a, b = session.clients
         return await session.text(b, a, tries=3), await session.text(a, b)

@@ -27,6 +27,7 @@ URL = f"http://{NODE}:3516"
 NO_TUNNEL = "table inet office { chain forward {\ntype filter hook forward priority 0; tcp dport 3515 reject\n}\n}"
 TRANSPORTS = ["udp", "tcp", "websocket"]
 FILE_BYTES = 100_000_000
+IN_FLIGHT_BYTES = 4_000_000  # relayed before the revocation, but not yet written
 
 
 class Server(ExitStack):
@@ -110,8 +111,9 @@ def test_a_guests_transfer_is_counted_and_ends_at_revocation(server, transport, 
         server.ask("reload")
         await_parts(server.config)
         after = server.volumes()
+        received = partial_bytes(tmp_path / "in")
 
-        assert 0 < settled(lambda: partial_bytes(tmp_path / "in"), 1) < FILE_BYTES
+        assert 0 < settled(lambda: partial_bytes(tmp_path / "in"), 1) < received + IN_FLIGHT_BYTES
     counted, moved = after[0] - before[0], after[1] - before[1]
     print(f"{transport}: counted {counted} of {moved} bytes")
     assert counted == pytest.approx(moved, rel=0.1)
