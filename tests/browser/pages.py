@@ -161,25 +161,31 @@ class WebServer(http.server.ThreadingHTTPServer):
     """A web server in a namespace.
 
     entries    what the examples find in peers.json
+    port       0 in the tests' own namespace, which workers without privileges share
     is_lost    only what drives the pages is there
     """
 
     daemon_threads = True
 
     def __init__(
-        self, namespace: Namespace, address: str, entries: Callable[[], list[dict[str, Any]]]
+        self,
+        namespace: Namespace,
+        address: str,
+        entries: Callable[[], list[dict[str, Any]]],
+        port: int = PORT,
     ) -> None:
-        super().__init__((address, PORT), Handler, bind_and_activate=False)
+        super().__init__((address, port), Handler, bind_and_activate=False)
         self.socket.close()
         family = socket.AF_INET6 if ":" in address else socket.AF_INET
         self.socket = namespace.socket(family, socket.SOCK_STREAM)
         self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        self.socket.bind((address, PORT))  # server_bind() would query the machine's DNS
+        self.socket.bind((address, port))  # server_bind() would query the machine's DNS
+        port = self.socket.getsockname()[1]
         self.server_activate()
         self.pages: dict[str, Page] = {}
         self.is_lost = False
         self.entries = entries
-        self.origin = f"http://[{address}]:{PORT}" if ":" in address else f"http://{address}:{PORT}"
+        self.origin = f"http://[{address}]:{port}" if ":" in address else f"http://{address}:{port}"
         threading.Thread(target=self.serve_forever, daemon=True).start()
 
     def page(self, name: str) -> Page:

@@ -36,7 +36,7 @@ def visitors(laboratory):
 
     with contextlib.ExitStack() as stack:
         site = stack.enter_context(Site(ONLY_CHAT))
-        driver = stack.enter_context(WebServer(HERE, "127.0.39.1", list))
+        driver = stack.enter_context(WebServer(HERE, "127.0.39.1", list, port=0))
         front = stack.enter_context(running("nginx", site.port, edit=under_a_path))
         trusted = {front.url.removeprefix("https://"): front.certificate}
         pages = [driver.page(name) for name in ("alice", "bob")]

@@ -36,7 +36,7 @@ def start_driver(kind):
             driver = ReferenceProcess([node(), program])
             stack.callback(driver.close)
         else:
-            server = stack.enter_context(WebServer(THIS_NAMESPACE, "127.0.0.80", list))
+            server = stack.enter_context(WebServer(THIS_NAMESPACE, "127.0.0.80", list, port=0))
             driver = server.page(kind)
             url = f"{server.origin}/tests/historian.html?name={kind}"
             stack.callback(Browser(kind, THIS_NAMESPACE, url).close)

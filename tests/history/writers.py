@@ -110,7 +110,9 @@ class Page(Writer):
     def _launch(self, skew_s):
         if not self.driver:
             self._stack = ExitStack()
-            server = self._stack.enter_context(WebServer(THIS_NAMESPACE, "127.0.0.80", list))
+            server = self._stack.enter_context(
+                WebServer(THIS_NAMESPACE, "127.0.0.80", list, port=0)
+            )
             server.RequestHandlerClass, self.driver = Files, server.page("page")
             url = f"{server.origin}/writer.html?name=page"
             self._stack.enter_context(closing(Browser("chromium", THIS_NAMESPACE, url)))

@@ -173,7 +173,7 @@ def open_page(internet, release):
 @contextmanager
 def open_local_page(release):
     """The same on the loopback interface."""
-    with WebServer(THIS_NAMESPACE, "127.0.0.80", list) as server:
+    with WebServer(THIS_NAMESPACE, "127.0.0.80", list, port=0) as server:
         serve_files(server, release)
         page = server.page("page")
         with closing(Browser("chromium", THIS_NAMESPACE, f"{server.origin}/page.html?name=page")):
