@@ -1,20 +1,13 @@
 """One bounded measurement, as the tests of the bench need it."""
 
-import socket
 from pathlib import Path
 
 from bench.measure import Sample, run_load
 from bench.servers import Server, Spec
+from tests.ports import free_port
 
 COUNT = 2000
 ENDPOINTS = 1000
-
-
-def free_port() -> int:
-    """A UDP port that nobody has on any address."""
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as s:
-        s.bind(("0.0.0.0", 0))
-        return int(s.getsockname()[1])
 
 
 def send(

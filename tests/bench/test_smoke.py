@@ -13,8 +13,9 @@ import pytest
 from bench import servers
 from bench.measure import figure, paired
 from bench.rows import ROWS
-from tests.bench.sending import COUNT, ENDPOINTS, free_port, send
+from tests.bench.sending import COUNT, ENDPOINTS, send
 from tests.interop.waiting import DEADLINE_S
+from tests.ports import free_port
 
 pytestmark = pytest.mark.full
 

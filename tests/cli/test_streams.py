@@ -17,8 +17,9 @@ import pytest
 from srpnode.transfer.ticket import Kind, read_ticket
 from tests import needs, used
 from tests.cli.running import DEADLINE_S, SRPNODE, Running, partial_bytes, wait_for
-from tests.daemon.node import Node, free_ports
+from tests.daemon.node import Node
 from tests.interop.waiting import EXPIRING_S
+from tests.ports import free_port
 
 pytestmark = [pytest.mark.full, pytest.mark.xdist_group("stream commands")]
 
@@ -45,10 +46,6 @@ def service():
     with socket.create_server(("127.0.0.1", 0)) as listener:
         listener.settimeout(DEADLINE_S)
         yield listener
-
-
-def free_port():
-    return free_ports(1)[0]
 
 
 def read_all(connection):

@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from tests.daemon.command import clean_environment, srpnode
-from tests.daemon.node import free_ports
 from tests.node import node, web_dir
+from tests.ports import free_ports
 
 HERE = Path(__file__).parent
 RELEASES = sorted(path.stem for path in HERE.glob("released/*.txt"))

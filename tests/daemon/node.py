@@ -4,7 +4,6 @@ import contextlib
 import http.client
 import json
 import queue
-import random
 import shutil
 import signal
 import socket
@@ -19,45 +18,13 @@ from typing import Any
 from srpnode.cli.reload import await_parts
 from srpnode.config.load import load
 from srpnode.peer.transport.probe import Ping
-from tests import parallel, replay
+from tests import replay
 from tests.daemon.command import EXECUTABLE, clean_environment, query, srpnode
 from tests.interop import waiting
+from tests.ports import free_ports
 
 DEADLINE_S = waiting.DEADLINE_S
 RESEND_S = 2.0
-
-
-_given_ports: set[int] = set()
-
-
-def _candidate_port() -> int:
-    """Where workers share a network, each draws from a range of its own below the ephemeral."""
-    if parallel.has_own_network():
-        return 0
-    return 10_000 + parallel.worker_number() * 2000 + random.SystemRandom().randrange(2000)
-
-
-def free_ports(count: int) -> list[int]:
-    """UDP and TCP ports of 127.0.0.1 that nobody has at this moment. Gives each only once."""
-    found: list[int] = []
-    with contextlib.ExitStack() as stack:
-        while len(found) < count:
-            tcp = stack.enter_context(socket.socket())
-            udp = stack.enter_context(socket.socket(type=socket.SOCK_DGRAM))
-            try:
-                tcp.bind(("127.0.0.1", _candidate_port()))
-            except OSError:
-                continue
-            port = tcp.getsockname()[1]
-            if port in _given_ports:  # its program may not have opened it yet
-                if not parallel.has_own_network() and len(_given_ports) > 1000:
-                    _given_ports.intersection_update(found)  # the range must not run out
-                continue
-            with contextlib.suppress(OSError):
-                udp.bind(("127.0.0.1", port))
-                found.append(port)
-                _given_ports.add(port)
-    return found
 
 
 class Node:

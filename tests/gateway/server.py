@@ -13,8 +13,9 @@ from typing import Any
 
 from srpnode.core import codec
 from tests.core.world import Peer, Sent
-from tests.daemon.node import Node, free_ports
+from tests.daemon.node import Node
 from tests.gateway.browser import TIMEOUT_S, Browser, Datagram, Endpoint
+from tests.ports import free_port
 
 
 class Gateway(Node):
@@ -24,7 +25,7 @@ class Gateway(Node):
         super().__init__()
         self.node = node
         self.file = node.file
-        (self.port,) = free_ports(1)
+        self.port = free_port()
 
     def configure(self, *, advertise: str = "auto", access: str = "", **keys: int) -> None:
         """Writes the configuration of both. `access` is a line of [access], `keys` are those of

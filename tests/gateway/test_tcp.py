@@ -8,10 +8,10 @@ import sys
 import pytest
 
 from tests.daemon.command import srpnode
-from tests.daemon.node import free_ports
 from tests.gateway.browser import GATEWAY, TIMEOUT_S, stun
 from tests.gateway.server import Outside, Page
 from tests.gateway.test_threats import await_count
+from tests.ports import free_port
 
 pytestmark = pytest.mark.full
 
@@ -144,7 +144,7 @@ def test_dtls_with_the_ice_user_of_a_tunnel_does_not_disturb_it(gateway):
 
 
 def test_a_taken_tcp_port_leaves_udp_and_is_not_taken_later(make_gateway):
-    (port,) = free_ports(1)
+    port = free_port()
     gateway = make_gateway(tcp_port=port)
     assert gateway.ask("info")[0]["web"]["tcpPort"] == port
     gateway.end()

@@ -13,8 +13,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.daemon.node import free_ports
 from tests.interop.waiting import DEADLINE_S
+from tests.ports import free_ports
 
 UNPACKED = Path(__file__).parents[2] / "build/nats"
 

@@ -10,7 +10,6 @@ from __future__ import annotations
 import os
 import shutil
 import signal
-import socket
 import subprocess
 import sys
 import tempfile
@@ -26,6 +25,7 @@ from tests.interop.experiment import REFERENCE
 from tests.interop.raw import RawPeer
 from tests.interop.reference import Entry, ReferenceProcess, sha256_hex
 from tests.interop.waiting import DEADLINE_S, eventually
+from tests.ports import free_port
 
 HEAR_S: Final = 0.2
 
@@ -56,13 +56,6 @@ class Introducer(Protocol):
         """Makes other indexed peers known, by a restart."""
 
     def close(self) -> None: ...
-
-
-def free_port(address: str) -> int:
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
-        probe.bind((address, 0))
-        port: int = probe.getsockname()[1]
-        return port
 
 
 def answers_or_ended(peer: RawPeer, entry: Entry, ended: Callable[[], bool]) -> bool:
@@ -106,7 +99,7 @@ class SrpNode:
         self._pinger = pinger
         self._settings = settings
         self._peers: tuple[Entry, ...] = settings.peers
-        self._ports = [(free_port(address), free_port(address)) for address in addresses]
+        self._ports = [(free_port(), free_port()) for _ in addresses]
         self._process: subprocess.Popen[bytes] | None = None
         self.entries: list[Entry] = []
         # Should the test run be killed, the node goes with it.
@@ -266,7 +259,7 @@ class ReferenceIntroducers:
         self._settings = settings
         self._peers: tuple[Entry, ...] = settings.peers
         self.entries = [
-            Entry(name, address, free_port(address), free_port(address), sha256_hex(os.urandom(32)))
+            Entry(name, address, free_port(), free_port(), sha256_hex(os.urandom(32)))
             for name, address in zip("ab", addresses, strict=True)
         ]
         self._process: ReferenceProcess | None = None

@@ -8,8 +8,8 @@ from tests.interop import datagram
 from tests.interop.conftest import Clients, NewRaw, StartNode
 from tests.interop.experiment import REFERENCE
 from tests.interop.reference import Client
-from tests.interop.sut import free_port
 from tests.interop.waiting import eventually
+from tests.ports import free_port
 
 pytestmark = pytest.mark.full
 
@@ -91,7 +91,7 @@ def test_a_restarted_client_is_served_again(
     a.wait_message(b"before")
     a.close()
     address = clients.net.host() if change == "address" else a.address
-    port = free_port(a.address) if change == "port" else a.port
+    port = free_port() if change == "port" else a.port
     # A reference client throws on a heartbeat that comes before it knows its NAT type, and b sends
     # some.
     clients.forgiven.append("Error: expected 'natType' to be of type 'number', got 'null'")

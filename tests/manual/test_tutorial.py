@@ -14,10 +14,11 @@ import pytest
 from srpnode import AccessError, Encryption, network
 from tests import needs
 from tests.browser.pages import Browser
-from tests.daemon.node import DEADLINE_S, free_ports
+from tests.daemon.node import DEADLINE_S
 from tests.interop.waiting import eventually
 from tests.manual.pages import ROOT, blocks, shell, substitute
 from tests.node import web_dir
+from tests.ports import free_port
 from tests.service.proxies import PATH
 from tests.service.site import Site
 
@@ -49,7 +50,7 @@ CADDY_OPTIONS = "{\nadmin off\nauto_https off\ndefault_bind 127.0.0.1\n}\n"
 @contextlib.contextmanager
 def deployed(folder):
     """Follows steps 4 to 6. Yields the site, its URL and the invitation link."""
-    url = f"http://127.0.0.1:{free_ports(1)[0]}"
+    url = f"http://127.0.0.1:{free_port()}"
     (page,) = blocks(TUTORIAL, "html")
     (folder / "index.html").write_text(page + VISITOR)
     web_dir()

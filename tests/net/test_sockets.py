@@ -16,18 +16,13 @@ import pytest
 from srpnode.errors import OperatorError
 from srpnode.net import sockets
 from srpnode.net.sockets import Inherited, open_udp
-from tests import needs, parallel
+from tests import needs
+from tests.ports import free_port
 
 pytestmark = pytest.mark.full
 
 IP_MTU_DISCOVER, IP_PMTUDISC_OMIT = 10, 5
 IP_PKTINFO = 8
-
-
-@pytest.fixture
-def free_port() -> int:
-    """It lies below the ephemeral ports, so that the kernel gives it to no other socket."""
-    return 9700 + parallel.worker_number()
 
 
 def test_a_socket_has_what_the_loop_needs() -> None:
@@ -51,6 +46,7 @@ def test_buffers_without_privilege_are_as_large_as_allowed() -> None:
     program = """
 import os, socket
 from srpnode.net.sockets import open_udp
+from tests.ports import free_port
 os.setgid(65534); os.setuid(65534)
 s = open_udp("127.0.0.1", 0)
 print(s.getsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF))
@@ -85,16 +81,18 @@ def test_other_refusals_have_their_reason() -> None:
         open_udp("300.1.1.1", 3511)
 
 
-def test_a_refusal_leaves_no_descriptor(free_port: int) -> None:
-    with open_udp("127.0.0.1", free_port):
+def test_a_refusal_leaves_no_descriptor() -> None:
+    port = free_port()
+    with open_udp("127.0.0.1", port):
         before = len(os.listdir("/proc/self/fd"))
         for _ in range(10):
             with pytest.raises(OperatorError):
-                open_udp("127.0.0.1", free_port)
+                open_udp("127.0.0.1", port)
         assert len(os.listdir("/proc/self/fd")) == before
 
 
-def test_inherited_sockets_are_found_by_what_they_are_bound_to(free_port: int) -> None:
+def test_inherited_sockets_are_found_by_what_they_are_bound_to() -> None:
+    port = free_port()
     first, second = open_udp("127.0.0.1", 0), open_udp("0.0.0.0", 0)
     names = [first.getsockname(), second.getsockname()]
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as client:
@@ -108,12 +106,12 @@ def test_inherited_sockets_are_found_by_what_they_are_bound_to(free_port: int) -
     second.close()
     inherited = Inherited(fds)
     assert len(inherited) == 2
-    with inherited.open_udp(*names[0]) as one, inherited.open_udp("127.0.0.1", free_port) as other:
+    with inherited.open_udp(*names[0]) as one, inherited.open_udp("127.0.0.1", port) as other:
         assert one.getsockname() == names[0]
         assert one.recv(10) == b"waits"
         assert not os.get_inheritable(one.fileno())
         assert one.getsockopt(socket.IPPROTO_IP, IP_MTU_DISCOVER) == IP_PMTUDISC_OMIT
-        assert other.getsockname() == ("127.0.0.1", free_port)  # not kept, so opened
+        assert other.getsockname() == ("127.0.0.1", port)  # not kept, so opened
         with pytest.raises(
             OperatorError
         ):  # the second port is still held, by a socket nobody asked for

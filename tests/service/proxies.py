@@ -10,8 +10,8 @@ from typing import NamedTuple
 
 import pytest
 
-from tests.daemon.node import free_ports
 from tests.interop.waiting import eventually
+from tests.ports import free_port
 
 ROOT = Path(__file__).parents[2]
 PATH = f"{ROOT}/build/proxies/usr/bin:{ROOT}/build/proxies/usr/sbin:/usr/bin:/usr/sbin"
@@ -66,7 +66,7 @@ def running(kind, upstream=3516, *, without=(), edit=str, host="127.0.0.1", name
         with (namespace or socket).socket(socket.AF_INET, socket.SOCK_STREAM) as probe:
             return probe.connect_ex((host, port)) == 0
 
-    (port,) = free_ports(1)
+    port = free_port()
     text, arguments = KINDS[kind](host, port, snippet)
     if isinstance(upstream, list):
         text += "".join(f"ConnectPort {each}\n" for each in upstream)

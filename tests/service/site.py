@@ -7,8 +7,9 @@ from concurrent.futures import ThreadPoolExecutor
 from http.client import HTTPConnection
 
 from tests import used
-from tests.daemon.node import DEADLINE_S, Node, free_ports
+from tests.daemon.node import DEADLINE_S, Node
 from tests.gateway.server import Gateway
+from tests.ports import free_port
 
 
 class Service(Node):
@@ -33,7 +34,7 @@ class Site:
         self.node = Node()
         self.gateway = Gateway(self.node)
         self.service = Service(self.node)
-        (self.port,) = free_ports(1)
+        self.port = free_port()
         self.url = f"http://127.0.0.1:{self.port}"
         self._children = [self.gateway, self.service] if gateway else [self.service]
         self.configure(*lines, **settings)

@@ -11,10 +11,11 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 import pytest
 
 from srpnode import ServiceError, network
-from tests.daemon.node import DEADLINE_S, free_ports
+from tests.daemon.node import DEADLINE_S
 from tests.interop.sut import executable
 from tests.interop.waiting import EXPIRING_S
 from tests.node import node, web_dir
+from tests.ports import free_port
 from tests.service.proxies import running
 from tests.service.site import Site
 
@@ -100,7 +101,7 @@ def test_an_untrusted_certificate_is_refused(site, connect):
 
 
 def test_a_dead_proxy_is_named_without_its_password(monkeypatch):
-    monkeypatch.setenv("https_proxy", f"http://user:secret@127.0.0.1:{free_ports(1)[0]}")
+    monkeypatch.setenv("https_proxy", f"http://user:secret@127.0.0.1:{free_port()}")
 
     results = nodejs("https://node.invalid"), python("https://node.invalid", timeout_s=EXPIRING_S)
 

@@ -6,8 +6,9 @@ import json
 import pytest
 
 from tests.daemon.command import srpnode
-from tests.daemon.node import Node, free_ports
+from tests.daemon.node import Node
 from tests.interop.waiting import eventually
+from tests.ports import free_port
 from tests.service.site import Site
 
 CHAT = "[[application]]", 'name = "chat"', 'history = "7d"'
@@ -76,7 +77,7 @@ def test_the_gateway_follows_a_reload(site):
 
 def test_a_restart_stays_pending_until_the_process_that_uses_the_key_has_had_it():
     with configure(Site(gateway=False)) as site:
-        (site.port,) = free_ports(1)
+        site.port = free_port()
         configure(site)
         assert conditions(site) == {"restart_pending": "not in effect: http.listen"}
 

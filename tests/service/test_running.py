@@ -16,9 +16,9 @@ from srpnode.config.load import embedded, load
 from srpnode.config.values import HTTP_PORT
 from srpnode.daemon.health.preflight import has_tcp_listener
 from tests import needs
-from tests.daemon.node import free_ports
 from tests.interop.waiting import DEADLINE_S, eventually
 from tests.node import WEB, web_dir
+from tests.ports import free_port
 from tests.service.client import Client
 from tests.service.site import Site
 
@@ -84,7 +84,7 @@ def test_the_default_http_port_gives_way_to_a_configuration_without_http(make_no
     command = node.command
     node.command = lambda *words: command(*words, "--web")
     node.ports[4] = HTTP_PORT if user == "metrics" else node.ports[4]
-    node.write("[web]", f"port = {HTTP_PORT if user == 'gateway' else free_ports(1)[0]}")
+    node.write("[web]", f"port = {HTTP_PORT if user == 'gateway' else free_port()}")
     with socket.create_server(("127.0.0.1", HTTP_PORT if user == "another program" else 0)):
         node.start()
         node.wait_for(" identities after ")
@@ -100,7 +100,7 @@ def test_a_proxy_at_another_address_may_have_the_default_http_port(make_node):
     node = make_node()
     command = node.command
     node.command = lambda *words: command(*words, "--web")
-    node.write("[web]", f"port = {free_ports(1)[0]}")
+    node.write("[web]", f"port = {free_port()}")
     with socket.create_server(("127.0.0.2", HTTP_PORT)):
         node.start()
         node.wait_for(" identities after ")
