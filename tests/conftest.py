@@ -97,10 +97,25 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_makereport() -> Generator[None, pytest.TestReport, pytest.TestReport]:
-    report = yield
+    # The report of a failure parses source. In Python 3.11 that raises SystemError, and ends the
+    # whole run, if a finalizer parses too: a forgotten task does, when it logs its traceback.
+    gc.disable()
+    try:
+        report = yield
+    finally:
+        gc.enable()
     if report.failed:
         report.sections += replay.describe_failure()
     return report
+
+
+def pytest_sessionfinish(session: pytest.Session, exitstatus: int) -> None:
+    """After an internal error, pytest would only count the failures, which may be its cause."""
+    reporter = session.config.pluginmanager.get_plugin("terminalreporter")
+    if reporter and exitstatus == pytest.ExitCode.INTERNAL_ERROR:
+        reporter.summary_errors()
+        reporter.summary_failures()
+        reporter.short_test_summary()
 
 
 @pytest.fixture

@@ -17,20 +17,62 @@ def test_fails(node):
     node.end()
     assert not f"choice {replay.dice.random()}"
 """
+# Each collection finds garbage whose finalizer parses source, as a logged traceback does.
+FAILING_AMID_GARBAGE = (
+    """
+import ast
+
+class Garbage:
+    def __init__(self):
+        self.cycle = self
+
+    def __del__(self):
+        ast.parse("a + b")
+        Garbage()
+
+def test_fails():
+    Garbage()
+    assert not "the reason"
+"""
+    + 2000 * "x = 1\n"
+)
+BREAKING_PYTEST = """
+from tests import replay
+
+def test_fails():
+    assert not "the reason"
+
+def test_breaks_the_next_start():
+    replay.start_test = None
+
+def test_never_starts():
+    pass
+"""
+
+
+def run(folder, source, seed="1"):
+    (folder / "test_failing.py").write_text(source)
+    command = [sys.executable, "-m", "pytest", "-cpyproject.toml", "-ptests.conftest", folder]
+    environment = os.environ | {"SRPNODE_SEED": seed}
+    root = Path(__file__).parents[1]
+    done = subprocess.run(command, cwd=root, env=environment, capture_output=True, text=True)
+    return done.stdout
 
 
 def test_a_failure_shows_the_log_and_a_seed_that_repeats_it(tmp_path):
-    def run(seed):
-        command = [sys.executable, "-m", "pytest", "-cpyproject.toml", "-ptests.conftest", tmp_path]
-        environment = os.environ | {"SRPNODE_SEED": seed}
-        root = Path(__file__).parents[1]
-        done = subprocess.run(command, cwd=root, env=environment, capture_output=True, text=True)
-        return done.stdout
-
-    (tmp_path / "test_failing.py").write_text(FAILING)
-
-    first = run("485403454")
-    second = run(re.search(r"SRPNODE_SEED=(\d+)", first)[1])
+    first = run(tmp_path, FAILING, "485403454")
+    second = run(tmp_path, FAILING, re.search(r"SRPNODE_SEED=(\d+)", first)[1])
 
     assert re.search(r"Node log.* ready: ", first, re.DOTALL)
     assert re.search(r"choice 0\.\d+", first)[0] in second
+
+
+def test_a_finalizer_does_not_break_the_report(tmp_path):
+    output = run(tmp_path, FAILING_AMID_GARBAGE)
+    assert "INTERNALERROR" not in output
+    assert "AssertionError: assert not 'the reason'" in output
+
+
+def test_failures_are_shown_after_an_internal_error(tmp_path):
+    output = run(tmp_path, BREAKING_PYTEST)
+    assert re.search(r"INTERNALERROR.*the reason.*\nFAILED \S*::test_fails", output, re.DOTALL)
