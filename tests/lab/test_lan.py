@@ -52,15 +52,18 @@ class Command:
         await eventually(lambda: value in self.values(key), f"{key}: {value}")
 
 
+def member(room):
+    return "--json", "--cluster", "demo", "--subcluster", room
+
+
 def srpnode(stack, host, *argv, room=ROOM):
-    member = ("--json", "--cluster", "demo", "--subcluster", room)
-    return Command().start(stack, host, "-m", "srpnode", *argv, *member)
+    return Command().start(stack, host, "-m", "srpnode", *argv, *member(room))
 
 
-async def publish(stack, host, text, *options):
+async def publish(host, text, *options):
     words = "publish", "news", text, f"--timeout={DEADLINE_S}"
-    command = await srpnode(stack, host, *words, *options)
-    assert await command.process.wait() == 0
+    argv = [sys.executable, "-m", "srpnode", *words, *options, *member(ROOM)]
+    await asyncio.to_thread(host.namespace.run, *argv)
 
 
 def sniff(stack, host):
@@ -89,7 +92,7 @@ async def test_members_of_a_lan_need_no_server_and_announce_no_room():
         await listener.prints("ready", True)
         one.namespace.ip(f"addr add {one.address}/24 dev lan")
 
-        await publish(stack, two, "stored", "--lan")
+        await publish(two, "stored", "--lan")
         await listener.prints("data", "stored")
         late = await srpnode(stack, one, "listen", "--lan")
         await late.prints("data", "stored")
@@ -117,16 +120,16 @@ async def test_lan_events_reach_the_network_once_a_member_reaches_a_node():
         one, two = world.site("home", NatKind.PORT_RESTRICTED, hosts=2).hosts
         (outside,) = world.site("far", NatKind.PORT_RESTRICTED).hosts
         await srpnode(stack, one, "listen", "--lan", "--via", VIA)
-        await publish(stack, two, "before", "--lan")
+        await publish(two, "before", "--lan")
         node = introducers("srpnode", world)
         stack.push_async_callback(node.stop)
         await node.fresh()
         far = await srpnode(stack, outside, "listen", "--via", VIA)
         await far.prints("data", "before")
         near = await srpnode(stack, two, "listen", "--lan")
-        await publish(stack, two, "after", "--lan")
+        await publish(two, "after", "--lan")
         await far.prints("data", "after")
-        await publish(stack, outside, "inwards", "--via", VIA)
+        await publish(outside, "inwards", "--via", VIA)
         await near.prints("data", "inwards")
 
 
