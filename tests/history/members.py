@@ -25,6 +25,11 @@ LOOPBACK = ["--allow-loopback-in-peer-connection", "--use-fake-ui-for-media-stre
 THIS_NAMESPACE = SimpleNamespace(socket=socket.socket, enter=lambda command: [*command, *LOOPBACK])
 
 
+def serve_on_loopback():
+    """The web server for pages in the tests' own namespace."""
+    return WebServer(THIS_NAMESPACE, "127.0.0.80", list, port=0)
+
+
 @contextlib.contextmanager
 def start_driver(kind):
     with contextlib.ExitStack() as stack:
@@ -36,7 +41,7 @@ def start_driver(kind):
             driver = ReferenceProcess([node(), program])
             stack.callback(driver.close)
         else:
-            server = stack.enter_context(WebServer(THIS_NAMESPACE, "127.0.0.80", list, port=0))
+            server = stack.enter_context(serve_on_loopback())
             driver = server.page(kind)
             url = f"{server.origin}/tests/historian.html?name={kind}"
             stack.callback(Browser(kind, THIS_NAMESPACE, url).close)

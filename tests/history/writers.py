@@ -6,9 +6,9 @@ from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from tests.browser.pages import Browser, Handler, WebServer
+from tests.browser.pages import Browser, Handler
 from tests.c_files import built
-from tests.history.members import THIS_NAMESPACE
+from tests.history.members import THIS_NAMESPACE, serve_on_loopback
 from tests.interop.reference import ReferenceProcess
 from tests.interop.waiting import eventually
 from tests.node import node, web_dir
@@ -110,9 +110,7 @@ class Page(Writer):
     def _launch(self, skew_s):
         if not self.driver:
             self._stack = ExitStack()
-            server = self._stack.enter_context(
-                WebServer(THIS_NAMESPACE, "127.0.0.80", list, port=0)
-            )
+            server = self._stack.enter_context(serve_on_loopback())
             server.RequestHandlerClass, self.driver = Files, server.page("page")
             url = f"{server.origin}/writer.html?name=page"
             self._stack.enter_context(closing(Browser("chromium", THIS_NAMESPACE, url)))

@@ -10,12 +10,12 @@ from pathlib import Path
 
 import aiohttp
 
-from tests.browser.pages import Browser, Handler, WebServer
+from tests.browser.pages import Browser, Handler
 from tests.cli.running import DEADLINE_S
 from tests.daemon.node import Node
 from tests.history.client import Client
 from tests.history.cluster import Cluster
-from tests.history.members import THIS_NAMESPACE
+from tests.history.members import THIS_NAMESPACE, serve_on_loopback
 from tests.node import node as nodejs
 from tests.service.site import Site
 
@@ -173,7 +173,7 @@ def open_page(internet, release):
 @contextmanager
 def open_local_page(release):
     """The same on the loopback interface."""
-    with WebServer(THIS_NAMESPACE, "127.0.0.80", list, port=0) as server:
+    with serve_on_loopback() as server:
         serve_files(server, release)
         page = server.page("page")
         with closing(Browser("chromium", THIS_NAMESPACE, f"{server.origin}/page.html?name=page")):
