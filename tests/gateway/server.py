@@ -36,6 +36,7 @@ class Gateway(Node):
             access,
             "[web]",
             f"port = {self.port}",
+            "session_port = 49152",  # the default range overlaps that of tests/ports.py
             f'state_dir = "{self.directory}"',
             f'status_file = "{self.directory}/web.json"',
             *(f"{name} = {value}" for name, value in keys.items()),

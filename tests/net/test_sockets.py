@@ -46,7 +46,6 @@ def test_buffers_without_privilege_are_as_large_as_allowed() -> None:
     program = """
 import os, socket
 from srpnode.net.sockets import open_udp
-from tests.ports import free_port
 os.setgid(65534); os.setuid(65534)
 s = open_udp("127.0.0.1", 0)
 print(s.getsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF))
