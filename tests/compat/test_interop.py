@@ -105,8 +105,8 @@ def test_an_old_and_a_new_node_federate(kinds, net, release):
 
 def test_commands_of_both_versions_exchange_a_pipe(old_node, node):
     for sender, receiver in permutations([old_node.command(), node.command()]):
-        # bd12910 sends one burst and repeats nothing, so the burst must fit the link's queue.
-        data = os.urandom(30_000 if sender == BEST_EFFORT.srpnode else 100_000)
+        # bd12910 publishes before a node has validated it, and confirms only its last packet.
+        data = os.urandom(500 if sender == BEST_EFFORT.srpnode else 100_000)
         where = ["file", f"--cluster={data[:8].hex()}", "--subcluster=room"]
         where += [f"--timeout={DEADLINE_S}", *(f"--via={at.endpoint}" for at in old_node.entries)]
         subprocess.run([*sender, "publish", *where], input=data, check=True)
