@@ -405,7 +405,7 @@ $(STAMPS)/wheel: $(STAMPS)/deb-$(ARCH)
 # The wheel with pip and all that it needs, for both releases of Debian: the tests install it without network.
 wheelhouse: $(STAMPS)/wheelhouse
 
-$(STAMPS)/wheelhouse: $(STAMPS)/wheel requirements/wheelhouse-lock.txt
+$(STAMPS)/wheelhouse: $(STAMPS)/wheel requirements/wheelhouse-lock.txt $(STAMPS)/packages-$(PACKAGES)
 	@rm -rf build/wheelhouse
 	for version in 3.11 3.13; do \
 	  $(PIP) download $(if $(filter oldest,$(PACKAGES)),--constraint requirements/wheelhouse-lock.txt) \
