@@ -97,7 +97,7 @@ def _examine(path: str | None, via: list[parse.Via]) -> Iterator[Finding]:
     yield from (Finding("configuration", WARNING, warning) for warning in warnings)
     yield from _system(config)
     try:
-        status = control.ask(config, "status")
+        status = control.await_start(config)
     except OperatorError as error:
         yield Finding("node", BAD, str(error), "journalctl -u srpnode shows why it does not run")
         return

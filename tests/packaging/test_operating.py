@@ -1,5 +1,6 @@
 """The installed server under systemd: its one name, reloads, restarts and `check`."""
 
+import json
 import re
 import subprocess
 
@@ -105,6 +106,21 @@ def test_the_manual_moves_a_node_to_a_fresh_installation(machine):
     assert machine.run("srpnode", "info").stdout != info
     assert machine.run("sh", "-ec", restore).stdout == info
     assert machine.path(CONF).read_text() == conf
+
+
+@pytest.mark.parametrize("command", ["info", "doctor"])
+def test_a_command_right_after_the_start_sees_the_whole_server(machine, command):
+    configure(machine, "private_network = true")
+    for unit in ("srpnode-web", "srpnode-http"):
+        override(machine, unit, "ExecStartPre=/bin/sleep 2")
+
+    script = f"systemctl restart srpnode; srpnode {command} --json"
+    rows = json.loads(machine.run("sh", "-ec", script).stdout)
+
+    if command == "info":
+        assert [entry["web"]["port"] for entry in rows] == [3515, 3515]
+    else:
+        assert [finding for finding in rows if finding["state"] != "fine"] == []
 
 
 def test_stop_returns_when_all_three_have_stopped(machine):

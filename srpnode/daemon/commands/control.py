@@ -9,6 +9,7 @@ import json
 import os
 import socket
 import stat
+import time
 from collections.abc import Callable
 from typing import Any
 
@@ -19,6 +20,7 @@ from srpnode.errors import OperatorError
 
 ANSWER_MAX = 256_000_000  # bytes; 100 000 peers take about 30 MB
 TIMEOUT_S = 30.0
+POLL_S = 0.1
 
 Command = Callable[[dict[str, Any]], Any]
 
@@ -107,6 +109,21 @@ def ask(config: Config, command: str, timeout_s: float = TIMEOUT_S, **arguments:
     if not answer["ok"]:
         raise OperatorError(answer["error"])
     return answer["result"]
+
+
+def await_start(config: Config, timeout_s: float = TIMEOUT_S) -> dict[str, Any]:
+    """The status, once gateway and HTTP service have started or failed. Raises OperatorError.
+
+    `systemctl start srpnode` returns as soon as the node serves, which is before they do.
+    The node calls them "starting" only in its first seconds (health/processes.py).
+    """
+    end_s = time.monotonic() + TIMEOUT_S  # for a node that keeps restarting
+    while True:
+        status: dict[str, Any] = ask(config, "status", timeout_s)
+        parts = status.get("processes", {}).values()  # an older node may still be running
+        if all(part["state"] != "starting" for part in parts) or time.monotonic() > end_s:
+            return status
+        time.sleep(POLL_S)
 
 
 def _connect(path: str, timeout_s: float) -> socket.socket:

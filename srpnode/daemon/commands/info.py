@@ -11,6 +11,7 @@ from srpnode.daemon.state import identity, state_dir
 from srpnode.errors import OperatorError
 from srpnode.parse import format_endpoint
 
+ANSWER_S = 2.0
 NAT_UNRESTRICTED = 31
 NAT_NAMES = {
     31: "unrestricted",
@@ -54,7 +55,9 @@ def collect(config: Config) -> list[dict[str, Any]]:
     Makes missing keys. Raises OperatorError.
     """
     with contextlib.suppress(OperatorError):
-        entries: list[dict[str, Any]] = control.ask(config, "info", 2.0)
+        control.await_start(config, ANSWER_S)  # the entries name the gateway only once it runs
+    with contextlib.suppress(OperatorError):
+        entries: list[dict[str, Any]] = control.ask(config, "info", ANSWER_S)
         return entries
     if problems := own_names.find_problems(config.listen, wait=True):
         raise OperatorError(f"advertise: {problems[0]}")
