@@ -22,6 +22,7 @@ for (const { seed, label } of runs({ test: 1, full: 2, long: 20 })) {
     const home = () => ({ disk: memoryDisk(), router: lab.router(seed % 2 === 0) })
     const hosts = await lab.gather(home(), home(), home())
     let accepted = []
+    const sentDirectly = [] // also by members that have crashed since
     Object.assign(lab, { loss: 0.05, duplication: 0.05, jitterMs: 40 })
 
     for (const text of numbers(150)) {
@@ -43,6 +44,7 @@ for (const { seed, label } of runs({ test: 1, full: 2, long: 20 })) {
       } else if (peerOf(from, to)) {
         await peerOf(from, to).emit('news', value)
         accepted.push({ text, from, to })
+        sentDirectly.push({ text, to })
       }
       await lab.pass(pick([0, 10, 1500]))
     }
@@ -56,7 +58,7 @@ for (const { seed, label } of runs({ test: 1, full: 2, long: 20 })) {
       lost().map(({ text, from }) => [text, Boolean(from)]),
       []
     )
-    assert.ok(accepted.filter(({ text, from, to }) => from && to.heard.includes(text)).length > 10)
+    assert.ok(sentDirectly.filter(({ text, to }) => to.heard.includes(text)).length > 10)
     for (const { heard } of hosts) assert.equal(new Set(heard).size, heard.length)
     await lab.expect(() => hosts.every(({ room }) => room.peers.size === 2))
   })
