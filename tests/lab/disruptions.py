@@ -91,18 +91,28 @@ async def bad_names(scene):
     yield "Names begin to resolve after the start | ready", await late.wait("ready") - since
 
 
+async def lost_server(scene):
+    scene.name(server := await scene.server())
+    talker, _ = await scene.talkers([scene.site(NatKind.SYMMETRIC) for _ in "ab"], "relay")
+    since = monotonic()
+    server.change_address()
+    offline = await talker.wait("offline")
+    yield "The only server is gone | `#offline`", offline - since
+    scene.name(server)
+    await talker.wait("ready", after=offline)
+
+
 async def moved_server(scene):
+    """A peer may find the new address before its second node is down, and then stays online."""
     scene.name(server := await scene.server())
     talkers = await scene.talkers([scene.site(NatKind.SYMMETRIC) for _ in "ab"], "relay")
     since = monotonic()
     server.change_address()
     scene.name(server)
-    yield "The only server is gone | `#offline`", await talkers[0].wait("offline") - since
     yield (
         "The server moves and its name follows | messages flow again",
         await outage_s(talkers, since),
     )
-    await talkers[0].wait("ready", after=since)
 
 
 async def lost_uplink(scene):
@@ -114,7 +124,16 @@ async def lost_uplink(scene):
     yield "Two peers on one LAN lose the uplink | the next message", await outage_s(talkers, since)
 
 
-ALL = (blocked_path, dead_relay, new_network, lost_uplink, moved_server, bad_names, wrong_clocks)
+ALL = (
+    blocked_path,
+    dead_relay,
+    new_network,
+    lost_uplink,
+    lost_server,
+    moved_server,
+    bad_names,
+    wrong_clocks,
+)
 
 
 async def measure(disruption):
