@@ -52,7 +52,10 @@ const [source, peers, key, count, ending] = process.argv.slice(1)
 const { Encryption, network } = await import(source)
 const net = await network({ clusterId: await Encryption.createClusterId('chat'), peers })
 const room = await net.subcluster({ sharedKey: Buffer.from(key, 'hex') })
-for (let number = 0; number < count; number++) await room.emit('news', String(number))
+for (let number = 0; number < count; number++) {
+  await room.emit('news', String(number))
+  await new Promise(setImmediate) // on a busy machine, one long turn uses up the census's patience
+}
 if (ending === 'flush') await room.flush()
 await net.close(ending === 'flush' ? 0 : 30_000)
 """
