@@ -192,6 +192,15 @@ def running_nats(machine):
     return json.loads(machine.run("python3", "-c", fetch).stdout)["version"]
 
 
+def wait_for_history(machine):
+    """A new cluster of NATS 2.10.27 sometimes does not form. The history's error shows that."""
+    try:
+        eventually(lambda: status(machine)["http"]["history"]["ready"], "the history")
+    except AssertionError as error:
+        error.add_note(status(machine)["http"]["history"]["error"])
+        raise
+
+
 def read_numbers(machine, count):
     lines = machine.run("srpnode", "listen", writer.EVENT, *WHERE, "-n", str(count)).stdout
     events = (line for line in map(json.loads, lines.splitlines()) if "event" in line)
@@ -208,7 +217,7 @@ def test_nats_is_upgraded_without_loss_while_a_client_writes(machines, debian, t
         with machine.path("/etc/srpnode.toml.d/history.toml").open("a") as settings:
             settings.write("gossip = false\n")
         machine.run("srpnode", "reload")
-    eventually(lambda: status(machines[0])["http"]["history"]["ready"], "the history")
+    wait_for_history(machines[0])
     limited = play(machines, PLAYBOOKS / "history.yml", "--limit=b.example.org", succeeds=False)
     forged = json.dumps({"nats_sha256": dict.fromkeys(("amd64", "arm64"), "0" * 64)})
     unverified = play(machines, PLAYBOOKS / "history.yml", "-e", forged, succeeds=False)
