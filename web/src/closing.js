@@ -16,7 +16,7 @@
  *
  * Invariants:
  *   - Flushing never waits for a listener, so unlike in Python a listener can no longer emit. Each
- *     finished event is saved at once, so a kill only repeats the unfinished events.
+ *     finished event is saved as soon as the storage is free, without waiting for close().
  *   - close() does not wait for a listener that calls it, and no further event then starts that
  *     would come again after a restart. base/context.js finds that caller; a listener that it
  *     cannot tell from the caller is awaited only briefly.
@@ -107,7 +107,7 @@ export class Closing {
 
   /** @param {number} timeoutMs */
   async #shutDown(timeoutMs) {
-    const { clock, scope, link, log, publisher, progress, rooms, state } = this.parts
+    const { clock, scope, link, log, publisher, progress, rooms } = this.parts
     const isDrained = () => rooms.dismissDrained() && publisher.isDrained
     const endMs = clock.now() + timeoutMs
     const listening = this.jobs.drain(progress.until.bind(progress), timeoutMs)
@@ -132,14 +132,22 @@ export class Closing {
     const goodbye = wasConnected && progress.sleep(GOODBYE_MS)
     await listening
     this.parts.forgetUnused()
-    const saving = this.jobs.hasLateJobs ? state.save() : state.close()
-    await Promise.race([saving, progress.sleep(SAVE_MS)])
+    await this.#saveState()
     await goodbye
     progress.close()
     this.parts.closeDirect()
     clock.stop()
     link.close()
     scope.handOut('#closed', undefined)
+  }
+
+  async #saveState() {
+    const { progress, state } = this.parts
+    const saving = this.jobs.hasLateJobs ? state.save() : state.close()
+    const isSaved = await Promise.race([saving.then(() => true), progress.sleep(SAVE_MS)])
+    if (isSaved) return
+    const problem = `close() stops waiting for the state after ${SAVE_MS / 1000} s`
+    state.warnOfRepeats(`${problem}. Keep the page open so that it can still be saved`)
   }
 
   /** @param {number} endMs  of the timeout of close() */

@@ -34,7 +34,7 @@ export async function network(options) {
 export const removeState = name => removeStateWith(name, removeDatabase)
 
 /**
- * Says goodbye when the page unloads, and joins again if the back-forward cache restores it.
+ * Saves and says goodbye when the page unloads, and joins again if the back-forward cache restores it.
  * @param {import('./network.js').Network} started
  */
 function leaveWithPage(started) {
@@ -42,6 +42,7 @@ function leaveWithPage(started) {
   /** @type {(type: string, listener: (event: any) => unknown) => void} */
   const listen = (type, listener) =>
     globalThis.addEventListener?.(type, listener, { signal: listening.signal })
+  listen('pagehide', () => started.state.saveNotes())
   listen('pagehide', () => started.parts.closing.sayGoodbye('the page was unloaded'))
   listen('pageshow', ({ persisted }) => persisted && started.link.opened())
   started.on('#closed', () => listening.abort())

@@ -8,6 +8,7 @@ import { join } from 'node:path'
 import { mock, test } from 'node:test'
 import { setImmediate } from 'node:timers/promises'
 import { openDatabase } from '../src/browser/indexeddb.js'
+import { State } from '../src/delivery/state/state.js'
 import { removeState } from '../src/node.js'
 import { openFolder } from '../src/nodejs/folder.js'
 import { startNetwork } from '../src/network.js'
@@ -247,3 +248,85 @@ for (const method of ['write', 'writeFiles']) {
     assert.equal(await writing, 'stored')
   })
 }
+
+/** A page's state whose transactions end only when the test says so. */
+async function openSlowState(t) {
+  const database = await openDatabase('slow')
+  t.after(() => database.close())
+  globalThis.IDBKeyRange = { bound() {} }
+  t.after(() => delete globalThis.IDBKeyRange)
+  const queued = []
+  const stored = new Map()
+  const begin = () => {
+    const puts = []
+    const put = (value, key) => puts.push([String(key), value])
+    const store = { put, delete() {} }
+    const transaction = { objectStore: () => store, commit() {} }
+    store.transaction = transaction
+    queued.push({ transaction, puts })
+    return transaction
+  }
+  database.connection = { transaction: begin, close() {} }
+  const completeOne = async () => {
+    const { transaction, puts } = queued.shift()
+    for (const [key, value] of puts) stored.set(key, value)
+    transaction.oncomplete()
+    await setImmediate()
+  }
+  return { state: new State('slow', database), queued, stored, completeOne }
+}
+
+test('the notes that a page makes during a write share the next one', async t => {
+  const { state, queued, stored, completeOne } = await openSlowState(t)
+
+  for (let cursor = 1; cursor <= 100; cursor++) {
+    state.note('cursor', cursor)
+    await setImmediate()
+  }
+
+  assert.equal(queued.length, 1)
+  await completeOne()
+  await completeOne()
+  assert.deepEqual([queued.length, stored.get('cursor')], [0, 100])
+})
+
+test("a page's commit stores the noted files before the noted cursor", async t => {
+  const { state, queued, stored, completeOne } = await openSlowState(t)
+  state.noteFile({ room: 'room', name: 'ids', bytes: Uint8Array.of(1) })
+  state.note('cursor', 1)
+
+  state.commit('outbox/1', 'event')
+
+  while (queued.length) await completeOne()
+  assert.deepEqual([...stored.keys()], ['room,ids,0', 'cursor', 'outbox/1'])
+})
+
+for (const [kind, write] of Object.entries({
+  'a write of their own': () => {},
+  'a commit': state => state.commit('outbox/1', 'event')
+})) {
+  test(`save() waits for notes that are made meanwhile and go into ${kind}`, async t => {
+    const { state, stored, completeOne } = await openSlowState(t)
+    state.note('cursor', 1)
+    const saving = state.save().then(() => stored.get('cursor'))
+
+    state.note('cursor', 2)
+    write(state)
+
+    await completeOne()
+    await completeOne()
+    assert.equal(await saving, 2)
+  })
+}
+
+test('close() warns if it stops waiting for the state', async t => {
+  t.mock.timers.enable({ apis: ['setTimeout'] })
+  const { network } = await enter(newFolder(t))
+  const warn = t.mock.method(console, 'warn', () => {})
+  t.mock.method(network.state.storage, 'write', () => new Promise(() => {}))
+
+  const closing = network.close(0).then(() => 'closed')
+
+  while ((await Promise.race([closing, setImmediate()])) !== 'closed') t.mock.timers.tick(1000)
+  assert.match(warn.mock.calls.at(-1).arguments[0], /events may repeat .* stops waiting/)
+})

@@ -108,6 +108,8 @@ class Database {
   reopening = null
   /** @type {Map<string, any>} */
   entries = new Map()
+  /** @type {Promise<unknown>} */
+  lastWrite = Promise.resolve()
   isClosed = false
   removed = () => {}
 
@@ -166,7 +168,17 @@ class Database {
    * @param {Work} work
    * @param {boolean} isDurable
    */
-  async run(work, isDurable) {
+  run(work, isDurable) {
+    const running = this.runOrReopen(work, isDurable)
+    this.lastWrite = running.catch(() => {})
+    return running
+  }
+
+  /**
+   * @param {Work} work
+   * @param {boolean} isDurable
+   */
+  async runOrReopen(work, isDurable) {
     if (this.reopening) await this.reopening
     try {
       await transact(this.connection, work, isDurable)

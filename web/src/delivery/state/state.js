@@ -53,6 +53,7 @@ const ROOM_KEYS = ['clock', 'cursor', 'heard', 'suspects', 'used']
 /**
  * @typedef {object} Storage
  * @property {Tabs} [tabs]
+ * @property {Promise<unknown>} [lastWrite]  if it queues writes: resolves once those so far have ended
  * @property {() => Map<string, any> | Promise<Map<string, any>>} read  State keeps the map current
  * @property {(changes: Change[], isDurable: boolean) => Promise<void>} write  all or nothing
  * @property {(room: string) => Promise<Map<string, Uint8Array>>} readFiles
@@ -99,6 +100,7 @@ export class State {
    */
   async commit(key, value) {
     if (!this.storage) return
+    this.saveFiles() // the write includes the noted cursors, which must not get ahead of the IDs
     await this.write([[key, value]], true)
     this.entries.set(key, value)
   }
@@ -129,22 +131,37 @@ export class State {
     this.saveSoon()
   }
 
-  saveSoon() {
-    if (!this.isScheduled) queueMicrotask(() => this.saveNotes())
+  /**
+   * Notes gather while the storage is busy, and then share a write. Otherwise a page could finish
+   * events faster than it saves them, and emit() and close() would wait behind all those writes.
+   */
+  async saveSoon() {
+    if (this.isScheduled) return
     this.isScheduled = true
+    await this.storage.lastWrite
+    this.isScheduled = false
+    this.saveNotes()
   }
 
   saveNotes() {
-    this.isScheduled = false
     if (!this.storage) return
-    /** @param {Error} error */
-    const warn = error => {
-      if (!this.hasWarned) console.warn(`srpnode: events may repeat after a restart: ${error}`)
-      this.hasWarned = true
-    }
-    // A storage finishes its writes in order.
-    if (this.unsavedFiles.size) this.saved = this.writeFiles(false).catch(warn)
-    if (this.unsaved.size) this.saved = this.write([], false).catch(warn)
+    this.saveFiles()
+    if (this.unsaved.size) this.write([], false)
+  }
+
+  saveFiles() {
+    if (this.unsavedFiles.size) this.watchSaving(this.writeFiles(false))
+  }
+
+  /** @param {Promise<void>} saving  covers the earlier notes too, because writes end in order */
+  watchSaving(saving) {
+    this.saved = saving.catch(error => this.warnOfRepeats(error))
+  }
+
+  /** @param {Error | string} reason */
+  warnOfRepeats(reason) {
+    if (!this.hasWarned) console.warn(`srpnode: events may repeat after a restart: ${reason}`)
+    this.hasWarned = true
   }
 
   /** @param {boolean} isDurable */
@@ -183,13 +200,16 @@ export class State {
   }
 
   /**
+   * Stores the unsaved notes along with the changes.
    * @param {Change[]} changes
    * @param {boolean} isDurable
    */
-  async write(changes, isDurable) {
+  write(changes, isDurable) {
     const notes = [...this.unsaved]
     this.unsaved.clear()
-    await this.attempt(() => this.storage.write([...notes, ...changes], isDurable))
+    const writing = this.attempt(() => this.storage.write([...notes, ...changes], isDurable))
+    if (notes.length) this.watchSaving(writing)
+    return writing
   }
 
   /**
@@ -299,10 +319,18 @@ export class State {
     )
   }
 
-  /** Resolves once the notes are stored. Until then, leaving a page could lose them. */
-  save() {
+  /**
+   * Resolves once the notes are stored, including those that are made meanwhile. Until then, leaving
+   * a page could lose them.
+   */
+  async save() {
+    let awaited
     this.saveNotes()
-    return this.saved
+    while (awaited !== this.saved) {
+      awaited = this.saved
+      await awaited
+      this.saveNotes()
+    }
   }
 
   /** Resolves like save(). */
