@@ -147,7 +147,7 @@ export class Closing {
     const isSaved = await Promise.race([saving.then(() => true), progress.sleep(SAVE_MS)])
     if (isSaved) return
     const problem = `close() stops waiting for the state after ${SAVE_MS / 1000} s`
-    state.warnOfRepeats(`${problem}. Keep the page open so that it can still be saved`)
+    console.warn(`srpnode: ${problem}: keep the page open, or events may repeat after a restart`)
   }
 
   /** @param {number} endMs  of the timeout of close() */

@@ -34,7 +34,8 @@ export async function network(options) {
 export const removeState = name => removeStateWith(name, removeDatabase)
 
 /**
- * Saves and says goodbye when the page unloads, and joins again if the back-forward cache restores it.
+ * Tries to save and says goodbye when the page unloads. Joins again if the back-forward cache
+ * restores it.
  * @param {import('./network.js').Network} started
  */
 function leaveWithPage(started) {

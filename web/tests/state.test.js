@@ -301,6 +301,19 @@ test("a page's commit stores the noted files before the noted cursor", async t =
   assert.deepEqual([...stored.keys()], ['room,ids,0', 'cursor', 'outbox/1'])
 })
 
+test('the notes in a failed commit are saved without it', async t => {
+  const { state, queued, stored, completeOne } = await openSlowState(t)
+  state.note('cursor', 1)
+  const committing = state.commit('outbox/1', 'too large')
+
+  queued.shift().transaction.onabort()
+
+  await assert.rejects(committing, { name: 'StateError' })
+  await setImmediate()
+  await completeOne()
+  assert.deepEqual([...stored], [['cursor', 1]])
+})
+
 for (const [kind, write] of Object.entries({
   'a write of their own': () => {},
   'a commit': state => state.commit('outbox/1', 'event')
@@ -328,5 +341,5 @@ test('close() warns if it stops waiting for the state', async t => {
   const closing = network.close(0).then(() => 'closed')
 
   while ((await Promise.race([closing, setImmediate()])) !== 'closed') t.mock.timers.tick(1000)
-  assert.match(warn.mock.calls.at(-1).arguments[0], /events may repeat .* stops waiting/)
+  assert.match(warn.mock.calls.at(-1).arguments[0], /stops waiting for the state/)
 })

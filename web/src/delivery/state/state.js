@@ -78,7 +78,7 @@ export class State {
     this.unsaved = new Map()
     /** @type {Map<string, FileChange & {parts: Uint8Array[]}>} */
     this.unsavedFiles = new Map()
-    this.saved = Promise.resolve() // the notes so far
+    this.saved = Promise.resolve() // the notes so far; a storage finishes its writes in order
     this.isScheduled = false
     this.hasWarned = false
   }
@@ -150,17 +150,13 @@ export class State {
   }
 
   saveFiles() {
-    if (this.unsavedFiles.size) this.watchSaving(this.writeFiles(false))
+    if (!this.unsavedFiles.size) return
+    this.saved = this.writeFiles(false).catch(error => this.warnOfRepeats(error))
   }
 
-  /** @param {Promise<void>} saving  covers the earlier notes too, because writes end in order */
-  watchSaving(saving) {
-    this.saved = saving.catch(error => this.warnOfRepeats(error))
-  }
-
-  /** @param {Error | string} reason */
-  warnOfRepeats(reason) {
-    if (!this.hasWarned) console.warn(`srpnode: events may repeat after a restart: ${reason}`)
+  /** @param {Error} error */
+  warnOfRepeats(error) {
+    if (!this.hasWarned) console.warn(`srpnode: events may repeat after a restart: ${error}`)
     this.hasWarned = true
   }
 
@@ -208,7 +204,12 @@ export class State {
     const notes = [...this.unsaved]
     this.unsaved.clear()
     const writing = this.attempt(() => this.storage.write([...notes, ...changes], isDurable))
-    if (notes.length) this.watchSaving(writing)
+    if (!notes.length) return writing
+    this.saved = writing.catch(error => {
+      if (!changes.length || !this.storage) return this.warnOfRepeats(error)
+      // A large event may have exceeded the quota, while the notes alone would fit.
+      for (const [key] of notes) this.note(key, this.entries.get(key) ?? null)
+    })
     return writing
   }
 
