@@ -32,7 +32,11 @@ from tests.lab.link import OUTAGE
 from tests.replay import dice
 from tests.service.site import Site
 
-pytestmark = pytest.mark.full
+pytestmark = [pytest.mark.full]
+if IS_LONG:
+    # The writers keep their pace whatever the readers do, which takes most of a core. A page that
+    # is denied its share for minutes falls further and further behind.
+    pytestmark.append(pytest.mark.alone)
 
 ROUNDS = int(os.environ.get("SRPNODE_ROUNDS", 3 if IS_LONG else 1))
 DISK_BYTES = 1_000_000_000
