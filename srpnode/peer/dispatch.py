@@ -117,7 +117,7 @@ class Dispatcher:
         reader = self.rooms.readers[frame["subcluster_id"]]
         is_direct = frame["type"] == codec.STREAM
         is_refused = room.is_sessions_only if is_direct else room.is_log_only
-        if is_refused:
+        if is_refused or not room.has_publishes:
             room.packer.unopened += 1
             return
         if not is_direct and reader.uses_log:

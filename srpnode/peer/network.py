@@ -28,6 +28,7 @@ from srpnode.peer.events import Emitter
 from srpnode.peer.home import Home
 from srpnode.peer.listeners import Listeners
 from srpnode.peer.options import Options, complete
+from srpnode.peer.session_room import Observer, SessionRoom
 from srpnode.peer.subcluster import EMIT_TIMEOUT_S, Subcluster, check_count
 from srpnode.peer.transport.status import Info, Reflector
 from srpnode.peer.wire.ownership import INBOX_KEY, Rule
@@ -175,6 +176,16 @@ class Network(Emitter):
         """
         rule = Rule.of(logwire.READER, owner, self._parts.me.signing_keys)
         return self._join(INBOX_KEY, Restrictions(rule, False), latest, ordered, after)
+
+    def session_room(self, shared_key: bytes, observer: Observer) -> SessionRoom:
+        """Joins a room that has only sessions. Raises ClosedError, NetworkError.
+
+        :meta private:
+        """
+        restrictions = Restrictions(is_sessions_only=True, has_publishes=False)
+        subcluster = self._join(shared_key, restrictions, None, False, None)
+        courier = self._parts.rooms.couriers[subcluster.subcluster_id]
+        return SessionRoom(self._parts.context, courier, observer, subcluster.leave)
 
     def _writer_rule(self, writer: bytes | KeyPair | None) -> Rule | None:
         if writer is None:

@@ -22,6 +22,7 @@ import { Ledger } from './delivery/reading/ledger.js'
 import { migrate } from './delivery/state/migration.js'
 import { RoomState, State, checkStateName, explain, openState } from './delivery/state/state.js'
 import { parseOptions, warnOfUnknown } from './options.js'
+import { SessionRoom } from './session_room.js'
 import {
   Subcluster,
   TIMEOUT_MS,
@@ -34,6 +35,7 @@ import {
   checkKeyPair,
   checkLength,
   checkPublicKey,
+  keyPairOf,
   sodiumReady
 } from './wire/crypto.js'
 import { INBOX_KEY } from './wire/ownership.js'
@@ -266,6 +268,24 @@ export class Network extends Emitter {
     const reading = readRoomOptions(options ?? {})
     const packer = await this.#createPacker(INBOX_KEY, { presence: false, role: 'reader' }, owner)
     return this.#join(packer, reading)
+  }
+
+  /**
+   * Joins a room that has only sessions. Throws ClosedError.
+   * @param {Uint8Array} key
+   * @param {import('./session_room.js').Observer} observer
+   * @internal
+   */
+  sessionRoom(key, observer) {
+    if (this.isClosed) throw new ClosedError('this peer is closed')
+    const rules = { sessionsOnly: true, publishes: false }
+    const packer = new Packer(this.clusterId, keyPairOf(key), this.signingKeys, this.clock, rules)
+    this.#checkRoomCount(packer)
+    const room = new SessionRoom(this, packer, observer)
+    room.courier = this.rooms.join(room, packer, { store: new RoomState() })
+    room.courier.report = observer.undelivered
+    this.subclusters.set(room.id, room)
+    return room
   }
 
   /**

@@ -38,6 +38,7 @@ class Restrictions(NamedTuple):
     rule: Rule | None = None
     has_presence: bool = True
     is_sessions_only: bool = False
+    has_publishes: bool = True
 
 
 ORDINARY = Restrictions()
@@ -80,6 +81,7 @@ class Room:
     is_ordered       only the log delivers publishes, one at a time
     saves_reading    False if the application keeps the position in the log itself
     is_log_only      its publishes are never gossiped, and gossip for it is dropped
+    has_publishes    False in a SessionRoom, which opens no log and saves no state
     """
 
     def __init__(
@@ -90,7 +92,7 @@ class Room:
         restrictions: Restrictions = ORDINARY,
     ) -> None:
         """Raises KeyLengthError."""
-        self.rule, self.has_presence, is_sessions_only = restrictions
+        self.rule, self.has_presence, is_sessions_only, self.has_publishes = restrictions
         self.is_log_only = self.rule is not None or not self.has_presence
         self.is_sessions_only = is_sessions_only or self.is_log_only
         self.is_inbox = self.rule is not None and self.rule.is_inbox
@@ -119,7 +121,7 @@ class Room:
 
     @property
     def restrictions(self) -> Restrictions:
-        return Restrictions(self.rule, self.has_presence, self.is_sessions_only)
+        return Restrictions(self.rule, self.has_presence, self.is_sessions_only, self.has_publishes)
 
     def check_owner(self, action: str) -> None:
         if not self.is_owner:

@@ -46,7 +46,7 @@ class Rooms:
             raise HistoryError(f"{ROOMS_MAX} rooms are joined: leave() one first", "quota")
         room.saves_reading = after is None
         room.counters = self._log.counters
-        if context.state:
+        if context.state and room.has_publishes:
             room.state = context.state.open_room(room.subcluster_id)
             room.history.clock = room.state.clock
             if room.saves_reading:
@@ -62,7 +62,7 @@ class Rooms:
         self.joined[room.subcluster_id] = room
         reader = RoomReader(room, queue, self._log, bookmark)
         self.readers[room.subcluster_id] = reader
-        if self._log.urls:
+        if self._log.urls and room.has_publishes:
             reader.start(context.tasks, latest)
         self._check_keys(room)
         return reader

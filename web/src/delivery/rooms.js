@@ -152,7 +152,8 @@ export class Rooms {
    */
   unpack(packet, isAsked) {
     const courier = this.couriers.get(this.core.ownSubcluster(packet))
-    if (packet.type === STREAM) courier?.unpack(packet, isAsked)
+    const hasPublishes = courier?.packer.rules.publishes !== false
+    if (packet.type === STREAM || !hasPublishes) courier?.unpack(packet, isAsked)
     else courier?.reader.takeGossip(packet, isAsked)
   }
 }

@@ -84,12 +84,7 @@ export class Encryption {
   static async createKeyPair(seed) {
     await sodiumReady
     const bytes = seed instanceof Uint8Array ? seed : await Encryption.createSharedKey(seed)
-    const { publicKey, privateKey } = sodium.crypto_sign_seed_keypair(
-      checkLength(bytes, 32, 'seed')
-    )
-    // Node.js then logs the pair without its secret. Copies and JSON still have both keys.
-    const value = () => ({ publicKey })
-    return Object.defineProperty({ publicKey, privateKey }, INSPECT, { value })
+    return keyPairOf(checkLength(bytes, 32, 'seed'))
   }
 
   /**
@@ -272,4 +267,15 @@ export class Sealer {
     sodium.crypto_generichash_update(state, concat(...parts))
     return sodium.crypto_generichash_final(state, CODE_BYTES)
   }
+}
+
+/**
+ * @param {Uint8Array} seed  32 bytes
+ * @returns {KeyPair}
+ */
+export function keyPairOf(seed) {
+  const { publicKey, privateKey } = sodium.crypto_sign_seed_keypair(seed)
+  // Node.js then logs the pair without its secret. Copies and JSON still have both keys.
+  const value = () => ({ publicKey })
+  return Object.defineProperty({ publicKey, privateKey }, INSPECT, { value })
 }

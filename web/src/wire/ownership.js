@@ -14,6 +14,7 @@ export const INBOX_KEY = sha256(toBytes('srpnode\0inbox'))
  * @typedef {object} Rules
  * @property {boolean} [presence]  false: no join, gossip or sessions
  * @property {boolean} [sessionsOnly]  no direct messages under the room key
+ * @property {boolean} [publishes]  false: a SessionRoom, which opens no log and saves no state
  * @property {'writer' | 'reader'} [role]  what only the owner may be
  * @property {Uint8Array} [owner]  a public key
  */

@@ -64,8 +64,8 @@ class Sender:
         """The time of the next probe."""
         return self.recovery.due_ms / 1000
 
-    def has_timed_out(self, now_s: float) -> bool:
-        return bool(self._segments) and now_s - self._heard_s > SILENCE_S
+    def has_timed_out(self, now_s: float, silence_s: float = SILENCE_S) -> bool:
+        return bool(self._segments) and now_s - self._heard_s > silence_s
 
     def note_too_large(self, now_s: float) -> bool:
         """No path carries a frame. Returns whether the stream is stuck: segments are cut once."""

@@ -233,7 +233,8 @@ class Courier:
             return True
         listeners = self.room.listeners
         if listeners.is_closed:
-            return False
+            # A SessionRoom discards it, so that two members who leave do not wait for each other.
+            return not self.room.has_publishes
         own = member.listeners
         if listeners.is_behind(event_id) or (own.listened and own.is_behind(event_id)):
             self._is_blocked = True

@@ -77,9 +77,13 @@ class DirectSender:
                     self._report(member, record, str(error))
                 else:
                     self.count_drop()
+        await self.pace()
+        return reached
+
+    async def pace(self) -> None:
+        """After a message is queued: lets the transmitting task run if its turn has come."""
         if self._count_emit():
             await self._give_turn()
-        return reached
 
     def count_drop(self) -> None:
         self._room.counters["drop_unreliable"] += 1

@@ -16,11 +16,13 @@ class Presence:
 
     on_join     makes the object that stands for a member in events
     on_leave    is called before #leave
+    report      gets each unacknowledged message of that member, and the listeners concerned
     """
 
     def __init__(self, context: Context, room: Room, roster: Roster) -> None:
         self.on_join: Callable[[Member], object] = lambda member: member
         self.on_leave: Callable[[Member], None] = lambda _: None
+        self.report: Callable[..., None] = context.failures.report
         self._context = context
         self._room = room
         self._roster = roster
@@ -68,7 +70,7 @@ class Presence:
         concerned += room.listeners, self._context.listeners
         for record in left.undelivered:
             failure = Undelivered(record.event, record.payload, peer_id, left.reason)
-            self._context.failures.report(failure, *concerned)
+            self.report(failure, *concerned)
         room.census.note_gone(peer_id)
         if member:
             del room.members[peer_id]

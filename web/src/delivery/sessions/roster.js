@@ -325,7 +325,8 @@ export class Roster {
       carrier: () => traffic.callTo(peer),
       maxDatagram: () => core.paths.maxDatagram(id),
       deliver: content => traffic.deliver(peer, content),
-      isListening: () => !this.room.isClosed,
+      // A closed SessionRoom discards messages, so two members who leave wait for no timeout.
+      isListening: () => !this.room.isClosed || this.packer.rules.publishes === false,
       progress: () => this.progress.noteConfirmation(),
       refill: () => this.room.streams.pump(peer),
       count: name => core.count(name),
