@@ -35,7 +35,8 @@ export const removeState = name => removeStateWith(name, removeDatabase)
 
 /**
  * Tries to save and says goodbye when the page unloads. Joins again if the back-forward cache
- * restores it.
+ * restores it. A page that comes back into view checks its connections, because a phone may have
+ * cut them silently.
  * @param {import('./network.js').Network} started
  */
 function leaveWithPage(started) {
@@ -46,5 +47,10 @@ function leaveWithPage(started) {
   listen('pagehide', () => started.state.saveNotes())
   listen('pagehide', () => started.parts.closing.sayGoodbye('the page was unloaded'))
   listen('pageshow', ({ persisted }) => persisted && started.link.opened())
+  listen('visibilitychange', () => {
+    if (document.hidden || !started.isReady) return
+    started.core.nodes.check()
+    started.log.recheck()
+  })
   started.on('#closed', () => listening.abort())
 }

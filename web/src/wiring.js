@@ -71,11 +71,13 @@ export class Wiring {
     this.link = openLink(options, clock)
     this.core = this.#startCore()
     this.link.failed = error => {
+      if (this.isReady && !this.problem) this.log.recheck()
       this.problem = error
       this.rooms?.setOnline(false)
       this.scope.handOut('#offline', error)
     }
     this.#startDelivery(spool)
+    this.link.roamed = () => this.log.recheck()
     this.closing = this.#prepareClosing()
     this.publisher.restore(unsent)
     if (state.tabs) this.siblings = this.#shareOutbox(spool)
@@ -113,6 +115,7 @@ export class Wiring {
     const settings = { ...options, indexed: bootstrap(options.peers), link, clock }
     return new Core(settings, {
       ready: () => this.#becomeReady(),
+      changed: () => this.log.recheck(),
       refused: (error, isShutOut) => this.#reportRefusal(error, isShutOut),
       joined: (peerId, place, id) => subclusters.get(id)?.courier.roster.reach(peerId, place),
       claimed: (peerId, claim, id) => subclusters.get(id)?.courier.roster.noteClaim(peerId, claim),
@@ -231,10 +234,12 @@ export class Wiring {
   }
 
   #becomeReady() {
+    const wasReady = this.isReady
     this.isReady = true
     this.problem = null
     this.rooms.setOnline(true)
-    this.log.recheck()
+    if (wasReady) this.log.recheck()
+    else this.log.hurry()
     this.scope.handOut('#ready', this.info)
   }
 }

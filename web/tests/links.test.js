@@ -78,11 +78,11 @@ test('a part gets the time that it needs at 16 kbit/s', async () => {
   assert.equal(await measurePatience({ body: new Uint8Array(65_536) }), 17.5 + 32.5)
 })
 
-test('a page waits longer after a timeout, until the link has been fast for a while', async () => {
+test('a page waits longer after a timeout, until a connection has caught up', async () => {
   const patience = new Patience()
   assert.equal(await measurePatience({ patience }), 17.5)
   assert.equal(await measurePatience({ patience }), 62.5)
-  for (let i = 0; i < 240; i++) patience.tick(0)
+  patience.tick(true)
   assert.equal(await measurePatience({ patience }), 17.5)
 })
 

@@ -86,6 +86,7 @@ export class GatewayLink {
   receive = (_from, _datagram) => {}
   opened = () => {}
   changed = () => {}
+  roamed = () => {}
   failed = _error => {}
   tunnelled = _nodes => {}
 
@@ -352,6 +353,7 @@ export class GatewayLink {
       this.opened()
     } else {
       channel.send(/** @type {any} */ (message)) // it asks whether we have moved to another network
+      this.roamed()
     }
   }
 

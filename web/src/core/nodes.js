@@ -103,6 +103,7 @@ export class Nodes {
     if (this.wasReady) this.core.count('network_changes')
     this.needsDiscovery = true
     this.reattach()
+    if (this.wasReady) this.core.program.changed?.()
   }
 
   reattach() {

@@ -127,7 +127,7 @@ export class Binding {
     this.tasks.notify()
     if (!this.isActive) return
     this.handlers.status({
-      connected: server.isConnected,
+      connected: server.isConnected && server.isProven,
       ...(server.isLoaded && { expired: server.isExpired }),
       synced: server.isLoaded && this.knowsMembers && !members.unsynced.size,
       saved: saver.isSaved

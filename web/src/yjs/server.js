@@ -18,6 +18,7 @@ const skipped = () =>
 
 export class Server {
   isConnected = false
+  isProven = true // false while a connection that is older than the document may be dead
   isLoaded = false
   epoch = 0 // counts the events after which the server may hold something else
 
@@ -57,7 +58,16 @@ export class Server {
     tasks.cleanups.push(() => net.log?.watchers.delete(watch))
     this.handlers.apply(room.history().filter(isRecord), false)
     if (net.problem) tasks.report(net.problem)
+    if (net.log?.connection) this.prove(net.log.connection)
     this.review()
+  }
+
+  /** @param {import('srpnode').Network['log']['connection']} connection */
+  async prove(connection) {
+    this.isProven = false
+    await connection.send({ op: 'ping' }).catch(() => {}) // review() has seen the loss by then
+    this.isProven = true
+    this.handlers.changed()
   }
 
   /** A hosted application cannot search the log, so its room replays all of it. */

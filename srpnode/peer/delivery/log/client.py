@@ -95,6 +95,7 @@ class LogClient:
         self._has_seen = state is not None and state.get(NO_HISTORY, None) is False
         self._absent_s = math.inf  # since when no service has history
         self._failures = 0  # since the last connection that lasted
+        self._failed_probes = 0
         self._warnings: set[str] = set()
         self._alarm = Alarm()
         self._access = access
@@ -136,8 +137,12 @@ class LogClient:
     def recheck(self) -> None:
         """The network has changed, so a connection may be dead or possible again."""
         if self.connection:
-            self.connection.ping()
-        elif self.has_history is not False:
+            self.connection.probe()
+        self.hurry()
+
+    def hurry(self) -> None:
+        """Ends the pause between two attempts."""
+        if not self.connection and self.has_history is not False:
             self._alarm.ring()
 
     def warn_once(self, text: str, *values: object) -> None:
@@ -188,7 +193,13 @@ class LogClient:
         dial = web.websocket(url, "/srp/log", logwire.SUBPROTOCOL, logwire.RESPONSE_BYTES_MAX)
         async with dial as socket:
             connection = Connection(socket, self._cluster_id, self.endpoint[0])
-            work = connection.receive(), connection.transmit(), connection.watch()
+            connection.failed_probes = self._failed_probes
+            work = (
+                connection.receive(),
+                connection.transmit(),
+                connection.watch(),
+                connection.run_probes(),
+            )
             tasks = [asyncio.create_task(each) for each in (self._greet(url, connection), *work)]
             try:
                 # gather() would replace our cancellation with a simultaneous failure.
@@ -196,6 +207,7 @@ class LogClient:
                 next(task for task in tasks if task in done).result()
             finally:
                 self.connection = None
+                self._failed_probes = connection.failed_probes
                 connection.close()
                 await cancel(tasks)
 

@@ -28,6 +28,11 @@ TICK_S = 2.5
 PING_TICKS = 8
 PATIENCE_TICKS = 6  # without any byte, while a response is due
 SLOWEST_BYTES_PER_TICK = 5_000  # of an upload, whose progress the buffers on its way hide
+PROBE_STEP_S = 0.5
+# The silence that ends a connection after a change of network, by the failed probes in a row. It
+# grows, or false alarms could restart a slow upload forever.
+PROBE_S = (1.5, 1.5, 6.0, 24.0, 96.0, math.inf)
+SILENT = "the service does not respond; check the network"
 LOYALTY_TICKS = 4  # to a service whose engine fails, before the next one is tried
 TRANSIENT = {*logwire.RETRYABLE, "closed", "no_history"}
 
@@ -107,13 +112,16 @@ class Request:
 class Connection:
     """Requests leave in the order of the calls. Their futures fail with HistoryError.
 
-    The owner runs receive(), transmit() and watch() until one of them raises, then calls close().
+    The owner runs receive(), transmit(), watch() and run_probes() until one of them raises, then
+    calls close().
 
+    failed_probes   since a connection last caught up; the owner passes it on to the next one
     last_id         of the latest request
     upload_ticks    grows while a request may still be on its way over a slow link
     """
 
     def __init__(self, socket: ClientWebSocketResponse, cluster_id: bytes, host: str) -> None:
+        self.failed_probes = 0
         self.last_id = 0
         self.upload_ticks = 0
         self.has_owners = False
@@ -132,6 +140,7 @@ class Connection:
         self._idle_ticks = 0  # since the last pushed page or regular ping
         self._received_bytes = 0
         self._alarm = Alarm()
+        self._needs_probe = asyncio.Event()
         self._is_closed = False
 
     async def greet(self, token: tokens.Token | None) -> Header:
@@ -160,8 +169,12 @@ class Connection:
         self._submit(key, request)
         return request.subscription
 
-    def ping(self) -> None:
-        self._enqueue(Request({"op": "ping"}))
+    def ping(self) -> asyncio.Future[Frame]:
+        return self._enqueue(Request({"op": "ping"}))
+
+    def probe(self) -> None:
+        """Sends a ping, and ends the connection if it falls silent before the response."""
+        self._needs_probe.set()
 
     def close(self) -> None:
         self._is_closed = True
@@ -203,6 +216,21 @@ class Connection:
                 self.ping()
             self._close_idle_rooms()
 
+    async def run_probes(self) -> None:
+        while True:
+            await self._needs_probe.wait()
+            self._needs_probe.clear()
+            pong = self.ping()
+            silent_s = 0.0
+            while not pong.done():
+                if silent_s >= PROBE_S[self.failed_probes]:
+                    self.failed_probes += 1
+                    raise unavailable(SILENT)
+                before = web.count_received(self._socket)
+                await asyncio.wait([pong], timeout=PROBE_STEP_S)
+                is_silent = web.count_received(self._socket) == before
+                silent_s = silent_s + PROBE_STEP_S if is_silent else 0.0
+
     def _check_progress(self) -> None:
         """Raises HistoryError if the service has been silent for too long."""
         before = self._received_bytes
@@ -213,8 +241,10 @@ class Connection:
         largest = max((len(request.body) for request in self._sent.values()), default=0)
         late_ticks = self._silent_ticks - largest // SLOWEST_BYTES_PER_TICK
         self.upload_ticks += bool(largest) and late_ticks <= 0
+        if self._silent_ticks <= 1 and largest < SLOWEST_BYTES_PER_TICK:
+            self.failed_probes = 0
         if late_ticks > PATIENCE_TICKS:
-            raise unavailable("the service does not respond; check the network")
+            raise unavailable(SILENT)
 
     def _submit(self, key: RoomKey, request: Request) -> asyncio.Future[Frame]:
         if key.rule and not self.has_owners:

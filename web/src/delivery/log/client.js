@@ -4,7 +4,7 @@
  *
  * A service that stays silent loses its connection (connection.js), and the next one is tried. Only
  * then has a stalled log failed: `problem` is set, and synced rooms report #unsynced. Attempts
- * never end.
+ * never end. After a sign that the network has changed, a much shorter silence is enough.
  */
 
 import { HistoryError } from '../../base/errors.js'
@@ -60,7 +60,7 @@ export class LogClient {
 
   /**
    * @param {Pick<import('../../core/core.js').Core,
-   *   'clock' | 'clusterId' | 'count' | 'credential'>} core
+   *   'clock' | 'clusterId' | 'count' | 'credential' | 'nodes'>} core
    * @param {import('../state/state.js').State} state
    */
   constructor(core, state) {
@@ -81,7 +81,7 @@ export class LogClient {
   /** If the new token is refused, the connection lasts as long as the old one. */
   showToken() {
     this.attempt?.sayHello().catch(() => {})
-    if (this.hasHistory !== false) this.connect()
+    this.hurry()
   }
 
   /**
@@ -103,7 +103,13 @@ export class LogClient {
 
   /** The network has changed, so a connection may be dead or possible again. */
   recheck() {
-    this.connection?.notify({ op: 'ping' })
+    this.retryMs = RETRY_MS
+    this.attempt?.probe()
+    this.hurry()
+  }
+
+  /** Ends the pause between two attempts. */
+  hurry() {
     if (this.hasHistory !== false) this.connect()
   }
 
@@ -118,6 +124,7 @@ export class LogClient {
       error => this.lose(error),
       this.patience
     )
+    attempt.overdue = () => this.core.nodes.check()
     this.attempt = attempt
     const terms = await attempt.start(this.dial, this.core.credential)
     if (!terms || attempt.error) return

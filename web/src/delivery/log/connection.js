@@ -9,6 +9,11 @@ const IN_FLIGHT_MAX = 200 // the service takes 256, besides those that wait for 
 const TICK_MS = 2500
 const PING_TICKS = 8
 const DIAL_TICKS = 4
+const DIAL_PROBE_MS = 1500
+const PROBE_STEP_MS = 500
+const OVERDUE_MS = 750
+const RESUMED_MS = 2000 // after `hello`, by when the interrupted requests have been repeated
+const DOWNLOADS = ['read', 'back', 'find', 'fetch']
 const TRANSIENT = ['busy', 'unavailable', 'closed', 'no_history']
 
 /** @typedef {import('../../wire/logwire.js').Header} Header */
@@ -30,6 +35,10 @@ const TRANSIENT = ['busy', 'unavailable', 'closed', 'no_history']
 /** @param {Request} request */
 const waitsForEvents = ({ header, subscription }) => Boolean(header.wait || subscription)
 
+/** @param {Request} request */
+const mayTakeLong = ({ header, body }) =>
+  DOWNLOADS.includes(header.op) ? !header.wait : uploadTicks(body.length) > 0
+
 /** @param {string} reason */
 export const unavailable = reason =>
   new HistoryError(`history is unavailable: ${reason}`, 'unavailable')
@@ -38,7 +47,7 @@ export const unavailable = reason =>
 export const isTransient = ({ code }) => TRANSIENT.includes(code)
 
 export class Connection {
-  mayBeSlow = false // it has timed out in a page, which sees no part of a response
+  mayBeSlow = false // it has failed a probe, or timed out in a page, which sees only whole messages
   /** @type {Socket | null} */
   socket = null
   /** @type {Request[]} */
@@ -56,6 +65,11 @@ export class Connection {
   idleTicks = 0 // since the last pushed page
   silentTicks = 0
   receivedBytes = 0
+  receivedMessages = 0
+  acceptedMs = Infinity
+  isProbing = false
+  isTiming = false // whether a response becomes overdue
+  overdue = () => {}
 
   /**
    * @param {string} url
@@ -88,6 +102,7 @@ export class Connection {
       socket.addEventListener('close', lose)
       this.tick()
       const { header } = await this.sayHello()
+      this.acceptedMs = this.clock.now()
       return this.error ? null : header
     } catch (error) {
       this.end(error instanceof HistoryError ? error : unavailable(error.message))
@@ -171,6 +186,49 @@ export class Connection {
       this.sent.set(request.id, request)
       this.socket.send(writeMessage(request))
     }
+    this.timeResponse()
+  }
+
+  /** Reports a short silence, which may be the only sign that the network has changed. */
+  timeResponse() {
+    if (this.isTiming || !this.inFlight || this.error) return
+    const { progress } = this
+    this.isTiming = true
+    this.clock.after(OVERDUE_MS, () => {
+      this.isTiming = false
+      if (this.progress !== progress) this.timeResponse()
+      else if (!this.error) this.overdue()
+    })
+  }
+
+  /** Grows whenever something arrives. */
+  get progress() {
+    return this.receivedMessages + (this.socket.countReceived?.() ?? 0)
+  }
+
+  /**
+   * Sends a ping, and ends the connection if it falls silent before the response. Other messages
+   * prove nothing, because they may have arrived before the network changed.
+   */
+  async probe() {
+    if (this.isProbing || this.error) return
+    let isAnswered = false
+    let silentMs = 0
+    const finish = () => {
+      isAnswered = true
+      this.isProbing = false
+    }
+    this.isProbing = true
+    this.send({ op: 'ping' }).then(finish, finish)
+    while (silentMs < (this.nonce ? this.patience.probeMs : DIAL_PROBE_MS)) {
+      const { progress } = this
+      await new Promise(resolve => this.clock.after(PROBE_STEP_MS, () => resolve(null)))
+      if (isAnswered) return
+      silentMs = this.progress === progress ? silentMs + PROBE_STEP_MS : 0
+    }
+    if (this.nonce) this.patience.failedProbes++
+    this.mayBeSlow = true
+    this.end(unavailable(`${this.url} does not respond; check the network`))
   }
 
   /** @param {ArrayBuffer | string} data */
@@ -182,6 +240,8 @@ export class Connection {
     if (error) error.isOff = header.off === true
     if (header.error === 'busy' && 'limit' in header) error.retryMs = 1000 * header.retry_s || 0
     const request = this.sent.get(id)
+    this.receivedMessages++
+    this.patience.noteResponse(this.silentTicks)
     this.silentTicks = 0
     if (request?.subscription && !error) {
       this.idleTicks = 0
@@ -224,8 +284,13 @@ export class Connection {
     this.receivedBytes = this.socket.countReceived?.() ?? 0
     if (this.receivedBytes !== before) this.silentTicks = 0
     if (this.inFlight) this.silentTicks++
-    this.patience.tick(this.silentTicks)
+    this.patience.tick(this.hasCaughtUp)
     return this.lateTicks
+  }
+
+  get hasCaughtUp() {
+    const hasResumed = this.clock.now() - this.acceptedMs >= RESUMED_MS
+    return hasResumed && this.silentTicks <= 1 && ![...this.sent.values()].some(mayTakeLong)
   }
 
   get lateTicks() {

@@ -1,0 +1,154 @@
+/** The connection to the log tells a dead link from a slow one, in virtual time. */
+
+import assert from 'node:assert/strict'
+import { mock, test } from 'node:test'
+import { open, startLab } from './editors.js'
+import { Lab, numbers } from './rooms.js'
+import { Service } from './scripted.js'
+
+const SLOW_BYTES_PER_MS = 2 // 16 kbit/s
+mock.method(console, 'warn', () => {})
+
+/** The WebSockets of a page: they show only whole messages, and can fall silent without closing. */
+class Radio {
+  bytesPerMs = Infinity
+  hasSignal = true
+  live = new Set()
+  dials = 0
+
+  constructor(lab, host, dial) {
+    this.lab = lab
+    host.net.log.use(['ws://one'], url => this.wrap(dial(url)))
+  }
+
+  wrap(far) {
+    const near = Object.assign(new EventTarget(), { close: () => far.close() })
+    const deliver = this.carry(far, data =>
+      near.dispatchEvent(new MessageEvent('message', { data }))
+    )
+    near.send = this.carry(far, data => far.send(data))
+    far.addEventListener('message', ({ data }) => deliver(data))
+    if (this.hasSignal) this.live.add(far)
+    this.dials++
+    return near
+  }
+
+  carry(socket, arrive) {
+    const { lab } = this
+    let freeMs = 0
+    return data => {
+      freeMs = Math.max(freeMs, lab.nowMs) + 1 + data.byteLength / this.bytesPerMs
+      lab.after(freeMs - lab.nowMs + 50, () => this.live.has(socket) && arrive(data))
+    }
+  }
+
+  mute() {
+    this.live.clear()
+  }
+}
+
+async function start() {
+  const lab = new Lab()
+  const [phone, desk] = await lab.gather({}, {})
+  const service = new Service(lab, desk)
+  const radio = new Radio(lab, phone, url => service.dial(url))
+  await lab.expect(() => phone.room.synced && desk.room.synced)
+  return { lab, service, radio, phone, desk }
+}
+
+const CHANGES = {
+  'the system reports a new network': ({ phone }) => phone.net.link.changed(),
+  'the gateway sees a new address': ({ phone }) => phone.net.link.roamed(),
+  'the public address changes without a sign': ({ phone }) => {
+    phone.router.changeAddress()
+  },
+  'the phone is unlocked': async ({ lab, phone }) => {
+    phone.sleep(30_000)
+    await lab.pass(30_000)
+  },
+  'the signal returns': async ({ lab, phone, radio }) => {
+    radio.hasSignal = false
+    for (let i = 0; i < 4; i++) {
+      phone.net.link.changed()
+      await lab.pass(2000)
+    }
+    radio.hasSignal = true
+    phone.net.link.changed()
+  }
+}
+
+for (const [name, change] of Object.entries(CHANGES)) {
+  test(`lines flow within 5 s each time ${name}`, async () => {
+    const scene = await start()
+    const { lab, service, radio, phone, desk } = scene
+
+    for (const text of numbers(4)) {
+      await lab.pass(6000)
+      radio.mute()
+      await change(scene)
+      const expected = service.records.length + 2
+      for (const { room } of [phone, desk]) room.emit('news', text)
+
+      await lab.expect(
+        () => service.records.length === expected && phone.heard.includes(text),
+        5000
+      )
+    }
+  })
+}
+
+test('the timeout does not grow when only the connection to the log dies', async () => {
+  const { lab, radio, phone } = await start()
+
+  for (const text of numbers(3)) {
+    await lab.pass(6000)
+    radio.mute()
+    phone.room.emit('news', text)
+
+    await lab.wait(phone.room.flush(), 20_000)
+  }
+})
+
+test('a connection that works survives a false alarm', async () => {
+  const { lab, radio, phone } = await start()
+
+  phone.net.link.changed()
+  await lab.pass(10_000)
+
+  assert.equal(radio.dials, 1)
+})
+
+for (const [from, to] of [
+  ['phone', 'desk'],
+  ['desk', 'phone']
+]) {
+  for (const hasAlarms of [false, true]) {
+    test(`16 kbit/s carry a large event to the ${to}${hasAlarms ? ' despite false alarms' : ''}`, async () => {
+      const scene = await start()
+      const { lab, service, radio, phone } = scene
+      radio.bytesPerMs = SLOW_BYTES_PER_MS
+      if (hasAlarms) phone.net.clock.every(7000, () => phone.net.link.roamed())
+
+      scene[from].room.emit('news', 'large'.padEnd(70_000))
+
+      await lab.expect(() => service.records.length && scene[to].heard.length, 180_000)
+    })
+  }
+}
+
+test('a document that is opened on a dead connection is not connected', async t => {
+  const lab = startLab(t, { history: Infinity })
+  const host = await lab.join()
+  const radio = new Radio(lab, host, () => lab.log.dial(host))
+  await lab.expect(() => host.room.synced)
+  radio.hasSignal = false
+  radio.mute()
+  lab.isolate(host)
+
+  const { provider } = await open(lab, { host })
+
+  assert.equal(await lab.until(() => provider.connected, 30_000), Infinity)
+  radio.hasSignal = true
+  lab.isDropped = () => false
+  await lab.expect(() => provider.connected && provider.synced)
+})
