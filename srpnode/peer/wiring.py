@@ -235,7 +235,10 @@ class Wiring:
         self, nat_type: int, endpoint: tuple[str, int], reflectors: tuple[Reflector, ...]
     ) -> None:
         self._save_peers()
-        self.log.recheck()
+        if self.status.info:
+            self.log.recheck()
+        else:
+            self.log.hurry()
         self.status.on_discovery(nat_type, endpoint, reflectors)
         self._follow_status()
 
