@@ -36,11 +36,10 @@ const CODE_BYTES = 24
 /** @typedef {string | Uint8Array} Seed */
 
 export const sodiumReady = sodium.ready.catch(cause => {
-  throw new PlatformError(
-    "srpnode.js cannot compile WebAssembly: add 'wasm-unsafe-eval' to script-src in the page's " +
-      'Content-Security-Policy',
-    { cause }
-  )
+  const remedy = globalThis.WebAssembly
+    ? "add 'wasm-unsafe-eval' to script-src in the page's Content-Security-Policy"
+    : 'it is turned off. Exclude this site from Lockdown Mode, or from a similar security setting'
+  throw new PlatformError(`srpnode.js cannot compile WebAssembly: ${remedy}`, { cause })
 })
 sodiumReady.catch(() => {}) // the first call that needs it throws
 
