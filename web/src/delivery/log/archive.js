@@ -1,31 +1,21 @@
 /** Random access to the log of one room. Requests are repeated across reconnections. */
 
-import { ClosedError, HistoryError, StalledError } from '../../base/errors.js'
+import { ClosedError, StalledError } from '../../base/errors.js'
 import { eventIdOf } from '../../base/events.js'
-import { PARTS_IN_FLIGHT, PART_BYTES, readPage, readRecord } from '../../wire/logwire.js'
+import { PARTS_IN_FLIGHT, PART_BYTES, readRecord } from '../../wire/logwire.js'
 import { isTransient } from './connection.js'
-import { CREDIT_BYTES, Subscription } from './subscription.js'
+import { Follower, malformed, toPage } from './follower.js'
 
 const PAUSE_MS = 500
 
 /** @typedef {import('../../wire/logwire.js').Header} Header */
 /** @typedef {import('../../wire/logwire.js').Listed} Listed */
 
-const malformed = () =>
-  new HistoryError('the history service sent a malformed response: check its version', 'malformed')
-
-/** @param {import('../../wire/logwire.js').LogMessage} response */
-function toPage(response) {
-  const page = readPage(response)
-  if (!page) throw malformed()
-  return page
-}
-
 /**
  * The pages after a cursor, until a request fails. The next travels while one is decrypted.
  *
  * It asks for each page up to the end of the log, so that a silent service is noticed. From there
- * the service pushes them, unless it is of 0.4.0 or earlier.
+ * it gets them from the room's Follower, for as long as it keeps up.
  */
 export class Tail {
   /**
@@ -34,42 +24,31 @@ export class Tail {
    */
   constructor(archive, after) {
     this.archive = archive
-    /** @type {Promise<import('../../wire/logwire.js').LogMessage> | Subscription} */
-    this.next = this.read(after, false)
+    this.follower = archive.joinFollower()
+    this.after = after
+    /** @type {Promise<import('../../wire/logwire.js').LogMessage> | null} */
+    this.reading = this.read()
   }
 
   async take() {
-    const { archive, next } = this
+    const { archive, follower } = this
     archive.checkOpen()
-    if (next instanceof Subscription) return toPage(await next.take())
-    const page = toPage(await next)
+    const pushed = this.reading ? null : await follower.take(this.after)
     archive.checkOpen()
-    const isPushed = archive.log.canFollow && !page.more
-    this.next = isPushed ? this.follow(page.cursor) : this.read(page.cursor, !page.more)
+    const page = pushed ?? toPage(await (this.reading ?? this.read()))
+    archive.checkOpen()
+    this.after = page.cursor
+    if (pushed) return page
+    this.reading = page.more ? this.read() : null
+    if (!page.more) follower.attach(page.cursor)
     return page
   }
 
-  /**
-   * @param {string | undefined} after
-   * @param {boolean} wait
-   */
-  read(after, wait) {
+  read() {
     const { log, packer } = this.archive
-    const reading = log.request(packer, { op: 'read', after, wait })
+    const reading = log.request(packer, { op: 'read', after: this.after, wait: false })
     reading.catch(() => {}) // take() awaits it later
     return reading
-  }
-
-  /** @param {string | undefined} after */
-  follow(after) {
-    const { log, packer } = this.archive
-    const subscription = new Subscription(credit => {
-      log.request(packer, { op: 'refill', credit }).catch(() => {}) // the follow fails too
-    })
-    log
-      .request(packer, { op: 'follow', after, credit: CREDIT_BYTES }, undefined, subscription)
-      .catch(error => subscription.end(error))
-    return subscription
   }
 }
 
@@ -189,9 +168,28 @@ export class Archive {
     return records.length ? this.load(records[0]) : null
   }
 
-  close() {
+  joinFollower() {
+    const { log, packer } = this
+    const follower = log.followers.get(packer.roomId) ?? new Follower(log, packer)
+    log.followers.set(packer.roomId, follower)
+    follower.readers.add(this)
+    return follower
+  }
+
+  /** Ends the waits, but leaves the room open for other users of the connection. */
+  cancel() {
     this.isClosed = true
-    this.log.connection?.closeRoom(this.packer.roomId)
     this.log.waiters.notify()
+  }
+
+  /** Also closes the room at the service, unless another reader follows it. */
+  close() {
+    const { connection, followers } = this.log
+    const { roomId } = this.packer
+    this.cancel()
+    followers.get(roomId)?.readers.delete(this)
+    if (followers.get(roomId)?.readers.size) return
+    followers.delete(roomId)
+    connection?.closeRoom(roomId)
   }
 }

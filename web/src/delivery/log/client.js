@@ -44,6 +44,8 @@ export class LogClient {
   mayBeSlow = false // `problem` may only be a slow response; the next attempt will tell
   /** @type {Set<() => void>} */
   watchers = new Set() // called when any of the above changes
+  /** @type {Map<string, import('./follower.js').Follower>} */
+  followers = new Map() // by room ID
   /** @type {string[]} */
   urls = []
   /** @type {Set<string>} */

@@ -1,0 +1,148 @@
+/**
+ * The one `follow` that a connection may have for a room, shared by all readers of that room.
+ *
+ * The fastest reader sets the pace. The others find the latest pages here, and use `read` once they
+ * lag further. A service of 0.4.0 or earlier gets a waiting `read` for each page instead.
+ *
+ * Invariant: `recent` has consecutive pages that end at `cursor`, where `source` continues.
+ */
+
+import { HistoryError } from '../../base/errors.js'
+import { PAGE_RECORDS_MAX, positionOf, readPage } from '../../wire/logwire.js'
+import { CREDIT_BYTES, Subscription } from './subscription.js'
+
+const PAGE_OVERHEAD_BYTES = 256
+
+/** @typedef {import('../../wire/logwire.js').LogMessage} LogMessage */
+/** @typedef {import('../../wire/logwire.js').Page} Page */
+
+export const malformed = () =>
+  new HistoryError('the history service sent a malformed response: check its version', 'malformed')
+
+/** @param {LogMessage} response */
+export function toPage(response) {
+  const page = readPage(response)
+  if (!page) throw malformed()
+  return page
+}
+
+export class Follower {
+  /** @type {Set<object>} */
+  readers = new Set()
+  /** @type {{take: () => Promise<LogMessage>} | null} */
+  source = null
+  /** @type {string | undefined} */
+  cursor
+  /** @type {{after: string | undefined, page: Page, bytes: number}[]} */
+  recent = []
+  recentBytes = 0
+  /** @type {Promise<void> | null} */
+  pulling = null
+
+  /**
+   * @param {import('./client.js').LogClient} log
+   * @param {import('../../wire/packing.js').Packer} packer
+   */
+  constructor(log, packer) {
+    this.log = log
+    this.packer = packer
+  }
+
+  /**
+   * Follows from a cursor, unless the current `follow` is near it.
+   * @param {string | undefined} after  the end of the log, as a reader has just found it
+   */
+  attach(after) {
+    const isCurrent = this.connection === this.log.connection
+    if (isCurrent && (this.isApproaching(after) || this.find(after))) return
+    this.reset()
+    this.connection = this.log.connection
+    this.cursor = after
+    this.source = this.log.canFollow ? this.follow() : this.waitForPage()
+  }
+
+  /**
+   * The page after a cursor, or null if the reader has to use `read`. Throws HistoryError.
+   * @param {string | undefined} after
+   */
+  async take(after) {
+    for (;;) {
+      const page = this.find(after)
+      if (page || !this.isApproaching(after)) return page
+      this.pulling ??= this.pull()
+      await this.pulling
+    }
+  }
+
+  /** @param {string | undefined} after */
+  isApproaching(after) {
+    const lead = positionOf(after) - positionOf(this.cursor)
+    return Boolean(this.source) && (after === this.cursor || (lead > 0 && lead <= PAGE_RECORDS_MAX))
+  }
+
+  /**
+   * @param {string | undefined} after
+   * @returns {Page | null}
+   */
+  find(after) {
+    if (after === this.cursor) return null
+    const next = this.recent.findLast(each => each.after === after)
+    if (next) return next.page
+    for (const { page } of this.recent) {
+      const index = page.records.findIndex(({ cursor }) => cursor === after)
+      if (index >= 0 && !page.gap) return { ...page, records: page.records.slice(index + 1) }
+    }
+    return null
+  }
+
+  async pull() {
+    const { source } = this
+    try {
+      const response = await source.take()
+      if (source !== this.source) return
+      this.keep(toPage(response), response.body.length + PAGE_OVERHEAD_BYTES)
+      this.pulling = null
+      if (!(source instanceof Subscription)) this.source = this.waitForPage()
+    } catch (error) {
+      if (source !== this.source) return // its successor has ended it
+      this.reset()
+      throw error
+    }
+  }
+
+  /**
+   * @param {Page} page
+   * @param {number} bytes
+   */
+  keep(page, bytes) {
+    const spareBytes = this.readers.size > 1 && !page.gap ? CREDIT_BYTES : 0
+    while (this.recentBytes > spareBytes) this.recentBytes -= this.recent.shift().bytes
+    this.recent.push({ after: this.cursor, page, bytes })
+    this.recentBytes += bytes
+    this.cursor = page.cursor
+  }
+
+  reset() {
+    this.source = null
+    this.pulling = null
+    this.recent = []
+    this.recentBytes = 0
+  }
+
+  follow() {
+    const { cursor: after, log, packer } = this
+    const subscription = new Subscription(credit => {
+      log.request(packer, { op: 'refill', credit }).catch(() => {}) // the follow fails too
+    })
+    log
+      .request(packer, { op: 'follow', after, credit: CREDIT_BYTES }, undefined, subscription)
+      .catch(error => subscription.end(error))
+    return subscription
+  }
+
+  waitForPage() {
+    const reading = this.log.request(this.packer, { op: 'read', after: this.cursor, wait: true })
+    reading.catch(() => {}) // pull() awaits it later
+    return { take: () => reading }
+  }
+}
