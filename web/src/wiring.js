@@ -106,7 +106,7 @@ export class Wiring {
       deliver: ({ packer, packets }) =>
         this.subclusters.get(packer.roomId)?.courier.reader.takeFromTab(packets),
       adopt: events => this.publisher.restore(events),
-      removed: () => this.progress.notify()
+      removed: key => this.publisher.noteRemoval(key)
     })
   }
 

@@ -144,6 +144,13 @@ class Database {
     return this.entries
   }
 
+  /** @type {Storage['readEntry']} */
+  async readEntry(key) {
+    let request
+    await this.run(store => (request = store.get(key)), false)
+    return /** @type {IDBRequest} */ (request).result
+  }
+
   /** @type {Storage['write']} */
   write(changes, isDurable) {
     return this.run(changeEntries(changes), isDurable)

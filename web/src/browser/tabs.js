@@ -86,6 +86,30 @@ export class Tabs {
     return lock
   }
 
+  /**
+   * Waits until no other tab has the lock of one key. Returns the function that unlocks.
+   * A deletion waits for all connections, and the tab that then creates the database has the lock.
+   * @param {string} key
+   */
+  async lockKey(key) {
+    const name = `${this.lockName} ${key}`
+    for (;;) {
+      indexedDB.deleteDatabase(name)
+      const request = indexedDB.open(name)
+      let isOurs = false
+      request.onupgradeneeded = () => {
+        isOurs = true
+      }
+      const database = await settle(request)
+      const unlock = () => {
+        database.close()
+        indexedDB.deleteDatabase(name)
+      }
+      if (isOurs) return unlock
+      database.close()
+    }
+  }
+
   /** The identity is stored, so further tabs can start. */
   announce() {
     this.hasIdentity = true

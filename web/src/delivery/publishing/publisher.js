@@ -38,6 +38,8 @@
  *        That wait alone never makes flush() fail.
  *     6. The log gets a room's events in the order of emit(), except that later small ones pass an
  *        event with `mayBePassed`.
+ *     7. A refusal fails an event with `isPromised` only while its caller waits (`rejected`).
+ *        Otherwise promised.js holds it. Such events take no space from the others.
  *
  * Responses drive the transitions. The timer only covers rate, loss and expiry.
  */
@@ -48,6 +50,7 @@ import { Advisor } from './advisor.js'
 import { Need } from './census.js'
 import { Gossip, isLarge } from './gossip.js'
 import { GossipPolicy, LOG_PATIENCE_MS } from './gossip_policy.js'
+import { Promised } from './promised.js'
 import { Appender } from '../log/appender.js'
 
 const EVENTS_MAX = 4096
@@ -73,6 +76,8 @@ const TICK_MS = 100
  * @property {() => void} release  lets emit() return
  * @property {number} [queuedMs]  once it is stored
  * @property {number} [largest]  datagram size in bytes
+ * @property {boolean} [wasAppended]  so the log may have it
+ * @property {string} [cursor]  once it is committed
  * @property {boolean} [wasGossiped]
  * @property {boolean} [hidesPayload]
  */
@@ -129,12 +134,13 @@ export class Publisher {
     this.gossip.isLogStalled = () =>
       log.hasHistory !== false && this.entries.size > 0 && this.idleMs(-Infinity) > LOG_PATIENCE_MS
     this.appender = new Appender(log, {
-      started: entry => this.isOwed(entry) || entry.release(),
+      started: entry => this.noteAppend(entry),
       committed: (entry, cursor) => this.commit(entry, cursor),
-      refused: (entry, error) => this.fail(entry, error.message, { error }),
-      limited: (entry, refusal) => this.advisor.noteLimit(entry.room, refusal),
+      refused: (entry, error) => this.noteRefusal(entry, error),
+      limited: (entry, refusal) => this.noteLimit(entry, refusal),
       advanced: () => this.noteConfirmation()
     })
+    this.promised = new Promised(this.appender, core)
     this.advisor = new Advisor(log)
     this.policy = new GossipPolicy(log, this.appender)
     log.watchers.add(() => this.review())
@@ -187,7 +193,8 @@ export class Publisher {
   hasSpace(publish) {
     if (this.policy.awaitsTerms(publish)) return false
     if (this.areCopiesFull && this.policy.need(publish.room) >= Need.UNKNOWN) return false
-    return this.entries.size < EVENTS_MAX && this.sizes[laneOf(publish)] < PACKETS_MAX
+    const count = this.entries.size - this.promised.size
+    return count < EVENTS_MAX && this.sizes[laneOf(publish)] < PACKETS_MAX
   }
 
   get areCopiesFull() {
@@ -229,12 +236,7 @@ export class Publisher {
     const expiresMs = ttlMs ? this.clock.time() + ttlMs : null
     const entry = this.reserve({ ...publish, ticket, expiresMs })
     this.settleSignature(entry)
-    try {
-      if (this.spool.isDurable) await this.spool.store(entry)
-    } catch (error) {
-      this.remove(entry)
-      throw error
-    }
+    if (this.spool.isDurable) await this.store(entry)
     if (this.isClosed || !this.entries.has(entry)) return
     await new Promise(resolve => {
       entry.release = () => resolve(null)
@@ -249,13 +251,35 @@ export class Publisher {
   }
 
   /**
+   * Stores a promised event, and starts to send it. Its room has checked the space.
+   * @param {Entry} entry  from reserve()
+   */
+  async acceptPromised(entry) {
+    if (this.spool.isDurable) await this.store(entry)
+    if (this.isClosed || !this.entries.has(entry)) return
+    this.enqueue(entry)
+    this.work()
+  }
+
+  /** @param {Entry} entry */
+  async store(entry) {
+    try {
+      await this.spool.store(entry)
+    } catch (error) {
+      this.remove(entry)
+      throw error
+    }
+  }
+
+  /**
    * @param {Omit<Entry, 'release'>} fields
    * @returns {Entry}
    */
   reserve(fields) {
     const entry = { ...fields, release() {} }
     this.entries.add(entry)
-    this.sizes[laneOf(entry)] += entry.packets.length
+    if (entry.isPromised) this.promised.reserve(entry)
+    else this.sizes[laneOf(entry)] += entry.packets.length
     return entry
   }
 
@@ -263,7 +287,8 @@ export class Publisher {
   enqueue(entry) {
     entry.queuedMs = this.clock.now()
     this.settleStored(entry) // the terms may have come while it was stored
-    this.appender.add(entry)
+    if (entry.isPromised) this.promised.enqueue(entry)
+    else this.appender.add(entry)
   }
 
   /**
@@ -323,6 +348,7 @@ export class Publisher {
     if (this.isClosed) return
     const timeMs = this.clock.time()
     for (const entry of [...this.entries, ...this.copies]) {
+      if (entry.isPromised) continue
       this.settleStored(entry)
       if (this.copies.has(entry) && !this.isOwed(entry)) entry.release()
       if (entry.expiresMs && entry.expiresMs < timeMs) this.fail(entry, 'its ttl ran out')
@@ -390,6 +416,41 @@ export class Publisher {
 
   // --- outcomes ---
 
+  /** @param {Entry} entry */
+  noteAppend(entry) {
+    entry.wasAppended = true
+    if (!this.isOwed(entry)) entry.release()
+  }
+
+  /**
+   * @param {Entry} entry
+   * @param {any} error  a HistoryError
+   */
+  noteRefusal(entry, error) {
+    if (entry.isPromised && !entry.rejected) this.promised.hold(entry, error)
+    else this.fail(entry, error.message, { error })
+  }
+
+  /**
+   * @param {Entry} entry
+   * @param {any} refusal  a HistoryError
+   */
+  noteLimit(entry, refusal) {
+    if (entry.isPromised) this.promised.noteLimit(entry, refusal)
+    else this.advisor.noteLimit(entry.room, refusal)
+  }
+
+  /**
+   * Another tab has sent or discarded an event that we may have loaded too.
+   * @param {string} [key]
+   */
+  noteRemoval(key) {
+    for (const entry of key && this.promised.size ? this.entries : []) {
+      if (entry.key === key && entry.isPromised && !entry.rejected) this.remove(entry)
+    }
+    this.progress.notify()
+  }
+
   /**
    * Another peer has a packet.
    * @param {string} packetId
@@ -412,6 +473,7 @@ export class Publisher {
    */
   commit(entry, cursor) {
     if (this.isClosed || !this.entries.has(entry)) return
+    entry.cursor = cursor
     entry.committed?.(cursor)
     if (entry.room && !entry.packer.isLogOnly) {
       this.survey(entry.room)
@@ -491,9 +553,10 @@ export class Publisher {
   /** @param {Entry} entry */
   remove(entry) {
     if (!this.entries.delete(entry)) return
-    this.sizes[laneOf(entry)] -= entry.packets.length
     this.appender.remove(entry)
     this.spool.remove(entry)
+    if (entry.isPromised) this.promised.remove(entry)
+    else this.sizes[laneOf(entry)] -= entry.packets.length
     this.progress.notify()
     if (!this.isOwed(entry)) entry.release()
   }
@@ -508,6 +571,7 @@ export class Publisher {
    */
   isPending(ticket, roomId, need = Need.UNKNOWN) {
     for (const entry of this.entries) {
+      if (entry.isPromised && !this.promised.isAwaited) continue
       if (entry.ticket <= ticket && (!roomId || entry.packer.roomId === roomId)) return true
     }
     for (const entry of this.copies) {

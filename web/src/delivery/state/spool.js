@@ -17,6 +17,7 @@ const SEED_BYTES = 32
  * @property {Packer} packer
  * @property {import('../../wire/packing.js').Packet[]} packets
  * @property {number | null} expiresMs  since 1970
+ * @property {boolean} [isPromised]  a refusal makes it wait instead of fail
  * @property {boolean} [mark]  Archive.find() can find it
  * @property {{replaces: string, partial: boolean}} [snapshot]  only the log takes it
  */
@@ -44,12 +45,12 @@ const writeRestricted = ({
 
 /** @param {Spooled} entry */
 function writeEvent(entry) {
-  const { event, expiresMs, mark, snapshot, packer, packets } = entry
+  const { event, expiresMs, isPromised, mark, snapshot, packer, packets } = entry
   const room = packer.isLogOnly
     ? { restricted: writeRestricted(entry) }
     : { sharedKey: writeSeed(packer.sealer.keys) }
   const datagrams = packets.map(({ datagram }) => sodium.to_base64(datagram))
-  return { event, expiresMs, mark, snapshot, ...room, datagrams }
+  return { event, expiresMs, isPromised, mark, snapshot, ...room, datagrams }
 }
 
 export class Spool {
@@ -93,7 +94,16 @@ export class Spool {
       const packets = datagrams.map(text => decode(sodium.from_base64(text)))
       if (!packer.payloadOf(packets)) throw new RangeError('the event does not open')
       if (restricted?.role === 'reader') packets[0].value = sodium.from_base64(restricted.value)
-      return { key, event, packer, packets, expiresMs, mark, snapshot }
+      return {
+        key,
+        event,
+        packer,
+        packets,
+        expiresMs,
+        mark,
+        snapshot,
+        isPromised: stored.isPromised
+      }
     } catch {
       throw this.state.damaged(key)
     }

@@ -5,7 +5,8 @@
  *   peers               endpoints of nodes and members (acquaintances.js)
  *   outbox/NUMBER       an unconfirmed event of ours; the decimals name its tab (spool.js)
  *   room/ID/…           clock (logical.js), cursor (log/bookmark.js), heard (listener_queue.js),
- *                       suspects (suspects.js), and the age when it was last used
+ *                       suspects (suspects.js), consumed/NAME (rooms/positions.js), and the age
+ *                       when it was last used
  *   age                 how long the state has been in use
  *   hasHistory          the application has history, and has not given it up (log/client.js)
  *   noHistory           the service said so at the last contact (log/client.js)
@@ -46,6 +47,7 @@ const ROOM_KEYS = ['clock', 'cursor', 'heard', 'suspects', 'used']
  * @property {string} id  ours: digits other than 0
  * @property {boolean} isFirst  whether the stored peer ID is ours to use
  * @property {() => void} announce  the identity is stored
+ * @property {(key: string) => Promise<() => void>} lockKey  returns the function that unlocks
  * @property {(notice: Notice) => void} post
  * @property {(listener: (notice: Notice) => void) => void} listen
  */
@@ -55,6 +57,7 @@ const ROOM_KEYS = ['clock', 'cursor', 'heard', 'suspects', 'used']
  * @property {Tabs} [tabs]
  * @property {Promise<unknown>} [lastWrite]  if it queues writes: resolves once those so far have ended
  * @property {() => Map<string, any> | Promise<Map<string, any>>} read  State keeps the map current
+ * @property {(key: string) => Promise<any>} [readEntry]  if it is shared
  * @property {(changes: Change[], isDurable: boolean) => Promise<void>} write  all or nothing
  * @property {(room: string) => Promise<Map<string, Uint8Array>>} readFiles
  * @property {(changes: FileChange[], isDurable: boolean) => Promise<void>} writeFiles
@@ -91,6 +94,16 @@ export class State {
   list(prefix) {
     const found = [...this.entries].filter(([key]) => key.startsWith(prefix))
     return found.map(([key, value]) => [key.slice(prefix.length), value])
+  }
+
+  /**
+   * Reads an entry that another tab may have changed. Throws StateError.
+   * @param {string} key
+   */
+  async reload(key) {
+    const value = await this.attempt(() => this.storage.readEntry(key))
+    if (value === undefined) this.entries.delete(key)
+    else this.entries.set(key, value)
   }
 
   /**
@@ -247,7 +260,8 @@ export class State {
     if (!this.storage) return
     this.saveNotes()
     const deleting = this.attempt(() => this.storage.writeFiles([{ room: id }], true))
-    await Promise.all([deleting, this.delete(ROOM_KEYS.map(name => `room/${id}/${name}`))])
+    const names = new Set([...ROOM_KEYS, ...this.list(`room/${id}/`).map(([name]) => name)])
+    await Promise.all([deleting, this.delete([...names].map(name => `room/${id}/${name}`))])
   }
 
   /**
