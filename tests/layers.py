@@ -59,6 +59,7 @@ CLIENT_BELOW = {
         "nodejs": {"base", "wire", "core"},
         "browser": {"base", "wire", "core"},
         "yjs": {"base", "wire", "core"},
+        "rooms": {"base", "wire", "delivery"},
     },
 }
 PYTHON_BASE = {

@@ -5,6 +5,10 @@ export * from './base/errors.js'
 export { Message } from './base/events.js'
 export { compareMessages } from './delivery/reading/history.js'
 export { Network } from './network.js'
+export { Client } from './rooms/client.js'
+export * from './rooms/errors.js'
+export { createSecret } from './rooms/keys.js'
+export { Room } from './rooms/room.js'
 export { Share } from './share.js'
 export { Encryption } from './wire/crypto.js'
 export { Peer, Subcluster } from './subcluster.js'
@@ -19,3 +23,18 @@ export { Peer, Subcluster } from './subcluster.js'
 /** @typedef {import('./delivery/failures.js').Undelivered} Undelivered */
 /** @typedef {import('./core/route.js').PathKind} PathKind */
 /** @typedef {import('./streams.js').Connection} Connection */
+/** @typedef {import('./rooms/client.js').ClientOptions} ClientOptions */
+/** @typedef {import('./rooms/schema.js').ConsumeOptions} ConsumeOptions */
+/** @typedef {import('./rooms/schema.js').Schema} Schema */
+/** @typedef {import('./rooms/schema.js').Status} Status */
+/** @typedef {import('./rooms/schema.js').WaitOptions} WaitOptions */
+/**
+ * @template {Schema} [S={}]
+ * @template {import('./rooms/schema.js').EventName<S>} [Name=import('./rooms/schema.js').EventName<S>]
+ * @typedef {import('./rooms/schema.js').EventOf<S, Name>} RoomEvent
+ */
+/**
+ * @template {Schema} [S={}]
+ * @template {import('./rooms/schema.js').EventName<S>} [Name=import('./rooms/schema.js').EventName<S>]
+ * @typedef {import('./rooms/schema.js').WatchedEvent<S, Name>} WatchedEvent
+ */

@@ -8,20 +8,52 @@ import * as web from './browser/web.js'
 import { logChanges } from './changes.js'
 import { followUrls } from './directory.js'
 import { removeStateWith, startNetwork } from './network.js'
+import { connectWith, joinWith } from './rooms/client.js'
 
 export * from './api.js'
+
+/**
+ * Joins the room of a secret, with a client of its own. Without `state`, it throws if the server
+ * cannot be reached or refuses the token.
+ * @template {import('./rooms/schema.js').Schema} [S={}]
+ * @param {import('./network.js').Options['peers']} server  its URL, or several
+ * @param {string} application  its name in the server's configuration
+ * @param {string} secret  from createSecret()
+ * @param {import('./rooms/client.js').ClientOptions} [options]
+ * @returns {Promise<import('./rooms/room.js').Room<S>>}
+ */
+export const join = (server, application, secret, options) =>
+  joinWith(start, server, application, secret, options)
+
+/**
+ * Starts a client for many rooms, like join().
+ * @param {import('./network.js').Options['peers']} server
+ * @param {string} application
+ * @param {import('./rooms/client.js').ClientOptions} [options]
+ * @returns {Promise<import('./rooms/client.js').Client>}
+ */
+export const connect = (server, application, options) =>
+  connectWith(start, server, application, options)
 
 /**
  * Starts a peer. It reaches the network through the gateway of a server, and other pages directly.
  * @param {import('./network.js').Options} options
  */
 export async function network(options) {
+  return start(options, line => console.info(line))
+}
+
+/**
+ * @param {import('./network.js').Options} options
+ * @param {(line: string) => void} [writeChange]  the rooms of join() have their status instead
+ */
+async function start(options, writeChange) {
   followCallbacks()
   const started = await startNetwork(options, openGateway, openDatabase)
   if ((options.direct ?? true) && globalThis.RTCPeerConnection)
     attachChannels(started, options.stun ?? [])
   leaveWithPage(started)
-  logChanges(started, line => console.info(line))
+  if (writeChange) logChanges(started, writeChange)
   await followUrls(started, () => web)
   return started
 }

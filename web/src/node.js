@@ -11,6 +11,7 @@ import { openWithFallback } from './nodejs/fallback.js'
 import { openFolder, removeFolder } from './nodejs/folder.js'
 import { openWhenFree } from './nodejs/lock.js'
 import { removeStateWith, startNetwork } from './network.js'
+import { connectWith, joinWith } from './rooms/client.js'
 
 export * from './api.js'
 export { mint } from './nodejs/mint.js'
@@ -35,17 +36,48 @@ process.on('exit', code => {
 })
 
 /**
+ * Joins the room of a secret, with a client of its own. Without `state`, it throws if the server
+ * cannot be reached or refuses the token.
+ * @template {import('./rooms/schema.js').Schema} [S={}]
+ * @param {import('./network.js').Options['peers']} server  its URL, or several
+ * @param {string} application  its name in the server's configuration
+ * @param {string} secret  from createSecret()
+ * @param {import('./rooms/client.js').ClientOptions} [options]
+ * @returns {Promise<import('./rooms/room.js').Room<S>>}
+ */
+export const join = (server, application, secret, options) =>
+  joinWith(start, server, application, secret, options)
+
+/**
+ * Starts a client for many rooms, like join().
+ * @param {import('./network.js').Options['peers']} server
+ * @param {string} application
+ * @param {import('./rooms/client.js').ClientOptions} [options]
+ * @returns {Promise<import('./rooms/client.js').Client>}
+ */
+export const connect = (server, application, options) =>
+  connectWith(start, server, application, options)
+
+/**
  * Starts a peer over UDP.
  * @param {import('./network.js').Options & {address?: string, port?: number}} options
  */
 export async function network(options) {
+  return start(options, line => console.warn(line)) // console.info() would write to stdout
+}
+
+/**
+ * @param {import('./network.js').Options} options
+ * @param {(line: string) => void} [writeChange]  the rooms of join() have their status instead
+ */
+async function start(options, writeChange) {
   const timeoutMs = milliseconds(options?.timeoutMs ?? STATE_MS, 'timeoutMs')
   const started = await startNetwork(options, openWithFallback, folder =>
     openWhenFree(() => openFolder(folder), timeoutMs)
   )
   // The timer keeps no process alive, because the exit status then decides.
   started.jobs.awaitCrash = outlived => void setTimeout(outlived, CRASH_MS).unref()
-  logChanges(started, line => console.warn(line)) // console.info() would write to stdout
+  if (writeChange) logChanges(started, writeChange)
   await followUrls(started, () => import('./nodejs/web.js'))
   if (options.state) keepAcquaintances(started)
   running.add(started)

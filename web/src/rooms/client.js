@@ -1,0 +1,309 @@
+/** A client of one application: starts the lower layer, hands out rooms, and closes both. */
+
+import { isEqual, toHex } from '../base/bytes.js'
+import { AccessError, ClosedError, DeliveryError, NotReadyError } from '../base/errors.js'
+import { bootstrap } from '../base/parse.js'
+import { Encryption } from '../wire/crypto.js'
+import { Packer } from '../wire/packing.js'
+import { WAIT_OPTIONS, checkOptions, readWait } from './arguments.js'
+import { checkSecret, deriveSigningKeys, exposedIdentity } from './keys.js'
+import { Room } from './room.js'
+import { SharedRoom } from './shared.js'
+import { Server } from './status.js'
+import { abortable, onAbort, until } from './waiting.js'
+
+const OPTIONS = ['state', 'token', 'identitySecret', 'network', ...WAIT_OPTIONS]
+const OWN_SETTINGS = {
+  clusterId: 'the argument `application`',
+  peers: 'the argument `server`',
+  signingKeys: 'the option `identitySecret`',
+  state: 'the option `state`',
+  token: 'the option `token`'
+}
+const FIRST_CONTACT_MS = 2000 // after which a client with a state starts offline
+const REVIEW_MS = 1000
+const RECHECK_MS = 15_000 // for history that a room is waiting for
+const DAY_MS = 86_400_000
+
+/** @import { Network, Options } from '../network.js' */
+/** @import { Wait } from './arguments.js' */
+/** @import { Schema, WaitOptions } from './schema.js' */
+
+/**
+ * @typedef {object} ClientOptions
+ * @property {string} [state]  keeps the ID, queued events and the positions of consume(): a folder
+ *   in Node.js, the name of an IndexedDB database in a page
+ * @property {Options['token']} [token]  for a private server, or a function that returns one
+ * @property {string} [identitySecret]  yields the client's ID
+ * @property {Omit<Options, 'clusterId' | 'peers' | 'signingKeys' | 'state' | 'token'> &
+ *   {address?: string, port?: number}} [network]  further settings of network()
+ * @property {number | string} [timeoutMs]  to reach the server: 30 s
+ * @property {AbortSignal} [signal]  ends that wait
+ */
+
+/** @typedef {(options: Options) => Promise<Network>} StartNetwork */
+
+/** One member in any number of rooms. Made by connect() or join(). */
+export class Client {
+  /** @type {Map<string, SharedRoom>} */
+  #rooms = new Map()
+  /** @type {Promise<void> | undefined} */
+  #closing
+  #server
+
+  /**
+   * @param {Network} network
+   * @param {string} application
+   * @internal
+   */
+  constructor(network, application) {
+    /** @type {string} our public key, which others see as `event.author` */
+    this.id = toHex(network.publicKey)
+    this.#server = new Server(network, application)
+    const review = () => this.#rooms.forEach(({ sender }) => sender.review())
+    network.log.watchers.add(review)
+    network.on('#ready', review)
+    network.on('#offline', review)
+    network.on('#error', error => {
+      if (!(error instanceof AccessError)) console.warn(`srpnode: ${error.message}`)
+    })
+    network.on('#closed', () => void this.close({ timeoutMs: 0 }))
+    network.clock.every(REVIEW_MS, () => {
+      review()
+      if (!this.#closing) this.#rooms.forEach(({ status }) => status.logIfUnheard())
+    })
+    network.clock.every(RECHECK_MS, () => this.#recheckHistory())
+    network.clock.every(DAY_MS, () => this.#rooms.forEach(({ positions }) => positions.touch()))
+  }
+
+  /**
+   * The lower layer, for feeds, inboxes, byte streams and Yjs.
+   * @returns {Network}
+   */
+  get network() {
+    return this.#server.network
+  }
+
+  /**
+   * A new handle of the room that a secret selects. Closing it leaves other handles working.
+   * @template {Schema} [S={}]
+   * @param {string} secret
+   * @returns {Promise<Room<S>>}
+   */
+  join(secret) {
+    return this.openRoom(secret, false)
+  }
+
+  /**
+   * @param {string} secret
+   * @param {boolean} closesClient
+   * @returns {Promise<Room<any>>}
+   * @internal
+   */
+  async openRoom(secret, closesClient) {
+    const { clock, clusterId, signingKeys } = this.network
+    checkSecret(secret)
+    const key = await Encryption.createSharedKey(secret)
+    const keys = await Encryption.createKeyPair(key)
+    if (isEqual(keys.publicKey, signingKeys.publicKey)) throw exposedIdentity()
+    if (this.#closing) throw new ClosedError('this client is closed: connect again')
+    const packer = new Packer(clusterId, keys, signingKeys, clock, { presence: false })
+    const shared = this.#rooms.get(packer.roomId) ?? new SharedRoom(this.#server, packer, key)
+    this.#rooms.set(packer.roomId, shared)
+    return new Room(this, shared, wait =>
+      closesClient ? this.close(wait) : this.#leave(shared, wait)
+    )
+  }
+
+  /**
+   * Waits for the server's first response. Only a client with a state may start without one.
+   * @param {Wait} wait
+   * @internal
+   */
+  async reachServer({ timeoutMs, signal }) {
+    const { log, state } = this.network
+    if (state.storage) timeoutMs = Math.min(timeoutMs, FIRST_CONTACT_MS)
+    const ready = this.network.ready(timeoutMs)
+    let failure
+    ready.catch(error => {
+      failure = error
+      log.waiters.notify()
+    })
+    const isOffline = () => state.storage && (log.problem || this.network.problem)
+    const isDecided = () => log.connection || failure || this.#server.findObstacle() || isOffline()
+    const wake = () => log.waiters.notify()
+    this.network.on('#offline', wake)
+    await until(log.waiters, isDecided, { timeoutMs, signal })
+    this.network.off('#offline', wake)
+    if (log.connection || state.storage) return
+    const obstacle = this.#server.findObstacle()
+    if (obstacle instanceof AccessError) throw obstacle
+    await abortable(ready, signal)
+    if (obstacle) return // members work without history
+    throw new NotReadyError(
+      `the server is not ready after ${timeoutMs} ms: ${this.#server.status.message}`
+    )
+  }
+
+  #recheckHistory() {
+    const { log, publisher } = this.network
+    if (!log.isAbsent && !log.refusal) return
+    const isUsed = [...this.#rooms.values()].some(({ status }) => status.usesEvents)
+    if (isUsed || publisher.promised.size) log.connect()
+  }
+
+  /**
+   * Events that are still queued stay with the client.
+   * @param {SharedRoom} shared
+   * @param {Wait} wait
+   */
+  async #leave(shared, wait) {
+    const { roomId } = shared.packer
+    if (!this.#closing) await this.#drain([roomId], wait)
+    if (this.#closing) return this.#closing.catch(() => {})
+    if (shared.handles.size || this.#rooms.get(roomId) !== shared) return
+    this.#rooms.delete(roomId)
+    await shared.close()
+  }
+
+  /**
+   * Waits for the events of some rooms, unless the server refuses them. A state keeps the events,
+   * so with one it does not wait through an outage.
+   * @param {string[]} roomIds
+   * @param {Wait} wait
+   */
+  async #drain(roomIds, { timeoutMs, signal }) {
+    const { log, progress, publisher, state } = this.network
+    const { ticket } = progress
+    /** @param {string} roomId */
+    const isFlowing = roomId => {
+      const queue = publisher.promised.queues.get(roomId)
+      const isPending = this.#rooms.get(roomId)?.sender.isPending(ticket) ?? queue
+      return isPending && !queue?.refusal
+    }
+    const isOffline = () => state.storage && this.#server.status.code === 'offline'
+    const isDone = () =>
+      Boolean(
+        signal?.aborted || !roomIds.some(isFlowing) || this.#server.findObstacle() || isOffline()
+      )
+    const cancel = onAbort(signal, () => progress.notifySoon())
+    if (state.storage) await progress.linger(isDone, timeoutMs, () => log.connection?.isUploading)
+    else await progress.until(isDone, timeoutMs)
+    cancel()
+  }
+
+  /**
+   * Closes all rooms, and flushes. Unsent events stay in `state`; without one, it throws
+   * DeliveryError, which lists them. It never waits for a handler.
+   * @param {WaitOptions} [options]
+   * @returns {Promise<void>}
+   */
+  async close(options = {}) {
+    checkOptions(options, WAIT_OPTIONS, 'close')
+    if (this.#closing) return this.#closing.catch(() => {}) // the first caller gets the error
+    this.#closing = this.#shutDown(readWait(options))
+    return this.#closing
+  }
+
+  /** @param {Wait} wait */
+  async #shutDown(wait) {
+    const { clock, publisher } = this.network
+    const endMs = clock.now() + wait.timeoutMs
+    const rooms = [...this.#rooms.values()]
+    for (const { handles } of rooms) handles.forEach(room => room.end())
+    await this.#drain([...publisher.promised.queues.keys()], wait)
+    const isKept = publisher.spool.isDurable || publisher.isClosed
+    const lost = isKept ? [] : [...publisher.entries].filter(entry => entry.isPromised)
+    const loss = lost.length ? this.#explainLoss(lost) : undefined
+    const closings = rooms.map(shared => shared.close(loss))
+    for (const entry of lost) publisher.remove(entry)
+    await Promise.all(closings)
+    publisher.promised.isAwaited = false
+    await this.network.close(wait.signal?.aborted ? 0 : Math.max(0, endMs - clock.now()))
+    if (loss) throw loss
+  }
+
+  /** @param {import('../delivery/publishing/publisher.js').Entry[]} entries */
+  #explainLoss(entries) {
+    const reason = this.#server.findObstacle()?.message ?? this.network.publisher.explainStall()
+    const undelivered = entries.map(({ event, packer, packets }) => {
+      this.network.core.count('undelivered')
+      return { event, value: packer.payloadOf(packets), peerId: '', reason }
+    })
+    const problem = `close() gave up ${entries.length} unconfirmed event(s) (${reason})`
+    const remedy = 'error.undelivered lists them, and the option `state` would keep them'
+    return new DeliveryError(`${problem}: ${remedy}`, undelivered)
+  }
+}
+
+/**
+ * @param {Options['peers']} server
+ * @param {string} application
+ * @param {ClientOptions} options
+ * @returns {Promise<Options>}
+ */
+async function toSettings(server, application, { identitySecret, network = {}, state, token }) {
+  if (!server || ![server].flat().length) {
+    throw new TypeError("server is missing: pass its URL, such as 'https://node.example.org'")
+  }
+  bootstrap(server, 'server') // so that an error names this argument
+  if (typeof application !== 'string' || !application) {
+    throw new TypeError(
+      "application must be its name in the server's configuration, such as 'chat'"
+    )
+  }
+  for (const [name, instead] of Object.entries(OWN_SETTINGS)) {
+    if (network?.[name] !== undefined)
+      throw new TypeError(`network.${name}: use ${instead} instead`)
+  }
+  const clusterId = await Encryption.createClusterId(application)
+  const signingKeys =
+    identitySecret === undefined ? undefined : await deriveSigningKeys(identitySecret)
+  return { metered: true, ...network, clusterId, peers: server, signingKeys, state, token }
+}
+
+/**
+ * @param {StartNetwork} start
+ * @param {Options['peers']} server
+ * @param {string} application
+ * @param {ClientOptions} options
+ * @internal
+ */
+export async function connectWith(start, server, application, options = {}) {
+  checkOptions(options, OPTIONS, 'connect')
+  const wait = readWait(options)
+  const settings = await toSettings(server, application, options)
+  wait.signal?.throwIfAborted()
+  const client = new Client(await start(settings), application)
+  await closeOnFailure(client, client.reachServer(wait))
+  return client
+}
+
+/**
+ * @param {StartNetwork} start
+ * @param {Options['peers']} server
+ * @param {string} application
+ * @param {string} secret
+ * @param {ClientOptions} options
+ * @internal
+ */
+export async function joinWith(start, server, application, secret, options = {}) {
+  checkOptions(options, OPTIONS, 'join')
+  checkSecret(secret, options.identitySecret)
+  const client = await connectWith(start, server, application, options)
+  return closeOnFailure(client, client.openRoom(secret, true))
+}
+
+/**
+ * @template T
+ * @param {Client} client
+ * @param {Promise<T>} step
+ */
+async function closeOnFailure(client, step) {
+  try {
+    return await step
+  } catch (error) {
+    await client.close({ timeoutMs: 0 })
+    throw error
+  }
+}

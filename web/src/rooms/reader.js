@@ -1,0 +1,295 @@
+/**
+ * A position in a room's log, from which on(), latest(), watch() and consume() read.
+ *
+ * Invariants:
+ *   - A reader holds at most two pages, and shares nothing with others but the room's `follow`.
+ *   - Every record becomes a step, in the log's order. A missing record becomes a gap.
+ *   - Every wait ends as soon as the reader is stopped, by throwing the reason.
+ */
+
+import { StalledError } from '../base/errors.js'
+import { RecentIds } from '../base/ids.js'
+import { warnOnce } from '../base/warn.js'
+import { Archive, Tail } from '../delivery/log/archive.js'
+import { isTransient } from '../delivery/log/connection.js'
+import { PAGE_RECORDS_MAX, START } from '../wire/logwire.js'
+import { describeNames } from './arguments.js'
+import { GapError } from './errors.js'
+import { openRecord, readNameHash, toEvent } from './records.js'
+import { Pacer, abortable, onExpiry } from './waiting.js'
+
+const RECENT_MAX = 8192 // IDs, to drop repeats: more than an outbox holds
+const OTHERS_MAX = 10_000 // records of other names in one look back
+const PAUSE_MS = 500
+const REFUSED_MS = 5000
+const PAGE_GROWTH = 4
+const ROUNDING_MS = 2
+const DRIFT = 0.001 // between our clock and the server's
+const SKEW_MS = 1000 // between the clocks of several servers
+const OWN_SKEW_MS = 60_000 // of our clock, which stands in for that of a 0.3.0 server
+const NO_EVENT = '0'.repeat(64)
+
+/** @typedef {import('../wire/logwire.js').Listed} Listed */
+/** @typedef {import('./schema.js').RoomEvent} RoomEvent */
+
+/**
+ * @typedef {object} Step
+ * @property {string} [cursor]  the position after this step
+ * @property {RoomEvent} [event]
+ * @property {GapError} [gap]
+ * @property {boolean} [endsPage]
+ * @property {boolean} [isAtEnd]  of the log
+ */
+
+/** @internal */
+export class Reader {
+  timeoutMs = Infinity // for each response
+  #recent = new RecentIds(RECENT_MAX)
+  #stopping = new AbortController()
+  #isFollowing = false
+
+  /**
+   * @param {import('./status.js').Server} server
+   * @param {import('../wire/packing.js').Packer} packer
+   * @param {import('./arguments.js').Names} names
+   * @param {string} [pastCursor]  of an event that was stored before this moment
+   */
+  constructor(server, packer, names, pastCursor) {
+    const { clock, log } = server.network
+    this.server = server
+    this.log = log
+    this.names = names
+    this.archive = new Archive(log, packer)
+    this.signal = this.#stopping.signal
+    this.start = { nowMs: clock.now(), timeMs: Date.now(), pastCursor }
+  }
+
+  /** @param {unknown} [reason] */
+  stop(reason) {
+    if (this.signal.aborted) return
+    this.#stopping.abort(reason)
+    if (this.#isFollowing) this.archive.close()
+    else this.archive.cancel()
+  }
+
+  /**
+   * Stops at an obstacle, instead of waiting for its end.
+   * @param {(obstacle: Error) => boolean} isFatal
+   */
+  stopAtObstacle(isFatal = () => true) {
+    const check = () => {
+      const obstacle = this.server.findObstacle()
+      if (obstacle && isFatal(obstacle)) this.stop(obstacle)
+    }
+    this.signal.addEventListener('abort', () => this.log.watchers.delete(check))
+    if (!this.signal.aborted) this.log.watchers.add(check)
+    check()
+  }
+
+  /**
+   * Repeats a request until it succeeds. A reader with a timeout throws a refusal instead.
+   * @template T
+   * @param {() => Promise<T>} request
+   * @returns {Promise<T>}
+   */
+  async #persist(request) {
+    const { log, signal, timeoutMs } = this
+    const cancel = onExpiry(log.clock, { timeoutMs }, () => this.stop(this.explainStall()))
+    try {
+      for (;;) {
+        signal.throwIfAborted()
+        try {
+          return await abortable(request(), signal)
+        } catch (error) {
+          await this.#pauseAfter(error)
+        }
+      }
+    } finally {
+      cancel()
+    }
+  }
+
+  /** @param {any} error */
+  async #pauseAfter(error) {
+    const { log, signal } = this
+    const isRefusal = !isTransient(error)
+    signal.throwIfAborted()
+    if (log.waiters.isClosed) await abortable(new Promise(() => {}), signal) // the room closes next
+    if (isRefusal && this.timeoutMs < Infinity) throw error
+    if (isRefusal) warnOnce(`cannot read history, retrying: ${error.message}`)
+    await abortable(log.waiters.sleep(isRefusal ? REFUSED_MS : PAUSE_MS), signal)
+  }
+
+  explainStall() {
+    const { code, message } = this.server.status
+    const reason = code === 'offline' ? message : 'check the connection'
+    return new StalledError(`the server did not respond within ${this.timeoutMs} ms: ${reason}`)
+  }
+
+  /** @param {import('../wire/logwire.js').Header} header */
+  #page(header) {
+    return this.#persist(() => this.archive.page(header))
+  }
+
+  #noteGap() {
+    this.log.core.count('history_gaps')
+    return new GapError(
+      `events of ${describeNames(this.names)} may be missing, because the server no longer has a ` +
+        'part of the history: pass onGap to handle this and go on'
+    )
+  }
+
+  /**
+   * Whether the log can be read from a cursor without a gap.
+   * @param {string} after
+   */
+  async canResume(after) {
+    return !(await this.#page({ op: 'read', after, limit: 1 })).gap
+  }
+
+  /**
+   * The steps after a cursor, without end and across outages.
+   * @param {string} after  a cursor, 'start' or 'now'
+   * @returns {AsyncGenerator<Step>}
+   */
+  async *follow(after) {
+    if (after === 'now') after = await this.findStart()
+    const takePage = this.#openTail(after === 'start' ? undefined : after)
+    const pacer = new Pacer()
+    for (;;) {
+      const page = await this.#persist(takePage)
+      if (page.gap) yield { gap: this.#noteGap() }
+      for (const record of page.records) {
+        await pacer.yieldIfDue()
+        this.signal.throwIfAborted()
+        yield await this.#open(record)
+      }
+      yield { cursor: page.cursor, endsPage: true, isAtEnd: !page.more }
+    }
+  }
+
+  /**
+   * Returns the function that takes the next page, also after a failure.
+   * @param {string | undefined} after
+   */
+  #openTail(after) {
+    let tail = null
+    this.#isFollowing = true
+    return async () => {
+      try {
+        if (!tail) await this.archive.until(() => this.log.connection)
+        this.archive.checkOpen()
+        tail ??= new Tail(this.archive, after)
+        const page = await tail.take()
+        after = page.cursor
+        return page
+      } catch (error) {
+        tail = null
+        throw error
+      }
+    }
+  }
+
+  /**
+   * Other names cost no decryption, and only the first part of a large record.
+   * @param {Listed} record
+   * @returns {Promise<Step>}
+   */
+  async #open(record) {
+    const { cursor } = record
+    const head = record.bytes ?? (await this.#persist(() => this.#fetchHead(cursor)))
+    const name = head && this.names.get(readNameHash(head))
+    if (head && !name) return { cursor }
+    const bytes =
+      record.bytes ?? (head && (await this.#persist(() => this.archive.download(record))))
+    if (!bytes) return { cursor, gap: this.#noteGap() }
+    const message = openRecord(this.archive, bytes)
+    if (!message || this.#recent.has(message.trace.id)) return { cursor }
+    this.#recent.add(message.trace.id)
+    return { cursor, event: toEvent(name, message, cursor) }
+  }
+
+  /** @param {string} cursor */
+  async #fetchHead(cursor) {
+    try {
+      return (await this.archive.request({ op: 'fetch', cursor, offset: 0 })).body
+    } catch (error) {
+      if (error.code === 'gone') return null
+      throw error
+    }
+  }
+
+  /** Where the log ended when this reader was made, or a little earlier: a cursor or 'start'. */
+  async findStart() {
+    const { startMs, ageMs } = await this.#findStartTime()
+    /** @param {Listed} record */
+    const isPast = record => record.committedMs < startMs
+    let before
+    for (let limit = 1; ; limit = Math.min(PAGE_GROWTH * limit, PAGE_RECORDS_MAX)) {
+      const { records, more } = await this.#page({ op: 'back', before, limit })
+      // Concurrent commits can have their times out of order, so the first new record counts.
+      const firstNew = records.findIndex(record => !isPast(record))
+      const known = records.findIndex(({ cursor }) => cursor === this.start.pastCursor)
+      const past = records[Math.max(known, (firstNew < 0 ? records.length : firstNew) - 1)]
+      if (past) return past.cursor
+      before = records[0]?.cursor
+      // Reading after START reports a gap if the log has lost its first records.
+      if (!more || !before) return ageMs > this.log.retentionMs ? START : 'start'
+    }
+  }
+
+  /** When this reader was made, by the server's clock. */
+  async #findStartTime() {
+    const { archive, log, start } = this
+    const { header } = await this.#persist(() => archive.request({ op: 'find', event: NO_EVENT }))
+    // The monotonic clock can stop during a suspend.
+    const ageMs = Math.max(log.clock.now() - start.nowMs, Date.now() - start.timeMs)
+    const marginMs = ROUNDING_MS + DRIFT * ageMs + (log.urls.length > 1 ? SKEW_MS : 0)
+    const serverMs = header.time_ms ?? log.clock.time() - OWN_SKEW_MS
+    return { startMs: serverMs - ageMs - marginMs, ageMs }
+  }
+
+  /**
+   * The newest events, oldest first. `before` continues the search, and `end` is the log's end.
+   * @param {number} count
+   * @param {string} [before]  a cursor
+   */
+  async lookBack(count, before) {
+    /** @type {RoomEvent[]} */
+    const events = []
+    let others = 0
+    let end, gap, more
+    do {
+      const limit = Math.min(Math.max(count - events.length, others), PAGE_RECORDS_MAX)
+      const page = await this.#page({ op: 'back', before, limit })
+      end ??= page.cursor ?? 'start'
+      if (page.gap) gap = this.#noteGap()
+      more = page.more && page.records.length > 0
+      while (page.records.length && events.length < count) {
+        const step = await this.#open(page.records.pop())
+        before = step.cursor
+        gap ??= step.gap
+        if (step.event) events.push(step.event)
+        else others++
+      }
+    } while (more && events.length < count && others < OTHERS_MAX)
+    const hasStopped = more && events.length < count
+    if (hasStopped) {
+      const problem = `stopped after ${OTHERS_MAX} events of other names`
+      warnOnce(`the search for ${describeNames(this.names)} ${problem}: give it a room of its own`)
+    }
+    return { events: toList(events.reverse(), !hasStopped && !gap), before, end, gap }
+  }
+}
+
+/**
+ * @param {RoomEvent[]} events
+ * @param {boolean} value
+ */
+export const toList = (events, value) =>
+  /** @type {RoomEvent[] & {complete: boolean}} */ (
+    Object.defineProperty(events, 'complete', { value })
+  )
+
+/** @param {GapError} gap */
+export const logGap = gap => console.warn(`srpnode: ${gap.message}`)

@@ -1,0 +1,328 @@
+/** An application's handle of a room. It checks arguments, and ends its listeners when it closes. */
+
+import { ClosedError } from '../base/errors.js'
+import {
+  WAIT_OPTIONS,
+  checkAfter,
+  checkCount,
+  checkFunction,
+  checkOptions,
+  describeNames,
+  readNames,
+  readWait
+} from './arguments.js'
+import { Consumer } from './consumer.js'
+import { Listener } from './listener.js'
+import { logGap } from './reader.js'
+import { CLOSED } from './status.js'
+import { onAbort } from './waiting.js'
+import { Watch } from './watch.js'
+
+const CONSUME_OPTIONS = ['after', 'until', 'onGap', 'onCursor', ...WAIT_OPTIONS]
+
+/** @import { ConsumeOptions, DataArguments, EventName, EventOf, EventsOf } from './schema.js' */
+/** @import { GapHandler, Schema, Status, WaitOptions, WatchedEvent } from './schema.js' */
+/** @import { Reader } from './reader.js' */
+
+const closed = () => new ClosedError('this room is closed: join it again')
+
+/**
+ * Omitted data is null. An explicit undefined is more likely a mistake, so encoding refuses it.
+ * @param {any[]} rest  the arguments after the name
+ */
+const readData = rest => (rest.length ? rest[0] : null)
+
+/**
+ * @param {WaitOptions | undefined} options
+ * @param {string} call
+ */
+function readWaitOptions(options = {}, call) {
+  checkOptions(options, WAIT_OPTIONS, call)
+  return readWait(options)
+}
+
+/**
+ * Everybody who knows one secret of an application. Made by join() or Client.join().
+ * @template {Schema} [S={}]
+ */
+export class Room {
+  /** @type {Set<() => void>} */
+  #removers = new Set()
+  #isClosed = false
+  /** @type {Promise<void> | undefined} */
+  #closing
+  #client
+  #shared
+  #leave
+
+  /**
+   * @param {import('./client.js').Client} client
+   * @param {import('./shared.js').SharedRoom} shared
+   * @param {(wait: import('./arguments.js').Wait) => Promise<void>} leave
+   * @internal
+   */
+  constructor(client, shared, leave) {
+    this.#client = client
+    this.#shared = shared
+    this.#leave = leave
+    /** @type {string} such as '1a2b-3c4d': equal for all who have the same application and secret */
+    this.fingerprint = shared.fingerprint
+    shared.handles.add(this)
+  }
+
+  /** @returns {import('./client.js').Client} */
+  get client() {
+    return this.#client
+  }
+
+  /**
+   * Whether events work now, and if not, why.
+   * @returns {Status}
+   */
+  get status() {
+    if (this.#isClosed) return CLOSED
+    this.#shared.status.update()
+    return this.#shared.status.current
+  }
+
+  toString() {
+    return `Room ${this.fingerprint} of '${this.#shared.server.application}' (${this.status.code})`
+  }
+
+  /**
+   * Calls back with the current status, and then with each change.
+   * @param {(status: Status) => unknown} callback
+   * @returns {() => void} removes the listener
+   */
+  onStatus(callback) {
+    this.#checkOpen()
+    const { listeners } = this.#shared.status
+    const listener = new Listener(callback, 'onStatus()')
+    listener.put(this.status)
+    listeners.add(listener)
+    return this.#adopt(() => {
+      listeners.delete(listener)
+      if (this.#isClosed) listener.put(CLOSED)
+      else listener.close()
+    })
+  }
+
+  /**
+   * Returns the event once the server has stored it. Throws NotAcceptedError, or at the timeout or
+   * the signal StillQueuedError, after which the event must not be sent again.
+   * @template {EventName<S>} Name
+   * @param {Name} name
+   * @param {DataArguments<EventsOf<S>[Name], WaitOptions>} rest
+   * @returns {Promise<EventOf<S, Name>>}
+   */
+  async send(name, ...rest) {
+    this.#checkOpen()
+    return this.#shared.sender.send(name, readData(rest), readWaitOptions(rest[1], 'send'))
+  }
+
+  /**
+   * Returns the event once it is in `state`, where it waits until the server stores it. Throws
+   * StateError, or NotAcceptedError if the outbox is full.
+   * @template {EventName<S>} Name
+   * @param {Name} name
+   * @param {DataArguments<EventsOf<S>[Name], WaitOptions>} rest
+   * @returns {Promise<EventOf<S, Name, null>>}
+   */
+  async queue(name, ...rest) {
+    this.#checkOpen()
+    return this.#shared.sender.queue(name, readData(rest), readWaitOptions(rest[1], 'queue'))
+  }
+
+  /**
+   * Waits until the server has stored all events so far. Throws StalledError at the timeout.
+   * @param {WaitOptions} [options]
+   * @returns {Promise<void>}
+   */
+  async flush(options) {
+    this.#checkOpen()
+    await this.#shared.sender.flush(readWaitOptions(options, 'flush'))
+  }
+
+  /**
+   * Drops the queued events if the server is refusing them, and returns them.
+   * @param {WaitOptions} [options]
+   * @returns {Promise<EventOf<S, EventName<S>, null>[]>}
+   */
+  async discard(options) {
+    this.#checkOpen()
+    return /** @type {any} */ (this.#shared.sender.discard(readWaitOptions(options, 'discard')))
+  }
+
+  /**
+   * Calls back for each event from now on, ours included, also across outages.
+   * @template {EventName<S>} Name
+   * @param {Name | readonly Name[]} names
+   * @param {(event: EventOf<S, Name>) => unknown} callback
+   * @param {Pick<ConsumeOptions, 'after' | 'onGap'>} [options]
+   * @returns {() => void} removes the listener
+   */
+  on(names, callback, options = {}) {
+    checkOptions(options, ['after', 'onGap'], 'on')
+    checkAfter(options.after)
+    const reader = this.#createReader(names)
+    /** @type {Listener<any>} */
+    const events = new Listener(callback, `on(${describeNames(reader.names)})`)
+    const gaps = new Listener(options.onGap ?? logGap, 'onGap')
+    this.#runUntilStopped(reader, async () => {
+      for await (const { event, gap } of reader.follow(options.after ?? 'now')) {
+        reader.signal.throwIfAborted()
+        if (gap) await gaps.call(gap)
+        if (event) await events.call(event)
+      }
+    })
+    return this.#adopt(() => reader.stop())
+  }
+
+  /**
+   * The newest events, oldest first. `complete` is false if the search stopped early or met a gap.
+   * Throws NoHistoryError, AccessError, StalledError.
+   * @template {EventName<S>} Name
+   * @param {Name | readonly Name[]} names
+   * @param {number} [count]
+   * @param {WaitOptions} [options]
+   * @returns {Promise<EventOf<S, Name>[] & {complete: boolean}>}
+   */
+  async latest(names, count = 1, options = {}) {
+    checkCount(count, 'count')
+    return this.#readOnce(names, readWaitOptions(options, 'latest'), async reader => {
+      const { events, gap } = await reader.lookBack(count)
+      if (gap) console.warn('srpnode: latest() skips events that the server has lost')
+      return events
+    })
+  }
+
+  /**
+   * Calls back with a new list at each change: all events, or the newest `latest` and those that
+   * follow. Our unsent events come last, with `pending: true`. Returns the function that removes
+   * the listener. Its older() adds earlier events to the list, and returns them.
+   * @template {EventName<S>} Name
+   * @param {Name | readonly Name[]} names
+   * @param {(events: WatchedEvent<S, Name>[]) => unknown} callback
+   * @param {{latest?: number, onGap?: GapHandler}} [options]
+   * @returns {(() => void) & {older: (count?: number, options?: WaitOptions) =>
+   *   Promise<EventOf<S, Name>[] & {complete: boolean}>}}
+   */
+  watch(names, callback, options = {}) {
+    checkFunction(callback, 'the callback of watch()')
+    checkOptions(options, ['latest', 'onGap'], 'watch')
+    if (options.latest !== undefined) checkCount(options.latest, 'latest')
+    const watch = new Watch(this.#createReader(names), this.#shared.sender, callback, options.onGap)
+    this.#runUntilStopped(watch.reader, () => watch.run(options.latest))
+    const older = async (count = 50, how = {}) => {
+      checkCount(count, 'count')
+      const wait = readWaitOptions(how, 'older')
+      return this.#readOnce(names, wait, reader => watch.older(reader, count))
+    }
+    const remove = this.#adopt(() => watch.close())
+    return Object.assign(remove, { older })
+  }
+
+  /**
+   * Handles one event at a time. The position passes an event only when the handler has returned,
+   * and the room is still open. If the handler throws, so does consume(), and the next consume()
+   * starts with that event. Also throws GapError, NoHistoryError and StateError.
+   * @template {EventName<S>} Name
+   * @param {Name | readonly Name[]} names
+   * @param {(event: EventOf<S, Name>) => unknown} handler
+   * @param {ConsumeOptions} [options]
+   * @returns {Promise<string>} the position, as a value for `after`
+   */
+  async consume(names, handler, options = {}) {
+    const { positions } = this.#shared
+    checkFunction(handler, 'the handler of consume()')
+    checkOptions(options, CONSUME_OPTIONS, 'consume')
+    checkAfter(options.after)
+    if ((options.until ?? 'end') !== 'end') throw new RangeError("until must be 'end', or left out")
+    if (options.after === undefined && !positions.isDurable) {
+      throw new TypeError(
+        'consume() needs to know where to start: join with the option `state`, ' +
+          "or pass `after` with a cursor, 'start' or 'now'"
+      )
+    }
+    const settings = { ...options, ...readWait(options) }
+    const consumer = new Consumer(this.#createReader(names), positions, handler, settings)
+    const remove = this.#adopt(() => consumer.close())
+    return consumer.run().finally(remove)
+  }
+
+  /**
+   * Removes this handle's listeners, and flushes. It never waits for a handler. A room from join()
+   * also closes its client, which throws DeliveryError if it has to give events up.
+   * @param {WaitOptions} [options]
+   * @returns {Promise<void>}
+   */
+  async close(options) {
+    const wait = readWaitOptions(options, 'close')
+    if (this.#closing) return this.#closing.catch(() => {}) // the first caller gets the error
+    this.end()
+    this.#closing = this.#leave(wait)
+    return this.#closing
+  }
+
+  /** @internal */
+  end() {
+    this.#isClosed = true
+    this.#shared.handles.delete(this)
+    for (const remove of this.#removers) remove()
+  }
+
+  #checkOpen() {
+    if (this.#isClosed) throw closed()
+  }
+
+  /**
+   * Returns a function that runs the cleanup once. Closing calls it too.
+   * @param {() => void} cleanUp
+   */
+  #adopt(cleanUp) {
+    const remove = () => {
+      if (this.#removers.delete(remove)) cleanUp()
+    }
+    this.#removers.add(remove)
+    return remove
+  }
+
+  /** @param {string | readonly string[]} names */
+  #createReader(names) {
+    this.#checkOpen()
+    const { network, server } = this.#shared
+    if (!network.log.isUsed) throw server.findObstacle()
+    return this.#shared.createReader(readNames(names))
+  }
+
+  /**
+   * @param {Reader} reader
+   * @param {() => Promise<void>} read
+   */
+  async #runUntilStopped(reader, read) {
+    try {
+      await read()
+    } catch (error) {
+      if (!reader.signal.aborted) throw error
+    }
+  }
+
+  /**
+   * @param {string | readonly string[]} names
+   * @param {import('./arguments.js').Wait} wait
+   * @param {(reader: Reader) => Promise<any>} read
+   */
+  async #readOnce(names, { timeoutMs, signal }, read) {
+    const reader = this.#createReader(names)
+    const remove = this.#adopt(() => reader.stop(closed()))
+    const cancel = onAbort(signal, () => reader.stop(signal.reason))
+    reader.timeoutMs = timeoutMs
+    reader.stopAtObstacle()
+    try {
+      return await read(reader)
+    } finally {
+      cancel()
+      remove()
+    }
+  }
+}

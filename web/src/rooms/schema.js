@@ -1,0 +1,81 @@
+/** The types of rooms. An application's schema makes them specific. */
+
+/**
+ * What an application sends, as in `join<{events: {said: {text: string}}}>(…)`. A part that is
+ * left out allows any name and any data.
+ * @typedef {object} Schema
+ * @property {object} [events]  the data of each event, by name
+ */
+
+/**
+ * @template S
+ * @typedef {S extends {events: infer Events} ? Events : Record<string, any>} EventsOf
+ */
+
+/**
+ * @template S
+ * @typedef {keyof EventsOf<S> & string} EventName
+ */
+
+/**
+ * @template {string} [Name=string]
+ * @template [Data=any]
+ * @template [Cursor=string]
+ * @typedef {object} RoomEvent
+ * @property {Name} name
+ * @property {Data} data
+ * @property {string} id  the same for every reader, and for a repeat
+ * @property {string} author  the proven ID of the client that sent it
+ * @property {Date} time  by the author's clock, which nobody verifies
+ * @property {Cursor} cursor  its place in the room's history; null until it is stored there
+ */
+
+/**
+ * An event with one of these names. Testing its `name` narrows its `data`.
+ * @template S
+ * @template {EventName<S>} [Name=EventName<S>]
+ * @template [Cursor=string]
+ * @typedef {Name extends unknown ? RoomEvent<Name, EventsOf<S>[Name], Cursor> : never} EventOf
+ */
+
+/**
+ * @template S
+ * @template {EventName<S>} [Name=EventName<S>]
+ * @typedef {(EventOf<S, Name> & {pending: false}) | (EventOf<S, Name, null> & {pending: true})}
+ *   WatchedEvent
+ */
+
+/**
+ * The arguments after a name. Data may be omitted if it may be null.
+ * @template Data, Options
+ * @typedef {null extends Data ? [data?: Data, options?: Options] : [data: Data, options?: Options]}
+ *   DataArguments
+ */
+
+/**
+ * @typedef {object} WaitOptions
+ * @property {number | string} [timeoutMs]  30 s
+ * @property {AbortSignal} [signal]  ends the wait
+ */
+
+/**
+ * @typedef {object} Status
+ * @property {boolean} ok  whether events can be sent and read now
+ * @property {'online' | 'connecting' | 'offline' | 'denied' | 'no_history' | 'quota' | 'closed'} code
+ * @property {string} message  the reason and the remedy
+ */
+
+/** @typedef {(gap: import('./errors.js').GapError) => unknown} GapHandler */
+
+/**
+ * @typedef {object} ConsumeOptions
+ * @property {'start' | 'now' | (string & {})} [after]  a cursor, or where to start without a saved
+ *   position
+ * @property {'end'} [until]  return at the end of the room's history
+ * @property {AbortSignal} [signal]  return when the running handler has ended
+ * @property {GapHandler} [onGap]  is called instead of throwing GapError
+ * @property {(cursor: string) => unknown} [onCursor]  the position has passed events of other names
+ * @property {number | string} [timeoutMs]  with `until`, for each response of the server: 30 s
+ */
+
+export {}

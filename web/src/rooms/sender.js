@@ -1,0 +1,330 @@
+/**
+ * Puts the events of one room into the outbox, and tells each caller what became of its event.
+ *
+ *   BLOCKED --the room's queue has space--> STORING --the state has it--> QUEUED --commit--> done
+ *
+ * queue() returns at QUEUED, and send() at the commit.
+ *
+ * Invariants:
+ *   - Events enter the outbox in the order of the calls.
+ *   - NotAcceptedError means that neither the outbox nor the server has the event.
+ *   - After StillQueuedError or queue(), the event leaves the outbox only by its commit, by
+ *     discard(), or by a close() that throws DeliveryError.
+ */
+
+import { ClosedError, StalledError, StateError, TooLargeError } from '../base/errors.js'
+import { LogicalClock } from '../delivery/reading/logical.js'
+import { RoomState } from '../delivery/state/state.js'
+import { encode } from './data.js'
+import { NoHistoryError, NotAcceptedError, StillQueuedError } from './errors.js'
+import { toEvent, toQueuedEvent } from './records.js'
+import { onExpiry, until } from './waiting.js'
+
+const BLOCKED_MAX = 65_536
+
+/** @typedef {import('../delivery/publishing/publisher.js').Entry} Entry */
+/** @typedef {import('./arguments.js').Wait} Wait */
+
+/**
+ * A send() or queue() that has not returned.
+ * @typedef {object} Call
+ * @property {import('./schema.js').RoomEvent<string, any, any>} event
+ * @property {Entry['packets']} packets
+ * @property {number} ticket
+ * @property {boolean} awaitsCommit
+ * @property {(outcome: any) => void} resolve
+ * @property {(error: unknown) => void} reject
+ * @property {() => void} [cancel]  its timeout
+ * @property {Entry} [entry]  from STORING on
+ * @property {Promise<void>} [storing]
+ */
+
+/** @param {Error & {code?: string}} refusal */
+function toNotAccepted(refusal) {
+  if (refusal instanceof NoHistoryError) return refusal
+  const code = refusal.name === 'AccessError' ? 'denied' : refusal.code
+  return new NotAcceptedError(`the event was not accepted: ${refusal.message}`, code)
+}
+
+/** @internal */
+export class Sender {
+  /** @type {Set<(entry: Entry) => void>} */
+  watchers = new Set() // told of each entry that enters or leaves the outbox
+  /** @type {string | undefined} */
+  lastCursor // of our newest commit
+  /** @type {Set<Call>} */
+  #blocked = new Set()
+  /** @type {Set<Call>} */
+  #accepted = new Set()
+  #isReviewDue = false
+  #isClosed = false
+  /** @type {Error | undefined} */
+  #loss
+
+  /**
+   * @param {import('./status.js').Server} server
+   * @param {import('../wire/packing.js').Packer} packer
+   * @param {import('./status.js').RoomStatus} status
+   */
+  constructor(server, packer, status) {
+    this.server = server
+    this.network = server.network
+    this.publisher = server.network.publisher
+    this.packer = packer
+    this.status = status
+    this.logical = new LogicalClock(new RoomState(), this.network.clock)
+    this.publisher.promised.watchers.set(packer.roomId, entry => this.#noteChange(entry))
+  }
+
+  get #queue() {
+    return this.publisher.promised.queues.get(this.packer.roomId)
+  }
+
+  /** @returns {Set<Entry>} */
+  get entries() {
+    return this.#queue?.entries ?? new Set()
+  }
+
+  /** Why the server refuses this room's events. */
+  findRefusal() {
+    return this.server.findObstacle() ?? this.#queue?.refusal
+  }
+
+  /** @type {(name: string, data: unknown, wait: Wait) => Promise<any>} */
+  send(name, data, wait) {
+    const packed = this.#pack(name, data)
+    const refusal = this.findRefusal()
+    if (refusal) throw toNotAccepted(refusal)
+    return this.#submit(packed, true, wait)
+  }
+
+  /** @type {Sender['send']} */
+  queue(name, data, wait) {
+    if (!this.publisher.spool.isDurable) {
+      throw new StateError(
+        'queue() keeps events in a state: pass the option `state`, or use send()'
+      )
+    }
+    if (!this.network.log.isUsed) throw this.server.findObstacle()
+    return this.#submit(this.#pack(name, data), false, wait)
+  }
+
+  /**
+   * @param {string} name
+   * @param {unknown} data
+   */
+  #pack(name, data) {
+    try {
+      const how = { clock: this.logical.tick() }
+      const { packets, message } = this.packer.packOwn(name, encode(data), how)
+      return { packets, event: toEvent(name, message, null) }
+    } catch (error) {
+      if (!(error instanceof TooLargeError)) throw error
+      throw new NotAcceptedError(`${error.message}, or use upload()`, 'too_large')
+    }
+  }
+
+  /**
+   * @param {Pick<Call, 'event' | 'packets'>} packed
+   * @param {boolean} awaitsCommit
+   * @param {Wait} wait
+   */
+  #submit({ event, packets }, awaitsCommit, wait) {
+    wait.signal?.throwIfAborted()
+    const ticket = this.network.progress.issueTicket()
+    if (this.#blocked.size >= BLOCKED_MAX) throw this.#noteFull()
+    return new Promise((resolve, reject) => {
+      /** @type {Call} */
+      const call = { event, packets, ticket, awaitsCommit, resolve, reject }
+      call.cancel = onExpiry(this.network.clock, wait, () => this.#stopWaiting(call))
+      this.#blocked.add(call)
+      this.#unblock()
+    })
+  }
+
+  /** A full queue makes callers wait only while it can drain. */
+  #unblock() {
+    for (const call of this.#blocked) {
+      const { code, ok } = this.status.current
+      if (!this.#queue?.isFull) this.#accept(call)
+      else if (ok || code === 'connecting') return
+      else this.#stopWaiting(call)
+    }
+  }
+
+  /** @param {Call} call */
+  #accept(call) {
+    const { packer, publisher } = this
+    const { event, packets, ticket } = call
+    const fields = { event: event.name, packer, packets, ticket, expiresMs: null, isPromised: true }
+    this.#blocked.delete(call)
+    this.#accepted.add(call)
+    call.entry = publisher.reserve(fields)
+    if (call.awaitsCommit) {
+      call.entry.committed = cursor => this.#succeed(call, cursor)
+      call.entry.rejected = error => this.#noteRejection(call, error)
+    }
+    call.storing = publisher.acceptPromised(call.entry).then(
+      () => void (call.awaitsCommit || this.#succeed(call, null)),
+      error => this.#fail(call, error)
+    )
+  }
+
+  /**
+   * Returns whether the caller was still waiting.
+   * @param {Call} call
+   */
+  #finish(call) {
+    call.cancel()
+    if (call.entry) call.entry.rejected = undefined // from now on, a refusal holds the event
+    return this.#accepted.delete(call) || this.#blocked.delete(call)
+  }
+
+  /**
+   * @param {Call} call
+   * @param {string | null} cursor
+   */
+  #succeed(call, cursor) {
+    if (this.#finish(call)) call.resolve({ ...call.event, cursor })
+  }
+
+  /**
+   * @param {Call} call
+   * @param {unknown} error
+   */
+  #fail(call, error) {
+    if (this.#finish(call)) call.reject(error)
+  }
+
+  /**
+   * @param {Call} call
+   * @param {Error} error
+   */
+  #noteRejection(call, error) {
+    if (!(error instanceof ClosedError)) this.#refuse(call, error)
+    else if (this.publisher.spool.isDurable) this.#stopWaiting(call)
+    else this.#fail(call, new ClosedError('the network was closed: await room.close() instead'))
+  }
+
+  /**
+   * The caller may send the event again, so the state must drop it first.
+   * @param {Call} call
+   * @param {Error} refusal
+   */
+  async #refuse(call, refusal) {
+    this.#finish(call)
+    this.publisher.remove(call.entry)
+    await this.network.state.save()
+    call.reject(toNotAccepted(refusal))
+  }
+
+  /** @param {Call} call */
+  async #stopWaiting(call) {
+    if (this.#blocked.has(call)) return this.#fail(call, this.#noteFull())
+    await call.storing
+    const problem = `the server has not confirmed '${call.event.name}' yet (${this.explainDelay()})`
+    const text = `${problem}. It stays queued: do not send it again, but await flush()`
+    this.#fail(call, new StillQueuedError(text, call.event))
+  }
+
+  #noteFull() {
+    this.network.core.count('outbox_full')
+    this.network.progress.notifySoon()
+    const text = `the room's outbox is full (${this.explainDelay()}): await flush(), and send again`
+    return new NotAcceptedError(text, 'outbox_full')
+  }
+
+  explainDelay() {
+    const { message, ok } = this.status.current
+    return ok ? 'the server has not responded' : message
+  }
+
+  /** @param {Entry} [entry] */
+  #noteChange(entry) {
+    this.lastCursor = entry?.cursor ?? this.lastCursor
+    if (entry) for (const watcher of this.watchers) watcher(entry)
+    if (this.#isReviewDue) return
+    this.#isReviewDue = true
+    queueMicrotask(() => this.review()) // the publisher is in the middle of a change
+  }
+
+  /** Acts on a change of the server or the queue. */
+  review() {
+    this.#isReviewDue = false
+    this.status.update()
+    this.#unblock()
+    this.network.progress.notifySoon()
+    const refusal = this.#accepted.size > 0 && this.findRefusal()
+    if (!refusal) return
+    for (const call of this.#accepted) {
+      const { entry } = call
+      if (!call.awaitsCommit || entry.queuedMs === undefined || this.#isInFlight(entry)) continue
+      if (entry.wasAppended) this.#stopWaiting(call)
+      else this.#refuse(call, refusal)
+    }
+  }
+
+  /** @param {Entry} entry */
+  #isInFlight(entry) {
+    const { inFlight, uploading } = this.publisher.appender
+    return inFlight.has(entry) || uploading === entry
+  }
+
+  /**
+   * Whether an event up to this ticket is unconfirmed.
+   * @param {number} ticket
+   */
+  isPending(ticket) {
+    const [entry] = this.entries
+    const [call] = this.#blocked
+    return entry?.ticket <= ticket || call?.ticket <= ticket
+  }
+
+  /** Whether a caller's event is not in the state yet. */
+  get isStoring() {
+    return [...this.#accepted].some(({ entry }) => entry.queuedMs === undefined)
+  }
+
+  /** @param {Wait} wait */
+  async flush(wait) {
+    const { progress } = this.network
+    const { ticket } = progress
+    await until(progress, () => this.#isClosed || !this.isPending(ticket), wait)
+    if (this.#loss) throw this.#loss
+    if (!this.isPending(ticket)) return
+    if (this.#isClosed) throw new ClosedError('the room was closed while its events were queued')
+    const problem = `${this.entries.size} event(s) are still queued (${this.explainDelay()})`
+    throw new StalledError(`${problem}: flush again, but do not send them again`)
+  }
+
+  /** @param {Wait} wait */
+  async discard(wait) {
+    const isRefused = () => this.findRefusal() ?? this.#queue?.limit
+    // The server may yet store an event that is on its way.
+    const isSettled = () => !this.isStoring && ![...this.entries].some(at => this.#isInFlight(at))
+    while (isRefused() && !isSettled()) {
+      if (await until(this.network.progress, () => !isRefused() || isSettled(), wait)) continue
+      throw new StalledError('the server has not responded to the last attempt: discard again')
+    }
+    const refusal = isRefused()
+    if (!refusal) return []
+    for (const call of this.#accepted) if (call.awaitsCommit) this.#refuse(call, refusal)
+    const entries = [...this.entries]
+    for (const entry of entries) this.publisher.remove(entry)
+    await this.network.state.save()
+    return entries.map(toQueuedEvent)
+  }
+
+  /**
+   * Ends the waiting calls.
+   * @param {Error} [loss]  if the client gives the queued events up
+   */
+  async close(loss) {
+    this.#isClosed = true
+    if (this.entries.size) this.#loss = loss
+    this.publisher.promised.watchers.delete(this.packer.roomId)
+    this.network.progress.notifySoon()
+    if (loss) for (const call of this.#accepted) this.#fail(call, loss)
+    await Promise.all([...this.#blocked, ...this.#accepted].map(call => this.#stopWaiting(call)))
+  }
+}

@@ -1,0 +1,139 @@
+/** Says whether the events of a room work now, and if not, why. */
+
+import { AccessError } from '../base/errors.js'
+import { EXPLANATIONS } from '../wire/token.js'
+import { NoHistoryError } from './errors.js'
+
+const WAITING_MAX = 64 // changes for a slow listener, which then gets only the newest
+
+/** @typedef {import('./schema.js').Status} Status */
+/** @typedef {import('./listener.js').Listener<Status>} Listener */
+
+/** @type {(code: Status['code'], message: string) => Status} */
+const toStatus = (code, message) => Object.freeze({ ok: code === 'online', code, message })
+
+const ONLINE = toStatus('online', 'the room is online')
+const CONNECTING = toStatus('connecting', 'connecting to the server')
+export const CLOSED = toStatus('closed', 'the room is closed')
+
+/** What all rooms of a client know of the server. @internal */
+export class Server {
+  #logged = new Set() // the codes of the problems since it was last online
+
+  /**
+   * @param {import('../network.js').Network} network
+   * @param {string} application
+   */
+  constructor(network, application) {
+    this.network = network
+    this.application = application
+  }
+
+  /** Why the server takes no events, unless waiting is likely to help. */
+  findObstacle() {
+    const { core, log } = this.network
+    if (log.connection) return null
+    if (log.isUsed && core.access.refusal) return core.access.refusal
+    if (!log.isUsed || log.isAbsent || log.isMissing) return this.#explainNoHistory()
+    if (!log.refusal) return null
+    const { code, message } = log.refusal
+    const verdict = Object.keys(EXPLANATIONS).find(each => EXPLANATIONS[each] === message)
+    return new AccessError(message, verdict ?? code)
+  }
+
+  #explainNoHistory() {
+    if (!this.network.log.isUsed) {
+      return new NoHistoryError(
+        "events need the server's history: pass its URL, such as 'https://node.example.org', " +
+          'instead of a host name, and leave the setting `history` on'
+      )
+    }
+    const name = JSON.stringify(this.application)
+    return new NoHistoryError(
+      `the server keeps no history for the application ${name}. Check that name, or add these ` +
+        "lines to the server's configuration and reload it:\n\n" +
+        `[[application]]\nname = ${name}\nhistory = "7d"`
+    )
+  }
+
+  /** @returns {Status} */
+  get status() {
+    const { log, problem } = this.network
+    if (log.connection) return ONLINE
+    const obstacle = this.findObstacle()
+    const refusal = [obstacle, problem].find(each => each instanceof AccessError)
+    if (refusal) return toStatus('denied', refusal.message)
+    if (obstacle && !problem) return toStatus('no_history', obstacle.message)
+    const failure = obstacle ? problem : (log.problem ?? problem)
+    return failure ? toStatus('offline', failure.message) : CONNECTING
+  }
+
+  /**
+   * Logs each kind of problem once for all rooms, and then its end.
+   * @param {Status} status
+   */
+  logOnce({ ok, code, message }) {
+    if (ok) {
+      if (this.#logged.size) console.warn('srpnode: online again')
+      this.#logged.clear()
+    } else if (code !== 'connecting' && !this.#logged.has(code)) {
+      console.warn(`srpnode: ${code}: ${message}`)
+      this.#logged.add(code)
+    }
+  }
+}
+
+/** @internal */
+export class RoomStatus {
+  /** @type {Set<Listener>} */
+  listeners = new Set()
+  usesEvents = false // a room that only meets members does not miss history
+  #logged = '' // the room's own problem, until its queue is empty
+
+  /**
+   * @param {Server} server
+   * @param {string} roomId
+   * @param {string} fingerprint
+   */
+  constructor(server, roomId, fingerprint) {
+    this.server = server
+    this.roomId = roomId
+    this.fingerprint = fingerprint
+    this.current = this.#find()
+  }
+
+  get #queue() {
+    return this.server.network.publisher.promised.queues.get(this.roomId)
+  }
+
+  #find() {
+    const { network, status } = this.server
+    if (!status.ok || !this.#queue) return status
+    const { refusal, limit } = this.#queue
+    const { hasEngineFailed, problem } = network.publisher.appender
+    if (refusal) return toStatus(refusal.code === 'quota' ? 'quota' : 'denied', refusal.message)
+    if (limit) return toStatus('quota', limit.message)
+    return hasEngineFailed && problem ? toStatus('offline', problem.message) : status
+  }
+
+  update() {
+    const status = this.#find()
+    if (status.code === this.current.code && status.message === this.current.message) return
+    this.current = status
+    for (const listener of this.listeners) {
+      if (listener.size < WAITING_MAX) listener.put(status)
+      else listener.replace(status)
+    }
+  }
+
+  logIfUnheard() {
+    const { code, message, ok } = this.current
+    if (!this.#queue) this.#logged = ''
+    if (this.listeners.size || (code === 'no_history' && !this.usesEvents && !this.#queue)) return
+    const { status } = this.server
+    this.server.logOnce(status)
+    if (ok || !status.ok || this.#logged === code) return
+    this.#logged = code
+    console.warn(`srpnode: the events of room ${this.fingerprint} wait: ${message}`)
+  }
+}
