@@ -40,8 +40,11 @@ class Waiters:
 
     def __init__(self) -> None:
         self._conditions: dict[asyncio.Event, Callable[[], object]] = {}
+        self.watchers: list[Callable[[], None]] = []  # for queues too long to check task by task
 
     def check(self) -> None:
+        for watcher in self.watchers:
+            watcher()
         for event, condition in self._conditions.items():
             if condition():
                 event.set()

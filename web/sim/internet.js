@@ -26,6 +26,8 @@ const MAPPING_MS = 30_000
 const LACKING_MS = 120_000
 
 export class VirtualClock extends Clock {
+  yieldIfDue = () => null // work takes no virtual time
+
   constructor(host) {
     super()
     this.host = host

@@ -1,5 +1,7 @@
 /** Time and timers. A simulation has its own. */
 
+import { yieldIfDue } from './turn.js'
+
 const DELAY_MAX_MS = 2 ** 31 - 1 // beyond it, setTimeout() fires at once
 
 /**
@@ -61,6 +63,11 @@ export class Clock {
       this.every(ms, callback)
       callback()
     })
+  }
+
+  /** For each step of long work: a promise to await if other tasks need a turn, or null. */
+  yieldIfDue() {
+    return yieldIfDue()
   }
 
   stop() {

@@ -41,10 +41,8 @@ Invariants:
 from __future__ import annotations
 
 import asyncio
-import itertools
 import logging
 import math
-from collections import deque
 from typing import NamedTuple
 
 from srpnode.core.logwire import PART_BYTES
@@ -53,6 +51,7 @@ from srpnode.peer.delivery.context import Context
 from srpnode.peer.delivery.log.appender import Appender
 from srpnode.peer.delivery.log.client import LogClient
 from srpnode.peer.delivery.publishing.advisor import Advisor
+from srpnode.peer.delivery.publishing.blocked import Blocked
 from srpnode.peer.delivery.publishing.census import Need
 from srpnode.peer.delivery.publishing.gossip import Gossip
 from srpnode.peer.delivery.publishing.gossip_policy import LOG_PATIENCE_S, GossipPolicy
@@ -113,7 +112,8 @@ class Publisher:
         self._warns_of_throttling = True
         self._alarm = Alarm()
         self._yielded_s = -math.inf  # when publish() last let appends leave
-        self._blocked: deque[Entry] = deque()
+        self._blocked = Blocked(self._has_space, lambda: outbox.confirmations)
+        context.waiters.watchers.append(self._blocked.check)
         self._surveyed: set[Room] = set()  # we have published there during its census
         self._awaited: dict[Entry, NetworkError | None] = {}  # snapshots, and why they failed
         self._history.watchers.append(self._follow_log)
@@ -186,7 +186,7 @@ class Publisher:
         entry.room = room
         is_short = len(plain) <= PART_BYTES
         entry.keeps_place = room.is_ordered or (is_short and self._history.is_used)
-        if not await self._wait_for_space(room, entry, timeout_s):
+        if not await self._blocked.wait(room, entry, timeout_s):
             raise OutboxFullError(
                 f"the outbox is full, and nothing was confirmed for {timeout_s:g} s: "
                 f"{self.explain_stall()}. Emit this event again; earlier events are kept"
@@ -409,28 +409,10 @@ class Publisher:
     def _on_limit(self, entry: Entry, refusal: HistoryError) -> None:
         self._advisor.note_limit(entry.room, refusal)
 
-    async def _wait_for_space(self, room: Room, entry: Entry, timeout_s: float | None) -> bool:
-        """First in, first out. Returns False after a whole timeout without a confirmation."""
-        blocked = self._blocked
-        blocked.append(entry)
-
-        def is_next() -> bool:
-            earlier = itertools.takewhile(lambda each: each is not entry, blocked)
-            return all(each.may_be_passed and not entry.may_be_passed for each in earlier)
-
-        def has_space() -> bool:
-            is_behind = not self.copies.has_space(entry) and self.policy.need(room) >= Need.UNKNOWN
-            return self.outbox.has_space(entry) and not is_behind and is_next()
-
-        try:
-            return await self._context.waiters.wait(
-                lambda: room.is_closed or has_space(),
-                timeout_s,
-                lambda: self.outbox.confirmations,
-            )
-        finally:
-            blocked.remove(entry)
-            self._alarm.ring()
+    def _has_space(self, entry: Entry) -> bool:
+        if not self.copies.has_space(entry) and self.policy.need(entry.room) >= Need.UNKNOWN:
+            return False
+        return self.outbox.has_space(entry)
 
     def _send(self, entry: Entry, index: int) -> None:
         if entry not in self._gossip.entries:

@@ -70,6 +70,8 @@ export class Reader {
   }
 
   async waitForSink() {
+    const pause = this.log.clock.yieldIfDue()
+    if (pause) await pause
     await this.sink.ready()
     this.archive.checkOpen()
   }
@@ -222,6 +224,7 @@ export class Reader {
       const limit = Math.min(count - found.size, PAGE_RECORDS_MAX)
       const page = await archive.page({ op: 'back', before, limit }, endMs)
       for (const record of page.records.reverse()) {
+        await log.clock.yieldIfDue()
         before = record.cursor
         const bytes = positionOf(before) <= edge.position && (await archive.download(record, endMs))
         if (bytes === null) this.sink.gap()

@@ -62,6 +62,8 @@ export class RoomWriter {
       committed: (/** @type {string} */ cursor) => this.reader.noteCommit(cursor, packets, message)
     }
     await this.publisher.add(publish, () => this.reader.keepOwn(packets, message))
+    const pause = this.core.clock.yieldIfDue()
+    if (pause) await pause
     return packets.map(({ packetId }) => packetId)
   }
 

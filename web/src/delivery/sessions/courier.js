@@ -173,6 +173,8 @@ export class Courier {
     } finally {
       this.accepting.delete(message)
       this.progress.notifySoon()
+      const pause = this.core.clock.yieldIfDue()
+      if (pause) await pause
     }
   }
 
