@@ -42,6 +42,8 @@ class Home:
 
     def check(self) -> None:
         """Raises RuntimeError if the caller is elsewhere."""
+        if asyncio._get_running_loop() is self._loop and os.getpid() == self._process:
+            return  # each emit() comes this way
         if problem := self.find_problem():
             raise RuntimeError(problem)
 

@@ -436,4 +436,5 @@ def _read_cursor(cursor: str, name: str) -> str:
 
 
 def _record(event: str, value: Value) -> Record:
-    return Record(hash_name(event), wall_ms(), to_bytes(value), event)
+    # The constructor of a NamedTuple is a Python function, which each message would pay for.
+    return tuple.__new__(Record, (hash_name(event), wall_ms(), to_bytes(value), event))

@@ -148,6 +148,10 @@ class Multiplexer:
             else:
                 self._send(RESET, stream_id)
 
+    @property
+    def is_idle(self) -> bool:
+        return not self._turns
+
     def pump(self) -> None:
         """Hands over little more than can be sent now, so that messages do not queue behind it."""
         while self._turns and self._sender.waiting_bytes < FRAME_BYTES:

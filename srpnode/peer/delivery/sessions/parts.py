@@ -45,8 +45,12 @@ class Splitter:
         self._bytes = 0
 
     @property
+    def is_idle(self) -> bool:
+        return not self._messages
+
+    @property
     def due_s(self) -> float:
-        return min((each.due_s for each in self._messages), default=math.inf)
+        return min(each.due_s for each in self._messages) if self._messages else math.inf
 
     def add(self, record: bytes, part_bytes: int) -> bool:
         """Returns False if the backlog is full."""
@@ -83,6 +87,10 @@ class Joiner:
         self._on_drop = on_drop
         self._messages: dict[int, Incomplete] = {}  # in the order of their latest parts
         self._bytes = 0
+
+    @property
+    def is_idle(self) -> bool:
+        return not self._messages
 
     @property
     def due_s(self) -> float:

@@ -242,7 +242,7 @@ class Roster:
         """Runs the timers. Returns the datagrams to send, and sets due_s."""
         self.due_s = math.inf
         for member in tuple(self.members.values()):
-            if member.session:
+            if member.session and (self.is_leaving or not member.session.is_idle):
                 self._serve(member, member.session, now_s)
         for contact in tuple(self._offering.values()):
             if contact.offer and not self.is_leaving:

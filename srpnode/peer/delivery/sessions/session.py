@@ -64,6 +64,13 @@ class Session:
         """The time of the next transmit()."""
         return min(self.sender.due_s, self._splitter.due_s, self._joiner.due_s)
 
+    @property
+    def is_idle(self) -> bool:
+        """Whether it has nothing to send, and no timer."""
+        if self.sender.queued_bytes or self.receiver.owes_ack or self._datagrams:
+            return False
+        return self._splitter.is_idle and self._joiner.is_idle and self.streams.is_idle
+
     def send(self, record: Record, reliable: bool) -> None:
         if reliable:
             self.sender.write(record)
