@@ -8,10 +8,11 @@ from typing import NamedTuple
 
 from srpnode.core import logwire
 from srpnode.core.logwire import PART_BYTES, Frame, Listed, LogError
+from srpnode.peer.clock import wall_ms
 from srpnode.peer.delivery.log.appender import PARTS_IN_FLIGHT, PAUSE_S
 from srpnode.peer.delivery.log.client import LogClient
 from srpnode.peer.delivery.log.connection import TRANSIENT, Connection, Header, malformed
-from srpnode.peer.delivery.log.subscription import Subscription
+from srpnode.peer.delivery.log.subscription import Tap
 from srpnode.peer.delivery.room import Room
 from srpnode.peer.errors import HistoryError
 from srpnode.peer.message import Message
@@ -36,6 +37,13 @@ def to_page(frame: Frame) -> Page:
     return Page(records, header["cursor"], bool(header.get("more")), bool(header.get("gap")))
 
 
+def _rest_of(page: Page, after: str | None) -> Page | None:
+    for index, record in enumerate(page.records):
+        if record.cursor == after:
+            return page._replace(records=page.records[index + 1 :])
+    return None
+
+
 class Tail:
     """The pages after a cursor, over one connection. The next travels while one is decrypted.
 
@@ -46,21 +54,43 @@ class Tail:
     def __init__(self, connection: Connection, room: Room, after: str | None) -> None:
         self._connection = connection
         self._room = room
-        self._next: asyncio.Future[Frame] | Subscription = self._read(after, False)
+        self._cursor = after
+        self._response: asyncio.Future[Frame] | None = self._read(after, False)
+        self._tap: Tap | None = None
 
     async def take(self) -> Page:
         """Raises HistoryError."""
-        if isinstance(self._next, Subscription):
-            return to_page(await self._next.take())
-        page = to_page(await self._next)
-        if self._connection.can_follow and not page.has_more:
-            self._next = self._connection.follow(self._room, page.cursor)
-        else:
-            self._next = self._read(page.cursor, not page.has_more)
+        page = None if self._response else await self._take_pushed()
+        if page is None:
+            page = to_page(await (self._response or self._read(self._cursor, False)))
+            self._continue_after(page)
+        self._cursor = page.cursor
         return page
 
     def close(self) -> None:
-        self._next.cancel()
+        if self._response:
+            self._response.cancel()
+        if self._tap:
+            self._tap.close()
+
+    def _continue_after(self, page: Page) -> None:
+        self._response = None
+        if page.has_more or not self._connection.can_follow:
+            self._response = self._read(page.cursor, not page.has_more)
+        elif not self._tap or not self._tap.subscription:
+            self._tap = self._connection.follow(self._room, page.cursor)
+
+    async def _take_pushed(self) -> Page | None:
+        """None if we must read. Another reader of the room may have followed from elsewhere."""
+        while self._tap and (pushed := await self._tap.take()):
+            page = to_page(pushed.page)
+            if pushed.after == self._cursor:
+                return page
+            if page.has_gap:
+                return None
+            if logwire.position(page.cursor) > logwire.position(self._cursor):
+                return _rest_of(page, self._cursor)
+        return None
 
     def _read(self, after: str | None, wait: bool) -> asyncio.Future[Frame]:
         return self._connection.request(self._room, {"op": "read", "after": after, "wait": wait})
@@ -84,6 +114,12 @@ class Archive:
     async def next(self, after: str) -> Page:
         """The one record after a cursor."""
         return to_page(await self._request({"op": "read", "after": after or None, "limit": 1}))
+
+    async def time_ms(self) -> int:
+        """The time that a commit would get now. For a service of 0.3.0, our own clock must do."""
+        response = await self._request({"op": "find", "event": bytes(32).hex()})
+        time_ms = response.header.get("time_ms")
+        return time_ms if isinstance(time_ms, int) else wall_ms()
 
     async def erase(self, cursor: str) -> None:
         await self._request({"op": "erase", "cursor": cursor})

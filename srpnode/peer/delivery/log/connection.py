@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 from srpnode.core import logwire, tokens
 from srpnode.core.logwire import Frame, LogError
 from srpnode.peer.crypto import Encryption, sign_whole
-from srpnode.peer.delivery.log.subscription import CREDIT_BYTES, Subscription
+from srpnode.peer.delivery.log.subscription import CREDIT_BYTES, Subscription, Tap
 from srpnode.peer.errors import HistoryError
 from srpnode.peer.transport import web
 from srpnode.peer.waiting import Alarm
@@ -86,6 +86,7 @@ class OpenRoom:
     is_owner: bool = False
     requests: int = 0  # that somebody still awaits
     error: HistoryError | None = None  # why it did not open
+    subscription: Subscription | None = None
 
     def end_request(self, _: object) -> None:
         self.requests -= 1
@@ -158,16 +159,20 @@ class Connection:
     def request(self, key: RoomKey, header: Header, body: bytes = b"") -> asyncio.Future[Frame]:
         return self._submit(key, Request(header, body))
 
-    def follow(self, key: RoomKey, after: str) -> Subscription:
-        """Only if `can_follow`."""
+    def follow(self, key: RoomKey, after: str) -> Tap:
+        """Only if `can_follow`. The room's other readers move to the new request."""
 
         def refill(credit_bytes: int) -> None:
             self.request(key, {"op": "refill", "credit": credit_bytes})
 
         request = Request({"op": "follow", "after": after, "credit": CREDIT_BYTES})
-        request.subscription = Subscription(request.response, refill)
+        request.subscription = Subscription(request.response, refill, after)
         self._submit(key, request)
-        return request.subscription
+        if room := request.room:
+            if room.subscription:
+                room.subscription.hand_over(request.subscription)
+            room.subscription = request.subscription
+        return Tap(request.subscription)
 
     def ping(self) -> asyncio.Future[Frame]:
         return self._enqueue(Request({"op": "ping"}))

@@ -1,58 +1,124 @@
-"""Holds the pages that the service pushes for one `follow`, and returns their credit."""
+"""Shares the pages of a room's one `follow` among its readers, and returns their credit.
+
+Invariants:
+  - The fastest reader sets the pace, so a reader that pauses takes nothing from another.
+  - A tap has every page since it was attached, or a mark in their place: its reader must `read`.
+"""
 
 from __future__ import annotations
 
 import asyncio
 from collections import deque
 from collections.abc import Callable
+from typing import NamedTuple
 
-from srpnode.core.logwire import Frame, LogError
+from srpnode.core.logwire import RESPONSE_BYTES_MAX, Frame, LogError
 
 CREDIT_BYTES = 131_072  # a reader that pauses holds this much, and one more page
 REFILL_BYTES = CREDIT_BYTES * 3 // 4  # the rest lasts while the refill travels
+HELD_BYTES_MAX = CREDIT_BYTES + RESPONSE_BYTES_MAX  # only a faster reader makes a tap reach it
+
+
+class Pushed(NamedTuple):
+    after: str  # the cursor that the page follows
+    page: Frame
+    size: int  # of its message
+    subscription: Subscription
+    end_bytes: int  # of all the subscription's messages up to this one
+
+
+class Tap:
+    """The pages that one reader has not taken yet. `subscription` is None once it is detached."""
+
+    def __init__(self, subscription: Subscription) -> None:
+        self.subscription: Subscription | None = subscription
+        self._pages: deque[Pushed] = deque()
+        self._held_bytes = 0
+        self._must_read = False
+        self._arrival: asyncio.Future[None] | None = None
+        subscription.taps.append(self)
+
+    def put(self, pushed: Pushed) -> None:
+        self._pages.append(pushed)
+        self._held_bytes += pushed.size
+        if self._held_bytes > HELD_BYTES_MAX:
+            self.close()
+        self.wake()
+
+    async def take(self) -> Pushed | None:
+        """None: the reader must `read`. Raises HistoryError, after the pages that have arrived."""
+        while not self._pages:
+            if self._must_read or not self.subscription:
+                self._must_read = False
+                return None
+            if self.subscription.ending.done():
+                self.subscription.ending.result()
+            self._arrival = asyncio.Future()
+            await self._arrival
+        pushed = self._pages.popleft()
+        self._held_bytes -= pushed.size
+        pushed.subscription.note_taken(pushed.end_bytes)
+        return pushed
+
+    def move(self, subscription: Subscription, is_seamless: bool) -> None:
+        self.subscription = subscription
+        subscription.taps.append(self)
+        self._must_read |= not is_seamless
+        self.wake()
+
+    def close(self) -> None:
+        self._pages.clear()
+        if subscription := self.subscription:
+            self.subscription = None
+            subscription.detach(self)
+
+    def wake(self) -> None:
+        if self._arrival and not self._arrival.done():
+            self._arrival.set_result(None)
 
 
 class Subscription:
     """`ending` is the last response to the request, which is always an error."""
 
-    def __init__(self, ending: asyncio.Future[Frame], refill: Callable[[int], object]) -> None:
-        self._ending = ending
+    def __init__(
+        self, ending: asyncio.Future[Frame], refill: Callable[[int], object], after: str = ""
+    ) -> None:
+        self.ending = ending
+        self.cursor = after  # the end of the last page
+        self.taps: list[Tap] = []
         self._refill = refill
-        self._pages: deque[tuple[Frame, int]] = deque()  # each with the size of its message
-        self._credit_bytes = CREDIT_BYTES  # the service has no more than this
-        self._taken_bytes = 0  # since the last refill
-        self._arrival: asyncio.Future[None] | None = None
+        self._received_bytes = 0
+        self._refilled_bytes = 0
         ending.add_done_callback(self._wake)
 
     def put(self, page: Frame, size: int) -> None:
         """Raises LogError."""
-        if self._credit_bytes <= 0:
+        if self._received_bytes >= CREDIT_BYTES + self._refilled_bytes:
             raise LogError("malformed", "the service has sent a page without credit")
-        self._credit_bytes -= size
-        if not self._ending.done():
-            self._pages.append((page, size))
-            self._wake()
+        self._received_bytes += size
+        pushed = Pushed(self.cursor, page, size, self, self._received_bytes)
+        self.cursor = str(page.header.get("cursor"))
+        for tap in tuple(self.taps):
+            tap.put(pushed)
 
-    async def take(self) -> Frame:
-        """Raises HistoryError, but only after the pages that have arrived."""
-        while not self._pages:
-            if self._ending.done():
-                return self._ending.result()
-            self._arrival = asyncio.Future()
-            await self._arrival
-        page, size = self._pages.popleft()
-        self._taken_bytes += size
-        if self._taken_bytes >= REFILL_BYTES and not self._ending.done():
-            self._refill(self._taken_bytes)
-            self._credit_bytes += self._taken_bytes
-            self._taken_bytes = 0
-        return page
+    def note_taken(self, end_bytes: int) -> None:
+        credit_bytes = end_bytes - self._refilled_bytes
+        if credit_bytes >= REFILL_BYTES and not self.ending.done():
+            self._refill(credit_bytes)
+            self._refilled_bytes = end_bytes
 
-    def cancel(self) -> None:
+    def hand_over(self, successor: Subscription) -> None:
+        """A new `follow` of the room has ended this one."""
+        while self.taps:
+            self.taps.pop().move(successor, successor.cursor == self.cursor)
+        self.ending.cancel()
+
+    def detach(self, tap: Tap) -> None:
         """The service stops when the room is closed or followed again, or the credit is spent."""
-        self._ending.cancel()
-        self._pages.clear()
+        self.taps.remove(tap)
+        if not self.taps:
+            self.ending.cancel()
 
-    def _wake(self, _: object = None) -> None:
-        if self._arrival and not self._arrival.done():
-            self._arrival.set_result(None)
+    def _wake(self, _: object) -> None:
+        for tap in self.taps:
+            tap.wake()
