@@ -67,9 +67,13 @@ class History(Table):
         self.clock = max(self.clock + 1, clock_at(time_s))
         return min(max(self.clock, 0 if parent is None else parent.clock + 1), CLOCK_MAX)
 
-    def add(self, message: Message, time_s: float) -> None:
+    def observe(self, message: Message, time_s: float) -> None:
+        """Makes our next event sort after this one."""
         if message.verified:
             self.clock = max(self.clock, min(message.clock, clock_at(time_s) + CLOCK_LEAD_MAX))
+
+    def add(self, message: Message, time_s: float) -> None:
+        self.observe(message, time_s)
         key = _key_of(message)
         is_new = key not in self._messages
         self._messages[key] = message

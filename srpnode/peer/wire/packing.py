@@ -185,12 +185,17 @@ class Packer:
 
         plain    its payload, if we have just packed it: that saves decrypting and verifying
         """
+        message = self.read_own(datagrams, plain)
+        self.remember(message)
+        return message
+
+    def read_own(self, datagrams: list[bytes], plain: bytes | None = None) -> Message:
+        """Like open_own(), but it remembers nothing."""
         first, *fragments = map(codec.decode, datagrams)
         sealed = b"".join(each["message"] for each in fragments or [first])
         message = self._decrypt(first, sealed, _tag_time_ms(first), own=plain)
         message.source = SEVERAL
         message.hops = 0
-        self.remember(message)
         return message
 
     def open_record(self, record: bytes) -> Message | None:

@@ -31,6 +31,7 @@ PARTS_IN_FLIGHT = 4
 BYTES_IN_FLIGHT = PARTS_IN_FLIGHT * PART_BYTES  # of small records
 PAUSE_S = 0.5
 LIMIT_PAUSE_MAX_S = 5.0  # the operator may raise the limit at any time
+REFUSED_BYTES_PER_S = 50_000  # for offering a refused record again
 NO_SNAPSHOTS = (
     "this server allows no snapshots: the operator can set `history_snapshots = true` on "
     "srpnode 0.4.0 or later"
@@ -75,6 +76,13 @@ class Appender:
             self._queue.append(entry)
             self._send()
 
+    def is_in_flight(self, entry: Entry) -> bool:
+        return entry in self._in_flight
+
+    def offer_later(self, entry: Entry) -> None:
+        """For a refused event that stays in the outbox. The room's later events wait behind it."""
+        self._pause_at_limit(entry, LIMIT_PAUSE_MAX_S + entry.size / REFUSED_BYTES_PER_S)
+
     async def upload(self) -> None:
         """Sends the large records, one at a time."""
         while True:
@@ -84,7 +92,8 @@ class Appender:
                 elif entry not in self._in_flight and entry.subcluster_id not in self.paused:
                     self._in_flight.add(entry)
                     try:
-                        await self._send_parts(connection, entry)
+                        async with self._history.uploading:
+                            await self._send_parts(connection, entry)
                     except HistoryError as error:
                         self._end(entry, error)
                     else:
@@ -105,7 +114,7 @@ class Appender:
             if entry.replaces and not self._history.allows_snapshots:
                 self._on_end(entry, HistoryError(NO_SNAPSHOTS, "denied"))
                 continue
-            if sum(2 + len(datagram) for datagram in entry.datagrams) > PART_BYTES:
+            if entry.size > PART_BYTES:
                 self._uploads.append(entry)
                 if entry.keeps_place:
                     self._barriers[entry.subcluster_id] = entry
@@ -169,11 +178,10 @@ class Appender:
             if self._history.connection:  # else the failure is the connection's
                 self.has_engine_failed = error is not None and error.code == "unavailable"
         if isinstance(error, LimitError):
-            self._window = 1
-            self.paused.add(room_id)
-            self._resume_soon(min(max(error.retry_s, PAUSE_S), LIMIT_PAUSE_MAX_S))
+            self._pause_at_limit(entry, min(max(error.retry_s, PAUSE_S), LIMIT_PAUSE_MAX_S))
             self._on_limit(entry, error)
         elif error and error.code in TRANSIENT:
+            entry.may_be_stored = True
             self.paused.add(room_id)
             self._resume_soon()
         else:
@@ -182,6 +190,11 @@ class Appender:
                 self._on_end(entry, error)
             self._lift_barrier(entry)
         self._send()
+
+    def _pause_at_limit(self, entry: Entry, pause_s: float) -> None:
+        self._window = 1
+        self.paused.add(entry.subcluster_id)
+        self._resume_soon(pause_s)
 
     def _lift_barrier(self, entry: Entry) -> None:
         if self._barriers.get(entry.subcluster_id) is entry:

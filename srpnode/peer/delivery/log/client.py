@@ -57,6 +57,8 @@ COUNTERS = (
     "gossip_skipped",
     "drop_history_record",
     "drop_history_replay",
+    "drop_history_unproved",
+    "outbox_full",
     "drop_gossip_held",
     "drop_unreliable",
     "history_bypassed",
@@ -87,6 +89,7 @@ class LogClient:
         self.watchers: list[Callable[[], None]] = []
         self.waiters = Waiters()
         self.downloads = asyncio.Semaphore(DOWNLOADS_MAX)
+        self.uploading = asyncio.Lock()  # a connection takes one large record at a time
         self.counters = dict.fromkeys(COUNTERS, 0)
         self._cluster_id = cluster_id
         self._state = state

@@ -49,10 +49,16 @@ class Entry:
     rule: Rule | None = None
     value: bytes | None = None  # of a letter, which its author cannot open
     cursor: str = ""  # once it is committed
+    may_be_stored: bool = False  # an append has ended without a verdict
 
     def __post_init__(self) -> None:
         self.ids = [codec.decode(datagram)["packet_id"] for datagram in self.datagrams]
         self.subcluster_id = codec.decode(self.datagrams[0])["subcluster_id"]
+
+    @property
+    def size(self) -> int:
+        """The bytes of its record in the log."""
+        return 2 * len(self.datagrams) + sum(map(len, self.datagrams))
 
     @property
     def is_large(self) -> bool:

@@ -44,19 +44,19 @@ class OutboxSync:
         store = self._store
         if store and self._unsynced and not store.is_closed:  # closing syncs too
             started_s = monotonic()
-            _sync_commits(store)
+            with store.in_background():
+                sync_commits(store)
             pause_s = PAUSE_FACTOR * (monotonic() - started_s)
             self._pause_end_s = monotonic() + min(pause_s, PAUSE_MAX_S)
         self._unsynced.clear()
 
 
-def _sync_commits(store: Store) -> None:
+def sync_commits(store: Store) -> None:
     """SQLite syncs its log only with a commit, so this writes the version again."""
     db = store.db
-    with store.in_background():
-        (version,) = db.execute("PRAGMA user_version").fetchone()
-        db.execute("PRAGMA synchronous = FULL")
-        try:
-            db.execute(f"PRAGMA user_version = {version}")
-        finally:
-            db.execute("PRAGMA synchronous = NORMAL")
+    (version,) = db.execute("PRAGMA user_version").fetchone()
+    db.execute("PRAGMA synchronous = FULL")
+    try:
+        db.execute(f"PRAGMA user_version = {version}")
+    finally:
+        db.execute("PRAGMA synchronous = NORMAL")

@@ -10,7 +10,7 @@ from srpnode.peer.delivery.reading.ledger import Generation, IdSet, Ledger, Summ
 from srpnode.peer.delivery.state.store import Store
 
 # Each is followed by the room's ID.
-SETTINGS = ("clock", "cursor", "stragglers", "ledger", "migrated", "suspects", "heard")
+SETTINGS = ("clock", "cursor", "stragglers", "ledger", "migrated", "suspects", "heard", "consumed")
 MERGE_ROWS = 512  # of one ID each, after which they become a chunk
 CHUNK_BYTES = 32_768  # a chunk that has reached this size is not written again
 
@@ -94,6 +94,16 @@ class RoomState:
     def note_heard(self, last: int) -> None:
         if self.is_open:
             self._store.note(f"heard {self._hex_id}", last)
+
+    def consumed(self) -> dict[str, str]:
+        """The cursors of consume(), by event name."""
+        return dict(self._store.get(f"consumed {self._hex_id}", {}))
+
+    def save_consumed(self, cursors: dict[str, str]) -> None:
+        """Raises StateError."""
+        if self.is_open:
+            with self._store.explained(), self._store.db:
+                self._put("consumed", cursors)
 
     def note_finished(self, event_id: bytes, clock: int) -> None:
         if self.is_open:

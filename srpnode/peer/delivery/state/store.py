@@ -31,6 +31,10 @@ ROOM_SCHEMA = """
 CREATE TABLE IF NOT EXISTS rooms (number INTEGER PRIMARY KEY, id BLOB UNIQUE, used_day INTEGER);
 CREATE TABLE IF NOT EXISTS ids (room INTEGER, generation INTEGER, ids BLOB);
 CREATE INDEX IF NOT EXISTS ids_by_room ON ids (room, generation);
+CREATE TABLE IF NOT EXISTS spool (
+    number INTEGER PRIMARY KEY AUTOINCREMENT, shared_key BLOB, size INTEGER, value BLOB
+);
+CREATE INDEX IF NOT EXISTS spool_by_room ON spool (shared_key);
 """
 DAMAGED = "is damaged: restore it from a backup, or move it away to start with a new identity"
 UNWRITABLE = "cannot be written: check the free disk space and the permissions"
