@@ -1,12 +1,19 @@
 """srpnode: infrastructure node of the Stream Relay Protocol, and a peer for Python programs.
 
-from srpnode import network, Encryption
+    from srpnode import join    # from srpnode.sync import join is the same without asyncio
+
+    async with await join("https://node.example.org", "my-app", secret) as room:
+        room.on("said", lambda event: print(event.data))
+        await room.send("said", {"text": "hello"})
+
+Begin with help(srpnode.join) and help(srpnode.Room). connect() makes a Client for many rooms, and
+create_secret() makes a secret. network() and the other names below are the lower layer.
 
 The folders, by their role:
 
     Node                 daemon, config
     Rest of the server   gateway, service, history
-    Clients              peer, quic, transfer
+    Clients              rooms, peer, quic, transfer
     Protocol             core, net
     Tools                cli, sim
 """
@@ -55,11 +62,26 @@ _PARTS = {
     "share": ("Share",),
     "subcluster": ("Peer", "Subcluster"),
 }
-_HOME = {name: part for part, names in _PARTS.items() for name in names}
+# The same for srpnode/rooms. In __all__, these would shadow an application's own `join` or `Event`.
+_ROOM_PARTS = {
+    "client": ("Client", "connect", "join"),
+    "errors": ("GapError", "NoHistoryError", "NotAcceptedError", "StillQueuedError"),
+    "event": ("Event", "EventList"),
+    "keys": ("create_secret",),
+    "options": ("ClientOptions",),
+    "room": ("Room",),
+    "status": ("Status",),
+}
+_HOME = {name: f"peer.{part}" for part, names in _PARTS.items() for name in names}
 __all__ = ["__version__", *_HOME]
+_HOME |= {name: f"rooms.{part}" for part, names in _ROOM_PARTS.items() for name in names}
 
 
 def __getattr__(name: str) -> Any:
     if name not in _HOME:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    return getattr(import_module(f"{__name__}.peer.{_HOME[name]}"), name)
+    return getattr(import_module(f"{__name__}.{_HOME[name]}"), name)
+
+
+def __dir__() -> list[str]:
+    return sorted({*globals(), *_HOME})

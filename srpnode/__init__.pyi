@@ -35,5 +35,18 @@ from srpnode.peer.share import Share as Share
 from srpnode.peer.subcluster import Peer as Peer
 from srpnode.peer.subcluster import Subcluster as Subcluster
 from srpnode.peer.transport.find import find_peers as find_peers
+from srpnode.rooms.client import Client as Client
+from srpnode.rooms.client import connect as connect
+from srpnode.rooms.client import join as join
+from srpnode.rooms.errors import GapError as GapError
+from srpnode.rooms.errors import NoHistoryError as NoHistoryError
+from srpnode.rooms.errors import NotAcceptedError as NotAcceptedError
+from srpnode.rooms.errors import StillQueuedError as StillQueuedError
+from srpnode.rooms.event import Event as Event
+from srpnode.rooms.event import EventList as EventList
+from srpnode.rooms.keys import create_secret as create_secret
+from srpnode.rooms.options import ClientOptions as ClientOptions
+from srpnode.rooms.room import Room as Room
+from srpnode.rooms.status import Status as Status
 
 __version__: str

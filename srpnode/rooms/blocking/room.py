@@ -1,0 +1,218 @@
+"""The blocking twin of srpnode.Room."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable, Iterable
+from typing import TYPE_CHECKING, Any, Literal, Self, TypeVar
+
+from srpnode.peer.errors import ClosedError, NetworkError, StateError
+from srpnode.rooms.blocking import background
+from srpnode.rooms.blocking.callbacks import CallersThread, in_thread
+from srpnode.rooms.blocking.twin import Twin
+from srpnode.rooms.errors import GapError
+from srpnode.rooms.event import Event, EventList, read_names
+from srpnode.rooms.listener import Remover
+from srpnode.rooms.lookback import Moment
+from srpnode.rooms.room import TIMEOUT_S, Timeout, close_after
+from srpnode.rooms.room import Room as AsyncRoom
+from srpnode.rooms.status import CLOSED, Status
+from srpnode.rooms.waits import Stop
+
+if TYPE_CHECKING:
+    from srpnode.rooms.blocking.client import Client
+
+REJOIN_S = 5.0
+
+T = TypeVar("T")
+Adder = Callable[[AsyncRoom], Remover]
+
+
+class Room:
+    """Has the calls of srpnode.Room without `await`, for any thread. It is a context manager."""
+
+    def __init__(
+        self,
+        client: Client,
+        join: Callable[[], Awaitable[AsyncRoom]],
+        on_close: Callable[[Room, Timeout], Awaitable[None]],
+    ) -> None:
+        self.client = client
+        self._join = join
+        self._on_close = on_close
+        self._twin = Twin(self._join_with_listeners)
+        self._listeners: dict[Adder, Remover] = {}
+        self.fingerprint = self._ask(lambda room: room.fingerprint)
+
+    def __repr__(self) -> str:
+        return f"<Room {self.fingerprint} of {self.client.application!r}>"
+
+    @property
+    def status(self) -> Status:
+        """Whether the room works now, and if not, why."""
+        return CLOSED if self._twin.is_closed else self._ask(lambda room: room.status)
+
+    def on_status(self, callback: Callable[[Status], object]) -> Remover:
+        """Calls back in another thread with the status now, and at each change."""
+        threaded = in_thread(callback, "callback")
+        return self._listen(lambda room: room.on_status(threaded))
+
+    def send(self, name: str, data: Any = None, *, timeout_s: Timeout = TIMEOUT_S) -> Event:
+        """Sends JSON data or bytes to all members, and returns once the server has stored it."""
+        return self._run(lambda room: room.send(name, data, timeout_s=timeout_s))
+
+    def queue(self, name: str, data: Any = None) -> Event:
+        """Like send(), but returns once the event is on disk in `state`, which it requires."""
+        return self._run(lambda room: room.queue(name, data))
+
+    def flush(self, timeout_s: Timeout = TIMEOUT_S) -> None:
+        """Waits until the server has stored the events that are queued now."""
+        self._run(lambda room: room.flush(timeout_s))
+
+    def discard(self) -> list[Event]:
+        """Drops and returns the room's queued events if the server is refusing them."""
+        return self._run(lambda room: room.discard())
+
+    def on(
+        self,
+        name: str | Iterable[str],
+        callback: Callable[[Event], object],
+        *,
+        after: str | None = None,
+        on_gap: Callable[[GapError], object] | None = None,
+    ) -> Remover:
+        """Calls back in another thread for each event from now on, our own too."""
+        names = list(read_names(name).values())
+        threaded = in_thread(callback, "callback")
+        on_gap = on_gap and in_thread(on_gap, "on_gap")
+        # Where the listener starts, and where a forked child goes on.
+        start: Any = after
+
+        async def deliver(event: Event) -> None:
+            nonlocal start
+            try:
+                await threaded(event)
+            finally:
+                start = event.cursor
+
+        def add(room: AsyncRoom) -> Remover:
+            nonlocal start
+            remove = room.on(names, deliver, after=start, on_gap=on_gap)
+            if start in (None, "now"):
+                start = Moment()
+            return remove
+
+        return self._listen(add)
+
+    def latest(
+        self, name: str | Iterable[str], count: int = 1, *, timeout_s: Timeout = TIMEOUT_S
+    ) -> EventList:
+        """Returns the newest events of one or several names, oldest first."""
+        return self._run(lambda room: room.latest(name, count, timeout_s=timeout_s))
+
+    def consume(
+        self,
+        name: str | Iterable[str],
+        handler: Callable[[Event], object],
+        *,
+        after: str | None = None,
+        until: Literal["end"] | None = None,
+        stop: Stop | None = None,
+        on_gap: Callable[[GapError], object] | None = None,
+        on_cursor: Callable[[str], object] | None = None,
+        timeout_s: Timeout = TIMEOUT_S,
+    ) -> str | None:
+        """Handles one event at a time in the calling thread; see srpnode.Room.consume()."""
+        here = CallersThread()
+        handler = here.wrap(handler, "handler")
+        on_gap = on_gap and here.wrap(on_gap, "on_gap")
+        on_cursor = on_cursor and here.wrap(on_cursor, "on_cursor")
+
+        async def consume() -> str | None:
+            room = await self._twin.get()
+            return await room.consume(
+                name,
+                handler,
+                after=after,
+                until=until,
+                stop=stop,
+                on_gap=on_gap,
+                on_cursor=on_cursor,
+                timeout_s=timeout_s,
+            )
+
+        return here.run(consume)
+
+    def close(self, timeout_s: Timeout = TIMEOUT_S) -> None:
+        """Removes the listeners, and flushes. A room of join() also closes its client."""
+        background.run(lambda: self._close(timeout_s))
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *raised: object) -> None:
+        background.run(lambda: close_after(self._close, raised[1]))
+
+    def leave_to_parent(self) -> None:
+        """:meta private:"""
+        self._twin.leave_to_parent()
+
+    def resume_listeners(self) -> None:
+        """A forked child otherwise joins at its first call.
+
+        :meta private:
+        """
+        if self._listeners:
+            background.start(self._rejoin)
+
+    async def _rejoin(self) -> None:
+        has_warned = False
+        while not self._twin.made:
+            try:
+                await self._twin.get()
+            except (ClosedError, StateError):  # the listeners of a state stay with its process
+                return
+            except NetworkError as error:
+                if not has_warned:
+                    logging.getLogger("srpnode").warning("%r keeps trying to join: %s", self, error)
+                has_warned = True
+                await asyncio.sleep(REJOIN_S)
+
+    async def _join_with_listeners(self) -> AsyncRoom:
+        room = await self._join()
+        self._listeners = {add: add(room) for add in self._listeners}
+        return room
+
+    async def _close(self, timeout_s: Timeout) -> None:
+        try:
+            if room := await self._twin.retire():
+                await room.close(timeout_s)
+        finally:
+            await self._on_close(self, timeout_s)
+
+    def _run(self, call: Callable[[AsyncRoom], Awaitable[T]]) -> T:
+        async def run() -> T:
+            return await call(await self._twin.get())
+
+        return background.run(run)
+
+    def _ask(self, call: Callable[[AsyncRoom], T]) -> T:
+        async def ask() -> T:
+            return call(await self._twin.get())
+
+        return background.run(ask)
+
+    def _listen(self, add: Adder) -> Remover:
+        """A forked child calls `add` again, for its own room."""
+
+        def register(room: AsyncRoom) -> None:
+            self._listeners[add] = add(room)
+
+        async def remove() -> None:
+            remover = self._listeners.pop(add, None)
+            if remover and self._twin.made:
+                remover()
+
+        self._ask(register)
+        return lambda: background.run(remove)

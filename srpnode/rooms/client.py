@@ -1,0 +1,162 @@
+"""join() and connect(): one peer, and the rooms that an application has joined through it."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from typing import Self, Unpack
+
+from srpnode import parse
+from srpnode.peer.delivery.rooms import ROOMS_MAX
+from srpnode.peer.delivery.state.spool import spooled_keys
+from srpnode.peer.errors import ClosedError, DeliveryError, HistoryError, Undelivered
+from srpnode.peer.home import Home
+from srpnode.peer.network import Network, network
+from srpnode.rooms import keys
+from srpnode.rooms.options import ClientOptions, ServerOption, check_secrets, to_settings
+from srpnode.rooms.room import TIMEOUT_S, Room, Timeout, close_after
+from srpnode.rooms.server import Server
+from srpnode.rooms.shared import SharedRoom
+
+
+class Client:
+    """One connection to a server, for many rooms. Made by connect(); an async context manager.
+
+    id           its public key as text, which others see as Event.author
+    application  the application's name
+    network      the lower layer, for feeds, inboxes and byte streams
+    """
+
+    def __init__(self, net: Network, application: str, server: Server) -> None:
+        """Resumes the queued events of all rooms, joined or not. Raises StateError."""
+        self.id = net.public_key.hex()
+        self.application = application
+        self.network = net
+        self._context = net._parts.context
+        self._server = server
+        self._home = Home()
+        self._home.enter()
+        self._rooms: dict[bytes, SharedRoom] = {}  # by shared key
+        self._is_closing = False
+        self._closed = asyncio.Event()
+        # The network cancels its tasks when it closes, and so does an event loop that ends.
+        self._context.tasks.start("rooms", self._closed.wait).add_done_callback(self._abandon)
+        if self._context.state:
+            for shared_key in spooled_keys(self._context.state):
+                self._add_room(shared_key)
+
+    def __repr__(self) -> str:
+        return f"<Client {self.id[:12]} of {self.application!r}>"
+
+    async def join(self, secret: str) -> Room:
+        """Returns a new handle of the secret's room. All handles of a room are one member."""
+        return self.open(secret, owns_client=False)
+
+    def open(self, secret: str, *, owns_client: bool) -> Room:
+        """:meta private:"""
+        if self._is_closing:
+            raise ClosedError("this client is closed: connect again")
+        self._home.check()
+        shared_key = keys.room_key(secret)
+        if shared_key not in self._rooms:
+            keys.check_apart(shared_key, self.network.signing_keys)
+            keys.warn_if_short(secret)
+            if len(self._rooms) >= ROOMS_MAX:
+                raise HistoryError(f"{ROOMS_MAX} rooms are open: close() one first", "quota")
+            self._add_room(shared_key)
+        return Room(self, self._rooms[shared_key], self._home, owns_client)
+
+    async def close(self, timeout_s: Timeout = TIMEOUT_S) -> None:
+        """Closes all rooms, flushes them, and stops the client. It never waits for a handler.
+
+        With `state`, unconfirmed events are sent at the next start. Without it, they are given up
+        after the timeout or a refusal, which raises DeliveryError.
+        """
+        timeout_s = parse.seconds(timeout_s, "timeout_s")
+        if self._closed.is_set():
+            await self.network.close(0)
+            return
+        self._home.check()
+        if self._is_closing:
+            await self._closed.wait()
+            return
+        self._is_closing = True
+        rooms = tuple(self._rooms.values())
+        for room in rooms:
+            room.close_handles()
+        async with _closed_on_error(self.network):
+            await asyncio.gather(*(room.sender.drain(timeout_s) for room in rooms))
+        lost = self._close_rooms()
+        try:
+            await self.network.close(timeout_s)
+        finally:
+            self._closed.set()
+        if lost:
+            raise DeliveryError(lost)
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *raised: object) -> None:
+        await close_after(self.close, raised[1])
+
+    def _add_room(self, shared_key: bytes) -> None:
+        rooms = self._rooms
+        rooms[shared_key] = SharedRoom(
+            self._context, self._server, shared_key, lambda: rooms.pop(shared_key)
+        )
+
+    def _close_rooms(self) -> list[Undelivered]:
+        return [lost for room in tuple(self._rooms.values()) for lost in room.close()]
+
+    def _abandon(self, _: object) -> None:
+        self._is_closing = True
+        if lost := self._close_rooms():
+            text = "%s. Await close() to wait for queued events, or pass `state` to keep them"
+            logging.getLogger("srpnode").error(text, DeliveryError(lost))
+        self._closed.set()
+
+
+async def connect(
+    server: ServerOption, application: str, **options: Unpack[ClientOptions]
+) -> Client:
+    """Makes a client for many rooms. It has the arguments and errors of join()."""
+    settings = to_settings(server, application, options)
+    net = await network(**settings)
+    async with _closed_on_error(net):
+        parts = net._parts
+        contact = Server(application, parts.log, parts.access, parts.status)
+        net.on("#ready", contact.announce)
+        if not parts.state and not parts.lan:
+            await contact.wait_for_admission(float(settings["timeout_s"]))
+        return Client(net, application, contact)
+
+
+async def join(
+    server: ServerOption, application: str, secret: str, **options: Unpack[ClientOptions]
+) -> Room:
+    """Makes a client with one room. srpnode.sync.join() is the same without asyncio.
+
+    server       the server's URL, or a list of URLs
+    application  its name, as in the server's configuration
+    secret       selects the room, and lets its holders read and write; see create_secret()
+    options      state, token, identity_secret and network; see ClientOptions
+
+    Without `state`, it raises UnreachableError or AccessError if the server is away or refuses the
+    token. With `state`, it returns at once, and `status` reports such problems.
+    """
+    check_secrets(secret, options)
+    client = await connect(server, application, **options)
+    async with _closed_on_error(client.network):
+        return client.open(secret, owns_client=True)
+
+
+@asynccontextmanager
+async def _closed_on_error(net: Network) -> AsyncIterator[None]:
+    try:
+        yield
+    except BaseException:
+        await net.close(0)
+        raise

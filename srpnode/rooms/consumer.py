@@ -1,0 +1,158 @@
+"""One call of consume(), which runs in its caller's task.
+
+The rule: the position passes an event only when the handler has returned, and the room is still
+open. A gap counts as an event whose handler is `on_gap`.
+
+Each name has a cursor, and reading starts at the oldest of them. A name whose cursor lies ahead
+gets no events until the reader is there. From then on, its cursor moves with the reader.
+"""
+
+import asyncio
+import contextlib
+from collections.abc import Coroutine
+from dataclasses import dataclass
+from typing import Any, TypeVar
+
+from srpnode.core.logwire import position
+from srpnode.peer.clock import monotonic
+from srpnode.peer.delivery.log.client import LogClient
+from srpnode.peer.errors import ClosedError
+from srpnode.rooms.errors import GapError
+from srpnode.rooms.event import Names
+from srpnode.rooms.listener import Callback, call
+from srpnode.rooms.lookback import OLDEST, Moment
+from srpnode.rooms.positions import Positions
+from srpnode.rooms.reader import Batch, Reader, has_gap_after
+from srpnode.rooms.records import Records
+from srpnode.rooms.waits import Stop, Waits
+
+TURN_S = 0.01  # of handlers that never await, before the event loop gets a turn
+PAUSE_S = 1e-6  # unlike sleep(0), a timer lets the handler of a pending signal run first
+GAP = (
+    "events after the position of consume() have expired or were removed: pass on_gap to go on "
+    "with the oldest one that is left"
+)
+
+T = TypeVar("T")
+
+
+@dataclass(frozen=True)
+class Job:
+    """The arguments of Room.consume(). A word in `after` has become OLDEST or a Moment."""
+
+    names: Names
+    handler: Callback
+    after: str | Moment
+    stops_at_end: bool
+    stop: Stop | None
+    on_gap: Callback | None
+    on_cursor: Callback | None
+    timeout_s: float | None
+
+
+class EndedError(Exception):
+    """The room is closed, or `stop` is set. Unlike ClosedError, no handler raises it."""
+
+
+class Consumer:
+    def __init__(
+        self, log: LogClient, records: Records, positions: Positions, waits: Waits, job: Job
+    ) -> None:
+        self._log = log
+        self._records = records
+        self._positions = positions
+        self._waits = waits
+        self._job = job
+        self._cursors: dict[str, str] = {}  # by name
+        self._ahead: dict[str, int] = {}  # the positions that the reader has not reached
+        self._cursor = OLDEST  # up to which all names are handled
+        self._turn_end_s = 0.0
+
+    async def run(self) -> str | None:
+        """Returns the last cursor."""
+        claim = self._positions.claim(self._job.names.values())
+        with claim as self._cursors, contextlib.suppress(EndedError):
+            await self._find_start()
+            reader = Reader(self._log, self._records, self._job.names, self._cursor)
+            with contextlib.closing(reader):
+                while True:
+                    batch = await self._wait(reader.take())
+                    await self._handle(batch)
+                    if batch.is_end and self._job.stops_at_end:
+                        break
+        return self._cursor or None
+
+    async def _find_start(self) -> None:
+        job = self._job
+        after = job.after
+        is_cursor = isinstance(after, str) and after != OLDEST
+        if names := [each for each in job.names.values() if is_cursor or each not in self._cursors]:
+            if isinstance(after, Moment):
+                after = await self._wait(after.find(self._records.archive))
+            self._cursors.update(dict.fromkeys(names, after))
+            self._positions.save(self._cursors)
+        if len(set(self._cursors.values())) > 1 and (lost := await self._find_lost(self._cursors)):
+            await self._report_gap()
+            self._cursors.update(dict.fromkeys(lost, OLDEST))
+        self._cursor = min(self._cursors.values(), key=lambda each: position(each) if each else -1)
+        self._ahead = {
+            name: position(each) for name, each in self._cursors.items() if each != self._cursor
+        }
+
+    async def _find_lost(self, cursors: dict[str, str]) -> list[str]:
+        """The names whose cursors the log does not have, as after a restore."""
+        lost = set()
+        for cursor in set(cursors.values()) - {OLDEST}:
+            if has_gap_after(cursor, await self._wait(self._records.archive.next(cursor))):
+                lost.add(cursor)
+        return [name for name, cursor in cursors.items() if cursor in lost]
+
+    async def _handle(self, batch: Batch) -> None:
+        if batch.has_gap:
+            await self._report_gap()
+            for name in await self._find_lost({name: self._cursors[name] for name in self._ahead}):
+                del self._ahead[name]
+        for event in batch.events:
+            assert event.cursor
+            is_handled = position(event.cursor) <= self._ahead.get(event.name, 0)
+            if not is_handled:
+                await self._call(self._job.handler, event)
+                self._advance(event.cursor)
+        if batch.cursor != self._cursor:
+            if self._job.on_cursor:
+                await self._call(self._job.on_cursor, batch.cursor)
+            self._advance(batch.cursor)
+
+    async def _report_gap(self) -> None:
+        if not self._job.on_gap:
+            raise GapError(GAP)
+        await self._call(self._job.on_gap, GapError(GAP))
+
+    async def _call(self, callback: Callback, argument: object) -> None:
+        """Returns only if the position may pass."""
+        if monotonic() >= self._turn_end_s:
+            await asyncio.sleep(PAUSE_S)
+            self._turn_end_s = monotonic() + TURN_S
+        stop = self._job.stop
+        if self._waits.is_closed or (stop and stop.is_set()):
+            raise EndedError
+        await call(callback, argument)
+        if self._waits.is_closed:
+            raise EndedError
+
+    def _advance(self, cursor: str) -> None:
+        self._cursor = cursor
+        self._ahead = {name: at for name, at in self._ahead.items() if at > position(cursor)}
+        for name in self._cursors.keys() - self._ahead.keys():
+            self._cursors[name] = cursor
+        self._positions.save(self._cursors)
+
+    async def _wait(self, work: Coroutine[Any, Any, T]) -> T:
+        job = self._job
+        timeout_s = job.timeout_s if job.stops_at_end else None
+        try:
+            result = await self._waits.run(work, timeout_s, job.stop)
+        except ClosedError:
+            raise EndedError from None
+        self._turn_end_s = monotonic() + TURN_S
+        return result

@@ -1,0 +1,88 @@
+"""Calls an application's functions, and waits for the work that they return."""
+
+import asyncio
+import concurrent.futures
+import inspect
+import logging
+from collections import deque
+from collections.abc import Callable
+from typing import Any
+
+Callback = Callable[..., Any]
+Remover = Callable[[], None]
+
+WAITING_MAX = 4096
+
+logger = logging.getLogger("srpnode")
+
+
+def check_callback(callback: object, name: str) -> None:
+    """Raises TypeError."""
+    if not callable(callback):
+        raise TypeError(f"{name} must be a function, not {type(callback).__name__}")
+    if inspect.isgeneratorfunction(callback) or inspect.isasyncgenfunction(callback):
+        raise TypeError(f"{name} is a generator, whose body would never run: remove its `yield`")
+
+
+async def call(callback: Callback, *arguments: object) -> Any:
+    """Returns the final result, also of an awaitable or a future that the callback returns."""
+    result = callback(*arguments)
+    while True:
+        if isinstance(result, concurrent.futures.Future):
+            result = asyncio.wrap_future(result)
+        if result is None or not inspect.isawaitable(result):
+            return result
+        result = await result
+
+
+async def call_logged(label: str, callback: Callback, *arguments: object) -> None:
+    """Logs a failure, so that the listener goes on."""
+    try:
+        await call(callback, *arguments)
+    except (Exception, asyncio.CancelledError) as error:
+        task = asyncio.current_task()
+        if isinstance(error, asyncio.CancelledError) and task and task.cancelling():
+            raise
+        logger.exception("the callback of %s failed", label)
+
+
+class Listener:
+    """Runs the calls of one callback in order and one at a time, in a task of their own.
+
+    dropped   the oldest calls that were given up, because more than `waiting_max` were waiting
+    """
+
+    def __init__(self, label: str, callback: Callback, waiting_max: int = WAITING_MAX) -> None:
+        """Raises TypeError."""
+        check_callback(callback, f"the callback of {label}")
+        self.dropped = 0
+        self._label = label
+        self._callback = callback
+        self._waiting: deque[tuple[object, ...]] = deque(maxlen=waiting_max)
+        self._task: asyncio.Task[None] | None = None
+
+    def post(self, *arguments: object) -> None:
+        if len(self._waiting) == self._waiting.maxlen:
+            if not self.dropped:
+                text = "the callback of %s misses calls: make it faster, or hand its work to a task"
+                logger.warning(text, self._label)
+            self.dropped += 1
+        self._waiting.append(arguments)
+        if self._task is None:
+            self._task = asyncio.Task(self._run())  # never eager, so it runs after our caller
+
+    def replace(self, *arguments: object) -> None:
+        """Like post(), for a value that outdates the waiting ones."""
+        self.clear()
+        self.post(*arguments)
+
+    def clear(self) -> None:
+        """A running call goes on."""
+        self._waiting.clear()
+
+    async def _run(self) -> None:
+        try:
+            while self._waiting:
+                await call_logged(self._label, self._callback, *self._waiting.popleft())
+        finally:
+            self._task = None

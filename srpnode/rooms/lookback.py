@@ -1,0 +1,84 @@
+"""Searches a room's log from its end: for the newest events, or for a moment in time."""
+
+import logging
+from collections.abc import AsyncIterator
+
+from srpnode.net.clock import now_ns
+from srpnode.peer.clock import monotonic
+from srpnode.peer.delivery.log.archive import Archive, Page
+from srpnode.rooms.event import Event, EventList, Names
+from srpnode.rooms.records import Missing, Records
+
+OLDEST = ""  # in place of a cursor
+OTHERS_MAX = 10_000  # records that latest() looks at in vain
+CLOCK_MARGIN_S = 0.25  # between the servers of one history
+CLOCK_DRIFT = 1.001  # between our clock and the server's
+
+logger = logging.getLogger("srpnode")
+
+
+class Moment:
+    """Now, as a place in the log that can be found later.
+
+    behind    the cursor of an event that is known to be older
+    """
+
+    def __init__(self, behind: str | None = None) -> None:
+        self._behind = behind
+        self._started_s = monotonic()
+        self._started_ns = now_ns()  # this clock also runs during a suspend
+
+    async def find(self, archive: Archive) -> str:
+        """A cursor before all events that were sent after the moment. Raises HistoryError."""
+        server_ms = await archive.time_ms()
+        age_s = max(monotonic() - self._started_s, (now_ns() - self._started_ns) / 1e9)
+        moment_ms = server_ms - 1000 * (age_s * CLOCK_DRIFT + CLOCK_MARGIN_S)
+        is_empty = True
+        async for page in _pages_back(archive, 1):
+            for record in reversed(page.records):
+                if record.time_ms < moment_ms or record.cursor == self._behind:
+                    return record.cursor
+            is_empty = is_empty and not page.records and not page.has_gap
+        return page.cursor if is_empty else OLDEST
+
+
+async def latest(records: Records, names: Names, count: int) -> EventList:
+    """Raises HistoryError."""
+    found: dict[str, Event] = {}
+    result = EventList()
+    others = 0
+    has_gap = False
+    async for page in _pages_back(records.archive, count):
+        has_gap |= page.has_gap
+        for record in reversed(page.records):
+            if len(found) == count:
+                break
+            event = await records.open(record, names)
+            has_gap |= event is Missing.GONE
+            others += not isinstance(event, Event) or event.id in found
+            if isinstance(event, Event):
+                found.pop(event.id, None)  # the oldest copy has the event's place
+                found[event.id] = event
+        if len(found) == count:
+            break
+        if others >= OTHERS_MAX and page.has_more:
+            text = "latest() gave up after %d events of other names: give %s a room of its own"
+            logger.warning(text, others, ", ".join(map(repr, names.values())))
+            result.complete = False
+            break
+    if has_gap:
+        logger.warning("latest() lacks events that were removed or are damaged on the server")
+        result.complete = False
+    result.extend(reversed(found.values()))
+    return result
+
+
+async def _pages_back(archive: Archive, count: int) -> AsyncIterator[Page]:
+    """The first page has `count` records. Further ones start small, since few may be missing."""
+    page = await archive.back(None, count)
+    yield page
+    count = max(4, count // 4)
+    while page.has_more and page.records:
+        page = await archive.back(page.records[0].cursor, count)
+        yield page
+        count *= 2

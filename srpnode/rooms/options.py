@@ -1,0 +1,62 @@
+"""The options of join() and connect(), and the settings of the peer that follow from them."""
+
+import os
+from collections.abc import Iterable, Mapping
+from typing import Any, TypedDict, cast
+
+from srpnode.peer.crypto import Encryption
+from srpnode.peer.options import Options, TokenOption, complete
+from srpnode.rooms import keys
+
+ServerOption = str | Iterable[str]
+
+# The settings of network() that join() has its own argument for.
+REPLACED = {"peers": "server", "cluster_id": "application", "state": "state", "token": "token"}
+
+
+class ClientOptions(TypedDict, total=False):
+    """The options of join() and connect().
+
+    state            a folder for the client's identity, queued events and positions
+    token            the access token for a private server, or a function that returns a fresh one
+    identity_secret  yields the client's ID, so that a user has the same one on each device
+    network          further settings for network(); see Options
+    """
+
+    state: str | os.PathLike[str] | None
+    token: TokenOption
+    identity_secret: str | None
+    network: Mapping[str, Any] | None
+
+
+def to_settings(server: ServerOption, application: str, options: ClientOptions) -> Options:
+    """Raises TypeError, ValueError."""
+    known = ClientOptions.__annotations__
+    if unknown := options.keys() - known.keys():
+        raise TypeError(f"unknown option {min(unknown)!r}: use {', '.join(known)}")
+    if not isinstance(application, str) or not application.strip():
+        raise ValueError(f'application must be a name such as "hello", not {application!r}')
+    further = dict(options.get("network") or {})
+    if not server and not further.get("lan"):
+        raise ValueError(f'server must be a URL such as "https://node.example.org", not {server!r}')
+    if replaced := further.keys() & REPLACED.keys():
+        name = min(replaced)
+        raise TypeError(f"network has {name!r}: pass it as the argument `{REPLACED[name]}` instead")
+    settings = {
+        "metered": True,
+        **further,
+        "cluster_id": Encryption.create_cluster_id(application),
+        "peers": server,
+        "state": options.get("state"),
+        "token": options.get("token"),
+    }
+    if (secret := options.get("identity_secret")) is not None:
+        settings["signing_keys"] = keys.identity_keys(secret)
+    return complete(cast(Options, settings))
+
+
+def check_secrets(secret: str, options: ClientOptions) -> None:
+    """Finds mistakes before a client connects, or a new state saves its identity."""
+    shared_key = keys.room_key(secret)
+    if (identity_secret := options.get("identity_secret")) is not None:
+        keys.check_apart(shared_key, keys.identity_keys(identity_secret))

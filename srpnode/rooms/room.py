@@ -1,0 +1,272 @@
+"""An application's handle of a room. It checks the arguments; shared.py has the parts."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Awaitable, Callable, Iterable
+from typing import TYPE_CHECKING, Any, Literal, Self
+
+from srpnode import parse
+from srpnode.peer.errors import DeliveryError
+from srpnode.peer.home import Home
+from srpnode.peer.network import ABORT_S
+from srpnode.peer.subcluster import check_count
+from srpnode.rooms import lookback
+from srpnode.rooms.consumer import Consumer, Job
+from srpnode.rooms.errors import GapError
+from srpnode.rooms.event import Event, EventList, read_names
+from srpnode.rooms.follower import Follower
+from srpnode.rooms.listener import Listener, Remover, check_callback
+from srpnode.rooms.lookback import OLDEST, Moment
+from srpnode.rooms.reader import check_after
+from srpnode.rooms.shared import SharedRoom
+from srpnode.rooms.status import CLOSED, Status
+from srpnode.rooms.waits import Stop, Waits
+
+if TYPE_CHECKING:
+    from srpnode.rooms.client import Client
+
+TIMEOUT_S = 30.0
+NEEDS_POSITION = (
+    'consume() must know where to start: pass state="FOLDER" to join(), so that it saves its '
+    'position, or pass after="start", after="now" or a cursor'
+)
+
+Timeout = float | str | None
+
+
+class Room:
+    """A room, made by join() or Client.join(). It is an async context manager.
+
+    client       the Client that has joined it
+    fingerprint  a short text that is equal for all who have the same application and secret
+    """
+
+    def __init__(self, client: Client, shared: SharedRoom, home: Home, owns_client: bool) -> None:
+        self.client = client
+        self.fingerprint = shared.fingerprint
+        self._shared = shared
+        self._home = home
+        self._owns_client = owns_client
+        self._waits = Waits(shared.server)
+        self._removers: set[Remover] = set()
+        shared.handles.append(self._end)
+
+    def __repr__(self) -> str:
+        return f"<Room {self.fingerprint} of {self.client.application!r}, {self.status.code}>"
+
+    @property
+    def status(self) -> Status:
+        """Whether the room works now, and if not, why."""
+        return CLOSED if self._waits.is_closed else self._shared.status()
+
+    def on_status(self, callback: Callable[[Status], object]) -> Remover:
+        """Calls back with the status now, and at each change. Returns what removes the listener.
+
+        Without this listener, each kind of problem is logged once.
+        """
+        self._check()
+        listener = Listener("on_status()", callback)
+        self._shared.reporter.add(listener)
+        return self._keep(lambda: self._shared.reporter.remove(listener))
+
+    # --- sending events ---
+
+    async def send(self, name: str, data: Any = None, *, timeout_s: Timeout = TIMEOUT_S) -> Event:
+        """Sends JSON data or bytes to all members, and returns once the server has stored it.
+
+        Raises NotAcceptedError, after which the event may be sent again, or StillQueuedError, after
+        which it must not be. The event of a cancelled call also stays queued.
+        """
+        self._use_events()
+        event = await self._shared.sender.send(name, data, parse.seconds(timeout_s, "timeout_s"))
+        self._shared.last_sent = event.cursor
+        return event
+
+    async def queue(self, name: str, data: Any = None) -> Event:
+        """Like send(), but returns once the event is on disk in `state`, which it requires.
+
+        The event is never given up. While the server is away or refuses it, `status` says why.
+        Raises NotAcceptedError if the room's outbox or the disk is full.
+        """
+        self._use_events()
+        return await self._shared.sender.queue(name, data)
+
+    async def flush(self, timeout_s: Timeout = TIMEOUT_S) -> None:
+        """Waits until the server has stored the events that are queued now.
+
+        Raises StalledError with the reason after the timeout. The events then stay queued.
+        """
+        self._check()
+        await self._shared.sender.flush(parse.seconds(timeout_s, "timeout_s"))
+
+    async def discard(self) -> list[Event]:
+        """Drops and returns the room's queued events if the server is refusing them.
+
+        During an outage it drops nothing. An event whose confirmation was lost is still stored.
+        """
+        self._check()
+        return self._shared.sender.discard()
+
+    # --- reading events ---
+
+    def on(
+        self,
+        name: str | Iterable[str],
+        callback: Callable[[Event], object],
+        *,
+        after: str | None = None,
+        on_gap: Callable[[GapError], object] | None = None,
+    ) -> Remover:
+        """Calls back for each event from now on, our own too. Returns what removes the listener.
+
+        It misses no event in an outage, and may begin with events of the moment before the call.
+        An exception of the callback is logged; use consume() for events that must be handled.
+
+        name    one name, or a list of names
+        after   an event's cursor or "start", to begin there instead
+        on_gap  is called if events have expired unread; by default that is logged
+        """
+        self._use_events()
+        _check_callbacks(on_gap=on_gap)
+        check_callback(callback, "callback")
+        follower = Follower(self._shared.server.log, self._shared.records, read_names(name))
+        follower.start(self._read_after("now" if after is None else after), callback, on_gap)
+        return self._keep(follower.stop)
+
+    async def latest(
+        self, name: str | Iterable[str], count: int = 1, *, timeout_s: Timeout = TIMEOUT_S
+    ) -> EventList:
+        """Returns the newest events of one or several names, oldest first.
+
+        It looks back over at most 10 000 events of other names.
+        Raises NoHistoryError, StalledError.
+        """
+        self._use_events()
+        check_count(count, "count")
+        timeout_s = parse.seconds(timeout_s, "timeout_s")
+        search = lookback.latest(self._shared.records, read_names(name), count)
+        return await self._waits.run(search, timeout_s)
+
+    async def consume(
+        self,
+        name: str | Iterable[str],
+        handler: Callable[[Event], object],
+        *,
+        after: str | None = None,
+        until: Literal["end"] | None = None,
+        stop: Stop | None = None,
+        on_gap: Callable[[GapError], object] | None = None,
+        on_cursor: Callable[[str], object] | None = None,
+        timeout_s: Timeout = TIMEOUT_S,
+    ) -> str | None:
+        """Handles one event at a time, until it is stopped or the room closes. Returns its cursor.
+
+        The position passes an event only when the handler has returned, and the room is still open.
+        It waits for an awaitable or a future that the handler returns. If the handler raises, so
+        does consume(), and the next call starts with that event.
+
+        after      a cursor, "start" or "now"; required without `state`. A saved position overrides
+                   the two words
+        until      "end": return when no event is left
+        stop       an Event of asyncio or threading: return when the running handler has ended
+        on_gap     is called if events have expired unread; by default that raises GapError
+        on_cursor  is called when the position moves without an event, as over other names
+        timeout_s  with `until`: how long to wait for each response of the server
+
+        Also raises NoHistoryError, StalledError and StateError.
+        """
+        self._use_events()
+        shared = self._shared
+        check_callback(handler, "handler")
+        _check_callbacks(on_gap=on_gap, on_cursor=on_cursor)
+        if after is None and not shared.positions.is_stored:
+            raise ValueError(NEEDS_POSITION)
+        if until not in (None, "end"):
+            raise ValueError(f'until must be "end" or None, not {until!r}')
+        if stop is not None and not hasattr(stop, "is_set"):
+            raise TypeError("stop must be an asyncio.Event or a threading.Event")
+        job = Job(
+            names=read_names(name),
+            handler=handler,
+            after=self._read_after("start" if after is None else after),
+            stops_at_end=until == "end",
+            stop=stop,
+            on_gap=on_gap,
+            on_cursor=on_cursor,
+            timeout_s=parse.seconds(timeout_s, "timeout_s"),
+        )
+        consumer = Consumer(shared.server.log, shared.records, shared.positions, self._waits, job)
+        return await consumer.run()
+
+    # --- closing ---
+
+    async def close(self, timeout_s: Timeout = TIMEOUT_S) -> None:
+        """Removes the listeners, and flushes. A room of join() also closes its client.
+
+        It never waits for a handler. Raises DeliveryError as Client.close() does.
+        """
+        timeout_s = parse.seconds(timeout_s, "timeout_s")
+        if self._owns_client:
+            await self.client.close(timeout_s)
+        elif not self._waits.is_closed:
+            self._home.check()
+            self._end()
+            await self._shared.sender.drain(timeout_s)
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *raised: object) -> None:
+        await close_after(self.close, raised[1])
+
+    def _end(self) -> None:
+        self._waits.close()
+        for remove in tuple(self._removers):
+            remove()
+        self._shared.handles.remove(self._end)
+        self._shared.check()
+
+    def _check(self) -> None:
+        self._waits.check_open()
+        self._home.check()
+
+    def _use_events(self) -> None:
+        self._check()
+        self._shared.use_events()
+
+    def _keep(self, stop: Remover) -> Remover:
+        """Returns a remover that acts once, and that closing calls too."""
+
+        def remove() -> None:
+            if remove in self._removers:
+                self._removers.remove(remove)
+                stop()
+
+        self._removers.add(remove)
+        return remove
+
+    def _read_after(self, after: str | Moment) -> str | Moment:
+        """srpnode.sync passes a Moment after a fork."""
+        if not isinstance(after, Moment):
+            check_after(after)
+        if after == "now":
+            return Moment(self._shared.last_sent)
+        return OLDEST if after == "start" else after
+
+
+async def close_after(close: Callable[[Timeout], Awaitable[None]], error: object) -> None:
+    """Ends a `with` statement. Its own exception is neither delayed for long nor replaced."""
+    if error is None:
+        await close(TIMEOUT_S)
+        return
+    try:
+        await close(ABORT_S)
+    except DeliveryError as lost:
+        logging.getLogger("srpnode").error("%s", lost)
+
+
+def _check_callbacks(**optional: object) -> None:
+    for name, callback in optional.items():
+        if callback is not None:
+            check_callback(callback, name)

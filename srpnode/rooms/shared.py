@@ -1,0 +1,81 @@
+"""The parts of one room that all handles of a client share."""
+
+from collections.abc import Callable
+
+from srpnode.peer.delivery.context import Context
+from srpnode.peer.delivery.room import Restrictions, Room
+from srpnode.peer.delivery.state.spool import Spool
+from srpnode.peer.errors import Undelivered
+from srpnode.peer.listeners import Listeners
+from srpnode.rooms import keys
+from srpnode.rooms.backlog import Backlog
+from srpnode.rooms.positions import Positions
+from srpnode.rooms.records import Records
+from srpnode.rooms.sender import Sender
+from srpnode.rooms.server import Server
+from srpnode.rooms.status import CLOSED, Status, StatusReporter
+
+
+class SharedRoom:
+    """It lasts while it has a handle or an unconfirmed event, and then calls `on_end`.
+
+    handles       for each open handle, the function that closes it
+    last_sent     the cursor of the last event that send() has returned
+    """
+
+    def __init__(
+        self, context: Context, server: Server, shared_key: bytes, on_end: Callable[[], object]
+    ) -> None:
+        """Raises StateError."""
+        state = context.state
+        restrictions = Restrictions(has_presence=False)
+        room = Room(context.me, shared_key, Listeners(context.runner), restrictions)
+        backlog = Backlog(Spool(state, shared_key) if state else None)
+        self.server = server
+        self.fingerprint = keys.fingerprint(context.me.cluster_id, room.subcluster_id)
+        self.records = Records(server.log, room)
+        self.positions = Positions(state.open_room(room.subcluster_id) if state else None)
+        self.reporter = StatusReporter(self.fingerprint, self.status)
+        self.sender = Sender(server, self.records, backlog, self.check)
+        self.handles: list[Callable[[], None]] = []
+        self.last_sent: str | None = None
+        self._needs_history = not self.sender.is_idle
+        self._is_closed = False
+        self._on_end = on_end
+        self._upload = context.tasks.start("history upload", self.sender.appender.upload)
+        server.watchers.append(self.reporter.check)
+
+    def status(self) -> Status:
+        if self._is_closed:
+            return CLOSED
+        status = self.server.status(self._needs_history)
+        if status.ok and (problem := self.sender.problem):
+            return Status.of(problem)
+        return status
+
+    def use_events(self) -> None:
+        """From now on, a lack of history is a problem."""
+        if not self._needs_history:
+            self._needs_history = True
+            self.reporter.check()
+
+    def check(self) -> None:
+        """A handle has closed, or the sender has news."""
+        self.reporter.check()
+        if not self.handles and self.sender.is_idle:
+            self.close()
+
+    def close_handles(self) -> None:
+        for close in tuple(self.handles):
+            close()
+
+    def close(self) -> list[Undelivered]:
+        """Returns the events that it gives up."""
+        if self._is_closed:
+            return []
+        self._is_closed = True
+        self.close_handles()
+        self.server.watchers.remove(self.reporter.check)
+        self._upload.cancel()
+        self._on_end()
+        return self.sender.close()

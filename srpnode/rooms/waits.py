@@ -1,0 +1,69 @@
+"""Waits for the server on behalf of a room's handle, as long as that makes sense."""
+
+import asyncio
+import math
+from collections.abc import Coroutine
+from typing import Any, Protocol, TypeVar
+
+from srpnode.peer.clock import monotonic
+from srpnode.peer.errors import ClosedError, StalledError
+from srpnode.peer.waiting import Alarm
+from srpnode.rooms.server import Server
+
+STOP_POLL_S = 0.1
+
+T = TypeVar("T")
+
+
+class Stop(Protocol):
+    """An Event of asyncio, threading or multiprocessing."""
+
+    def is_set(self) -> bool: ...
+
+
+class Waits:
+    def __init__(self, server: Server) -> None:
+        self.is_closed = False
+        self._server = server
+        self._alarms: set[Alarm] = set()
+        server.watchers.append(self._wake)
+
+    def check_open(self) -> None:
+        if self.is_closed:
+            raise ClosedError("this room is closed: join it again")
+
+    def close(self) -> None:
+        self.is_closed = True
+        self._server.watchers.remove(self._wake)
+        self._wake()
+
+    async def run(
+        self, work: Coroutine[Any, Any, T], timeout_s: float | None, stop: Stop | None = None
+    ) -> T:
+        """Raises NoHistoryError, StalledError, and ClosedError, also for `stop`."""
+        end_s = math.inf if timeout_s is None else monotonic() + timeout_s
+        alarm = Alarm()
+        task = asyncio.create_task(work)
+        task.add_done_callback(lambda _: alarm.ring())
+        self._alarms.add(alarm)
+        try:
+            while True:
+                self.check_open()
+                if task.done():
+                    return task.result()
+                if stop and stop.is_set():
+                    raise ClosedError("the call was stopped")
+                if self._server.lacks_history:
+                    raise self._server.explain_no_history()
+                if monotonic() >= end_s:
+                    reason = self._server.log.problem or "check the network, or raise timeout_s"
+                    raise StalledError(f"the server did not respond in {timeout_s:g} s: {reason}")
+                await alarm.sleep_until(min(end_s, monotonic() + STOP_POLL_S) if stop else end_s)
+        finally:
+            self._alarms.remove(alarm)
+            if not task.cancel() and not task.cancelled():
+                task.exception()  # another error may be raised instead
+
+    def _wake(self) -> None:
+        for alarm in self._alarms:
+            alarm.ring()
