@@ -42,8 +42,11 @@ class Home:
 
     def check(self) -> None:
         """Raises RuntimeError if the caller is elsewhere."""
-        if asyncio._get_running_loop() is self._loop and os.getpid() == self._process:
-            return  # each emit() comes this way
+        try:
+            if asyncio.get_running_loop() is self._loop and os.getpid() == self._process:
+                return  # each emit() comes this way
+        except RuntimeError:
+            pass
         if problem := self.find_problem():
             raise RuntimeError(problem)
 
