@@ -115,7 +115,12 @@ export class LogService {
       snapshots: this.allowsSnapshots,
       follow: true
     }),
-    back: () => this.page([]),
+    back: ({ before, limit = wire.PAGE_RECORDS_MAX }) => {
+      const end = before ? wire.positionOf(before) : Infinity
+      const older = this.retained.filter(({ cursor }) => wire.positionOf(cursor) < end)
+      const page = this.page(older.slice(Math.max(0, older.length - limit)))
+      return { ...page, cursor: cursorAt(this.records.length), more: older.length > limit }
+    },
     find: ({ event }) => ({
       ...this.page(this.retained.filter(each => each.marked === event).slice(-1)),
       time_ms: this.tellsTime ? Math.floor(this.clock.time()) : undefined

@@ -65,14 +65,17 @@ export const describeNames = names => [...names.values()].map(name => `'${name}'
  * @param {number} count
  * @param {string} name
  */
-export function checkCount(count, name) {
-  if (Number.isInteger(count) && count > 0) return
-  throw new RangeError(`${name} must be a positive integer, not ${JSON.stringify(count)}`)
+export function checkCount(count, name, least = 0) {
+  if (Number.isInteger(count) && count >= least) return
+  throw new RangeError(
+    `${name} must be an integer of at least ${least}, not ${JSON.stringify(count)}`
+  )
 }
 
 /** @param {unknown} after */
 export function checkAfter(after) {
-  if (after === undefined || after === 'start' || after === 'now' || isCursor(after)) return
+  if (after === undefined || after === null) return
+  if (after === 'start' || after === 'now' || isCursor(after)) return
   const given = JSON.stringify(after)
   throw new RangeError(`after must be the cursor of an event, 'start' or 'now', not ${given}`)
 }

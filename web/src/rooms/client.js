@@ -59,6 +59,8 @@ export class Client {
   constructor(network, application) {
     /** @type {string} our public key, which others see as `event.author` */
     this.id = toHex(network.publicKey)
+    /** @type {string} */
+    this.application = application
     this.#server = new Server(network, application)
     const review = () => this.#rooms.forEach(({ sender }) => sender.review())
     network.log.watchers.add(review)

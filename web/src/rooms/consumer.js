@@ -72,7 +72,7 @@ export class Consumer {
 
   async #findPositions() {
     const { positions, reader } = this
-    let { after = 'start' } = this.options
+    let after = this.options.after ?? 'start'
     const isWord = after === 'start' || after === 'now'
     for (const [hash, name] of reader.names) {
       const saved = isWord ? positions.get(hash) : undefined
@@ -107,18 +107,17 @@ export class Consumer {
   }
 
   async #read() {
-    for await (const { cursor, event, gap, endsPage, isAtEnd } of this.reader.follow(
-      this.#cursor
-    )) {
+    for await (const step of this.reader.follow(this.#cursor)) {
+      const { cursor, event, gap, isFirst, endsPage, isAtEnd } = step
       this.reader.signal.throwIfAborted()
-      const isDue = event && !this.#ahead.has(event.name)
+      const isDue = event && rankOf(cursor) > rankOf(this.#ahead.get(event.name) ?? 'start')
       if (gap) await this.#handleGap(gap)
       if (gap) await this.#dropLostPositions()
       if (isDue) await this.#handle(event)
       if (endsPage) await this.#report(cursor)
       this.#closing.signal.throwIfAborted()
       if (cursor) this.#advance(cursor)
-      if (isDue || endsPage) await this.#save()
+      if (isDue || isFirst || endsPage) await this.#save()
       if (isAtEnd && this.options.until) return
     }
   }

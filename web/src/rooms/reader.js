@@ -12,11 +12,11 @@ import { RecentIds } from '../base/ids.js'
 import { warnOnce } from '../base/warn.js'
 import { Archive, Tail } from '../delivery/log/archive.js'
 import { isTransient } from '../delivery/log/connection.js'
-import { PAGE_RECORDS_MAX, START } from '../wire/logwire.js'
+import { PAGE_RECORDS_MAX, START, positionOf } from '../wire/logwire.js'
 import { describeNames } from './arguments.js'
 import { GapError } from './errors.js'
 import { openRecord, readNameHash, toEvent } from './records.js'
-import { Pacer, abortable, onExpiry } from './waiting.js'
+import { abortable, onExpiry } from './waiting.js'
 
 const RECENT_MAX = 8192 // IDs, to drop repeats: more than an outbox holds
 const OTHERS_MAX = 10_000 // records of other names in one look back
@@ -30,6 +30,7 @@ const OWN_SKEW_MS = 60_000 // of our clock, which stands in for that of a 0.3.0 
 const NO_EVENT = '0'.repeat(64)
 
 /** @typedef {import('../wire/logwire.js').Listed} Listed */
+/** @typedef {import('../wire/logwire.js').Page} Page */
 /** @typedef {import('./schema.js').RoomEvent} RoomEvent */
 
 /**
@@ -37,9 +38,24 @@ const NO_EVENT = '0'.repeat(64)
  * @property {string} [cursor]  the position after this step
  * @property {RoomEvent} [event]
  * @property {GapError} [gap]
+ * @property {boolean} [isFirst]  its cursor stands for 'start'
  * @property {boolean} [endsPage]
  * @property {boolean} [isAtEnd]  of the log
  */
+
+/**
+ * Stands for the start of a page. Unlike 'start', it reveals later if these records have expired.
+ * @param {Page} page
+ */
+const cursorBefore = ({ cursor, records: [first] }) =>
+  first ? START.replace('0', `${positionOf(first.cursor) - 1}`) : cursor
+
+/**
+ * The server does not know a cursor from cursorBefore(), and so always reports a gap after it.
+ * @param {string} cursor
+ * @param {Page} page
+ */
+const hasGapAfter = (cursor, page) => page.gap && cursor !== cursorBefore(page)
 
 /** @internal */
 export class Reader {
@@ -144,7 +160,7 @@ export class Reader {
    * @param {string} after
    */
   async canResume(after) {
-    return !(await this.#page({ op: 'read', after, limit: 1 })).gap
+    return !hasGapAfter(after, await this.#page({ op: 'read', after, limit: 1 }))
   }
 
   /**
@@ -155,12 +171,13 @@ export class Reader {
   async *follow(after) {
     if (after === 'now') after = await this.findStart()
     const takePage = this.#openTail(after === 'start' ? undefined : after)
-    const pacer = new Pacer()
     for (;;) {
       const page = await this.#persist(takePage)
-      if (page.gap) yield { gap: this.#noteGap() }
+      if (hasGapAfter(after, page)) yield { gap: this.#noteGap() }
+      else if (after === 'start') yield { cursor: cursorBefore(page), isFirst: true }
+      after = page.cursor
       for (const record of page.records) {
-        await pacer.yieldIfDue()
+        await this.log.clock.yieldIfDue()
         this.signal.throwIfAborted()
         yield await this.#open(record)
       }
@@ -204,9 +221,19 @@ export class Reader {
       record.bytes ?? (head && (await this.#persist(() => this.archive.download(record))))
     if (!bytes) return { cursor, gap: this.#noteGap() }
     const message = openRecord(this.archive, bytes)
-    if (!message || this.#recent.has(message.trace.id)) return { cursor }
-    this.#recent.add(message.trace.id)
+    if (!message || !this.#admit(message.trace.id)) return { cursor }
     return { cursor, event: toEvent(name, message, cursor) }
+  }
+
+  /**
+   * Returns false for a recent repeat.
+   * @param {bigint} id
+   */
+  #admit(id) {
+    const isRepeat = this.#recent.has(id)
+    if (isRepeat) this.log.core.count('drop_history_replay')
+    else this.#recent.add(id)
+    return !isRepeat
   }
 
   /** @param {string} cursor */

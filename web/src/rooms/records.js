@@ -42,7 +42,7 @@ export function readNameHash(bytes) {
 export function openRecord({ log, packer }, bytes) {
   const message = packer.openRecord(readRecord(bytes))
   if (message?.author) return message
-  log.core.count('drop_history_record')
+  log.core.count('drop_history_unproved')
   warnOnce(
     `room ${fingerprintOf(packer)} skips events that do not prove their author: ` +
       'upgrade the program that sends them'

@@ -210,7 +210,7 @@ export class Room {
   watch(names, callback, options = {}) {
     checkFunction(callback, 'the callback of watch()')
     checkOptions(options, ['latest', 'onGap'], 'watch')
-    if (options.latest !== undefined) checkCount(options.latest, 'latest')
+    if (options.latest !== undefined) checkCount(options.latest, 'latest', 1)
     const watch = new Watch(this.#createReader(names), this.#shared.sender, callback, options.onGap)
     this.#runUntilStopped(watch.reader, () => watch.run(options.latest))
     const older = async (count = 50, how = {}) => {
@@ -238,7 +238,7 @@ export class Room {
     checkOptions(options, CONSUME_OPTIONS, 'consume')
     checkAfter(options.after)
     if ((options.until ?? 'end') !== 'end') throw new RangeError("until must be 'end', or left out")
-    if (options.after === undefined && !positions.isDurable) {
+    if (!options.after && !positions.isDurable) {
       throw new TypeError(
         'consume() needs to know where to start: join with the option `state`, ' +
           "or pass `after` with a cursor, 'start' or 'now'"

@@ -69,7 +69,7 @@
 
 /**
  * @typedef {object} ConsumeOptions
- * @property {'start' | 'now' | (string & {})} [after]  a cursor, or where to start without a saved
+ * @property {'start' | 'now' | (string & {}) | null} [after]  a cursor, or where to start without a saved
  *   position
  * @property {'end'} [until]  return at the end of the room's history
  * @property {AbortSignal} [signal]  return when the running handler has ended

@@ -12,9 +12,10 @@
  *     discard(), or by a close() that throws DeliveryError.
  */
 
-import { ClosedError, StalledError, StateError, TooLargeError } from '../base/errors.js'
+import { ClosedError, StalledError, StateError } from '../base/errors.js'
 import { LogicalClock } from '../delivery/reading/logical.js'
 import { RoomState } from '../delivery/state/state.js'
+import { MESSAGE_BYTES_MAX, hashName } from '../wire/packing.js'
 import { encode } from './data.js'
 import { NoHistoryError, NotAcceptedError, StillQueuedError } from './errors.js'
 import { toEvent, toQueuedEvent } from './records.js'
@@ -28,14 +29,15 @@ const BLOCKED_MAX = 65_536
 /**
  * A send() or queue() that has not returned.
  * @typedef {object} Call
- * @property {import('./schema.js').RoomEvent<string, any, any>} event
- * @property {Entry['packets']} packets
+ * @property {string} name
+ * @property {Uint8Array} payload
  * @property {number} ticket
  * @property {boolean} awaitsCommit
  * @property {(outcome: any) => void} resolve
  * @property {(error: unknown) => void} reject
  * @property {() => void} [cancel]  its timeout
  * @property {Entry} [entry]  from STORING on
+ * @property {import('./schema.js').RoomEvent<string, any, any>} [event]
  * @property {Promise<void>} [storing]
  */
 
@@ -92,50 +94,50 @@ export class Sender {
 
   /** @type {(name: string, data: unknown, wait: Wait) => Promise<any>} */
   send(name, data, wait) {
-    const packed = this.#pack(name, data)
+    const encoded = this.#encode(name, data)
     const refusal = this.findRefusal()
     if (refusal) throw toNotAccepted(refusal)
-    return this.#submit(packed, true, wait)
+    return this.#submit(encoded, true, wait)
   }
 
   /** @type {Sender['send']} */
-  queue(name, data, wait) {
+  async queue(name, data, wait) {
     if (!this.publisher.spool.isDurable) {
       throw new StateError(
         'queue() keeps events in a state: pass the option `state`, or use send()'
       )
     }
     if (!this.network.log.isUsed) throw this.server.findObstacle()
-    return this.#submit(this.#pack(name, data), false, wait)
+    const event = await this.#submit(this.#encode(name, data), false, wait)
+    await this.network.clock.yieldIfDue() // in Node.js, storing gives the sockets no turn
+    return event
   }
 
   /**
    * @param {string} name
    * @param {unknown} data
    */
-  #pack(name, data) {
-    try {
-      const how = { clock: this.logical.tick() }
-      const { packets, message } = this.packer.packOwn(name, encode(data), how)
-      return { packets, event: toEvent(name, message, null) }
-    } catch (error) {
-      if (!(error instanceof TooLargeError)) throw error
-      throw new NotAcceptedError(`${error.message}, or use upload()`, 'too_large')
-    }
+  #encode(name, data) {
+    this.status.usesEvents = true
+    hashName(name) // throws for an invalid one
+    const payload = encode(data)
+    if (payload.length <= MESSAGE_BYTES_MAX) return { name, payload }
+    const text = `an event has at most ${MESSAGE_BYTES_MAX} bytes: send larger data with upload()`
+    throw new NotAcceptedError(text, 'too_large')
   }
 
   /**
-   * @param {Pick<Call, 'event' | 'packets'>} packed
+   * @param {Pick<Call, 'name' | 'payload'>} encoded
    * @param {boolean} awaitsCommit
    * @param {Wait} wait
    */
-  #submit({ event, packets }, awaitsCommit, wait) {
+  #submit({ name, payload }, awaitsCommit, wait) {
     wait.signal?.throwIfAborted()
     const ticket = this.network.progress.issueTicket()
     if (this.#blocked.size >= BLOCKED_MAX) throw this.#noteFull()
     return new Promise((resolve, reject) => {
       /** @type {Call} */
-      const call = { event, packets, ticket, awaitsCommit, resolve, reject }
+      const call = { name, payload, ticket, awaitsCommit, resolve, reject }
       call.cancel = onExpiry(this.network.clock, wait, () => this.#stopWaiting(call))
       this.#blocked.add(call)
       this.#unblock()
@@ -155,10 +157,12 @@ export class Sender {
   /** @param {Call} call */
   #accept(call) {
     const { packer, publisher } = this
-    const { event, packets, ticket } = call
-    const fields = { event: event.name, packer, packets, ticket, expiresMs: null, isPromised: true }
+    const { name, payload, ticket } = call
+    const { packets, message } = packer.packOwn(name, payload, { clock: this.logical.tick() })
+    const fields = { event: name, packer, packets, ticket, expiresMs: null, isPromised: true }
     this.#blocked.delete(call)
     this.#accepted.add(call)
+    call.event = toEvent(name, message, null)
     call.entry = publisher.reserve(fields)
     if (call.awaitsCommit) {
       call.entry.committed = cursor => this.#succeed(call, cursor)
@@ -166,7 +170,7 @@ export class Sender {
     }
     call.storing = publisher.acceptPromised(call.entry).then(
       () => void (call.awaitsCommit || this.#succeed(call, null)),
-      error => this.#fail(call, error)
+      error => this.#fail(call, new NotAcceptedError(error.message, 'state'))
     )
   }
 
@@ -222,7 +226,7 @@ export class Sender {
   async #stopWaiting(call) {
     if (this.#blocked.has(call)) return this.#fail(call, this.#noteFull())
     await call.storing
-    const problem = `the server has not confirmed '${call.event.name}' yet (${this.explainDelay()})`
+    const problem = `the server has not confirmed '${call.name}' yet (${this.explainDelay()})`
     const text = `${problem}. It stays queued: do not send it again, but await flush()`
     this.#fail(call, new StillQueuedError(text, call.event))
   }
@@ -259,7 +263,7 @@ export class Sender {
     for (const call of this.#accepted) {
       const { entry } = call
       if (!call.awaitsCommit || entry.queuedMs === undefined || this.#isInFlight(entry)) continue
-      if (entry.wasAppended) this.#stopWaiting(call)
+      if (entry.appends) this.#stopWaiting(call)
       else this.#refuse(call, refusal)
     }
   }

@@ -12,7 +12,7 @@ const WAITING_MAX = 64 // changes for a slow listener, which then gets only the 
 /** @type {(code: Status['code'], message: string) => Status} */
 const toStatus = (code, message) => Object.freeze({ ok: code === 'online', code, message })
 
-const ONLINE = toStatus('online', 'the room is online')
+const ONLINE = toStatus('online', 'online')
 const CONNECTING = toStatus('connecting', 'connecting to the server')
 export const CLOSED = toStatus('closed', 'the room is closed')
 
@@ -50,8 +50,8 @@ export class Server {
     }
     const name = JSON.stringify(this.application)
     return new NoHistoryError(
-      `the server keeps no history for the application ${name}. Check that name, or add these ` +
-        "lines to the server's configuration and reload it:\n\n" +
+      `the server stores no events for the application ${name}. Check that name, or add these ` +
+        "lines to the server's configuration and run `srpnode reload` there:\n\n" +
         `[[application]]\nname = ${name}\nhistory = "7d"`
     )
   }
@@ -108,6 +108,8 @@ export class RoomStatus {
 
   #find() {
     const { network, status } = this.server
+    const needsHistory = this.usesEvents || this.#queue
+    if (status.code === 'no_history' && !needsHistory) return network.online ? ONLINE : CONNECTING
     if (!status.ok || !this.#queue) return status
     const { refusal, limit } = this.#queue
     const { hasEngineFailed, problem } = network.publisher.appender
@@ -129,8 +131,8 @@ export class RoomStatus {
   logIfUnheard() {
     const { code, message, ok } = this.current
     if (!this.#queue) this.#logged = ''
-    if (this.listeners.size || (code === 'no_history' && !this.usesEvents && !this.#queue)) return
     const { status } = this.server
+    if (this.listeners.size || (status.code === 'no_history' && code !== 'no_history')) return
     this.server.logOnce(status)
     if (ok || !status.ok || this.#logged === code) return
     this.#logged = code

@@ -1,7 +1,5 @@
 /** Waits that a signal or a timeout ends. */
 
-const BUSY_MS = 10
-
 /** @type {WeakMap<AbortSignal, Set<() => void>>} */
 const callbacksOf = new WeakMap() // Node.js warns of more than ten listeners for one signal
 
@@ -69,17 +67,4 @@ export async function until(waiters, isMet, { timeoutMs, signal }) {
   cancel()
   signal?.throwIfAborted()
   return isDone
-}
-
-/** Lets Node.js handle signals and sockets between steps that never wait themselves. */
-export class Pacer {
-  #dueMs = performance.now() + BUSY_MS
-
-  async yieldIfDue() {
-    if (!globalThis.setImmediate || performance.now() < this.#dueMs) return
-    // The loop polls for certain only between two of these.
-    await new Promise(globalThis.setImmediate)
-    await new Promise(globalThis.setImmediate)
-    this.#dueMs = performance.now() + BUSY_MS
-  }
 }

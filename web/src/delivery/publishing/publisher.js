@@ -76,7 +76,7 @@ const TICK_MS = 100
  * @property {() => void} release  lets emit() return
  * @property {number} [queuedMs]  once it is stored
  * @property {number} [largest]  datagram size in bytes
- * @property {boolean} [wasAppended]  so the log may have it
+ * @property {number} [appends]  so far; the log may have stored one whose response was lost
  * @property {string} [cursor]  once it is committed
  * @property {boolean} [wasGossiped]
  * @property {boolean} [hidesPayload]
@@ -132,7 +132,9 @@ export class Publisher {
     this.failed = failed
     this.gossip = new Gossip(core, perMinute, () => this.warnOfThrottling())
     this.gossip.isLogStalled = () =>
-      log.hasHistory !== false && this.entries.size > 0 && this.idleMs(-Infinity) > LOG_PATIENCE_MS
+      log.hasHistory !== false &&
+      this.entries.size > this.promised.size &&
+      this.idleMs(-Infinity) > LOG_PATIENCE_MS
     this.appender = new Appender(log, {
       started: entry => this.noteAppend(entry),
       committed: (entry, cursor) => this.commit(entry, cursor),
@@ -418,7 +420,7 @@ export class Publisher {
 
   /** @param {Entry} entry */
   noteAppend(entry) {
-    entry.wasAppended = true
+    entry.appends = (entry.appends ?? 0) + 1
     if (!this.isOwed(entry)) entry.release()
   }
 
@@ -427,7 +429,8 @@ export class Publisher {
    * @param {any} error  a HistoryError
    */
   noteRefusal(entry, error) {
-    if (entry.isPromised && !entry.rejected) this.promised.hold(entry, error)
+    const mayReject = entry.rejected && entry.appends === 1
+    if (entry.isPromised && !mayReject) this.promised.hold(entry, error)
     else this.fail(entry, error.message, { error })
   }
 
