@@ -68,8 +68,8 @@ class Consumer:
         self._cursor = OLDEST  # up to which all names are handled
         self._turn_end_s = 0.0
 
-    async def run(self) -> str | None:
-        """Returns the last cursor."""
+    async def run(self) -> str:
+        """Returns the last cursor, or OLDEST if it has none."""
         claim = self._positions.claim(self._job.names.values())
         with claim as self._cursors, contextlib.suppress(EndedError):
             await self._find_start()
@@ -80,7 +80,7 @@ class Consumer:
                     await self._handle(batch)
                     if batch.is_end and self._job.stops_at_end:
                         break
-        return self._cursor or None
+        return self._cursor
 
     async def _find_start(self) -> None:
         job = self._job

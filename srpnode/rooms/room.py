@@ -67,8 +67,14 @@ class Room:
         """
         self._check()
         listener = Listener("on_status()", callback)
+
+        def remove() -> None:
+            self._shared.reporter.remove(listener)
+            if self._waits.is_closed:
+                listener.post(CLOSED)
+
         self._shared.reporter.add(listener)
-        return self._keep(lambda: self._shared.reporter.remove(listener))
+        return self._keep(remove)
 
     # --- sending events ---
 
@@ -126,10 +132,14 @@ class Room:
         name    one name, or a list of names
         after   an event's cursor or "start", to begin there instead
         on_gap  is called if events have expired unread; by default that is logged
+
+        Raises NoHistoryError without the server's URL. `status` reports other problems.
         """
         self._use_events()
         _check_callbacks(on_gap=on_gap)
         check_callback(callback, "callback")
+        if not self._shared.server.log.urls:
+            raise self._shared.server.explain_no_history()
         follower = Follower(self._shared.server.log, self._shared.records, read_names(name))
         follower.start(self._read_after("now" if after is None else after), callback, on_gap)
         return self._keep(follower.stop)
@@ -159,8 +169,8 @@ class Room:
         on_gap: Callable[[GapError], object] | None = None,
         on_cursor: Callable[[str], object] | None = None,
         timeout_s: Timeout = TIMEOUT_S,
-    ) -> str | None:
-        """Handles one event at a time, until it is stopped or the room closes. Returns its cursor.
+    ) -> str:
+        """Handles one event at a time, until it is stopped or the room closes.
 
         The position passes an event only when the handler has returned, and the room is still open.
         It waits for an awaitable or a future that the handler returns. If the handler raises, so
@@ -174,6 +184,7 @@ class Room:
         on_cursor  is called when the position moves without an event, as over other names
         timeout_s  with `until`: how long to wait for each response of the server
 
+        Returns the position, as a value for `after`.
         Also raises NoHistoryError, StalledError and StateError.
         """
         self._use_events()
@@ -197,7 +208,7 @@ class Room:
             timeout_s=parse.seconds(timeout_s, "timeout_s"),
         )
         consumer = Consumer(shared.server.log, shared.records, shared.positions, self._waits, job)
-        return await consumer.run()
+        return await consumer.run() or after or "start"
 
     # --- closing ---
 

@@ -122,14 +122,14 @@ class Room:
         on_gap: Callable[[GapError], object] | None = None,
         on_cursor: Callable[[str], object] | None = None,
         timeout_s: Timeout = TIMEOUT_S,
-    ) -> str | None:
+    ) -> str:
         """Handles one event at a time in the calling thread; see srpnode.Room.consume()."""
         here = CallersThread()
         handler = here.wrap(handler, "handler")
         on_gap = on_gap and here.wrap(on_gap, "on_gap")
         on_cursor = on_cursor and here.wrap(on_cursor, "on_cursor")
 
-        async def consume() -> str | None:
+        async def consume() -> str:
             room = await self._twin.get()
             return await room.consume(
                 name,
