@@ -41,4 +41,4 @@ repos:
         files: \.m?js$
         require_serial: true
         # These files are older than the rules and do not follow them.
-        exclude: ^(web/src/(browser/call|browser/gateway|core/relay|nodejs/udp)\.js|tests/(lab/reference_client|reference/shims/dgram|vectors/make)\.mjs)$
+        exclude: ^(web/src/(browser/call|browser/gateway|core/relay|nodejs/udp)\.js|tests/(support/lab/reference_client|reference/shims/dgram|vectors/make)\.mjs)$

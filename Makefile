@@ -173,7 +173,7 @@ docs: build $(STAMPS)/docs-tools
 # The picture of docs/architecture.md, from the imports.
 layers: $(STAMPS)/venv
 	$(call install,graphviz)
-	python -m tests.layers docs/pictures/layers.svg
+	python -m tools.layers docs/pictures/layers.svg
 
 $(STAMPS)/pytest: requirements/test.txt requirements/nats.txt $(STAMPS)/nodejs
 	@echo "Installing pytest"
@@ -203,11 +203,11 @@ test-tools: $(STAMPS)/test-packages $(STAMPS)/test-tools $(STAMPS)/systemd progr
 # Writes the lock files anew, after a change of requirements/, pyproject.toml or a package.json.
 lock: $(STAMPS)/nodejs | $(STAMPS)/test-packages
 	python requirements/lock.py
-	python -c 'from tests.node import write_locks; write_locks()'
+	python -c 'from tools.node import write_locks; write_locks()'
 
 # Installs the unmodified JavaScript peer: docs/socket-runtime.md shows how to use it.
 reference: $(STAMPS)/nodejs
-	@python -c 'from tests.node import reference_dir; print(reference_dir())'
+	@python -c 'from tools.node import reference_dir; print(reference_dir())'
 
 # For promtool, NAT64 and systemd-nspawn.
 programs: $(STAMPS)/programs
@@ -247,7 +247,7 @@ $(STAMPS)/proxies: | $(STAMPS)/test-packages
 # The peer for web pages, in one file: web/dist/srpnode.js.
 web: $(STAMPS)/nodejs
 	@[ -e web/dist/srpnode.js ] || echo "Building web/dist/srpnode.js"
-	@python -c 'from tests.node import web_dir; web_dir()'
+	@python -c 'from tools.node import web_dir; web_dir()'
 
 # pre-commit gets its list of files from git, so an unpacked archive needs an index.
 lint: build web $(STAMPS)/test-tools $(STAMPS)/systemd
@@ -271,12 +271,12 @@ format: web $(STAMPS)/test-tools
 PYTEST := python -m pytest -q -ra --timeout=$(if $(SRPNODE_LONG),3600,600) --dist=loadgroup --no-loadscope-reorder
 
 basic-tools: build web reference $(STAMPS)/pytest $(STAMPS)/inside
-	@python -m tests.c_files --plain
+	@python -m tests.support.base.c_files --plain
 
 # The tests' view into the core. Otherwise all workers would wait for one to compile it.
-$(STAMPS)/inside: $(STAMPS)/extensions $(wildcard tests/core/inside.pyx tests/core/*.h fuzz/*.h)
+$(STAMPS)/inside: $(STAMPS)/extensions $(wildcard tests/support/core/inside.pyx tests/support/core/*.h fuzz/*.h)
 	@echo "Compiling the tests' view into the core"
-	@python -c 'from tests.core import inside'
+	@python -c 'from tests.support.core import inside'
 	@touch $@
 
 # Only the unit tests of `make test`.
@@ -310,7 +310,7 @@ endif
 prepared: $(if $(IS_PRIVILEGED),wheelhouse machines sshd) released test-tools nats proxies compiled-tests docs $(if $(SRPNODE_LONG),old-nats platforms)
 
 compiled-tests: $(STAMPS)/pytest $(STAMPS)/ngtcp2
-	python -m tests.c_files
+	python -m tests.support.base.c_files
 
 # The rest of `make test-all` counts instructions, so it needs the fully optimised extensions.
 # Those of the package have the stable ABI, and they are what users run.

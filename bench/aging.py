@@ -10,10 +10,10 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-from tests.compat.release import TODAY, WITH_HISTORY
-from tests.history.members import Room
-from tests.node import node, web_dir
-from tests.service.site import Site
+from tests.support.clients.members import Room
+from tests.support.clients.release import TODAY, WITH_HISTORY
+from tests.support.servers.site import Site
+from tools.node import node, web_dir
 
 APPLICATION = """
 [[application]]

@@ -6,9 +6,9 @@ import time
 from contextlib import suppress
 from pathlib import Path
 
-from tests.daemon.node import Node
-from tests.gateway.browser import Browser
-from tests.gateway.server import Gateway
+from tests.support.servers.gateway import Gateway
+from tests.support.servers.node import Node
+from tests.support.wire.webrtc import Browser
 
 NAME = "browsers"
 IDLE_SESSIONS = 500

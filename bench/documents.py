@@ -7,9 +7,9 @@ import subprocess
 import sys
 
 from bench.pages import PORT, SOURCES
-from tests.browser.internet import CLUSTER, Internet
-from tests.lab.link import REALISTIC
-from tests.node import installed, node, web_dir
+from tests.support.clients.internet import CLUSTER, Internet
+from tests.support.lab.link import REALISTIC
+from tools.node import installed, node, web_dir
 
 TIMEOUT_S = 900
 

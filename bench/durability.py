@@ -30,7 +30,7 @@ from bench.durability_faults import FAULTS, SERVERS, Pace, Step, shell
 from bench.durability_writers import Conditional, Entry, Plain, Services, Writers, connect
 from srpnode.core.logwire import LogError
 from srpnode.history.streams import SHARDS
-from tests.history.cluster import UNPACKED, Cluster
+from tests.support.servers.cluster import UNPACKED, Cluster
 
 UPGRADES = "upgrade", "rolling"
 SEQUENCES = "random", "rejoin", *UPGRADES

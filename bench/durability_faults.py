@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import NamedTuple
 
-from tests.history.cluster import Cluster
+from tests.support.servers.cluster import Cluster
 
 SERVERS = range(3)
 FAULTS = "kill", "kill_all", "cut", "fill"

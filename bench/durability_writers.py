@@ -16,8 +16,8 @@ from srpnode.core import logwire
 from srpnode.history.engine import Room
 from srpnode.history.streams import SHARDS, stream_of
 from srpnode.peer.crypto import Encryption
-from tests.history.client import OpenRoom
-from tests.history.stage import Stage
+from tests.support.servers.stage import Stage
+from tests.support.wire.log_client import OpenRoom
 
 REQUEST_S = 2
 Entry = tuple[object, bytes]  # a place in the log, and the data there

@@ -23,10 +23,10 @@ from srpnode import Encryption, network
 from srpnode.core import logwire
 from srpnode.peer.wire.ownership import Rule
 from srpnode.peer.wire.packing import Packer
-from tests.history.client import Client, Pages
-from tests.lab import link
-from tests.lab.namespaces import Namespace, Namespaces
-from tests.service.site import Site
+from tests.support.lab import link
+from tests.support.lab.namespaces import Namespace, Namespaces
+from tests.support.servers.site import Site
+from tests.support.wire.log_client import Client, Pages
 
 ROOMS = FOLLOWERS = 1000
 UNREAD_EVERY, UNREAD = 10, 3  # every tenth room has three unread events

@@ -14,8 +14,8 @@ from pathlib import Path
 
 from bench import servers
 from bench.transfers import HOST, TIMEOUT_S, Program, bootstrap, print_row, summarize
-from tests.lab.namespaces import Namespace
-from tests.lab.world import World
+from tests.support.lab.namespaces import Namespace
+from tests.support.lab.world import World
 
 CASES = {"a file of 6 bytes": (1, 6), "20 000 files of 1 kB": (20_000, 1000)}
 SERVER_START_S = 3.0

@@ -22,10 +22,10 @@ from statistics import mean, median
 import aiohttp
 
 from bench.history_systems import EVENT_BYTES, NAME, Join, Nats, Plain, Sqlite
-from tests.history.client import Client, OpenRoom
-from tests.history.cluster import Cluster
-from tests.history.stage import Stage, until
-from tests.node import node, web_dir
+from tests.support.servers.cluster import Cluster
+from tests.support.servers.stage import Stage, until
+from tests.support.wire.log_client import Client, OpenRoom
+from tools.node import node, web_dir
 
 SYSTEMS = {"sqlite": Sqlite, "nats": Nats, "plain": Plain}
 EVENTS = IDLE_CLIENTS = 10_000

@@ -19,9 +19,9 @@ from srpnode.history import batches
 from srpnode.history.engine import START, Append, Record, Room
 from srpnode.history.engines import create_engine, database_path
 from srpnode.history.streams import subject_of
-from tests.history.cluster import Cluster
-from tests.history.stage import until
-from tests.service.site import Site
+from tests.support.servers.cluster import Cluster
+from tests.support.servers.site import Site
+from tests.support.servers.stage import until
 
 NAME = "bench"
 CLUSTER_ID = Encryption.create_cluster_id(NAME)

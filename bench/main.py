@@ -26,7 +26,7 @@ from bench.contest import FIRST_PORT, Contest
 from bench.report import Result, comparison, machine, table
 from bench.rows import ROWS, Row
 from srpnode.cli.formatting import progress
-from tests.needs import is_privileged
+from tests.support.base.needs import is_privileged
 
 INSIDE = "SRPNODE_BENCH_NAMESPACE"
 BARS: dict[str, footprint.Bars] = {footprint.NAME: footprint.BARS, browsers.NAME: browsers.BARS}

@@ -21,12 +21,12 @@ import aiohttp
 from bench import programs, servers
 from srpnode.core import logwire
 from srpnode.daemon.shared import machine
-from tests.gateway.browser import FIRST, UNORDERED
-from tests.gateway.server import Page
-from tests.history.client import Client as LogClient
-from tests.service.client import BINARY, HANDSHAKE, header
-from tests.service.site import Site
-from tests.used import read_entry
+from tests.support.servers.gateway import Page
+from tests.support.servers.site import Site
+from tests.support.servers.tunnel import BINARY, HANDSHAKE, header
+from tests.support.wire.log_client import Client as LogClient
+from tests.support.wire.used import read_entry
+from tests.support.wire.webrtc import FIRST, UNORDERED
 
 MACHINE_BYTES = 512_000_000
 CONNECTIONS = 3000

@@ -19,11 +19,11 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from tests.browser.internet import HOME_LINK, Internet
-from tests.browser.pages import Handler, Page
-from tests.browser.pairings import BROWSERS, gather, set_links
-from tests.lab.link import LOSSLESS, Link
-from tests.node import installed, node, npm_run
+from tests.support.clients.internet import HOME_LINK, Internet
+from tests.support.clients.pages import Handler, Page
+from tests.support.clients.pairings import BROWSERS, gather, set_links
+from tests.support.lab.link import LOSSLESS, Link
+from tools.node import installed, node, npm_run
 
 SOURCES = Path(__file__).parent / "web"
 PORT = 9000

@@ -22,10 +22,10 @@ from typing import Any
 from srpnode import Encryption, Network, Subcluster, network
 from srpnode.core import codec
 from srpnode.peer.wire.packing import Packer
-from tests import used
-from tests.interop.sut import Settings, SrpNode
-from tests.needs import is_privileged
-from tests.parallel import enter_own_network
+from tests.support.base.needs import is_privileged
+from tests.support.base.parallel import enter_own_network
+from tests.support.servers.sut import Settings, SrpNode
+from tests.support.wire import used
 
 CLUSTER = "bench"
 CLUSTER_ID = used.cluster_id(CLUSTER)

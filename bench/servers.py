@@ -270,7 +270,7 @@ def reference(*, cache_full: bool = False) -> Spec:
     """The unmodified reference peer as an introducer, under Node."""
 
     def command(_directory: Path, ports: Sequence[int]) -> list[str]:
-        from tests.node import node as node_program
+        from tools.node import node as node_program
 
         directory = os.environ.get(REFERENCE_DIRECTORY)
         if not directory:
@@ -288,7 +288,7 @@ def install_reference() -> None:
 
     Raises RuntimeError when it cannot be installed.
     """
-    from tests.node import reference_dir
+    from tools.node import reference_dir
 
     if REFERENCE_DIRECTORY not in os.environ:
         try:

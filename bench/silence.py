@@ -16,9 +16,9 @@ from typing import Any
 
 from srpnode import Encryption, network
 from tests.browser.idle import DAY_S, count_bytes
-from tests.browser.internet import Internet
-from tests.needs import is_privileged
-from tests.node import node, web_dir
+from tests.support.base.needs import is_privileged
+from tests.support.clients.internet import Internet
+from tools.node import node, web_dir
 
 SETTLE_S = 240
 MEASURE_S = 288  # a multiple of every keep-alive interval

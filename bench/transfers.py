@@ -22,12 +22,12 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from bench import servers
-from tests import node
-from tests.lab.link import Link
-from tests.lab.namespaces import Namespace
-from tests.lab.nat import NatKind
-from tests.lab.world import INTRODUCERS, Host, World
-from tests.needs import is_privileged
+from tests.support.base.needs import is_privileged
+from tests.support.lab.link import Link
+from tests.support.lab.namespaces import Namespace
+from tests.support.lab.nat import NatKind
+from tests.support.lab.world import INTRODUCERS, Host, World
+from tools import node
 
 HERE = Path(__file__).parent
 HOST = INTRODUCERS[0]

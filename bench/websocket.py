@@ -8,10 +8,10 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from tests.gateway.server import Member, Outside
-from tests.service import proxies
-from tests.service.client import Client
-from tests.service.site import Site
+from tests.support.servers import proxies
+from tests.support.servers.gateway import Member, Outside
+from tests.support.servers.site import Site
+from tests.support.servers.tunnel import Client
 
 DATAGRAM = bytes(1232)
 OFFERED_BYTES_PER_SECOND = 5_000_000  # above the default web.bytes_per_second

@@ -18,10 +18,8 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from srpnode.core import codec
-from tests import summaries
-from tests.cext.vectors import verdict_on
-from tests.core import inside
-from tests.core.world import (
+from tests.support.core import inside
+from tests.support.core.world import (
     MAIN,
     NODE_ADDRESS,
     NODE_ID,
@@ -35,6 +33,8 @@ from tests.core.world import (
     named,
     number,
 )
+from tests.support.wire import summaries
+from tests.support.wire.vectors import verdict_on
 
 TYPES = ("ping", "pong", "intro", "join", "publish", "stream", "sync", "query")
 # Drops that come before a datagram is counted by its type, and never after.

@@ -9,9 +9,11 @@ from collections.abc import Callable, Generator, Iterator
 import hypothesis
 import pytest
 
-from tests import needs, parallel, replay, tiers, used
-from tests.daemon.node import Node
-from tests.lab import link as links
+from tests import tiers
+from tests.support.base import needs, parallel, replay
+from tests.support.lab import link as links
+from tests.support.servers.node import Node
+from tests.support.wire import used
 
 # The gates repeat the same examples. Other seeds draw new ones.
 hypothesis.settings.register_profile(

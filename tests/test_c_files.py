@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.c_files import CEXT, ROOT, built, compile_with
+from tests.support.base.c_files import CEXT, ROOT, built, compile_with
 
 pytestmark = pytest.mark.full
 

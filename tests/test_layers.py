@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from tests import layers
-from tests.layers import PACKAGE, find_circle, find_upward, read_arrows, read_graph
+from tools import layers
+from tools.layers import PACKAGE, find_circle, find_upward, read_arrows, read_graph
 
 
 def test_folders_import_downwards_only() -> None:

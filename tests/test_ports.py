@@ -2,7 +2,7 @@
 
 import socket
 
-from tests import ports
+from tests.support.base import ports
 
 FIRST_EPHEMERAL = 32_768  # the default of Linux
 

@@ -17,7 +17,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.interop.waiting import IS_LONG
+from tests.support.base.waiting import IS_LONG
 
 MARKS = [
     "full: needs privileges, further programs or much CPU time, so `make test` leaves it out",

@@ -19,8 +19,8 @@ from pathlib import Path
 from typing import Any
 
 from srpnode.core import codec
-from tests.core.build import ensure
-from tests.core.world import Peer, World, named, number
+from tests.support.core.build import ensure
+from tests.support.core.world import Peer, World, named, number
 
 FIRST = number("11.0.0.1")
 CLUSTER_SIZE = 20
@@ -53,7 +53,7 @@ def options() -> argparse.Namespace:
 
 def crowd(peers: int, cache_bytes: int) -> tuple[World, Any]:
     """A node that knows so many peers, in clusters of twenty, and a stopwatch for it."""
-    from tests.core import inside  # built when it is first needed
+    from tests.support.core import inside  # built when it is first needed
 
     world = World(
         peers=min(max(2 * peers, 100_000), 1_000_000),

@@ -4,7 +4,7 @@ from pathlib import Path
 
 from bench.measure import Sample, run_load
 from bench.servers import Server, Spec
-from tests.ports import free_port
+from tests.support.base.ports import free_port
 
 COUNT = 2000
 ENDPOINTS = 1000

@@ -14,8 +14,8 @@ from bench import servers
 from bench.measure import figure, paired
 from bench.rows import ROWS
 from tests.bench.sending import COUNT, ENDPOINTS, send
-from tests.interop.waiting import DEADLINE_S
-from tests.ports import free_port
+from tests.support.base.ports import free_port
+from tests.support.base.waiting import DEADLINE_S
 
 pytestmark = pytest.mark.full
 

@@ -9,10 +9,10 @@ from typing import Any
 import pytest
 
 from tests.interop.conftest import Clients, Net
-from tests.interop.reference import Client, ReferenceProcess
-from tests.node import node as nodejs
-from tests.node import web_dir
 from tests.peer.conftest import NewWorld, World, new_world, node, reference_process, shared_net
+from tests.support.wire.reference import Client, ReferenceProcess
+from tools.node import node as nodejs
+from tools.node import web_dir
 
 __all__ = ["NewWorld", "new_world", "node", "reference_process", "shared_net"]
 

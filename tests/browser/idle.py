@@ -7,11 +7,11 @@ import json
 import sys
 import time
 
-from tests.browser.internet import EVENT, SUBCLUSTER, Internet, settle
 from tests.browser.recovery import start
-from tests.interop.reference import Client
-from tests.interop.waiting import eventually
-from tests.lab.link import OUTAGE
+from tests.support.base.waiting import eventually
+from tests.support.clients.internet import EVENT, SUBCLUSTER, Internet, settle
+from tests.support.lab.link import OUTAGE
+from tests.support.wire.reference import Client
 
 SETTLE_S = 140
 MEASURE_S = 240

@@ -10,14 +10,14 @@ import tempfile
 import time
 from pathlib import Path
 
-from tests.browser.internet import Internet
-from tests.browser.pages import Browser, WebServer
-from tests.interop.reference import Client, ReferenceProcess
-from tests.interop.waiting import DEADLINE_S
-from tests.lab.networks import allow_udp
-from tests.lab.world import INTRODUCERS
-from tests.node import node, web_dir
-from tests.service.proxies import running
+from tests.support.base.waiting import DEADLINE_S
+from tests.support.clients.internet import Internet
+from tests.support.clients.pages import Browser, WebServer
+from tests.support.lab.networks import allow_udp
+from tests.support.lab.world import INTRODUCERS
+from tests.support.servers.proxies import running
+from tests.support.wire.reference import Client, ReferenceProcess
+from tools.node import node, web_dir
 
 KINDS = ("python", "nodejs", "chromium", "firefox")
 FIREWALL = """table inet restriction {{ chain forward {{
@@ -73,7 +73,7 @@ class Office(contextlib.ExitStack):
 
     def _run(self, kind):
         command = {
-            "python": [sys.executable, "-m", "tests.peer.driver"],
+            "python": [sys.executable, "-m", "tests.support.clients.driver"],
             "nodejs": [node(), str(web_dir() / "tests/driver.js")],
         }[kind]
         process = ReferenceProcess(self.namespace.enter([*self.environment, *command]))

@@ -8,14 +8,14 @@ import sys
 import time
 from contextlib import closing
 
-from tests.browser.internet import SUBCLUSTER, Internet, Server, settle
-from tests.browser.pages import Browser, WebServer, poll
-from tests.interop.reference import Client, ReferenceProcess
-from tests.interop.waiting import eventually
-from tests.lab.link import REALISTIC
-from tests.lab.nat import NatKind
-from tests.lab.world import LAN_ROUTER
-from tests.node import node, web_dir
+from tests.support.base.waiting import eventually
+from tests.support.clients.internet import SUBCLUSTER, Internet, Server, settle
+from tests.support.clients.pages import Browser, WebServer, poll
+from tests.support.lab.link import REALISTIC
+from tests.support.lab.nat import NatKind
+from tests.support.lab.world import LAN_ROUTER
+from tests.support.wire.reference import Client, ReferenceProcess
+from tools.node import node, web_dir
 
 KINDS = ("nodejs", "chromium", "firefox")
 STEADY_TICKS = 20

@@ -10,12 +10,12 @@ from functools import partial
 
 import pytest
 
-from tests.browser.internet import Internet
-from tests.browser.pages import PARTNER, poll
-from tests.interop.waiting import DEADLINE_S
 from tests.lab.conftest import laboratory
-from tests.lab.nat import NatKind
-from tests.node import WEB, node, web_dir
+from tests.support.base.waiting import DEADLINE_S
+from tests.support.clients.internet import Internet
+from tests.support.clients.pages import PARTNER, poll
+from tests.support.lab.nat import NatKind
+from tools.node import WEB, node, web_dir
 
 __all__ = ["laboratory"]
 

@@ -7,14 +7,14 @@ from functools import partial
 
 import pytest
 
-from tests.browser.internet import EVENT, SUBCLUSTER, Internet, is_direct, wait_direct
-from tests.browser.pages import Handler, poll
-from tests.browser.pairings import BROWSERS, gather, join, set_links
-from tests.compat import release
-from tests.interop.reference import reference_command
 from tests.lab.conftest import laboratory
-from tests.lab.link import OUTAGE, PERFECT, REALISTIC
-from tests.node import node
+from tests.support.clients import release
+from tests.support.clients.internet import EVENT, SUBCLUSTER, Internet, is_direct, wait_direct
+from tests.support.clients.pages import Handler, poll
+from tests.support.clients.pairings import BROWSERS, gather, join, set_links
+from tests.support.lab.link import OUTAGE, PERFECT, REALISTIC
+from tests.support.wire.reference import reference_command
+from tools.node import node
 
 __all__ = ["laboratory"]
 
@@ -228,7 +228,7 @@ def test_older_peers_are_listed_as_best_effort_and_understood(internet, pages, k
     commands = {
         "reference": reference_command(),
         "released node": [node(), str(release.WEB / "tests/driver.js")],
-        "released python": [*release.PYTHON, str(release.ROOT / "tests/peer/driver.py")],
+        "released python": [*release.PYTHON, str(release.ROOT / "tests/support/clients/driver.py")],
     }
     if kind in commands:
         program = internet.terminal(commands[kind])

@@ -11,14 +11,14 @@ from urllib.parse import urlencode
 import pytest
 
 from srpnode import Encryption
-from tests.browser.internet import CLUSTER, Internet
-from tests.browser.pages import PORT, Handler, poll
 from tests.browser.test_visits import leave, sees, visit
-from tests.compat.release import NEWEST, WITH_HISTORY, WITHOUT_HISTORY, case, since
 from tests.lab.conftest import laboratory
-from tests.lab.networks import allow_udp
-from tests.manual.pages import blocks
-from tests.node import WEB, node, web_dir
+from tests.support.clients.internet import CLUSTER, Internet
+from tests.support.clients.manual import blocks
+from tests.support.clients.pages import PORT, Handler, poll
+from tests.support.clients.release import NEWEST, WITH_HISTORY, WITHOUT_HISTORY, case, since
+from tests.support.lab.networks import allow_udp
+from tools.node import WEB, node, web_dir
 
 __all__ = ["laboratory"]
 

@@ -11,12 +11,12 @@ from pathlib import Path
 
 import pytest
 
-from tests.browser.internet import Internet
-from tests.browser.pages import PARTNER, Page, poll
 from tests.browser.test_visits import leave
-from tests.interop.waiting import DEADLINE_S
 from tests.lab.conftest import laboratory
-from tests.lab.nat import NatKind
+from tests.support.base.waiting import DEADLINE_S
+from tests.support.clients.internet import Internet
+from tests.support.clients.pages import PARTNER, Page, poll
+from tests.support.lab.nat import NatKind
 
 pytestmark = [pytest.mark.full, pytest.mark.xdist_group("examples")]  # they share two browsers
 

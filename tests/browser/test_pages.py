@@ -12,7 +12,10 @@ from typing import Any
 
 import pytest
 
-from tests.browser.internet import (
+from tests.browser.recovery import ask, wait_path
+from tests.lab.conftest import laboratory
+from tests.support.base.waiting import IS_LONG, eventually
+from tests.support.clients.internet import (
     EVENT,
     SUBCLUSTER,
     Internet,
@@ -24,12 +27,9 @@ from tests.browser.internet import (
     settle,
     wait_direct,
 )
-from tests.browser.pages import Page, poll
-from tests.browser.recovery import ask, wait_path
-from tests.interop.reference import Client, reference_command
-from tests.interop.waiting import IS_LONG, eventually
-from tests.lab.conftest import laboratory
-from tests.lab.nat import NatKind
+from tests.support.clients.pages import Page, poll
+from tests.support.lab.nat import NatKind
+from tests.support.wire.reference import Client, reference_command
 
 __all__ = ["laboratory"]
 
@@ -185,7 +185,10 @@ def test_pages_at_two_servers_meet_peers_of_all_kinds(
             (pages["chromium"], internet.server),
             (pages["firefox"], other),
             (internet.terminal(reference_command()), internet.server),
-            (internet.terminal([sys.executable, "-m", "tests.peer.driver"]), internet.server),
+            (
+                internet.terminal([sys.executable, "-m", "tests.support.clients.driver"]),
+                internet.server,
+            ),
         ]
         for run in range(20 if IS_LONG else 1):
             peers = [

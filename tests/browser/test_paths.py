@@ -5,7 +5,10 @@ from contextlib import closing
 
 import pytest
 
-from tests.browser.internet import (
+from tests.browser.recovery import disrupt_in_turn, start, wait_path
+from tests.lab.conftest import laboratory
+from tests.support.base.waiting import eventually
+from tests.support.clients.internet import (
     EVENT,
     SUBCLUSTER,
     Internet,
@@ -14,13 +17,10 @@ from tests.browser.internet import (
     assert_talking,
     settle,
 )
-from tests.browser.pages import WebServer
-from tests.browser.recovery import disrupt_in_turn, start, wait_path
-from tests.interop.reference import Client, ReferenceProcess
-from tests.interop.waiting import eventually
-from tests.lab.conftest import laboratory
-from tests.lab.names import NameServer
-from tests.lab.nat import NatKind, NatOptions, rules
+from tests.support.clients.pages import WebServer
+from tests.support.lab.names import NameServer
+from tests.support.lab.nat import NatKind, NatOptions, rules
+from tests.support.wire.reference import Client, ReferenceProcess
 
 pytestmark = pytest.mark.full
 
@@ -73,7 +73,9 @@ def test_a_python_neighbour_is_reached_locally_even_without_the_server(internet)
     hosts = internet.world.site("home", NatKind.PORT_RESTRICTED, hosts=2).hosts
     addresses = ("node.invalid", internet.world.allocate(), internet.server.address)
     entries = [PageEntry(address=address) for address in addresses]
-    python = ReferenceProcess(hosts[1].namespace.enter([sys.executable, "-m", "tests.peer.driver"]))
+    python = ReferenceProcess(
+        hosts[1].namespace.enter([sys.executable, "-m", "tests.support.clients.driver"])
+    )
     internet.programs.append(python)
     pair = [
         start(internet, "nodejs", hosts[0].namespace, entries),

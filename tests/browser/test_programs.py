@@ -8,9 +8,9 @@ import subprocess
 import pytest
 
 from tests.browser.conftest import SUBCLUSTER
-from tests.interop.waiting import DEADLINE_S, eventually
-from tests.node import WEB, web_dir
-from tests.node import node as nodejs
+from tests.support.base.waiting import DEADLINE_S, eventually
+from tools.node import WEB, web_dir
+from tools.node import node as nodejs
 
 pytestmark = pytest.mark.full
 

@@ -8,11 +8,11 @@ from urllib.request import ProxyHandler, build_opener
 
 import pytest
 
-from tests.browser.internet import Internet
-from tests.browser.pages import poll
-from tests.cli.running import SRPNODE, Running, wait_for
 from tests.lab.conftest import laboratory
-from tests.node import web_dir
+from tests.support.clients.internet import Internet
+from tests.support.clients.pages import poll
+from tests.support.servers.running import SRPNODE, Running, wait_for
+from tools.node import web_dir
 
 __all__ = ["laboratory"]
 

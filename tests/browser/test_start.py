@@ -6,11 +6,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from tests.browser.pages import PARTNER, Browser, WebServer, poll
-from tests.interop.waiting import DEADLINE_S
 from tests.lab.conftest import laboratory
-from tests.service.proxies import running
-from tests.service.site import Site
+from tests.support.base.waiting import DEADLINE_S
+from tests.support.clients.pages import PARTNER, Browser, WebServer, poll
+from tests.support.servers.proxies import running
+from tests.support.servers.site import Site
 
 pytestmark = pytest.mark.full
 

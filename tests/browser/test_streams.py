@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.browser.internet import SUBCLUSTER, Internet
 from tests.browser.recovery import ask, move, start
-from tests.interop.waiting import eventually
 from tests.lab.conftest import laboratory
-from tests.lab.link import REALISTIC
+from tests.support.base.waiting import eventually
+from tests.support.clients.internet import SUBCLUSTER, Internet
+from tests.support.lab.link import REALISTIC
 
 pytestmark = pytest.mark.full
 

@@ -11,9 +11,9 @@ import pytest
 from srpnode import Encryption
 from srpnode.core import codec
 from tests.browser.conftest import EVENT, SUBCLUSTER, Scripts, member, settled
-from tests.interop.reference import Client
-from tests.interop.sut import ReferenceIntroducers, Settings
 from tests.peer.conftest import NewWorld, aside, asynchronous, eventually
+from tests.support.servers.sut import ReferenceIntroducers, Settings
+from tests.support.wire.reference import Client
 
 pytestmark = pytest.mark.full
 

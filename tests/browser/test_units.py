@@ -5,7 +5,7 @@ import subprocess
 
 import pytest
 
-from tests.node import WEB, node, web_dir
+from tools.node import WEB, node, web_dir
 
 FILES = sorted(WEB.glob("tests/*.test.js"))
 HAS_FULL_TESTS = re.compile(r"\[full\]|runs\(\{[^}]*full:")

@@ -4,14 +4,14 @@ import subprocess
 
 import pytest
 
-from tests.browser.internet import Internet, exchange, settle
 from tests.browser.office import KINDS, Office
-from tests.browser.pages import poll
-from tests.interop.reference import Client, reference_command
-from tests.interop.sut import executable
-from tests.interop.waiting import DEADLINE_S
 from tests.lab.conftest import laboratory
-from tests.service.proxies import running
+from tests.support.base.waiting import DEADLINE_S
+from tests.support.clients.internet import Internet, exchange, settle
+from tests.support.clients.pages import poll
+from tests.support.servers.proxies import running
+from tests.support.servers.sut import executable
+from tests.support.wire.reference import Client, reference_command
 
 __all__ = ["laboratory"]
 

@@ -5,9 +5,9 @@ import re
 
 import pytest
 
-from tests.browser.internet import Internet
-from tests.browser.pages import PARTNER, poll
 from tests.lab.conftest import laboratory
+from tests.support.clients.internet import Internet
+from tests.support.clients.pages import PARTNER, poll
 
 __all__ = ["laboratory"]
 

@@ -5,7 +5,7 @@ import json
 import statistics
 import sys
 
-from tests.browser.internet import Internet
+from tests.support.clients.internet import Internet
 
 PATH = "/tests/timing.html"
 

@@ -15,7 +15,7 @@ from typing import Any
 from srpnode.core import codec
 from tests.cext.generate import Generator
 from tests.cext.reference import Reference
-from tests.cext.vectors import verdict_on
+from tests.support.wire.vectors import verdict_on
 
 NAMES = {
     "cluster_id": "clusterId",

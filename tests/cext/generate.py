@@ -7,7 +7,7 @@ Its mutations know the frame and the JSON inside it.
 import random
 from collections.abc import Iterator
 
-from tests.cext.vectors import MAXIMA, datagram, frame, load
+from tests.support.wire.vectors import MAXIMA, datagram, frame, load
 
 SCHEMAS = {
     1: "requesterPeerId cacheSummaryHash probeExternalPort reflectionId pingId natType uptime "

@@ -6,7 +6,7 @@ import subprocess
 from pathlib import Path
 from typing import Any, Self
 
-from tests.node import node, reference_dir
+from tools.node import node, reference_dir
 
 COMMAND = 0xFFFFFFFF
 # The child answers a batch at once: a batch and its answers must not fill both pipes.

@@ -4,7 +4,7 @@ import pytest
 
 from srpnode.core import codec
 from tests.cext.generate import SCHEMAS
-from tests.cext.vectors import MAXIMA, frame
+from tests.support.wire.vectors import MAXIMA, frame
 
 ID = "ab" * 32
 

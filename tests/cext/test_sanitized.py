@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.c_files import replay, write_inputs
 from tests.cext.generate import Generator
-from tests.cext.vectors import datagram, load
+from tests.support.base.c_files import replay, write_inputs
+from tests.support.wire.vectors import datagram, load
 
 pytestmark = [pytest.mark.full, pytest.mark.xdist_group("sanitized codec")]
 

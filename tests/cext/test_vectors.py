@@ -11,11 +11,11 @@ import nacl.exceptions
 import pytest
 
 from srpnode.core import codec
-from tests import summaries
 from tests.cext.reference import Reference
-from tests.cext.vectors import DIRECTORY, MAXIMA, datagram, frame, load, verdict_on
-from tests.interop.waiting import DEADLINE_S
-from tests.node import node, reference_dir
+from tests.support.base.waiting import DEADLINE_S
+from tests.support.wire import summaries
+from tests.support.wire.vectors import DIRECTORY, MAXIMA, datagram, frame, load, verdict_on
+from tools.node import node, reference_dir
 
 DIFFERENCES = Path(__file__).parents[2] / "docs" / "protocol.md"
 FILES = ("packets", "splits", "summaries", "keys", "sealed", "strategies", "nat-types", "verdicts")

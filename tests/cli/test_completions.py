@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from tests import needs
-from tests.daemon.node import DEADLINE_S
+from tests.support.base import needs
+from tests.support.servers.node import DEADLINE_S
 
 pytestmark = pytest.mark.full
 

@@ -4,9 +4,9 @@ import pytest
 
 from srpnode.cli.formatting import fields, write
 from srpnode.terminal import printable
-from tests.daemon.command import srpnode
-from tests.gateway.server import Gateway
 from tests.sim.test_command import TOML
+from tests.support.servers.command import srpnode
+from tests.support.servers.gateway import Gateway
 
 pytestmark = pytest.mark.full
 

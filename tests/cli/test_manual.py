@@ -15,11 +15,11 @@ import pytest
 from docs.generate import make_pages
 from srpnode.cli.grammar import COMMANDS, GROUPS, parser
 from srpnode.daemon.health.conditions import KINDS
-from tests.daemon.command import srpnode
-from tests.daemon.node import Node
-from tests.node import node as program
-from tests.node import reference_dir
-from tests.service.site import Site
+from tests.support.servers.command import srpnode
+from tests.support.servers.node import Node
+from tests.support.servers.site import Site
+from tools.node import node as program
+from tools.node import reference_dir
 
 pytestmark = pytest.mark.full
 

@@ -9,8 +9,8 @@ from collections.abc import Callable
 import pytest
 
 from tests.cli import screens
-from tests.daemon.command import EXECUTABLE, clean_environment, srpnode
-from tests.daemon.node import DEADLINE_S, Node
+from tests.support.servers.command import EXECUTABLE, clean_environment, srpnode
+from tests.support.servers.node import DEADLINE_S, Node
 
 pytestmark = pytest.mark.full
 

@@ -20,7 +20,7 @@ from srpnode.peer.server import serve
 from srpnode.quic.connection import MTU_REASON, Connection
 from srpnode.transfer.rendezvous import Guest
 from srpnode.transfer.ticket import Kind, issue_ticket
-from tests.cli.running import DEADLINE_S
+from tests.support.servers.running import DEADLINE_S
 
 pytestmark = pytest.mark.full
 

@@ -15,11 +15,12 @@ from pathlib import Path
 import pytest
 
 from srpnode.transfer.ticket import Kind, read_ticket
-from tests import needs, used
-from tests.cli.running import DEADLINE_S, SRPNODE, Running, partial_bytes, wait_for
-from tests.daemon.node import Node
-from tests.interop.waiting import EXPIRING_S
-from tests.ports import free_port
+from tests.support.base import needs
+from tests.support.base.ports import free_port
+from tests.support.base.waiting import EXPIRING_S
+from tests.support.servers.node import Node
+from tests.support.servers.running import DEADLINE_S, SRPNODE, Running, partial_bytes, wait_for
+from tests.support.wire import used
 
 pytestmark = [pytest.mark.full, pytest.mark.xdist_group("stream commands")]
 

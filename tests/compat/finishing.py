@@ -15,11 +15,11 @@ import uuid
 from pathlib import Path
 
 from srpnode import Encryption, network
-from tests.compat.release import ROOT, TODAY, WITH_FEEDS, WITH_HISTORY
-from tests.node import node
-from tests.peer.programs import parse_numbers
 from tests.peer.test_finishing import CASES, compare_warnings, expected_outcome
-from tests.service.site import Site
+from tests.support.clients.programs import parse_numbers
+from tests.support.clients.release import ROOT, TODAY, WITH_FEEDS, WITH_HISTORY
+from tests.support.servers.site import Site
+from tools.node import node
 
 APPLICATION = "[[application]]", 'name = "chat"', 'history = "7d"', "gossip = false"
 VERSIONS = {"0.3.0": WITH_HISTORY, "0.4.0": WITH_FEEDS, "today": TODAY}
@@ -67,7 +67,7 @@ async def publish(net, case, name, numbers):
 
 async def perform(version, language, arguments):
     """Returns the outcome of one run, and its warnings."""
-    command = [*version.python, ROOT / "tests/peer/programs.py"]
+    command = [*version.python, ROOT / "tests/support/clients/programs.py"]
     if language == "javascript":
         command = [node(), ROOT / "web/tests/program.js", version.web / "src/node.js"]
     pipe = asyncio.subprocess.PIPE

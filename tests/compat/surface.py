@@ -34,7 +34,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 import srpnode
 
-TIMEOUT_S = 240  # as in tests/interop/waiting.py
+TIMEOUT_S = 240  # as in tests/support/base/waiting.py
 COMMAND = [sys.executable, "-P", "-m", "srpnode"]
 PORTS = [*map(int, os.environ.get("SRPNODE_PORTS", "").split())] or range(13531, 13538)
 NODE_PORTS, PROBE_PORTS = PORTS[:2], PORTS[2:4]

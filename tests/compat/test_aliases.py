@@ -11,11 +11,11 @@ from prometheus_client.parser import text_string_to_metric_families
 from srpnode import Network, NoPeersError
 from srpnode.compat import MOVED_MODULES, OLD_COUNTERS
 from srpnode.daemon.health import compat, metrics
-from tests import needs
-from tests.compat.release import ROOT
-from tests.daemon.command import srpnode
-from tests.interop.waiting import DEADLINE_S
 from tests.sim.test_command import TOML
+from tests.support.base import needs
+from tests.support.base.waiting import DEADLINE_S
+from tests.support.clients.release import ROOT
+from tests.support.servers.command import srpnode
 
 
 def test_a_network_is_constructed_first_and_started_later(node):

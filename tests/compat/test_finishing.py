@@ -5,8 +5,8 @@ import asyncio
 import pytest
 
 from tests.compat import finishing
-from tests.compat.release import TODAY
 from tests.peer.test_finishing import CASES
+from tests.support.clients.release import TODAY
 
 pytestmark = pytest.mark.full
 

@@ -4,11 +4,11 @@ from contextlib import ExitStack, closing
 
 import pytest
 
-from tests.compat.release import TODAY, WITH_HISTORY, case, since
-from tests.history.members import Room
-from tests.interop.reference import ReferenceProcess
-from tests.node import node
-from tests.service.site import Site
+from tests.support.clients.members import Room
+from tests.support.clients.release import TODAY, WITH_HISTORY, case, since
+from tests.support.servers.site import Site
+from tests.support.wire.reference import ReferenceProcess
+from tools.node import node
 
 pytestmark = [pytest.mark.full, pytest.mark.xdist_group("released history")]
 APPLICATION = "[[application]]", 'name = "chat"', 'history = "7d"'
@@ -25,7 +25,7 @@ def drivers(release):
     """Each version runs its own historian, which uses nothing newer."""
     commands = {}
     for age, version in {"old": release, "new": TODAY}.items():
-        commands[f"{age} python"] = [*version.python, version.source / "tests/history/historian.py"]
+        commands[f"{age} python"] = version.historian()
         commands[f"{age} node"] = [node(), version.web / "tests/historian.js"]
     with ExitStack() as stack:
         yield {

@@ -8,16 +8,16 @@ import pytest
 
 from srpnode.core.logwire import READER
 from srpnode.peer.crypto import Encryption
-from tests.compat.release import TODAY, WITH_FEEDS, WITH_HISTORY
 from tests.compat.stored import stage
 from tests.compat.test_history import APPLICATION, drivers, hear_all, release
 from tests.compat.test_stored_history import RECORDED, stored
-from tests.history.client import Client
-from tests.history.cluster import Cluster
-from tests.history.members import Room
-from tests.history.stage import staged, until
-from tests.interop.waiting import eventually
-from tests.service.site import Site
+from tests.support.base.waiting import eventually
+from tests.support.clients.members import Room
+from tests.support.clients.release import TODAY, WITH_FEEDS, WITH_HISTORY
+from tests.support.servers.cluster import Cluster
+from tests.support.servers.site import Site
+from tests.support.servers.stage import staged, until
+from tests.support.wire.log_client import Client
 
 pytestmark = [pytest.mark.full, pytest.mark.xdist_group("released history")]
 

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.compat.release import TODAY, WITH_FEEDS, ReleasedNode
-from tests.interop.sut import Settings, SrpNode
-from tests.interop.waiting import eventually
+from tests.support.base.waiting import eventually
+from tests.support.clients.release import TODAY, WITH_FEEDS, ReleasedNode
+from tests.support.servers.sut import Settings, SrpNode
 
 pytestmark = pytest.mark.full
 

@@ -8,11 +8,11 @@ from itertools import permutations, product
 
 import pytest
 
-from tests.compat.release import BEST_EFFORT, RELEASES, TODAY, Peers, ReleasedNode, case
-from tests.daemon.command import srpnode
-from tests.gateway.server import Gateway, Outside
-from tests.interop.sut import Settings, SrpNode
-from tests.interop.waiting import DEADLINE_S, eventually
+from tests.support.base.waiting import DEADLINE_S, eventually
+from tests.support.clients.release import BEST_EFFORT, RELEASES, TODAY, Peers, ReleasedNode, case
+from tests.support.servers.command import srpnode
+from tests.support.servers.gateway import Gateway, Outside
+from tests.support.servers.sut import Settings, SrpNode
 
 pytestmark = [pytest.mark.full, pytest.mark.lossless("bd12910 repairs no direct messages")]
 

@@ -9,12 +9,12 @@ import pytest
 from srpnode import DeliveryError, Encryption, HistoryError, network
 from srpnode.core import codec, logwire
 from srpnode.peer.crypto import verify
-from tests.compat.release import WITH_HISTORY
 from tests.compat.test_history import APPLICATION, drivers, hear_all, release
-from tests.history.client import Client
-from tests.history.members import Room
 from tests.peer.conftest import asynchronous
-from tests.service.site import Site
+from tests.support.clients.members import Room
+from tests.support.clients.release import WITH_HISTORY
+from tests.support.servers.site import Site
+from tests.support.wire.log_client import Client
 
 __all__ = ["drivers", "release"]
 pytestmark = [pytest.mark.full, pytest.mark.xdist_group("released history")]

@@ -5,8 +5,8 @@ from itertools import product
 
 import pytest
 
-from tests.compat.release import TODAY, WITHOUT_HISTORY, Peers, since
-from tests.interop.waiting import eventually
+from tests.support.base.waiting import eventually
+from tests.support.clients.release import TODAY, WITHOUT_HISTORY, Peers, since
 
 pytestmark = pytest.mark.full
 LANGUAGES = ("python", "javascript")

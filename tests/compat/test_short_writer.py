@@ -7,10 +7,10 @@ import sys
 
 import pytest
 
-from tests.compat.release import NEWEST, TODAY, WITH_HISTORY, WITHOUT_HISTORY, case
-from tests.interop.waiting import DEADLINE_S
-from tests.node import node
-from tests.service.site import Site
+from tests.support.base.waiting import DEADLINE_S
+from tests.support.clients.release import NEWEST, TODAY, WITH_HISTORY, WITHOUT_HISTORY, case
+from tests.support.servers.site import Site
+from tools.node import node
 
 pytestmark = [pytest.mark.full, pytest.mark.xdist_group("short writer")]
 

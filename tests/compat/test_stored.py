@@ -8,11 +8,11 @@ import pytest
 
 from srpnode.core import codec
 from srpnode.daemon.state.handover import read_cache
-from tests.browser.internet import Internet
-from tests.cli.running import DEADLINE_S, SRPNODE, Running
-from tests.compat.release import TODAY
 from tests.compat.stored import stage
-from tests.core.world import Peer, World, named, only
+from tests.support.clients.internet import Internet
+from tests.support.clients.release import TODAY
+from tests.support.core.world import Peer, World, named, only
+from tests.support.servers.running import DEADLINE_S, SRPNODE, Running
 
 pytestmark = [pytest.mark.full, pytest.mark.xdist_group("stored")]  # they share fixed endpoints
 LANGUAGES = ["python", "nodejs"]

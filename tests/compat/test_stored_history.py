@@ -7,9 +7,9 @@ from contextlib import ExitStack, contextmanager
 
 import pytest
 
-from tests.cli.running import DEADLINE_S, SRPNODE, Running
-from tests.compat.release import TODAY
 from tests.compat.stored import stage
+from tests.support.clients.release import TODAY
+from tests.support.servers.running import DEADLINE_S, SRPNODE, Running
 
 pytestmark = [pytest.mark.full, pytest.mark.xdist_group("stored")]  # they share fixed endpoints
 RECORDED = sorted(path.parent.name for path in stage.HERE.glob("*/history"))

@@ -6,9 +6,9 @@ from contextlib import ExitStack, contextmanager
 
 import pytest
 
-from tests.compat.release import TODAY
 from tests.compat.stored import stage
-from tests.history.cluster import Cluster
+from tests.support.clients.release import TODAY
+from tests.support.servers.cluster import Cluster
 
 pytestmark = pytest.mark.full
 

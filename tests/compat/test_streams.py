@@ -6,12 +6,12 @@ import socket
 
 import pytest
 
-from tests.browser.internet import CLUSTER, Internet, settle
-from tests.cli.running import DEADLINE_S, Running
-from tests.compat.release import RELEASES, TODAY, case
-from tests.interop.reference import Client
-from tests.lab.networks import block_udp
-from tests.lab.reachability import talk
+from tests.support.clients.internet import CLUSTER, Internet, settle
+from tests.support.clients.reachability import talk
+from tests.support.clients.release import RELEASES, TODAY, case
+from tests.support.lab.networks import block_udp
+from tests.support.servers.running import DEADLINE_S, Running
+from tests.support.wire.reference import Client
 
 pytestmark = pytest.mark.full
 with_each_release = pytest.mark.parametrize(
@@ -72,7 +72,7 @@ def test_clients_fall_back_to_the_tcp_port_of_a_gateway(
     script = tmp_path / "srpnode"
     script.write_text(f'#!/bin/sh\nexec {shlex.join(host.srpnode)} "$@"\n')
     script.chmod(0o755)
-    monkeypatch.setattr("tests.browser.internet.executable", lambda: str(script))
+    monkeypatch.setattr("tests.support.clients.internet.executable", lambda: str(script))
     with Internet() as internet:
         drivers = {name: internet.terminal(guest.driver(name)) for name in ("python", "javascript")}
         for home in internet.homes.values():

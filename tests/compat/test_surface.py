@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.daemon.command import clean_environment, srpnode
-from tests.node import node, web_dir
-from tests.ports import free_ports
+from tests.support.base.ports import free_ports
+from tests.support.servers.command import clean_environment, srpnode
+from tools.node import node, web_dir
 
 HERE = Path(__file__).parent
 RELEASES = sorted(path.stem for path in HERE.glob("released/*.txt"))

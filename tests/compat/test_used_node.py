@@ -5,10 +5,10 @@ from contextlib import closing
 
 import pytest
 
-from tests import used
-from tests.compat.release import TODAY, WITHOUT_HISTORY, Peers, case
 from tests.interop.conftest import Clients
-from tests.interop.sut import Settings, SrpNode
+from tests.support.clients.release import TODAY, WITHOUT_HISTORY, Peers, case
+from tests.support.servers.sut import Settings, SrpNode
+from tests.support.wire import used
 
 CLUSTER = "busy"
 pytestmark = [pytest.mark.full, pytest.mark.xdist_group("used node")]

@@ -12,7 +12,7 @@ from srpnode.cli.main import main
 from srpnode.config import load as config
 from srpnode.config import schema
 from srpnode.errors import OperatorError
-from tests.daemon.command import refused, srpnode
+from tests.support.servers.command import refused, srpnode
 
 LINE = re.compile(r"(?P<file>/.+?):(?P<line>\d+): (?P<key>[A-Za-z_.\[\]]+): (?P<reason>.+)")
 

@@ -14,7 +14,7 @@ from srpnode.config import load as configuration
 from srpnode.config.keys import entries
 from srpnode.errors import OperatorError
 from srpnode.sim import scenario
-from tests.daemon.command import srpnode
+from tests.support.servers.command import srpnode
 
 FILES = sorted(Path(__file__).with_name("inputs").glob("*.toml"))
 

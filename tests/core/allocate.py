@@ -11,8 +11,8 @@ import json
 import random
 
 from fuzz.core import Sequence
-from tests.core import inside
-from tests.core.world import MAIN, Peer, World, number
+from tests.support.core import inside
+from tests.support.core.world import MAIN, Peer, World, number
 
 
 def batches(sequence: Sequence, count: int, size: int) -> list[list[tuple[bytes, int, int, int]]]:

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from srpnode.core import codec
-from tests.core import inside
-from tests.core.world import MAIN, START_MS, START_US, Peer, World, named, number
+from tests.support.core import inside
+from tests.support.core.world import MAIN, START_MS, START_US, Peer, World, named, number
 
 FIRST = number("11.0.0.1")
 CLUSTERS = 40

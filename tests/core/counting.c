@@ -1,6 +1,6 @@
 /* A Python interpreter that counts allocations: its own definitions of malloc and the like come
  * before the C library's, so every library that it loads uses them. Run it as python;
- * srp_allocation_count() is what tests/core/inside.pyx asks. */
+ * srp_allocation_count() is what tests/support/core/inside.pyx asks. */
 #define _GNU_SOURCE
 #include <Python.h>
 #include <dlfcn.h>

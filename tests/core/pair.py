@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from tests import summaries
-from tests.core import inside
-from tests.core.world import Peer, Sent, World, named, number
+from tests.support.core import inside
+from tests.support.core.world import Peer, Sent, World, named, number
+from tests.support.wire import summaries
 
 
 class Pair:

@@ -9,7 +9,7 @@ import pytest
 
 from srpnode.core import codec, node, tokens
 from srpnode.core.access_settings import AccessSettings, Issuer, pack_token
-from tests.core.world import (
+from tests.support.core.world import (
     CLUSTER,
     KEEP_ALIVE,
     NODE_ADDRESS,

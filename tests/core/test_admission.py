@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from srpnode.core import codec
-from tests.core import inside
-from tests.core.world import Peer, World, only
+from tests.support.core import inside
+from tests.support.core.world import Peer, World, only
 
 LIMIT = 6400
 FLOOR = LIMIT // 32

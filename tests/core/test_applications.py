@@ -8,7 +8,7 @@ import pytest
 from srpnode.config.schema import Application
 from srpnode.core import codec, node
 from srpnode.daemon.node.applications import pack_settings, unpack_usage, usage_bytes
-from tests.core.world import SUB, Peer, World, named, only
+from tests.support.core.world import SUB, Peer, World, named, only
 
 
 class Host(World):

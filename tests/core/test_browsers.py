@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from srpnode.core import codec
-from tests.core.world import NODE_ADDRESS, Peer, World, number, only
+from tests.support.core.world import NODE_ADDRESS, Peer, World, number, only
 
 GATEWAY = (number("127.64.0.0"), number("255.192.0.0"))
 

@@ -6,9 +6,9 @@ import os
 
 import pytest
 
-from tests.core import inside
 from tests.core.cost import FULL, Size, measure
-from tests.core.world import CLUSTER, MAIN, Peer, World, named, number
+from tests.support.core import inside
+from tests.support.core.world import CLUSTER, MAIN, Peer, World, named, number
 
 pytestmark = pytest.mark.full
 

@@ -9,11 +9,10 @@ from typing import Any
 import pytest
 
 from srpnode.core import codec, node
-from tests import summaries
-from tests.core import inside
 from tests.core.test_access import REFUSED, intercepted, refusing
 from tests.core.test_applications import crowded, saturated
-from tests.core.world import (
+from tests.support.core import inside
+from tests.support.core.world import (
     CLUSTER,
     KEEP_ALIVE,
     NODE_ADDRESS,
@@ -30,6 +29,7 @@ from tests.core.world import (
     only,
     with_cookie,
 )  # fmt: skip
+from tests.support.wire import summaries
 
 HERE = Peer("198.51.100.7")
 PING = HERE.ping()

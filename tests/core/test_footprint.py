@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from tests.core import inside
-from tests.core.world import MAIN, Peer, World, number
+from tests.support.core import inside
+from tests.support.core.world import MAIN, Peer, World, number
 
 FULL_BYTES = 1421  # a datagram with every field full
 

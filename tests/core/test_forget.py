@@ -2,8 +2,8 @@
 
 from srpnode.core import codec, node
 from srpnode.daemon.node.worker import FORGETTING
-from tests.core import inside
-from tests.core.world import World, only
+from tests.support.core import inside
+from tests.support.core.world import World, only
 
 
 def forget(world: World, data: bytes, age_s: int = 0) -> int:

@@ -11,7 +11,7 @@ from srpnode.core import codec
 from srpnode.daemon.shared.journal import Journal
 from srpnode.daemon.state.handover import Handover, read_cache, write_cache
 from tests.core.test_applications import CHAT, Host
-from tests.core.world import START_US, Peer, named, only
+from tests.support.core.world import START_US, Peer, named, only
 
 
 def saved(host):

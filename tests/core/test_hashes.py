@@ -1,6 +1,6 @@
 """The hash of the proofs."""
 
-from tests.core import inside
+from tests.support.core import inside
 
 # SipHash-2-4 of the first bytes 00, 01, 02, … under the key 00 … 0f, from its reference program.
 PUBLISHED = """

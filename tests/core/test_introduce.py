@@ -8,8 +8,18 @@ from typing import Any
 import pytest
 
 from srpnode.core import codec
-from tests.core import inside
-from tests.core.world import KEEP_ALIVE, NODE_ID, SUB, Peer, Sent, World, named, number, only
+from tests.support.core import inside
+from tests.support.core.world import (
+    KEEP_ALIVE,
+    NODE_ID,
+    SUB,
+    Peer,
+    Sent,
+    World,
+    named,
+    number,
+    only,
+)
 
 HARD, EASY = (5, 13, 21, 29), (7, 15, 23, 31)
 

@@ -5,7 +5,7 @@ from ipaddress import ip_address
 import pytest
 
 from srpnode.core import codec, node
-from tests.core.world import NODE_ADDRESS, NODE_PROBE_PORT, SUB, Peer, World, only
+from tests.support.core.world import NODE_ADDRESS, NODE_PROBE_PORT, SUB, Peer, World, only
 
 HOME = "2001:db8:1:1::7"
 NEIGHBOUR = "2001:db8:1:1::8"

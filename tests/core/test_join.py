@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 
 from srpnode.core import codec
-from tests.core import inside
 from tests.core.test_introduce import introduced, join
-from tests.core.world import (
+from tests.support.core import inside
+from tests.support.core.world import (
     CLUSTER,
     KEEP_ALIVE,
     NODE_ADDRESS,

@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 from srpnode.core import codec
-from tests.core import inside
-from tests.core.world import CLUSTER, PROGRAM, Peer, World, only, with_cookie
+from tests.support.core import inside
+from tests.support.core.world import CLUSTER, PROGRAM, Peer, World, only, with_cookie
 
 VECTORS = json.loads((Path(__file__).parents[1] / "policy" / "keepalives.json").read_text())
 ECHO, CLOCK_AT = slice(4, 8), 17

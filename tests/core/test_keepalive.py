@@ -4,7 +4,7 @@ import pytest
 
 from srpnode.core import codec
 from tests.core.test_access import Holder
-from tests.core.world import KEEP_ALIVE, START_MS, World, only
+from tests.support.core.world import KEEP_ALIVE, START_MS, World, only
 
 REQUEST, RESPONSE = b"\4", b"\5"
 

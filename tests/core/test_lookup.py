@@ -5,7 +5,7 @@ import pytest
 from srpnode.core import codec
 from tests.core.test_introduce import introduced
 from tests.core.test_join import passed_on, stamped
-from tests.core.world import SUB, Peer, World, named, only
+from tests.support.core.world import SUB, Peer, World, named, only
 
 TAG = b"12345678"
 

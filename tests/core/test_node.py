@@ -8,8 +8,8 @@ import pytest
 
 from srpnode.core import node as core
 from srpnode.core.node import Node
-from tests.core import inside
-from tests.core.world import (
+from tests.support.core import inside
+from tests.support.core.world import (
     CLUSTER,
     KEEP_ALIVE,
     NODE_ID,

@@ -6,7 +6,7 @@ import pytest
 
 from srpnode.core import codec
 from tests.core.test_reflection import HUBS, Behind
-from tests.core.world import only
+from tests.support.core.world import only
 
 
 class WithCookies(Behind):

@@ -8,9 +8,8 @@ from typing import Any
 import pytest
 
 from srpnode.core import codec
-from tests.cext.vectors import verdict_on
-from tests.core import inside
-from tests.core.world import (
+from tests.support.core import inside
+from tests.support.core.world import (
     MAIN,
     NODE_ID,
     PROBE,
@@ -22,6 +21,7 @@ from tests.core.world import (
     number,
     only,
 )
+from tests.support.wire.vectors import verdict_on
 
 VICTIM: Endpoint = ("198.51.100.200", 9000)
 REFLECTION: dict[str, Any] = {

@@ -8,7 +8,7 @@ import pytest
 
 from srpnode.core import codec, node
 from tests.core.test_punch import events, ways
-from tests.core.world import (
+from tests.support.core.world import (
     KEEP_ALIVE,
     NODE_ADDRESS,
     NODE_ID,

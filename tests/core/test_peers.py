@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from srpnode.core import codec
-from tests.core import inside
-from tests.core.world import (
+from tests.support.core import inside
+from tests.support.core.world import (
     KEEP_ALIVE,
     NODE_ID,
     SUB,

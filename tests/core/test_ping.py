@@ -8,10 +8,9 @@ from typing import Any
 import pytest
 
 from srpnode.core import codec
-from tests import summaries
-from tests.core import inside
 from tests.core.pair import Pair
-from tests.core.world import (
+from tests.support.core import inside
+from tests.support.core.world import (
     CLUSTER,
     KEEP_ALIVE,
     MAIN,
@@ -25,6 +24,7 @@ from tests.core.world import (
     number,
     only,
 )
+from tests.support.wire import summaries
 
 PING_ID, LONG_PING_ID, REFLECTION_ID = "0123456789ab", "0123456789abc", "ba9876543210"
 

@@ -3,8 +3,8 @@
 import pytest
 
 from srpnode.core import codec, node
-from tests import summaries
-from tests.core.world import CLUSTER, SUB, Peer, World, client, named, only
+from tests.support.core.world import CLUSTER, SUB, Peer, World, client, named, only
+from tests.support.wire import summaries
 
 STRANGER, BEST_EFFORT, SESSIONS = b"\1", b"\2", b"\3"
 

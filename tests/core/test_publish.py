@@ -7,8 +7,8 @@ import random
 import pytest
 
 from srpnode.core import codec
-from tests.core import inside
-from tests.core.world import KEEP_ALIVE, NODE_ID, Peer, Sent, World, named, only
+from tests.support.core import inside
+from tests.support.core.world import KEEP_ALIVE, NODE_ID, Peer, Sent, World, named, only
 
 
 @pytest.fixture

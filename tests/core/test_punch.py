@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from srpnode.core import codec
-from tests.core.world import (
+from tests.support.core.world import (
     CLUSTER,
     KEEP_ALIVE,
     NODE_ID,

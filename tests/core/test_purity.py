@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.interop.waiting import DEADLINE_S
+from tests.support.base.waiting import DEADLINE_S
 
 ROOT = Path(__file__).parents[2]
 CORE = ROOT / "srpnode" / "core"

@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from srpnode.core import codec
-from tests.core import inside
-from tests.core.world import KEEP_ALIVE, START_MS, Peer, World, client, named, only
+from tests.support.core import inside
+from tests.support.core.world import KEEP_ALIVE, START_MS, Peer, World, client, named, only
 
 
 @pytest.fixture

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from tests.core.world import NODE_ID, START_MS, START_US, Peer, World, named
+from tests.support.core.world import NODE_ID, START_MS, START_US, Peer, World, named
 
 HERE = Peer("198.51.100.7")
 PING = HERE.ping()

@@ -9,10 +9,10 @@ import pytest
 from srpnode.core import codec, node
 from srpnode.daemon.health.reached_limits import Ceilings
 from srpnode.daemon.state.handover import read_cache, write_cache
-from tests.core import inside
 from tests.core.pair import Pair
 from tests.core.test_sync import got
-from tests.core.world import CLUSTER, SUB, Peer, World, client, named, only, with_cookie
+from tests.support.core import inside
+from tests.support.core.world import CLUSTER, SUB, Peer, World, client, named, only, with_cookie
 
 VECTORS = json.loads((Path(__file__).parents[1] / "policy" / "rooms.json").read_text())
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from srpnode.core import codec
-from tests.core.world import KEEP_ALIVE, NODE_ID, Peer, World, client, named
+from tests.support.core.world import KEEP_ALIVE, NODE_ID, Peer, World, client, named
 
 
 @pytest.fixture

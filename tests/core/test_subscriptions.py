@@ -7,8 +7,7 @@ from typing import Any
 import pytest
 
 from srpnode.core import codec
-from tests import summaries
-from tests.core.world import (
+from tests.support.core.world import (
     CLUSTER,
     KEEP_ALIVE,
     NODE_ID,
@@ -20,6 +19,7 @@ from tests.core.world import (
     named,
     only,
 )
+from tests.support.wire import summaries
 
 OTHER = named("other")
 

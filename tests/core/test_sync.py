@@ -9,10 +9,9 @@ from pathlib import Path
 import pytest
 
 from srpnode.core import codec
-from tests import summaries
-from tests.core import inside
 from tests.core.pair import Pair
-from tests.core.world import (
+from tests.support.core import inside
+from tests.support.core.world import (
     CLUSTER,
     KEEP_ALIVE,
     NODE_ID,
@@ -25,6 +24,7 @@ from tests.core.world import (
     named,
     only,
 )
+from tests.support.wire import summaries
 
 VECTORS = Path(__file__).parents[1] / "vectors" / "summaries.json"
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.c_files import replay, write_inputs
+from tests.support.base.c_files import replay, write_inputs
 
 pytestmark = pytest.mark.full
 

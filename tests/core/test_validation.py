@@ -10,7 +10,7 @@ import pytest
 
 from srpnode.core import codec
 from tests.core.pair import Pair
-from tests.core.world import (
+from tests.support.core.world import (
     KEEP_ALIVE,
     MAIN,
     NODE_ADDRESS,

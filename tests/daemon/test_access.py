@@ -21,9 +21,9 @@ from srpnode.daemon.shared import gateway
 from srpnode.daemon.state.issuers import load_secret
 from srpnode.errors import OperatorError
 from srpnode.transfer import offer, receive
-from tests.daemon.command import srpnode
-from tests.interop.waiting import DEADLINE_S, eventually
 from tests.peer.conftest import asynchronous
+from tests.support.base.waiting import DEADLINE_S, eventually
+from tests.support.servers.command import srpnode
 
 pytestmark = pytest.mark.full
 

@@ -9,8 +9,8 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from tests import needs
-from tests.daemon.node import DEADLINE_S, Node
+from tests.support.base import needs
+from tests.support.servers.node import DEADLINE_S, Node
 
 MakeNode = Callable[[], Node]
 NUMBERS = itertools.count()
@@ -101,7 +101,7 @@ def wait_advertised(node: Node, address: str) -> None:
 # Asks a node from one of our addresses; prints which address answers.
 ASK = """
 import socket, sys
-from tests.net.echo import ping
+from tests.support.core.echo import ping
 with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as s:
     s.bind((sys.argv[1], 0))
     s.settimeout(1)

@@ -8,9 +8,9 @@ import pytest
 from srpnode import Encryption
 from srpnode.config.load import load
 from srpnode.errors import OperatorError
-from tests.daemon.command import srpnode
-from tests.gateway.server import Outside
-from tests.interop.waiting import eventually
+from tests.support.base.waiting import eventually
+from tests.support.servers.command import srpnode
+from tests.support.servers.gateway import Outside
 
 pytestmark = pytest.mark.full
 

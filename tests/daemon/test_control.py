@@ -16,7 +16,7 @@ from srpnode.config.schema import Config, Control
 from srpnode.daemon.commands import control
 from srpnode.daemon.commands import stream_server as streams
 from srpnode.errors import OperatorError
-from tests.interop.waiting import DEADLINE_S
+from tests.support.base.waiting import DEADLINE_S
 
 
 class Turning:

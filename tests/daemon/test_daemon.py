@@ -13,11 +13,11 @@ from collections.abc import Callable
 import pytest
 
 from srpnode.core import codec
-from tests.daemon.command import EXECUTABLE, srpnode
-from tests.daemon.node import DEADLINE_S, Node
-from tests.interop import datagram
-from tests.interop.raw import RawPeer
-from tests.interop.reference import Entry
+from tests.support.servers.command import EXECUTABLE, srpnode
+from tests.support.servers.node import DEADLINE_S, Node
+from tests.support.wire import datagram
+from tests.support.wire.raw import RawPeer
+from tests.support.wire.reference import Entry
 
 pytestmark = pytest.mark.full
 

@@ -8,7 +8,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from docs.counters import ROOT, describe
 from srpnode import network
 from srpnode.daemon.health.metrics import METRICS
-from tests.service.site import Site
+from tests.support.servers.site import Site
 
 PAGE = describe() + (ROOT / "docs/counters.md").read_text()
 SECTIONS = dict(part.split("\n", 1) for part in PAGE.split("\n## "))

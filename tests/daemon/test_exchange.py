@@ -11,8 +11,8 @@ from fuzz import exchange as seeds
 from fuzz.inputs import ODD_VALUES, VALUE
 from srpnode.daemon.shared import exchange
 from srpnode.daemon.shared.status_files import GatewayStatus, HttpStatus
-from tests.interop.waiting import eventually
-from tests.service.site import Site
+from tests.support.base.waiting import eventually
+from tests.support.servers.site import Site
 
 GATEWAY = json.dumps(seeds.GATEWAY).encode()
 HTTP = json.dumps(seeds.HTTP).encode()

@@ -11,9 +11,9 @@ import pytest
 from srpnode import Encryption, network
 from srpnode.config.schema import Peer
 from srpnode.daemon.node.federation import Plan, Survey
-from tests import needs
-from tests.compat import release
-from tests.interop.waiting import DEADLINE_S, eventually
+from tests.support.base import needs
+from tests.support.base.waiting import DEADLINE_S, eventually
+from tests.support.clients import release
 
 pytestmark = pytest.mark.full
 

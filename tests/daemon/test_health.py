@@ -7,9 +7,9 @@ import socket
 import pytest
 
 from srpnode.daemon.health.conditions import KINDS, fails_readiness
-from tests import used
-from tests.daemon.command import srpnode
-from tests.interop.waiting import eventually
+from tests.support.base.waiting import eventually
+from tests.support.servers.command import srpnode
+from tests.support.wire import used
 
 pytestmark = pytest.mark.full
 

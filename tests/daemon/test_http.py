@@ -12,9 +12,9 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from srpnode.daemon.health import http_server, metrics
 from srpnode.errors import OperatorError
-from tests import needs
-from tests.daemon.node import DEADLINE_S, Node
-from tests.service.site import Site
+from tests.support.base import needs
+from tests.support.servers.node import DEADLINE_S, Node
+from tests.support.servers.site import Site
 
 pytestmark = pytest.mark.full
 

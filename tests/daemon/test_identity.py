@@ -10,9 +10,9 @@ from nacl.signing import SigningKey
 
 from srpnode.daemon.state import identity, state_dir
 from srpnode.errors import OperatorError
-from tests import needs
-from tests.daemon.command import srpnode
-from tests.interop.waiting import DEADLINE_S
+from tests.support.base import needs
+from tests.support.base.waiting import DEADLINE_S
+from tests.support.servers.command import srpnode
 
 
 @pytest.fixture

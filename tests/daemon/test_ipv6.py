@@ -8,12 +8,12 @@ import pytest
 from srpnode import parse
 from srpnode.core import codec
 from srpnode.daemon.shared.journal import AddressFormat
-from tests.core.world import Peer, Sent
-from tests.daemon.command import srpnode
-from tests.daemon.node import DEADLINE_S, Node
-from tests.interop.waiting import eventually
 from tests.lab.conftest import laboratory  # noqa: F401
-from tests.lab.namespaces import Namespace, Namespaces
+from tests.support.base.waiting import eventually
+from tests.support.core.world import Peer, Sent
+from tests.support.lab.namespaces import Namespace, Namespaces
+from tests.support.servers.command import srpnode
+from tests.support.servers.node import DEADLINE_S, Node
 
 pytestmark = pytest.mark.full
 

@@ -16,11 +16,11 @@ import pytest
 from srpnode.daemon.shared.journal import Journal
 from srpnode.daemon.state import known_peers as known
 from srpnode.daemon.state.known_peers import KnownPeers
-from tests import needs
-from tests.daemon.node import DEADLINE_S, Node
-from tests.interop import datagram
-from tests.interop.raw import RawPeer
-from tests.interop.reference import Entry
+from tests.support.base import needs
+from tests.support.servers.node import DEADLINE_S, Node
+from tests.support.wire import datagram
+from tests.support.wire.raw import RawPeer
+from tests.support.wire.reference import Entry
 
 MakeNode = Callable[[], Node]
 OWN = "0f" * 32

@@ -5,10 +5,10 @@ import os
 
 import pytest
 
-from tests.daemon.command import srpnode
-from tests.interop import datagram
-from tests.interop.raw import RawPeer
-from tests.interop.reference import Entry
+from tests.support.servers.command import srpnode
+from tests.support.wire import datagram
+from tests.support.wire.raw import RawPeer
+from tests.support.wire.reference import Entry
 
 pytestmark = pytest.mark.full
 

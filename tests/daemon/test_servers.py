@@ -10,8 +10,8 @@ from srpnode.core import tokens
 from srpnode.daemon.commands import control
 from srpnode.daemon.node.refill import Refill
 from tests.daemon.test_access import KEY, PRIVATE, connect, first
-from tests.interop.waiting import eventually
 from tests.peer.conftest import asynchronous
+from tests.support.base.waiting import eventually
 
 pytestmark = pytest.mark.full
 

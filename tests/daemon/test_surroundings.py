@@ -10,13 +10,13 @@ from srpnode.config.load import load
 from srpnode.config.schema import Listen
 from srpnode.daemon.health.conditions import PROXIED_CLIENTS, Health
 from srpnode.daemon.shared import interfaces, machine, own_names
-from tests import needs
-from tests.daemon.command import srpnode
 from tests.daemon.test_health import active
-from tests.interop.raw import RawPeer
-from tests.interop.reference import Entry
-from tests.interop.waiting import eventually
-from tests.parallel import has_own_network
+from tests.support.base import needs
+from tests.support.base.parallel import has_own_network
+from tests.support.base.waiting import eventually
+from tests.support.servers.command import srpnode
+from tests.support.wire.raw import RawPeer
+from tests.support.wire.reference import Entry
 
 pytestmark = pytest.mark.full
 

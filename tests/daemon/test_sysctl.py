@@ -11,11 +11,11 @@ from pathlib import Path
 import pytest
 
 from srpnode.core import codec
-from tests import needs
-from tests.daemon.node import Node
-from tests.hostile.forge import IP_HEADER, UDP_HEADER
-from tests.interop.waiting import DEADLINE_S
-from tests.lab.namespaces import Namespace, Namespaces
+from tests.support.base import needs
+from tests.support.base.waiting import DEADLINE_S
+from tests.support.lab.namespaces import Namespace, Namespaces
+from tests.support.servers.node import Node
+from tests.support.wire.forge import IP_HEADER, UDP_HEADER
 
 pytestmark = pytest.mark.full
 

@@ -4,8 +4,8 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from tests.daemon.node import Node
-from tests.gateway.server import Gateway
+from tests.support.servers.gateway import Gateway
+from tests.support.servers.node import Node
 
 
 @pytest.fixture

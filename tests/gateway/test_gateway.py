@@ -10,11 +10,11 @@ from collections.abc import Callable
 import pytest
 
 from srpnode.core import codec
-from tests.core.world import Peer, named
-from tests.daemon.command import srpnode
-from tests.daemon.node import Node
-from tests.gateway.browser import GATEWAY, Browser, fingerprint, is_refusal
-from tests.gateway.server import Gateway, Outside, Page
+from tests.support.core.world import Peer, named
+from tests.support.servers.command import srpnode
+from tests.support.servers.gateway import Gateway, Outside, Page
+from tests.support.servers.node import Node
+from tests.support.wire.webrtc import GATEWAY, Browser, fingerprint, is_refusal
 
 pytestmark = pytest.mark.full
 

@@ -2,12 +2,12 @@
 
 import pytest
 
-from tests.core.world import Peer
-from tests.daemon.command import srpnode
-from tests.gateway.browser import GATEWAY, SACK
-from tests.gateway.server import Outside, Page
 from tests.gateway.test_threats import SILENCE_S, await_count, introduced
-from tests.interop.waiting import eventually
+from tests.support.base.waiting import eventually
+from tests.support.core.world import Peer
+from tests.support.servers.command import srpnode
+from tests.support.servers.gateway import Outside, Page
+from tests.support.wire.webrtc import GATEWAY, SACK
 
 pytestmark = pytest.mark.full
 

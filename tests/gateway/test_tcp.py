@@ -7,11 +7,11 @@ import sys
 
 import pytest
 
-from tests.daemon.command import srpnode
-from tests.gateway.browser import GATEWAY, TIMEOUT_S, stun
-from tests.gateway.server import Outside, Page
 from tests.gateway.test_threats import await_count
-from tests.ports import free_port
+from tests.support.base.ports import free_port
+from tests.support.servers.command import srpnode
+from tests.support.servers.gateway import Outside, Page
+from tests.support.wire.webrtc import GATEWAY, TIMEOUT_S, stun
 
 pytestmark = pytest.mark.full
 

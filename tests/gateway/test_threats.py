@@ -12,9 +12,12 @@ import pytest
 from OpenSSL import SSL
 
 from srpnode.core import codec
-from tests import needs
-from tests.core.world import Peer, named
-from tests.gateway.browser import (
+from tests.support.base import needs
+from tests.support.base.waiting import DEADLINE_S, IS_LONG
+from tests.support.core.world import Peer, named
+from tests.support.servers.gateway import Gateway, Outside, Page
+from tests.support.wire.forge import Forger
+from tests.support.wire.webrtc import (
     FIRST,
     GATEWAY,
     LAST,
@@ -24,9 +27,6 @@ from tests.gateway.browser import (
     is_refusal,
     stun,
 )
-from tests.gateway.server import Gateway, Outside, Page
-from tests.hostile.forge import Forger
-from tests.interop.waiting import DEADLINE_S, IS_LONG
 
 pytestmark = pytest.mark.full
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.history.cluster import Cluster
-from tests.history.stage import Stage
+from tests.support.servers.cluster import Cluster
+from tests.support.servers.stage import Stage
 
 ON_NATS = [pytest.mark.xdist_group("nats"), pytest.mark.full]
 

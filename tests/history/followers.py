@@ -9,7 +9,7 @@ import aiohttp
 
 from srpnode import Encryption
 from srpnode.core import logwire
-from tests.history.client import Client
+from tests.support.wire.log_client import Client
 
 RECONNECT_S = 10  # a bare client does not notice a dead connection
 STALL_S = 4

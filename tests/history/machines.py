@@ -12,8 +12,8 @@ from srpnode.daemon.health import history
 from srpnode.daemon.shared.journal import Journal
 from srpnode.daemon.state.histories import KnownHistories
 from srpnode.service.keeper import ServiceKeeper
-from tests.history.cluster import Cluster
-from tests.history.stage import Stage
+from tests.support.servers.cluster import Cluster
+from tests.support.servers.stage import Stage
 
 DAY_S = 86_400
 CLOCK_USERS = "srpnode.history.retention", "srpnode.history.scan", "srpnode.cli.history"

@@ -8,9 +8,9 @@ import pytest
 from srpnode.core.logwire import LogError
 from srpnode.daemon.health.history import conditions
 from srpnode.history import capacity, service
-from tests import needs
-from tests.history.cluster import Cluster
-from tests.history.stage import refusal, staged, until
+from tests.support.base import needs
+from tests.support.servers.cluster import Cluster
+from tests.support.servers.stage import refusal, staged, until
 
 pytestmark = pytest.mark.full
 

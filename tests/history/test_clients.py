@@ -11,10 +11,10 @@ from unittest import mock
 import pytest
 
 from srpnode.cli.main import main
-from tests.browser.pages import Handler
-from tests.history.members import Room, start_driver
 from tests.lab.conftest import laboratory
-from tests.service.site import Site
+from tests.support.clients.members import Room, start_driver
+from tests.support.clients.pages import Handler
+from tests.support.servers.site import Site
 
 __all__ = ["laboratory"]
 

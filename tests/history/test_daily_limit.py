@@ -5,8 +5,8 @@ import asyncio
 import pytest
 
 from srpnode.core.logwire import LogError
-from tests.history.stage import refusal, staged
 from tests.history.test_order import send
+from tests.support.servers.stage import refusal, staged
 
 DAY_S = 86_400
 

@@ -12,8 +12,8 @@ from srpnode.history.jetstream import JetStreamEngine
 from srpnode.history.streams import stream_of, subject_of
 from srpnode.peer.crypto import Encryption
 from srpnode.peer.wire.packing import Packer
-from tests.history.client import EVENT
-from tests.history.stage import next_ms, refusal, staged, until
+from tests.support.servers.stage import next_ms, refusal, staged, until
+from tests.support.wire.log_client import EVENT
 
 
 def on_nats(test):

@@ -17,7 +17,7 @@ from srpnode.history.streams import FLOORS, Streams, name_of
 from srpnode.history.tombstones import Tombstones
 from srpnode.peer.crypto import Encryption
 from tests.history.machines import Machine, machine, new_machine
-from tests.history.stage import next_ms, refusal, staged, until
+from tests.support.servers.stage import next_ms, refusal, staged, until
 
 __all__ = ["machine", "new_machine"]
 

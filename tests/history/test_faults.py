@@ -15,9 +15,9 @@ from srpnode.errors import OperatorError
 from srpnode.history import broker, connection, service, store
 from srpnode.history.quota import DAY_S, Quota, source_of
 from srpnode.peer.crypto import Encryption
-from tests import needs
-from tests.history.cluster import Cluster
-from tests.history.stage import Stage, refusal, staged, until
+from tests.support.base import needs
+from tests.support.servers.cluster import Cluster
+from tests.support.servers.stage import Stage, refusal, staged, until
 
 pytestmark = pytest.mark.full
 

@@ -8,7 +8,7 @@ import pytest
 
 from srpnode.core.logwire import START, LogError
 from srpnode.history.room import Page, RoomLog
-from tests.history.stage import next_ms, refusal, staged, until
+from tests.support.servers.stage import next_ms, refusal, staged, until
 
 LARGE_BYTES = 50_000  # with its packets, still within one part
 

@@ -11,7 +11,7 @@ from srpnode.history.broker import Broker
 from srpnode.history.engine import Room
 from srpnode.history.streams import stream_of
 from tests.history.machines import machine, new_machine
-from tests.history.stage import next_ms, refusal, staged
+from tests.support.servers.stage import next_ms, refusal, staged
 
 __all__ = ["machine", "new_machine"]
 

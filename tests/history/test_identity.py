@@ -12,10 +12,10 @@ import pytest
 from srpnode.history.backups import KEPT_MAX
 from srpnode.history.engines import location
 from srpnode.history.export import Export
-from tests.history.cluster import Cluster
 from tests.history.machines import Machine, machine, new_machine
-from tests.history.stage import refusal, staged, until
 from tests.history.test_engines import retry
+from tests.support.servers.cluster import Cluster
+from tests.support.servers.stage import refusal, staged, until
 
 __all__ = ["machine", "new_machine"]
 

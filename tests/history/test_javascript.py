@@ -5,12 +5,12 @@ import subprocess
 
 import pytest
 
-from tests.compat.release import TODAY, WITH_HISTORY, since
-from tests.history.members import Room, start_driver
-from tests.interop.waiting import DEADLINE_S, eventually
 from tests.lab.conftest import laboratory
-from tests.node import node, web_dir
-from tests.service.site import Site
+from tests.support.base.waiting import DEADLINE_S, eventually
+from tests.support.clients.members import Room, start_driver
+from tests.support.clients.release import TODAY, WITH_HISTORY, since
+from tests.support.servers.site import Site
+from tools.node import node, web_dir
 
 __all__ = ["laboratory"]
 

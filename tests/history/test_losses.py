@@ -14,7 +14,7 @@ from srpnode.history.jetstream import JetStreamEngine
 from srpnode.history.room import RoomLog
 from srpnode.history.sqlite import SqliteEngine
 from srpnode.history.streams import stream_of, subject_of
-from tests.history.stage import next_ms, staged, until
+from tests.support.servers.stage import next_ms, staged, until
 
 pytestmark = pytest.mark.full
 

@@ -9,7 +9,7 @@ from srpnode.config.load import load
 from srpnode.core.logwire import PART_BYTES, LogError
 from srpnode.daemon.health import history
 from srpnode.history.engine import EngineError
-from tests.history.stage import refusal, staged
+from tests.support.servers.stage import refusal, staged
 
 
 async def send(room, record, follows=None):

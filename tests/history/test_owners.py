@@ -5,8 +5,8 @@ import asyncio
 from srpnode import Encryption
 from srpnode.history import shares
 from srpnode.history.engine import START, Room
-from tests.history.client import EVENT
-from tests.history.stage import next_ms, refusal, staged
+from tests.support.servers.stage import next_ms, refusal, staged
+from tests.support.wire.log_client import EVENT
 
 OWNER, STRANGER = Encryption.create_key_pair("owner"), Encryption.create_key_pair("stranger")
 

@@ -7,14 +7,14 @@ import subprocess
 import pytest
 
 from srpnode import Encryption, mint, network
-from tests import replay
-from tests.compat.release import WITH_HISTORY
-from tests.history.cluster import Cluster
-from tests.history.members import start_driver
-from tests.interop.waiting import DEADLINE_S
 from tests.lab.conftest import laboratory
-from tests.node import node, web_dir
-from tests.service.site import Site
+from tests.support.base import replay
+from tests.support.base.waiting import DEADLINE_S
+from tests.support.clients.members import start_driver
+from tests.support.clients.release import WITH_HISTORY
+from tests.support.servers.cluster import Cluster
+from tests.support.servers.site import Site
+from tools.node import node, web_dir
 
 __all__ = ["laboratory"]
 

@@ -25,12 +25,12 @@ from srpnode.config.load import load
 from srpnode.core.logwire import position
 from srpnode.history.engines import database_path
 from tests.history import writers
-from tests.history.cluster import Cluster
 from tests.history.followers import Followers
-from tests.interop.waiting import DEADLINE_S, IS_LONG, eventually
-from tests.lab.link import OUTAGE
-from tests.replay import dice
-from tests.service.site import Site
+from tests.support.base.replay import dice
+from tests.support.base.waiting import DEADLINE_S, IS_LONG, eventually
+from tests.support.lab.link import OUTAGE
+from tests.support.servers.cluster import Cluster
+from tests.support.servers.site import Site
 
 pytestmark = [pytest.mark.full]
 if IS_LONG:

@@ -13,15 +13,15 @@ from srpnode.core.logwire import position
 from srpnode.daemon.commands import control
 from srpnode.history.engines import database_path
 from srpnode.peer.crypto import Encryption
-from tests.daemon.command import srpnode
-from tests.daemon.descriptor_store import DescriptorStore
-from tests.daemon.node import Node
-from tests.gateway.server import Outside
-from tests.history.members import Room, start_driver
-from tests.interop.waiting import eventually
-from tests.manual.pages import blocks
-from tests.service.site import Site
-from tests.used import cluster_id, foreign_packets
+from tests.support.base.waiting import eventually
+from tests.support.clients.manual import blocks
+from tests.support.clients.members import Room, start_driver
+from tests.support.servers.command import srpnode
+from tests.support.servers.descriptor_store import DescriptorStore
+from tests.support.servers.gateway import Outside
+from tests.support.servers.node import Node
+from tests.support.servers.site import Site
+from tests.support.wire.used import cluster_id, foreign_packets
 
 pytestmark = [pytest.mark.full, pytest.mark.xdist_group("history removed")]  # they share a server
 

@@ -17,9 +17,9 @@ from srpnode.history.export import Export
 from srpnode.history.rescue import Wreck
 from srpnode.history.restore import RoomImport
 from srpnode.history.streams import stream_of
-from tests.history.cluster import Cluster
 from tests.history.machines import DAY_S, Machine, clock, machine, new_machine
-from tests.history.stage import next_ms, refusal, staged
+from tests.support.servers.cluster import Cluster
+from tests.support.servers.stage import next_ms, refusal, staged
 
 pytestmark = pytest.mark.full
 

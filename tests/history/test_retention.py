@@ -9,7 +9,7 @@ from srpnode.config.applications import retention_s
 from srpnode.config.load import load
 from srpnode.history.pace import GRACE_S, Pace
 from tests.history.machines import DAY_S, clock, machine, new_machine
-from tests.history.stage import Stage, next_ms, refusal, staged, until
+from tests.support.servers.stage import Stage, next_ms, refusal, staged, until
 
 pytestmark = pytest.mark.full
 

@@ -8,11 +8,11 @@ import pytest
 
 from srpnode.config.load import load
 from srpnode.history.engines import database_path
-from tests.daemon.command import srpnode
-from tests.history.client import Client
-from tests.history.members import Room, start_driver
-from tests.history.stage import refusal, staged, until
-from tests.service.site import Site
+from tests.support.clients.members import Room, start_driver
+from tests.support.servers.command import srpnode
+from tests.support.servers.site import Site
+from tests.support.servers.stage import refusal, staged, until
+from tests.support.wire.log_client import Client
 
 pytestmark = pytest.mark.full
 

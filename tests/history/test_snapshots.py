@@ -10,8 +10,8 @@ from srpnode.core.logwire import PART_BYTES
 from srpnode.history.engine import START, EngineError
 from srpnode.history.sqlite import SqliteEngine
 from srpnode.history.streams import Streams
-from tests.history.client import EVENT
-from tests.history.stage import Stage, refusal, staged
+from tests.support.servers.stage import Stage, refusal, staged
+from tests.support.wire.log_client import EVENT
 
 
 async def snapshot(room, record, replaces, **keys):

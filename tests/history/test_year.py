@@ -14,9 +14,9 @@ from srpnode.history.engine import Room
 from srpnode.history.streams import stream_of, subject_of
 from srpnode.peer.crypto import Encryption
 from tests.history.machines import DAY_S, clock, machine, new_machine
-from tests.history.stage import refusal, staged, until
 from tests.history.test_engines import retry
 from tests.history.test_identity import move_and_link, move_to_another_disk
+from tests.support.servers.stage import refusal, staged, until
 
 pytestmark = [pytest.mark.full, pytest.mark.long]
 

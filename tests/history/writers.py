@@ -6,12 +6,12 @@ from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from tests.browser.pages import Browser, Handler
-from tests.c_files import built
-from tests.history.members import THIS_NAMESPACE, serve_on_loopback
-from tests.interop.reference import ReferenceProcess
-from tests.interop.waiting import eventually
-from tests.node import node, web_dir
+from tests.support.base.c_files import built
+from tests.support.base.waiting import eventually
+from tests.support.clients.members import THIS_NAMESPACE, serve_on_loopback
+from tests.support.clients.pages import Browser, Handler
+from tests.support.wire.reference import ReferenceProcess
+from tools.node import node, web_dir
 
 HERE = Path(__file__).parent
 CLOSE_S = 3  # during an outage, close() takes all of it

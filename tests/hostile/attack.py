@@ -22,9 +22,9 @@ import time
 from collections.abc import Callable, Iterable
 from typing import Final
 
-from tests.interop import datagram
-from tests.interop.datagram import Packet
-from tests.interop.waiting import DEADLINE_S
+from tests.support.base.waiting import DEADLINE_S
+from tests.support.wire import datagram
+from tests.support.wire.datagram import Packet
 
 VARIANTS: Final = 4096  # datagrams made beforehand; collide gives each a new id when it is sent
 ID_AT: Final = 23 + 2 + 1 + 2 + 1 + 2 + 1 + 2  # of packetId, when the three ids before it are unset

@@ -22,7 +22,6 @@ from typing import Final
 
 from srpnode.config.schema import Limits
 from tests.hostile.attack import Crowd
-from tests.hostile.forge import Endpoint, Forger, Watch
 from tests.hostile.stage import (
     Member,
     Stage,
@@ -35,9 +34,10 @@ from tests.hostile.stage import (
     publish_of,
     stream_of,
 )
-from tests.interop import datagram
-from tests.interop.raw import RawPeer
-from tests.interop.reference import Entry
+from tests.support.wire import datagram
+from tests.support.wire.forge import Endpoint, Forger, Watch
+from tests.support.wire.raw import RawPeer
+from tests.support.wire.reference import Entry
 
 MEMBERS: Final = 20
 AFTER_S: Final = 10.0

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests import needs
 from tests.hostile.stage import Stage
+from tests.support.base import needs
 
 
 @pytest.fixture

@@ -31,9 +31,9 @@ from typing import Any, Final
 from bench import programs
 from tests.hostile import machine
 from tests.hostile.pinger import Pinger, quantile
-from tests.interop import sut
-from tests.interop.reference import Client, Entry, ReferenceProcess, sha256_hex
-from tests.interop.waiting import DEADLINE_S
+from tests.support.base.waiting import DEADLINE_S
+from tests.support.servers import sut
+from tests.support.wire.reference import Client, Entry, ReferenceProcess, sha256_hex
 
 LOAD: Final = [
     "{load}",

@@ -16,8 +16,8 @@ from pathlib import Path
 from typing import Final
 
 from bench import programs
-from tests.daemon.command import EXECUTABLE, srpnode
-from tests.daemon.node import Node
+from tests.support.servers.command import EXECUTABLE, srpnode
+from tests.support.servers.node import Node
 
 SUPPRESSIONS: Final = Path("/usr/lib/valgrind/python3.supp")
 OURS: Final = ("/srpnode/core/", "/srpnode/net/", "(node.", "srp_")

@@ -22,9 +22,9 @@ import sys
 import time
 from typing import Final
 
-from tests.interop import datagram
-from tests.interop.datagram import Packet
-from tests.interop.reference import Entry
+from tests.support.wire import datagram
+from tests.support.wire.datagram import Packet
+from tests.support.wire.reference import Entry
 
 EVERY_S: Final = 0.01
 PATIENCE_S: Final = 1.0

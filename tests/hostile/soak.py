@@ -24,12 +24,12 @@ from typing import Any, Final
 
 from bench import programs
 from srpnode.sim.chart import drawing
-from tests import needs, parallel
-from tests.daemon.node import Node
 from tests.hostile import machine, visitors
 from tests.hostile.pinger import Pinger, quantile
-from tests.interop.reference import Entry
-from tests.service.site import Site
+from tests.support.base import needs, parallel
+from tests.support.servers.node import Node
+from tests.support.servers.site import Site
+from tests.support.wire.reference import Entry
 
 LIFE_S: Final = 24.0
 SPREAD_S: Final = 12.0

@@ -12,12 +12,13 @@ from collections.abc import Iterable
 from typing import Any, Final, NamedTuple, Self
 
 from tests.hostile.attack import Crowd
-from tests.hostile.forge import Endpoint, Forger
-from tests.interop import datagram, sut
-from tests.interop.datagram import Packet
-from tests.interop.raw import RawPeer
-from tests.interop.reference import Entry
-from tests.interop.waiting import DEADLINE_S, NAP_S
+from tests.support.base.waiting import DEADLINE_S, NAP_S
+from tests.support.servers import sut
+from tests.support.wire import datagram
+from tests.support.wire.datagram import Packet
+from tests.support.wire.forge import Endpoint, Forger
+from tests.support.wire.raw import RawPeer
+from tests.support.wire.reference import Entry
 
 MESSAGE_BYTES: Final = 100
 PREFIXES: Final = 250

@@ -6,8 +6,8 @@ import os
 
 import pytest
 
-from tests.core import inside
-from tests.core.world import MAIN, Peer, World, named, number
+from tests.support.core import inside
+from tests.support.core.world import MAIN, Peer, World, named, number
 
 pytestmark = pytest.mark.full
 

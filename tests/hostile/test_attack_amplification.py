@@ -9,10 +9,10 @@ from typing import Any
 import pytest
 
 from srpnode.config.schema import Limits
-from tests.hostile.forge import Watch
 from tests.hostile.stage import Member, Stage, Subcluster, join_of, ping_of, stream_of
-from tests.interop import datagram
-from tests.interop.waiting import settled
+from tests.support.base.waiting import settled
+from tests.support.wire import datagram
+from tests.support.wire.forge import Watch
 
 pytestmark = pytest.mark.full
 

@@ -7,7 +7,7 @@ import os
 import pytest
 
 from tests.hostile.stage import Member, Stage, publish_of
-from tests.interop import datagram
+from tests.support.wire import datagram
 
 pytestmark = pytest.mark.full
 

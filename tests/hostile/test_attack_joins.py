@@ -9,7 +9,7 @@ from dataclasses import replace
 import pytest
 
 from tests.hostile.stage import Member, Stage, join_of, ping_of
-from tests.interop import datagram
+from tests.support.wire import datagram
 
 pytestmark = pytest.mark.full
 

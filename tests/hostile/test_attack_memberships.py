@@ -7,8 +7,8 @@ from collections.abc import Callable
 import pytest
 
 from tests.hostile.stage import Member, Stage, Subcluster, connection_ping_of, join_of
-from tests.interop import datagram
-from tests.interop.datagram import Packet
+from tests.support.wire import datagram
+from tests.support.wire.datagram import Packet
 
 pytestmark = pytest.mark.full
 

@@ -8,7 +8,7 @@ import time
 import pytest
 
 from tests.hostile.stage import Member, Stage, publish_of, stream_of
-from tests.interop import datagram
+from tests.support.wire import datagram
 
 pytestmark = pytest.mark.full
 

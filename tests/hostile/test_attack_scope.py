@@ -11,13 +11,13 @@ from dataclasses import replace
 
 import pytest
 
-from tests import needs
-from tests.daemon.node import Node
 from tests.hostile.stage import Member, Subcluster, ping_of
-from tests.interop import datagram
-from tests.interop.reference import Entry
-from tests.interop.waiting import DEADLINE_S
-from tests.lab.namespaces import Namespace, Namespaces
+from tests.support.base import needs
+from tests.support.base.waiting import DEADLINE_S
+from tests.support.lab.namespaces import Namespace, Namespaces
+from tests.support.servers.node import Node
+from tests.support.wire import datagram
+from tests.support.wire.reference import Entry
 
 PUBLIC = "198.51.100.1"
 SECOND = "198.51.100.2"

@@ -8,8 +8,8 @@ from __future__ import annotations
 import pytest
 
 from srpnode.core import codec
-from tests.core import inside
-from tests.core.world import KEEP_ALIVE, START_MS, Peer, World, only
+from tests.support.core import inside
+from tests.support.core.world import KEEP_ALIVE, START_MS, Peer, World, only
 
 pytestmark = pytest.mark.full
 

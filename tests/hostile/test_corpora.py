@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.c_files import FUZZERS, ROOT, replay
+from tests.support.base.c_files import FUZZERS, ROOT, replay
 
 pytestmark = pytest.mark.full
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from srpnode.core import codec
-from tests.core.world import SUB, Peer, World, named, only
+from tests.support.core.world import SUB, Peer, World, named, only
 
 pytestmark = pytest.mark.full
 

@@ -14,11 +14,19 @@ from srpnode.core import codec
 from srpnode.daemon.node.kernel_filter import CALM_LOOKS, FLOOD, Counts, KernelFilter
 from srpnode.net import filter as kernel_filter
 from srpnode.net.loop import prepare
-from tests.cext.vectors import verdict_on
-from tests.daemon.command import srpnode
-from tests.daemon.node import Node
-from tests.interop.waiting import DEADLINE_S
-from tests.net.echo import Client, Running, behind_hard_nat, introduce, ping, running, until
+from tests.support.base.waiting import DEADLINE_S
+from tests.support.core.echo import (
+    Client,
+    Running,
+    behind_hard_nat,
+    introduce,
+    ping,
+    running,
+    until,
+)
+from tests.support.servers.command import srpnode
+from tests.support.servers.node import Node
+from tests.support.wire.vectors import verdict_on
 
 pytestmark = pytest.mark.full
 

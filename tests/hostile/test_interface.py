@@ -13,10 +13,10 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from tests import needs
-from tests.daemon.node import Node
 from tests.daemon.test_addresses import Net, run, wait_advertised, write
-from tests.interop.waiting import DEADLINE_S, eventually
+from tests.support.base import needs
+from tests.support.base.waiting import DEADLINE_S, eventually
+from tests.support.servers.node import Node
 
 pytestmark = [pytest.mark.full, needs.root("a network namespace")]
 
@@ -24,7 +24,7 @@ pytestmark = [pytest.mark.full, needs.root("a network namespace")]
 # came.
 LOAD = """
 import socket, sys, time
-from tests.net.echo import ping
+from tests.support.core.echo import ping
 to = (sys.argv[1], int(sys.argv[2]))
 s = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
 s.setblocking(False)

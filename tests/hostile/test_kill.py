@@ -12,9 +12,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.daemon.command import clean_environment
-from tests.daemon.node import Node
-from tests.interop.waiting import DEADLINE_S
+from tests.support.base.waiting import DEADLINE_S
+from tests.support.servers.command import clean_environment
+from tests.support.servers.node import Node
 
 pytestmark = pytest.mark.full
 

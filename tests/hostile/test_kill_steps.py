@@ -8,9 +8,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.c_files import built
-from tests.daemon.command import EXECUTABLE, clean_environment
-from tests.daemon.node import DEADLINE_S, Node
+from tests.support.base.c_files import built
+from tests.support.servers.command import EXECUTABLE, clean_environment
+from tests.support.servers.node import DEADLINE_S, Node
 
 pytestmark = [pytest.mark.full, pytest.mark.long]  # the gate has test_kill.py
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from srpnode.core import codec
-from tests.core import inside
-from tests.core.world import Peer, Sent, World, named, only
+from tests.support.core import inside
+from tests.support.core.world import Peer, Sent, World, named, only
 
 pytestmark = pytest.mark.full
 

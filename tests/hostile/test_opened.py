@@ -9,7 +9,7 @@ from __future__ import annotations
 import pytest
 
 from srpnode.core import codec
-from tests.core.world import SUB, Peer, Sent, World, client, named, only
+from tests.support.core.world import SUB, Peer, Sent, World, client, named, only
 
 pytestmark = pytest.mark.full
 

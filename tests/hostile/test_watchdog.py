@@ -15,12 +15,12 @@ from pathlib import Path
 
 import pytest
 
-from tests import needs
-from tests.daemon.command import EXECUTABLE
-from tests.daemon.node import Node
 from tests.hostile import flood
-from tests.interop.reference import Entry
-from tests.interop.waiting import DEADLINE_S, eventually
+from tests.support.base import needs
+from tests.support.base.waiting import DEADLINE_S, eventually
+from tests.support.servers.command import EXECUTABLE
+from tests.support.servers.node import Node
+from tests.support.wire.reference import Entry
 
 pytestmark = pytest.mark.full
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from srpnode.config.schema import Limits
-from tests import needs
 from tests.hostile import weapon
 from tests.hostile.weapon import IN_ITS_NAME, NAMING, RELAYED, SPOOFED, Result, Scene
+from tests.support.base import needs
 
 PACKETS = 20
 BYTES_BACK = 3

@@ -11,7 +11,7 @@ import sys
 from collections import Counter
 
 from srpnode import Encryption, network
-from tests.interop.waiting import DEADLINE_S
+from tests.support.base.waiting import DEADLINE_S
 
 APPLICATION = "soak"
 # The firewall of the soak leaves each /16 only this transport.

@@ -21,11 +21,12 @@ from collections.abc import Callable, Iterator
 from dataclasses import asdict, dataclass
 from typing import Any, Final
 
-from tests.hostile.forge import Endpoint, Forger, Watch
-from tests.interop import datagram, sut
-from tests.interop.datagram import Packet
-from tests.interop.raw import RawPeer
-from tests.interop.reference import Client, Entry, ReferenceProcess
+from tests.support.servers import sut
+from tests.support.wire import datagram
+from tests.support.wire.datagram import Packet
+from tests.support.wire.forge import Endpoint, Forger, Watch
+from tests.support.wire.raw import RawPeer
+from tests.support.wire.reference import Client, Entry, ReferenceProcess
 
 VICTIM_PORT: Final = 9000
 CLUSTER: Final = "cluster"

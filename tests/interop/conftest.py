@@ -12,11 +12,11 @@ from typing import Any
 
 import pytest
 
-from tests import parallel
-from tests.interop import sut
-from tests.interop.raw import RawPeer
-from tests.interop.reference import Client, ReferenceProcess
-from tests.interop.sut import Introducer, Settings
+from tests.support.base import parallel
+from tests.support.servers import sut
+from tests.support.servers.sut import Introducer, Settings
+from tests.support.wire.raw import RawPeer
+from tests.support.wire.reference import Client, ReferenceProcess
 
 ERRORS_SHOWN = 5
 

@@ -6,13 +6,13 @@ import os
 
 import pytest
 
-from tests.interop import datagram
 from tests.interop.conftest import Clients, NewRaw
-from tests.interop.datagram import Packet
-from tests.interop.raw import RawPeer
-from tests.interop.reference import Client
-from tests.interop.sut import Introducer
-from tests.interop.waiting import settled
+from tests.support.base.waiting import settled
+from tests.support.servers.sut import Introducer
+from tests.support.wire import datagram
+from tests.support.wire.datagram import Packet
+from tests.support.wire.raw import RawPeer
+from tests.support.wire.reference import Client
 
 pytestmark = pytest.mark.full
 

@@ -6,11 +6,11 @@ import itertools
 
 import pytest
 
-from tests.interop import datagram
 from tests.interop.conftest import Clients, StartNode
-from tests.interop.reference import Client
-from tests.interop.sut import Introducer
-from tests.interop.waiting import eventually, settled
+from tests.support.base.waiting import eventually, settled
+from tests.support.servers.sut import Introducer
+from tests.support.wire import datagram
+from tests.support.wire.reference import Client
 
 pytestmark = pytest.mark.full
 

@@ -6,16 +6,16 @@ from collections import Counter
 
 import pytest
 
-from tests.interop import datagram
 from tests.interop.conftest import Clients
-from tests.interop.reference import (
+from tests.support.servers.sut import Introducer
+from tests.support.wire import datagram
+from tests.support.wire.reference import (
     ADDR_RESTRICTED,
     ENDPOINT_RESTRICTED,
     PORT_RESTRICTED,
     UNRESTRICTED,
     Client,
 )
-from tests.interop.sut import Introducer
 
 pytestmark = pytest.mark.full
 

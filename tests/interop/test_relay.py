@@ -14,14 +14,14 @@ from functools import partial
 
 import pytest
 
-from tests.interop import datagram
 from tests.interop.conftest import NewRaw, StartNode
-from tests.interop.datagram import Packet
-from tests.interop.experiment import REFERENCE
-from tests.interop.raw import Arrival, RawPeer
-from tests.interop.reference import Entry
-from tests.interop.sut import Introducer
-from tests.interop.waiting import eventually, settled
+from tests.support.base.waiting import eventually, settled
+from tests.support.servers.sut import Introducer
+from tests.support.wire import datagram
+from tests.support.wire.datagram import Packet
+from tests.support.wire.experiment import REFERENCE
+from tests.support.wire.raw import Arrival, RawPeer
+from tests.support.wire.reference import Entry
 
 pytestmark = pytest.mark.full
 

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from tests.interop import datagram
 from tests.interop.conftest import Clients, NewRaw, StartNode
-from tests.interop.experiment import REFERENCE
-from tests.interop.reference import Client
-from tests.interop.waiting import eventually
-from tests.ports import free_port
+from tests.support.base.ports import free_port
+from tests.support.base.waiting import eventually
+from tests.support.wire import datagram
+from tests.support.wire.experiment import REFERENCE
+from tests.support.wire.reference import Client
 
 pytestmark = pytest.mark.full
 

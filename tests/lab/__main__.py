@@ -9,13 +9,15 @@ import re
 import sys
 from pathlib import Path
 
-from . import disruptions, introducers, log, matrix, reachability, recovery
-from .attempt import Try
-from .clients import KINDS
-from .link import Link
-from .nat import NatKind, NatOptions
-from .pairing import PairSetup
-from .requirements import missing
+from tests.lab import disruptions, log, matrix, recovery
+from tests.support.clients import reachability
+from tests.support.lab import introducers
+from tests.support.lab.attempt import Try
+from tests.support.lab.clients import KINDS
+from tests.support.lab.link import Link
+from tests.support.lab.nat import NatKind, NatOptions
+from tests.support.lab.pairing import PairSetup
+from tests.support.lab.requirements import missing
 
 
 def _arguments() -> argparse.Namespace:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from .requirements import missing, missing_reference
+from tests.support.lab.requirements import missing, missing_reference
 
 
 def _need(reason: str | None) -> None:

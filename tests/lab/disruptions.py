@@ -7,9 +7,9 @@ import asyncio
 import statistics
 from time import monotonic
 
-from .nat import LAN, NatKind
-from .scene import Scene, outage_s
-from .world import LAN_ROUTER
+from tests.support.lab.nat import LAN, NatKind
+from tests.support.lab.scene import Scene, outage_s
+from tests.support.lab.world import LAN_ROUTER
 
 DAY_S = 86_400
 

@@ -6,11 +6,11 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
-from .attempt import Try
-from .link import Link
-from .matrix import Cell, record
-from .nat import NatKind, NatOptions
-from .pairing import Mode, PairSetup, Start
+from tests.lab.matrix import Cell, record
+from tests.support.lab.attempt import Try
+from tests.support.lab.link import Link
+from tests.support.lab.nat import NatKind, NatOptions
+from tests.support.lab.pairing import Mode, PairSetup, Start
 
 
 def append(path: Path, cell: Cell, result: Try) -> None:

@@ -10,10 +10,10 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import asdict, dataclass, field
 from typing import Any
 
-from .attempt import Try, attempt
-from .figures import Spread, interval, spread
-from .nat import NAT_TYPE, NatKind
-from .pairing import OFFSETS_S, Mode, Pair, PairSetup, Start
+from tests.lab.figures import Spread, interval, spread
+from tests.support.lab.attempt import Try, attempt
+from tests.support.lab.nat import NAT_TYPE, NatKind
+from tests.support.lab.pairing import OFFSETS_S, Mode, Pair, PairSetup, Start
 
 IN_TIME_MS = 2100.0
 TRIES_PER_WORLD = 12

@@ -5,7 +5,7 @@ import time
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from .pairing import Mode, Pair, PairSetup, Session, Start
+from tests.support.lab.pairing import Mode, Pair, PairSetup, Session, Start
 
 SEND_EVERY_S = 0.25
 KEEP_ALIVES = 2.0  # how many to wait

@@ -6,14 +6,14 @@ from time import monotonic
 
 import pytest
 
-from ..browser.idle import DAY_S, count_bytes
-from ..interop.waiting import eventually_async
-from ..node import node, web_dir
-from .introducers import SRPNODE
-from .link import LOSSLESS
-from .nat import NatKind, NatOptions, rules
-from .programs import Program, Speaker
-from .scene import STEADY_TICKS, Scene, Talker
+from tests.browser.idle import DAY_S, count_bytes
+from tests.support.base.waiting import eventually_async
+from tests.support.lab.introducers import SRPNODE
+from tests.support.lab.link import LOSSLESS
+from tests.support.lab.nat import NatKind, NatOptions, rules
+from tests.support.lab.programs import Program, Speaker
+from tests.support.lab.scene import STEADY_TICKS, Scene, Talker
+from tools.node import node, web_dir
 
 pytestmark = [pytest.mark.full, pytest.mark.usefixtures("laboratory")]
 

@@ -14,10 +14,9 @@ import pytest
 from srpnode import Encryption, NetworkError, network
 from srpnode.peer.transport.lan import read_endpoints
 from tests.peer.conftest import DEADLINE_S, asynchronous, eventually
-
-from .introducers import PORTS, introducers
-from .nat import NatKind
-from .world import INTRODUCERS, World
+from tests.support.lab.introducers import PORTS, introducers
+from tests.support.lab.nat import NatKind
+from tests.support.lab.world import INTRODUCERS, World
 
 pytestmark = [pytest.mark.full, pytest.mark.usefixtures("laboratory")]
 VIA = ",".join(f"{address}:{port}" for address, port in zip(INTRODUCERS, PORTS, strict=True))

@@ -5,10 +5,10 @@ import time
 
 import pytest
 
-from .link import OUTAGE, REALISTIC, Link
-from .nat import NatKind
-from .test_nat import ARRIVAL_S, ONE, arrives, udp
-from .world import World
+from tests.lab.test_nat import ARRIVAL_S, ONE, arrives, udp
+from tests.support.lab.link import OUTAGE, REALISTIC, Link
+from tests.support.lab.nat import NatKind
+from tests.support.lab.world import World
 
 pytestmark = [pytest.mark.full, pytest.mark.usefixtures("laboratory")]
 SO_RCVBUFFORCE = 33

@@ -10,10 +10,10 @@ from pathlib import Path
 
 import pytest
 
-from ..interop.waiting import DEADLINE_S
-from .nat import NatKind
-from .requirements import ROOT
-from .world import INTRODUCERS, World
+from tests.support.base.waiting import DEADLINE_S
+from tests.support.lab.nat import NatKind
+from tests.support.lab.requirements import ROOT
+from tests.support.lab.world import INTRODUCERS, World
 
 pytestmark = [pytest.mark.full, pytest.mark.usefixtures("laboratory")]
 
@@ -94,9 +94,9 @@ def test_a_failed_site_leaves_nothing_after_the_world() -> None:
 
 KILLED = """
 import asyncio, signal, os
-from tests.lab.programs import Program
-from tests.lab.world import World
-from tests.lab.nat import NatKind
+from tests.support.lab.programs import Program
+from tests.support.lab.world import World
+from tests.support.lab.nat import NatKind
 
 async def main():
     world = World()

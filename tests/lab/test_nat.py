@@ -7,10 +7,10 @@ from contextlib import ExitStack, contextmanager
 
 import pytest
 
-from .link import Link
-from .namespaces import Namespace
-from .nat import NAT_TYPE, NatKind, NatOptions, loss_rules, rules
-from .world import INTRODUCERS, Host, Site, World
+from tests.support.lab.link import Link
+from tests.support.lab.namespaces import Namespace
+from tests.support.lab.nat import NAT_TYPE, NatKind, NatOptions, loss_rules, rules
+from tests.support.lab.world import INTRODUCERS, Host, Site, World
 
 pytestmark = [pytest.mark.full, pytest.mark.usefixtures("laboratory")]
 

@@ -7,13 +7,13 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from ..browser.internet import EVENT, SUBCLUSTER
-from ..interop.sut import executable
-from ..interop.waiting import DEADLINE_S, IS_LONG, eventually
-from .link import LOSSLESS
-from .nat import NatKind
-from .networks import SERVER6, NetworkKind, allow_udp, block_udp
-from .reachability import AnyNetwork, Listed, await_transport, path, talk
+from tests.support.base.waiting import DEADLINE_S, IS_LONG, eventually
+from tests.support.clients.internet import EVENT, SUBCLUSTER
+from tests.support.clients.reachability import AnyNetwork, Listed, await_transport, path, talk
+from tests.support.lab.link import LOSSLESS
+from tests.support.lab.nat import NatKind
+from tests.support.lab.networks import SERVER6, NetworkKind, allow_udp, block_udp
+from tests.support.servers.sut import executable
 
 pytestmark = [pytest.mark.full, pytest.mark.usefixtures("laboratory")]
 

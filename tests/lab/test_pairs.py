@@ -11,12 +11,12 @@ from collections.abc import Mapping, Sequence
 
 import pytest
 
-from . import introducers
-from .attempt import MEET_S, Try, try_all
-from .link import Link
-from .matrix import all_pairs
-from .nat import NAT_TYPE, NatKind, NatOptions
-from .pairing import Mode, Pair, PairSetup, Start
+from tests.lab.matrix import all_pairs
+from tests.support.lab import introducers
+from tests.support.lab.attempt import MEET_S, Try, try_all
+from tests.support.lab.link import Link
+from tests.support.lab.nat import NAT_TYPE, NatKind, NatOptions
+from tests.support.lab.pairing import Mode, Pair, PairSetup, Start
 
 pytestmark = [pytest.mark.full, pytest.mark.usefixtures("reference_peers")]
 

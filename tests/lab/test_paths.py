@@ -5,9 +5,9 @@ import json
 
 import pytest
 
-from . import disruptions
-from .nat import NatKind, NatOptions, rules
-from .scene import Scene
+from tests.lab import disruptions
+from tests.support.lab.nat import NatKind, NatOptions, rules
+from tests.support.lab.scene import Scene
 
 pytestmark = [pytest.mark.full, pytest.mark.usefixtures("laboratory")]
 

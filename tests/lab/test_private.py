@@ -13,12 +13,11 @@ from srpnode.config.load import load
 from srpnode.core import tokens
 from srpnode.daemon.commands import control
 from srpnode.daemon.node.process import UPKEEP_S
-from tests.cli.running import SRPNODE, Running, partial_bytes, wait_for
-from tests.interop.waiting import eventually, settled
-
-from .nat import NatKind
-from .networks import block_udp
-from .world import INTRODUCERS, World
+from tests.support.base.waiting import eventually, settled
+from tests.support.lab.nat import NatKind
+from tests.support.lab.networks import block_udp
+from tests.support.lab.world import INTRODUCERS, World
+from tests.support.servers.running import SRPNODE, Running, partial_bytes, wait_for
 
 pytestmark = [pytest.mark.full, pytest.mark.xdist_group("private")]
 

@@ -4,11 +4,11 @@ import asyncio
 
 import pytest
 
-from ..interop.waiting import DEADLINE_S
-from .attempt import attempt
-from .nat import NatKind, NatOptions
-from .pairing import Mode, Pair, PairSetup, Start
-from .recovery import recover
+from tests.lab.recovery import recover
+from tests.support.base.waiting import DEADLINE_S
+from tests.support.lab.attempt import attempt
+from tests.support.lab.nat import NatKind, NatOptions
+from tests.support.lab.pairing import Mode, Pair, PairSetup, Start
 
 pytestmark = [pytest.mark.full, pytest.mark.usefixtures("reference_peers")]
 

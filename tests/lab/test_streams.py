@@ -10,14 +10,13 @@ from types import SimpleNamespace
 
 import pytest
 
-from tests.c_files import ROOT
-from tests.cli.running import DEADLINE_S, SRPNODE, Running, partial_bytes, wait_for
 from tests.peer.conftest import asynchronous
-
-from .introducers import ReferenceIntroducers
-from .link import OUTAGE, REALISTIC
-from .nat import NatKind
-from .world import INTRODUCERS, World
+from tests.support.base.c_files import ROOT
+from tests.support.lab.introducers import ReferenceIntroducers
+from tests.support.lab.link import OUTAGE, REALISTIC
+from tests.support.lab.nat import NatKind
+from tests.support.lab.world import INTRODUCERS, World
+from tests.support.servers.running import DEADLINE_S, SRPNODE, Running, partial_bytes, wait_for
 
 pytestmark = [pytest.mark.full, pytest.mark.usefixtures("laboratory")]
 

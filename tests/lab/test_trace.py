@@ -4,11 +4,11 @@ import struct
 
 import pytest
 
-from .capture import Datagram, parse
-from .figures import interval, spread
-from .matrix import all_pairs, starts
-from .pairing import OFFSETS_S, Mode
-from .trace import decode, lines
+from tests.lab.figures import interval, spread
+from tests.lab.matrix import all_pairs, starts
+from tests.support.lab.capture import Datagram, parse
+from tests.support.lab.pairing import OFFSETS_S, Mode
+from tests.support.lab.trace import decode, lines
 
 pytestmark = pytest.mark.full
 

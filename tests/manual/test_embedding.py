@@ -9,8 +9,8 @@ import pytest
 
 from srpnode import Encryption
 from srpnode.testing import private_node
-from tests.manual.pages import blocks
 from tests.peer.conftest import asynchronous, eventually
+from tests.support.clients.manual import blocks
 
 pytestmark = pytest.mark.full
 

@@ -11,11 +11,11 @@ from srpnode import Encryption, mint
 from srpnode.core import tokens
 from srpnode.peer.wire.ownership import INBOX_KEY
 from srpnode.testing import private_node
-from tests.history.client import Client
-from tests.history.stage import refusal
-from tests.manual.pages import blocks
 from tests.peer.conftest import asynchronous, eventually
 from tests.peer.test_delivery import collect
+from tests.support.clients.manual import blocks
+from tests.support.servers.stage import refusal
+from tests.support.wire.log_client import Client
 
 pytestmark = pytest.mark.full
 

@@ -5,8 +5,8 @@ import runpy
 from unittest import mock
 
 from srpnode import Encryption
-from tests.manual.pages import ROOT
-from tests.peer.simulated import simulated
+from tests.support.clients.manual import ROOT
+from tests.support.clients.simulated import simulated
 
 EXAMPLE = runpy.run_path(str(ROOT / "examples/group.py"))
 Group = EXAMPLE["Group"]

@@ -9,8 +9,8 @@ import pytest
 
 from srpnode import mint
 from srpnode.testing import private_node
-from tests.manual.pages import blocks, define, run_javascript
 from tests.peer.conftest import asynchronous
+from tests.support.clients.manual import blocks, define, run_javascript
 
 pytestmark = pytest.mark.full
 

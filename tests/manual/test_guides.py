@@ -10,10 +10,10 @@ import pytest
 
 from srpnode import Encryption, StreamRefusedError, network
 from srpnode.testing import private_node
-from tests.manual.pages import blocks, define, shell
-from tests.node import node as nodejs
-from tests.node import web_dir
 from tests.peer.conftest import asynchronous, eventually
+from tests.support.clients.manual import blocks, define, shell
+from tools.node import node as nodejs
+from tools.node import web_dir
 
 pytestmark = pytest.mark.full
 

@@ -10,12 +10,12 @@ import textwrap
 import pytest
 
 from srpnode import Encryption, network
-from tests.interop.waiting import DEADLINE_S
-from tests.manual.pages import ROOT, blocks
-from tests.node import node as nodejs
-from tests.node import web_dir
 from tests.peer.conftest import asynchronous, eventually
-from tests.service.site import Site
+from tests.support.base.waiting import DEADLINE_S
+from tests.support.clients.manual import ROOT, blocks
+from tests.support.servers.site import Site
+from tools.node import node as nodejs
+from tools.node import web_dir
 
 pytestmark = pytest.mark.full
 

@@ -12,15 +12,15 @@ from urllib.parse import parse_qsl
 import pytest
 
 from srpnode import AccessError, Encryption, network
-from tests import needs
-from tests.browser.pages import Browser
-from tests.daemon.node import DEADLINE_S
-from tests.interop.waiting import eventually
-from tests.manual.pages import ROOT, blocks, shell, substitute
-from tests.node import web_dir
-from tests.ports import free_port
-from tests.service.proxies import PATH
-from tests.service.site import Site
+from tests.support.base import needs
+from tests.support.base.ports import free_port
+from tests.support.base.waiting import eventually
+from tests.support.clients.manual import ROOT, blocks, shell, substitute
+from tests.support.clients.pages import Browser
+from tests.support.servers.node import DEADLINE_S
+from tests.support.servers.proxies import PATH
+from tests.support.servers.site import Site
+from tools.node import web_dir
 
 pytestmark = pytest.mark.full
 

@@ -13,11 +13,11 @@ import pytest
 
 from srpnode import Encryption
 from srpnode.testing import private_node
-from tests.interop.waiting import DEADLINE_S
-from tests.manual.pages import blocks, shell
-from tests.node import node as nodejs
-from tests.node import web_dir
 from tests.peer.conftest import asynchronous, eventually
+from tests.support.base.waiting import DEADLINE_S
+from tests.support.clients.manual import blocks, shell
+from tools.node import node as nodejs
+from tools.node import web_dir
 
 pytestmark = pytest.mark.full
 

@@ -10,7 +10,7 @@ import ctypes
 import json
 import threading
 
-from tests.net.echo import Client, running
+from tests.support.core.echo import Client, running
 
 
 def main() -> None:

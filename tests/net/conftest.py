@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.c_files import built
+from tests.support.base.c_files import built
 
 
 @pytest.fixture(scope="session")

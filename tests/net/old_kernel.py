@@ -14,7 +14,7 @@ import struct
 import sys
 import time
 
-from tests.net.echo import Client, running
+from tests.support.core.echo import Client, running
 
 PR_SET_NO_NEW_PRIVS, PR_SET_SECCOMP, SECCOMP_MODE_FILTER = 38, 22, 2
 SECCOMP_RET_ALLOW, SECCOMP_RET_ERRNO = 0x7FFF0000, 0x00050000

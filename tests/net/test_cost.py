@@ -10,8 +10,8 @@ import sys
 
 import pytest
 
-from tests.c_files import ROOT, built
-from tests.interop.waiting import DEADLINE_S
+from tests.support.base.c_files import ROOT, built
+from tests.support.base.waiting import DEADLINE_S
 
 pytestmark = pytest.mark.full
 

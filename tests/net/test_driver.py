@@ -21,10 +21,8 @@ from srpnode.core import node as core
 from srpnode.net import sockets
 from srpnode.net.driver import Driver
 from srpnode.net.loop import prepare
-from tests.interop.waiting import DEADLINE_S
-from tests.lab.namespaces import Namespaces
-from tests.lab.requirements import missing
-from tests.net.echo import (
+from tests.support.base.waiting import DEADLINE_S
+from tests.support.core.echo import (
     Client,
     Running,
     behind_hard_nat,
@@ -35,6 +33,8 @@ from tests.net.echo import (
     until,
     validated,
 )
+from tests.support.lab.namespaces import Namespaces
+from tests.support.lab.requirements import missing
 
 pytestmark = pytest.mark.full
 

@@ -20,8 +20,17 @@ from pathlib import Path
 
 import pytest
 
-from tests.interop.waiting import DEADLINE_S
-from tests.net.echo import Client, behind_hard_nat, calls_of, flood, introduce, ping, running, until
+from tests.support.base.waiting import DEADLINE_S
+from tests.support.core.echo import (
+    Client,
+    behind_hard_nat,
+    calls_of,
+    flood,
+    introduce,
+    ping,
+    running,
+    until,
+)
 
 pytestmark = pytest.mark.full
 

@@ -17,8 +17,8 @@ from typing import Any
 import pytest
 
 from srpnode.core import node as core
-from tests.interop.waiting import DEADLINE_S
-from tests.net.echo import Client, Running, calls_of, ping, running, until
+from tests.support.base.waiting import DEADLINE_S
+from tests.support.core.echo import Client, Running, calls_of, ping, running, until
 
 pytestmark = pytest.mark.full
 

@@ -16,8 +16,8 @@ import pytest
 from srpnode.errors import OperatorError
 from srpnode.net import sockets
 from srpnode.net.sockets import Inherited, open_udp
-from tests import needs
-from tests.ports import free_port
+from tests.support.base import needs
+from tests.support.base.ports import free_port
 
 pytestmark = pytest.mark.full
 

@@ -14,10 +14,10 @@ from collections.abc import Iterator
 import pytest
 
 from srpnode.net import filter as filters
-from tests import needs
-from tests.c_files import built
-from tests.interop.waiting import DEADLINE_S
 from tests.net.udp import MAIN, POOL, PROBE, Datagram, Udp, udp
+from tests.support.base import needs
+from tests.support.base.c_files import built
+from tests.support.base.waiting import DEADLINE_S
 
 pytestmark = pytest.mark.full
 

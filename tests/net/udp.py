@@ -10,7 +10,7 @@ import socket
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from tests.interop.waiting import DEADLINE_S
+from tests.support.base.waiting import DEADLINE_S
 
 MAIN, PROBE, POOL = 0, 1, 2
 ANY_LOCAL = "0.0.0.0"

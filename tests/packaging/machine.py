@@ -8,7 +8,7 @@ import tempfile
 import time
 from pathlib import Path
 
-from tests.interop.waiting import DEADLINE_S
+from tests.support.base.waiting import DEADLINE_S
 
 ROOT = Path(__file__).parents[2]
 IMAGES = ROOT / "build/machine"  # made by `make machines`

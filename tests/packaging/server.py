@@ -8,10 +8,10 @@ import subprocess
 import sys
 from pathlib import Path
 
-from tests import needs
-from tests.interop import reference
-from tests.interop.waiting import DEADLINE_S, eventually
 from tests.packaging.machine import IMAGES, ROOT, Machine
+from tests.support.base import needs
+from tests.support.base.waiting import DEADLINE_S, eventually
+from tests.support.wire import reference
 
 CONF = "/etc/srpnode.toml"
 SOURCE = "deb [signed-by=/etc/apt/keyrings/srpnode.asc] http://127.0.0.1:8000 ./"

@@ -4,7 +4,6 @@ import re
 
 import pytest
 
-from tests.interop.waiting import eventually
 from tests.packaging.conftest import MAIN, OTHER, booted, on_both
 from tests.packaging.machine import Machine
 from tests.packaging.server import (
@@ -29,6 +28,7 @@ from tests.packaging.server import (
     wait_logged,
     wait_verdict,
 )
+from tests.support.base.waiting import eventually
 
 pytestmark = pytest.mark.full
 

@@ -6,7 +6,6 @@ import subprocess
 
 import pytest
 
-from tests.interop.waiting import eventually
 from tests.packaging import settings
 from tests.packaging.machine import ROOT
 from tests.packaging.server import (
@@ -26,6 +25,7 @@ from tests.packaging.server import (
     systemctl,
     wait_verdict,
 )
+from tests.support.base.waiting import eventually
 
 pytestmark = pytest.mark.full
 

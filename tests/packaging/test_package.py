@@ -10,7 +10,6 @@ from pathlib import Path
 import pytest
 
 from srpnode.daemon.shared import journal
-from tests.interop.waiting import DEADLINE_S, eventually
 from tests.packaging.conftest import on_both
 from tests.packaging.machine import ROOT, Machine
 from tests.packaging.server import (
@@ -34,6 +33,7 @@ from tests.packaging.server import (
     wait_active,
     wait_verdict,
 )
+from tests.support.base.waiting import DEADLINE_S, eventually
 
 pytestmark = pytest.mark.full
 

@@ -11,12 +11,12 @@ import sys
 import pytest
 
 from srpnode import mint
-from tests.compat.release import WITH_FEEDS
-from tests.history.cluster import UNPACKED
-from tests.interop.waiting import DEADLINE_S, eventually
 from tests.packaging import writer
 from tests.packaging.machine import ROOT, Machine, MachineError
 from tests.packaging.server import missing, package
+from tests.support.base.waiting import DEADLINE_S, eventually
+from tests.support.clients.release import WITH_FEEDS
+from tests.support.servers.cluster import UNPACKED
 
 pytestmark = [pytest.mark.full, pytest.mark.long, pytest.mark.xdist_group("playbook")]
 

@@ -8,7 +8,6 @@ from pathlib import Path
 
 import pytest
 
-from tests.compat import release
 from tests.packaging.conftest import MAIN, OTHER, booted, repository_of
 from tests.packaging.machine import ROOT
 from tests.packaging.server import (
@@ -30,6 +29,7 @@ from tests.packaging.server import (
     systemctl,
     wait_active,
 )
+from tests.support.clients import release
 
 pytestmark = pytest.mark.full
 

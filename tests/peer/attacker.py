@@ -10,11 +10,12 @@ from typing import Any
 
 from srpnode import Encryption
 from srpnode.core import codec
-from tests.interop import datagram, waiting
 from tests.interop.conftest import NewRaw
-from tests.interop.datagram import Packet
-from tests.interop.raw import RawPeer
 from tests.peer.conftest import World
+from tests.support.base import waiting
+from tests.support.wire import datagram
+from tests.support.wire.datagram import Packet
+from tests.support.wire.raw import RawPeer
 
 KEY = Encryption.create_shared_key("subcluster")
 SUBCLUSTER_ID = Encryption.create_key_pair(KEY).public_key

@@ -12,11 +12,12 @@ from typing import Any, ParamSpec, TypeVar
 import pytest
 
 from srpnode import Encryption, Network, network
-from tests import used
-from tests.interop import sut, waiting
 from tests.interop.conftest import Clients, Net, NewRaw, StartNode, raw, start_node
-from tests.interop.reference import Client
-from tests.interop.sut import Introducer, Settings
+from tests.support.base import waiting
+from tests.support.servers import sut
+from tests.support.servers.sut import Introducer, Settings
+from tests.support.wire import used
+from tests.support.wire.reference import Client
 
 __all__ = ["NewRaw", "StartNode", "raw", "start_node"]
 

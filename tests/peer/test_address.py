@@ -1,8 +1,8 @@
 """A client that is only in rooms without presence gives its address to no other client."""
 
 from srpnode.testing import private_node
-from tests.interop.waiting import eventually_async
 from tests.peer.conftest import asynchronous
+from tests.support.base.waiting import eventually_async
 
 HISTORY = '[[application]]\nname = "test"\nhistory = "1d"'
 

@@ -10,10 +10,10 @@ import pytest
 from srpnode import StateError, remove_state
 from srpnode.peer.delivery.reading import ledger
 from srpnode.peer.delivery.state import room_state, state
-from tests.peer.simulated import KEY, simulated
 from tests.peer.test_at_least_once import fill, rest
 from tests.peer.test_delivery import collect
 from tests.peer.test_history import numbers, write
+from tests.support.clients.simulated import KEY, simulated
 
 DAY_S = 86_400
 

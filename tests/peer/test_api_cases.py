@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 
 from srpnode import Message, Peer, Undelivered
-from tests import parallel
 from tests.peer.conftest import asynchronous, eventually
 from tests.peer.test_delivery import collect, pair
+from tests.support.base import parallel
 
 pytestmark = pytest.mark.full
 

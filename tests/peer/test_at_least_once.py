@@ -8,9 +8,9 @@ import sys
 import pytest
 
 from srpnode.peer.delivery.log import bookmark
-from tests.peer.simulated import simulate, simulated
 from tests.peer.test_delivery import collect
 from tests.peer.test_history import numbers, write
+from tests.support.clients.simulated import simulate, simulated
 
 
 async def fill(world, count):

@@ -14,12 +14,12 @@ import pytest
 
 from srpnode import Network, Subcluster
 from srpnode.core import codec
-from tests.interop import datagram
 from tests.interop.conftest import NewRaw
-from tests.interop.datagram import Packet
-from tests.interop.reference import Entry
 from tests.peer.attacker import KEY, SUBCLUSTER_ID, Attacker, anew
 from tests.peer.conftest import DEADLINE_S, NewWorld, World, aside, asynchronous, eventually
+from tests.support.wire import datagram
+from tests.support.wire.datagram import Packet
+from tests.support.wire.reference import Entry
 
 pytestmark = [pytest.mark.full, pytest.mark.lossless("every forged packet must arrive")]
 

@@ -8,8 +8,8 @@ from contextlib import AsyncExitStack
 import pytest
 
 from srpnode import UnreachableError, find_peers
-from tests.interop.waiting import EXPIRING_S
 from tests.peer.conftest import DEADLINE_S, asynchronous, eventually
+from tests.support.base.waiting import EXPIRING_S
 
 pytestmark = pytest.mark.full
 

@@ -16,10 +16,10 @@ from typing import Any
 
 import pytest
 
-from tests.interop import sut
 from tests.interop.conftest import Clients, Net
-from tests.interop.sut import Introducer, Settings, executable
 from tests.peer.conftest import DEADLINE_S
+from tests.support.servers import sut
+from tests.support.servers.sut import Introducer, Settings, executable
 
 NAME = f"command {os.urandom(6).hex()}"
 WHERE = ("--cluster", NAME, "--subcluster", "part")

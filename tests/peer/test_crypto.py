@@ -8,7 +8,7 @@ import pytest
 
 from srpnode import Encryption
 from srpnode.peer.crypto import Sealer, SealError, sign, verify
-from tests.cext.vectors import load
+from tests.support.wire.vectors import load
 
 
 @pytest.mark.parametrize("vector", load("keys"), ids=lambda v: v["text"][:12])

@@ -13,12 +13,12 @@ from srpnode.peer import iterator
 from srpnode.peer.callback import TASKS_MAX
 from srpnode.peer.delivery.publishing import publisher
 from srpnode.peer.delivery.sessions import direct
-from tests.compat.release import ReleasedNode
-from tests.interop.sut import ReferenceIntroducers, Settings
-from tests.lab.link import OUTAGE, REALISTIC
 from tests.peer.conftest import DEADLINE_S, World, aside, asynchronous, eventually
 from tests.peer.test_network import KEY, member, met
 from tests.peer.test_reference import EVENT, SUBCLUSTER, both_met, ours, theirs
+from tests.support.clients.release import ReleasedNode
+from tests.support.lab.link import OUTAGE, REALISTIC
+from tests.support.servers.sut import ReferenceIntroducers, Settings
 
 pytestmark = pytest.mark.full
 

@@ -8,9 +8,9 @@ import pytest
 
 from srpnode import StalledError
 from srpnode.peer.delivery.log import bookmark
-from tests.peer.simulated import simulated
 from tests.peer.test_at_least_once import fill
 from tests.peer.test_delivery import collect
+from tests.support.clients.simulated import simulated
 
 SETTINGS = {"history": {}, "missing": {"name": "another"}, "off": {"history": "off"}}
 

@@ -14,8 +14,8 @@ import pytest
 from srpnode import Encryption, Message, Network, Subcluster
 from srpnode.core import codec
 from tests.interop.conftest import Clients, Net
-from tests.interop.sut import Introducer, SrpNode
 from tests.peer.conftest import DEADLINE_S, StartNode, World, aside, asynchronous, eventually
+from tests.support.servers.sut import Introducer, SrpNode
 
 pytestmark = pytest.mark.full
 

@@ -4,7 +4,7 @@ import re
 from pathlib import Path
 
 from srpnode.peer.listeners import OWN_EVENTS
-from tests.peer.simulated import simulated
+from tests.support.clients.simulated import simulated
 
 ROOT = Path(__file__).parents[2]
 

@@ -12,9 +12,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.interop.sut import Introducer
-from tests.interop.waiting import eventually
 from tests.peer.conftest import DEADLINE_S
+from tests.support.base.waiting import eventually
+from tests.support.servers.sut import Introducer
 
 EXAMPLES = Path(__file__).parents[2] / "examples"
 

@@ -7,9 +7,9 @@ import pytest
 
 from srpnode import ClosedError, KeyLengthError, UnreachableError
 from srpnode.testing import private_node
-from tests.node import node as nodejs
-from tests.node import web_dir
 from tests.peer.conftest import asynchronous
+from tools.node import node as nodejs
+from tools.node import web_dir
 
 KEY = bytes(32)
 # Each joiner meets one member of a room of four or more, and renews only after the test.

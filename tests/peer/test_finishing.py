@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from srpnode import Encryption
-from tests.peer.programs import DatabaseError, Programs, parse_numbers
-from tests.peer.simulated import simulated
+from tests.support.clients.programs import DatabaseError, Programs, parse_numbers
+from tests.support.clients.simulated import simulated
 
 CASES = json.loads((Path(__file__).parents[1] / "policy/finishing.json").read_text())["cases"]
 OWNER = Encryption.create_key_pair("owner")

@@ -20,7 +20,7 @@ from srpnode.peer.delivery.reading import ledger
 from srpnode.peer.wire.packing import Packer
 from tests.peer.conftest import DEADLINE_S, aside, asynchronous, eventually
 from tests.peer.test_delivery import collect
-from tests.service.site import Site
+from tests.support.servers.site import Site
 
 pytestmark = pytest.mark.full
 

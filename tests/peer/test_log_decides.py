@@ -12,9 +12,9 @@ from srpnode.history.engine import EngineError
 from srpnode.history.sqlite import SqliteEngine
 from srpnode.peer import clock
 from srpnode.peer.delivery.publishing import publisher
-from tests.peer.simulated import KEY, Socket, simulated
 from tests.peer.test_delivery import collect
 from tests.peer.test_history import numbers, write
+from tests.support.clients.simulated import KEY, Socket, simulated
 
 DAY_S = 86_400
 SEEDS = 300 if os.environ.get("SRPNODE_LONG") else 6

@@ -11,9 +11,9 @@ import tracemalloc
 import pytest
 
 from srpnode.cli import pipe
-from tests.interop.sut import executable
 from tests.peer.conftest import DEADLINE_S
 from tests.peer.test_commands import run
+from tests.support.servers.sut import executable
 
 
 def part(number, data, last=False, pipe_id=b"12345678"):

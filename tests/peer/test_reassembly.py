@@ -13,7 +13,7 @@ import pytest
 from srpnode.core import codec
 from srpnode.peer.crypto import SealError
 from srpnode.peer.wire.reassembly import LIFETIME_S, PACKETS_MAX, RIVALS_MAX, Composer
-from tests.cext.vectors import load
+from tests.support.wire.vectors import load
 
 if TYPE_CHECKING:
     from srpnode.core.codec import Frame

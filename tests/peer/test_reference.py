@@ -12,9 +12,9 @@ import pytest
 from srpnode import Encryption, Network, Peer, Subcluster
 from srpnode.peer.crypto import Sealer
 from tests.interop.conftest import NewRaw
-from tests.interop.reference import Client
 from tests.peer.attacker import Attacker
 from tests.peer.conftest import DEADLINE_S, NewWorld, World, aside, asynchronous, eventually
+from tests.support.wire.reference import Client
 
 SUBCLUSTER = "subcluster"
 EVENT = "news"

@@ -15,9 +15,9 @@ from srpnode.peer.crypto import verify
 from srpnode.peer.delivery.room import Place
 from srpnode.peer.delivery.sessions.roster import Claim, Joined
 from srpnode.peer.wire.packing import Packer
-from tests.peer.simulated import KEY, Core, simulated
 from tests.peer.test_delivery import collect
 from tests.peer.test_history import numbers, write
+from tests.support.clients.simulated import KEY, Core, simulated
 
 OWNER = Encryption.create_key_pair("owner")
 READING = b'{"sensor": "the boiler in the cellar of the old house", "unit": "celsius", "value": 71}'

@@ -13,10 +13,10 @@ from srpnode.peer.delivery.state import store
 from srpnode.peer.delivery.state.room_state import Position
 from srpnode.peer.delivery.state.state import State
 from srpnode.peer.wire.history import Trace
-from tests.peer.simulated import KEY, simulated
 from tests.peer.test_at_least_once import fill, rest
 from tests.peer.test_delivery import collect
 from tests.peer.test_history import numbers
+from tests.support.clients.simulated import KEY, simulated
 
 COLUMNS = "room BLOB, number INTEGER, key BLOB, author BLOB, sent_ms REAL, clock INTEGER"
 ROOMS = [bytes([number]) * 32 for number in range(40)]

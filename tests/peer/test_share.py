@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from srpnode import ClosedError
-from tests.peer.simulated import simulated
+from tests.support.clients.simulated import simulated
 
 KEY = bytes([7]) * 32
 

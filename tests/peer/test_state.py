@@ -16,10 +16,10 @@ import pytest
 from srpnode import Encryption, OutboxFullError, StateError, network
 from srpnode.peer.delivery.publishing import outbox
 from srpnode.peer.transport import find
-from tests import needs
 from tests.peer.conftest import DEADLINE_S, aside, asynchronous, eventually
 from tests.peer.test_delivery import collect
 from tests.peer.test_network import KEY, member
+from tests.support.base import needs
 
 SILENT = [{"address": "127.0.0.1", "port": 9 + n, "peerId": f"{n}" * 64} for n in (1, 2)]
 CRASH = """

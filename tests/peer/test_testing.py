@@ -12,8 +12,8 @@ import pytest
 
 from srpnode import NetworkError
 from srpnode.testing import private_node
-from tests.interop import waiting
 from tests.peer.conftest import asynchronous, eventually
+from tests.support.base import waiting
 
 pytestmark = pytest.mark.full
 

@@ -5,7 +5,7 @@ import subprocess
 
 import pytest
 
-from tests.needs import ROOT
+from tests.support.base.needs import ROOT
 
 WINDOWS = ROOT / "build/windows"
 WINDOWS_PYTHON = ["wine", WINDOWS / "python/python.exe"]

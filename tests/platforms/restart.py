@@ -8,8 +8,8 @@ import re
 from pathlib import Path
 
 from srpnode.testing import private_node
-from tests.interop.waiting import DEADLINE_S
 from tests.platforms import main_job
+from tests.support.base.waiting import DEADLINE_S
 
 HERE = Path(__file__).parent
 HELLO = '[[application]]\nname = "hello"\nhistory = "7d"\n'

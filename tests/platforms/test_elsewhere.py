@@ -2,11 +2,11 @@
 
 import pytest
 
-from tests.needs import ROOT
-from tests.node import web_dir
 from tests.peer.conftest import asynchronous
 from tests.platforms.conftest import WINDOWS_NODEJS, WINDOWS_PYTHON, in_wine, require
 from tests.platforms.restart import HERE, run_program, run_with_restart
+from tests.support.base.needs import ROOT
+from tools.node import web_dir
 
 pytestmark = pytest.mark.long
 

@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from tests.needs import ROOT
+from tests.support.base.needs import ROOT
 
 # The standard library has to be imported while it still sees the real system.
 ELSEWHERE = "import asyncio, ctypes, ifaddr, shutil, sys, uuid; sys.platform = '{}'\n"

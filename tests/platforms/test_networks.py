@@ -5,16 +5,16 @@ import sys
 
 import pytest
 
-from tests.interop.waiting import DEADLINE_S, eventually_async
-from tests.lab.introducers import SRPNODE
-from tests.lab.nat import LAN, NatKind
-from tests.lab.networks import block_udp
-from tests.lab.programs import Program, Speaker
-from tests.lab.scene import STEADY_TICKS, Scene, Talker
-from tests.lab.world import LAN_ROUTER
-from tests.needs import ROOT, root
 from tests.peer.conftest import asynchronous
 from tests.platforms.conftest import WINDOWS_PYTHON, in_wine
+from tests.support.base.needs import ROOT, root
+from tests.support.base.waiting import DEADLINE_S, eventually_async
+from tests.support.lab.introducers import SRPNODE
+from tests.support.lab.nat import LAN, NatKind
+from tests.support.lab.networks import block_udp
+from tests.support.lab.programs import Program, Speaker
+from tests.support.lab.scene import STEADY_TICKS, Scene, Talker
+from tests.support.lab.world import LAN_ROUTER
 
 pytestmark = [pytest.mark.full, root("the NAT laboratory")]
 
@@ -54,7 +54,7 @@ async def travel(python):
         block_udp(office)
         partner = await scene.talker(scene.site().hosts[0], url)
         options = json.dumps({"peers": url, "timeout_s": DEADLINE_S})
-        argv = [*python, "-P", ROOT / "tests/lab/talker.py", options]
+        argv = [*python, "-P", ROOT / "tests/support/lab/talker.py", options]
         traveller = Talker(await scene.start(Speaker, home.hosts[0], argv))
 
         await partner.wait("path", "direct")  # through a socket of the pool

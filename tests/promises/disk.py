@@ -14,7 +14,7 @@ import threading
 from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 
-from tests.c_files import built
+from tests.support.base.c_files import built
 
 WHOLE_FILE_SYSTEM = b"s"
 PROCESS_LOCK = "lock-"  # its process would be gone after a power failure

@@ -12,12 +12,12 @@ import aiohttp
 from srpnode import Encryption
 from srpnode.core import codec, logwire
 from srpnode.peer.wire.packing import Packer
-from tests.compat.release import ROOT, TODAY, Version
-from tests.history.client import Client
-from tests.interop.reference import ReferenceProcess
-from tests.interop.waiting import DEADLINE_S, eventually
-from tests.node import node, web_dir
-from tests.service.site import Site
+from tests.support.base.waiting import DEADLINE_S, eventually
+from tests.support.clients.release import ROOT, TODAY, Version
+from tests.support.servers.site import Site
+from tests.support.wire.log_client import Client
+from tests.support.wire.reference import ReferenceProcess
+from tools.node import node, web_dir
 
 APPLICATIONS = """
 [[application]]

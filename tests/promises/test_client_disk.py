@@ -6,8 +6,8 @@ from contextlib import closing
 
 import pytest
 
-from tests.cli.running import Running
 from tests.promises.scene import DEADLINE, Member, start_driver
+from tests.support.servers.running import Running
 
 pytestmark = pytest.mark.xdist_group("promises")
 

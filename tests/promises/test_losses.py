@@ -8,8 +8,8 @@ from contextlib import closing
 
 import pytest
 
-from tests.interop.waiting import DEADLINE_S, eventually
 from tests.promises.scene import DEADLINE, LANGUAGES, Room, Server
+from tests.support.base.waiting import DEADLINE_S, eventually
 
 pytestmark = pytest.mark.xdist_group("promises")
 NEWEST = "(SELECT max(key) FROM records)"

@@ -7,9 +7,9 @@ from contextlib import closing
 import pytest
 
 from srpnode.core.logwire import LogError
-from tests.interop.waiting import DEADLINE_S, eventually
 from tests.peer.conftest import asynchronous
 from tests.promises.scene import DEADLINE, Room, Server, connect
+from tests.support.base.waiting import DEADLINE_S, eventually
 
 pytestmark = pytest.mark.xdist_group("promises")
 

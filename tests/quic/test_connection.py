@@ -4,8 +4,8 @@ import subprocess
 
 import pytest
 
-from tests.c_files import built
-from tests.interop.waiting import DEADLINE_S
+from tests.support.base.c_files import built
+from tests.support.base.waiting import DEADLINE_S
 
 pytestmark = pytest.mark.full
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.service.site import Site
+from tests.support.servers.site import Site
 
 
 @pytest.fixture(scope="package")

@@ -16,18 +16,18 @@ from srpnode.daemon.node.process import UPKEEP_S
 from srpnode.peer.crypto import Encryption
 from srpnode.peer.transport import netcheck
 from srpnode.service.allowance import Allowance
-from tests import parallel
-from tests.core.world import Peer, Sent
-from tests.daemon.command import srpnode
-from tests.daemon.node import DEADLINE_S
-from tests.gateway.server import Outside, Page
 from tests.gateway.test_tcp import TcpPage, Tunnel
-from tests.history.client import Client as LogClient
-from tests.interop.waiting import EXPIRING_S, eventually
-from tests.node import node, web_dir
 from tests.peer.conftest import asynchronous
-from tests.service.client import Client
-from tests.service.site import Site
+from tests.support.base import parallel
+from tests.support.base.waiting import EXPIRING_S, eventually
+from tests.support.core.world import Peer, Sent
+from tests.support.servers.command import srpnode
+from tests.support.servers.gateway import Outside, Page
+from tests.support.servers.node import DEADLINE_S
+from tests.support.servers.site import Site
+from tests.support.servers.tunnel import Client
+from tests.support.wire.log_client import Client as LogClient
+from tools.node import node, web_dir
 
 pytestmark = [pytest.mark.full, pytest.mark.xdist_group("private-site")]
 

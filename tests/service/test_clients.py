@@ -11,13 +11,13 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 import pytest
 
 from srpnode import ServiceError, network
-from tests.daemon.node import DEADLINE_S
-from tests.interop.sut import executable
-from tests.interop.waiting import EXPIRING_S
-from tests.node import node, web_dir
-from tests.ports import free_port
-from tests.service.proxies import running
-from tests.service.site import Site
+from tests.support.base.ports import free_port
+from tests.support.base.waiting import EXPIRING_S
+from tests.support.servers.node import DEADLINE_S
+from tests.support.servers.proxies import running
+from tests.support.servers.site import Site
+from tests.support.servers.sut import executable
+from tools.node import node, web_dir
 
 pytestmark = [pytest.mark.full, pytest.mark.xdist_group("url-clients")]
 

@@ -12,8 +12,8 @@ from srpnode.service.connections import REQUEST_S, STALLED_S, Connections, conne
 from srpnode.service.counts import new_counts
 from srpnode.service.files import CHUNK_BYTES, File
 from srpnode.service.memory import Memory
-from tests.interop.waiting import DEADLINE_S
 from tests.peer.conftest import asynchronous
+from tests.support.base.waiting import DEADLINE_S
 
 REQUEST = b"GET / HTTP/1.1\r\nHost: [::1]:3516\r\n\r\n"
 BODY_BYTES = 20_000_000  # more than the kernel buffers

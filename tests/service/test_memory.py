@@ -11,13 +11,13 @@ from srpnode.core.logwire import LogError
 from srpnode.daemon.shared import machine
 from srpnode.service.framing import QUEUED_BYTES, Framing, OversizedError
 from srpnode.service.memory import Memory
-from tests.gateway.browser import TIMEOUT_S, is_refusal
-from tests.gateway.server import Page
-from tests.history.client import Client as LogClient
-from tests.interop.waiting import eventually
 from tests.peer.conftest import asynchronous
-from tests.service.client import BINARY, CLOSE, HANDSHAKE, PING, Client, WebSocket, header
-from tests.service.site import Site
+from tests.support.base.waiting import eventually
+from tests.support.servers.gateway import Page
+from tests.support.servers.site import Site
+from tests.support.servers.tunnel import BINARY, CLOSE, HANDSHAKE, PING, Client, WebSocket, header
+from tests.support.wire.log_client import Client as LogClient
+from tests.support.wire.webrtc import TIMEOUT_S, is_refusal
 
 pytestmark = [pytest.mark.full, pytest.mark.xdist_group("memory")]
 SMALL = {"memory_bytes": 4_000_000}

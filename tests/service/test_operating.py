@@ -5,11 +5,11 @@ import json
 
 import pytest
 
-from tests.daemon.command import srpnode
-from tests.daemon.node import Node
-from tests.interop.waiting import eventually
-from tests.ports import free_port
-from tests.service.site import Site
+from tests.support.base.ports import free_port
+from tests.support.base.waiting import eventually
+from tests.support.servers.command import srpnode
+from tests.support.servers.node import Node
+from tests.support.servers.site import Site
 
 CHAT = "[[application]]", 'name = "chat"', 'history = "7d"'
 PRIVATE = "[access]", "require_token = true"

@@ -15,12 +15,12 @@ from srpnode import network
 from srpnode.config.load import embedded, load
 from srpnode.config.values import HTTP_PORT
 from srpnode.daemon.health.preflight import has_tcp_listener
-from tests import needs
-from tests.interop.waiting import DEADLINE_S, eventually
-from tests.node import WEB, web_dir
-from tests.ports import free_port
-from tests.service.client import Client
-from tests.service.site import Site
+from tests.support.base import needs
+from tests.support.base.ports import free_port
+from tests.support.base.waiting import DEADLINE_S, eventually
+from tests.support.servers.site import Site
+from tests.support.servers.tunnel import Client
+from tools.node import WEB, web_dir
 
 pytestmark = pytest.mark.full
 

@@ -7,12 +7,12 @@ import pytest
 
 from srpnode import Encryption, network
 from srpnode.gateway.rules import MARK_MIN_S
-from tests.interop.reference import Client, ReferenceProcess
-from tests.interop.waiting import IS_LONG
-from tests.node import node, web_dir
 from tests.peer.conftest import aside, asynchronous, eventually
-from tests.service.site import Site
 from tests.service.test_access import CHAT, mint, settings, without_udp
+from tests.support.base.waiting import IS_LONG
+from tests.support.servers.site import Site
+from tests.support.wire.reference import Client, ReferenceProcess
+from tools.node import node, web_dir
 
 pytestmark = pytest.mark.full
 

@@ -17,10 +17,10 @@ import pytest
 from srpnode import parse
 from srpnode.core.logwire import LogError
 from srpnode.peer.transport import netcheck, web
-from tests.history.client import Client
 from tests.peer.conftest import asynchronous
-from tests.service import proxies
-from tests.service.site import Site
+from tests.support.servers import proxies
+from tests.support.servers.site import Site
+from tests.support.wire.log_client import Client
 
 pytestmark = [pytest.mark.full, pytest.mark.xdist_group("surroundings")]
 ROOT = Path(__file__).parents[2]

@@ -8,14 +8,14 @@ import pytest
 
 from srpnode import ServiceError
 from srpnode.peer.transport import pump, web
-from tests.daemon.command import srpnode
-from tests.gateway.browser import GATEWAY
-from tests.gateway.server import Outside
 from tests.gateway.test_tcp import assert_closed
-from tests.interop.waiting import eventually
-from tests.service import proxies
-from tests.service.client import BINARY, CLOSE, PING, TEXT, Client, header
-from tests.service.site import Site
+from tests.support.base.waiting import eventually
+from tests.support.servers import proxies
+from tests.support.servers.command import srpnode
+from tests.support.servers.gateway import Outside
+from tests.support.servers.site import Site
+from tests.support.servers.tunnel import BINARY, CLOSE, PING, TEXT, Client, header
+from tests.support.wire.webrtc import GATEWAY
 
 pytestmark = [pytest.mark.full, pytest.mark.xdist_group("service")]
 

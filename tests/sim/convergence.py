@@ -9,8 +9,8 @@ import random
 import statistics
 
 from srpnode.core import node
-from tests.core.world import CLUSTER, SUB, named
 from tests.sim.rooms import Internet
+from tests.support.core.world import CLUSTER, SUB, named
 
 RELEASED = {"hidden_traits": 32}
 # The settings that nodes, and clients, take in turn.

@@ -1,7 +1,7 @@
 """The traffic of idle peers, in virtual time: python -m tests.sim.idle"""
 
-from tests.core.world import named
 from tests.sim.rooms import OTHERS, PORT_RESTRICTED, SYMMETRIC, Internet
+from tests.support.core.world import named
 
 EVENT_BYTES = 1300  # the datagram of an event of 800 bytes
 CACHE = {"cache_max_bytes": 16_000_000}

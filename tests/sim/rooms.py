@@ -8,7 +8,7 @@ from srpnode.core import codec, node
 from srpnode.sim import quantiles
 from srpnode.sim.links import Links
 from srpnode.sim.world import World
-from tests.core.world import CLUSTER, PROGRAM, SMALL, SUB, named
+from tests.support.core.world import CLUSTER, PROGRAM, SMALL, SUB, named
 
 FULL_CONE, ADDRESS_RESTRICTED, PORT_RESTRICTED, SYMMETRIC = 1, 2, 3, 4
 NODES, PEERS, OTHERS = range(3)  # groups, whose traffic is counted

@@ -7,8 +7,8 @@ import pytest
 
 from srpnode.core import codec, node
 from srpnode.daemon.health.reached_limits import SETTINGS
-from tests.core.world import CLUSTER, SUB, named
 from tests.sim.rooms import OTHERS, PEERS, SYMMETRIC, Internet
+from tests.support.core.world import CLUSTER, SUB, named
 
 EVENT_BYTES = 760  # a sealed event of 200 bytes
 FULL = 21_000  # events that overfill the cache

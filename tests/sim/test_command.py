@@ -15,8 +15,8 @@ import pytest
 from srpnode.cli.main import main as srpnode
 from srpnode.errors import OperatorError
 from srpnode.sim import SHIPPED, scenario
-from tests.daemon.command import EXECUTABLE
-from tests.interop.waiting import DEADLINE_S
+from tests.support.base.waiting import DEADLINE_S
+from tests.support.servers.command import EXECUTABLE
 
 TOML = """
 title = "small"

@@ -5,9 +5,9 @@ import itertools
 import pytest
 
 from srpnode.core import node
-from tests.core.world import CLUSTER, SUB, named
 from tests.sim.convergence import RELEASED
 from tests.sim.rooms import PORT_RESTRICTED, SYMMETRIC, Internet
+from tests.support.core.world import CLUSTER, SUB, named
 
 ROOMS = [SUB, *(named(f"room {number}") for number in range(9))]
 SEEDS = range(1, 6)

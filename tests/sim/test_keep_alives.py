@@ -6,10 +6,10 @@ import pytest
 
 from srpnode.core import node, tokens
 from srpnode.core.access_settings import AccessSettings, Issuer, pack_token
-from tests.core.world import CLUSTER, START_MS, SUB, named
 from tests.sim import convergence, idle
 from tests.sim.convergence import RELEASED
 from tests.sim.rooms import DAY_S, PORT_RESTRICTED, SYMMETRIC, Internet
+from tests.support.core.world import CLUSTER, START_MS, SUB, named
 
 ROOMS = [SUB, *(named(f"room {number}") for number in range(99))]
 SENT = ("out_ping", "out_pong", "out_join")

@@ -3,9 +3,9 @@
 import pytest
 
 from srpnode.core import node
-from tests.core.world import CLUSTER, PROGRAM, SUB, named
 from tests.sim.convergence import RELEASED
 from tests.sim.rooms import OTHERS, PORT_RESTRICTED, SYMMETRIC, Internet
+from tests.support.core.world import CLUSTER, PROGRAM, SUB, named
 
 OTHER = named("another room")
 NATS = pytest.mark.parametrize("nat", [PORT_RESTRICTED, SYMMETRIC], ids=["direct", "relayed"])

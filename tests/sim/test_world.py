@@ -10,7 +10,7 @@ from srpnode.sim.links import Links
 from srpnode.sim.outcome import simulate
 from srpnode.sim.scenario import complete, load
 from srpnode.sim.world import World
-from tests.core import inside
+from tests.support.core import inside
 
 SMALL: dict[str, Any] = {
     "duration_s": 60,

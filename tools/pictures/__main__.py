@@ -7,7 +7,7 @@ make pictures ARGS=--measure measures them anew.
 import argparse
 import subprocess
 
-from tests.daemon.command import EXECUTABLE
+from tests.support.servers.command import EXECUTABLE
 from tools.pictures import FOLDER, figures, meeting, mesh, speeds, terminal
 from tools.pictures.town import town
 

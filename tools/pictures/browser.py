@@ -11,9 +11,9 @@ import time
 from pathlib import Path
 from typing import Any
 
-from tests.browser.internet import Internet
 from tests.browser.test_examples import KEY, Visitor, start
-from tests.lab.nat import NatKind
+from tests.support.clients.internet import Internet
+from tests.support.lab.nat import NatKind
 
 DOCS = Path(__file__).parents[2] / "docs"
 PHONE = {"width": 390, "height": 640, "deviceScaleFactor": 1.5, "mobile": True}

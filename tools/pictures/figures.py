@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from srpnode.sim.chart import COLOURS, drawing
-from tests.lab.nat import NatKind
+from tests.support.lab.nat import NatKind
 from tools.pictures import FOLDER, speeds
 
 COMMANDS = {

@@ -5,11 +5,11 @@ import re
 from pathlib import Path
 
 from srpnode.sim.chart import COLOURS, INK, drawing
-from tests.lab.attempt import attempt
-from tests.lab.link import Link
-from tests.lab.nat import NatKind
-from tests.lab.pairing import Mode, Pair, PairSetup, Start
-from tests.lab.world import INTRODUCERS
+from tests.support.lab.attempt import attempt
+from tests.support.lab.link import Link
+from tests.support.lab.nat import NatKind
+from tests.support.lab.pairing import Mode, Pair, PairSetup, Start
+from tests.support.lab.world import INTRODUCERS
 
 DELAY = Link(20, 5)  # milliseconds, one way
 PLACES = {"a": 0.0, "i": 3.0, "b": 6.0}

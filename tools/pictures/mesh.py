@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from srpnode.sim.chart import drawing
-from tests.node import node, web_dir
+from tools.node import node, web_dir
 from tools.pictures import FOLDER
 
 SEEDS = 3

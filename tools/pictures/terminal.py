@@ -9,7 +9,7 @@ from pathlib import Path
 from rich.console import Console
 from rich.text import Text
 
-from tests.daemon.command import EXECUTABLE
+from tests.support.servers.command import EXECUTABLE
 
 COLUMNS = 100
 ENVIRONMENT = {"COLUMNS": str(COLUMNS), "FORCE_COLOR": "1", "TERM": "xterm-256color"}

@@ -5,10 +5,10 @@ import sys
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 
-from tests.daemon.node import Node
-from tests.lab.namespaces import Namespace
-from tests.lab.nat import NatKind
-from tests.lab.world import INTRODUCERS, World
+from tests.support.lab.namespaces import Namespace
+from tests.support.lab.nat import NatKind
+from tests.support.lab.world import INTRODUCERS, World
+from tests.support.servers.node import Node
 
 CLUSTERS = ("chat", "files", "game")
 PEERS = 4  # behind each NAT

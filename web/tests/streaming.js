@@ -1,4 +1,4 @@
-/** What tests do with byte streams in a page or in Node.js, like tests/peer/streaming.py. */
+/** What tests do with byte streams in a page or in Node.js, like tests/support/clients/streaming.py. */
 
 const pattern = size => Uint8Array.from({ length: size }, (_, i) => i % 251)
 const nameOfError = promise =>

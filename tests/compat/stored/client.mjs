@@ -1,6 +1,6 @@
 // The steps of client.py, for pages and Node.js: client.mjs LIBRARY STEP ARGUMENTS-AS-JSON
 
-const DEADLINE_MS = 240_000 // as in tests/interop/waiting.py
+const DEADLINE_MS = 240_000 // as in tests/support/base/waiting.py
 const KEY = new Uint8Array(32).fill(7)
 const SAVE_MS = 4000 // Node.js peers save their known members periodically
 

@@ -11,7 +11,7 @@ import time
 
 import srpnode
 
-DEADLINE_S = 240  # as in tests/interop/waiting.py, which a release cannot import
+DEADLINE_S = 240  # as in tests/support/base/waiting.py, which a release cannot import
 KEY = bytes([7] * 32)
 OWNER = srpnode.Encryption.create_key_pair("owner")
 

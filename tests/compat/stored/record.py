@@ -13,14 +13,14 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from tests.browser.internet import Internet
-from tests.cli.running import DEADLINE_S, Running, wait_for
-from tests.compat.release import Release
 from tests.compat.stored import stage
 from tests.compat.stored.record_history import record_history
 from tests.compat.stored.record_rooms import record_compact, record_rooms
 from tests.compat.stored.stage import SEEN, TIME_S, WAITING
-from tests.gateway.server import Outside
+from tests.support.clients.internet import Internet
+from tests.support.clients.release import Release
+from tests.support.servers.gateway import Outside
+from tests.support.servers.running import DEADLINE_S, Running, wait_for
 
 
 def write_json(path, value):

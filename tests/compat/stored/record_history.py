@@ -7,9 +7,9 @@ import tarfile
 import time
 from contextlib import closing
 
-from tests.cli.running import Running
 from tests.compat.stored import stage
-from tests.history.cluster import Cluster
+from tests.support.servers.cluster import Cluster
+from tests.support.servers.running import Running
 
 PASTE = "x" * 70_000  # once it is removed again, the provider writes a snapshot
 EDITS = [{"append": "before"}, {"append": PASTE, "remove": len(PASTE)}]

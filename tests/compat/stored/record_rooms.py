@@ -9,7 +9,7 @@ from srpnode.core import codec, logwire
 from srpnode.peer.wire.packing import Packer
 from tests.compat.stored import stage
 from tests.compat.stored.record_history import save_database, save_nats
-from tests.history.cluster import Cluster
+from tests.support.servers.cluster import Cluster
 
 KINDS = ["python", "nodejs", "page"]
 READ_ALL = [[name, "read"] for name in ("feed", "photo", "inbox", "board", "tally")]

@@ -10,14 +10,14 @@ from pathlib import Path
 
 import aiohttp
 
-from tests.browser.pages import Browser, Handler
-from tests.cli.running import DEADLINE_S
-from tests.daemon.node import Node
-from tests.history.client import Client
-from tests.history.cluster import Cluster
-from tests.history.members import THIS_NAMESPACE, serve_on_loopback
-from tests.node import node as nodejs
-from tests.service.site import Site
+from tests.support.clients.members import THIS_NAMESPACE, serve_on_loopback
+from tests.support.clients.pages import Browser, Handler
+from tests.support.servers.cluster import Cluster
+from tests.support.servers.node import Node
+from tests.support.servers.running import DEADLINE_S
+from tests.support.servers.site import Site
+from tests.support.wire.log_client import Client
+from tools.node import node as nodejs
 
 HERE = Path(__file__).parent
 # Tickets and known peers contain endpoints, so these never change.

@@ -1,0 +1,1 @@
+"""Waiting, ports, seeds, and what the machine allows."""

@@ -1,0 +1,1 @@
+"""Clients under test: Python, Node.js, browsers and earlier releases."""

@@ -1,0 +1,52 @@
+"""Reads the code of a page, and runs its shell commands against a server on loopback."""
+
+import os
+import re
+import subprocess
+from pathlib import Path
+
+from tests.support.base.waiting import DEADLINE_S
+from tests.support.servers.command import EXECUTABLE, clean_environment
+from tools.node import node, web_dir
+
+ROOT = Path(__file__).parents[3]
+# The commands of the manual use the default configuration file and systemd.
+PRELUDE = """
+srpnode() {{ case $1 in publish | listen) {0} "$@" ;; *) {0} "$@" -c {1} ;; esac; }}
+systemctl() {{ :; }}
+"""
+
+
+def blocks(page, language, heading=None):
+    """The code blocks of a page, or of one of its sections."""
+    text = (ROOT / page).read_text()
+    if heading:
+        text = text.split(f"\n## {heading}\n")[1].split("\n## ")[0]
+    return re.findall(rf"```{language}\n(.*?)```", text, re.S)
+
+
+def define(page, heading=None):
+    """The names that the first Python block of a page or section defines."""
+    exec(blocks(page, "python", heading)[0], names := {})
+    return names
+
+
+def run_javascript(code, folder):
+    """The output of a whole program that imports srpnode.js."""
+    code = code.replace("'srpnode'", repr(f"{web_dir()}/src/node.js"))
+    command = [node(), "--input-type=module", "-e", code]
+    environment = os.environ | {"ROOM_KEY": "lobby"}
+    return subprocess.check_output(
+        command, cwd=folder, env=environment, timeout=DEADLINE_S, text=True
+    )
+
+
+def substitute(text, replacements):
+    """Replaces all keys in one pass; an earlier key wins."""
+    return re.sub("|".join(map(re.escape, replacements)), lambda at: replacements[at[0]], text)
+
+
+def shell(script, node):
+    """Returns the output of a script in which `srpnode` addresses this node."""
+    command = ["sh", "-ec", PRELUDE.format(EXECUTABLE, node.file) + script]
+    return subprocess.check_output(command, text=True, timeout=DEADLINE_S, env=clean_environment())

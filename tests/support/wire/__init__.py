@@ -1,0 +1,1 @@
+"""The protocols, as the tests and the reference peer speak them."""
