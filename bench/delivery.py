@@ -14,10 +14,10 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, asynccontextmanager, closing, suppress
 
 from srpnode import DeliveryError, Network, Subcluster, network
-from tests.interop.conftest import Net
 from tests.support.base.needs import is_privileged
 from tests.support.base.parallel import enter_own_network
 from tests.support.lab.link import REALISTIC, Emulator, on_loopback
+from tests.support.servers.fixtures import Net
 from tests.support.servers.sut import Settings, SrpNode
 
 WAIT_S = 120

@@ -15,9 +15,9 @@ from pathlib import Path
 from typing import Any
 
 from srpnode import Encryption, network
-from tests.browser.idle import DAY_S, count_bytes
 from tests.support.base.needs import is_privileged
 from tests.support.clients.internet import Internet
+from tests.support.lab.traffic import DAY_S, count_bytes
 from tools.node import node, web_dir
 
 SETTLE_S = 240

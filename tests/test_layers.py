@@ -18,6 +18,28 @@ def test_no_two_files_import_each_other() -> None:
     assert find_circle(read_graph(PACKAGE)) == []
 
 
+def test_tests_share_code_only_through_the_layers_of_support():
+    assert layers.find_stray_test_imports(PACKAGE.parent) == []
+
+
+@pytest.mark.parametrize(
+    ("path", "text"),
+    [
+        ("tests/peer/test_a.py", "from tests.core.pair import Pair"),
+        ("tests/peer/test_a.py", "from tests.peer import test_b"),
+        ("tests/peer/test_a.py", "from tests.peer.conftest import node"),
+        ("tests/support/base/a.py", "import tests.support.lab.link"),
+        ("tests/support/clients/a.py", "from tests.peer import virtual"),
+        ("bench/a.py", "from tests.peer import virtual"),
+        ("tools/node.py", "from tests.support.base import waiting"),
+    ],
+)
+def test_a_planted_import_between_tests_is_found(tmp_path, path, text):
+    (tmp_path / path).parent.mkdir(parents=True)
+    (tmp_path / path).write_text(text)
+    assert len(layers.find_stray_test_imports(tmp_path)) == 1
+
+
 def test_each_folder_has_a_role():
     with_role = [folder for folders, _ in layers.ROLES.values() for folder in folders]
     assert sorted(with_role) == sorted(path.parent.name for path in PACKAGE.glob("*/__init__.py"))

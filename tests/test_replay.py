@@ -11,7 +11,7 @@ import pytest
 pytestmark = pytest.mark.full
 
 FAILING = """
-from tests import replay
+from tests.support.base import replay
 
 def test_fails(node):
     node.end()
@@ -37,7 +37,7 @@ def test_fails():
     + 2000 * "x = 1\n"
 )
 BREAKING_PYTEST = """
-from tests import replay
+from tests.support.base import replay
 
 def test_fails():
     assert not "the reason"

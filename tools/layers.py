@@ -67,6 +67,8 @@ PYTHON_BASE = {
     *("message", "listeners", "events", "home", "waiting", "tasks"),
     *("budget", "clock", "jobs", "backlog", "callback", "iterator", "vacancies"),
 }
+# The layers of tests/support, each of which imports only those before it.
+SUPPORT = ("base", "wire", "core", "servers", "lab", "clients")
 JAVASCRIPT_COMMENT = re.compile(r"/\*\*.*?\*/", re.DOTALL)
 JAVASCRIPT_IMPORT = re.compile(r"\b(?:from |import[ (])'(\.[^']+)'")
 CYTHON_IMPORT = re.compile(r"^\s*from\s+(srpnode[\w.]*)\s+c?import\s+(\([^)]*\)|.*)", re.MULTILINE)
@@ -164,6 +166,32 @@ def find_upward_in_client(graph: Graph, language: str) -> list[str]:
         if (folder := _layer_of(module))
         and _layer_of(target) not in {folder, *CLIENT_BELOW[language][folder]}
     )
+
+
+def _may_import_from_tests(module: str, target: str) -> bool:
+    ours, theirs = module.split("."), target.split(".")
+    if any(part.startswith("test_") or part == "conftest" for part in theirs):
+        return False
+    if module in ("tools.node", "tools.layers"):  # the build runs without the tests
+        return False
+    if theirs[1] != "support":
+        return ours[:2] == theirs[:2] or (module, target) == ("tests.conftest", "tests.tiers")
+    if ours[:2] == ["tests", "support"]:
+        return SUPPORT.index(theirs[2]) <= SUPPORT.index(ours[2])
+    return True
+
+
+def find_stray_test_imports(root: Path) -> list[str]:
+    """Imports from a test, a conftest.py, another folder of tests, or a later layer of support."""
+    found = []
+    for folder in ("bench", "fuzz", "tests", "tools"):
+        for path in (root / folder).rglob("*.py"):
+            module = ".".join(path.relative_to(root).with_suffix("").parts)
+            for source, name in python_imports(path.read_text()):
+                target = f"{source}.{name}".rstrip(".")
+                if target.startswith("tests.") and not _may_import_from_tests(module, target):
+                    found.append(f"{module} imports {target}")
+    return sorted(found)
 
 
 def find_circle(graph: Graph) -> list[str]:

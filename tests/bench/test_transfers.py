@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from bench import transfers
-from tests.lab.conftest import laboratory
+from tests.support.lab.fixtures import laboratory
 
 pytestmark = pytest.mark.full
 

@@ -3,7 +3,6 @@
 python -m tests.browser.idle [nodejs|chromium|firefox] [direct|relay]
 """
 
-import json
 import sys
 import time
 
@@ -11,19 +10,13 @@ from tests.browser.recovery import start
 from tests.support.base.waiting import eventually
 from tests.support.clients.internet import EVENT, SUBCLUSTER, Internet, settle
 from tests.support.lab.link import OUTAGE
+from tests.support.lab.traffic import DAY_S, count_bytes
 from tests.support.wire.reference import Client
 
 SETTLE_S = 140
 MEASURE_S = 240
-DAY_S = 86_400
-ETHERNET_BYTES = 14
 OTHERS = 9
 FOREIGN_BYTES_PER_SECOND = 800
-
-
-def count_bytes(site):
-    [link] = json.loads(site.edge.run("ip", "-json", "-stats", "link", "show", "wan"))
-    return sum(way["bytes"] - ETHERNET_BYTES * way["packets"] for way in link["stats64"].values())
 
 
 def main(kind="nodejs", path="direct"):

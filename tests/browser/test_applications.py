@@ -10,10 +10,10 @@ from functools import partial
 
 import pytest
 
-from tests.lab.conftest import laboratory
 from tests.support.base.waiting import DEADLINE_S
 from tests.support.clients.internet import Internet
 from tests.support.clients.pages import PARTNER, poll
+from tests.support.lab.fixtures import laboratory
 from tests.support.lab.nat import NatKind
 from tools.node import WEB, node, web_dir
 

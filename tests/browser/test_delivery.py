@@ -7,11 +7,11 @@ from functools import partial
 
 import pytest
 
-from tests.lab.conftest import laboratory
 from tests.support.clients import release
 from tests.support.clients.internet import EVENT, SUBCLUSTER, Internet, is_direct, wait_direct
 from tests.support.clients.pages import Handler, poll
 from tests.support.clients.pairings import BROWSERS, gather, join, set_links
+from tests.support.lab.fixtures import laboratory
 from tests.support.lab.link import OUTAGE, PERFECT, REALISTIC
 from tests.support.wire.reference import reference_command
 from tools.node import node

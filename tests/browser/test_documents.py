@@ -11,12 +11,12 @@ from urllib.parse import urlencode
 import pytest
 
 from srpnode import Encryption
-from tests.browser.test_visits import leave, sees, visit
-from tests.lab.conftest import laboratory
+from tests.browser.visiting import leave, sees, visit
 from tests.support.clients.internet import CLUSTER, Internet
 from tests.support.clients.manual import blocks
 from tests.support.clients.pages import PORT, Handler, poll
 from tests.support.clients.release import NEWEST, WITH_HISTORY, WITHOUT_HISTORY, case, since
+from tests.support.lab.fixtures import laboratory
 from tests.support.lab.networks import allow_udp
 from tools.node import WEB, node, web_dir
 

@@ -3,46 +3,22 @@
 from __future__ import annotations
 
 import re
-import subprocess
-import sys
 from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
 
 import pytest
 
-from tests.browser.test_visits import leave
-from tests.lab.conftest import laboratory
+from tests.browser.visiting import leave
 from tests.support.base.waiting import DEADLINE_S
 from tests.support.clients.internet import Internet
 from tests.support.clients.pages import PARTNER, Page, poll
-from tests.support.lab.nat import NatKind
+from tests.support.clients.visitors import KEY, Visitor, start
+from tests.support.lab.fixtures import laboratory
 
 pytestmark = [pytest.mark.full, pytest.mark.xdist_group("examples")]  # they share two browsers
 
 __all__ = ["laboratory"]
-
-EXAMPLES = Path(__file__).parents[2] / "examples"
-KEY = "k7qzm-x3fda-w5nrt-b2yhe-u6pcv"
-
-
-class Visitor:
-    """Somebody who looks at an example in a browser."""
-
-    def __init__(self, page: Page, example: str, name: str) -> None:
-        self._page = page
-        page.request("visit", url=f"/examples/{example}#{KEY}", **{"as": name})
-        connected = re.compile("nobody else|directly connected")
-        poll(lambda: connected.search(page.request("text")), f"{example} connected")
-
-    def sees(self, text: str) -> None:
-        poll(lambda: text in self._page.request("text"), text)
-
-    def passes_audit(self) -> None:
-        assert self._page.request("audit")["found"] == []
-
-    def does(self, what: str, **how: object) -> None:
-        self._page.request(what, **how)
 
 
 @pytest.fixture(scope="module")
@@ -61,18 +37,6 @@ def pages(browsers: list[Page]) -> Iterator[list[Page]]:
     yield browsers
     for page in browsers:
         leave(page)
-
-
-def start(internet: Internet, script: str, *words: str) -> subprocess.Popen[str]:
-    """An example for terminals, at home behind a NAT."""
-    home = internet.world.site(script, NatKind.PORT_RESTRICTED).hosts[0].namespace
-    places = [f"{entry['address']}:{entry['port']}" for entry in internet.server.entries]
-    return subprocess.Popen(
-        home.enter([sys.executable, "-u", str(EXAMPLES / script), *words, *places]),
-        stdin=subprocess.PIPE,
-        stdout=subprocess.PIPE,
-        text=True,
-    )
 
 
 def test_two_pages_and_a_terminal_chat(internet: Internet, pages: list[Page]) -> None:

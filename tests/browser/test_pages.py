@@ -13,7 +13,6 @@ from typing import Any
 import pytest
 
 from tests.browser.recovery import ask, wait_path
-from tests.lab.conftest import laboratory
 from tests.support.base.waiting import IS_LONG, eventually
 from tests.support.clients.internet import (
     EVENT,
@@ -28,6 +27,7 @@ from tests.support.clients.internet import (
     wait_direct,
 )
 from tests.support.clients.pages import Page, poll
+from tests.support.lab.fixtures import laboratory
 from tests.support.lab.nat import NatKind
 from tests.support.wire.reference import Client, reference_command
 

@@ -6,7 +6,6 @@ from contextlib import closing
 import pytest
 
 from tests.browser.recovery import disrupt_in_turn, start, wait_path
-from tests.lab.conftest import laboratory
 from tests.support.base.waiting import eventually
 from tests.support.clients.internet import (
     EVENT,
@@ -18,6 +17,7 @@ from tests.support.clients.internet import (
     settle,
 )
 from tests.support.clients.pages import WebServer
+from tests.support.lab.fixtures import laboratory
 from tests.support.lab.names import NameServer
 from tests.support.lab.nat import NatKind, NatOptions, rules
 from tests.support.wire.reference import Client, ReferenceProcess

@@ -7,7 +7,7 @@ import subprocess
 
 import pytest
 
-from tests.browser.conftest import SUBCLUSTER
+from tests.browser.scripts import SUBCLUSTER
 from tests.support.base.waiting import DEADLINE_S, eventually
 from tools.node import WEB, web_dir
 from tools.node import node as nodejs

@@ -8,9 +8,9 @@ from urllib.request import ProxyHandler, build_opener
 
 import pytest
 
-from tests.lab.conftest import laboratory
 from tests.support.clients.internet import Internet
 from tests.support.clients.pages import poll
+from tests.support.lab.fixtures import laboratory
 from tests.support.servers.running import SRPNODE, Running, wait_for
 from tools.node import web_dir
 

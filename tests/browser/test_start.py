@@ -6,9 +6,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from tests.lab.conftest import laboratory
 from tests.support.base.waiting import DEADLINE_S
 from tests.support.clients.pages import PARTNER, Browser, WebServer, poll
+from tests.support.lab.fixtures import laboratory
 from tests.support.servers.proxies import running
 from tests.support.servers.site import Site
 

@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 
 from tests.browser.recovery import ask, move, start
-from tests.lab.conftest import laboratory
 from tests.support.base.waiting import eventually
 from tests.support.clients.internet import SUBCLUSTER, Internet
+from tests.support.lab.fixtures import laboratory
 from tests.support.lab.link import REALISTIC
 
 pytestmark = pytest.mark.full

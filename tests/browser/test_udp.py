@@ -10,8 +10,10 @@ import pytest
 
 from srpnode import Encryption
 from srpnode.core import codec
-from tests.browser.conftest import EVENT, SUBCLUSTER, Scripts, member, settled
-from tests.peer.conftest import NewWorld, aside, asynchronous, eventually
+from tests.browser.scripts import EVENT, SUBCLUSTER, Scripts, member, settled
+from tests.support.base.coroutines import aside, asynchronous
+from tests.support.base.waiting import eventually_async as eventually
+from tests.support.clients.fixtures import NewWorld
 from tests.support.servers.sut import ReferenceIntroducers, Settings
 from tests.support.wire.reference import Client
 

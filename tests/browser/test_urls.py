@@ -5,10 +5,10 @@ import subprocess
 import pytest
 
 from tests.browser.office import KINDS, Office
-from tests.lab.conftest import laboratory
 from tests.support.base.waiting import DEADLINE_S
 from tests.support.clients.internet import Internet, exchange, settle
 from tests.support.clients.pages import poll
+from tests.support.lab.fixtures import laboratory
 from tests.support.servers.proxies import running
 from tests.support.servers.sut import executable
 from tests.support.wire.reference import Client, reference_command

@@ -5,9 +5,10 @@ import re
 
 import pytest
 
-from tests.lab.conftest import laboratory
+from tests.browser.visiting import leave, sees, visit
 from tests.support.clients.internet import Internet
 from tests.support.clients.pages import PARTNER, poll
+from tests.support.lab.fixtures import laboratory
 
 __all__ = ["laboratory"]
 
@@ -23,21 +24,6 @@ def internet(laboratory):
 @pytest.fixture(scope="module")
 def pages(internet):
     return [internet.page(browser, "/tests/visitor.html") for browser in ("chromium", PARTNER)]
-
-
-def sees(page, text):
-    poll(lambda: text in page.request("text"), f"{text!r} in {page.name}")
-    return page.request("text")
-
-
-def leave(page):
-    page.request("visit", url="about:blank", **{"as": ""})
-    poll(lambda: not page.request("text"), "an empty page")
-
-
-def visit(page, url, name=""):
-    leave(page)
-    page.request("visit", url=url, **{"as": name})
 
 
 def test_a_strict_content_security_policy_is_explained(pages):

@@ -4,7 +4,7 @@ import pytest
 
 from srpnode.cli.formatting import fields, write
 from srpnode.terminal import printable
-from tests.sim.test_command import TOML
+from tests.support.core.scenario import TOML
 from tests.support.servers.command import srpnode
 from tests.support.servers.gateway import Gateway
 

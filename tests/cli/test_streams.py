@@ -18,19 +18,13 @@ from srpnode.transfer.ticket import Kind, read_ticket
 from tests.support.base import needs
 from tests.support.base.ports import free_port
 from tests.support.base.waiting import EXPIRING_S
+from tests.support.servers.fixtures import via
 from tests.support.servers.node import Node
 from tests.support.servers.running import DEADLINE_S, SRPNODE, Running, partial_bytes, wait_for
-from tests.support.wire import used
+
+__all__ = ["via"]
 
 pytestmark = [pytest.mark.full, pytest.mark.xdist_group("stream commands")]
-
-
-@pytest.fixture(scope="module")
-def via():
-    node = Node()
-    node.write()
-    with used.running(node) as entries:
-        yield ",".join(f"{entry['address']}:{entry['port']}" for entry in entries)
 
 
 @pytest.fixture

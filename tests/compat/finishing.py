@@ -15,7 +15,7 @@ import uuid
 from pathlib import Path
 
 from srpnode import Encryption, network
-from tests.peer.test_finishing import CASES, compare_warnings, expected_outcome
+from tests.support.clients.finishing import CASES, compare_warnings, expected_outcome
 from tests.support.clients.programs import parse_numbers
 from tests.support.clients.release import ROOT, TODAY, WITH_FEEDS, WITH_HISTORY
 from tests.support.servers.site import Site

@@ -11,10 +11,10 @@ from prometheus_client.parser import text_string_to_metric_families
 from srpnode import Network, NoPeersError
 from srpnode.compat import MOVED_MODULES, OLD_COUNTERS
 from srpnode.daemon.health import compat, metrics
-from tests.sim.test_command import TOML
 from tests.support.base import needs
 from tests.support.base.waiting import DEADLINE_S
 from tests.support.clients.release import ROOT
+from tests.support.core.scenario import TOML
 from tests.support.servers.command import srpnode
 
 

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from tests.compat import finishing
-from tests.peer.test_finishing import CASES
+from tests.support.clients.finishing import CASES
 from tests.support.clients.release import TODAY
 
 pytestmark = pytest.mark.full

@@ -8,9 +8,9 @@ import pytest
 
 from srpnode.core.logwire import READER
 from srpnode.peer.crypto import Encryption
+from tests.compat.historians import APPLICATION, drivers, hear_all, release
+from tests.compat.recorded import RECORDED, stored
 from tests.compat.stored import stage
-from tests.compat.test_history import APPLICATION, drivers, hear_all, release
-from tests.compat.test_stored_history import RECORDED, stored
 from tests.support.base.waiting import eventually
 from tests.support.clients.members import Room
 from tests.support.clients.release import TODAY, WITH_FEEDS, WITH_HISTORY

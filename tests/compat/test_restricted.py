@@ -9,8 +9,8 @@ import pytest
 from srpnode import DeliveryError, Encryption, HistoryError, network
 from srpnode.core import codec, logwire
 from srpnode.peer.crypto import verify
-from tests.compat.test_history import APPLICATION, drivers, hear_all, release
-from tests.peer.conftest import asynchronous
+from tests.compat.historians import APPLICATION, drivers, hear_all, release
+from tests.support.base.coroutines import asynchronous
 from tests.support.clients.members import Room
 from tests.support.clients.release import WITH_HISTORY
 from tests.support.servers.site import Site

@@ -7,20 +7,14 @@ from contextlib import ExitStack, contextmanager
 
 import pytest
 
+from tests.compat.recorded import stored
 from tests.compat.stored import stage
 from tests.support.clients.release import TODAY
 from tests.support.servers.running import DEADLINE_S, SRPNODE, Running
 
+__all__ = ["stored"]
+
 pytestmark = [pytest.mark.full, pytest.mark.xdist_group("stored")]  # they share fixed endpoints
-RECORDED = sorted(path.parent.name for path in stage.HERE.glob("*/history"))
-
-
-@pytest.fixture(params=RECORDED)
-def stored(request, tmp_path):
-    folder = shutil.copytree(stage.HERE / request.param, tmp_path / "stored")
-    for secret in ("key", "history/node.secret"):
-        (folder / secret).chmod(0o600)  # git does not keep the mode
-    return folder / "history"
 
 
 @contextmanager

@@ -5,8 +5,8 @@ from contextlib import closing
 
 import pytest
 
-from tests.interop.conftest import Clients
 from tests.support.clients.release import TODAY, WITHOUT_HISTORY, Peers, case
+from tests.support.servers.fixtures import Clients
 from tests.support.servers.sut import Settings, SrpNode
 from tests.support.wire import used
 

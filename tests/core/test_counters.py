@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 
 from srpnode.core import codec, node
-from tests.core.test_access import REFUSED, intercepted, refusing
-from tests.core.test_applications import crowded, saturated
+from tests.core.private import REFUSED, intercepted, refusing
 from tests.support.core import inside
+from tests.support.core.applications import crowded, saturated
 from tests.support.core.world import (
     CLUSTER,
     KEEP_ALIVE,

@@ -10,7 +10,7 @@ import pytest
 from srpnode.core import codec
 from srpnode.daemon.shared.journal import Journal
 from srpnode.daemon.state.handover import Handover, read_cache, write_cache
-from tests.core.test_applications import CHAT, Host
+from tests.support.core.applications import CHAT, Host
 from tests.support.core.world import START_US, Peer, named, only
 
 

@@ -8,13 +8,13 @@ from typing import Any
 import pytest
 
 from srpnode.core import codec
+from tests.core.joins import introduced, join
 from tests.support.core import inside
 from tests.support.core.world import (
     KEEP_ALIVE,
     NODE_ID,
     SUB,
     Peer,
-    Sent,
     World,
     named,
     number,
@@ -27,24 +27,6 @@ HARD, EASY = (5, 13, 21, 29), (7, 15, 23, 31)
 @pytest.fixture
 def world() -> World:
     return World()
-
-
-def introduced(sent: list[Sent], joiner: Peer) -> list[tuple[str, int]]:
-    """The peers that the joiner is introduced to. Each introduction is a pair of datagrams."""
-    intros = only(sent, codec.INTRO)
-    others = []
-    for about_joiner, about_other in zip(intros[::2], intros[1::2], strict=True):
-        assert about_other.to == joiner.endpoint
-        other = (about_other.message["address"], about_other.message["port"])
-        assert about_joiner.to == other
-        assert (about_joiner.message["address"], about_joiner.message["port"]) == joiner.endpoint
-        others.append(other)
-    return others
-
-
-def join(world: World, joiner: Peer) -> list[tuple[str, int]]:
-    """Sends a join. Returns the peers that the joiner is introduced to."""
-    return introduced(world.send(joiner, joiner.join()), joiner)
 
 
 def test_both_peers_of_an_introduction_get_the_endpoint_of_the_other(world: World) -> None:

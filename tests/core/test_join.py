@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from srpnode.core import codec
-from tests.core.test_introduce import introduced, join
+from tests.core.joins import introduced, join, passed_on, stamped
 from tests.support.core import inside
 from tests.support.core.world import (
     CLUSTER,
@@ -18,7 +18,6 @@ from tests.support.core.world import (
     START_MS,
     SUB,
     Peer,
-    Sent,
     World,
     named,
     number,
@@ -329,25 +328,6 @@ def test_a_member_whose_name_another_holds_gets_packets(world: World) -> None:
 
 
 # --- relayed joins ---
-
-
-def stamped(joiner: Peer, by: Peer, *, hops: int = 2, **message: Any) -> bytes:
-    """A join as its rendezvous peer passes it on."""
-    stamp: dict[str, Any] = {
-        "rendezvousAddress": by.address,
-        "rendezvousPort": by.port,
-        "rendezvousType": 31,
-        "rendezvousPeerId": by.peer_id.hex(),
-        "rendezvousDeadline": 4e12,
-    }
-    return joiner.join(hops=hops, **{**stamp, **message})
-
-
-def passed_on(world: World, relay: Peer, data: bytes) -> list[Sent]:
-    """What a join from another node leads to. It waits a moment: the joiner may come by itself."""
-    assert world.send(relay, data) == []
-    assert only(world.advance(0.5), codec.JOIN) == []
-    return only(world.advance(0.3), codec.JOIN)
 
 
 @pytest.fixture

@@ -3,8 +3,7 @@
 import pytest
 
 from srpnode.core import codec
-from tests.core.test_introduce import introduced
-from tests.core.test_join import passed_on, stamped
+from tests.core.joins import introduced, passed_on, stamped
 from tests.support.core.world import SUB, Peer, World, named, only
 
 TAG = b"12345678"

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from srpnode.core import codec
-from tests.core.test_reflection import HUBS, Behind
+from tests.core.behind import HUBS, Behind
 from tests.support.core.world import only
 
 

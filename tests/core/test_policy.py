@@ -9,7 +9,7 @@ import pytest
 
 from srpnode.core import codec
 from srpnode.peer.transport.probe import read_clock_ms
-from tests.core.test_paths import NODE, introduced, relayed
+from tests.core.paths import NODE, introduced, relayed
 from tests.support.core.world import SUB, Peer, World, client, number, only
 
 SCOPE = json.loads((Path(__file__).parents[1] / "policy" / "scope.json").read_text())

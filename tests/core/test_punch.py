@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from srpnode.core import codec
+from tests.core.paths import events, ways
 from tests.support.core.world import (
     CLUSTER,
     KEEP_ALIVE,
@@ -39,16 +40,6 @@ def aim(world: World, by: Peer, targets: list[Peer], seconds: float = 3.0) -> li
         world.pass_time(0.005)
         sent += world.tick()
     return [item for item in sent if item.to[0] in {target.address for target in targets}]
-
-
-def events(world: World, kind: str) -> list[tuple[Any, ...]]:
-    return [event for event in world.node.app_events() if event[0] == kind]
-
-
-def ways(world: World, member: Peer) -> set[tuple[str, int]]:
-    """Where a stream to this member goes."""
-    world.node.stream(member.stream(member.peer_id, b"x"))
-    return {item.to for item in world.take()}
 
 
 # --- the way by both NAT types ---

@@ -10,7 +10,7 @@ from srpnode.core import codec, node
 from srpnode.daemon.health.reached_limits import Ceilings
 from srpnode.daemon.state.handover import read_cache, write_cache
 from tests.core.pair import Pair
-from tests.core.test_sync import got
+from tests.core.syncing import got
 from tests.support.core import inside
 from tests.support.core.world import CLUSTER, SUB, Peer, World, client, named, only, with_cookie
 

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from srpnode.core import codec
-from tests.core.test_sync import below
+from tests.core.syncing import below
 from tests.support.core import inside
 from tests.support.core.world import (
     KEEP_ALIVE,

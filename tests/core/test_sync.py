@@ -10,6 +10,7 @@ import pytest
 
 from srpnode.core import codec
 from tests.core.pair import Pair
+from tests.core.syncing import below, got
 from tests.support.core import inside
 from tests.support.core.world import (
     CLUSTER,
@@ -18,7 +19,6 @@ from tests.support.core.world import (
     START_MS,
     SUB,
     Peer,
-    Sent,
     World,
     client,
     named,
@@ -62,16 +62,6 @@ def late_joiner(world: World, address: str = "198.51.100.7", cluster: bytes | No
     world.advance(1)
     peer.received.clear()
     return peer
-
-
-def got(peer: Peer) -> list[bytes]:
-    """The packets that a peer was sent, in order."""
-    return [item.frame["packet_id"] for item in only(peer.received, codec.PUBLISH)]
-
-
-def below(sent: list[Sent]) -> list[str]:
-    """The prefixes of the summaries among these."""
-    return [summaries.decode(item.frame["message"])[0] for item in only(sent, codec.SYNC)]
 
 
 def differs(prefix: str = "", turn: int = 0) -> bytes:

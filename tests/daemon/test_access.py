@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from srpnode import AccessError, Encryption, network
+from srpnode import AccessError
 from srpnode.cli.client import token_of
 from srpnode.config.load import load
 from srpnode.config.schema import Config, Issuer
@@ -21,50 +21,20 @@ from srpnode.daemon.shared import gateway
 from srpnode.daemon.state.issuers import load_secret
 from srpnode.errors import OperatorError
 from srpnode.transfer import offer, receive
-from tests.peer.conftest import asynchronous
+from tests.daemon.private import CLUSTER, KEY, PRIVATE, connect, first, refusal, secret_of, start
+from tests.support.base.coroutines import asynchronous
 from tests.support.base.waiting import DEADLINE_S, eventually
 from tests.support.servers.command import srpnode
 
 pytestmark = pytest.mark.full
 
 ROOT = Path(__file__).parents[2]
-PRIVATE = "[access]", "require_token = true"
 CHAT = "[[application]]", 'name = "chat"'
-CLUSTER, KEY = Encryption.create_cluster_id("chat"), Encryption.create_shared_key("room")
-
-
-def start(make_node, *lines):
-    node = make_node()
-    node.write(*lines, top="keep_alive = 1")
-    node.start()
-    node.config = load(str(node.file)).config
-    node.via = [f"127.0.0.1:{port}" for port in node.ports[:2]]
-    return node
-
-
-def secret_of(node):
-    return (node.directory / "state/node.secret").read_text().strip()
 
 
 def mint(node, subject="ann", seconds=600):
     claims = f"node:{int(time.time()) + seconds}:{subject}"
     return tokens.derive(bytes.fromhex(secret_of(node)), claims).text
-
-
-def connect(node, token=None, cluster=CLUSTER, **more):
-    return network(cluster_id=cluster, peers=node.via, token=token, keep_alive_s=1, **more)
-
-
-async def first(events):
-    return await asyncio.wait_for(anext(events), DEADLINE_S)
-
-
-async def refusal(node, token=None):
-    async with await connect(node, token) as net:
-        with pytest.raises(AccessError) as caught:
-            await net.ready()
-        assert not net.online
-    return caught.value.code
 
 
 def test_going_private_takes_one_key_and_one_command(make_node, tmp_path):

@@ -7,15 +7,12 @@ import socket
 import pytest
 
 from srpnode.daemon.health.conditions import KINDS, fails_readiness
+from tests.daemon.surroundings import active
 from tests.support.base.waiting import eventually
 from tests.support.servers.command import srpnode
 from tests.support.wire import used
 
 pytestmark = pytest.mark.full
-
-
-def active(node):
-    return set(re.findall(r"^(\w+): ", node.http("/readyz")[1], re.M)) - {"private_address"}
 
 
 def findings(node, *words):

@@ -8,9 +8,9 @@ import pytest
 from srpnode import parse
 from srpnode.core import codec
 from srpnode.daemon.shared.journal import AddressFormat
-from tests.lab.conftest import laboratory  # noqa: F401
 from tests.support.base.waiting import eventually
 from tests.support.core.world import Peer, Sent
+from tests.support.lab.fixtures import laboratory  # noqa: F401
 from tests.support.lab.namespaces import Namespace, Namespaces
 from tests.support.servers.command import srpnode
 from tests.support.servers.node import DEADLINE_S, Node

@@ -11,7 +11,7 @@ from srpnode.daemon.shared.journal import Journal
 from srpnode.daemon.state import cache_records
 from srpnode.daemon.state.cache_records import CacheRecord
 from srpnode.daemon.state.handover import MAGIC, Handover
-from tests.core.test_handover import Host
+from tests.support.core.applications import Host
 
 pytestmark = pytest.mark.full  # needs systemd-python
 

@@ -9,8 +9,8 @@ from srpnode.config.load import load
 from srpnode.core import tokens
 from srpnode.daemon.commands import control
 from srpnode.daemon.node.refill import Refill
-from tests.daemon.test_access import KEY, PRIVATE, connect, first
-from tests.peer.conftest import asynchronous
+from tests.daemon.private import KEY, PRIVATE, connect, first
+from tests.support.base.coroutines import asynchronous
 from tests.support.base.waiting import eventually
 
 pytestmark = pytest.mark.full

@@ -2,7 +2,6 @@
 
 import socket
 from contextlib import ExitStack, closing
-from pathlib import Path
 
 import pytest
 
@@ -10,7 +9,7 @@ from srpnode.config.load import load
 from srpnode.config.schema import Listen
 from srpnode.daemon.health.conditions import PROXIED_CLIENTS, Health
 from srpnode.daemon.shared import interfaces, machine, own_names
-from tests.daemon.test_health import active
+from tests.daemon.surroundings import active, with_mounts
 from tests.support.base import needs
 from tests.support.base.parallel import has_own_network
 from tests.support.base.waiting import eventually
@@ -21,14 +20,6 @@ from tests.support.wire.reference import Entry
 pytestmark = pytest.mark.full
 
 needs_root = needs.root("mounting")
-
-
-def with_mounts(node, script):
-    """Starts a node that has its keys, after a script in a mount namespace of its own."""
-    node.ask("info")
-    prologue = f'cd {node.directory}; {script}; exec "$@"'
-    node.start(through=["unshare", "--mount", "sh", "-ec", prologue, "sh"])
-    return Path(f"/proc/{node.process.pid}/root{node.directory}")
 
 
 @needs_root

@@ -16,10 +16,10 @@ from srpnode.daemon.commands import control
 from srpnode.daemon.commands.handlers import SECRET_DIFFERS
 from srpnode.daemon.state import blocks
 from srpnode.errors import OperatorError
-from tests.daemon.test_access import PRIVATE, connect, refusal, secret_of, start
-from tests.daemon.test_surroundings import with_mounts
-from tests.peer.conftest import asynchronous
+from tests.daemon.private import PRIVATE, connect, refusal, secret_of, start
+from tests.daemon.surroundings import with_mounts
 from tests.support.base import needs
+from tests.support.base.coroutines import asynchronous
 from tests.support.servers.command import srpnode
 
 VECTORS = json.loads((Path(__file__).parents[1] / "vectors/access.json").read_text())

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.gateway.test_threats import SILENCE_S, await_count, introduced
+from tests.gateway.scene import SILENCE_S, await_count, introduced
 from tests.support.base.waiting import eventually
 from tests.support.core.world import Peer
 from tests.support.servers.command import srpnode

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 import contextlib
 import socket
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from typing import Any
 
 import pytest
 from OpenSSL import SSL
 
 from srpnode.core import codec
+from tests.gateway.scene import SILENCE_S, await_count, introduced
 from tests.support.base import needs
-from tests.support.base.waiting import DEADLINE_S, IS_LONG
+from tests.support.base.waiting import IS_LONG
 from tests.support.core.world import Peer, named
 from tests.support.servers.gateway import Gateway, Outside, Page
 from tests.support.wire.forge import Forger
@@ -28,27 +28,9 @@ from tests.support.wire.webrtc import (
     stun,
 )
 
+__all__ = ["introduced"]
+
 pytestmark = pytest.mark.full
-
-SILENCE_S = 0.5
-
-
-@pytest.fixture
-def introduced(gateway: Gateway) -> Iterator[tuple[Page, Outside]]:
-    """A page, and a peer outside that the node has introduced to it."""
-    with Page(gateway.at) as page, Outside(("127.0.0.1", gateway.node.ports[0])) as outside:
-        outside.join()
-        page.join()
-        page.await_intro()
-        yield page, outside
-
-
-def await_count(gateway: Gateway, name: str, least: int = 1) -> None:
-    """Waits until the gateway has counted so many."""
-    end_s = time.monotonic() + DEADLINE_S
-    while gateway.count(name) < least:
-        assert time.monotonic() < end_s, (name, gateway.count(name))
-        time.sleep(0.05)
 
 
 # --- strangers

@@ -11,9 +11,9 @@ from unittest import mock
 import pytest
 
 from srpnode.cli.main import main
-from tests.lab.conftest import laboratory
 from tests.support.clients.members import Room, start_driver
 from tests.support.clients.pages import Handler
+from tests.support.lab.fixtures import laboratory
 from tests.support.servers.site import Site
 
 __all__ = ["laboratory"]

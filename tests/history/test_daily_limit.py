@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from srpnode.core.logwire import LogError
-from tests.history.test_order import send
+from tests.history.requests import send
 from tests.support.servers.stage import refusal, staged
 
 DAY_S = 86_400

@@ -12,6 +12,7 @@ from srpnode.history.jetstream import JetStreamEngine
 from srpnode.history.streams import stream_of, subject_of
 from srpnode.peer.crypto import Encryption
 from srpnode.peer.wire.packing import Packer
+from tests.history.requests import retry
 from tests.support.servers.stage import next_ms, refusal, staged, until
 from tests.support.wire.log_client import EVENT
 
@@ -309,16 +310,6 @@ async def test_an_abandoned_upload_delays_no_purge_and_is_removed(jetstream, mon
     monkeypatch.setattr("srpnode.history.streams.UPLOAD_S", 0)
     await jetstream.trim(room, await next_ms())
     assert not (await jetstream.command())[0]["bytes"]
-
-
-async def retry(request, *arguments, **keys):
-    while True:
-        try:
-            return await request(*arguments, **keys)
-        except LogError as error:
-            if error.code not in logwire.RETRYABLE:
-                raise
-            await asyncio.sleep(0.1)
 
 
 async def write_and_follow(rooms, count, fault=lambda: None):

@@ -13,7 +13,8 @@ from srpnode.history.backups import KEPT_MAX
 from srpnode.history.engines import location
 from srpnode.history.export import Export
 from tests.history.machines import Machine, machine, new_machine
-from tests.history.test_engines import retry
+from tests.history.moving import move_and_link, move_to_another_disk
+from tests.history.requests import retry
 from tests.support.servers.cluster import Cluster
 from tests.support.servers.stage import refusal, staged, until
 
@@ -306,17 +307,6 @@ async def test_a_released_store_gets_an_identity_and_continues_its_exports(tmp_p
         assert len(machine.service.status()["identities"]) == 1
         # The good export stays while the later ones are empty.
         assert len(list(tmp_path.glob("backup*"))) == (3 if has_expired else 2)
-
-
-def move_and_link(directory, target, move):
-    move(directory, target)
-    directory.symlink_to(target)
-
-
-def move_to_another_disk(source, target):
-    """As `mv` does it. A process of its own leaves this one's locks on the files alone."""
-    subprocess.run(["cp", "-a", source, target], check=True)
-    shutil.rmtree(source)
 
 
 @pytest.mark.parametrize("move", [shutil.move, move_to_another_disk])

@@ -5,10 +5,10 @@ import subprocess
 
 import pytest
 
-from tests.lab.conftest import laboratory
 from tests.support.base.waiting import DEADLINE_S, eventually
 from tests.support.clients.members import Room, start_driver
 from tests.support.clients.release import TODAY, WITH_HISTORY, since
+from tests.support.lab.fixtures import laboratory
 from tests.support.servers.site import Site
 from tools.node import node, web_dir
 

@@ -6,26 +6,11 @@ import random
 import pytest
 
 from srpnode.config.load import load
-from srpnode.core.logwire import PART_BYTES, LogError
+from srpnode.core.logwire import LogError
 from srpnode.daemon.health import history
 from srpnode.history.engine import EngineError
+from tests.history.requests import send
 from tests.support.servers.stage import refusal, staged
-
-
-async def send(room, record, follows=None):
-    """Sends an append. Returns its request ID, and a task with its cursor or error code."""
-
-    async def ask(offset):
-        keys = {"size": len(record), "offset": offset, "follows": follows}
-        try:
-            return (await room.ask("append", record[offset:][:PART_BYTES], **keys)).header
-        except LogError as error:
-            return error.code
-
-    for offset in range(0, len(record), PART_BYTES):
-        task = asyncio.create_task(ask(offset))
-        await asyncio.sleep(0)
-    return room.client.last_id, task
 
 
 async def write(room, records, dice):

@@ -7,11 +7,11 @@ import subprocess
 import pytest
 
 from srpnode import Encryption, mint, network
-from tests.lab.conftest import laboratory
 from tests.support.base import replay
 from tests.support.base.waiting import DEADLINE_S
 from tests.support.clients.members import start_driver
 from tests.support.clients.release import WITH_HISTORY
+from tests.support.lab.fixtures import laboratory
 from tests.support.servers.cluster import Cluster
 from tests.support.servers.site import Site
 from tools.node import node, web_dir

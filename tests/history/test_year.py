@@ -14,8 +14,8 @@ from srpnode.history.engine import Room
 from srpnode.history.streams import stream_of, subject_of
 from srpnode.peer.crypto import Encryption
 from tests.history.machines import DAY_S, clock, machine, new_machine
-from tests.history.test_engines import retry
-from tests.history.test_identity import move_and_link, move_to_another_disk
+from tests.history.moving import move_and_link, move_to_another_disk
+from tests.history.requests import retry
 from tests.support.servers.stage import refusal, staged, until
 
 pytestmark = [pytest.mark.full, pytest.mark.long]

@@ -13,9 +13,9 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from tests.daemon.test_addresses import Net, run, wait_advertised, write
 from tests.support.base import needs
 from tests.support.base.waiting import DEADLINE_S, eventually
+from tests.support.lab.interfaces import Net, run, wait_advertised, write
 from tests.support.servers.node import Node
 
 pytestmark = [pytest.mark.full, needs.root("a network namespace")]

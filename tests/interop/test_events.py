@@ -6,8 +6,8 @@ import os
 
 import pytest
 
-from tests.interop.conftest import Clients, NewRaw
 from tests.support.base.waiting import settled
+from tests.support.servers.fixtures import Clients, NewRaw
 from tests.support.servers.sut import Introducer
 from tests.support.wire import datagram
 from tests.support.wire.datagram import Packet

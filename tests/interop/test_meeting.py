@@ -6,8 +6,8 @@ import itertools
 
 import pytest
 
-from tests.interop.conftest import Clients, StartNode
 from tests.support.base.waiting import eventually, settled
+from tests.support.servers.fixtures import Clients, StartNode
 from tests.support.servers.sut import Introducer
 from tests.support.wire import datagram
 from tests.support.wire.reference import Client

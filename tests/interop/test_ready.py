@@ -6,7 +6,7 @@ from collections import Counter
 
 import pytest
 
-from tests.interop.conftest import Clients
+from tests.support.servers.fixtures import Clients
 from tests.support.servers.sut import Introducer
 from tests.support.wire import datagram
 from tests.support.wire.reference import (

@@ -14,8 +14,8 @@ from functools import partial
 
 import pytest
 
-from tests.interop.conftest import NewRaw, StartNode
 from tests.support.base.waiting import eventually, settled
+from tests.support.servers.fixtures import NewRaw, StartNode
 from tests.support.servers.sut import Introducer
 from tests.support.wire import datagram
 from tests.support.wire.datagram import Packet

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from tests.interop.conftest import Clients, NewRaw, StartNode
 from tests.support.base.ports import free_port
 from tests.support.base.waiting import eventually
+from tests.support.servers.fixtures import Clients, NewRaw, StartNode
 from tests.support.wire import datagram
 from tests.support.wire.experiment import REFERENCE
 from tests.support.wire.reference import Client

@@ -2,18 +2,10 @@
 
 import pytest
 
-from tests.support.lab.requirements import missing, missing_reference
+from tests.support.lab.fixtures import _need, laboratory
+from tests.support.lab.requirements import missing_reference
 
-
-def _need(reason: str | None) -> None:
-    if reason is not None:
-        pytest.skip(f"NO NAT LABORATORY HERE: {reason}")
-
-
-@pytest.fixture(scope="session")
-def laboratory() -> None:
-    """The machine can build worlds."""
-    _need(missing())
+__all__ = ["laboratory"]
 
 
 @pytest.fixture(scope="session")

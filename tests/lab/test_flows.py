@@ -6,13 +6,13 @@ from time import monotonic
 
 import pytest
 
-from tests.browser.idle import DAY_S, count_bytes
 from tests.support.base.waiting import eventually_async
 from tests.support.lab.introducers import SRPNODE
 from tests.support.lab.link import LOSSLESS
 from tests.support.lab.nat import NatKind, NatOptions, rules
 from tests.support.lab.programs import Program, Speaker
 from tests.support.lab.scene import STEADY_TICKS, Scene, Talker
+from tests.support.lab.traffic import DAY_S, count_bytes
 from tools.node import node, web_dir
 
 pytestmark = [pytest.mark.full, pytest.mark.usefixtures("laboratory")]

@@ -13,7 +13,9 @@ import pytest
 
 from srpnode import Encryption, NetworkError, network
 from srpnode.peer.transport.lan import read_endpoints
-from tests.peer.conftest import DEADLINE_S, asynchronous, eventually
+from tests.support.base.coroutines import asynchronous
+from tests.support.base.waiting import DEADLINE_S
+from tests.support.base.waiting import eventually_async as eventually
 from tests.support.lab.introducers import PORTS, introducers
 from tests.support.lab.nat import NatKind
 from tests.support.lab.world import INTRODUCERS, World

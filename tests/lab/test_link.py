@@ -5,7 +5,7 @@ import time
 
 import pytest
 
-from tests.lab.test_nat import ARRIVAL_S, ONE, arrives, udp
+from tests.lab.sockets import ARRIVAL_S, ONE, arrives, udp
 from tests.support.lab.link import OUTAGE, REALISTIC, Link
 from tests.support.lab.nat import NatKind
 from tests.support.lab.world import World

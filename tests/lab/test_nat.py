@@ -2,41 +2,18 @@
 
 import socket
 import time
-from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack
 
 import pytest
 
+from tests.lab.sockets import ARRIVAL_S, ONE, TWO, arrives, udp
 from tests.support.lab.link import Link
-from tests.support.lab.namespaces import Namespace
 from tests.support.lab.nat import NAT_TYPE, NatKind, NatOptions, loss_rules, rules
-from tests.support.lab.world import INTRODUCERS, Host, Site, World
+from tests.support.lab.world import Host, Site, World
 
 pytestmark = [pytest.mark.full, pytest.mark.usefixtures("laboratory")]
 
-SILENCE_S = 0.15
-ARRIVAL_S = 5.0
 ROUTED = [kind for kind in NatKind if kind is not NatKind.NONE]
-ONE, TWO = INTRODUCERS
-
-
-@contextmanager
-def udp(namespace: Namespace, address: str = "0.0.0.0", port: int = 0) -> Iterator[socket.socket]:
-    """A bound UDP socket inside a namespace."""
-    with namespace.socket(socket.AF_INET, socket.SOCK_DGRAM) as made:
-        made.bind((address, port))
-        yield made
-
-
-def arrives(
-    receiver: socket.socket, within_s: float = SILENCE_S
-) -> tuple[bytes, tuple[str, int]] | None:
-    """The next datagram and its source, or None after some silence."""
-    receiver.settimeout(within_s)
-    try:
-        return receiver.recvfrom(100)
-    except TimeoutError:
-        return None
 
 
 def observed(client: socket.socket, server: socket.socket) -> tuple[str, int]:

@@ -10,8 +10,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from tests.peer.conftest import asynchronous
 from tests.support.base.c_files import ROOT
+from tests.support.base.coroutines import asynchronous
 from tests.support.lab.introducers import ReferenceIntroducers
 from tests.support.lab.link import OUTAGE, REALISTIC
 from tests.support.lab.nat import NatKind

@@ -10,7 +10,7 @@ from aiohttp.test_utils import TestServer as Backend
 
 from srpnode import Encryption
 from srpnode.testing import private_node
-from tests.peer.conftest import asynchronous
+from tests.support.base.coroutines import asynchronous
 from tests.support.clients.manual import blocks, define, run_javascript
 
 pytestmark = pytest.mark.full

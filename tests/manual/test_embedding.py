@@ -9,7 +9,8 @@ import pytest
 
 from srpnode import Encryption
 from srpnode.testing import private_node
-from tests.peer.conftest import asynchronous, eventually
+from tests.support.base.coroutines import asynchronous
+from tests.support.base.waiting import eventually_async as eventually
 from tests.support.clients.manual import blocks
 
 pytestmark = pytest.mark.full

@@ -11,8 +11,8 @@ from srpnode import Encryption, mint
 from srpnode.core import tokens
 from srpnode.peer.wire.ownership import INBOX_KEY
 from srpnode.testing import private_node
-from tests.peer.conftest import asynchronous, eventually
-from tests.peer.test_delivery import collect
+from tests.support.base.coroutines import asynchronous, collect
+from tests.support.base.waiting import eventually_async as eventually
 from tests.support.clients.manual import blocks
 from tests.support.servers.stage import refusal
 from tests.support.wire.log_client import Client

@@ -9,7 +9,7 @@ import pytest
 
 from srpnode import mint
 from srpnode.testing import private_node
-from tests.peer.conftest import asynchronous
+from tests.support.base.coroutines import asynchronous
 from tests.support.clients.manual import blocks, define, run_javascript
 
 pytestmark = pytest.mark.full

@@ -12,8 +12,9 @@ import sys
 import pytest
 
 from srpnode import Encryption, network
-from tests.peer.conftest import asynchronous, eventually
+from tests.support.base.coroutines import asynchronous
 from tests.support.base.waiting import DEADLINE_S
+from tests.support.base.waiting import eventually_async as eventually
 from tests.support.clients.manual import blocks, define, run_javascript
 from tests.support.servers.site import Site
 from tools.node import node as nodejs

@@ -13,8 +13,9 @@ import pytest
 
 from srpnode import Encryption
 from srpnode.testing import private_node
-from tests.peer.conftest import asynchronous, eventually
+from tests.support.base.coroutines import asynchronous
 from tests.support.base.waiting import DEADLINE_S
+from tests.support.base.waiting import eventually_async as eventually
 from tests.support.clients.manual import blocks, shell
 from tools.node import node as nodejs
 from tools.node import web_dir

@@ -4,22 +4,12 @@ Every test runs on Debian 12. On Debian 13, only those marked `on_both` run in `
 the others in `make test-long`. Each test also runs alone.
 """
 
-import contextlib
 import shutil
-import subprocess
-import sys
 
 import pytest
 
 from tests.packaging import server
-from tests.packaging.machine import Machine, MachineError
-
-MAIN, OTHER = "bookworm", "trixie"
-
-
-def on_both(test):
-    test.is_on_both = True
-    return test
+from tests.packaging.booting import MAIN, OTHER, booted
 
 
 def pytest_generate_tests(metafunc):
@@ -32,31 +22,6 @@ def pytest_generate_tests(metafunc):
             marks.append(pytest.mark.long)
         cases.append(pytest.param(debian, marks=marks))
     metafunc.parametrize("shared_machine", cases, indirect=True, scope="package")
-
-
-@contextlib.contextmanager
-def booted(debian, *options):
-    """A machine without srpnode."""
-    if reason := server.missing():
-        pytest.skip(reason)
-    try:
-        machine = Machine(debian, *options)
-    except MachineError as error:
-        pytest.skip(f"no machine can be booted here: {error}")
-    with contextlib.closing(machine):
-        machine.path("/etc/apt/sources.list").write_text("")  # apt would wait for Debian's servers
-        yield machine
-
-
-@contextlib.contextmanager
-def repository_of(machine, directory):
-    """Serves a directory on port 8000 of the machine's network."""
-    command = machine.network(sys.executable, "-m", "http.server", "8000", "-d", str(directory))
-    with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as web:
-        try:
-            yield directory
-        finally:
-            web.kill()
 
 
 @pytest.fixture(scope="package")

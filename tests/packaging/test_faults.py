@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from tests.packaging.conftest import MAIN, OTHER, booted, on_both
+from tests.packaging.booting import MAIN, OTHER, booted, on_both
 from tests.packaging.machine import Machine
 from tests.packaging.server import (
     CONF,

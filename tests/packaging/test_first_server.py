@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 
-from tests.packaging.conftest import MAIN, OTHER, booted, repository_of
+from tests.packaging.booting import MAIN, OTHER, booted, repository_of
 from tests.packaging.machine import ROOT, Machine
 from tests.packaging.server import CONF, package, wait_active
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.packaging.conftest import MAIN, OTHER, booted, repository_of
+from tests.packaging.booting import MAIN, OTHER, booted, repository_of
 from tests.packaging.machine import ROOT
 from tests.packaging.server import (
     CONF,

@@ -10,9 +10,9 @@ from typing import Any
 
 from srpnode import Encryption
 from srpnode.core import codec
-from tests.interop.conftest import NewRaw
-from tests.peer.conftest import World
 from tests.support.base import waiting
+from tests.support.clients.fixtures import World
+from tests.support.servers.fixtures import NewRaw
 from tests.support.wire import datagram
 from tests.support.wire.datagram import Packet
 from tests.support.wire.raw import RawPeer

@@ -1,7 +1,7 @@
 """A client that is only in rooms without presence gives its address to no other client."""
 
 from srpnode.testing import private_node
-from tests.peer.conftest import asynchronous
+from tests.support.base.coroutines import asynchronous
 from tests.support.base.waiting import eventually_async
 
 HISTORY = '[[application]]\nname = "test"\nhistory = "1d"'

@@ -10,9 +10,8 @@ import pytest
 from srpnode import StateError, remove_state
 from srpnode.peer.delivery.reading import ledger
 from srpnode.peer.delivery.state import room_state, state
-from tests.peer.test_at_least_once import fill, rest
-from tests.peer.test_delivery import collect
-from tests.peer.test_history import numbers, write
+from tests.peer.logs import fill, numbers, rest, write
+from tests.support.base.coroutines import collect
 from tests.support.clients.simulated import KEY, simulated
 
 DAY_S = 86_400

@@ -10,9 +10,10 @@ from pathlib import Path
 import pytest
 
 from srpnode import Message, Peer, Undelivered
-from tests.peer.conftest import asynchronous, eventually
-from tests.peer.test_delivery import collect, pair
+from tests.peer.members import pair
 from tests.support.base import parallel
+from tests.support.base.coroutines import asynchronous, collect
+from tests.support.base.waiting import eventually_async as eventually
 
 pytestmark = pytest.mark.full
 

@@ -8,24 +8,8 @@ import sys
 import pytest
 
 from srpnode.peer.delivery.log import bookmark
-from tests.peer.test_delivery import collect
-from tests.peer.test_history import numbers, write
+from tests.peer.logs import fill, numbers, rest, write
 from tests.support.clients.simulated import simulate, simulated
-
-
-async def fill(world, count):
-    writer = await world.join()
-    await write(writer, numbers(count))
-    await writer.net.close()
-
-
-async def rest(world):
-    """What the next start delivers."""
-    room = await world.join("reader")
-    news = collect(room, "news")
-    await room.once("#synced")
-    await room.net.close()
-    return news
 
 
 @pytest.mark.parametrize("timeout_s", [0, 1, 30])

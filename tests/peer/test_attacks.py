@@ -14,9 +14,12 @@ import pytest
 
 from srpnode import Network, Subcluster
 from srpnode.core import codec
-from tests.interop.conftest import NewRaw
 from tests.peer.attacker import KEY, SUBCLUSTER_ID, Attacker, anew
-from tests.peer.conftest import DEADLINE_S, NewWorld, World, aside, asynchronous, eventually
+from tests.support.base.coroutines import aside, asynchronous
+from tests.support.base.waiting import DEADLINE_S
+from tests.support.base.waiting import eventually_async as eventually
+from tests.support.clients.fixtures import NewWorld, World
+from tests.support.servers.fixtures import NewRaw
 from tests.support.wire import datagram
 from tests.support.wire.datagram import Packet
 from tests.support.wire.reference import Entry

@@ -14,7 +14,7 @@ from srpnode.peer.wire.authorship import STAMP, Proof
 from srpnode.peer.wire.history import History
 from srpnode.peer.wire.packing import Packer
 from tests.peer import vectors
-from tests.peer.test_packing import PEER, frame, packer
+from tests.peer.packets import PEER, frame, packer
 
 VECTORS = json.loads(vectors.PATH.read_text())
 

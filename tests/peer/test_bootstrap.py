@@ -8,8 +8,9 @@ from contextlib import AsyncExitStack
 import pytest
 
 from srpnode import UnreachableError, find_peers
-from tests.peer.conftest import DEADLINE_S, asynchronous, eventually
-from tests.support.base.waiting import EXPIRING_S
+from tests.support.base.coroutines import asynchronous
+from tests.support.base.waiting import DEADLINE_S, EXPIRING_S
+from tests.support.base.waiting import eventually_async as eventually
 
 pytestmark = pytest.mark.full
 

@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 
 from srpnode.peer import tasks
-from tests.peer.conftest import asynchronous
+from tests.support.base.coroutines import asynchronous
 
 
 @asynchronous

@@ -9,7 +9,8 @@ from srpnode import Encryption
 from srpnode.core import codec
 from srpnode.peer.transport import core
 from srpnode.peer.wire.packing import Packer
-from tests.peer.conftest import asynchronous, eventually
+from tests.support.base.coroutines import asynchronous
+from tests.support.base.waiting import eventually_async as eventually
 
 pytestmark = pytest.mark.full
 

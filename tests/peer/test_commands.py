@@ -16,9 +16,10 @@ from typing import Any
 
 import pytest
 
-from tests.interop.conftest import Clients, Net
-from tests.peer.conftest import DEADLINE_S
+from tests.peer.commands import run
+from tests.support.base.waiting import DEADLINE_S
 from tests.support.servers import sut
+from tests.support.servers.fixtures import Clients, Net
 from tests.support.servers.sut import Introducer, Settings, executable
 
 NAME = f"command {os.urandom(6).hex()}"
@@ -28,14 +29,6 @@ WHERE = ("--cluster", NAME, "--subcluster", "part")
 @pytest.fixture
 def via(node: Introducer) -> list[str]:
     return [word for entry in node.entries for word in ("--via", entry.endpoint)]
-
-
-def run(
-    *words: str, data: bytes | None = None, timeout_s: float = DEADLINE_S
-) -> subprocess.CompletedProcess[bytes]:
-    return subprocess.run(
-        [executable(), *words], input=data, capture_output=True, timeout=timeout_s, check=False
-    )
 
 
 class Listener:

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from tests.peer import traces
-from tests.peer.test_sessions import pair
+from tests.peer.virtual import pair
 
 TRACES = json.loads(traces.PATH.read_text())
 

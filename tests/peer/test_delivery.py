@@ -13,28 +13,17 @@ from srpnode.peer import iterator
 from srpnode.peer.callback import TASKS_MAX
 from srpnode.peer.delivery.publishing import publisher
 from srpnode.peer.delivery.sessions import direct
-from tests.peer.conftest import DEADLINE_S, World, aside, asynchronous, eventually
-from tests.peer.test_network import KEY, member, met
-from tests.peer.test_reference import EVENT, SUBCLUSTER, both_met, ours, theirs
+from tests.peer.members import KEY, member, met, pair
+from tests.peer.mixed import EVENT, SUBCLUSTER, both_met, ours, theirs
+from tests.support.base.coroutines import aside, asynchronous, collect
+from tests.support.base.waiting import DEADLINE_S
+from tests.support.base.waiting import eventually_async as eventually
+from tests.support.clients.fixtures import World
 from tests.support.clients.release import ReleasedNode
 from tests.support.lab.link import OUTAGE, REALISTIC
 from tests.support.servers.sut import ReferenceIntroducers, Settings
 
 pytestmark = pytest.mark.full
-
-
-def collect(emitter, event):
-    values = []
-    emitter.on(event, values.append)
-    return values
-
-
-async def pair(world):
-    """Two rooms, each with its `net`, and the second one's peer as the first one sees it."""
-    (a, room_a), (b, room_b) = await asyncio.gather(member(world), member(world))
-    room_a.net, room_b.net = a, b
-    await met(room_b, a)
-    return room_a, room_b, await met(room_a, b)
 
 
 @pytest.mark.parametrize("loss", [0.01, 0.05])

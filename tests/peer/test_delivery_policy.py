@@ -1,23 +1,15 @@
 """The vectors of outbox and feed, which web/tests/delivery-policy.test.js checks on srpnode.js."""
 
 import asyncio
-import json
-from pathlib import Path
-
-import pytest
 
 from srpnode import StalledError
 from srpnode.peer.delivery.log import bookmark
-from tests.peer.test_at_least_once import fill
-from tests.peer.test_delivery import collect
+from tests.peer.logs import fill
+from tests.peer.policy import cases_of
+from tests.support.base.coroutines import collect
 from tests.support.clients.simulated import simulated
 
 SETTINGS = {"history": {}, "missing": {"name": "another"}, "off": {"history": "off"}}
-
-
-def cases_of(name):
-    cases = json.loads((Path(__file__).parents[1] / f"policy/{name}.json").read_text())["cases"]
-    return pytest.mark.parametrize("case", cases.values(), ids=cases)
 
 
 async def find_confirmation(room):

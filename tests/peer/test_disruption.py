@@ -13,8 +13,11 @@ import pytest
 
 from srpnode import Encryption, Message, Network, Subcluster
 from srpnode.core import codec
-from tests.interop.conftest import Clients, Net
-from tests.peer.conftest import DEADLINE_S, StartNode, World, aside, asynchronous, eventually
+from tests.support.base.coroutines import aside, asynchronous
+from tests.support.base.waiting import DEADLINE_S
+from tests.support.base.waiting import eventually_async as eventually
+from tests.support.clients.fixtures import World
+from tests.support.servers.fixtures import Clients, Net, StartNode
 from tests.support.servers.sut import Introducer, SrpNode
 
 pytestmark = pytest.mark.full

@@ -12,8 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.peer.conftest import DEADLINE_S
-from tests.support.base.waiting import eventually
+from tests.support.base.waiting import DEADLINE_S, eventually
 from tests.support.servers.sut import Introducer
 
 EXAMPLES = Path(__file__).parents[2] / "examples"

@@ -13,10 +13,9 @@ from srpnode.peer.delivery.publishing import outbox
 from srpnode.peer.delivery.room import Place
 from srpnode.peer.delivery.sessions import channel, direct
 from srpnode.peer.delivery.sessions.roster import Joined
-from tests.peer.conftest import asynchronous, eventually
-from tests.peer.test_delivery import collect, pair
-from tests.peer.test_network import KEY, member
-from tests.peer.test_state import offline
+from tests.peer.members import KEY, member, offline, pair
+from tests.support.base.coroutines import asynchronous, collect
+from tests.support.base.waiting import eventually_async as eventually
 
 
 @asynchronous

@@ -7,7 +7,7 @@ import pytest
 
 from srpnode import ClosedError, KeyLengthError, UnreachableError
 from srpnode.testing import private_node
-from tests.peer.conftest import asynchronous
+from tests.support.base.coroutines import asynchronous
 from tools.node import node as nodejs
 from tools.node import web_dir
 

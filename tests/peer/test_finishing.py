@@ -1,17 +1,14 @@
 """The vectors for when an event is finished, which web/tests/finishing.test.js checks too."""
 
 import asyncio
-import json
-import re
-from pathlib import Path
 
 import pytest
 
 from srpnode import Encryption
+from tests.support.clients.finishing import CASES, compare_warnings, expected_outcome
 from tests.support.clients.programs import DatabaseError, Programs, parse_numbers
 from tests.support.clients.simulated import simulated
 
-CASES = json.loads((Path(__file__).parents[1] / "policy/finishing.json").read_text())["cases"]
 OWNER = Encryption.create_key_pair("owner")
 
 
@@ -67,19 +64,6 @@ class Stage:
             if isinstance(task, asyncio.Task):
                 task.cancel()
         return {**outcome, "handled": sorted(self.handled)}
-
-
-def expected_outcome(run):
-    handled = parse_numbers(run["handled"])
-    return {"crashes": run.get("crashes", False), "result": run.get("result"), "handled": handled}
-
-
-def compare_warnings(run, lines):
-    """The missing warnings, and the unexpected ones."""
-    patterns = run.get("warns", [])
-    missing = [each for each in patterns if not any(re.search(each, line) for line in lines)]
-    allowed = "|".join([*patterns, "callback.* failed"])
-    return missing, [line for line in lines if not (run.get("crashes") or re.search(allowed, line))]
 
 
 @pytest.mark.parametrize(

@@ -14,7 +14,7 @@ from srpnode.history.quota import Quota
 from srpnode.peer import clock
 from srpnode.peer.delivery.log.subscription import CREDIT_BYTES, Subscription
 from srpnode.peer.jobs import Receipt
-from tests.peer.test_delivery import collect
+from tests.support.base.coroutines import collect
 from tests.support.clients.simulated import simulated
 
 EVENTS = [b"%3000d" % number for number in range(100)]  # more than twice the credit

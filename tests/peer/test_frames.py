@@ -9,8 +9,8 @@ import pytest
 from srpnode.core import codec
 from srpnode.peer.delivery.sessions.channel import Record
 from srpnode.peer.frames import Cipher, RecordCutter, RecordReader, group
-from tests.peer.conftest import asynchronous
-from tests.peer.test_delivery import collect, pair
+from tests.peer.members import pair
+from tests.support.base.coroutines import asynchronous, collect
 
 HERE, THERE = ("192.0.2.1", 1), ("192.0.2.2", 1)
 

@@ -18,8 +18,10 @@ from srpnode.peer.delivery.log import bookmark, connection
 from srpnode.peer.delivery.publishing import outbox
 from srpnode.peer.delivery.reading import ledger
 from srpnode.peer.wire.packing import Packer
-from tests.peer.conftest import DEADLINE_S, aside, asynchronous, eventually
-from tests.peer.test_delivery import collect
+from tests.peer.logs import numbers, write
+from tests.support.base.coroutines import aside, asynchronous, collect
+from tests.support.base.waiting import DEADLINE_S
+from tests.support.base.waiting import eventually_async as eventually
 from tests.support.servers.site import Site
 
 pytestmark = pytest.mark.full
@@ -66,16 +68,6 @@ def join(site):
 
     join.key = key
     return join
-
-
-def numbers(*limits):
-    return [b"%d" % number for number in range(*limits)]
-
-
-async def write(room, values):
-    for value in values:
-        await room.emit("news", value)
-    await room.flush()
 
 
 async def fill(join, values):

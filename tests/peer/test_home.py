@@ -11,7 +11,9 @@ from srpnode import ClosedError, StateError, network
 from srpnode.peer.options import complete
 from srpnode.peer.transport.fallback import Fallback
 from srpnode.testing import private_node
-from tests.peer.conftest import DEADLINE_S, asynchronous, eventually
+from tests.support.base.coroutines import asynchronous
+from tests.support.base.waiting import DEADLINE_S
+from tests.support.base.waiting import eventually_async as eventually
 
 KEY = bytes(32)
 OFFLINE = {"cluster_id": KEY, "peers": ["127.0.0.1:9"], "tcp_fallback": False}

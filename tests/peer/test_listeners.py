@@ -8,10 +8,10 @@ import pytest
 from srpnode import StalledError
 from srpnode.peer import callback, iterator
 from srpnode.peer.tasks import Tasks
-from tests.peer.conftest import asynchronous, eventually
-from tests.peer.test_delivery import collect, pair
-from tests.peer.test_network import member
-from tests.peer.test_streams import open_both_ends, two_members
+from tests.peer.members import member, pair
+from tests.peer.stream_ends import open_both_ends, two_members
+from tests.support.base.coroutines import asynchronous, collect
+from tests.support.base.waiting import eventually_async as eventually
 
 
 def cancelled_future():

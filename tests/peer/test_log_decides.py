@@ -12,20 +12,12 @@ from srpnode.history.engine import EngineError
 from srpnode.history.sqlite import SqliteEngine
 from srpnode.peer import clock
 from srpnode.peer.delivery.publishing import publisher
-from tests.peer.test_delivery import collect
-from tests.peer.test_history import numbers, write
+from tests.peer.logs import logged, numbers, write
+from tests.support.base.coroutines import collect
 from tests.support.clients.simulated import KEY, Socket, simulated
 
 DAY_S = 86_400
 SEEDS = 300 if os.environ.get("SRPNODE_LONG") else 6
-
-
-async def logged(world):
-    room = await world.join(ordered=True)
-    news = collect(room, "news")
-    await room.once("#synced", None)
-    await room.net.close()
-    return news
 
 
 def break_disk(world, monkeypatch):

@@ -14,7 +14,7 @@ from srpnode.peer.delivery.sessions.multiplex import (
     WINDOW_BYTES,
     Multiplexer,
 )
-from tests.peer.test_sessions import pair
+from tests.peer.virtual import pair
 
 
 @pytest.mark.parametrize(("loss", "share"), [(0, 0.7), (0.01, 0.6)])

@@ -12,24 +12,14 @@ from typing import Any
 import pytest
 
 import srpnode
-from srpnode import Encryption, Message, Network, Peer, Subcluster, network
-from tests.peer.conftest import DEADLINE_S, NewWorld, World, asynchronous, eventually
+from srpnode import Encryption, Message, Peer, network
+from tests.peer.members import KEY, member, met
+from tests.support.base.coroutines import asynchronous
+from tests.support.base.waiting import DEADLINE_S
+from tests.support.base.waiting import eventually_async as eventually
+from tests.support.clients.fixtures import NewWorld
 
-KEY = Encryption.create_shared_key("subcluster")
 SIZES = (0, 20, 1_000, 10_000, 200_000)
-
-
-async def member(world: World, **options: Any) -> tuple[Network, Subcluster]:
-    """A peer that is ready, and its subcluster."""
-    net = await world.peer(**options)
-    sub = await net.subcluster(KEY)
-    await net.ready(DEADLINE_S)
-    return net, sub
-
-
-async def met(sub: Subcluster, other: Network) -> Peer:
-    """The other, once it has joined."""
-    return await eventually(lambda: sub.peers.get(other.peer_id), "#join")
 
 
 @pytest.mark.full

@@ -14,22 +14,11 @@ from srpnode import Encryption
 from srpnode.core import codec
 from srpnode.peer import clock
 from srpnode.peer.crypto import sign
-from srpnode.peer.wire.packing import FAILURES_PER_SECOND, Packer
+from srpnode.peer.wire.packing import FAILURES_PER_SECOND
+from tests.peer.packets import PEER, frame, packer
 
 if TYPE_CHECKING:
     from srpnode.core.codec import Frame
-
-PEER = ("127.0.0.1", 3511)
-
-
-def packer() -> Packer:
-    shared_key = Encryption.create_shared_key("subcluster")
-    return Packer(bytes(32), shared_key, Encryption.create_key_pair("sender"))
-
-
-def frame(packet: dict[str, Any], **fields: Any) -> Frame:
-    """A packet as it arrives, with other fields."""
-    return cast("Frame", {**codec.decode(codec.encode(**packet)), **fields})
 
 
 @pytest.mark.parametrize(("size", "count"), [(200, 20_000), (1500, 3000)], ids=["one", "split"])

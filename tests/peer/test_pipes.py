@@ -11,8 +11,8 @@ import tracemalloc
 import pytest
 
 from srpnode.cli import pipe
-from tests.peer.conftest import DEADLINE_S
-from tests.peer.test_commands import run
+from tests.peer.commands import run
+from tests.support.base.waiting import DEADLINE_S
 from tests.support.servers.sut import executable
 
 

@@ -5,44 +5,23 @@ from __future__ import annotations
 import asyncio
 import os
 from contextlib import AsyncExitStack
-from typing import Any
 
 import pytest
 
-from srpnode import Encryption, Network, Peer, Subcluster
+from srpnode import Encryption, Subcluster
 from srpnode.peer.crypto import Sealer
-from tests.interop.conftest import NewRaw
 from tests.peer.attacker import Attacker
-from tests.peer.conftest import DEADLINE_S, NewWorld, World, aside, asynchronous, eventually
+from tests.peer.mixed import EVENT, SUBCLUSTER, both_met, ours, theirs
+from tests.support.base.coroutines import aside, asynchronous
+from tests.support.base.waiting import DEADLINE_S
+from tests.support.base.waiting import eventually_async as eventually
+from tests.support.clients.fixtures import NewWorld
+from tests.support.servers.fixtures import NewRaw
 from tests.support.wire.reference import Client
 
-SUBCLUSTER = "subcluster"
-EVENT = "news"
 SIZES = (20, 10_000, 200_000)
 
 pytestmark = [pytest.mark.full, pytest.mark.lossless("the reference peer repairs no loss")]
-
-
-async def ours(world: World, **options: Any) -> tuple[Network, Subcluster]:
-    net = await world.peer(**options)
-    sub = await net.subcluster(Encryption.create_shared_key(SUBCLUSTER))
-    await net.ready(DEADLINE_S)
-    return net, sub
-
-
-async def theirs(world: World, **options: object) -> Client:
-    client = await world.reference(**options)
-    await aside(client.ready)
-    await aside(client.join, SUBCLUSTER)
-    await aside(client.listen, SUBCLUSTER, EVENT)
-    return client
-
-
-async def both_met(net: Network, sub: Subcluster, client: Client) -> Peer:
-    """Waits for #join on both sides."""
-    peer = await eventually(lambda: sub.peers.get(client.peer_id), "#join here")
-    await aside(client.wait, "join", lambda e: e["peerId"] == net.peer_id)
-    return peer
 
 
 async def publish_both_ways(sub: Subcluster, client: Client) -> None:

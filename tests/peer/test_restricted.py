@@ -7,20 +7,20 @@ from contextlib import closing
 import pytest
 
 from srpnode import DeliveryError, Encryption, HistoryError, NetworkError, StalledError
-from srpnode.core import codec, logwire
+from srpnode.core import codec
 from srpnode.history.quota import Quota
 from srpnode.history.rights import Rights
-from srpnode.history.store import Store
-from srpnode.peer.crypto import verify
 from srpnode.peer.delivery.room import Place
 from srpnode.peer.delivery.sessions.roster import Claim, Joined
 from srpnode.peer.wire.packing import Packer
-from tests.peer.test_delivery import collect
-from tests.peer.test_history import numbers, write
+from tests.peer.eavesdropping import READING, confirms, gossiped, stored
+from tests.peer.logs import numbers, write
+from tests.support.base.coroutines import collect
 from tests.support.clients.simulated import KEY, Core, simulated
 
+__all__ = ["gossiped", "stored"]
+
 OWNER = Encryption.create_key_pair("owner")
-READING = b'{"sensor": "the boiler in the cellar of the old house", "unit": "celsius", "value": 71}'
 KINDS = {
     "feed": lambda net: net.subcluster(KEY, writer=OWNER),
     "inbox": lambda net: net.inbox(OWNER.public_key),
@@ -55,30 +55,6 @@ async def code_of(call):
 def format_of(world, state):
     with closing(sqlite3.connect(world.folder / state / "state.sqlite")) as db:
         return db.execute("PRAGMA user_version").fetchone()[0]
-
-
-@pytest.fixture
-def gossiped(monkeypatch):
-    datagrams, hand_over = [], Core.hand_over
-    monkeypatch.setattr(Core, "hand_over", lambda *a: (datagrams.append(a[1]), hand_over(*a)))
-    return datagrams
-
-
-@pytest.fixture
-def stored(monkeypatch):
-    """The first packet of each record that reaches the service."""
-    packets, append = [], Store.append
-
-    def note(store, log, source, request, turn):
-        packets.append(codec.decode(logwire.split_record(request.body)[0]))
-        return append(store, log, source, request, turn)
-
-    monkeypatch.setattr(Store, "append", note)
-    return packets
-
-
-def confirms(packet, guess=READING):
-    return verify(guess, packet["sig"], packet["usr2"])
 
 
 @pytest.mark.parametrize("kind", KINDS)

@@ -13,9 +13,8 @@ from srpnode.peer.delivery.state import store
 from srpnode.peer.delivery.state.room_state import Position
 from srpnode.peer.delivery.state.state import State
 from srpnode.peer.wire.history import Trace
-from tests.peer.test_at_least_once import fill, rest
-from tests.peer.test_delivery import collect
-from tests.peer.test_history import numbers
+from tests.peer.logs import fill, numbers, rest
+from tests.support.base.coroutines import collect
 from tests.support.clients.simulated import KEY, simulated
 
 COLUMNS = "room BLOB, number INTEGER, key BLOB, author BLOB, sent_ms REAL, clock INTEGER"

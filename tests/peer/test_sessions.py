@@ -15,17 +15,10 @@ from srpnode.peer.delivery.sessions.handshake import BINDS, BODY, FRAME, Handsha
 from srpnode.peer.delivery.sessions.roster import Claim
 from srpnode.peer.delivery.sessions.session import HELLO
 from srpnode.peer.delivery.state.state import State
-from tests.peer.test_packing import packer
-from tests.peer.virtual import VirtualNetwork
+from tests.peer.packets import packer
+from tests.peer.virtual import VirtualNetwork, pair
 
 OTHER = codec.sha256(b"other")
-
-
-def pair(**link):
-    net = VirtualNetwork(**link)
-    a, b = net.start("a"), net.start("b")
-    net.run(5)
-    return net, a, b
 
 
 def disturb(net, name, member):

@@ -20,8 +20,9 @@ from srpnode.peer.delivery.publishing.outbox import Entry
 from srpnode.peer.tasks import cancel
 from srpnode.peer.transport import find, web
 from srpnode.peer.transport.proxy import proxy_for
-from tests.peer.conftest import asynchronous, eventually
-from tests.peer.test_packing import packer
+from tests.peer.packets import packer
+from tests.support.base.coroutines import asynchronous
+from tests.support.base.waiting import eventually_async as eventually
 
 PROXIES = json.loads((Path(__file__).parents[1] / "policy/proxies.json").read_text())
 FRAME_OF_65535_BYTES = b"\x82\x7e\xff\xff"

@@ -13,15 +13,15 @@ from pathlib import Path
 
 import pytest
 
-from srpnode import Encryption, OutboxFullError, StateError, network
+from srpnode import Encryption, OutboxFullError, StateError
 from srpnode.peer.delivery.publishing import outbox
 from srpnode.peer.transport import find
-from tests.peer.conftest import DEADLINE_S, aside, asynchronous, eventually
-from tests.peer.test_delivery import collect
-from tests.peer.test_network import KEY, member
+from tests.peer.members import KEY, SILENT, member, offline
 from tests.support.base import needs
+from tests.support.base.coroutines import aside, asynchronous, collect
+from tests.support.base.waiting import DEADLINE_S
+from tests.support.base.waiting import eventually_async as eventually
 
-SILENT = [{"address": "127.0.0.1", "port": 9 + n, "peerId": f"{n}" * 64} for n in (1, 2)]
 CRASH = """
 import asyncio, json, os, sys, time
 from srpnode import Encryption, network
@@ -40,10 +40,6 @@ async def main(cluster, folder, peers):
 
 asyncio.run(main(*sys.argv[1:]))
 """
-
-
-def offline(folder, **options):
-    return network(**{"cluster_id": bytes(32), "peers": SILENT, "state": folder, **options})
 
 
 async def stored(folder, *values):

@@ -3,8 +3,6 @@
 import asyncio
 import os
 import sys
-from contextlib import AsyncExitStack, asynccontextmanager
-from types import SimpleNamespace
 
 import pytest
 
@@ -18,11 +16,12 @@ from srpnode import (
 from srpnode.peer import streams
 from srpnode.peer.delivery.sessions import multiplex
 from srpnode.quic import connection, engine, transport
-from tests.peer.conftest import DEADLINE_S, asynchronous, eventually
+from tests.peer.stream_ends import KEY, echo, open_both_ends, two_members
+from tests.support.base.coroutines import asynchronous
+from tests.support.base.waiting import DEADLINE_S
+from tests.support.base.waiting import eventually_async as eventually
 
 pytestmark = pytest.mark.full
-
-KEY = Encryption.create_shared_key("streams")
 
 
 @pytest.fixture(params=["quic", "session"])
@@ -33,30 +32,6 @@ def carrier(request, monkeypatch):
     return request.param
 
 
-@asynccontextmanager
-async def two_members(new_world):
-    """`room` is the server's; `peer` is the server as the client sees it."""
-    async with AsyncExitStack() as stack:
-        world = new_world(stack)
-        client, server = await world.peer(), await world.peer()
-        own_room, room = await client.subcluster(KEY), await server.subcluster(KEY)
-        await eventually(lambda: own_room.peers and room.peers, "both have joined")
-        room.start_server("echo", echo)
-        yield SimpleNamespace(
-            world=world,
-            client=client,
-            server=server,
-            own_room=own_room,
-            room=room,
-            peer=own_room.peers[server.peer_id],
-        )
-
-
-async def echo(reader, writer):
-    writer.write(await reader.read())
-    writer.close()
-
-
 async def ask(peer, data):
     reader, writer = await peer.open_connection("echo")
     writer.write(data)
@@ -65,12 +40,6 @@ async def ask(peer, data):
     writer.close()
     await writer.wait_closed()
     return response
-
-
-async def open_both_ends(pair):
-    accepted = asyncio.Future()
-    async with await pair.room.start_server("once", lambda *ends: accepted.set_result(ends)):
-        return *await pair.peer.open_connection("once"), *await accepted
 
 
 @pytest.mark.parametrize("ending", ["close", "abort", "eof"])

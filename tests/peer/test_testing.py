@@ -12,8 +12,9 @@ import pytest
 
 from srpnode import NetworkError
 from srpnode.testing import private_node
-from tests.peer.conftest import asynchronous, eventually
 from tests.support.base import waiting
+from tests.support.base.coroutines import asynchronous
+from tests.support.base.waiting import eventually_async as eventually
 
 pytestmark = pytest.mark.full
 

@@ -7,7 +7,7 @@ import pytest
 
 from srpnode import UnreachableError
 from srpnode.peer.transport import find, tunnel
-from tests.peer.conftest import asynchronous
+from tests.support.base.coroutines import asynchronous
 
 
 def frame(message):

@@ -6,7 +6,7 @@ import pytest
 
 from srpnode import Encryption, SilentError, UnreachableError, find_peers, network
 from srpnode.cli.client import describe
-from tests.peer.conftest import asynchronous
+from tests.support.base.coroutines import asynchronous
 
 pytestmark = pytest.mark.full
 

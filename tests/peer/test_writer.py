@@ -14,11 +14,10 @@ from srpnode.peer.delivery.room import Place
 from srpnode.peer.delivery.sessions.handshake import Hello
 from srpnode.peer.delivery.sessions.roster import Claim, Joined
 from srpnode.peer.delivery.state import outbox_sync
-from tests.peer.test_delivery import collect
-from tests.peer.test_delivery_policy import cases_of
-from tests.peer.test_history import numbers, write
-from tests.peer.test_log_decides import logged
-from tests.peer.test_restricted import READING, confirms, gossiped, stored
+from tests.peer.eavesdropping import READING, confirms, gossiped, stored
+from tests.peer.logs import logged, numbers, write
+from tests.peer.policy import cases_of
+from tests.support.base.coroutines import collect
 from tests.support.clients import simulated as simulation
 from tests.support.clients.simulated import simulated
 

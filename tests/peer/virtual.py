@@ -90,3 +90,10 @@ class VirtualNetwork:
                 frame = codec.decode(heapq.heappop(self._in_transit)[2])
                 if receiver := self.members.get(frame["usr3"]):
                     receiver.roster.receive(frame, "place", self.now_s)
+
+
+def pair(**link):
+    net = VirtualNetwork(**link)
+    a, b = net.start("a"), net.start("b")
+    net.run(5)
+    return net, a, b

@@ -20,9 +20,10 @@ from srpnode.net.portable import udp
 from srpnode.net.portable.system import Portable
 from srpnode.net.portable.tunnel import Tunnel
 from srpnode.peer.transport.probe import Ping
-from tests.peer.conftest import asynchronous, eventually
 from tests.platforms.restart import HERE, run_with_restart
+from tests.support.base.coroutines import asynchronous
 from tests.support.base.waiting import DEADLINE_S
+from tests.support.base.waiting import eventually_async as eventually
 
 LOOPBACK = "127.0.0.1"
 

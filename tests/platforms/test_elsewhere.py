@@ -2,9 +2,9 @@
 
 import pytest
 
-from tests.peer.conftest import asynchronous
-from tests.platforms.conftest import WINDOWS_NODEJS, WINDOWS_PYTHON, in_wine, require
 from tests.platforms.restart import HERE, run_program, run_with_restart
+from tests.platforms.wine import WINDOWS_NODEJS, WINDOWS_PYTHON, in_wine, require
+from tests.support.base.coroutines import asynchronous
 from tests.support.base.needs import ROOT
 from tools.node import web_dir
 

@@ -5,8 +5,8 @@ import sys
 
 import pytest
 
-from tests.peer.conftest import asynchronous
-from tests.platforms.conftest import WINDOWS_PYTHON, in_wine
+from tests.platforms.wine import WINDOWS_PYTHON, in_wine
+from tests.support.base.coroutines import asynchronous
 from tests.support.base.needs import ROOT, root
 from tests.support.base.waiting import DEADLINE_S, eventually_async
 from tests.support.lab.introducers import SRPNODE

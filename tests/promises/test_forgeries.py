@@ -7,8 +7,8 @@ from srpnode.core import logwire, tokens
 from srpnode.core.logwire import LogError
 from srpnode.peer.crypto import sign_whole
 from srpnode.peer.wire.ownership import INBOX_KEY, Rule
-from tests.peer.conftest import asynchronous
 from tests.promises.scene import DEADLINE, Server, connect
+from tests.support.base.coroutines import asynchronous
 
 pytestmark = pytest.mark.xdist_group("promises")
 FORGER = Encryption.create_key_pair("forger")

@@ -7,8 +7,8 @@ from contextlib import closing
 import pytest
 
 from srpnode.core.logwire import LogError
-from tests.peer.conftest import asynchronous
 from tests.promises.scene import DEADLINE, Room, Server, connect
+from tests.support.base.coroutines import asynchronous
 from tests.support.base.waiting import DEADLINE_S, eventually
 
 pytestmark = pytest.mark.xdist_group("promises")

@@ -16,22 +16,23 @@ from srpnode.daemon.node.process import UPKEEP_S
 from srpnode.peer.crypto import Encryption
 from srpnode.peer.transport import netcheck
 from srpnode.service.allowance import Allowance
-from tests.gateway.test_tcp import TcpPage, Tunnel
-from tests.peer.conftest import asynchronous
-from tests.support.base import parallel
+from tests.service.private import CHAT, mint, secret_of, settings, without_udp
+from tests.support.base.coroutines import asynchronous
 from tests.support.base.waiting import EXPIRING_S, eventually
 from tests.support.core.world import Peer, Sent
 from tests.support.servers.command import srpnode
 from tests.support.servers.gateway import Outside, Page
 from tests.support.servers.node import DEADLINE_S
 from tests.support.servers.site import Site
+from tests.support.servers.tcp import TcpPage, Tunnel
 from tests.support.servers.tunnel import Client
 from tests.support.wire.log_client import Client as LogClient
 from tools.node import node, web_dir
 
+__all__ = ["without_udp"]
+
 pytestmark = [pytest.mark.full, pytest.mark.xdist_group("private-site")]
 
-CHAT = Encryption.create_cluster_id("chat")
 PAYLOAD = codec.encode(codec.STREAM, cluster_id=CHAT, message=bytes(1000))
 TRANSPORTS = {
     "webrtc": lambda site: Page(site.gateway.at),
@@ -40,14 +41,6 @@ TRANSPORTS = {
     "websocket": Client,
 }
 each_transport = pytest.mark.parametrize("transport", TRANSPORTS)
-
-
-def settings(issuer="", application="", limits=""):
-    return (
-        f'[access]\nrequire_token = true\n[[issuer]]\nname = "node"\n{issuer}',
-        f'[[application]]\nname = "chat"\nhistory = "7d"\ngossip = false\n{application}',
-        f"[limits]\n{limits}",
-    )
 
 
 def reload(site, **lines):
@@ -71,15 +64,6 @@ def site(running):
     yield running
     if running.node.file.read_text() != before:
         reload(running)
-
-
-def secret_of(site):
-    return (site.node.directory / "state/node.secret").read_text().strip()
-
-
-def mint(site, subject="user", seconds=3600):
-    claims = f"node:{int(time.time()) + seconds}:{subject}"
-    return tokens.derive(bytes.fromhex(secret_of(site)), claims)
 
 
 def volume(site):
@@ -363,19 +347,6 @@ async def test_an_exhausted_quota_refuses_log_and_files_and_tells_clients(site):
     assert await refusal_of(site, mint(site)) == tokens.EXPLANATIONS["quota"]
     assert site.get("/srp/srpnode.js").status == 503
     assert nodejs(site, "refused", mint(site).text) == ["AccessError quota"]
-
-
-@pytest.fixture
-def without_udp():
-    """A local address whose datagrams are dropped."""
-    if not parallel.has_own_network():
-        pytest.skip("a firewall needs root and `pytest -n`")
-    rules = """table ip no_udp { chain input {
-        type filter hook input priority 0; ip saddr 127.0.0.77 meta l4proto udp drop
-    }; }"""
-    subprocess.run(["nft", rules], check=True)
-    yield "127.0.0.77"
-    subprocess.run(["nft", "delete table ip no_udp"], check=True)
 
 
 @asynchronous

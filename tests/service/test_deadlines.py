@@ -12,7 +12,7 @@ from srpnode.service.connections import REQUEST_S, STALLED_S, Connections, conne
 from srpnode.service.counts import new_counts
 from srpnode.service.files import CHUNK_BYTES, File
 from srpnode.service.memory import Memory
-from tests.peer.conftest import asynchronous
+from tests.support.base.coroutines import asynchronous
 from tests.support.base.waiting import DEADLINE_S
 
 REQUEST = b"GET / HTTP/1.1\r\nHost: [::1]:3516\r\n\r\n"

@@ -11,7 +11,7 @@ from srpnode.core.logwire import LogError
 from srpnode.daemon.shared import machine
 from srpnode.service.framing import QUEUED_BYTES, Framing, OversizedError
 from srpnode.service.memory import Memory
-from tests.peer.conftest import asynchronous
+from tests.support.base.coroutines import asynchronous
 from tests.support.base.waiting import eventually
 from tests.support.servers.gateway import Page
 from tests.support.servers.site import Site

@@ -7,9 +7,10 @@ import pytest
 
 from srpnode import Encryption, network
 from srpnode.gateway.rules import MARK_MIN_S
-from tests.peer.conftest import aside, asynchronous, eventually
-from tests.service.test_access import CHAT, mint, settings, without_udp
+from tests.service.private import CHAT, mint, settings, without_udp
+from tests.support.base.coroutines import aside, asynchronous
 from tests.support.base.waiting import IS_LONG
+from tests.support.base.waiting import eventually_async as eventually
 from tests.support.servers.site import Site
 from tests.support.wire.reference import Client, ReferenceProcess
 from tools.node import node, web_dir

@@ -17,7 +17,7 @@ import pytest
 from srpnode import parse
 from srpnode.core.logwire import LogError
 from srpnode.peer.transport import netcheck, web
-from tests.peer.conftest import asynchronous
+from tests.support.base.coroutines import asynchronous
 from tests.support.servers import proxies
 from tests.support.servers.site import Site
 from tests.support.wire.log_client import Client

@@ -8,12 +8,12 @@ import pytest
 
 from srpnode import ServiceError
 from srpnode.peer.transport import pump, web
-from tests.gateway.test_tcp import assert_closed
 from tests.support.base.waiting import eventually
 from tests.support.servers import proxies
 from tests.support.servers.command import srpnode
 from tests.support.servers.gateway import Outside
 from tests.support.servers.site import Site
+from tests.support.servers.tcp import assert_closed
 from tests.support.servers.tunnel import BINARY, CLOSE, PING, TEXT, Client, header
 from tests.support.wire.webrtc import GATEWAY
 

@@ -16,20 +16,8 @@ from srpnode.cli.main import main as srpnode
 from srpnode.errors import OperatorError
 from srpnode.sim import SHIPPED, scenario
 from tests.support.base.waiting import DEADLINE_S
+from tests.support.core.scenario import TOML
 from tests.support.servers.command import EXECUTABLE
-
-TOML = """
-title = "small"
-duration_s = 40
-[peers]
-count = 12
-lifetime_s = 60
-start_over_s = 2
-[publish]
-start_s = 15
-every_s = 5
-watch_s = 5
-"""
 
 
 def main(words: list[str]) -> int:

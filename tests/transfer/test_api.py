@@ -13,8 +13,8 @@ from srpnode.transfer import Observer, Progress, offer, receive, rendezvous
 from srpnode.transfer.listing import Entry
 from srpnode.transfer.rendezvous import Guest, host, started
 from srpnode.transfer.ticket import Kind, issue_ticket, read_nodes
-from tests.cli.test_streams import via  # noqa: F401
-from tests.peer.conftest import asynchronous
+from tests.support.base.coroutines import asynchronous
+from tests.support.servers.fixtures import via  # noqa: F401
 
 pytestmark = pytest.mark.xdist_group("transfer")
 

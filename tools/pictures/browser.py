@@ -11,8 +11,8 @@ import time
 from pathlib import Path
 from typing import Any
 
-from tests.browser.test_examples import KEY, Visitor, start
 from tests.support.clients.internet import Internet
+from tests.support.clients.visitors import KEY, Visitor, start
 from tests.support.lab.nat import NatKind
 
 DOCS = Path(__file__).parents[2] / "docs"

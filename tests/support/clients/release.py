@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.interop.conftest import Clients
+from tests.support.servers.fixtures import Clients
 from tests.support.servers.sut import Settings, SrpNode
 from tests.support.wire.reference import ReferenceProcess
 from tools.node import node

@@ -3,7 +3,7 @@
 import socket
 import ssl
 
-from tests.gateway.test_tcp import Tunnel
+from tests.support.servers.tcp import Tunnel
 from tests.support.wire.webrtc import TIMEOUT_S
 
 TEXT, BINARY, CLOSE, PING = 1, 2, 8, 9
