@@ -399,6 +399,17 @@ scenario('the event of a failed handler comes again', async ({ stage, room, disk
   assert.deepEqual(await stage.drain(room, 'a', { after: '3-0' }), [3])
 })
 
+scenario('a retry without a state starts with the event that failed', async ({ stage }) => {
+  const room = await stage.enter()
+  const consuming = room.consume('a', () => assert.fail('down'), { after: 'now' })
+  room.send('a', 1)
+  await stage.rejects(consuming, /down/)
+  await stage.pass(1000)
+
+  assert.deepEqual(await stage.drain(room, 'a', { after: 'now' }), [1])
+  assert.deepEqual(await stage.drain(room, 'a', { after: 'start' }), [1])
+})
+
 scenario('the event of a handler that closes comes again', async ({ stage, room, disk }) => {
   await stage.sendAll(room, 'a', range(3))
 

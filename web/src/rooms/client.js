@@ -1,7 +1,7 @@
 /** A client of one application: starts the lower layer, hands out rooms, and closes both. */
 
 import { isEqual, toHex } from '../base/bytes.js'
-import { AccessError, ClosedError, DeliveryError, NotReadyError } from '../base/errors.js'
+import { AccessError, ClosedError, DeliveryError } from '../base/errors.js'
 import { bootstrap } from '../base/parse.js'
 import { Encryption } from '../wire/crypto.js'
 import { Packer } from '../wire/packing.js'
@@ -64,8 +64,10 @@ export class Client {
     this.#server = new Server(network, application)
     const review = () => this.#rooms.forEach(({ sender }) => sender.review())
     network.log.watchers.add(review)
-    network.on('#ready', review)
-    network.on('#offline', review)
+    for (const change of ['#ready', '#offline']) {
+      network.on(change, review)
+      network.on(change, () => network.log.waiters.notify())
+    }
     network.on('#error', error => {
       if (!(error instanceof AccessError)) console.warn(`srpnode: ${error.message}`)
     })
@@ -126,25 +128,23 @@ export class Client {
     const { log, state } = this.network
     if (state.storage) timeoutMs = Math.min(timeoutMs, FIRST_CONTACT_MS)
     const ready = this.network.ready(timeoutMs)
-    let failure
-    ready.catch(error => {
-      failure = error
+    let hasFailed = false
+    ready.catch(() => {
+      hasFailed = true
       log.waiters.notify()
     })
-    const isOffline = () => state.storage && (log.problem || this.network.problem)
-    const isDecided = () => log.connection || failure || this.#server.findObstacle() || isOffline()
-    const wake = () => log.waiters.notify()
-    this.network.on('#offline', wake)
+    const isDecided = () => hasFailed || this.#isFirstContactOver()
     await until(log.waiters, isDecided, { timeoutMs, signal })
-    this.network.off('#offline', wake)
     if (log.connection || state.storage) return
     const obstacle = this.#server.findObstacle()
     if (obstacle instanceof AccessError) throw obstacle
-    await abortable(ready, signal)
-    if (obstacle) return // members work without history
-    throw new NotReadyError(
-      `the server is not ready after ${timeoutMs} ms: ${this.#server.status.message}`
-    )
+    await abortable(ready, signal) // members work without history
+  }
+
+  #isFirstContactOver() {
+    const { log, online, problem, state } = this.network
+    if (log.connection || this.#server.findObstacle()) return true
+    return state.storage ? log.problem || problem : log.problem && online
   }
 
   #recheckHistory() {

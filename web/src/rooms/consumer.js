@@ -12,8 +12,9 @@
 
 import { positionOf } from '../wire/logwire.js'
 import { GapError, NoHistoryError } from './errors.js'
-import { abortable, onAbort } from './waiting.js'
+import { abortable, onAbort, pollSignals } from './waiting.js'
 
+const SLOW_MS = 5 // after a slower handler, a pending SIGTERM comes before the next event
 const STOPPED = Symbol('stopped')
 
 /** @param {string} cursor */
@@ -57,12 +58,25 @@ export class Consumer {
       await this.#findPositions()
       await this.#read()
     } catch (error) {
-      if (error !== STOPPED) throw error
+      if (error !== STOPPED) {
+        this.#noteEnd(true)
+        throw error
+      }
     } finally {
       cancel()
       this.close()
     }
+    this.#noteEnd(false)
     return this.#cursor ?? after ?? 'start'
+  }
+
+  /** @param {boolean} hasFailed */
+  #noteEnd(hasFailed) {
+    if (!this.#cursor) return
+    for (const [hash, name] of this.reader.names) {
+      const cursor = this.#ahead.get(name) ?? this.#cursor
+      this.positions.noteFailure(hash, hasFailed ? cursor : undefined)
+    }
   }
 
   close() {
@@ -107,9 +121,11 @@ export class Consumer {
   }
 
   async #read() {
+    const { clock } = this.reader.log
     for await (const step of this.reader.follow(this.#cursor)) {
       const { cursor, event, gap, isFirst, endsPage, isAtEnd } = step
       this.reader.signal.throwIfAborted()
+      const startMs = clock.now()
       const isDue = event && rankOf(cursor) > rankOf(this.#ahead.get(event.name) ?? 'start')
       if (gap) await this.#handleGap(gap)
       if (gap) await this.#dropLostPositions()
@@ -118,6 +134,7 @@ export class Consumer {
       this.#closing.signal.throwIfAborted()
       if (cursor) this.#advance(cursor)
       if (isDue || isFirst || endsPage) await this.#save()
+      if (clock.now() - startMs > SLOW_MS) await pollSignals()
       if (isAtEnd && this.options.until) return
     }
   }

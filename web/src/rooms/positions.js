@@ -9,6 +9,8 @@ import { onAbort } from './waiting.js'
 export class Positions {
   /** @type {Set<string>} */
   #taken = new Set() // hashes of names
+  /** @type {Map<string, string>} */
+  #failed = new Map() // without a state: where consume() has thrown, until it next returns
 
   /**
    * @param {import('../network.js').Network} network
@@ -71,6 +73,7 @@ export class Positions {
    * @returns {string | undefined} a cursor, or 'start'
    */
   get(hash) {
+    if (!this.isDurable) return this.#failed.get(hash)
     const key = this.#keyOf(hash)
     const saved = this.state.entries.get(key)
     if (saved === undefined || saved === 'start' || isCursor(saved)) return saved
@@ -86,6 +89,16 @@ export class Positions {
       if (this.get(hash) !== cursor) this.state.note(this.#keyOf(hash), cursor)
     }
     return this.state.save()
+  }
+
+  /**
+   * Without a state, a retry with `after: 'now'` would otherwise skip the event that has failed.
+   * @param {string} hash
+   * @param {string} [cursor]  none if consume() has returned
+   */
+  noteFailure(hash, cursor) {
+    if (cursor && !this.isDurable) this.#failed.set(hash, cursor)
+    else this.#failed.delete(hash)
   }
 
   /**

@@ -291,7 +291,7 @@ export class Room {
   #createReader(names) {
     this.#checkOpen()
     const { network, server } = this.#shared
-    if (!network.log.isUsed) throw server.findObstacle()
+    if (!network.log.isUsed || network.log.isAbsent) throw server.findObstacle()
     return this.#shared.createReader(readNames(names))
   }
 

@@ -1,5 +1,7 @@
 /** Waits that a signal or a timeout ends. */
 
+const { setImmediate } = globalThis // an application's tests may install fake timers later
+
 /** @type {WeakMap<AbortSignal, Set<() => void>>} */
 const callbacksOf = new WeakMap() // Node.js warns of more than ten listeners for one signal
 
@@ -67,4 +69,11 @@ export async function until(waiters, isMet, { timeoutMs, signal }) {
   cancel()
   signal?.throwIfAborted()
   return isDone
+}
+
+/** Lets Node.js handle pending signals. Its loop is certain to poll only between two immediates. */
+export async function pollSignals() {
+  if (!setImmediate) return
+  await new Promise(resolve => setImmediate(resolve))
+  await new Promise(resolve => setImmediate(resolve))
 }
