@@ -170,7 +170,7 @@ docs: build $(STAMPS)/docs-tools
 	@rm -rf build/docs
 	PYTHONPATH=build/docs-tools python -m sphinx -E -q -W --keep-going -d build/doctrees docs build/docs
 
-# The picture of docs/architecture.md, from the imports.
+# The picture of docs/internals/architecture.md, from the imports.
 layers: $(STAMPS)/venv
 	$(call install,graphviz)
 	python -m tools.layers docs/pictures/layers.svg
@@ -205,7 +205,7 @@ lock: $(STAMPS)/nodejs | $(STAMPS)/test-packages
 	python requirements/lock.py
 	python -c 'from tools.node import write_locks; write_locks()'
 
-# Installs the unmodified JavaScript peer: docs/socket-runtime.md shows how to use it.
+# Installs the unmodified JavaScript peer: docs/guide/socket-runtime.md shows how to use it.
 reference: $(STAMPS)/nodejs
 	@python -c 'from tools.node import reference_dir; print(reference_dir())'
 
@@ -473,7 +473,7 @@ hostile: build test-tools reference
 soak: build test-tools
 	$(ALONE) tests.hostile.soak $(ARGS)
 
-# libFuzzer on each C file, then the whole core, then the parsers in Python: docs/reliability.md.
+# libFuzzer on each C file, then the whole core, then the parsers in Python: docs/internals/reliability.md.
 fuzz: build test-tools
 	$(call install,clang libclang-rt-dev)
 	fuzz/run $(or $(SECONDS),60)
@@ -491,7 +491,7 @@ memcheck: build test-tools
 	$(call install,valgrind)
 	python -m tests.hostile.memcheck
 
-# Peers behind real NATs of the kernel, all pairs of kinds: docs/nat-lab.md.
+# Peers behind real NATs of the kernel, all pairs of kinds: docs/internals/nat-lab.md.
 lab: build test-tools web
 	python -m tests.lab $(ARGS)
 	$(if $(ARGS),,python -m tests.browser.recovery)

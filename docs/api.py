@@ -14,7 +14,7 @@ from srpnode.peer.options import DEFAULTS, Options
 
 INTRODUCTION = """# Python API
 
-[Python](../python.md) shows how the parts fit together.
+[Python](../guide/python.md) shows how the parts fit together.
 A duration is a number of seconds or a text such as `"30s"`."""
 FIRST = ("network", "Options", "Network", "Subcluster", "Peer", "Message")
 SIGNATURE_COLUMNS = 60
@@ -44,7 +44,7 @@ def describe() -> str:
 def describe_events() -> str:
     """Both clients have the same built-in events, so the JavaScript reference is the source."""
     heading = "## Built-in events\n"
-    page = (Path(__file__).parent / "javascript-api.md").read_text("utf-8")
+    page = (Path(__file__).parent / "reference/javascript-api.md").read_text("utf-8")
     section = page.split(heading)[1].split("\n## ")[0]
     return heading + section.rstrip().replace("](", "](../")
 

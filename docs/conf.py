@@ -11,10 +11,8 @@ from docs.generate import fill
 
 project = "srpnode"
 extensions = ["myst_parser"]
-exclude_patterns = [
-    "man",  # they are built alone; the site has the same text in reference/
-    "README.md",  # the site has its contents in the sidebar
-]
+# The man pages are built alone, and the site has its contents in the sidebar.
+include_patterns = ["index.md", "srpnode.*", "guide/*", "server/*", "reference/*", "internals/*"]
 myst_enable_extensions = ["deflist", "html_image"]
 myst_heading_anchors = 4
 nitpicky = True  # a reference that leads nowhere is an error
@@ -34,9 +32,9 @@ man_pages = [
 
 INCLUDED = {
     "README.md": "index.md",
-    "CHANGELOG.md": "changes.md",
-    "CONTRIBUTING.md": "contributing.md",
-    "srpnode/gateway/README.md": "gateway.md",
+    "CHANGELOG.md": "reference/changes.md",
+    "CONTRIBUTING.md": "internals/contributing.md",
+    "srpnode/gateway/README.md": "internals/gateway.md",
 }
 
 
@@ -48,7 +46,7 @@ def insert_reference(_: Sphinx, page: str, text: list[str]) -> None:
 def link_included_files(_: Sphinx, _page: str, text: list[str]) -> None:
     """Pages link to the real files, so that they read in the repository. The site includes them."""
     for file, page in INCLUDED.items():
-        text[0] = text[0].replace(f"](../{file}", f"]({page}")
+        text[0] = text[0].replace(f"](../../{file}", f"](../{page}")
 
 
 def locate_readme_pictures(_: Sphinx, page: nodes.document) -> None:

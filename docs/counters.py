@@ -48,14 +48,14 @@ def describe() -> str:
     """The whole page."""
     return f"""# Metrics
 
-[Monitoring](../monitoring.md) shows how to read these.
-Clients have [further counters](../counters.md).
+[Monitoring](../server/monitoring.md) shows how to read these.
+Clients have [further counters](counters.md).
 
 ## Prometheus metrics
 
 Names that end in `_total` are counters, which restart at 0 with the process.
 `srpnode_handling_seconds` is a histogram; the rest are gauges.
-Application metrics appear once an [application is named](../quotas.md), and browser metrics while
+Application metrics appear once an [application is named](../server/quotas.md), and browser metrics while
 the gateway runs.
 
 {describe_metrics()}

@@ -14,6 +14,7 @@ RELEASED_LINKS = [
     "delivery-protocol",
     "history-protocol",
     "members",
+    "platforms",
     "protocol",
     "simulation",
     "transfer-protocol",
@@ -28,14 +29,14 @@ def test_the_pages_that_released_programs_name_exist():
 def test_a_page_that_has_moved_is_served_under_its_old_name():
     moved = re.findall(r"'(docs/\S+)': '(docs/\S+)'", (ROOT / "web/manual.js").read_text())
 
-    assert ("docs/watching.md", "docs/monitoring.md") in moved
+    assert ("docs/watching.md", "docs/server/monitoring.md") in moved
     assert [new for _, new in moved if not (ROOT / new).exists()] == []
 
 
 def test_the_contents_list_every_page():
     contents = (ROOT / "docs/README.md").read_text()
     pages = re.findall(r"^[a-z][a-z/-]+$", (ROOT / "docs/index.md").read_text(), re.M)
-    included = {"changes", "contributing", "gateway"}  # files from outside docs/
+    included = {"reference/changes", "internals/contributing", "internals/gateway"}
 
     assert {page for page in pages if f"({page}.md)" not in contents} == included
 
@@ -51,7 +52,9 @@ def test_each_name_in_the_threat_model_exists() -> None:
     existing = {path.stem for path in files}.union(*words.values())
     keys = re.findall(r"\w+", (ROOT / "conf/srpnode.toml").read_text("utf-8"))
 
-    quoted = " ".join(re.findall(r"`([^`]+)`", (ROOT / "docs/threats.md").read_text("utf-8")))
+    quoted = " ".join(
+        re.findall(r"`([^`]+)`", (ROOT / "docs/internals/threats.md").read_text("utf-8"))
+    )
     names = {name for name in re.findall(r"\w+", quoted) if "_" in name}
     owned = re.findall(r"(\w+)\.(\w{4,})", quoted)  # module.function or section.key
 

@@ -48,7 +48,7 @@ def test_each_folder_has_a_role():
 @pytest.mark.parametrize("role", layers.ROLES)
 def test_docstrings_and_the_manual_agree_on_the_roles(role):
     folders, _ = layers.ROLES[role]
-    manual = (PACKAGE.parent / "docs/architecture.md").read_text()
+    manual = (PACKAGE.parent / "docs/internals/architecture.md").read_text()
     (row,) = re.findall(rf"^\| {role} \|.*", manual, re.MULTILINE)
     openings = {(PACKAGE / name / "__init__.py").read_text().partition(":")[0] for name in folders}
     assert openings == {f'"""{role}'}

@@ -236,7 +236,7 @@ def _draw_role(role: str) -> str:
 
 
 def draw(path: str) -> None:
-    """Writes the picture of docs/architecture.md."""
+    """Writes the picture of docs/internals/architecture.md."""
     style = 'style="filled,rounded" color="#4d7ba8" fillcolor=white fontname="sans-serif"'
     lines = [
         "digraph layers { bgcolor=transparent; ranksep=0.4",

@@ -4,26 +4,74 @@ import { readFileSync, readdirSync, writeFileSync } from 'node:fs'
 import { posix } from 'node:path'
 import { Marked } from 'marked'
 
+const FOLDERS = ['guide', 'server', 'reference', 'internals']
 const SPHINX_ONLY = /^```\{include\}/
 
 // Bookmarks of the pages that a release served under another name keep working.
 const MOVED = {
-  'docs/applications.md': 'docs/signed-applications.md',
-  'docs/events.md': 'docs/javascript-api.md',
-  'docs/hosting.md': 'docs/quotas.md',
-  'docs/javascript.md': 'docs/socket-runtime.md',
-  'docs/packaging.md': 'docs/install.md',
-  'docs/upgrading.md': 'docs/server.md',
-  'docs/watching.md': 'docs/monitoring.md'
+  'docs/access.md': 'docs/server/access.md',
+  'docs/alternatives.md': 'docs/guide/alternatives.md',
+  'docs/applications.md': 'docs/guide/signed-applications.md',
+  'docs/architecture.md': 'docs/internals/architecture.md',
+  'docs/backup.md': 'docs/server/backup.md',
+  'docs/browser.md': 'docs/guide/browser.md',
+  'docs/compatibility.md': 'docs/reference/compatibility.md',
+  'docs/concepts.md': 'docs/guide/concepts.md',
+  'docs/counters.md': 'docs/reference/counters.md',
+  'docs/delivery-protocol.md': 'docs/internals/delivery-protocol.md',
+  'docs/delivery.md': 'docs/guide/delivery.md',
+  'docs/embedding.md': 'docs/guide/embedding.md',
+  'docs/events.md': 'docs/reference/javascript-api.md',
+  'docs/federation.md': 'docs/server/federation.md',
+  'docs/feeds.md': 'docs/guide/feeds.md',
+  'docs/files.md': 'docs/guide/files.md',
+  'docs/gateway-deployment.md': 'docs/server/gateway-deployment.md',
+  'docs/history-protocol.md': 'docs/internals/history-protocol.md',
+  'docs/history.md': 'docs/guide/history.md',
+  'docs/hosting.md': 'docs/server/quotas.md',
+  'docs/install.md': 'docs/server/install.md',
+  'docs/javascript-api.md': 'docs/reference/javascript-api.md',
+  'docs/javascript.md': 'docs/guide/socket-runtime.md',
+  'docs/lan.md': 'docs/guide/lan.md',
+  'docs/limits.md': 'docs/reference/limits.md',
+  'docs/members.md': 'docs/guide/members.md',
+  'docs/mesh.md': 'docs/internals/mesh.md',
+  'docs/monitoring.md': 'docs/server/monitoring.md',
+  'docs/nat-lab.md': 'docs/internals/nat-lab.md',
+  'docs/offline.md': 'docs/guide/offline.md',
+  'docs/packaging.md': 'docs/server/install.md',
+  'docs/paths.md': 'docs/internals/paths.md',
+  'docs/performance.md': 'docs/internals/performance.md',
+  'docs/platforms.md': 'docs/reference/platforms.md',
+  'docs/presence.md': 'docs/guide/presence.md',
+  'docs/protocol.md': 'docs/internals/protocol.md',
+  'docs/python.md': 'docs/guide/python.md',
+  'docs/quotas.md': 'docs/server/quotas.md',
+  'docs/reliability.md': 'docs/internals/reliability.md',
+  'docs/security.md': 'docs/guide/security.md',
+  'docs/server.md': 'docs/server/server.md',
+  'docs/signed-applications.md': 'docs/guide/signed-applications.md',
+  'docs/simulation.md': 'docs/internals/simulation.md',
+  'docs/socket-runtime.md': 'docs/guide/socket-runtime.md',
+  'docs/storage.md': 'docs/server/storage.md',
+  'docs/streams.md': 'docs/guide/streams.md',
+  'docs/testing.md': 'docs/guide/testing.md',
+  'docs/threats.md': 'docs/internals/threats.md',
+  'docs/transfer-protocol.md': 'docs/internals/transfer-protocol.md',
+  'docs/troubleshooting.md': 'docs/server/troubleshooting.md',
+  'docs/tutorial.md': 'docs/guide/tutorial.md',
+  'docs/upgrading.md': 'docs/server/server.md',
+  'docs/watching.md': 'docs/server/monitoring.md',
+  'docs/workers.md': 'docs/guide/workers.md',
+  'docs/yjs.md': 'docs/guide/yjs.md'
 }
 
 const read = file => readFileSync(`../${file}`, 'utf8')
 const listPages = folder => readdirSync(`../${folder}`).map(name => `${folder}/${name}`)
-const files = [
-  'README.md',
-  ...listPages('docs').sort(),
-  ...listPages('docs/reference').sort()
-].filter(file => file.endsWith('.md') && !SPHINX_ONLY.test(read(file)))
+const chapters = FOLDERS.flatMap(folder => listPages(`docs/${folder}`).sort())
+const files = ['README.md', 'docs/README.md', ...chapters].filter(
+  file => file.endsWith('.md') && !SPHINX_ONLY.test(read(file))
+)
 
 /** @param {string} heading */
 const anchorOf = heading =>

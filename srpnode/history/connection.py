@@ -1,4 +1,4 @@
-"""Serves the requests of one client, as docs/history-protocol.md describes them."""
+"""Serves the requests of one client, as docs/internals/history-protocol.md describes them."""
 
 import asyncio
 import os

@@ -29,7 +29,7 @@ ACCESS_MAX = 64
 
 @dataclass(slots=True)
 class Request:
-    """The keys of docs/history-protocol.md, with their defaults."""
+    """The keys of docs/internals/history-protocol.md, with their defaults."""
 
     id: int
     op: str

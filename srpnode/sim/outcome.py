@@ -1,4 +1,4 @@
-"""The figures of a run, ready for JSON. docs/simulation.md explains them."""
+"""The figures of a run, ready for JSON. docs/internals/simulation.md explains them."""
 
 from __future__ import annotations
 

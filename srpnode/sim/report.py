@@ -1,6 +1,6 @@
 """Summarizes several runs of one scenario: means with confidence intervals, as numbers and as text.
 
-Definitions (docs/simulation.md explains them):
+Definitions (docs/internals/simulation.md explains them):
   reach        share of a packet's subscribers that got it. It counts subscribers that were ready at
                the publication and did not leave before they got the packet
   strict       the same share, of all subscribers that were on or away, ready or not

@@ -1,4 +1,4 @@
-"""The messages of a transfer, in both versions. docs/transfer-protocol.md specifies them."""
+"""The messages of a transfer, in both versions. docs/internals/transfer-protocol.md specifies them."""
 
 from __future__ import annotations
 

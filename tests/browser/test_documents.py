@@ -132,7 +132,7 @@ def bundle(tmp_path, monkeypatch):
 
 @pytest.fixture
 def manual(internet, bundle):
-    text = (WEB.parent / "docs/yjs.md").read_text()
+    text = (WEB.parent / "docs/guide/yjs.md").read_text()
     text = text.replace("https://node.example.org", internet.url)
     _, page, component, _ = re.findall(r"```jsx?\n(.*?)```", text, re.DOTALL)
     imports = "".join(re.findall(r"import .*\n", page))
@@ -387,7 +387,7 @@ def press(page, line, button):
 
 
 def test_the_hook_of_the_manual_hears_under_strict_mode(internet, bundle, pages, title):
-    (hook,) = blocks("docs/browser.md", "jsx", "React")
+    (hook,) = blocks("docs/guide/browser.md", "jsx", "React")
     bundle(hook=hook + HOOK_MAIN.replace("https://node.example.org", internet.url))
     for page in pages:
         visit(page, f"/manual/hook.html#{title}")
@@ -445,7 +445,7 @@ def test_the_messenger_reaches_an_offline_person_and_removes_it(
     alice.request("type", selector="#start input", text=link)
     sees(alice, "Members")
     alice.request("type", selector="#say input", text="good <b>morning")
-    photo = base64.b64encode((WEB.parent / "docs/browser-chat.png").read_bytes()).decode()
+    photo = base64.b64encode((WEB.parent / "docs/pictures/browser-chat.png").read_bytes()).decode()
     alice.request("choose", selector="#photo", file="lake.png", base64=photo)
     sees(alice, "Erase")
     alice.request("choose", selector="#photo", file="large.png", size=8_000_001)

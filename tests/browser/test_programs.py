@@ -43,7 +43,7 @@ def start(node, tmp_path):
 
 
 def test_the_note_of_the_manual_arrives(start, node, scripts):
-    process, _ = start("browser.md", "milk")
+    process, _ = start("guide/browser.md", "milk")
     assert process.wait(DEADLINE_S) == 0
 
     reader = scripts(node, cluster="hello")
@@ -54,13 +54,13 @@ def test_the_note_of_the_manual_arrives(start, node, scripts):
 
 
 def test_the_list_of_the_manual_outlasts_its_authors(start):
-    authors = [start("yjs.md", item) for item in ("apples", "bread")]
+    authors = [start("guide/yjs.md", item) for item in ("apples", "bread")]
     eventually(lambda: all("apples, bread" in printed() for _, printed in authors), "both items")
     for process, _ in authors:
         process.send_signal(signal.SIGINT)
         assert process.wait(DEADLINE_S) == 0
 
-    _, printed = start("yjs.md", "cheese")
+    _, printed = start("guide/yjs.md", "cheese")
 
     eventually(lambda: "apples, bread, cheese" in printed(), "the retained items")
 
@@ -69,7 +69,9 @@ def test_the_reference_names_every_export():
     program = "console.log(...Object.keys(await import('srpnode')))"
     command = [nodejs(), "--input-type=module", "-e", program]
     names = subprocess.check_output(command, cwd=web_dir(), text=True).split()
-    text = (DOCS / "javascript-api.md").read_text() + (DOCS / "browser.md").read_text()
+    text = (DOCS / "reference/javascript-api.md").read_text() + (
+        DOCS / "guide/browser.md"
+    ).read_text()
     assert [name for name in names if name not in text] == []
 
 

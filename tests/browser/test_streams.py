@@ -16,7 +16,7 @@ pytestmark = pytest.mark.full
 
 __all__ = ["laboratory"]
 
-MANUAL = Path(__file__).parents[2] / "docs" / "streams.md"
+MANUAL = Path(__file__).parents[2] / "docs/guide/streams.md"
 
 
 def act(page, action, to=None, **options):

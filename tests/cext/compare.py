@@ -1,6 +1,6 @@
 """Our decoder against the reference's: the same datagrams accepted, the same fields read.
 
-Both decoders accept a datagram with the same content, or both refuse it. docs/protocol.md
+Both decoders accept a datagram with the same content, or both refuse it. docs/internals/protocol.md
 lists the exceptions. For a long run: python -m tests.cext.compare [SEED] [CASES]
 CASES 0 runs until stopped.
 """
@@ -73,7 +73,7 @@ def expected_value(key: str, kind: str, value: Any) -> Value | None:
 
 
 def difference(theirs: dict[str, Any] | None, data: bytes, verdict: str) -> str | None:
-    """The row of docs/protocol.md that explains a different verdict, or None."""
+    """The row of docs/internals/protocol.md that explains a different verdict, or None."""
     if verdict == "deep" and theirs is not None:
         return "deep"
     if verdict == "ok" and theirs is None:

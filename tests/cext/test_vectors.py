@@ -17,7 +17,7 @@ from tests.support.wire import summaries
 from tests.support.wire.vectors import DIRECTORY, MAXIMA, datagram, frame, load, verdict_on
 from tools.node import node, reference_dir
 
-DIFFERENCES = Path(__file__).parents[2] / "docs" / "protocol.md"
+DIFFERENCES = Path(__file__).parents[2] / "docs/internals/protocol.md"
 FILES = ("packets", "splits", "summaries", "keys", "sealed", "strategies", "nat-types", "verdicts")
 ANY_TYPE = range(256)
 NUMBERS = ("type", "clock", "hops", "index", "ttl")
@@ -190,7 +190,7 @@ def test_sealed_by_us(vector: dict[str, Any], reference: Reference) -> None:
 
 @each("strategies")
 def test_chooses_the_way_to_a_peer_like_the_reference(vector: dict[str, Any]) -> None:
-    """The table of docs/protocol.md as a rule; the vectors test the core's own table, too."""
+    """The table of docs/internals/protocol.md as a rule; the vectors test the core's own table, too."""
     ours, theirs = vector["ours"], vector["theirs"]
     known = (31, 15, 7, 5)
     if theirs == 31:

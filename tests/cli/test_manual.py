@@ -30,7 +30,9 @@ DOCUMENTS = {
     for path in [*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md")]
     if path.name != "CHANGELOG.md"
 }
-ENTRIES = "[/* the output of `srpnode info --json` */]"  # in the program of docs/socket-runtime.md
+ENTRIES = (
+    "[/* the output of `srpnode info --json` */]"  # in the program of docs/guide/socket-runtime.md
+)
 SECRET = "/* the room's secret, as a string */"  # in the same program
 PYTHON_IN_LOBBY = [sys.executable, "-", "lobby"]
 URL = "http://127.0.0.1:3516"
@@ -66,7 +68,9 @@ def test_the_help_lists_each_command_once():
 
 
 def test_each_condition_is_explained():
-    assert [name for name in KINDS if f"`{name}`" not in DOCUMENTS["docs/monitoring.md"]] == []
+    assert [
+        name for name in KINDS if f"`{name}`" not in DOCUMENTS["docs/server/monitoring.md"]
+    ] == []
 
 
 @pytest.mark.parametrize("name", DOCUMENTS)
@@ -81,14 +85,14 @@ def test_every_page_reads_without_sphinx():
     stubs = [Path(name).name for name, text in DOCUMENTS.items() if text.startswith("```{include}")]
     for name, text in DOCUMENTS.items():
         assert "{literalinclude}" not in text, name
-        assert not re.search(rf"\]\((docs/)?({'|'.join(stubs)})", text), name
+        assert not re.search(rf"\]\(([a-z./]+/)?({'|'.join(stubs)})", text), name
 
 
 @pytest.mark.parametrize(
     "file", ["conf/Caddyfile", "conf/nginx.conf", "tests/cli/screens/nat-80.txt"]
 )
 def test_the_gateway_page_shows_the_tested_files(file):
-    assert (ROOT / file).read_text() in DOCUMENTS["docs/gateway-deployment.md"]
+    assert (ROOT / file).read_text() in DOCUMENTS["docs/server/gateway-deployment.md"]
 
 
 def test_the_readme_has_the_page_that_the_browser_tests_open():
@@ -139,9 +143,9 @@ def test_the_programs_of_the_manual_hear_each_other(node: Node) -> None:
     entries = node.ask("info")
     places = [f"{entry['address']}:{entry['port']}" for entry in entries]
     javascript = [program(), f"--import={reference_dir()}/register.mjs", "--input-type=module"]
-    with running(javascript, "docs/socket-runtime.md", ENTRIES, entries) as one:
+    with running(javascript, "docs/guide/socket-runtime.md", ENTRIES, entries) as one:
         assert "hello from JavaScript\n" in one
-        with running(PYTHON_IN_LOBBY, "docs/tutorial.md", f'"{URL}"', places) as other:
+        with running(PYTHON_IN_LOBBY, "docs/guide/tutorial.md", f'"{URL}"', places) as other:
             assert "hello from JavaScript\n" in other
             assert "hello from Python\n" in one
 
@@ -150,10 +154,12 @@ def test_the_tutorial_client_and_the_commands_share_a_room_with_history():
     with Site("[[application]]", 'name = "hello"', 'history = "7d"', gateway=False) as site:
         listen, publish = (
             shlex.split(line.replace(URL, site.url).replace("$ROOM_KEY", "lobby"))[1:]
-            for line in find_commands(DOCUMENTS["docs/tutorial.md"].split("from a terminal\n")[1])
+            for line in find_commands(
+                DOCUMENTS["docs/guide/tutorial.md"].split("from a terminal\n")[1]
+            )
         )
         srpnode(*publish, check=True)
 
         assert '"data": "hello"' in srpnode(*listen, "-n", "1", check=True).stdout
-        with running(PYTHON_IN_LOBBY, "docs/tutorial.md", f'"{URL}"', site.url) as client:
+        with running(PYTHON_IN_LOBBY, "docs/guide/tutorial.md", f'"{URL}"', site.url) as client:
             assert client.readline() == "hello\n"

@@ -15,7 +15,7 @@ ROOT = Path(__file__).parents[2]
 INITIAL = (ROOT / "conf/initial.toml").read_text()
 SNIPPETS = {
     f"{path.name}-{number}": snippet
-    for path in sorted(ROOT.glob("docs/*.md"))
+    for path in sorted(ROOT.glob("docs/*/*.md"))
     for number, snippet in enumerate(re.findall(r"```toml\n(.*?)```", path.read_text(), re.S))
 }
 

@@ -193,7 +193,7 @@ def test_secrets_and_tokens_may_be_saved_on_windows(tmp_path, encoding):
 def test_the_node_checks_the_documented_tokens_for_the_http_service(make_node, monkeypatch):
     issuer = "[[issuer]]", 'name = "node"', 'applications = ["chat"]'
     node = start(make_node, *PRIVATE, *CHAT, *issuer)
-    manual = (ROOT / "docs/access.md").read_text()
+    manual = (ROOT / "docs/server/access.md").read_text()
     python, script = (re.search(f"```{at}\n(.*?)```", manual, re.S)[1] for at in ("python", "js"))
     monkeypatch.chdir(node.directory / "state")
     exec(python, names := {})

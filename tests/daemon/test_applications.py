@@ -14,7 +14,7 @@ from tests.support.servers.gateway import Outside
 
 pytestmark = pytest.mark.full
 
-MANUAL = (Path(__file__).parents[2] / "docs/quotas.md").read_text()
+MANUAL = (Path(__file__).parents[2] / "docs/server/quotas.md").read_text()
 (EXAMPLE,) = re.findall(r"```toml\n(.*?)```", MANUAL, re.S)
 CHAT = '[[application]]\nname = "chat"\n'
 

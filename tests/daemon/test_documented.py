@@ -10,7 +10,7 @@ from srpnode import network
 from srpnode.daemon.health.metrics import METRICS
 from tests.support.servers.site import Site
 
-PAGE = describe() + (ROOT / "docs/counters.md").read_text()
+PAGE = describe() + (ROOT / "docs/reference/counters.md").read_text()
 SECTIONS = dict(part.split("\n", 1) for part in PAGE.split("\n## "))
 
 

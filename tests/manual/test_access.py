@@ -1,4 +1,4 @@
-"""The samples of docs/access.md mint tokens, and fetch them for a private node."""
+"""The samples of docs/server/access.md mint tokens, and fetch them for a private node."""
 
 import asyncio
 import contextlib
@@ -15,7 +15,7 @@ from tests.support.clients.manual import blocks, define, run_javascript
 
 pytestmark = pytest.mark.full
 
-PAGE = "docs/access.md"
+PAGE = "docs/server/access.md"
 MINT, RENEW = "Mint tokens in your backend", "Renew tokens"
 
 

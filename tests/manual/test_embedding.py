@@ -24,7 +24,7 @@ def room_key(monkeypatch):
 
 
 def save(number, node, path):
-    code = blocks("docs/embedding.md", "python")[number]
+    code = blocks("docs/guide/embedding.md", "python")[number]
     path.write_text(code.replace('["http://127.0.0.1:3516"]', repr(node.peers)))
 
 
@@ -66,7 +66,7 @@ async def test_synchronous_code_publishes(tmp_path):
 @asynchronous
 async def test_tests_share_a_fixture_under_pytest_asyncio(tmp_path, monkeypatch):
     monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
-    (tmp_path / "test_news.py").write_text(blocks("docs/testing.md", "python")[1])
+    (tmp_path / "test_news.py").write_text(blocks("docs/guide/testing.md", "python")[1])
     words = ("-m", "pytest", "-p", "pytest_asyncio.plugin")
     tests = await python(*words, cwd=tmp_path, stdout=asyncio.subprocess.PIPE)
 

@@ -24,7 +24,7 @@ PRIVATE = '[access]\nrequire_token = true\n[[issuer]]\nname = "node"\n'
 
 
 def samples():
-    exec("\n".join(blocks("docs/feeds.md", "python")), names := {})
+    exec("\n".join(blocks("docs/guide/feeds.md", "python")), names := {})
     return SimpleNamespace(**names)
 
 

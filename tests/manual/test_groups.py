@@ -14,7 +14,7 @@ from tests.support.clients.manual import blocks, define, run_javascript
 
 pytestmark = pytest.mark.full
 
-PAGE, HEADING = "docs/federation.md", "Grow with groups"
+PAGE, HEADING = "docs/server/federation.md", "Grow with groups"
 SECRET = "5e" * 32
 TOKEN = mint(SECRET, "alice", valid_for="1d")
 LINKS = 100  # all at one of two groups once in 10^30 runs

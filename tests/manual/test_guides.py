@@ -37,7 +37,7 @@ async def add(_peer, numbers):
 
 @asynchronous
 async def test_a_request_gets_its_response_or_the_documented_error():
-    guide = define("docs/streams.md", REQUESTS)
+    guide = define("docs/guide/streams.md", REQUESTS)
     async with private_node() as node:
         guide["serve"](await (await node.network()).subcluster(KEY), "sum", add)
         server = await (await (await node.network()).subcluster(KEY)).once("#join")
@@ -52,8 +52,8 @@ async def test_a_request_gets_its_response_or_the_documented_error():
 
 @asynchronous
 async def test_node_js_and_python_call_each_other():
-    guide = define("docs/streams.md", REQUESTS)
-    (sample,) = blocks("docs/streams.md", "js", REQUESTS)
+    guide = define("docs/guide/streams.md", REQUESTS)
+    (sample,) = blocks("docs/guide/streams.md", "js", REQUESTS)
     async with private_node() as node:
         service = await node.network()
         guide["serve"](room := await service.subcluster(KEY), "sum", add)
@@ -75,7 +75,7 @@ def federate(nodes, secret):
     secret.touch(0o600)
     secret.write_text("5e" * 32)
     ports = iter(node.ports[0] for node in nodes)
-    (text,) = blocks("docs/federation.md", "toml")
+    (text,) = blocks("docs/server/federation.md", "toml")
     text = re.sub(r'"node\d?\.example\.org"', lambda _: f'"127.0.0.1"\nport = {next(ports)}', text)
     for node in nodes:
         node.write("[access]", "require_token = true")

@@ -60,7 +60,7 @@ def url():
 
 
 def run(language, role, *arguments):
-    sample = blocks("docs/members.md", language)[["admin", "member"].index(role)]
+    sample = blocks("docs/guide/members.md", language)[["admin", "member"].index(role)]
     if language == "python":
         program = PYTHON.replace("SAMPLE", textwrap.indent(sample, 8 * " "))
         command, folder = [sys.executable, "-Bc", program], ROOT / "examples"

@@ -89,7 +89,7 @@ class Scene:
 
     def run(self, page, heading, number=0, then="", **how):
         """`how` has the `cluster`, the `start` of the room, and whether it `waits` for a member."""
-        code = blocks(f"docs/{page}.md", self.language, heading)[number] + then
+        code = blocks(f"docs/guide/{page}.md", self.language, heading)[number] + then
         how = {"cluster": "hello", "start": {}, "waits": False} | how
         run = self._run_python if self.language == "python" else self._run_nodejs
         self._task = asyncio.create_task(run(code, how))
@@ -144,7 +144,7 @@ def scene(request, site, tmp_path):
 
 @asynchronous
 async def test_the_first_python_client_publishes(site):
-    (code,) = blocks("docs/python.md", "python")
+    (code,) = blocks("docs/guide/python.md", "python")
     client = await asyncio.create_subprocess_exec(
         *(sys.executable, "-c", code.replace("http://127.0.0.1:3516", site.url)),
         env=os.environ | {"ROOM_KEY": "lobby"},
@@ -158,15 +158,15 @@ def run_first_sample(page, site, folder):
 
 
 def test_javascript_sends_its_note(site, tmp_path):
-    assert run_first_sample("docs/offline.md", site, tmp_path) == "sent\n"
+    assert run_first_sample("docs/guide/offline.md", site, tmp_path) == "sent\n"
 
 
 def test_the_javascript_test_passes(site, tmp_path):
-    assert " pass 1\n" in run_first_sample("docs/testing.md", site, tmp_path)
+    assert " pass 1\n" in run_first_sample("docs/guide/testing.md", site, tmp_path)
 
 
 def test_a_reader_sees_a_protected_document(site):
-    (code,) = blocks("docs/yjs.md", "js", "Read-only documents")
+    (code,) = blocks("docs/guide/yjs.md", "js", "Read-only documents")
     code += f"""
     import {{ Doc }} from 'yjs'
     const options = {{ peers: {site.url!r}, password: await Encryption.createId(), secret: 'ours' }}
@@ -321,7 +321,7 @@ async def test_a_feed_has_the_posts_of_both_languages(site, tmp_path):
     const other = await srpnode.network({{ clusterId: net.clusterId, peers: {site.url!r} }})
     await follow(other, link, post => console.log(String(post)))"""
     async with Scene("js", site.url, tmp_path) as scene:
-        await define("docs/feeds.md")["post"](scene.net, secret, "We open on Monday")
+        await define("docs/guide/feeds.md")["post"](scene.net, secret, "We open on Monday")
         scene.run("feeds", "Publish a feed", then=calls, start=None)
         await scene.prints("We open on Monday", "and on Tuesday")
 

@@ -24,7 +24,7 @@ from tools.node import web_dir
 
 pytestmark = pytest.mark.full
 
-TUTORIAL = "docs/tutorial.md"
+TUTORIAL = "docs/guide/tutorial.md"
 CLUSTER = Encryption.create_cluster_id("hello")
 BLOCK = re.compile(r"sudo (srpnode block .*)")
 CADDY = shutil.which("caddy", path=PATH)
@@ -89,7 +89,7 @@ async def read_notes(url, room, token, count):
 @pytest.mark.usefixtures("link")  # its namespace also keeps the browser off the Internet
 def test_the_invited_visitor_saves_notes_that_a_backup_restores(tmp_path):
     _, export, restore = (
-        each.replace("/root", str(tmp_path)) for each in blocks("docs/backup.md", "sh")
+        each.replace("/root", str(tmp_path)) for each in blocks("docs/server/backup.md", "sh")
     )
     written = {"welcome", "thanks", "saved"}
     with deployed(tmp_path) as (site, url, link):
@@ -98,7 +98,7 @@ def test_the_invited_visitor_saves_notes_that_a_backup_restores(tmp_path):
             assert asyncio.run(read_notes(url, room, token, 3)) == written
         with pytest.raises(AccessError, match="requires an access token"):
             asyncio.run(read_notes(url, room, None, 1))
-        shell(BLOCK.search((ROOT / "docs/members.md").read_text())[1], site.node)
+        shell(BLOCK.search((ROOT / "docs/guide/members.md").read_text())[1], site.node)
         with pytest.raises(AccessError, match="revoked"):
             asyncio.run(read_notes(url, room, token, 4))
         shell(export, site.node)

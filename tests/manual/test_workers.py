@@ -53,7 +53,7 @@ def stored(folder):
 @contextlib.asynccontextmanager
 async def worker(language, heading, node, folder, how=signal.SIGTERM):
     """Runs the sample of a section, and ends it with the signal `how`."""
-    (program,) = blocks("docs/workers.md", language, heading)
+    (program,) = blocks("docs/guide/workers.md", language, heading)
     program = program.replace("http://127.0.0.1:3516", node.peers[0])
     command = [sys.executable, "-c", program]
     if language == "js":

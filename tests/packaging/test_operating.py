@@ -67,7 +67,7 @@ def test_an_unreadable_drop_in_folder_fails_check_and_reload(machine):
 
 
 def test_the_documented_overrides_allow_a_low_port_and_another_state_dir(machine):
-    listed = re.findall(r"^\* .* needs .*", (ROOT / "docs/server.md").read_text(), re.M)
+    listed = re.findall(r"^\* .* needs .*", (ROOT / "docs/server/server.md").read_text(), re.M)
     lines = re.findall(r"`([A-Z]\w+=\w+)`", "".join(listed).replace("DIRECTORY", "STATE"))
     override(machine, "srpnode", *(line.replace("STATE", "/srv/state") for line in lines))
     configure(machine, 'state_dir = "/srv/state"\nlisten = [{port = 443}, {}]')
@@ -95,7 +95,7 @@ def test_keys_restored_by_root_are_adopted(machine):
 
 
 def test_the_manual_moves_a_node_to_a_fresh_installation(machine):
-    guide = (ROOT / "docs/backup.md").read_text()  # tests/manual runs its steps for history
+    guide = (ROOT / "docs/server/backup.md").read_text()  # tests/manual runs its steps for history
     archive, _, restore = re.findall(r"```sh\n(.*?)```", guide, re.S)
     restore = re.sub(r"srpnode history .*", "", restore)
     machine.path(CONF).write_text("private_network = true\n")

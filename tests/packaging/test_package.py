@@ -236,7 +236,7 @@ def test_the_http_service_serves_pages_and_tunnels_in_its_sandbox(machine):
 
 
 def test_a_server_becomes_private(machine):
-    """Follows docs/access.md. The HTTP service reaches the node's check as another user."""
+    """Follows docs/server/access.md. The HTTP service reaches the node's check as another user."""
     drop_in = machine.path(f"{CONF}.d/private.toml")
     drop_in.write_text(
         '[access]\nrequire_token = true\n[[application]]\nname = "kept"\nhistory = "1d"\n'

@@ -134,7 +134,7 @@ async def test_a_restart_contacts_known_peers_without_any_node(new_world, tmp_pa
 @pytest.mark.full
 def test_the_program_of_the_manual_sends_its_note(node, tmp_path, monkeypatch):
     monkeypatch.setenv("ROOM_KEY", "lobby")
-    page = (Path(__file__).parents[2] / "docs/offline.md").read_text()
+    page = (Path(__file__).parents[2] / "docs/guide/offline.md").read_text()
     (program,) = (each for each in re.findall(r"```python(.*?)```", page, re.S) if "state=" in each)
     program = re.sub("NODES = .*", f"NODES = {[each.endpoint for each in node.entries]}", program)
     command = [sys.executable, "-c", program]

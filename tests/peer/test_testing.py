@@ -18,7 +18,7 @@ from tests.support.base.waiting import eventually_async as eventually
 
 pytestmark = pytest.mark.full
 
-GUIDE = Path(__file__).parents[2] / "docs/testing.md"
+GUIDE = Path(__file__).parents[2] / "docs/guide/testing.md"
 KEY = b"k" * 32
 KILLED = """
 import asyncio, os

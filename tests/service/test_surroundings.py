@@ -42,7 +42,7 @@ def test_the_cookies_of_single_sign_on_pass(site, path):
 
 
 def test_the_manuals_caddy_passes_on_the_client_behind_a_load_balancer(site):
-    manual = (ROOT / "docs/gateway-deployment.md").read_text()
+    manual = (ROOT / "docs/server/gateway-deployment.md").read_text()
     block = re.search(r"reverse_proxy [^{\n]*(\{.*?\})", manual, re.S)[1]
     block = block.replace("10.0.0.0/24", BALANCER)
     with proxies.running(
@@ -115,7 +115,11 @@ def test_a_host_is_spelled_as_browsers_spell_it(text, spelling):
 
 def test_no_text_advises_installing_our_name_from_a_registry():
     pattern = re.compile(r"(pipx?|npm) install ['\"`]?srpnode\b(?!-\*)|srpnode\[\w+\]")
-    files = [*ROOT.glob("srpnode/**/*.py"), *ROOT.glob("docs/*.md"), *ROOT.glob("web/src/**/*.js")]
+    files = [
+        *ROOT.glob("srpnode/**/*.py"),
+        *ROOT.glob("docs/*/*.md"),
+        *ROOT.glob("web/src/**/*.js"),
+    ]
     assert [str(file) for file in files if pattern.search(file.read_text())] == []
 
 

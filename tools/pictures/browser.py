@@ -1,4 +1,4 @@
-"""Makes the pictures of docs/browser.md in a real browser: python -m tools.pictures.browser"""
+"""Makes the pictures of docs/guide/browser.md in a real browser: python -m tools.pictures.browser"""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tests.support.clients.internet import Internet
 from tests.support.clients.visitors import KEY, Visitor, start
 from tests.support.lab.nat import NatKind
 
-DOCS = Path(__file__).parents[2] / "docs"
+DOCS = Path(__file__).parents[2] / "docs/pictures"
 PHONE = {"width": 390, "height": 640, "deviceScaleFactor": 1.5, "mobile": True}
 SETTLE_S = 6.0
 SAID = (

@@ -8,7 +8,7 @@ from bench.measure import paired
 from srpnode.sim.chart import COLOURS, drawing
 from tools.pictures import FOLDER
 
-PAGE = FOLDER.parent / "performance.md"
+PAGE = FOLDER.parent / "internals/performance.md"
 TABLE = re.compile(r"^\| workload \|.*?\n\n", re.M | re.S)
 HEAD = "| workload | srpnode | compared with | its rate | ratio (95 % interval) |"
 COLOUR = {"baseline": "#7d8590", "srpnode": COLOURS[0], "coturn": COLOURS[3]}

@@ -208,7 +208,7 @@ property('a malformed snapshot or batch does not stop the next', UPDATES, (bytes
     errors = records.applyRecords(doc, [first, next])
     stores = [doc.store, replica.doc.store]
   } catch (error) {
-    // Yjs trusts an update, and some break its document: see docs/threats.md.
+    // Yjs trusts an update, and some break its document: see docs/internals/threats.md.
     assert.match(error.stack, /cleanupTransactions/)
     return false
   }

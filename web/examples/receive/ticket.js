@@ -1,4 +1,4 @@
-/** Reads a ticket of `srpnode send`, and finds its host. See docs/transfer-protocol.md. */
+/** Reads a ticket of `srpnode send`, and finds its host. See docs/internals/transfer-protocol.md. */
 
 import { blake2b } from '@noble/hashes/blake2.js'
 import { network } from 'srpnode'

@@ -1,4 +1,4 @@
-/** The messages of a transfer, as its receiver sees them. See docs/transfer-protocol.md. */
+/** The messages of a transfer, as its receiver sees them. See docs/internals/transfer-protocol.md. */
 
 const [NEWLINE, LINE_BYTES_MAX, ENTRIES_MAX, LISTING_MAX] = [10, 65536, 1e6, 2e8]
 const KINDS = ['file', 'folder', 'link', 'omitted']

@@ -1,4 +1,4 @@
-/** Mints access tokens in an application's backend: docs/access.md. */
+/** Mints access tokens in an application's backend: docs/server/access.md. */
 
 import { createHmac } from 'node:crypto'
 import { milliseconds } from '../base/parse.js'

@@ -1,4 +1,4 @@
-/** Messages, records and proofs of the room log: docs/history-protocol.md. */
+/** Messages, records and proofs of the room log: docs/internals/history-protocol.md. */
 
 import sodium from 'libsodium-wrappers'
 import { concat, readUint, toBytes, toHex, toText, toUint } from '../base/bytes.js'

@@ -17,7 +17,7 @@ export const isNatType = value =>
 export const isAddress = value =>
   typeof value === 'string' && /^((25[0-5]|2[0-4]\d|1\d\d|[1-9]?\d)(\.(?!$)|$)){4}$/.test(value)
 
-// What the reference peer takes for a value, and what we read: see docs/protocol.md.
+// What the reference peer takes for a value, and what we read: see docs/internals/protocol.md.
 const ID = { accepts: isHex(64), isRight: isHex(64) }
 const HASH = { accepts: isHex(40), isRight: isHex(40) }
 const REFLECTION = { accepts: isHex(12), isRight: isHex(12) }

@@ -1,4 +1,4 @@
-/** Packets of the Stream Relay Protocol, as datagrams: docs/protocol.md. */
+/** Packets of the Stream Relay Protocol, as datagrams: docs/internals/protocol.md. */
 
 import { sha256 } from '@noble/hashes/sha2.js'
 import { concat, isEqual, toBytes, toText } from '../base/bytes.js'

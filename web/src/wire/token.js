@@ -1,4 +1,4 @@
-/** Access tokens, their proofs, and the verdicts of nodes: docs/access.md. */
+/** Access tokens, their proofs, and the verdicts of nodes: docs/server/access.md. */
 
 import { hmac } from '@noble/hashes/hmac.js'
 import { sha256 } from '@noble/hashes/sha2.js'

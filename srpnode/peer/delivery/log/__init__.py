@@ -1,1 +1,1 @@
-"""The client of the room log. See docs/history-protocol.md."""
+"""The client of the room log. See docs/internals/history-protocol.md."""

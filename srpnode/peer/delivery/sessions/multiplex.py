@@ -1,6 +1,6 @@
 """Byte streams inside a session, each with its own flow control. No I/O.
 
-Frames travel as records, so they arrive once and in order. docs/delivery-protocol.md lists them.
+Frames travel as records, so they arrive once and in order. docs/internals/delivery-protocol.md lists them.
 The interface is that of a connection of the QUIC engine, so one asyncio transport serves both.
 """
 
