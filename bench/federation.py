@@ -1,8 +1,8 @@
 """Simulates what further servers do to the traffic of each: python -m bench.federation
 
 The clients, their rooms and their events stay the same. The servers are either groups of one, with
-each room at a random group as in docs/server/federation.md, or one federation. There each client lists two
-servers, as a URL does.
+each room at a random group as in docs/server/federation.md, or one federation. There each client
+lists two servers, as a URL does.
 """
 
 import random

@@ -1,4 +1,7 @@
-"""The wire format of the room log, for clients and the service. See docs/internals/history-protocol.md."""
+"""The wire format of the room log, for clients and the service.
+
+See docs/internals/history-protocol.md.
+"""
 
 import json
 import re

@@ -1,4 +1,6 @@
-"""Access tokens: their text, keys and proofs (docs/server/access.md). cext/tokens.h is the same in C.
+"""Access tokens: their text, keys and proofs (docs/server/access.md).
+
+cext/tokens.h is the same in C.
 
 No error and no repr() shows a key.
 """

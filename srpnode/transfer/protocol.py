@@ -1,4 +1,7 @@
-"""The messages of a transfer, in both versions. docs/internals/transfer-protocol.md specifies them."""
+"""The messages of a transfer, in both versions.
+
+docs/internals/transfer-protocol.md specifies them.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """Tickets: one word that tells `receive` and `connect` how to find and authenticate their host.
 
-docs/internals/transfer-protocol.md has the format. The host derives secret and key from a seed that is not in
-the ticket, so no holder of the ticket can impersonate the host.
+docs/internals/transfer-protocol.md has the format. The host derives secret and key from a seed that
+is not in the ticket, so no holder of the ticket can impersonate the host.
 """
 
 from __future__ import annotations

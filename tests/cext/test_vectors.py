@@ -190,7 +190,7 @@ def test_sealed_by_us(vector: dict[str, Any], reference: Reference) -> None:
 
 @each("strategies")
 def test_chooses_the_way_to_a_peer_like_the_reference(vector: dict[str, Any]) -> None:
-    """The table of docs/internals/protocol.md as a rule; the vectors test the core's own table, too."""
+    """The table of protocol.md as a rule; the vectors test the core's own table, too."""
     ours, theirs = vector["ours"], vector["theirs"]
     known = (31, 15, 7, 5)
     if theirs == 31:

@@ -1,4 +1,4 @@
-"""What hostile pages, and strangers, get from the gateway: docs/internals/threats.md has a row for each."""
+"""What hostile pages, and strangers, get from the gateway: threats.md has a row for each."""
 
 from __future__ import annotations
 

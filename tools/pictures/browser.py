@@ -1,4 +1,4 @@
-"""Makes the pictures of docs/guide/browser.md in a real browser: python -m tools.pictures.browser"""
+"""Makes the pictures of the manual in a real browser: python -m tools.pictures.browser"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""The rule of a room with an owner, and the letters of an inbox. See docs/internals/history-protocol.md."""
+"""The rule of a room with an owner, and the letters of an inbox.
+
+See docs/internals/history-protocol.md.
+"""
 
 from __future__ import annotations
 

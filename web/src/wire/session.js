@@ -1,4 +1,7 @@
-/** Frames and keys of a session between two members of a room: docs/internals/delivery-protocol.md. */
+/**
+ * Frames and keys of a session between two members of a room:
+ * docs/internals/delivery-protocol.md.
+ */
 
 import sodium from 'libsodium-wrappers'
 import { concat, fromHex, isEqual, randomBytes, readUint, toBytes, toUint } from '../base/bytes.js'

@@ -1,7 +1,8 @@
 """Byte streams inside a session, each with its own flow control. No I/O.
 
-Frames travel as records, so they arrive once and in order. docs/internals/delivery-protocol.md lists them.
-The interface is that of a connection of the QUIC engine, so one asyncio transport serves both.
+Frames travel as records, so they arrive once and in order. docs/internals/delivery-protocol.md
+lists them. The interface is that of a connection of the QUIC engine, so one asyncio transport
+serves both.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
 /**
  * Byte streams inside a session. Frames travel as records, so they arrive once and in order;
- * docs/internals/delivery-protocol.md lists them. To a ByteStream, each lane looks like a data channel.
+ * docs/internals/delivery-protocol.md lists them.
+ * To a ByteStream, each lane looks like a data channel.
  */
 
 import { concat, readUint, toUint } from '../../base/bytes.js'
