@@ -497,7 +497,7 @@ lab: build test-tools web
 	$(if $(ARGS),,python -m tests.browser.recovery)
 
 # coturn and valgrind take part where they are installed. With ARGS, only the node is measured.
-bench: build test-tools old-nats proxies
+bench: build test-tools old-nats proxies $(STAMPS)/mosquitto
 	python bench/run.py $(ARGS)
 ifeq ($(ARGS),)
 	python -m bench.rooms
@@ -507,6 +507,7 @@ ifeq ($(ARGS),)
 	$(call install,magic-wormhole python3-magic-wormhole-mailbox-server)
 	python -m bench.files
 	python -m bench.history
+	python -m bench.join
 	python -m bench.live
 	python -m bench.live --waiting
 	python -m bench.feeds
@@ -525,6 +526,11 @@ endif
 # The pictures of the manual, from real runs. ARGS=--measure repeats the long measurements, too.
 pictures: build test-tools $(STAMPS)/coturn
 	PATH="$$PATH:$(CURDIR)/build/coturn/usr/bin" python -m tools.pictures $(ARGS)
+
+$(STAMPS)/mosquitto: requirements/bench.txt $(STAMPS)/venv | $(STAMPS)/test-packages
+	$(PIP_INSTALL) -r requirements/bench.txt
+	$(call unpack,build/mosquitto,mosquitto)
+	@touch $@
 
 $(STAMPS)/coturn: | $(STAMPS)/test-packages
 	$(call unpack,build/coturn,coturn)
