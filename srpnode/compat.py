@@ -7,7 +7,7 @@ from importlib.machinery import ModuleSpec
 from types import ModuleType
 from typing import Any
 
-# The modules that 0.2.0 had directly in srpnode.peer, by their package.
+# The modules that earlier releases had directly in srpnode.peer, by their package.
 _REGROUPED = {
     "wire": "packing authorship reassembly history",
     "transport": "core bootstrap find probe nat64 connectivity fallback tunnel lan",
@@ -15,6 +15,7 @@ _REGROUPED = {
     "delivery.publishing": "outbox publisher",
     "delivery.sessions": "handshake session channel roster courier",
     "delivery.state": "state known",
+    "listening": "backlog callback iterator jobs listeners vacancies",
 }
 MOVED_MODULES = {
     **{

@@ -64,8 +64,8 @@ CLIENT_BELOW = {
 }
 PYTHON_BASE = {
     *("errors", "crypto", "frames", "options", "compat"),
-    *("message", "listeners", "events", "home", "waiting", "tasks"),
-    *("budget", "clock", "jobs", "backlog", "callback", "iterator", "vacancies"),
+    *("message", "events", "home", "waiting", "tasks"),
+    *("budget", "clock", "listening"),
 }
 # The layers of tests/support, each of which imports only those before it.
 SUPPORT = ("base", "wire", "core", "servers", "lab", "clients")
@@ -132,7 +132,9 @@ def read_python_client(package: Path) -> Graph:
 
     def rename(modules):
         paths = (module.partition("srpnode.peer.")[2].replace(".", "/") for module in modules)
-        return {f"base/{path}" if path in PYTHON_BASE else path for path in paths if path}
+        return {
+            f"base/{path}" if path.split("/")[0] in PYTHON_BASE else path for path in paths if path
+        }
 
     graph = read_graph(package)
     return {name: rename(graph[module]) for module in graph for name in rename([module])}

@@ -32,7 +32,7 @@ from collections.abc import Awaitable, Callable
 from srpnode.peer.delivery.context import Context
 from srpnode.peer.delivery.publishing.publisher import Publisher
 from srpnode.peer.delivery.rooms import Rooms
-from srpnode.peer.jobs import Job
+from srpnode.peer.listening.jobs import Job
 from srpnode.peer.streams import Streams
 
 SLOW_S = 5.0  # for one event, before a warning names its listener

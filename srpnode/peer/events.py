@@ -8,11 +8,11 @@ from functools import partial
 from typing import Any, Self, TypeVar, overload
 
 from srpnode import parse
-from srpnode.peer.callback import Callback
 from srpnode.peer.errors import ClosedError, SilentError
 from srpnode.peer.home import Home
-from srpnode.peer.jobs import Job
-from srpnode.peer.listeners import Listeners
+from srpnode.peer.listening.callback import Callback
+from srpnode.peer.listening.jobs import Job
+from srpnode.peer.listening.listeners import Listeners
 from srpnode.peer.message import Message
 
 __all__ = ["Emitter", "Events", "Message"]

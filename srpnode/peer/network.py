@@ -18,7 +18,6 @@ from typing import Any, Self, Unpack
 from srpnode import parse
 from srpnode.core import logwire
 from srpnode.peer import compat
-from srpnode.peer.callback import Runner
 from srpnode.peer.crypto import Encryption, KeyPair, check_length
 from srpnode.peer.delivery.reading.repair import Answer
 from srpnode.peer.delivery.room import Restrictions, Room
@@ -26,7 +25,8 @@ from srpnode.peer.delivery.sessions.courier import LINGER_S
 from srpnode.peer.errors import ClosedError, HistoryError, StateError
 from srpnode.peer.events import Emitter
 from srpnode.peer.home import Home
-from srpnode.peer.listeners import Listeners
+from srpnode.peer.listening.callback import Runner
+from srpnode.peer.listening.listeners import Listeners
 from srpnode.peer.options import Options, complete
 from srpnode.peer.session_room import Observer, SessionRoom
 from srpnode.peer.subcluster import EMIT_TIMEOUT_S, Subcluster, check_count

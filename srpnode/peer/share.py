@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Self, TypeVar, overload
 
-from srpnode.peer.callback import Callback
 from srpnode.peer.delivery.users import Users
+from srpnode.peer.listening.callback import Callback
 
 if TYPE_CHECKING:
     from srpnode.peer.subcluster import Subcluster

@@ -26,7 +26,6 @@ from typing import TYPE_CHECKING
 
 from srpnode.peer import compat
 from srpnode.peer.budget import Budget
-from srpnode.peer.callback import Runner
 from srpnode.peer.closing import Closing
 from srpnode.peer.crypto import Encryption, check_length
 from srpnode.peer.delivery.context import Context
@@ -49,7 +48,8 @@ from srpnode.peer.errors import (
     NoPeersError,
 )
 from srpnode.peer.home import Home
-from srpnode.peer.listeners import Listeners
+from srpnode.peer.listening.callback import Runner
+from srpnode.peer.listening.listeners import Listeners
 from srpnode.peer.options import NO_PEERS, Options
 from srpnode.peer.streams import Streams, own_capabilities
 from srpnode.peer.subcluster import Services, Subcluster

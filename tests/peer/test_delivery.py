@@ -9,10 +9,10 @@ import pytest
 
 from srpnode import DeliveryError, Encryption, PathMtuError, StalledError
 from srpnode.core import codec
-from srpnode.peer import iterator
-from srpnode.peer.callback import TASKS_MAX
 from srpnode.peer.delivery.publishing import publisher
 from srpnode.peer.delivery.sessions import direct
+from srpnode.peer.listening import iterator
+from srpnode.peer.listening.callback import TASKS_MAX
 from tests.peer.members import KEY, member, met, pair
 from tests.peer.mixed import EVENT, SUBCLUSTER, both_met, ours, theirs
 from tests.support.base.coroutines import aside, asynchronous, collect

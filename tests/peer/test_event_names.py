@@ -3,7 +3,7 @@
 import re
 from pathlib import Path
 
-from srpnode.peer.listeners import OWN_EVENTS
+from srpnode.peer.listening.listeners import OWN_EVENTS
 from tests.support.clients.simulated import simulated
 
 ROOT = Path(__file__).parents[2]

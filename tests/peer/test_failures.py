@@ -8,11 +8,11 @@ from unittest.mock import AsyncMock
 import pytest
 
 from srpnode import DeliveryError, PathMtuError
-from srpnode.peer import iterator
 from srpnode.peer.delivery.publishing import outbox
 from srpnode.peer.delivery.room import Place
 from srpnode.peer.delivery.sessions import channel, direct
 from srpnode.peer.delivery.sessions.roster import Joined
+from srpnode.peer.listening import iterator
 from tests.peer.members import KEY, member, offline, pair
 from tests.support.base.coroutines import asynchronous, collect
 from tests.support.base.waiting import eventually_async as eventually

@@ -13,7 +13,7 @@ from srpnode.history import connection, outlet, service
 from srpnode.history.quota import Quota
 from srpnode.peer import clock
 from srpnode.peer.delivery.log.subscription import CREDIT_BYTES, Subscription
-from srpnode.peer.jobs import Receipt
+from srpnode.peer.listening.jobs import Receipt
 from tests.support.base.coroutines import collect
 from tests.support.clients.simulated import simulated
 

@@ -13,10 +13,10 @@ import pytest
 
 from srpnode import ClosedError, Encryption, HistoryError, StalledError, network
 from srpnode.core import codec, logwire
-from srpnode.peer import iterator
 from srpnode.peer.delivery.log import bookmark, connection
 from srpnode.peer.delivery.publishing import outbox
 from srpnode.peer.delivery.reading import ledger
+from srpnode.peer.listening import iterator
 from srpnode.peer.wire.packing import Packer
 from tests.peer.logs import numbers, write
 from tests.support.base.coroutines import aside, asynchronous, collect

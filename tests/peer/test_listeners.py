@@ -6,7 +6,7 @@ from contextlib import AsyncExitStack
 import pytest
 
 from srpnode import StalledError
-from srpnode.peer import callback, iterator
+from srpnode.peer.listening import callback, iterator
 from srpnode.peer.tasks import Tasks
 from tests.peer.members import member, pair
 from tests.peer.stream_ends import open_both_ends, two_members

@@ -182,9 +182,9 @@ async def test_ttl_is_what_the_event_says(new_world: NewWorld) -> None:
 @asynchronous
 async def test_slow_callbacks_hold_the_rest_back(new_world: NewWorld, monkeypatch) -> None:
     """Until they stall, at most TASKS_MAX callbacks run at once; further calls wait."""
-    from srpnode.peer.callback import TASKS_MAX
+    from srpnode.peer.listening.callback import TASKS_MAX
 
-    monkeypatch.setattr("srpnode.peer.callback.STALL_S", 600)
+    monkeypatch.setattr("srpnode.peer.listening.callback.STALL_S", 600)
     async with AsyncExitStack() as stack:
         world = new_world(stack)
         (_, sub_a), (b, sub_b) = await member(world), await member(world)
@@ -214,7 +214,7 @@ async def test_slow_callbacks_hold_the_rest_back(new_world: NewWorld, monkeypatc
 @pytest.mark.full
 @asynchronous
 async def test_callbacks_that_last_as_long_as_a_peer_hold_nothing_back(new_world: NewWorld) -> None:
-    from srpnode.peer.callback import TASKS_MAX
+    from srpnode.peer.listening.callback import TASKS_MAX
 
     async with AsyncExitStack() as stack:
         world = new_world(stack)

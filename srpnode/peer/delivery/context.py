@@ -2,11 +2,11 @@
 
 from dataclasses import dataclass, field
 
-from srpnode.peer.callback import Runner
 from srpnode.peer.delivery.failures import Failures
 from srpnode.peer.delivery.sessions.handshake import Identity
 from srpnode.peer.delivery.state.state import State
-from srpnode.peer.listeners import Listeners
+from srpnode.peer.listening.callback import Runner
+from srpnode.peer.listening.listeners import Listeners
 from srpnode.peer.tasks import Tasks
 from srpnode.peer.transport.core import Core
 from srpnode.peer.waiting import Waiters

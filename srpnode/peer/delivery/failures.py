@@ -10,7 +10,7 @@ from dataclasses import replace
 from weakref import WeakKeyDictionary
 
 from srpnode.peer.errors import DeliveryError, Undelivered
-from srpnode.peer.listeners import Listeners
+from srpnode.peer.listening.listeners import Listeners
 
 KEPT_MAX = 4096
 BYTES_MAX = 16_000_000

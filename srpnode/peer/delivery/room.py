@@ -17,7 +17,7 @@ from srpnode.peer.delivery.sessions.session import Session
 from srpnode.peer.delivery.state.room_state import RoomState
 from srpnode.peer.delivery.users import Users
 from srpnode.peer.errors import ClosedError, HistoryError
-from srpnode.peer.listeners import Listeners
+from srpnode.peer.listening.listeners import Listeners
 from srpnode.peer.wire.history import History
 from srpnode.peer.wire.ownership import Rule
 from srpnode.peer.wire.packing import TAG_AGE_S_MAX, Packer

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from srpnode.peer.errors import ClosedError, NotReadyError, UnreachableError
-from srpnode.peer.listeners import Listeners
+from srpnode.peer.listening.listeners import Listeners
 from srpnode.peer.transport.access import Access
 from srpnode.peer.waiting import Waiters
 

@@ -14,7 +14,7 @@ from srpnode.peer.delivery.publishing.outbox import Entry
 from srpnode.peer.delivery.publishing.publisher import Publisher
 from srpnode.peer.delivery.room import Member
 from srpnode.peer.errors import ClosedError, StalledError
-from srpnode.peer.listeners import Listeners
+from srpnode.peer.listening.listeners import Listeners
 from srpnode.peer.transport.access import Access
 
 REFUSED_S = 1.0  # without a confirmation; members may confirm what the nodes refuse

@@ -25,8 +25,8 @@ from srpnode.peer.delivery.reading.ledger import id_of, ids_of
 from srpnode.peer.delivery.reading.suspects import Suspects
 from srpnode.peer.delivery.room import Room
 from srpnode.peer.delivery.state.state import State
-from srpnode.peer.jobs import Outcome, Receipt, is_own_exit
-from srpnode.peer.listeners import Listeners, describe_cursor
+from srpnode.peer.listening.jobs import Outcome, Receipt, is_own_exit
+from srpnode.peer.listening.listeners import Listeners, describe_cursor
 from srpnode.peer.message import Message
 from srpnode.peer.waiting import Waiters
 from srpnode.peer.wire.history import trace_of

@@ -36,8 +36,8 @@ from srpnode.peer.delivery.reading.listener_queue import ListenerQueue, Unfinish
 from srpnode.peer.delivery.reading.preview import HOLD_S, RETRY_S, Preview
 from srpnode.peer.delivery.room import Room
 from srpnode.peer.errors import ClosedError, HistoryError, StalledError
-from srpnode.peer.jobs import Outcome
-from srpnode.peer.listeners import describe_cursor
+from srpnode.peer.listening.jobs import Outcome
+from srpnode.peer.listening.listeners import describe_cursor
 from srpnode.peer.message import Message
 from srpnode.peer.tasks import Tasks
 from srpnode.peer.wire.history import Trace, trace_of

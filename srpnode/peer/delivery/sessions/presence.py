@@ -8,7 +8,7 @@ from srpnode.peer.delivery.context import Context
 from srpnode.peer.delivery.room import Member, Place, Room
 from srpnode.peer.delivery.sessions.roster import Joined, Left, Roster
 from srpnode.peer.errors import Undelivered
-from srpnode.peer.listeners import Listeners
+from srpnode.peer.listening.listeners import Listeners
 
 
 class Presence:

@@ -6,10 +6,10 @@ import asyncio
 from collections.abc import Callable
 from typing import Any
 
-from srpnode.peer.backlog import Backlog
-from srpnode.peer.callback import Runner
 from srpnode.peer.clock import monotonic
-from srpnode.peer.jobs import Job, Outcome, Receipt
+from srpnode.peer.listening.backlog import Backlog
+from srpnode.peer.listening.callback import Runner
+from srpnode.peer.listening.jobs import Job, Outcome, Receipt
 from srpnode.peer.message import Message
 
 EVENTS_MAX = 1024  # waiting events of one iterator

@@ -21,9 +21,9 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Iterable
 
-from srpnode.peer.backlog import Backlog
 from srpnode.peer.clock import monotonic
-from srpnode.peer.jobs import Outcome, Receipt
+from srpnode.peer.listening.backlog import Backlog
+from srpnode.peer.listening.jobs import Outcome, Receipt
 
 RETURN_S = 50.0  # below the default timeout of once() and erase(), which may wait for #synced
 PAUSE_S = 2.0  # a catch-up waits so long for a loop, so that #synced follows a quick restart

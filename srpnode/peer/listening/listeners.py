@@ -6,13 +6,13 @@ import logging
 from hashlib import sha256
 from typing import Any
 
-from srpnode.peer.backlog import Backlog
-from srpnode.peer.callback import Callback, CallQueue, Runner
 from srpnode.peer.errors import HistoryError
-from srpnode.peer.iterator import ReadQueue
-from srpnode.peer.jobs import Job, Outcome, Receipt
+from srpnode.peer.listening.backlog import Backlog
+from srpnode.peer.listening.callback import Callback, CallQueue, Runner
+from srpnode.peer.listening.iterator import ReadQueue
+from srpnode.peer.listening.jobs import Job, Outcome, Receipt
+from srpnode.peer.listening.vacancies import PAUSE_S, RETURN_S, Vacancies
 from srpnode.peer.message import Message
-from srpnode.peer.vacancies import PAUSE_S, RETURN_S, Vacancies
 
 BLOCKING_S = 1.0  # for the event of a left loop, if other listeners of an ordered room wait for it
 OWN_EVENTS = (

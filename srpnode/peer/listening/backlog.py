@@ -6,7 +6,7 @@ from collections import deque
 from typing import Any
 
 from srpnode.peer.errors import Undelivered
-from srpnode.peer.jobs import Outcome, Receipt
+from srpnode.peer.listening.jobs import Outcome, Receipt
 
 
 class Backlog:

@@ -12,8 +12,8 @@ from collections.abc import Awaitable, Callable, Coroutine
 from functools import partial
 from typing import Any
 
-from srpnode.peer.backlog import Backlog
-from srpnode.peer.jobs import Job, Jobs, Outcome, Receipt, Task, current_job, report_error
+from srpnode.peer.listening.backlog import Backlog
+from srpnode.peer.listening.jobs import Job, Jobs, Outcome, Receipt, Task, current_job, report_error
 from srpnode.peer.message import Message
 
 TASKS_MAX = 256  # running coroutines of one callback for messages, as long as some of them end

@@ -1,0 +1,1 @@
+"""The callbacks and loops of an application, and the rule for when an event is finished."""
