@@ -9,6 +9,7 @@ import { createHash, randomUUID } from 'node:crypto'
 import { once } from 'node:events'
 import fs from 'node:fs'
 import { connect, createServer } from 'node:net'
+import { uptime } from 'node:os'
 import { join, resolve } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { StateError } from '../base/errors.js'
@@ -16,6 +17,7 @@ import { warnOnce } from '../base/warn.js'
 
 const SOCKET_NAME = /^lock-[\da-f-]+\.sock$/
 const IN_USE = 'in_use'
+const WITH_SOCKET = 'socket' // in the lock file of a process that also listens
 const RETRY_MS = 100
 const NO_SOCKETS = ['EPERM', 'ENOTSUP', 'EINVAL', 'EIO', 'EAFNOSUPPORT']
 
@@ -58,11 +60,14 @@ export async function lockFolder(folder) {
   const unlock = () => cleanUps.splice(0).forEach(cleanUp => cleanUp())
   try {
     const claim = process.platform === 'win32' ? claimByPipe : claimBySocket
+    let hasSocket = true
     await claim(folder, defer).catch(error => {
       if (!NO_SOCKETS.includes(error.code)) throw error
+      hasSocket = false
       warnOnce(`${folder} cannot hold a Unix socket, so do not share it between containers`)
     })
-    claimByProcessId(folder, defer)
+    if (hasSocket) removeStaleFiles(folder)
+    claimByProcessId(folder, hasSocket, defer)
     return unlock
   } catch (error) {
     unlock()
@@ -137,13 +142,31 @@ async function isListening(path) {
 }
 
 /**
+ * Without /proc, a lock file has only a process ID, which another process may have by now. Nobody
+ * listens in this folder, so the file is stale if its owner listened, has our ID, or ran before the
+ * last boot.
+ * @param {string} folder
+ */
+function removeStaleFiles(folder) {
+  for (const name of fs.readdirSync(folder).filter(each => /^lock-\d+$/.test(each))) {
+    const path = join(folder, name)
+    const file = fs.statSync(path, { throwIfNoEntry: false })
+    const hasListened = file?.size === WITH_SOCKET.length
+    const isStale =
+      hasListened || name === `lock-${process.pid}` || file?.mtimeMs < Date.now() - 1000 * uptime()
+    if (isStale) fs.rmSync(path, { force: true })
+  }
+}
+
+/**
  * The only lock that version 0.2.0 knows. It holds within one PID namespace.
  * @param {string} folder
+ * @param {boolean} hasSocket
  * @param {Defer} defer
  */
-function claimByProcessId(folder, defer) {
+function claimByProcessId(folder, hasSocket, defer) {
   const own = lockName(process.pid) || `lock-${process.pid}`
-  fs.writeFileSync(join(folder, own), '', { flag: 'wx' })
+  fs.writeFileSync(join(folder, own), hasSocket ? WITH_SOCKET : '', { flag: 'wx' })
   defer(() => fs.rmSync(join(folder, own), { force: true }))
   for (const name of fs.readdirSync(folder)) {
     const pid = name.match(/^lock-(\d+)(-\d+)?$/)?.[1]
