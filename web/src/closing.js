@@ -1,11 +1,12 @@
 /**
  * Closes a peer: lets its listeners and its unconfirmed events end, and then stops its parts.
  *
- *   OPEN --close()--> FLUSHING --> LISTENING --> CLOSED --> RELEASED
+ *   OPEN --close()--> LISTENING --> FLUSHING --> CLOSED --> RELEASED
  *
- *   FLUSHING   Rooms stop reading, and refuse further events. The outbox and the sessions drain,
- *              and members get a goodbye. Listeners work through their waiting events meanwhile.
- *   LISTENING  Only the listeners are left.
+ *   LISTENING  Rooms stop reading. Listeners work through their waiting events, and can still emit
+ *              and reach their members. Without such work, close() skips this state.
+ *   FLUSHING   Rooms refuse further events. The outbox and the sessions drain, and members get a
+ *              goodbye.
  *   CLOSED     close() has resolved. The state stays open while a listener may still end, or while
  *              an exception may still end the process (base/jobs.js).
  *   RELEASED   Another network can open the state.
@@ -15,8 +16,8 @@
  * event causes #undelivered.
  *
  * Invariants:
- *   - Flushing never waits for a listener, so unlike in Python a listener can no longer emit. Each
- *     finished event is saved as soon as the storage is free, without waiting for close().
+ *   - The outbox sends in every state before CLOSED. Each finished event is saved as soon as the
+ *     storage is free, without waiting for close().
  *   - close() does not wait for a listener that calls it, and no further event then starts that
  *     would come again after a restart. base/context.js finds that caller; a listener that it
  *     cannot tell from the caller is awaited only briefly.
@@ -61,6 +62,9 @@ export async function waitForClosing() {
   await Promise.all(releases)
 }
 
+/** @param {import('./subcluster.js').Subcluster} room */
+const hasWaitingLoop = room => [...room.iterators.keys()].some(({ backlog }) => backlog.size)
+
 /** @internal */
 export class Closing {
   /** @type {Promise<void>} */ closed
@@ -82,10 +86,10 @@ export class Closing {
     if (scope.isClosed) return this.closed
     scope.end()
     progress.isClosing = true
-    for (const room of subclusters.values()) {
-      room.courier.reader.queue.windDown()
-      room.end()
-    }
+    const rooms = [...subclusters.values()]
+    for (const room of rooms) room.courier.reader.queue.windDown()
+    progress.takesReplies = timeoutMs > 0 && (this.jobs.hasWork || rooms.some(hasWaitingLoop))
+    for (const room of rooms) room.end()
     const endMs = clock.now() + timeoutMs
     this.closed = this.#shutDown(timeoutMs)
     const released = this.closed.then(() => this.#releaseState(endMs))
@@ -115,8 +119,10 @@ export class Closing {
       log.termsDueMs = -Infinity
       publisher.unblock()
     }
+    if (progress.takesReplies) await listening
+    progress.takesReplies = false
     const isUploading = () => log.connection?.isUploading
-    if (!isDrained()) await progress.linger(isDrained, timeoutMs, isUploading)
+    if (!isDrained()) await progress.linger(isDrained, endMs - clock.now(), isUploading)
     const { copies } = publisher
     const leftMs = Math.min(endMs - clock.now(), COPIES_MS)
     if (copies.size) await progress.linger(() => !copies.size, leftMs)

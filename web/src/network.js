@@ -387,9 +387,10 @@ export class Network extends Emitter {
   }
 
   /**
-   * Refuses further events at once. Then it flushes, reports what is left, and says goodbye, while
-   * the listeners work through their waiting events. Called from a listener, it finishes that
-   * listener's event, and leaves the waiting events for the next start.
+   * Lets the listeners work through their waiting events, during which they can still emit. Then it
+   * refuses further events, flushes, reports what is left, and says goodbye.
+   * Called from a listener, it finishes that listener's event, and leaves the waiting events for
+   * the next start.
    * @param {number | string} [timeoutMs]  it gives up earlier after 5 s without any confirmation
    * @returns {Promise<void>}
    */

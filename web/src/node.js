@@ -1,7 +1,10 @@
 /** srpnode.js in Node.js. */
 
 import { AsyncLocalStorage } from 'node:async_hooks'
+import { resolve } from 'node:path'
+import { Closers } from './base/closers.js'
 import { useAsyncContext } from './base/context.js'
+import { BoundedMap } from './base/limits.js'
 import { milliseconds } from './base/parse.js'
 import { logChanges } from './changes.js'
 import { followUrls } from './directory.js'
@@ -17,6 +20,7 @@ export * from './api.js'
 export { mint } from './nodejs/mint.js'
 
 const STATE_MS = 15_000
+const CLOSED_MAX = 64
 const CRASH_MS = 1000 // after close(), for the rest of a `finally` that precedes a crash
 
 useNativeExchange()
@@ -25,12 +29,21 @@ useAsyncContext(new AsyncLocalStorage())
 /** @type {Set<import('./network.js').Network>} */
 const running = new Set() // until their state is closed
 const finished = new WeakSet()
+/** @type {Map<string, import('./base/jobs.js').Jobs>} */
+const closedByListener = new BoundedMap(CLOSED_MAX) // by state folder
+
+/** @param {string} folder  which the application uses again, so it has outlived its closers */
+function confirmClosers(folder) {
+  closedByListener.get(resolve(folder))?.closers.saved.clear()
+  closedByListener.delete(resolve(folder))
+}
 
 process.on('exit', code => {
   for (const { jobs, state } of running) {
     jobs.noteExit(Boolean(code))
     state.saveNotes()
   }
+  for (const jobs of closedByListener.values()) jobs.noteExit(Boolean(code))
   if (![...running].some(each => !finished.has(each) && each.rooms.isPending(Infinity))) return
   console.warn('srpnode: the process exits with unconfirmed events: await close() first')
 })
@@ -75,6 +88,9 @@ async function start(options, writeChange) {
   const started = await startNetwork(options, openWithFallback, folder =>
     openWhenFree(() => openFolder(folder), timeoutMs)
   )
+  if (options.state) confirmClosers(options.state)
+  started.jobs.closers = new Closers()
+  started.jobs.hasExitCode = () => Boolean(Number(process.exitCode))
   // The timer keeps no process alive, because the exit status then decides.
   started.jobs.awaitCrash = outlived => void setTimeout(outlived, CRASH_MS).unref()
   if (writeChange) logChanges(started, writeChange)
@@ -83,6 +99,7 @@ async function start(options, writeChange) {
   running.add(started)
   started.on('#closed', () => {
     finished.add(started)
+    if (started.jobs.closers.saved.size) closedByListener.set(resolve(options.state), started.jobs)
     started.released.then(() => running.delete(started))
   })
   return started
@@ -93,4 +110,7 @@ async function start(options, writeChange) {
  * network uses it.
  * @param {string} folder
  */
-export const removeState = folder => removeStateWith(folder, removeFolder)
+export async function removeState(folder) {
+  await removeStateWith(folder, removeFolder)
+  confirmClosers(folder)
+}

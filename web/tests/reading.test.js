@@ -67,7 +67,7 @@ test('an event is unread until its slowest listener has finished', async () => {
 test('a callback that fails because of close() leaves its event unread', async () => {
   const { lab, sleep, run, unread } = await start(1)
   const { net, room } = await run()
-  room.on('news', () => sleep(1000).then(() => room.emit('answer', '')))
+  room.on('news', () => sleep(1000).then(() => room.once('answer')))
   await lab.expect(() => room.synced)
 
   await lab.wait(net.close())

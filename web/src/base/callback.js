@@ -8,7 +8,7 @@
 import { Backlog } from './backlog.js'
 import { follow, queueStart, runAs } from './context.js'
 import { ClosedError } from './errors.js'
-import { INTERRUPTED, PASSED, SUCCEEDED } from './receipt.js'
+import { INTERRUPTED, PASSED, USE_CONSUME } from './receipt.js'
 import { warnOnce } from './warn.js'
 
 const RUNNING_MAX = 256 // as long as some of them end
@@ -131,9 +131,10 @@ export class Callback {
         const result = /** @type {any} */ (work(message))
         hasWaited ||= Boolean(result?.then)
         if (result?.then) await result
-        jobs.end(job, SUCCEEDED)
+        jobs.succeed(job)
       } catch (error) {
         job.receipt.hasFailed = true
+        if (!(error instanceof ClosedError)) jobs.closers?.noteFailure(job)
         hasWaited ||= job.receipt.isOrdered
         if (!job.receipt.isOrdered) this.fail(job, error)
         else if (!(await job.receipt.terms.pause(error, failures))) jobs.end(job, INTERRUPTED)
@@ -162,7 +163,11 @@ export class Callback {
     }
     reportError(error)
     if (jobs.isClosing) return jobs.crash(job)
-    if (isStored) return jobs.doubt(job, { outcome: PASSED, report: jobs.countPassed }, CRASH_MS)
+    const report = () => {
+      jobs.countPassed()
+      if (hasLog) warnOnce(`${this.label} failed, and its event is passed. ${USE_CONSUME}`)
+    }
+    if (isStored) return jobs.doubt(job, { outcome: PASSED, report }, CRASH_MS)
     if (hasLog) jobs.countPassed()
     jobs.end(job, PASSED)
   }

@@ -3,7 +3,7 @@
 import { Backlog } from './backlog.js'
 import { continueAs, prepareContext } from './context.js'
 import { StalledError } from './errors.js'
-import { INTERRUPTED, SUCCEEDED } from './receipt.js'
+import { INTERRUPTED } from './receipt.js'
 
 /** @typedef {import('./jobs.js').Job} Job */
 
@@ -85,7 +85,7 @@ export class EventIterator {
   /** @returns {Promise<IteratorResult<T>>} */
   async next() {
     const { backlog, jobs } = this
-    for (const job of this.inHand.splice(0)) jobs.end(job, SUCCEEDED)
+    for (const job of this.inHand.splice(0)) jobs.succeed(job)
     for (;;) {
       while (jobs.withholds(backlog.first?.receipt)) backlog.shift().receipt.settle(INTERRUPTED)
       if (backlog.size) break
@@ -115,6 +115,7 @@ export class EventIterator {
   async return() {
     this.error = null
     this.end()
+    for (const job of this.inHand) this.jobs.closers?.noteLeft(job, this.jobs.awaitCrash)
     if (!this.isLeft) this.hooks.left(this.inHand.splice(0))
     this.isLeft = true
     return { done: true, value: undefined }

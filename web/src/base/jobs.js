@@ -2,8 +2,8 @@
  * The rule for when a published event is finished, and the work of listeners on events.
  *
  *   1. An event is finished when each listener that got it has succeeded: a callback has returned,
- *      or a loop has asked for the next event. A listener that calls close() has succeeded too.
- *      An event without a listener is finished at once.
+ *      or a loop has asked for the next event. A listener that calls close() has succeeded too,
+ *      unless it then fails (closers.js). An event without a listener is finished at once.
  *   2. Every other event stays unfinished, and comes again: after a restart, or in an ordered room
  *      at once. The events that wait for a loop go to the next listener (vacancies.js).
  *   3. So that no event blocks a room, the client passes an unfinished event once the application
@@ -59,6 +59,7 @@ const LATE_MS = 5000 // for listeners that end after close() to be recorded
  * @property {boolean} [isRead]  the caller of next() has looked at the message
  * @property {boolean} [isCloser]  its listener has called close()
  * @property {boolean} [isGivenUp]  close() has stopped waiting for it, because it may be its caller
+ * @property {boolean} [hadExitCode]  when it started
  * @property {number} [waitedMs]  by close()
  * @property {import('./context.js').TaskContext} [context]
  * @property {Doubt} [doubt]
@@ -80,6 +81,10 @@ export class Jobs {
   lastSearch = Promise.resolve()
   /** @type {Set<{schedule: () => void}>} */
   paused = new Set() // callbacks that wait for those searches
+  /** @type {import('./closers.js').Closers | null} */
+  closers = null // not in a page, which outlives the failure of a listener
+  /** Whether the application has set a failure as its exit status. */
+  hasExitCode = () => false
   changed = () => {}
   /** Shortens the wait for late jobs, because another network needs the state. */
   hurry = () => {}
@@ -89,8 +94,23 @@ export class Jobs {
 
   /** @param {Job} job */
   start(job) {
+    job.hadExitCode = this.hasExitCode()
     this.running.add(job)
     return job
+  }
+
+  /** @param {Job} job  whose callback has returned, or whose loop asks again */
+  succeed(job) {
+    if (!job.isCloser) return this.end(job, SUCCEEDED)
+    if (this.hasExitCode() && !job.hadExitCode) return this.crash(job)
+    this.#endCloser(job)
+    this.closers?.noteReturn(job)
+  }
+
+  /** @param {Job} job */
+  #endCloser(job) {
+    if (this.running.has(job)) this.closers?.add(job)
+    this.end(job, SUCCEEDED)
   }
 
   /**
@@ -106,6 +126,7 @@ export class Jobs {
 
   /** @param {Job} job  whose failure ends the application */
   crash(job) {
+    this.closers?.noteFailure(job)
     if (this.running.has(job)) job.receipt.terms.crashed?.()
     this.end(job, INTERRUPTED)
   }
@@ -143,6 +164,11 @@ export class Jobs {
    */
   withholds(receipt) {
     return this.isCutOff && Boolean(receipt?.terms.isRepeatable || receipt?.isOrdered)
+  }
+
+  /** Whether a listener other than the callers of close() has an event. */
+  get hasWork() {
+    return this.scheduled > 0 || [...this.running].some(isWorking)
   }
 
   get hasRunningCallback() {
@@ -189,6 +215,7 @@ export class Jobs {
       else if (job.doubt) this.outlive(job)
       else this.end(job, SUCCEEDED)
     }
+    if (isFailure) this.closers?.noteFailedExit(currentJob())
   }
 
   /**
@@ -232,7 +259,7 @@ export class Jobs {
     if (cutOff.length) this.isCutOff = true
     reportCutOff(cutOff, this.abandoned)
     for (const job of this.running) {
-      if (job.isCloser && !job.doubt) this.end(job, SUCCEEDED)
+      if (job.isCloser && !job.doubt) this.#endCloser(job)
       else if (ignored.has(job) && !job.doubt) this.#endBare(job)
     }
   }

@@ -6,6 +6,13 @@ export const DOUBTFUL = 1 // the listener has probably succeeded, so the event m
 export const PASSED = 2 // the listener has not succeeded
 export const INTERRUPTED = 3
 
+export const USE_CONSUME = 'A worker that must pass no event uses consume() of join()'
+
+/**
+ * Takes a success back, once the result is saved.
+ * @typedef {(isCrash: boolean) => {save: () => void}} Retract
+ */
+
 /**
  * @typedef {object} Terms
  * @property {boolean} [hasLog]  its room has history, which can wait for the listeners
@@ -13,6 +20,7 @@ export const INTERRUPTED = 3
  * @property {boolean} [isRepeatable]  it comes again after a restart unless it is finished
  * @property {boolean} [isBacklog]  it was read while the room caught up
  * @property {() => void} [crashed]  it has ended the application
+ * @property {() => Retract | undefined} [prepareRetraction]  while the event is unfinished
  * @property {(error: unknown, failures: number) => Promise<unknown>} [pause]  ordered rooms: waits
  *   before a callback that has thrown is called again
  */
@@ -22,6 +30,7 @@ export class Receipt {
   outcome = SUCCEEDED
   hasListener = false
   hasFailed = false // at least once, although it may not be settled
+  isRetractable = false // a listener has called close(), and may still fail
   isErased = false // so an ordered room stops retrying it
   cursor = '' // until the log has brought the event
 

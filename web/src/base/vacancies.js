@@ -19,7 +19,7 @@
  */
 
 import { Backlog } from './backlog.js'
-import { DOUBTFUL, INTERRUPTED, PASSED } from './receipt.js'
+import { DOUBTFUL, INTERRUPTED, PASSED, USE_CONSUME } from './receipt.js'
 
 const RETURN_MS = 50_000 // below the default timeout of once() and erase(), which await #synced
 const PAUSE_MS = 2000 // a catch-up waits so long for a loop, so #synced follows a quick restart
@@ -268,7 +268,7 @@ export class Vacancies {
     const text =
       `${loop.label} was left at ${describeCursor(cursor)}, and that event is passed. ` +
       'Live events before the next loop may be too. Catch errors inside the loop, ' +
-      'or use a callback or once()'
+      `or use a callback or once(). ${USE_CONSUME}`
     this.room.jobs.countPassed()
     this.room.warnOfEvents(text, 'loop_left', [cursor], isLogged)
   }
@@ -280,7 +280,7 @@ export class Vacancies {
     const text =
       `${cursors.length} event(s) are passed because their listener has not returned, from ` +
       `${describeCursor(cursors[0])} to ${describeCursor(cursors.at(-1))}. ` +
-      'Keep a listener to get every event'
+      `Keep a listener to get every event. ${USE_CONSUME}`
     cursors.forEach(() => this.room.jobs.countPassed())
     this.room.warnOfEvents(text, 'no_listener', cursors)
   }

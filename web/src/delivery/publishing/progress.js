@@ -10,9 +10,10 @@ export class Progress extends Waiters {
   ticket = 0 // of the last accepted event
   confirmedMs = 0
   isClosing = false
+  takesReplies = false // close() still waits for listeners
 
   issueTicket() {
-    if (this.isClosing) throw new ClosedError('this peer is closed')
+    if (this.isClosing && !this.takesReplies) throw new ClosedError('this peer is closed')
     return ++this.ticket
   }
 

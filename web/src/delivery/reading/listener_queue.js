@@ -13,12 +13,13 @@
  */
 
 import { BoundedMap } from '../../base/limits.js'
-import { DOUBTFUL, INTERRUPTED, Receipt, SUCCEEDED } from '../../base/receipt.js'
+import { DOUBTFUL, INTERRUPTED, Receipt, SUCCEEDED, USE_CONSUME } from '../../base/receipt.js'
 import { describeCursor } from '../../base/vacancies.js'
 import { warnOnce } from '../../base/warn.js'
 import { positionOf } from '../../wire/logwire.js'
 import { Ledger } from './ledger.js'
 import { LogicalClock } from './logical.js'
+import { Retraction, applyRetractions } from './retraction.js'
 import { Suspects } from './suspects.js'
 
 const UNFINISHED_MAX = 131_072 // beyond it, the oldest event only comes again after a restart
@@ -54,6 +55,8 @@ export class ListenerQueue {
   hasSucceeded = new Map() // by the name of each suspect
   /** @type {number | undefined} */
   waitingSinceMs
+  /** @type {Retraction | undefined} */
+  retraction
   isWatching = false
   hadReader = false
   hasSynced = false
@@ -73,9 +76,10 @@ export class ListenerQueue {
     this.log = log
     this.isInbox = isInbox
     this.budget = memory.ids
+    this.suspects = new Suspects(store)
+    applyRetractions(store, this.suspects)
     this.ledger = new Ledger(store)
     this.logical = new LogicalClock(store, core.clock)
-    this.suspects = new Suspects(store)
     /** Up to this position, the unfinished letters of an earlier run had a listener. */
     this.heardEarlier = store.get('heard') ?? 0
   }
@@ -177,6 +181,7 @@ export class ListenerQueue {
       isRepeatable: store.isDurable && Boolean(entry.cursor),
       isBacklog: room.isCatchingUp,
       crashed: () => this.noteCrash(entry),
+      prepareRetraction: () => this.prepareRetraction(entry),
       pause: room.ordered ? this.pause : undefined
     }
     entry.receipt = new Receipt(terms, receipt => this.noteSettled(entry, message, receipt))
@@ -191,7 +196,7 @@ export class ListenerQueue {
    * @param {Message} message
    * @param {Receipt} receipt
    */
-  noteSettled(entry, message, { hasListener, outcome }) {
+  noteSettled(entry, message, { hasListener, isRetractable, outcome }) {
     const { room, store } = this
     if (outcome === INTERRUPTED && room.ordered) return void this.offerAgain(entry, message)
     if (!this.isInbox) {
@@ -201,7 +206,8 @@ export class ListenerQueue {
       const wasLeftEarlier = positionOf(entry.cursor) <= this.heardEarlier
       if (hasListener || !wasLeftEarlier) this.finish(entry)
     }
-    if (outcome === SUCCEEDED && hasListener && this.hasSucceeded.has(entry.name)) {
+    const isSuccess = outcome === SUCCEEDED && hasListener && !isRetractable
+    if (isSuccess && this.hasSucceeded.has(entry.name)) {
       this.hasSucceeded.set(entry.name, true)
       this.retrySuspects()
     }
@@ -268,6 +274,19 @@ export class ListenerQueue {
     this.suspects.noteCrash(trace.id, this.hasSucceeded.get(name) ?? false)
   }
 
+  /**
+   * @param {Unfinished} entry
+   * @returns {import('../../base/receipt.js').Retract | undefined}
+   */
+  prepareRetraction({ name, trace: { id } }) {
+    const { room, store, suspects } = this
+    if (!store.isDurable || !store.state.storage) return undefined
+    this.retraction ??= new Retraction(store)
+    const crashes = suspects.crashes(id)
+    const afterCrash = suspects.markAfterCrash(id, this.hasSucceeded.get(name) ?? false)
+    return isCrash => this.retraction.add(id, isCrash && !room.ordered ? afterCrash : crashes)
+  }
+
   retrySuspects() {
     if (!this.hasSynced || !this.setAside.length) return
     this.offerSuspects(({ name }) => this.hasSucceeded.get(name))
@@ -305,7 +324,7 @@ export class ListenerQueue {
     if (this.isInbox) return // a letter stays, and erase() reports it
     const text =
       `the event at ${describeCursor(entry.cursor)} is passed: it kept crashing the application ` +
-      'while later events succeeded. Handle it by hand, and check its writer'
+      `while later events succeeded. Handle it by hand, and check its writer. ${USE_CONSUME}`
     this.room.jobs.countPassed()
     this.room.warnOfEvents(text, 'keeps_crashing', [entry.cursor])
     this.finish(entry)

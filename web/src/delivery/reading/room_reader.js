@@ -65,6 +65,7 @@ export class RoomReader {
   own = new BoundedMap(OWN_MAX) // IDs of our fragmented events, by cursor
   paged = new RecentIds(PAGED_MAX) // the events that the log has brought since we joined
   hasToldOfAbsence = false
+  isLeft = false // as opposed to ended by the network's close()
 
   /**
    * @param {Audience} room
@@ -131,13 +132,14 @@ export class RoomReader {
    * @param {boolean} isAllowed
    */
   checkWrite(isAllowed) {
-    this.archive.checkOpen()
+    if (this.isLeft || !this.progress.takesReplies) this.archive.checkOpen()
     if (!isAllowed) throw denied("only a room's owner may do this: join with the owner's key pair")
     const obstacle = this.log.findObstacle(this.packer)
     if (obstacle) throw obstacle
   }
 
   close() {
+    this.isLeft = this.archive.isClosed || !this.progress.isClosing
     for (const table of this.idTables) this.memory.ids.users.delete(table)
     this.memory.events.users.delete(this.room.kept)
     this.log.watchers.delete(this.followLog)

@@ -48,8 +48,21 @@ export class Suspects {
    * @param {boolean} haveOthersSucceeded
    */
   noteCrash(id, haveOthersSucceeded) {
-    if (haveOthersSucceeded && this.isSuspect(id)) return this.notePassed(id)
-    this.marks.set(id, this.crashes(id) + 1)
+    this.marks.set(id, this.markAfterCrash(id, haveOthersSucceeded))
+    this.save()
+  }
+
+  /**
+   * @param {bigint} id
+   * @param {boolean} haveOthersSucceeded
+   */
+  markAfterCrash(id, haveOthersSucceeded) {
+    return haveOthersSucceeded && this.isSuspect(id) ? PASSED : this.crashes(id) + 1
+  }
+
+  /** @param {Map<bigint, number>} marks  of events that are unfinished again */
+  restore(marks) {
+    for (const [id, mark] of marks) if (mark) this.marks.set(id, mark)
     this.save()
   }
 
