@@ -1,0 +1,44 @@
+/** The types of join(), with and without a schema. consumer.ts imports it. */
+
+import { NotAcceptedError, StillQueuedError, connect, createSecret, join } from 'srpnode'
+import type { Client, Room, RoomEvent, Status, WatchedEvent } from 'srpnode'
+
+interface Chat {
+    events: { said: { text: string }; photo: Uint8Array; rang: null }
+}
+
+const room: Room<Chat> = await join<Chat>('https://node.example.org', 'chat', createSecret())
+const said: RoomEvent<Chat, 'said'> = await room.send('said', { text: 'hi' }, { timeoutMs: '5s' })
+await room.queue('rang')
+room.onStatus(({ code }: Status) => code === 'quota')
+room.on(['said', 'photo'], event => (event.name === 'said' ? event.data.text : event.data.length))
+const view = room.watch('said', (events: WatchedEvent<Chat, 'said'>[]) => events[0].pending)
+const isComplete: boolean = (await view.older(20)).complete && (await room.latest('rang')).complete
+const after: string = await room.consume('said', ({ time }) => time.getTime(), {
+    after: said.cursor
+})
+view()
+
+const client: Client = await connect(['https://a.example.org'], 'chat', { network: { port: 9000 } })
+const untyped: Room = await client.join(createSecret())
+untyped.on('anything', event => event.data.whatever, { after })
+await untyped.send('anything')
+await untyped.send('anything', { isComplete }).catch((error: unknown) => {
+    if (error instanceof NotAcceptedError) return error.code
+    if (error instanceof StillQueuedError) return error.event.id
+})
+
+// @ts-expect-error a misspelt name
+await room.send('siad', { text: 'hi' })
+// @ts-expect-error a misspelt name in a list
+room.on(['said', 'foto'], () => {})
+// @ts-expect-error the data of another name
+await room.send('said', new Uint8Array())
+// @ts-expect-error the data is missing
+await room.send('said')
+// @ts-expect-error a misspelt field
+await room.consume('said', event => event.data.txet)
+// @ts-expect-error an unsent event has no cursor
+room.watch('said', events => events[0].cursor.length)
+// @ts-expect-error a misspelt option
+await connect('https://node.example.org', 'chat', { stat: 'folder' })
