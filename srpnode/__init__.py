@@ -68,6 +68,7 @@ _ROOM_PARTS = {
     "errors": ("GapError", "NoHistoryError", "NotAcceptedError", "StillQueuedError"),
     "event": ("Event", "EventList"),
     "keys": ("create_secret",),
+    "members.values": ("Broadcast", "Call", "CallError", "Member"),
     "options": ("ClientOptions",),
     "room": ("Room",),
     "status": ("Status",),

@@ -45,6 +45,10 @@ from srpnode.rooms.errors import StillQueuedError as StillQueuedError
 from srpnode.rooms.event import Event as Event
 from srpnode.rooms.event import EventList as EventList
 from srpnode.rooms.keys import create_secret as create_secret
+from srpnode.rooms.members.values import Broadcast as Broadcast
+from srpnode.rooms.members.values import Call as Call
+from srpnode.rooms.members.values import CallError as CallError
+from srpnode.rooms.members.values import Member as Member
 from srpnode.rooms.options import ClientOptions as ClientOptions
 from srpnode.rooms.room import Room as Room
 from srpnode.rooms.status import Status as Status

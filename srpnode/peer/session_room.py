@@ -38,7 +38,6 @@ class SessionRoom:
     ) -> None:
         self.leave = leave
         self.pace = courier.sender.pace
-        self.check_open = courier.room.check_open
         self._context = context
         self._room = courier.room
         self._alarm = courier.alarm

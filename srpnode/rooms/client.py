@@ -105,7 +105,7 @@ class Client:
     def _add_room(self, shared_key: bytes) -> None:
         rooms = self._rooms
         rooms[shared_key] = SharedRoom(
-            self._context, self._server, shared_key, lambda: rooms.pop(shared_key)
+            self.network, self._context, self._server, shared_key, lambda: rooms.pop(shared_key)
         )
 
     def _close_rooms(self) -> list[Undelivered]:

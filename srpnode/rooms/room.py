@@ -18,6 +18,8 @@ from srpnode.rooms.event import Event, EventList, read_names
 from srpnode.rooms.follower import Follower
 from srpnode.rooms.listener import Listener, Remover, check_callback
 from srpnode.rooms.lookback import OLDEST, Moment
+from srpnode.rooms.members.members import Members
+from srpnode.rooms.members.values import Broadcast, Call, Member
 from srpnode.rooms.reader import check_after
 from srpnode.rooms.shared import SharedRoom
 from srpnode.rooms.status import CLOSED, Status
@@ -210,6 +212,71 @@ class Room:
         consumer = Consumer(shared.server.log, shared.records, shared.positions, self._waits, job)
         return await consumer.run() or after or "start"
 
+    # --- members ---
+
+    def set_presence(self, data: Any) -> None:
+        """Replaces the value that others see as our Member.presence, of at most 4096 bytes.
+
+        Rapid changes are merged, and the last one arrives. Raises TooLargeError.
+        """
+        self._use_members().set_presence(data)
+
+    def on_members(self, callback: Callable[[list[Member]], object]) -> Remover:
+        """Calls back with the other present members. Returns what removes the listener.
+
+        The first call follows a short discovery, and a further one each change.
+        """
+        return self._keep(self._use_members().on_members(callback))
+
+    async def broadcast(
+        self,
+        name: str,
+        data: Any = None,
+        *,
+        to: Member | str | Iterable[Member | str] | None = None,
+        reliable: bool = True,
+        timeout_s: Timeout = TIMEOUT_S,
+    ) -> int:
+        """Sends data to the other present members. Returns their number once it is queued.
+
+        to         only these entries of on_members(), or IDs
+        reliable   False: no retransmission and no order, for values that the next one replaces
+        timeout_s  how long to wait for the discovery, or for a slow member
+
+        Raises StalledError or TooLargeError if it was not sent.
+        """
+        timeout_s = parse.seconds(timeout_s, "timeout_s")
+        return await self._use_members().broadcast(
+            self, name, data, to=to, reliable=reliable, timeout_s=timeout_s
+        )
+
+    def on_broadcast(
+        self, name: str | Iterable[str], callback: Callable[[Broadcast], object]
+    ) -> Remover:
+        """Calls back for each broadcast of another member. Returns what removes the listener."""
+        return self._keep(self._use_members().on_broadcast(name, callback))
+
+    def handle(self, name: str, handler: Callable[[Call], object]) -> Remover:
+        """Responds to each call of this name with the handler's result. Returns what removes it.
+
+        Coroutines run side by side, and are cancelled when the caller gives up or the room closes.
+        The text of a CallError reaches the caller; any other exception is only logged here.
+        """
+        return self._keep(self._use_members().handle(name, handler))
+
+    async def call(
+        self, member: Member | str, name: str, data: Any = None, *, timeout_s: Timeout = TIMEOUT_S
+    ) -> Any:
+        """Runs a member's handler at most once, and returns its result.
+
+        member     an entry of on_members(), or an ID
+        timeout_s  for the whole call, which also waits for an absent member
+
+        Raises CallError, TooLargeError.
+        """
+        timeout_s = parse.seconds(timeout_s, "timeout_s")
+        return await self._use_members().call(self, member, name, data, timeout_s)
+
     # --- closing ---
 
     async def close(self, timeout_s: Timeout = TIMEOUT_S) -> None:
@@ -236,6 +303,7 @@ class Room:
         for remove in tuple(self._removers):
             remove()
         self._shared.handles.remove(self._end)
+        self._shared.release_members(self)
         self._shared.check()
 
     def _check(self) -> None:
@@ -245,6 +313,10 @@ class Room:
     def _use_events(self) -> None:
         self._check()
         self._shared.use_events()
+
+    def _use_members(self) -> Members:
+        self._check()
+        return self._shared.use_members()
 
     def _keep(self, stop: Remover) -> Remover:
         """Returns a remover that acts once, and that closing calls too."""

@@ -7,8 +7,10 @@ from srpnode.peer.delivery.room import Restrictions, Room
 from srpnode.peer.delivery.state.spool import Spool
 from srpnode.peer.errors import Undelivered
 from srpnode.peer.listeners import Listeners
+from srpnode.peer.network import Network
 from srpnode.rooms import keys
 from srpnode.rooms.backlog import Backlog
+from srpnode.rooms.members.members import Members
 from srpnode.rooms.positions import Positions
 from srpnode.rooms.records import Records
 from srpnode.rooms.sender import Sender
@@ -24,7 +26,12 @@ class SharedRoom:
     """
 
     def __init__(
-        self, context: Context, server: Server, shared_key: bytes, on_end: Callable[[], object]
+        self,
+        network: Network,
+        context: Context,
+        server: Server,
+        shared_key: bytes,
+        on_end: Callable[[], object],
     ) -> None:
         """Raises StateError."""
         state = context.state
@@ -42,6 +49,9 @@ class SharedRoom:
         self._needs_history = not self.sender.is_idle
         self._is_closed = False
         self._on_end = on_end
+        self._network = network
+        self._members_key = keys.members_key(shared_key)
+        self._members: Members | None = None
         self._upload = context.tasks.start("history upload", self.sender.appender.upload)
         server.watchers.append(self.reporter.check)
 
@@ -58,6 +68,20 @@ class SharedRoom:
         if not self._needs_history:
             self._needs_history = True
             self.reporter.check()
+
+    def use_members(self) -> Members:
+        """The client is present from the first call on, until the last handle closes."""
+        if self._members is None:
+            self._members = Members(self._network, self._members_key)
+        return self._members
+
+    def release_members(self, handle: object) -> None:
+        """That handle has closed."""
+        if self._members:
+            self._members.release(handle)
+            if not self.handles:
+                self._members.close()
+                self._members = None
 
     def check(self) -> None:
         """A handle has closed, or the sender has news."""

@@ -8,6 +8,7 @@ export { Network } from './network.js'
 export { Client } from './rooms/client.js'
 export * from './rooms/errors.js'
 export { createSecret } from './rooms/keys.js'
+export { CallError } from './rooms/members/values.js'
 export { Room } from './rooms/room.js'
 export { Share } from './share.js'
 export { Encryption } from './wire/crypto.js'
@@ -37,4 +38,19 @@ export { Peer, Subcluster } from './subcluster.js'
  * @template {Schema} [S={}]
  * @template {import('./rooms/schema.js').EventName<S>} [Name=import('./rooms/schema.js').EventName<S>]
  * @typedef {import('./rooms/schema.js').WatchedEvent<S, Name>} WatchedEvent
+ */
+/** @typedef {import('./rooms/members/values.js').BroadcastOptions} BroadcastOptions */
+/**
+ * @template [Presence=any]
+ * @typedef {import('./rooms/members/values.js').Member<Presence>} Member
+ */
+/**
+ * @template [Data=any]
+ * @template [Presence=any]
+ * @typedef {import('./rooms/members/values.js').Broadcast<Data, Presence>} Broadcast
+ */
+/**
+ * @template [Data=any]
+ * @template [Presence=any]
+ * @typedef {import('./rooms/members/values.js').Call<Data, Presence>} Call
  */

@@ -13,7 +13,9 @@ from typing import Any, TypeVar
 from srpnode.rooms.blocking import background
 from srpnode.rooms.blocking.threads import Work
 from srpnode.rooms.listener import Callback, check_callback
+from srpnode.rooms.members.handlers import BusyError
 
+HANDLER_THREADS_MAX = 256  # for each name
 NO_ASYNC = "srpnode.sync cannot await {}: remove its `async`, or use `from srpnode import join`"
 
 T = TypeVar("T")
@@ -37,6 +39,24 @@ def in_thread(callback: Callback, name: str) -> Callback:
         return await asyncio.wrap_future(threads.start(partial(run, *arguments)))
 
     return start
+
+
+def as_handler(threaded: Callback) -> Callback:
+    """Bounds the threads of a result of in_thread(), which no cancellation can stop."""
+    running: set[asyncio.Task[Any]] = set()
+
+    async def handle(call: object) -> Any:
+        if len(running) >= HANDLER_THREADS_MAX:
+            raise BusyError
+        task = asyncio.create_task(threaded(call))
+        running.add(task)
+        while not task.done():
+            with contextlib.suppress(asyncio.CancelledError):
+                await asyncio.wait([task])
+        running.remove(task)
+        return task.result()
+
+    return handle
 
 
 class CallersThread:

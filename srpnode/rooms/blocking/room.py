@@ -9,12 +9,15 @@ from typing import TYPE_CHECKING, Any, Literal, Self, TypeVar
 
 from srpnode.peer.errors import ClosedError, NetworkError, StateError
 from srpnode.rooms.blocking import background
-from srpnode.rooms.blocking.callbacks import CallersThread, in_thread
+from srpnode.rooms.blocking.callbacks import CallersThread, as_handler, in_thread
 from srpnode.rooms.blocking.twin import Twin
+from srpnode.rooms.data import decode, encode
 from srpnode.rooms.errors import GapError
 from srpnode.rooms.event import Event, EventList, read_names
 from srpnode.rooms.listener import Remover
 from srpnode.rooms.lookback import Moment
+from srpnode.rooms.members.members import as_list
+from srpnode.rooms.members.values import Broadcast, Call, Member
 from srpnode.rooms.room import TIMEOUT_S, Timeout, close_after
 from srpnode.rooms.room import Room as AsyncRoom
 from srpnode.rooms.status import CLOSED, Status
@@ -43,6 +46,7 @@ class Room:
         self._on_close = on_close
         self._twin = Twin(self._join_with_listeners)
         self._listeners: dict[Adder, Remover] = {}
+        self._presence: bytes | None = None  # which a forked child sets again
         self.fingerprint = self._ask(lambda room: room.fingerprint)
 
     def __repr__(self) -> str:
@@ -144,6 +148,54 @@ class Room:
 
         return here.run(consume)
 
+    def set_presence(self, data: Any) -> None:
+        """Replaces the value that others see as our Member.presence, of at most 4096 bytes."""
+
+        def replace(room: AsyncRoom) -> None:
+            room.set_presence(data)
+            self._presence = encode(data)
+
+        self._ask(replace)
+
+    def on_members(self, callback: Callable[[list[Member]], object]) -> Remover:
+        """Calls back in another thread with the other present members, and at each change."""
+        threaded = in_thread(callback, "callback")
+        return self._listen(lambda room: room.on_members(threaded))
+
+    def broadcast(
+        self,
+        name: str,
+        data: Any = None,
+        *,
+        to: Member | str | Iterable[Member | str] | None = None,
+        reliable: bool = True,
+        timeout_s: Timeout = TIMEOUT_S,
+    ) -> int:
+        """Sends data to the other present members. Returns their number once it is queued."""
+        to = None if to is None else as_list(to)
+        return self._run(
+            lambda room: room.broadcast(name, data, to=to, reliable=reliable, timeout_s=timeout_s)
+        )
+
+    def on_broadcast(
+        self, name: str | Iterable[str], callback: Callable[[Broadcast], object]
+    ) -> Remover:
+        """Calls back in another thread for each broadcast of another member."""
+        names = as_list(name)
+        threaded = in_thread(callback, "callback")
+        return self._listen(lambda room: room.on_broadcast(names, threaded))
+
+    def handle(self, name: str, handler: Callable[[Call], object]) -> Remover:
+        """Runs the handler in a thread for each call, up to 256 at once, and sends its result."""
+        threaded = in_thread(handler, "handler")
+        return self._listen(lambda room: room.handle(name, as_handler(threaded)))
+
+    def call(
+        self, member: Member | str, name: str, data: Any = None, *, timeout_s: Timeout = TIMEOUT_S
+    ) -> Any:
+        """Runs a member's handler at most once, and returns its result. Raises CallError."""
+        return self._run(lambda room: room.call(member, name, data, timeout_s=timeout_s))
+
     def close(self, timeout_s: Timeout = TIMEOUT_S) -> None:
         """Removes the listeners, and flushes. A room of join() also closes its client."""
         background.run(lambda: self._close(timeout_s))
@@ -163,7 +215,7 @@ class Room:
 
         :meta private:
         """
-        if self._listeners:
+        if self._listeners or self._presence:
             background.start(self._rejoin)
 
     async def _rejoin(self) -> None:
@@ -181,6 +233,8 @@ class Room:
 
     async def _join_with_listeners(self) -> AsyncRoom:
         room = await self._join()
+        if self._presence:
+            room.set_presence(decode(self._presence))
         self._listeners = {add: add(room) for add in self._listeners}
         return room
 

@@ -22,6 +22,9 @@ const CONSUME_OPTIONS = ['after', 'until', 'onGap', 'onCursor', ...WAIT_OPTIONS]
 
 /** @import { ConsumeOptions, DataArguments, EventName, EventOf, EventsOf } from './schema.js' */
 /** @import { GapHandler, Schema, Status, WaitOptions, WatchedEvent } from './schema.js' */
+/** @import { BroadcastOf, BroadcastsOf, CallArguments, CallsOf } from './members/schema.js' */
+/** @import { HandlerOf, PresenceOf, ResultOf } from './members/schema.js' */
+/** @import { BroadcastOptions, Member } from './members/values.js' */
 /** @import { Reader } from './reader.js' */
 
 const closed = () => new ClosedError('this room is closed: join it again')
@@ -251,6 +254,72 @@ export class Room {
   }
 
   /**
+   * Replaces the value that other members see as our `presence`, of at most 4096 bytes. Rapid
+   * changes are merged, and the last one arrives.
+   * @param {PresenceOf<S> | null} data
+   */
+  setPresence(data) {
+    this.#useMembers().setPresence(data)
+  }
+
+  /**
+   * Calls back with the other present members: after a short discovery, and then at each change.
+   * @param {(members: Member<PresenceOf<S>>[]) => unknown} callback
+   * @returns {() => void} removes the listener
+   */
+  onMembers(callback) {
+    return this.#adopt(this.#useMembers().onMembers(callback))
+  }
+
+  /**
+   * Sends data to the other present members, and stores nothing. Returns their number once it is
+   * queued. Throws StalledError if it could not be sent, or TooLargeError.
+   * @template {keyof BroadcastsOf<S> & string} Name
+   * @param {Name} name
+   * @param {DataArguments<BroadcastsOf<S>[Name], BroadcastOptions>} rest
+   * @returns {Promise<number>}
+   */
+  async broadcast(name, ...rest) {
+    return this.#useMembers().broadcast(this, name, readData(rest), rest[1])
+  }
+
+  /**
+   * Calls back for each broadcast of another member.
+   * @template {keyof BroadcastsOf<S> & string} Name
+   * @param {Name | readonly Name[]} names
+   * @param {(broadcast: BroadcastOf<S, Name>) => unknown} callback
+   * @returns {() => void} removes the listener
+   */
+  onBroadcast(names, callback) {
+    return this.#adopt(this.#useMembers().onBroadcast(names, callback))
+  }
+
+  /**
+   * Responds to the calls of this name with what the handler returns. Handlers run side by side.
+   * The text of a CallError reaches the caller; any other error is only logged here.
+   * @template {keyof CallsOf<S> & string} Name
+   * @param {Name} name
+   * @param {HandlerOf<S, Name>} handler
+   * @returns {() => void} removes the handler
+   */
+  handle(name, handler) {
+    return this.#adopt(this.#useMembers().handle(name, handler))
+  }
+
+  /**
+   * Runs a member's handler at most once, and returns its result. It waits for an absent member
+   * until the timeout. Throws CallError, TooLargeError.
+   * @template {keyof CallsOf<S> & string} Name
+   * @param {Member | string} member  an entry of onMembers(), or an ID
+   * @param {Name} name
+   * @param {CallArguments<S, Name>} rest
+   * @returns {Promise<ResultOf<CallsOf<S>[Name]>>}
+   */
+  async call(member, name, ...rest) {
+    return this.#useMembers().call(this, member, name, readData(rest), rest[1])
+  }
+
+  /**
    * Removes this handle's listeners, and flushes. It never waits for a handler. A room from join()
    * also closes its client, which throws DeliveryError if it has to give events up.
    * @param {WaitOptions} [options]
@@ -267,8 +336,13 @@ export class Room {
   /** @internal */
   end() {
     this.#isClosed = true
-    this.#shared.handles.delete(this)
+    this.#shared.release(this)
     for (const remove of this.#removers) remove()
+  }
+
+  #useMembers() {
+    this.#checkOpen()
+    return this.#shared.useMembers()
   }
 
   #checkOpen() {

@@ -1,6 +1,7 @@
 /** What all handles of one room share within a client. */
 
 import { deriveMembersKey, fingerprintOf } from './keys.js'
+import { Members } from './members/members.js'
 import { Positions } from './positions.js'
 import { Reader } from './reader.js'
 import { Sender } from './sender.js'
@@ -10,6 +11,8 @@ import { RoomStatus } from './status.js'
 export class SharedRoom {
   /** @type {Set<import('./room.js').Room<any>>} */
   handles = new Set() // that are open
+  /** @type {Members | null} */
+  #members = null
 
   /**
    * @param {import('./status.js').Server} server
@@ -32,6 +35,21 @@ export class SharedRoom {
   createReader(names) {
     this.status.usesEvents = true
     return new Reader(this.server, this.packer, names, this.sender.lastCursor)
+  }
+
+  /** The client is present from the first call on, until the last handle closes. */
+  useMembers() {
+    this.#members ??= new Members(this.network, this.membersKey)
+    return this.#members
+  }
+
+  /** @param {import('./room.js').Room<any>} handle  which is closing */
+  release(handle) {
+    this.handles.delete(handle)
+    this.#members?.release(handle)
+    if (this.handles.size) return
+    this.#members?.close()
+    this.#members = null
   }
 
   /**

@@ -1,0 +1,1 @@
+"""The members of a room: presence, broadcasts and calls, over sessions."""

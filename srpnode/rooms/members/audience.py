@@ -1,0 +1,94 @@
+"""The application's listeners for the list of members, and for broadcasts."""
+
+from collections.abc import Callable
+
+from srpnode.peer.clock import monotonic
+from srpnode.peer.session_room import SessionRoom
+from srpnode.rooms import data
+from srpnode.rooms.listener import Listener, Remover
+from srpnode.rooms.members.links import Link, Links
+from srpnode.rooms.members.values import Broadcast, Member
+from srpnode.rooms.members.waiting import Waiting
+from srpnode.rooms.members.wire import Frame
+
+FIRST_LIST_S = 0.8  # a crashed member prolongs the discovery, but must not hide the others
+UNREAD_MAX = 65_536
+UNREAD_BYTES_MAX = 64_000_000
+
+
+class Subscriber:
+    """One callback of on_broadcast(). A session never waits for it, or calls would wait too."""
+
+    def __init__(self, names: frozenset[str], callback: Callable[[Broadcast], object]) -> None:
+        self.names = names
+        self.listener = Listener("on_broadcast()", self._call, UNREAD_MAX)
+        self._callback = callback
+        self._unread = 0
+        self._unread_bytes = 0
+
+    def admit(self, member: Member, frame: Frame) -> bool:
+        if self._unread >= UNREAD_MAX or self._unread_bytes >= UNREAD_BYTES_MAX:
+            return False
+        self._unread += 1
+        self._unread_bytes += len(frame.body)
+        self.listener.post(member, frame)
+        return True
+
+    def _call(self, member: Member, frame: Frame) -> object:
+        self._unread -= 1
+        self._unread_bytes -= len(frame.body)
+        return self._callback(Broadcast(frame.name, data.decode(frame.body), member.id, member))
+
+
+class Audience:
+    def __init__(self, room: SessionRoom, links: Links, waiting: Waiting) -> None:
+        self._room = room
+        self._links = links
+        self._watchers: list[Listener] = []
+        self._subscribers: list[Subscriber] = []
+        self._has_list = False
+        self._first_list_s = monotonic() + FIRST_LIST_S
+        waiting.add(self, self._try_first_list)
+
+    def on_members(self, callback: Callable[[list[Member]], object]) -> Remover:
+        def show() -> object:
+            self._links.warn_if_crowded()
+            return callback([link.member for link in self._links.listed()])
+
+        def remove() -> None:
+            self._watchers.remove(watcher)
+            watcher.clear()
+
+        watcher = Listener("on_members()", show)
+        self._watchers.append(watcher)
+        if self._has_list:
+            watcher.post()
+        return remove
+
+    def on_broadcast(self, subscriber: Subscriber) -> Remover:
+        def remove() -> None:
+            self._subscribers.remove(subscriber)
+            subscriber.listener.clear()
+
+        self._subscribers.append(subscriber)
+        return remove
+
+    def announce_members(self) -> None:
+        if self._has_list:
+            for watcher in self._watchers:
+                watcher.replace()
+
+    def take_broadcast(self, link: Link, frame: Frame) -> None:
+        for subscriber in self._subscribers:
+            if frame.name in subscriber.names and not subscriber.admit(link.member, frame):
+                self._room.count("drop_broadcast_unread")
+                self._links.warn_once(
+                    f"the callback for {frame.name!r} is too far behind, and misses broadcasts: "
+                    "make it faster, or use send() and consume()"
+                )
+
+    def _try_first_list(self) -> bool:
+        is_due = monotonic() >= self._first_list_s and bool(self._links.listed())
+        self._has_list = is_due or not self._links.is_discovering
+        self.announce_members()
+        return self._has_list

@@ -1,0 +1,132 @@
+/** Sends our broadcasts, in order, once the members are known and their queues have space. */
+
+import { ClosedError, StalledError } from '../../base/errors.js'
+import { BACKLOG_BYTES } from './links.js'
+
+const WAITING_MAX = 16_384
+const WAITING_BYTES_MAX = 64_000_000
+
+/** @typedef {{to?: import('./links.js').Target[], isReliable: boolean}} Route */
+
+/** @internal */
+export class Broadcaster {
+  /** @type {Map<(error: unknown) => void, object>} */
+  #owners = new Map() // by the function that fails a waiting broadcast
+  #waitingBytes = 0
+  #hasDiscovered = false
+  #room
+  #links
+  #waiting
+  #isOnline
+
+  /**
+   * @param {import('../../session_room.js').SessionRoom} room
+   * @param {import('./links.js').Links} links
+   * @param {import('./waiting.js').Waiting} waiting
+   * @param {() => boolean} isOnline
+   */
+  constructor(room, links, waiting, isOnline) {
+    this.#room = room
+    this.#links = links
+    this.#waiting = waiting
+    this.#isOnline = isOnline
+  }
+
+  /**
+   * @param {Uint8Array} payload
+   * @param {Route} route
+   * @param {import('./waiting.js').Terms} terms
+   * @returns {number | Promise<number>} the number of recipients
+   */
+  broadcast(payload, route, terms) {
+    if (this.#owners.size >= WAITING_MAX || this.#waitingBytes >= WAITING_BYTES_MAX) {
+      throw this.#stall('too many others are waiting: await each broadcast()')
+    }
+    const reached = this.#owners.size ? null : this.#tryToSend(payload, route)
+    return reached ?? this.#sendLater(payload, route, terms)
+  }
+
+  /** @param {object} owner */
+  release(owner) {
+    for (const [fail, itsOwner] of this.#owners) {
+      if (itsOwner !== owner) continue
+      fail(new ClosedError('the room was closed before the broadcast'))
+    }
+  }
+
+  /**
+   * @param {Uint8Array} payload
+   * @param {Route} route
+   * @param {import('./waiting.js').Terms} terms
+   */
+  #sendLater(payload, route, terms) {
+    return new Promise((resolve, reject) => {
+      const end = () => {
+        this.#owners.delete(fail)
+        this.#waitingBytes -= payload.length
+        this.#waiting.remove(this, attempt)
+        stopWatching()
+      }
+      const fail = (/** @type {unknown} */ error) => {
+        end()
+        reject(error)
+      }
+      const attempt = () => {
+        const reached = this.#tryToSend(payload, route)
+        if (reached === null) return false
+        end()
+        resolve(reached)
+        return true
+      }
+      const stopWatching = this.#waiting.watch(terms, () => this.#expire(), fail)
+      this.#owners.set(fail, terms.owner)
+      this.#waitingBytes += payload.length
+      this.#waiting.add(this, attempt)
+    })
+  }
+
+  /**
+   * Returns the number of recipients, or null if it has to wait.
+   * @param {Uint8Array} payload
+   * @param {Route} route
+   */
+  #tryToSend(payload, { to, isReliable }) {
+    this.#hasDiscovered = this.#knowsMembers()
+    if (!this.#hasDiscovered) return null
+    if (!to) this.#links.warnIfCrowded()
+    const chosen = to?.flatMap(target => this.#links.find(target))
+    const links = chosen ? [...new Set(chosen)] : this.#links.listed()
+    if (!isReliable) {
+      for (const { peer } of links) this.#room.send(peer, payload, false)
+      return links.length
+    }
+    if (links.some(link => this.#isSlow(link))) return null
+    return links.filter(link => this.#links.send(link, payload)).length
+  }
+
+  /** An empty list proves nothing while we are offline, or have just come back. */
+  #knowsMembers() {
+    if (this.#links.byPeer.size) return this.#hasDiscovered || !this.#links.isDiscovering
+    return this.#isOnline() && !this.#links.isDiscovering
+  }
+
+  /**
+   * A member that may have crashed holds up nobody.
+   * @param {import('./links.js').Link} link
+   */
+  #isSlow({ peer }) {
+    return this.#room.queuedBytes(peer) >= BACKLOG_BYTES && !this.#room.isSilent(peer)
+  }
+
+  #expire() {
+    return this.#knowsMembers()
+      ? this.#stall('a member is too slow: send less, or pass `reliable: false`')
+      : this.#stall('the members are not known yet: see room.status, or raise timeoutMs')
+  }
+
+  /** @param {string} reason */
+  #stall(reason) {
+    this.#room.count('broadcasts_stalled')
+    return new StalledError(`the broadcast was not sent, because ${reason}`)
+  }
+}

@@ -1,0 +1,85 @@
+/** Lets broadcasts and calls wait for their members, without overtaking each other. */
+
+const POLL_MS = 50 // sessions do not report their queues, or the end of the discovery
+
+/**
+ * What can end a broadcast or a call early.
+ * @typedef {object} Terms
+ * @property {object} owner  the handle of the room
+ * @property {number} timeoutMs
+ * @property {AbortSignal} [signal]
+ */
+
+/** One queue for each key. An attempt is repeated until it returns true, or is removed. */
+export class Waiting {
+  /** @type {Map<unknown, Set<() => boolean>>} */
+  #queues = new Map()
+  #isPolling = false
+  #clock
+
+  /** @param {import('../../base/clock.js').Clock} clock */
+  constructor(clock) {
+    this.#clock = clock
+  }
+
+  /**
+   * @param {unknown} key
+   * @param {() => boolean} attempt
+   */
+  add(key, attempt) {
+    if (this.#queues.has(key)) this.#queues.get(key).add(attempt)
+    else if (!attempt()) this.#queues.set(key, new Set([attempt]))
+    this.#pollLater()
+  }
+
+  /**
+   * @param {unknown} key
+   * @param {() => boolean} attempt
+   */
+  remove(key, attempt) {
+    const queue = this.#queues.get(key)
+    queue?.delete(attempt)
+    if (queue?.size === 0) this.#queues.delete(key)
+  }
+
+  check() {
+    for (const [key, queue] of this.#queues) {
+      for (const attempt of queue) {
+        if (!attempt()) break
+        this.remove(key, attempt)
+      }
+    }
+  }
+
+  /**
+   * Watches the timeout and the signal. Returns the function that stops watching.
+   * @param {Terms} terms
+   * @param {() => Error} explain  makes the error of the timeout
+   * @param {(error: unknown) => void} reject
+   */
+  watch({ timeoutMs, signal }, explain, reject) {
+    let isWatching = true // a simulated clock cannot cancel
+    const cancel = this.#clock.after(timeoutMs, () => isWatching && reject(explain()))
+    const abort = () => reject(signal.reason)
+    signal?.addEventListener('abort', abort)
+    return () => {
+      isWatching = false
+      if (cancel) cancel()
+      signal?.removeEventListener('abort', abort)
+    }
+  }
+
+  close() {
+    this.#queues.clear()
+  }
+
+  #pollLater() {
+    if (this.#isPolling || !this.#queues.size) return
+    this.#isPolling = true
+    this.#clock.after(POLL_MS, () => {
+      this.#isPolling = false
+      this.check()
+      this.#pollLater()
+    })
+  }
+}
