@@ -82,6 +82,7 @@ export class Wiring {
     this.publisher.restore(unsent)
     if (state.tabs) this.siblings = this.#shareOutbox(spool)
     if (state.storage) state.storage.removed = () => this.#loseState(closeNow)
+    if (state.storage) state.storage.lost = () => this.#warnOfLostStorage()
     clock.every(DAY_MS, () => this.#forgetUnused())
   }
 
@@ -91,6 +92,15 @@ export class Wiring {
     this.state.storage = null
     this.#reportRefusal(new StateError(`${text}: start a new one`), false)
     queueMicrotask(closeNow) // once('#error') gets the error first
+  }
+
+  #warnOfLostStorage() {
+    const text = `the browser has closed the state '${this.state.name}', so nothing is stored in it`
+    const remedy = 'keep this tab open until everything is sent, and then reload it'
+    const warning = new StateError(`${text}: ${remedy}`, { cause: this.state.storage?.loss })
+    warning.code = 'no_storage'
+    for (const room of this.subclusters.values()) room.noteWarning(warning)
+    if (!this.subclusters.size) warnOnce(warning.message)
   }
 
   #forgetUnused() {

@@ -125,6 +125,8 @@ export class OutboxFullError extends StalledError {
 /** The stored state is damaged, too new or in use, or the disk is full. */
 export class StateError extends NetworkError {
   name = 'StateError'
+  /** @type {string | undefined} 'no_storage' in a #warning */
+  code
 }
 
 /** The environment forbids something that srpnode.js needs. */

@@ -1,17 +1,22 @@
 /**
  * Storage for the `state` option in pages: one IndexedDB database, shared by all tabs.
  * Entries have texts as keys. The files of a room are chunks with the keys [room, name, number].
+ *
+ * A closed connection is reopened. If that fails, the database is lost: operations fail at once, and
+ * start further attempts in the background. The one that succeeds stores the missing entries.
  */
 
 import { concat } from '../base/bytes.js'
 import { StateError } from '../base/errors.js'
 import { warnOnce } from '../base/warn.js'
+import { withFactory } from './factory.js'
 import { Tabs, lockNameOf, settle } from './tabs.js'
 
 const STORE = 'entries'
 const DISCONNECTED = ['InvalidStateError', 'UnknownError', 'AbortError']
 const CHUNK_BYTES = 2048
 const BLOCKED_MS = 10_000
+const REOPEN_MS = 5000
 
 /** @typedef {import('../delivery/state/state.js').Change} Change */
 /** @typedef {import('../delivery/state/state.js').Storage} Storage */
@@ -111,6 +116,10 @@ class Database {
   /** @type {Promise<unknown>} */
   lastWrite = Promise.resolve()
   isClosed = false
+  /** @type {Error | null} */
+  loss = null
+  reopenedMs = -Infinity
+  lost = () => {}
   removed = () => {}
 
   /** @param {string} name */
@@ -128,9 +137,11 @@ class Database {
   }
 
   async connect() {
-    const opening = indexedDB.open(databaseOf(this.name))
-    opening.onupgradeneeded = () => opening.result.createObjectStore(STORE)
-    this.connection = await unlessBlocked(opening, this.name)
+    this.connection = await withFactory(factory => {
+      const opening = factory.open(databaseOf(this.name))
+      opening.onupgradeneeded = () => opening.result.createObjectStore(STORE)
+      return unlessBlocked(opening, this.name)
+    })
     this.connection.onversionchange = () => this.giveWay()
     if (this.isClosed) this.connection.close()
     return this.connection.transaction(STORE).objectStore(STORE)
@@ -164,7 +175,12 @@ class Database {
   /** @type {Storage['readFiles']} */
   async readFiles(room) {
     let reading
-    await this.run(store => (reading = readRange(store, chunkKeys(room))).catch(() => {}), false)
+    try {
+      await this.run(store => (reading = readRange(store, chunkKeys(room))).catch(() => {}), false)
+    } catch (error) {
+      if (this.loss) return new Map() // events may repeat, but the room works
+      throw error
+    }
     const [keys, chunks] = await reading
     const names = new Set(keys.map(([, name]) => name))
     const read = name => concat(...chunks.filter((_, i) => keys[i][1] === name))
@@ -186,26 +202,40 @@ class Database {
    * @param {boolean} isDurable
    */
   async runOrReopen(work, isDurable) {
+    if (this.loss) {
+      if (performance.now() - this.reopenedMs > REOPEN_MS) this.reopenOnce().catch(() => {})
+      throw this.loss
+    }
     if (this.reopening) await this.reopening
     try {
       await transact(this.connection, work, isDurable)
     } catch (error) {
       if (this.isClosed || !DISCONNECTED.includes(error?.name)) throw error
-      await (this.reopening ??= this.reopen().finally(() => (this.reopening = null)))
+      await this.reopenOnce()
       await transact(this.connection, work, isDurable)
     }
   }
 
+  reopenOnce() {
+    this.reopening ??= this.reopen().finally(() => (this.reopening = null))
+    return this.reopening
+  }
+
   /** A browser closes the connection when it clears site data or suspends the page. */
   async reopen() {
+    const wasLost = Boolean(this.loss)
+    this.reopenedMs = performance.now()
     this.connection.close()
     this.tabs.relock().catch(error => warnOnce(`cannot lock the state '${this.name}': ${error}`))
     try {
       const stored = new Set(await settle((await this.connect()).getAllKeys(entryKeys())))
       const missing = [...this.entries].filter(([key]) => !stored.has(key))
+      this.loss = null // later writes wait for this one
       await transact(this.connection, changeEntries(missing), true)
     } catch (error) {
-      this.connection.close() // so that the next write tries again
+      this.connection.close()
+      this.loss = error
+      if (!wasLost && !this.isClosed) this.lost()
       throw error
     }
   }
@@ -229,5 +259,7 @@ export const openDatabase = async name => new Database(name)
  */
 export async function removeDatabase(name) {
   const names = [databaseOf(name), lockNameOf(name)]
-  for (const each of names) await unlessBlocked(indexedDB.deleteDatabase(each), name)
+  for (const each of names) {
+    await withFactory(factory => unlessBlocked(factory.deleteDatabase(each), name))
+  }
 }

@@ -1,5 +1,7 @@
 /** The tabs that use one state. They exchange notices, and one of them has the stored peer ID. */
 
+import { withFactory } from './factory.js'
+
 const LOCK_MS = 5000 // a reloading page needs a moment to release its lock
 const ID_DIGITS = 8
 
@@ -17,15 +19,16 @@ export const settle = request =>
 /**
  * Takes a lock that lasts until the returned database is closed. An upgrade waits for all other
  * connections, and unlike Web Locks that also works on pages from http://.
+ * @param {IDBFactory} factory
  * @param {string} name
  * @param {() => boolean} isWanted
  * @returns {Promise<IDBDatabase | null>}
  */
-async function upgrade(name, isWanted) {
+async function upgrade(factory, name, isWanted) {
   while (isWanted()) {
-    const current = await settle(indexedDB.open(name))
+    const current = await settle(factory.open(name))
     current.close()
-    const request = indexedDB.open(name, current.version + 1)
+    const request = factory.open(name, current.version + 1)
     let isOurs = false
     request.onupgradeneeded = () => {
       isOurs = true
@@ -35,6 +38,29 @@ async function upgrade(name, isWanted) {
     database.close()
   }
   return null
+}
+
+/**
+ * A deletion waits for all connections, and the tab that then creates the database has the lock.
+ * @param {IDBFactory} factory
+ * @param {string} name
+ */
+async function recreate(factory, name) {
+  for (;;) {
+    factory.deleteDatabase(name)
+    const request = factory.open(name)
+    let isOurs = false
+    request.onupgradeneeded = () => {
+      isOurs = true
+    }
+    const database = await settle(request)
+    const unlock = () => {
+      database.close()
+      factory.deleteDatabase(name)
+    }
+    if (isOurs) return unlock
+    database.close()
+  }
 }
 
 /** @param {string} name  of a state */
@@ -81,33 +107,17 @@ export class Tabs {
   }
 
   async takeLock() {
-    const lock = await upgrade(this.lockName, () => !this.isClosed)
+    const lock = await withFactory(factory => upgrade(factory, this.lockName, () => !this.isClosed))
     if (lock) lock.onversionchange = ({ newVersion }) => newVersion === null && this.removed()
     return lock
   }
 
   /**
    * Waits until no other tab has the lock of one key. Returns the function that unlocks.
-   * A deletion waits for all connections, and the tab that then creates the database has the lock.
    * @param {string} key
    */
-  async lockKey(key) {
-    const name = `${this.lockName} ${key}`
-    for (;;) {
-      indexedDB.deleteDatabase(name)
-      const request = indexedDB.open(name)
-      let isOurs = false
-      request.onupgradeneeded = () => {
-        isOurs = true
-      }
-      const database = await settle(request)
-      const unlock = () => {
-        database.close()
-        indexedDB.deleteDatabase(name)
-      }
-      if (isOurs) return unlock
-      database.close()
-    }
+  lockKey(key) {
+    return withFactory(factory => recreate(factory, `${this.lockName} ${key}`))
   }
 
   /** The identity is stored, so further tabs can start. */
@@ -119,9 +129,15 @@ export class Tabs {
   /** Takes the lock again after the browser has closed its database. */
   async relock() {
     if (!this.lock) return
-    this.lock.close()
+    const closed = this.lock
+    closed.close()
     this.lock = null
-    this.lock = await this.takeLock()
+    try {
+      this.lock = await this.takeLock()
+    } catch (error) {
+      this.lock = closed // so that the next call tries again
+      throw error
+    }
     if (this.isClosed) this.lock?.close()
   }
 

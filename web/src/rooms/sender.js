@@ -102,7 +102,7 @@ export class Sender {
 
   /** @type {Sender['send']} */
   async queue(name, data, wait) {
-    if (!this.publisher.spool.isDurable) {
+    if (!this.publisher.spool.isUsed) {
       throw new StateError(
         'queue() keeps events in a state: pass the option `state`, or use send()'
       )

@@ -2,6 +2,7 @@
 
 import * as Y from 'yjs'
 import { isEqual } from '../base/bytes.js'
+import { warnOnce } from '../base/warn.js'
 import { Cursors } from './cursors.js'
 import { Members } from './members.js'
 import { BATCH, applyRecords } from './records.js'
@@ -75,6 +76,10 @@ export class Binding {
       }
       tasks.attempt(() => members.broadcast(update))
       saver.addEdit(update, transaction)
+    })
+    tasks.listen(room, '#warning', ({ code, message }) => {
+      if (code === 'no_storage') this.handlers.warned(code, message)
+      else warnOnce(message)
     })
     saver.start()
     server.start()

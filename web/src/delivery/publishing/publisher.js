@@ -238,7 +238,7 @@ export class Publisher {
     const expiresMs = ttlMs ? this.clock.time() + ttlMs : null
     const entry = this.reserve({ ...publish, ticket, expiresMs })
     this.settleSignature(entry)
-    if (this.spool.isDurable) await this.store(entry)
+    if (this.spool.isUsed) await this.store(entry)
     if (this.isClosed || !this.entries.has(entry)) return
     await new Promise(resolve => {
       entry.release = () => resolve(null)
@@ -257,7 +257,7 @@ export class Publisher {
    * @param {Entry} entry  from reserve()
    */
   async acceptPromised(entry) {
-    if (this.spool.isDurable) await this.store(entry)
+    if (this.spool.isUsed) await this.store(entry)
     if (this.isClosed || !this.entries.has(entry)) return
     this.enqueue(entry)
     this.work()

@@ -67,8 +67,12 @@ export class Spool {
     this.createPacker = createPacker
   }
 
-  get isDurable() {
+  get isUsed() {
     return Boolean(this.state.storage)
+  }
+
+  get isDurable() {
+    return this.isUsed && !this.state.storage.loss
   }
 
   /** The events of earlier runs, oldest first. Throws StateError. */
@@ -126,7 +130,12 @@ export class Spool {
       this.restricted.add(key)
       this.state.noteFormat(true) // the commit includes it
     }
-    await this.state.commit(key, value)
+    try {
+      await this.state.commit(key, value)
+    } catch (error) {
+      if (!this.state.storage?.loss) throw error
+      this.state.note(key, value) // the event is sent anyway, and stored if the storage returns
+    }
     tabs?.post({ type: 'stored', key, value })
   }
 

@@ -62,6 +62,8 @@ const ROOM_KEYS = ['clock', 'cursor', 'heard', 'suspects', 'used']
  * @property {(room: string) => Promise<Map<string, Uint8Array>>} readFiles
  * @property {(changes: FileChange[], isDurable: boolean) => Promise<void>} writeFiles
  * @property {() => void} [removed]  the storage calls it when another tab has removed the state
+ * @property {Error | null} [loss]  why the browser has withdrawn the storage, until it returns
+ * @property {() => void} [lost]  the storage calls it when `loss` is set
  * @property {() => void} close
  */
 
@@ -431,7 +433,10 @@ function join(parts) {
  */
 export function explain(name, cause) {
   if (cause instanceof StateError) return cause
-  const remedy = 'check free space and permissions'
+  const remedy =
+    cause?.name === 'SecurityError'
+      ? 'allow cookies and site data for this site'
+      : 'check free space and permissions'
   return new StateError(`cannot use the state '${name}' (${cause}): ${remedy}`, { cause })
 }
 
