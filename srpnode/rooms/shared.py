@@ -6,7 +6,7 @@ from srpnode.peer.delivery.context import Context
 from srpnode.peer.delivery.room import Restrictions, Room
 from srpnode.peer.delivery.state.spool import Spool
 from srpnode.peer.errors import Undelivered
-from srpnode.peer.listeners import Listeners
+from srpnode.peer.listening.listeners import Listeners
 from srpnode.peer.network import Network
 from srpnode.rooms import keys
 from srpnode.rooms.backlog import Backlog

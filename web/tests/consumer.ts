@@ -4,6 +4,7 @@ import { DeliveryError, compareMessages, network } from 'srpnode'
 import type { Message, Network, Options, Peer, Subcluster, Undelivered } from 'srpnode'
 import { ProtectedProvider, SrpProvider } from 'srpnode/yjs'
 import { Doc } from 'yjs'
+import './members.js'
 import './join-types.js'
 
 const options: Options = {

@@ -1,0 +1,77 @@
+"""The samples of the guide to presence and calls, in all three forms, beside a second member."""
+
+import asyncio
+import re
+import sys
+import textwrap
+
+import pytest
+
+import srpnode
+from srpnode.testing import private_node
+from tests.support.base.coroutines import asynchronous
+from tests.support.clients.manual import blocks
+from tools.node import node as nodejs
+from tools.node import web_dir
+
+pytestmark = pytest.mark.full
+
+PAGE = "docs/guide/calls.md"
+IN_NODEJS = """
+import { join } from 'srpnode'
+const [secret, shop, ...server] = process.argv.slice(1)
+const room = await join(server, 'test', secret)
+"""
+IN_PYTHON = """
+import asyncio, signal, sys, srpnode.sync
+secret, shop, *server = sys.argv[1:]
+"""
+ASYNCIO = """
+async def main():
+    room = await srpnode.join(server, "test", secret)
+{}
+    await asyncio.Future()
+asyncio.run(main())
+"""
+BLOCKING = """
+room = srpnode.sync.join(server, "test", secret)
+{}
+signal.pause()
+"""
+
+
+def command_of(form):
+    if form == "node":
+        return nodejs(), "--input-type=module", "-e", IN_NODEJS + "".join(blocks(PAGE, "js"))
+    code = "".join(blocks(PAGE, "python"))
+    if form == "asyncio":
+        return sys.executable, "-uc", IN_PYTHON + ASYNCIO.format(textwrap.indent(code, "    "))
+    return sys.executable, "-uc", IN_PYTHON + BLOCKING.format(re.sub("await |async ", "", code))
+
+
+@pytest.mark.parametrize("form", ["node", "asyncio", "blocking"])
+@asynchronous
+async def test_the_samples_work_without_history(form):
+    secret, reactions = srpnode.create_secret(), asyncio.Queue()
+    async with private_node() as node, await srpnode.join(node.peers, "test", secret) as shop:
+        shop.set_presence({"name": "Grace"})
+        shop.on_broadcast("reaction", reactions.put)
+        shop.handle("price", lambda _: {"cents": 99})
+        assert await shop.broadcast("open") == 0
+        words = *command_of(form), secret, shop.client.id, *node.peers
+        sample = await asyncio.create_subprocess_exec(
+            *words, cwd=web_dir(), stdout=asyncio.subprocess.PIPE
+        )
+        try:
+            ada = (await reactions.get()).member
+            await shop.broadcast("reaction", "thanks")
+            lines = {await sample.stdout.readline() for _ in range(3)}
+
+            assert lines == {b"here: Grace\n", b"Grace thanks\n", b"99\n"}
+            assert ada.presence == {"name": "Ada", "typing": False}
+            assert await shop.call(ada, "price", {"item": "tea"}) == {"cents": 250}
+            with pytest.raises(srpnode.CallError, match="we only sell tea"):
+                await shop.call(ada, "price", {"item": "coffee"})
+        finally:
+            sample.kill()
+            await sample.wait()
