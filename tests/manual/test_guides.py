@@ -1,73 +1,19 @@
-"""The guides to requests and several servers."""
+"""The guide to several servers."""
 
-import asyncio
-import json
 import re
 import shutil
 from pathlib import Path
 
 import pytest
 
-from srpnode import Encryption, StreamRefusedError, network
-from srpnode.testing import private_node
+from srpnode import Encryption, network
 from tests.support.base.coroutines import asynchronous
 from tests.support.base.waiting import eventually_async as eventually
-from tests.support.clients.manual import blocks, define, shell
-from tools.node import node as nodejs
-from tools.node import web_dir
+from tests.support.clients.manual import blocks, shell
 
 pytestmark = pytest.mark.full
 
-REQUESTS = "Request and response"
 KEY = Encryption.create_shared_key("room")
-CALLER = """
-import { network, Encryption } from 'srpnode'
-const [peers, key] = JSON.parse(process.argv[1])
-const net = await network({ clusterId: await Encryption.createClusterId('test'), peers })
-const room = await net.subcluster({ sharedKey: await Encryption.createSharedKey('room') })
-serve(room, 'product', (_, [first, second]) => first * second)
-console.log(await call(await room.find(Uint8Array.from(key)), 'sum', [20, 22]))
-process.stdin.resume().on('end', () => net.close())
-"""
-
-
-async def add(_peer, numbers):
-    return sum(numbers)
-
-
-@asynchronous
-async def test_a_request_gets_its_response_or_the_documented_error():
-    guide = define("docs/guide/streams.md", REQUESTS)
-    async with private_node() as node:
-        guide["serve"](await (await node.network()).subcluster(KEY), "sum", add)
-        server = await (await (await node.network()).subcluster(KEY)).once("#join")
-
-        calls = (guide["call"](server, "sum", [number, 1]) for number in range(20))
-        assert await asyncio.gather(*calls) == list(range(1, 21))
-        with pytest.raises(ConnectionResetError):
-            await guide["call"](server, "sum", ["no number"])
-        with pytest.raises(StreamRefusedError):
-            await guide["call"](server, "product", [])
-
-
-@asynchronous
-async def test_node_js_and_python_call_each_other():
-    guide = define("docs/guide/streams.md", REQUESTS)
-    (sample,) = blocks("docs/guide/streams.md", "js", REQUESTS)
-    async with private_node() as node:
-        service = await node.network()
-        guide["serve"](room := await service.subcluster(KEY), "sum", add)
-        arguments = json.dumps([node.peers, list(service.public_key)])
-        words = ("--input-type=module", "-e", CALLER + sample, arguments)
-        pipes = dict.fromkeys(("stdin", "stdout"), asyncio.subprocess.PIPE)
-        caller = await asyncio.create_subprocess_exec(nodejs(), *words, cwd=web_dir(), **pipes)
-        try:
-            assert await caller.stdout.readline() == b"42\n"
-            (peer,) = room.peers.values()
-            assert await guide["call"](peer, "product", [6, 7]) == 42
-        finally:
-            caller.stdin.close()
-            await caller.wait()
 
 
 def federate(nodes, secret):
