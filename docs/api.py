@@ -46,7 +46,7 @@ def describe_events() -> str:
     heading = "## Built-in events\n"
     page = (Path(__file__).parent / "reference/javascript-api.md").read_text("utf-8")
     section = page.split(heading)[1].split("\n## ")[0]
-    return heading + section.rstrip().replace("](", "](../")
+    return heading + section.rstrip()
 
 
 def describe_export(export: Any) -> Iterator[str]:

@@ -3,6 +3,7 @@
 import re
 from pathlib import Path
 
+from tests.support.clients.manual import find_dead_links
 from tools.pictures import figures, speeds
 
 ROOT = Path(__file__).parents[1]
@@ -31,6 +32,10 @@ def test_a_page_that_has_moved_is_served_under_its_old_name():
 
     assert ("docs/watching.md", "docs/server/monitoring.md") in moved
     assert [new for _, new in moved if not (ROOT / new).exists()] == []
+
+
+def test_each_link_leads_to_a_file_and_a_heading():
+    assert find_dead_links([*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md")]) == []
 
 
 def test_the_contents_list_every_page():

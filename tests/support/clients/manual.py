@@ -50,3 +50,21 @@ def shell(script, node):
     """Returns the output of a script in which `srpnode` addresses this node."""
     command = ["sh", "-ec", PRELUDE.format(EXECUTABLE, node.file) + script]
     return subprocess.check_output(command, text=True, timeout=DEADLINE_S, env=clean_environment())
+
+
+def list_anchors(page):
+    text = re.sub(r"```.*?```", "", page.read_text(), flags=re.S)
+    headings = re.findall(r"^#+ (.*)", text, re.M)
+    return {re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-") for heading in headings}
+
+
+def find_dead_links(pages):
+    """The relative links and pictures whose file or heading does not exist."""
+    link = re.compile(r'(?:\]\(|<img src=")([\w./-]*)(?:#([\w-]+))?[)" ]')
+    dead = []
+    for page in pages:
+        for file, anchor in link.findall(re.sub(r"```.*?```", "", page.read_text(), flags=re.S)):
+            target = page.parent / file if file else page
+            if not target.exists() or (anchor and anchor not in list_anchors(target)):
+                dead.append(f"{page.name}: {file}#{anchor}")
+    return dead
