@@ -44,7 +44,7 @@ OPTIMIZE  := $(if $(filter $(MEASURING),$(MAKECMDGOALS)),full,quick)
 IS_QUICK  := $(if $(filter quick,$(OPTIMIZE)),1)
 
 EXTENSION_SOURCES := setup.py pyproject.toml srpnode/config/keys.py srpnode/config/schema.py $(wildcard srpnode/*/*.pyx srpnode/*/*.pxd srpnode/*/*/*.pxd srpnode/*/*.pxi srpnode/*/*.c srpnode/*/*.h cext/*.c cext/*.h cext/*.py)
-PACKAGE_SOURCES   := $(EXTENSION_SOURCES) MANIFEST.in $(wildcard *.md) \
+PACKAGE_SOURCES   := $(EXTENSION_SOURCES) MANIFEST.in $(wildcard *.md web/*.js web/*.json) \
                      $(shell find conf docs packaging srpnode systemd web/examples web/src -type f ! -name '*.so' ! -name '*.pyc')
 
 .PHONY: all build run conf generated docs layers lint format lock quick repeat test test-all test-rest test-long basic-tools prepared optimized compiled-tests build-root test-tools reference programs sshd nats old-nats proxies web sdist deb emulate-arm64 repo image release released wheel wheelhouse windows-wheel platforms machines hostile soak fuzz memcheck lab bench pictures clean
@@ -249,6 +249,9 @@ web: $(STAMPS)/nodejs
 	@[ -e web/dist/srpnode.js ] || echo "Building web/dist/srpnode.js"
 	@python -c 'from tools.node import web_dir; web_dir()'
 
+# This stamp changes only when the bundles are built again.
+web/dist.built: web ;
+
 # pre-commit gets its list of files from git, so an unpacked archive needs an index.
 lint: build web $(STAMPS)/test-tools $(STAMPS)/systemd
 ifneq ($(wildcard .git),)
@@ -361,7 +364,7 @@ $(STAMPS)/vendor: requirements/nats.txt | $(STAMPS)/venv
 	@touch $@
 
 # For the other architecture: make deb ARCH=arm64
-$(STAMPS)/deb-%: $(STAMPS)/sdist $(STAMPS)/ngtcp2-source $(STAMPS)/vendor | $(STAMPS)/deb-packages build-root web
+$(STAMPS)/deb-%: $(STAMPS)/sdist $(STAMPS)/ngtcp2-source $(STAMPS)/vendor web/dist.built | $(STAMPS)/deb-packages build-root
 	packaging/build-deb $* $(VENV)/lib/python3*/site-packages
 	lintian --pedantic --fail-on error,warning --allow-root dist/srpnode_*_$*.deb dist/srpnode-web_*_$*.deb
 	@touch $@

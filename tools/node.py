@@ -146,17 +146,39 @@ def reference_dir() -> Path:
         return REFERENCE
 
 
+def _digest_inputs(web: Path) -> str:
+    """Changes when an input of the bundles is added, edited or removed, or packages are new."""
+    patterns = ("*.js", "*.json", "src/**/*", "examples/**/*.js")
+    patterns += ("../LICENSE", "../README.md", "../docs/**/*.md")
+    installed_ns = (web / "node_modules" / ".installed").stat().st_mtime_ns
+    digest = hashlib.sha256(str(installed_ns).encode())
+    for path in sorted(path for pattern in patterns for path in web.glob(pattern)):
+        if path.is_file():
+            digest.update(bytes(path.relative_to(web)) + b"\0" + path.read_bytes())
+    return digest.hexdigest()
+
+
+def build_bundles(web: Path) -> None:
+    """Builds dist/, unless a complete build has had the same inputs."""
+    stamp = web / "dist.built"
+    with _prepared(web):
+        inputs = _digest_inputs(web)
+        if (
+            (web / "dist" / "srpnode.js").exists()
+            and stamp.exists()
+            and stamp.read_text() == inputs
+        ):
+            return
+        stamp.unlink(missing_ok=True)
+        npm_run(web, "run", "build")
+        stamp.write_text(inputs)
+
+
 @functools.cache
 def web_dir() -> Path:
     """The directory of srpnode.js, with its npm packages and its one file for pages."""
-    built = WEB / "dist" / "srpnode.js"
-    with _prepared(WEB):
-        sources = [*WEB.glob("src/**/*.js"), *WEB.glob("examples/**/*.js")]
-        sources += [WEB.parent / "README.md", *WEB.parent.glob("docs/**/*.md")]  # the served manual
-        changed_s = max(path.stat().st_mtime for path in sources)
-        if not built.exists() or built.stat().st_mtime < changed_s:
-            npm_run(WEB, "run", "build")
-        return WEB
+    build_bundles(WEB)
+    return WEB
 
 
 def installed(directory: Path) -> Path:
