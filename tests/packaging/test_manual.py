@@ -1,0 +1,24 @@
+"""The manual in the built package."""
+
+import subprocess
+
+import pytest
+
+from tests.packaging import server
+from tests.support.clients.manual import ROOT, find_dead_links
+
+pytestmark = pytest.mark.full
+
+
+def test_the_package_has_every_page_and_no_dead_link(tmp_path):
+    if reason := server.missing():
+        pytest.skip(reason)
+    subprocess.run(["dpkg-deb", "--extract", server.package(), tmp_path], check=True)
+    folder = tmp_path / "usr/share/doc/srpnode"
+    pages = [
+        page.relative_to(ROOT) for page in ROOT.glob("docs/*/*.md") if page.parent.name != "man"
+    ]
+    expected = [*pages, "README.md", "docs/README.md", "CHANGELOG.md.gz", "examples"]
+
+    assert [name for name in expected if not (folder / name).exists()] == []
+    assert find_dead_links(folder.rglob("*.md")) == []
