@@ -52,7 +52,7 @@ def entry(release: re.Match[str], released: set[str]) -> str:
     wrapper = textwrap.TextWrapper(
         78, initial_indent="  * ", subsequent_indent="    ", break_on_hyphens=False
     )
-    lines = [wrapper.fill(" ".join(change.split())) for change in changes]
+    lines = [wrapper.fill(" ".join(change.split())) for change in changes or ["No changes yet."]]
     heading = f"srpnode ({version}) unstable; urgency=medium"
     return "\n".join([heading, "", *lines, "", f" -- {MAINTAINER}  {format_datetime(date)}", ""])
 
