@@ -9,6 +9,7 @@ import json
 import logging
 import os
 import signal
+import sys
 import time
 from collections.abc import AsyncIterator, Callable, Coroutine, Sequence
 from contextlib import asynccontextmanager, nullcontext, suppress
@@ -23,6 +24,7 @@ from srpnode.peer.events import Message
 from srpnode.peer.network import Network, network
 from srpnode.peer.options import RANGES
 from srpnode.peer.subcluster import Subcluster
+from srpnode.rooms.keys import fingerprint
 
 SECOND_ADDRESS_S = 1.0
 TOKEN_BYTES_MAX = 1024
@@ -144,6 +146,18 @@ async def member(
         nullcontext() if options.lan else _until_refused(net),
     ):
         yield net, await net.subcluster(key, latest=latest)
+
+
+def show_room(options: argparse.Namespace, net: Network, sub: Subcluster) -> None:
+    """A wrong secret looks like an empty room, so people get a fingerprint to compare."""
+    if not options.json:
+        tell_terminal(f"room fingerprint: {fingerprint(net.cluster_id, sub.subcluster_id)}")
+
+
+def tell_terminal(text: str) -> None:
+    """Prints for a person, and keeps pipes and cron jobs as they are."""
+    if sys.stderr and sys.stderr.isatty():
+        print(text, file=sys.stderr)
 
 
 def _is_no_refusal(record: logging.LogRecord) -> bool:

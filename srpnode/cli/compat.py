@@ -6,6 +6,7 @@ from typing import Any
 
 OLD_OPTIONS: dict[str, dict[str, dict[str, Any]]] = {
     "ping": {"-c --config": {}},  # never had an effect
+    "publish": {"--l": {"action": "store_true", "dest": "lan"}},  # now also begins --lines
     "sim": {"--png": {"type": Path}, "--compare": {"action": "store_true"}},
 }
 

@@ -104,7 +104,10 @@ MANY: dict[str, Any] = {"action": "append", "default": []}
 SET = option("--set KEY=VALUE", "override a key of the configuration", dest="overrides", **MANY)
 NODES: dict[str, Any] = {"kind": endpoints, "action": "extend", "default": []}
 VIA = "bootstrap node: its URL, HOST (both default ports) or HOST:PORT; repeat it or use commas"
-SUBCLUSTER = "room name, also its secret: anyone who knows it can read and publish"
+SUBCLUSTER = (
+    "room name, also its secret: anyone who knows it can read and publish "
+    "(default: $SRPNODE_SECRET, which `ps` does not show)"
+)
 TOKEN = option("--token @FILE", "file with an access token for the node (default: $SRPNODE_TOKEN)")
 MEMBER = (
     JSON,
@@ -112,7 +115,7 @@ MEMBER = (
     option("--via HOST", VIA, **NODES),
     option("--lan", "find members on the local network by mDNS; --via is then optional"),
     option("--cluster NAME", "cluster name, which identifies the application", required=True),
-    option("--subcluster NAME", SUBCLUSTER, required=True),
+    option("--subcluster NAME", SUBCLUSTER),
 )
 TICKET_HOST = (
     TOKEN,
@@ -212,6 +215,7 @@ COMMANDS: dict[str, tuple[str, tuple[Option, ...]]] = {
             *MEMBER,
             option("event EVENT", "event name"),
             option("data DATA", "payload; standard input if omitted or -", nargs="?"),
+            option("--lines", "publish each line as an event, as soon as it is complete"),
             option("--ttl TIME", "how long the event stays cached (default: 6h)", seconds),
             option("--per-minute N", "packet rate limit; 0 disables it", PER_MINUTE),
             option("--no-history", "do not store the event in history, and do not warn of that"),
@@ -229,6 +233,7 @@ COMMANDS: dict[str, tuple[str, tuple[Option, ...]]] = {
             *MEMBER,
             option("event EVENT", "print only events with this name", nargs="?"),
             option("--raw", "write only the payload bytes"),
+            option("--lines", "like --raw, with a newline after each event"),
             option("--latest N", "with history, start with the latest N events", integer(0, 10**6)),
             option("-n --count N", "exit after N events", COUNT),
             option("--timeout TIME", "exit after this long without an event", seconds),

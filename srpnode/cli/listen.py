@@ -9,7 +9,7 @@ import sys
 from typing import Any
 
 from srpnode.cli import pipe
-from srpnode.cli.client import Clock, command, describe, member
+from srpnode.cli.client import Clock, command, describe, member, show_room
 from srpnode.errors import OperatorError
 from srpnode.peer.events import Events, Message
 from srpnode.peer.network import Network
@@ -22,9 +22,10 @@ async def listen(options: argparse.Namespace) -> int:
     """Prints events until --count have come. Raises OperatorError after --timeout without any."""
     clock = Clock(options.timeout or 30.0)
     async with member(options, clock, options.latest) as (net, sub):
+        show_room(options, net, sub)
         events = sub.events(options.event or "#message")
         info = await net.ready(clock.left_s())
-        if options.raw:
+        if options.raw or options.lines:
             return await _write_payloads(options, net, sub, events)
         place = {"address": info.address, "port": info.port, "natType": info.nat_type}
         line({"ready": True, "peerId": info.peer_id, **place})
@@ -62,7 +63,8 @@ async def _write_payloads(
             if net.dropped:
                 report("events were lost because the output is too slow: write to a file instead")
             for part in pipes.add(message.public_key, message):
-                await asyncio.to_thread(_write, part.data)
+                ending = b"\n" if options.lines and part.is_last else b""
+                await asyncio.to_thread(_write, part.data + ending)
                 complete += part.is_last
     except (OperatorError, asyncio.CancelledError):
         pipes.close(only_started=False)

@@ -84,6 +84,10 @@ def parse_words(words: list[str]) -> argparse.Namespace:
         options.file = Path(rest.pop(0))
     if rest:
         grammar.error(f"unrecognized arguments: {' '.join(rest)}")
+    if "subcluster" in options and options.subcluster is None:
+        options.subcluster = os.environ.get("SRPNODE_SECRET")
+        if not options.subcluster:
+            grammar.error("the room's secret is required: set SRPNODE_SECRET, or pass --subcluster")
     return options
 
 

@@ -10,6 +10,7 @@ from collections.abc import AsyncIterable, AsyncIterator, Callable
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from srpnode.errors import OperatorError
 from srpnode.peer.wire.packing import MESSAGE_BYTES_MAX
 
 MARKER = b"\x00srp-train/1\x00\x00\x00"
@@ -40,6 +41,31 @@ async def split(chunks: AsyncIterable[bytes]) -> AsyncIterator[tuple[bytes, int]
     needs_parts = number > 0 or buffer.startswith(MARKER)
     header = HEADER.pack(MARKER, pipe_id, number, True) if needs_parts else b""
     yield header + buffer, len(buffer)
+
+
+async def split_lines(chunks: AsyncIterable[bytes]) -> AsyncIterator[tuple[bytes, int]]:
+    """Like split(), with an event for each line. Raises OperatorError."""
+    rest = b""
+    async for chunk in chunks:
+        *lines, rest = (rest + chunk).split(b"\n")
+        for line in lines:
+            yield _pack_line(line.removesuffix(b"\r"))
+        _check_line(rest.removesuffix(b"\r"))
+    if rest:
+        yield _pack_line(rest)
+
+
+def _pack_line(line: bytes) -> tuple[bytes, int]:
+    _check_line(line)
+    header = HEADER.pack(MARKER, os.urandom(8), 0, True) if line.startswith(MARKER) else b""
+    return header + line, len(line)
+
+
+def _check_line(line: bytes) -> None:
+    if len(line) > MESSAGE_BYTES_MAX:
+        raise OperatorError(
+            f"a line has more than {MESSAGE_BYTES_MAX:,} bytes: shorten it, or omit --lines"
+        )
 
 
 def read_part(payload: bytes) -> Part | None:

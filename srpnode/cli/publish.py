@@ -6,11 +6,11 @@ import argparse
 import asyncio
 import os
 import sys
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Coroutine
 from typing import Any
 
 from srpnode.cli import pipe
-from srpnode.cli.client import Clock, command, hide_warnings, member
+from srpnode.cli.client import Clock, command, hide_warnings, member, show_room, tell_terminal
 from srpnode.cli.formatting import progress, show
 from srpnode.daemon.shared.units import amount
 from srpnode.errors import OperatorError
@@ -23,6 +23,8 @@ from srpnode.peer.wire.packing import PACKET_BYTES
 PROGRESS_S = 0.2
 DATAGRAM_BYTES = 1_360  # roughly, of a full packet
 STDIN = 0
+WAITING_S = 3.0
+WAITING = "waiting for the end of the input; to publish each line at once, use --lines"
 # Only the HTTP service knows whether an application has history.
 NO_URL = (
     "warning: nothing was stored in history, because --via names no URL; "
@@ -32,21 +34,20 @@ NO_URL = (
 
 @command
 async def publish(options: argparse.Namespace) -> int:
-    """Publishes one event, or several for a long pipe. Raises OperatorError."""
+    """Publishes one event, or several for a long pipe or for lines. Raises OperatorError."""
     result: dict[str, Any] = {"event": options.event, "events": 0, "packets": 0, "bytes": 0}
-    payloads = pipe.split(_read(options.data))
-    payload, size = await anext(payloads)
-    total = size if len(payload) == size else os.fstat(STDIN).st_size or None
+    payloads = (pipe.split_lines if options.lines else pipe.split)(_read(options.data))
+    first = None if options.lines else await _read_first(payloads)
+    total = _total_bytes(*first) if first else None
     clock = Clock(options.timeout)
     more = {"publish_per_minute": options.per_minute, "history": not options.no_history}
     async with member(options, clock, **more) as (net, sub):
-        pace_log.disabled = True  # the progress bar shows the rate
+        show_room(options, net, sub)
+        pace_log.disabled = not options.lines  # else the progress bar shows the rate
         failures: list[Undelivered] = []
         sub.on("#undelivered", failures.append)
 
         async def send(payload: bytes, size: int) -> None:
-            if failures:  # the rest of the pipe is useless
-                raise DeliveryError(failures)
             timeout_s = options.timeout
             ids = await sub.emit(options.event, payload, ttl_s=options.ttl, timeout_s=timeout_s)
             result.setdefault("packetId", ids[0].hex())
@@ -54,17 +55,22 @@ async def publish(options: argparse.Namespace) -> int:
             result["packets"] += len(ids)
             result["bytes"] += size
 
-        shown = asyncio.create_task(_show_progress(net, total))
-        try:
-            await send(payload, size)
+        async def send_all() -> None:
+            if first:
+                await send(*first)
             async for payload, size in payloads:
                 await send(payload, size)
+
+        shown = asyncio.create_task(_show_progress(net, total)) if first else None
+        try:
+            await _unless_undelivered(send_all(), sub, failures)
             await _flush(net, sub, options.timeout)
         except DeliveryError:
             hide_warnings()
             raise
         finally:
-            shown.cancel()
+            if shown:
+                shown.cancel()
     packets = f"{result['packets']} packet{'s' if result['packets'] != 1 else ''}"
     outcome = "history has committed them" if sub.has_history else "the network holds them"
     text = f"published {result['bytes']:,} bytes in {packets}; {outcome}"
@@ -73,6 +79,32 @@ async def publish(options: argparse.Namespace) -> int:
         print(NO_URL, file=sys.stderr)
     show(options, {**result, "held": True, "committed": bool(sub.has_history)}, text)
     return 0
+
+
+async def _read_first(payloads: AsyncIterator[tuple[bytes, int]]) -> tuple[bytes, int]:
+    hint = asyncio.get_running_loop().call_later(WAITING_S, tell_terminal, WAITING)
+    try:
+        return await anext(payloads)
+    finally:
+        hint.cancel()
+
+
+def _total_bytes(first_payload: bytes, size: int) -> int | None:
+    return size if len(first_payload) == size else os.fstat(STDIN).st_size or None
+
+
+async def _unless_undelivered(
+    work: Coroutine[Any, Any, None], sub: Subcluster, failures: list[Undelivered]
+) -> None:
+    """Raises DeliveryError at the first failure, also while the input is silent."""
+    sending = asyncio.create_task(work)
+    sub.on("#undelivered", lambda _: sending.cancel())
+    try:
+        await sending
+    except asyncio.CancelledError:
+        if failures:
+            raise DeliveryError(failures) from None
+        raise
 
 
 async def _flush(net: Network, sub: Subcluster, timeout_s: float) -> None:
