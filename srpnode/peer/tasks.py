@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Iterable
-from typing import Any
+from typing import Any, TypeVar
 
 from srpnode.peer.clock import monotonic
 
@@ -13,6 +13,8 @@ RESTART_S = 0.1
 RESTART_MAX_S = 30.0
 CANCEL_AGAIN_S = 2.0
 NAME_PREFIX = "srpnode "
+
+T = TypeVar("T")
 
 logger = logging.getLogger("srpnode")
 
@@ -54,6 +56,15 @@ class Tasks:
                 pause_s = RESTART_S
             await asyncio.sleep(pause_s)
             pause_s = min(2 * pause_s, RESTART_MAX_S)
+
+
+async def in_thread(work: Callable[..., T], *arguments: object) -> T:
+    """Like asyncio.to_thread(), but blocks the loop where that fails, as in `atexit` handlers."""
+    try:
+        working = asyncio.get_running_loop().run_in_executor(None, work, *arguments)
+    except RuntimeError:
+        return work(*arguments)
+    return await working
 
 
 async def cancel(tasks: Iterable[asyncio.Task[Any]]) -> None:

@@ -29,6 +29,7 @@ from srpnode.peer.errors import (
     UnreachableError,
 )
 from srpnode.peer.options import Options
+from srpnode.peer.tasks import in_thread
 from srpnode.peer.transport.sockets import Endpoint, Sockets
 
 COMMAND_TIMEOUT_S = 2.0
@@ -89,7 +90,7 @@ class Core:
         if loop is None:
             return
         try:
-            await asyncio.to_thread(loop.stop, 1.0)
+            await in_thread(loop.stop, 1.0)
         finally:
             if loop.stop(1.0):
                 self._resources.close()

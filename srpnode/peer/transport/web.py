@@ -19,6 +19,7 @@ from srpnode import __version__
 from srpnode.net.system import system
 from srpnode.peer.errors import ServiceError
 from srpnode.peer.options import TIMEOUT_S
+from srpnode.peer.tasks import in_thread
 from srpnode.peer.transport import find
 from srpnode.peer.transport.proxy import routes_to
 
@@ -86,7 +87,7 @@ def _tls_context(*_trust_variables: str | None) -> ssl.SSLContext:
 
 async def _open_session(url: str, local: str = "0.0.0.0") -> ClientSession:
     try:
-        await asyncio.to_thread(importlib.import_module, "aiohttp")  # too slow for the event loop
+        await in_thread(importlib.import_module, "aiohttp")  # too slow for the event loop
     except ImportError:
         text = "a URL needs aiohttp: `apt install python3-aiohttp` or `pip install aiohttp`"
         raise ServiceError(text, "unsupported") from None
@@ -96,7 +97,7 @@ async def _open_session(url: str, local: str = "0.0.0.0") -> ClientSession:
     options: dict[str, Any] = {"resolver": _Resolver(), "local_addr": source}
     if url.startswith("https:"):
         variables = map(os.environ.get, ("SSL_CERT_FILE", "SSL_CERT_DIR"))
-        options["ssl"] = await asyncio.to_thread(_tls_context, *variables)
+        options["ssl"] = await in_thread(_tls_context, *variables)
     return aiohttp.ClientSession(
         connector=aiohttp.TCPConnector(**options),
         timeout=aiohttp.ClientTimeout(sock_connect=CONNECT_S),
