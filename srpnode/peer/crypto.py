@@ -6,10 +6,13 @@ Both keys follow from the shared key. So only peers with the shared key can read
 
 from __future__ import annotations
 
+import functools
 import hashlib
+import logging
 import os
 import re
 from dataclasses import dataclass, field
+from typing import Any
 
 from nacl import bindings
 from nacl.exceptions import CryptoError
@@ -21,6 +24,14 @@ SIGNATURE_BYTES = 64
 # A new kind of statement must begin with "srpnode\0".
 STATEMENT = re.compile(rb"srpnode(\0| hello| author)| {64}TLS 1\.3, |([0-9a-f]{64} ){3}")
 ESCAPE = b"srpnode\0payload"
+
+
+class _Omitted:
+    def __repr__(self) -> str:
+        return "..."
+
+
+OMITTED: Any = _Omitted()  # unlike None, which may come from an unset variable
 
 
 class SealError(ValueError):
@@ -68,13 +79,13 @@ class Encryption:
         return hashlib.sha256(_to_bytes(seed)).digest()
 
     @staticmethod
-    def create_shared_key(seed: str | bytes | None = None) -> bytes:
+    def create_shared_key(seed: str | bytes | None = OMITTED) -> bytes:
         """The key of a room: 32 bytes, BLAKE2b of the seed. It lets a peer read and write."""
-        return (
-            os.urandom(32)
-            if seed is None
-            else hashlib.blake2b(_to_bytes(seed), digest_size=32).digest()
-        )
+        if seed is None:
+            _warn_of_none()
+        if seed is None or seed is OMITTED:
+            return os.urandom(32)
+        return hashlib.blake2b(_to_bytes(seed), digest_size=32).digest()
 
     @staticmethod
     def create_key_pair(seed: str | bytes | None = None) -> KeyPair:
@@ -85,7 +96,7 @@ class Encryption:
         Raises KeyLengthError.
         """
         if seed is None or isinstance(seed, str):
-            seed = Encryption.create_shared_key(seed)
+            seed = Encryption.create_shared_key(OMITTED if seed is None else seed)
         return KeyPair(*bindings.crypto_sign_seed_keypair(check_length(seed, 32, "seed")))
 
     @staticmethod
@@ -204,3 +215,11 @@ class Sealer:
         for each in fields:
             code.update(len(each).to_bytes(2, "big") + each)
         return code.digest()
+
+
+@functools.cache  # so it warns once
+def _warn_of_none() -> None:
+    logging.getLogger("srpnode").warning(
+        "create_shared_key(None) makes a random key, which no other client has: check that the "
+        "secret's variable is set. For a random key, pass no argument"
+    )

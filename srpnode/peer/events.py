@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import sys
 from collections.abc import AsyncIterator, Callable, Coroutine
 from functools import partial
 from typing import Any, Self, TypeVar, overload
@@ -62,8 +63,7 @@ class Emitter:
         """The next event of that name. Raises SilentError, ClosedError."""
         self._home.check()
         timeout_s = parse.seconds(timeout_s, "timeout_s")
-        queue = self._listeners.add_iterator(event)
-        queue.is_once = True
+        queue = self._listeners.add_iterator(event, is_once=True)
         try:
             async with asyncio.timeout(timeout_s):
                 return await queue.read(None)
@@ -139,4 +139,6 @@ class _Loop:
         return reading
 
     def __del__(self) -> None:
+        if self._job and self._job.is_closer and (loop := sys._getframe().f_back):  # noqa: SLF001
+            self._job.left_at = loop.f_code, loop.f_lineno or 0
         self._leave(self._job)

@@ -19,6 +19,7 @@ from srpnode import parse
 from srpnode.core import logwire
 from srpnode.peer import compat
 from srpnode.peer.crypto import Encryption, KeyPair, check_length
+from srpnode.peer.delivery import own_feed
 from srpnode.peer.delivery.reading.repair import Answer
 from srpnode.peer.delivery.room import Restrictions, Room
 from srpnode.peer.delivery.sessions.courier import LINGER_S
@@ -212,10 +213,16 @@ class Network(Emitter):
             text = "this room needs history: pass the server's URL as peers, without history=False"
             raise HistoryError(text, "no_history")
         if joined := self._parts.rooms.joined.get(room.subcluster_id):
-            if joined.restrictions != room.restrictions:
+            is_own_feed = own_feed.is_other_side(joined, room)
+            if joined.restrictions != room.restrictions and not is_own_feed:
                 raise ValueError("this room is joined already with other options: leave() it first")
             if ordered and (after is not None or not joined.is_ordered):
                 raise ValueError("this room is joined already: leave() it to change how it is read")
+            if is_own_feed:
+                own_feed.merge(
+                    joined, room, self._parts.rooms.readers[room.subcluster_id].hints, latest
+                )
+                self.subclusters[room.subcluster_id].is_owner = True
         else:
             self._parts.join(room, latest, after)
         self._parts.rooms.joined[room.subcluster_id].users.note_call()

@@ -12,6 +12,7 @@ from srpnode import parse
 from srpnode.core import codec, logwire
 from srpnode.peer.clock import monotonic, wall_ms, wall_s
 from srpnode.peer.delivery.publishing.flush import Flusher
+from srpnode.peer.delivery.publishing.loop_watch import LoopWatch
 from srpnode.peer.delivery.publishing.outbox import Entry, Signature
 from srpnode.peer.delivery.publishing.publisher import Publisher
 from srpnode.peer.delivery.reading.room_reader import RoomReader
@@ -37,6 +38,7 @@ class Services(NamedTuple):
     streams: Streams
     leave: Callable[[Room], None]
     home: Home
+    loop_watch: LoopWatch
 
 
 class Peer(Emitter):
@@ -236,6 +238,8 @@ class Subcluster(Emitter):
         ttl_s = parse.seconds(ttl_s, "ttl_s")
         timeout_s = parse.seconds(timeout_s, "timeout_s")
         entry = await self._pack(event, plain := to_bytes(value), ttl_s, parent)
+        self._reader.hints.note_emit(event)
+        self._services.loop_watch.note_emit()
         await self._services.publisher.publish(self._room, entry, plain, timeout_s)
         return list(entry.ids)
 
@@ -269,7 +273,7 @@ class Subcluster(Emitter):
 
         A room with a writer loses all events so far. An inbox first catches up, and then loses the
         letters before the first one that its listeners have not finished. The result is the cursor
-        of that letter, or None.
+        of that letter, or None. A future that a callback has returned gets 5 s to succeed.
 
         through  the cursor of a message: remove the events up to and including it instead
 
@@ -343,6 +347,7 @@ class Subcluster(Emitter):
         This is a list in memory; older() reads the server's history. It holds the latest 4096
         events, also those that came before any listener. All rooms share half of `memory_bytes`.
         """
+        self._reader.hints.uses_history = True
         if self._room.history.has_shrunk and not self._has_warned_of_memory:
             self._has_warned_of_memory = True
             text = "history() lacks older events: all rooms share half of memory_bytes, so raise it"

@@ -33,6 +33,7 @@ from srpnode.peer.delivery.log.client import LogClient
 from srpnode.peer.delivery.publishing.census import WITHOUT_LOG
 from srpnode.peer.delivery.publishing.flush import Flusher
 from srpnode.peer.delivery.publishing.gossip import Gossip, Pace
+from srpnode.peer.delivery.publishing.loop_watch import LoopWatch
 from srpnode.peer.delivery.publishing.outbox import Outbox
 from srpnode.peer.delivery.publishing.publisher import Channels, Publisher
 from srpnode.peer.delivery.reading.repair import Repair
@@ -89,6 +90,7 @@ class Wiring:
         per_minute = options["publish_per_minute"]
         pace = Pace(PUBLISH_PER_MINUTE * nodes if per_minute is None else int(per_minute))
         self.outbox = Outbox()
+        self.loop_watch = LoopWatch(self.outbox)
         self.gossip = Gossip(pace)
         self.keep_alive_s = float(options["keep_alive_s"])
         self.max_peers = int(options["max_peers"])
@@ -187,10 +189,13 @@ class Wiring:
 
     async def _warn_if_offline(self) -> None:
         """network() does not wait for this peer's nodes, so it cannot raise the reason."""
-        if reason := await self.bootstrap.explain_silence(float(self._options["timeout_s"])):
+        while reason := await self.bootstrap.explain_silence(float(self._options["timeout_s"])):
+            if self.loop_watch.is_blocked:  # which has its own warning
+                continue
             tcp = f" TCP failed too: {self.fallback.problem}" if self.fallback.problem else ""
             text = "the peer is offline, keeps its events and keeps trying: %s%s"
             logging.getLogger("srpnode").warning(text, reason, tcp)
+            return
 
     async def wait_for_nodes(self, timeout_s: float, nodes: int) -> None:
         """Raises NoPeersError, UnreachableError."""
@@ -214,7 +219,9 @@ class Wiring:
 
     def join(self, room: Room, latest: int | None, after: str | None) -> None:
         """Adds a room that is not joined yet to `subclusters`."""
-        services = Services(self.publisher, self.flusher, self.streams, self._leave, self._home)
+        services = Services(
+            self.publisher, self.flusher, self.streams, self._leave, self._home, self.loop_watch
+        )
         reader = self.rooms.join(room, latest, after)
         courier = self.rooms.couriers.get(room.subcluster_id)
         self.subclusters[room.subcluster_id] = Subcluster(room, courier, reader, services)

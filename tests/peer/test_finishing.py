@@ -12,7 +12,7 @@ from tests.support.clients.simulated import simulated
 OWNER = Encryption.create_key_pair("owner")
 
 
-class KilledError(Exception):
+class KilledError(BaseException):
     pass
 
 

@@ -18,10 +18,13 @@ import { warnOnce } from './base/warn.js'
 import { waitForClosing } from './closing.js'
 import { roomOf } from './core/cache.js'
 import { Failures } from './delivery/failures.js'
+import { LoopWatch } from './delivery/publishing/loop_watch.js'
+import { Hints } from './delivery/reading/hints.js'
 import { Ledger } from './delivery/reading/ledger.js'
 import { migrate } from './delivery/state/migration.js'
 import { RoomState, State, checkStateName, explain, openState } from './delivery/state/state.js'
 import { parseOptions, warnOfUnknown } from './options.js'
+import { mergeOwnFeed } from './own_feed.js'
 import { SessionRoom } from './session_room.js'
 import {
   Subcluster,
@@ -155,6 +158,7 @@ export class Network extends Emitter {
   /** @internal @type {Wiring['log']} */ log
   /** @internal @type {Wiring['rooms']} */ rooms
   /** @internal @type {Wiring['siblings']} */ siblings
+  /** @internal @type {LoopWatch} */ loopWatch
 
   /**
    * @param {Options & import('./options.js').Quantities} options
@@ -183,6 +187,7 @@ export class Network extends Emitter {
     this.log = parts.log
     this.rooms = parts.rooms
     this.siblings = parts.siblings
+    this.loopWatch = new LoopWatch(parts.publisher)
   }
 
   /**
@@ -324,12 +329,14 @@ export class Network extends Emitter {
     const known = this.subclusters.get(id)
     if (known) {
       checkSameOptions(known, { ordered, packer })
+      if (known.isOwner !== packer.isOwner) mergeOwnFeed(known, packer, latest)
       known.users.noteCall()
       return known
     }
     if (isRead) this.#checkRoomCount(packer)
     const subcluster = new Subcluster(this, packer, ordered)
     subcluster.courier = this.rooms.join(subcluster, packer, { store, after })
+    subcluster.hints = new Hints(subcluster, store.isDurable, this.clock)
     subcluster.courier.reader.start(latest)
     subcluster.users.noteCall()
     if (this.isClosed) subcluster.end()

@@ -96,9 +96,9 @@ export function readRules({ presence, sessionsOnly, writer }) {
  */
 export function checkSameOptions(room, wanted) {
   /** @param {typeof wanted} each */
-  const describe = ({ ordered, packer: { isOwner, rules } }) => {
+  const describe = ({ ordered, packer: { rules } }) => {
     const { presence = true, sessionsOnly = false } = rules
-    return { ordered, presence, sessionsOnly, isOwner }
+    return { ordered, presence, sessionsOnly }
   }
   const has = describe(room)
   const wants = describe(wanted)
@@ -216,6 +216,8 @@ export class Subcluster extends Emitter {
   census = null // set by the network; not in a frame
   /** @internal */
   failures = new Failures()
+  /** @internal @type {import('./delivery/reading/hints.js').Hints} */
+  hints = null // set by the network; not in a frame
   /** @internal */
   kept = new History()
   /** @internal */
@@ -242,6 +244,7 @@ export class Subcluster extends Emitter {
     /** Whether we have the owner's private key. */
     this.isOwner = Boolean(packer.isOwner)
     this.jobs = network.jobs
+    this.listenerAdded = (event, listener) => this.hints?.noteListener(event, listener)
     this.vacancies = new Vacancies(this)
     this.network = network
     this.packer = packer
@@ -265,6 +268,8 @@ export class Subcluster extends Emitter {
   async emit(event, value, how = {}) {
     warnOfUnknown(how, ['ttlMs', 'parent'])
     const ttlMs = milliseconds(how?.ttlMs, 'ttlMs')
+    this.hints?.noteEmit(event)
+    this.network.loopWatch?.noteEmit()
     return this.courier.writer.publish(event, value, {
       ttlMs,
       parent: how?.parent && readParent(how.parent)
@@ -347,6 +352,7 @@ export class Subcluster extends Emitter {
    * @param {string} [event]  only those with this name
    */
   history(event) {
+    if (this.hints) this.hints.hasCalledHistory = true
     if (this.kept.hasShrunk && !this.#hasWarnedOfMemory) {
       this.#hasWarnedOfMemory = true
       const text = 'history() lacks older events: all rooms share half of memoryBytes, so raise it'
@@ -484,6 +490,7 @@ export class Subcluster extends Emitter {
     this.handOutMessage(message, awaited)
     peer?.handOutMessage(message, awaited)
     if (!isSignalling) this.handOut('#message', message, receipt)
+    if (receipt.terms.hasLog) this.hints?.noteEvent(message.eventId, receipt.hasListener)
     receipt.settle(SUCCEEDED)
   }
 
@@ -503,6 +510,7 @@ export class Subcluster extends Emitter {
   noteHistory(hasHistory) {
     if (hasHistory !== this.hasHistory && hasHistory !== null) this.handOut('#history', hasHistory)
     this.hasHistory = hasHistory
+    this.hints?.checkHistorySoon()
   }
 
   /**
@@ -510,6 +518,7 @@ export class Subcluster extends Emitter {
    * @internal
    */
   noteSynced(isSynced) {
+    if (isSynced) this.hints?.noteSynced()
     if (isSynced !== this.synced) this.handOut(isSynced ? '#synced' : '#unsynced', this)
     if (isSynced && !this.synced) this.vacancies.noteSynced()
     this.synced = isSynced

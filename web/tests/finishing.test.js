@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { test } from 'node:test'
+import { Closers } from '../src/base/closers.js'
 import { positionOf } from '../src/wire/logwire.js'
 import { Encryption } from '../src/wire/crypto.js'
 import { DatabaseError, Programs, parseNumbers } from './programs.js'
@@ -83,11 +84,13 @@ class Stage {
     }
     const fail = error => (error instanceof DatabaseError ? end(true) : assert.fail(error))
     this.uncaught = error => run.survives || fail(error)
+    jobs.closers = new Closers()
     jobs.awaitCrash = () => {}
     const programs = new Programs(host.net, host.room, run, {
       note: number => handled.push(number),
       sleep: ms => new Promise(resolve => lab.after(ms, () => outcome || resolve())),
       publish: count => this.publish(count),
+      exit: () => new Promise(() => end(true)),
       kill: () => new Promise(() => end(true, null, true))
     })
     programs.perform().then(result => end(false, result), fail)

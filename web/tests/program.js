@@ -19,6 +19,11 @@ const stage = {
   note: handled => say({ handled }),
   kill: () => process.kill(process.pid, 'SIGKILL'),
 
+  exit() {
+    console.error('cannot store')
+    process.exit(1)
+  },
+
   async join(number = 0, other = null) {
     const how = setting.ordered && !other ? { ordered: true } : {}
     if (setting.inbox) return net.inbox(await Encryption.createKeyPair(name), how)

@@ -16,7 +16,7 @@ export const parseNumbers = (text = '') =>
 
 const numberOf = message => Number(String(message))
 
-/** `stage` has note(number), sleep(ms), publish(count) and kill(). `run` is from the vectors. */
+/** `stage` has note(number), sleep(ms), publish(count), kill() and exit(). `run` is a vector. */
 export class Programs {
   constructor(net, room, run, stage) {
     Object.assign(this, { net, room, run, stage })
@@ -197,6 +197,80 @@ export class Programs {
         resolve()
       })
     )
+  }
+
+  // --- listeners that go on during or after close() ---
+
+  async replying_loop() {
+    this.closeAfter(this.synced())
+    for await (const message of this.room.events('news')) {
+      await this.work(message)
+      await this.room.emit('reply', message).catch(() => {})
+    }
+  }
+
+  async read_replies() {
+    this.room.on('reply', this.store)
+    await this.synced()
+  }
+
+  closeAndStore = async message => {
+    await this.stage.sleep(200)
+    await this.net.close()
+    this.store(message)
+  }
+
+  async fail_after_close_in_loop() {
+    for await (const message of this.room.events('news')) await this.closeAndStore(message)
+  }
+
+  async fail_after_close_in_callback() {
+    this.room.on('news', this.closeAndStore)
+    await this.stage.sleep(this.lastsMs)
+    throw new DatabaseError('cannot store') // an ordered room only logs the callback's error
+  }
+
+  workOrExit = async message => {
+    try {
+      await this.work(message)
+    } catch {
+      await this.net.close()
+      await this.stage.exit()
+    }
+  }
+
+  async exit_in_callback() {
+    this.room.on('news', this.workOrExit)
+    await this.stage.sleep(this.lastsMs)
+  }
+
+  async exit_in_loop() {
+    this.closeAfter(this.stage.sleep(this.lastsMs))
+    for await (const message of this.room.events('news')) await this.workOrExit(message)
+  }
+
+  async fail_later() {
+    await this[this.run.first]()
+    throw new DatabaseError('cannot store a summary')
+  }
+
+  async kill_after_close() {
+    for await (const message of this.room.events('news')) {
+      await this.closeAndStore(message)
+      await this.stage.kill()
+    }
+  }
+
+  // --- listeners that miss events ---
+
+  async late_callback() {
+    await this.synced()
+    this.room.on('news', this.store)
+    if (this.run.reads_history) this.room.history('news').forEach(this.store)
+  }
+
+  async sensor() {
+    await Promise.all([this.callback(), this.room.emit('odd', '')])
   }
 
   // --- applications that are no workers ---

@@ -79,6 +79,7 @@ class Room:
 
     signing_keys     our identity here, in events and in sessions: the owner's keys if we have them
     is_ordered       only the log delivers publishes, one at a time
+    is_own_feed      its owner also follows it, so listeners get our own events
     saves_reading    False if the application keeps the position in the log itself
     is_log_only      its publishes are never gossiped, and gossip for it is dropped
     has_publishes    False in a SessionRoom, which opens no log and saves no state
@@ -107,6 +108,7 @@ class Room:
         self.ledger = Ledger()
         self.state: RoomState | None = None
         self.is_ordered = False
+        self.is_own_feed = False
         self.saves_reading = True
         self.counters: MutableMapping[str, int] = Counter()
         self.members: dict[str, Member] = {}

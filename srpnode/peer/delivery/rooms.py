@@ -5,6 +5,7 @@ import asyncio
 from srpnode.core import logwire
 from srpnode.peer.budget import Budget, Pool, Table
 from srpnode.peer.clock import monotonic
+from srpnode.peer.crypto import Encryption
 from srpnode.peer.delivery.context import Context
 from srpnode.peer.delivery.log.bookmark import Bookmark
 from srpnode.peer.delivery.log.client import LogClient
@@ -16,6 +17,8 @@ from srpnode.peer.delivery.sessions.finder import tag_of
 from srpnode.peer.errors import HistoryError
 
 ROOMS_MAX = logwire.ROOMS_MAX - 4  # the events of left rooms need to open some too
+# What an unset variable becomes as text.
+UNSET = {Encryption.create_shared_key(text): text for text in ("", "undefined", "null", "None")}
 
 
 class Rooms:
@@ -64,8 +67,17 @@ class Rooms:
         self.readers[room.subcluster_id] = reader
         if self._log.urls and room.has_publishes:
             reader.start(context.tasks, latest)
+        self._check_secret(room)
         self._check_keys(room)
         return reader
+
+    def _check_secret(self, room: Room) -> None:
+        if room.shared_key in UNSET:
+            text = (
+                f"this room's secret is {UNSET[room.shared_key]!r}, so anybody can join it: check "
+                "that its variable is set, or make one with `openssl rand -hex 16`"
+            )
+            self._warn_soon(room, HistoryError(text, "empty_secret"))
 
     def _check_keys(self, room: Room) -> None:
         """Warns if the room's key is also the seed of an identity. The room still works."""
@@ -79,10 +91,11 @@ class Rooms:
             f"this room's key also yields the private key of {whom}, so each member can act as it: "
             "make the two keys from different secrets"
         )
-        # The application first adds its listeners.
-        asyncio.get_running_loop().call_soon(
-            self._log.warn, room, HistoryError(text, "exposed_key")
-        )
+        self._warn_soon(room, HistoryError(text, "exposed_key"))
+
+    def _warn_soon(self, room: Room, warning: HistoryError) -> None:
+        """The application first adds its listeners."""
+        asyncio.get_running_loop().call_soon(self._log.warn, room, warning)
 
     def _appear(self, room: Room) -> Courier:
         context = self._context

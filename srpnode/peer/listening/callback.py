@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import concurrent.futures
 import contextlib
 import contextvars
 import inspect
@@ -13,7 +14,16 @@ from functools import partial
 from typing import Any
 
 from srpnode.peer.listening.backlog import Backlog
-from srpnode.peer.listening.jobs import Job, Jobs, Outcome, Receipt, Task, current_job, report_error
+from srpnode.peer.listening.jobs import (
+    USE_CONSUME,
+    Job,
+    Jobs,
+    Outcome,
+    Receipt,
+    Task,
+    current_job,
+    report_error,
+)
 from srpnode.peer.message import Message
 
 TASKS_MAX = 256  # running coroutines of one callback for messages, as long as some of them end
@@ -170,6 +180,7 @@ class CallQueue(Backlog):
         if result is not None and inspect.iscoroutine(result):
             self._start_task(result, Job(self, receipt), len(message))
         elif receipt:
+            _note_result(receipt, result)
             receipt.settle(Outcome.SUCCEEDED)
 
     def _start_task(self, call: Coroutine[Any, Any, Any], job: Job, size_bytes: int) -> None:
@@ -182,18 +193,22 @@ class CallQueue(Backlog):
     async def _run(self, call: Coroutine[Any, Any, Any], job: Job) -> None:
         """A done callback would end the job only after other calls, which may crash the process."""
         try:
-            await call
+            result = await call
         except Exception as error:
             self._fail(job, error)
         except BaseException as error:
             self._runner.jobs.end_by_error(job, error)
             raise
         else:
+            _note_result(job.receipt, result)
+            self._runner.jobs.closers.confirm(job)
             self._runner.jobs.end(job, Outcome.SUCCEEDED)
 
     def _fail(self, job: Job, error: BaseException) -> None:
         jobs = self._runner.jobs
-        report_error(FAILED, error, job.receipt)
+        is_passed = job.receipt and job.receipt.has_log and not jobs.is_closing
+        advice = f", and the event is passed. {USE_CONSUME}" if is_passed else ""
+        report_error(FAILED, error, job.receipt, advice)
         if jobs.is_closing:
             jobs.end_by_error(job, error)
             return
@@ -229,9 +244,12 @@ class CallQueue(Backlog):
         while not receipt.is_erased:
             try:
                 if inspect.isawaitable(result := self.callback(message)):
-                    await result
+                    result = await result
+                _note_result(receipt, result)
                 return
-            except Exception:
+            except Exception as error:
+                if job := current_job.get():
+                    self._runner.jobs.retract(job, error)
                 logger.exception("the callback for %r failed, and is called again", self._event)
                 receipt.has_failed = True
             with contextlib.suppress(TimeoutError):
@@ -240,3 +258,12 @@ class CallQueue(Backlog):
             if closing.is_set():
                 raise asyncio.CancelledError
             pause_s = min(2 * pause_s, RETRY_MAX_S)
+
+
+def _note_result(receipt: Receipt | None, result: object) -> None:
+    if (
+        result is not None
+        and receipt
+        and isinstance(result, asyncio.Future | concurrent.futures.Future)
+    ):
+        receipt.futures += (result,)

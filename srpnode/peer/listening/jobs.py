@@ -1,8 +1,8 @@
 """The rule for when a published event is finished, and the work of listeners on events.
 
     1. An event is finished when each listener that got it has succeeded: a callback has returned,
-       or a loop has asked for the next event. A listener that calls close() has succeeded too.
-       An event without a listener is finished at once.
+       or a loop has asked for the next event. A listener that calls close() has succeeded too,
+       unless it then fails (closers.py). An event without a listener is finished at once.
     2. Every other event stays unfinished, and comes again: after a restart, or in an ordered room
        at once. The events that wait for a loop go to the next listener (vacancies.py).
     3. So that no event blocks a room, the client passes an unfinished event once the application
@@ -30,6 +30,7 @@ its shares. Nothing is saved before that, so a kill at any moment only repeats e
 from __future__ import annotations
 
 import asyncio
+import concurrent.futures
 import signal
 import traceback
 from collections.abc import Callable, Iterator
@@ -38,9 +39,14 @@ from dataclasses import dataclass
 from enum import IntEnum
 from typing import Any, Protocol
 
+from srpnode.peer.errors import ClosedError
+from srpnode.peer.listening.closers import Closers, Place, Retract, is_from_loop
 from srpnode.peer.waiting import Waiters
 
+USE_CONSUME = "A worker that must pass no event uses consume() of join()"
+
 Task = asyncio.Task[Any]
+Future = asyncio.Future[Any] | concurrent.futures.Future[Any]
 
 
 class Outcome(IntEnum):
@@ -63,6 +69,9 @@ class Receipt:
     is_durable: bool  # it comes again after a restart unless it is finished
     is_ordered: bool  # the next event waits for it, so a failed callback is called again
     is_backlog: bool  # it was read while the room caught up
+    prepare_retraction: Callable[[], Retract | None] | None = None
+    futures: tuple[Future, ...] = ()  # that callbacks have returned, and that nobody awaits
+    is_retractable: bool = False  # a listener has called close(), and may still fail
     has_listener: bool = False
     has_failed: bool = False  # at least once, although it may not be settled
     is_erased: bool = False  # so an ordered room stops retrying it
@@ -79,9 +88,10 @@ class Receipt:
         self.unsettled -= 1
         if not self.unsettled:
             on_settled = self.on_settled
-            # Both refer to the receipt's holder, and that cycle would wait for the collector.
+            # They refer to the receipt's holder, and that cycle would wait for the collector.
             del self.on_settled
             del self.on_crash
+            self.prepare_retraction = None
             on_settled(self)
 
 
@@ -104,6 +114,7 @@ class Job:
     is_bare: bool = False  # anext() without `async for`, which may never be called again
     is_left: bool = False
     is_closer: bool = False
+    left_at: Place | None = None  # of a closer's loop
     cancellations: int = 0  # of the task, before this job
     timer: asyncio.TimerHandle | None = None
 
@@ -144,6 +155,8 @@ class Jobs:
         self.is_closing = False
         self.is_cut_off = False
         self.waiters = Waiters()
+        self.closers = Closers()
+        self._closed_loops: list[Job] = []  # of closers, after stop()
         self._callbacks: set[Job] = set()
         self._loops: dict[Task | None, dict[Source, Job]] = {}
         self._orphans: set[Job] = set()  # of loops whose task has returned, perhaps the event
@@ -179,6 +192,9 @@ class Jobs:
     def ask(self, source: Source, is_bare: bool) -> Job:
         """The calling task wants an event, so it has ended its last one from this iterator."""
         task = asyncio.current_task()
+        for closed in self._closed_loops:
+            if closed.task is task and closed.source is source:
+                self.closers.confirm(closed)
         if task not in self._loops:
             self._watch(task)
         job = Job(source, task=task, is_loop=True, is_bare=is_bare)
@@ -215,12 +231,18 @@ class Jobs:
         if is_own_exit(error):
             self.end(job, Outcome.SUCCEEDED)
             return
-        is_failure = isinstance(error, SystemExit) and error.code and not _is_from_signal(error)
+        self.retract(job, error)
         if job.receipt:
             job.receipt.has_failed = True
-        if job.receipt and (is_failure or isinstance(error, Exception)):
+        if job.receipt and _is_failure(error):
             job.receipt.on_crash(job.receipt)
         self.end(job, Outcome.INTERRUPTED)
+
+    def retract(self, job: Job, error: BaseException) -> None:
+        """A closer has raised. Using the closed peer is no failure of its work."""
+        is_own = job.left_at is None or is_from_loop(error, job.left_at)
+        if job.is_closer and is_own and _is_failure(error) and not isinstance(error, ClosedError):
+            self.closers.retract(job)
 
     def leave(self, job: Job, wait_s: float) -> None:
         """A loop was left with an event in hand. The application has `wait_s` to crash."""
@@ -251,6 +273,7 @@ class Jobs:
                 job.is_closer = True
                 self.is_cut_off = True
         if error and not is_own_exit(error):
+            self._retract_loops(task, error)
             self._abort(error)
         self.waiters.check()
 
@@ -264,8 +287,10 @@ class Jobs:
                 self.end(job, Outcome.INTERRUPTED)
             elif job.is_closer and job.is_left and not job.is_bare:  # it may have caught an error
                 self.pass_left(job)
+            elif job.is_closer and job.is_left:
+                self.end(job, Outcome.DOUBTFUL)
             elif job.is_closer:
-                self.end(job, Outcome.DOUBTFUL if job.is_left else Outcome.SUCCEEDED)
+                self._end_closer(job)
             elif job.is_left and job.has_task_ended:
                 self.pass_left(job)
             elif job in self._orphans:
@@ -275,6 +300,26 @@ class Jobs:
                     job.receipt.on_crash(job.receipt)
                 self.end(job, Outcome.INTERRUPTED)
         self._loops.clear()
+
+    def _end_closer(self, job: Job) -> None:
+        receipt = job.receipt
+        if receipt and receipt.prepare_retraction and (retract := receipt.prepare_retraction()):
+            receipt.is_retractable = True
+            self.closers.saved[job] = retract
+            if job.is_loop and job.task:
+                self._closed_loops.append(job)
+                job.task.add_done_callback(self._on_closer_end)
+        self.end(job, Outcome.SUCCEEDED)
+
+    def _on_closer_end(self, task: Task) -> None:
+        # exception() would keep asyncio from logging an error that nobody retrieves.
+        if error := getattr(task, "_exception", None):
+            self._retract_loops(task, error)
+
+    def _retract_loops(self, task: Task | None, error: BaseException) -> None:
+        for job in self._closed_loops:
+            if job.task is task:
+                self.retract(job, error)
 
     def _abort(self, error: BaseException) -> None:
         """An exception ends the application, so it has not outlived the loops that it has left."""
@@ -306,15 +351,25 @@ class Jobs:
             self.end_by_error(job, error)
 
 
-def report_error(text: str, error: BaseException, receipt: Receipt | None = None) -> None:
+def report_error(
+    text: str, error: BaseException, receipt: Receipt | None = None, advice: str = ""
+) -> None:
     if receipt and receipt.cursor:
         text += f" at the cursor {receipt.cursor}"
-    asyncio.get_running_loop().call_exception_handler({"message": text, "exception": error})
+    asyncio.get_running_loop().call_exception_handler(
+        {"message": text + advice, "exception": error}
+    )
 
 
 def is_own_exit(error: BaseException) -> bool:
     """Whether a listener has ended the application with sys.exit(0), which is like close()."""
     return isinstance(error, SystemExit) and not error.code and not _is_from_signal(error)
+
+
+def _is_failure(error: BaseException) -> bool:
+    if isinstance(error, SystemExit):
+        return bool(error.code) and not _is_from_signal(error)
+    return isinstance(error, Exception)
 
 
 def _is_from_signal(error: SystemExit) -> bool:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+from collections.abc import Callable
 from hashlib import sha256
 from typing import Any
 
@@ -10,7 +11,7 @@ from srpnode.peer.errors import HistoryError
 from srpnode.peer.listening.backlog import Backlog
 from srpnode.peer.listening.callback import Callback, CallQueue, Runner
 from srpnode.peer.listening.iterator import ReadQueue
-from srpnode.peer.listening.jobs import Job, Outcome, Receipt
+from srpnode.peer.listening.jobs import USE_CONSUME, Job, Outcome, Receipt
 from srpnode.peer.listening.vacancies import PAUSE_S, RETURN_S, Vacancies
 from srpnode.peer.message import Message
 
@@ -41,6 +42,7 @@ class Listeners:
     is_lossless    the room has history. Publishes wait while is_full(), so iterators drop none
     retained       events that a new callback gets at once
     listened       the events that have a listener, so that a busy caller can skip the others
+    on_added       gets the event of each new listener, and whether that is once()
     """
 
     def __init__(self, runner: Runner) -> None:
@@ -50,6 +52,7 @@ class Listeners:
         self.is_ordered = False
         self.retained: dict[str, Any] = {}
         self.listened: set[str] = set()
+        self.on_added: Callable[[str, bool], None] = lambda event, is_once: None
         self.vacancies = Vacancies(self._report_unclaimed, self._may_pass, self._forget_if_unused)
         self._callbacks: dict[str, list[CallQueue]] = {}
         self._iterators: dict[str, list[ReadQueue]] = {}
@@ -64,6 +67,7 @@ class Listeners:
         self._admit(event, calls)
         self._callbacks.setdefault(event, []).append(calls)
         self.listened.add(event)
+        self.on_added(event, False)
         if event in self.retained:
             self.runner.call(callback, self.retained[event])
 
@@ -78,12 +82,14 @@ class Listeners:
             self.vacancies.add(event, Backlog(), is_dismissed=True)
         self._forget_if_unused(event)
 
-    def add_iterator(self, event: str) -> ReadQueue:
+    def add_iterator(self, event: str, is_once: bool = False) -> ReadQueue:
         """The queue collects events until remove_iterator()."""
         queue = ReadQueue(event, self.runner, self._report_doubt)
+        queue.is_once = is_once
         self._admit(event, queue)
         self._iterators.setdefault(event, []).append(queue)
         self.listened.add(event)
+        self.on_added(event, is_once)
         if self.is_closed:
             queue.close()
         return queue
@@ -103,7 +109,7 @@ class Listeners:
         if is_cancelled:
             jobs.end(job, Outcome.INTERRUPTED)
         elif job.receipt and not job.is_left:
-            is_blocking = self.is_ordered and any(name != event for name in self._listened_names())
+            is_blocking = self.is_ordered and any(name != event for name in self.listened_names())
             jobs.leave(job, BLOCKING_S if is_blocking else RETURN_S)
             self._left = [each for each in self._left if each[1].receipt]
             self._left.append((event, job))
@@ -155,9 +161,12 @@ class Listeners:
         self.runner.run_deferred()
         return bool(self._callbacks.get(event) or self._iterators.get(event))
 
+    def has_iterator(self, event: str) -> bool:
+        return bool(self._iterators.get(event))
+
     def has_message_listener(self) -> bool:
         self.runner.run_deferred()
-        return bool(self._listened_names())
+        return bool(self.listened_names())
 
     def listens_to(self, event_id: bytes) -> bool:
         return any(map(self.has_listener, self._names_for(event_id)))
@@ -237,7 +246,7 @@ class Listeners:
         text = (
             f"{queue.label} was left at {describe_cursor(receipt.cursor)}, and that event is "
             "passed. Live events before the next loop may be too. Catch errors inside the loop, "
-            "or use a callback or once()"
+            f"or use a callback or once(). {USE_CONSUME}"
         )
         self.warn(text, "loop_left", _cursors_of([receipt]), is_logged)
 
@@ -246,7 +255,7 @@ class Listeners:
         text = (
             f"{len(receipts)} event(s) are passed because their listener has not returned, from "
             f"{describe_cursor(receipts[0].cursor)} to {describe_cursor(receipts[-1].cursor)}. "
-            "Keep a listener to get every event"
+            f"Keep a listener to get every event. {USE_CONSUME}"
         )
         self.warn(text, "no_listener", _cursors_of(receipts))
 
@@ -267,7 +276,7 @@ class Listeners:
             if not self.vacancies.has(event):
                 self._names.pop(sha256(event.encode()).digest(), None)
 
-    def _listened_names(self) -> list[str]:
+    def listened_names(self) -> list[str]:
         return list(filter(_carries_messages, (*self._callbacks, *self._iterators)))
 
     def _names_for(self, event_id: bytes) -> tuple[str, str]:

@@ -76,6 +76,10 @@ class Packer:
         self._second = 0
         self.composer = Composer(self._promise, self._try_open)
 
+    def sign_with(self, owner_keys: KeyPair) -> None:
+        """A follower becomes the owner. It has signed nothing so far."""
+        self._signing_keys = owner_keys
+
     @cached_property
     def _constant_sig(self) -> bytes:
         """Ed25519 is deterministic, so one signature serves all events."""

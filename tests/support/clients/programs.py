@@ -193,6 +193,54 @@ class Programs:
         self.room.on("news", take)
         await closed.wait()
 
+    # --- listeners that go on during or after close() ---
+
+    async def replying_loop(self):
+        self.closing = asyncio.create_task(self.close_after(self.synced()))
+        async for message in self.room.events("news"):
+            await self.work(message)
+            with contextlib.suppress(Exception):
+                await self.room.emit("reply", bytes(message))
+
+    async def read_replies(self):
+        self.room.on("reply", self.store)
+        await self.synced()
+
+    async def close_and_store(self, message):
+        await asyncio.sleep(0.2)
+        await self.net.close()
+        self.store(message)
+
+    async def fail_after_close_in_loop(self):
+        async for message in self.room.events("news"):
+            await self.close_and_store(message)
+
+    async def fail_after_close_in_callback(self):
+        self.room.on("news", self.close_and_store)
+        await asyncio.sleep(self.lasts_s)
+        raise DatabaseError("cannot store")  # as the callback's error does in Node.js
+
+    async def fail_later(self):
+        await getattr(self, self.run["first"])()
+        raise DatabaseError("cannot store a summary")
+
+    async def kill_after_close(self):
+        async for message in self.room.events("news"):
+            await self.close_and_store(message)
+            await self.stage.kill()
+
+    # --- listeners that miss events ---
+
+    async def late_callback(self):
+        await self.synced()
+        self.room.on("news", self.store)
+        if self.run.get("reads_history"):
+            for message in self.room.history("news"):
+                self.store(message)
+
+    async def sensor(self):
+        await asyncio.gather(self.callback(), self.room.emit("odd", ""))
+
     # --- applications that are no workers ---
 
     async def publish(self):

@@ -88,6 +88,8 @@ export class Emitter {
   jobs = new Jobs() // rooms and peers use those of their network
   /** @internal @type {import('./vacancies.js').Vacancies | null} */
   vacancies = null // only rooms have them
+  /** @internal @type {((event: string, listener: object) => void) | null} */
+  listenerAdded = null
   /** @internal @type {(() => void)[]} */
   sleepers = []
   /** @internal @type {Set<(error: Error) => void>} */
@@ -170,6 +172,7 @@ export class Emitter {
     })
     this.iterators.set(iterator, event)
     this.vacancies?.admit(event, iterator)
+    this.listenerAdded?.(event, iterator)
     if (this.isClosed) iterator.end()
     return iterator
   }
@@ -185,6 +188,7 @@ export class Emitter {
     if (!this.callbacks.has(event)) this.callbacks.set(event, new Map())
     this.callbacks.get(event).set(key, listener)
     this.vacancies?.admit(event, listener)
+    this.listenerAdded?.(event, listener)
   }
 
   /**

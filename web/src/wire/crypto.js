@@ -19,6 +19,7 @@ import {
 import { KeyLengthError, PlatformError, SealError } from '../base/errors.js'
 import { checkLength } from '../base/keys.js'
 import { encodeValue } from '../base/values.js'
+import { warnOnce } from '../base/warn.js'
 import { Box } from './box.js'
 
 const SIGNATURE_BYTES = 64
@@ -31,6 +32,10 @@ const INSPECT = Symbol.for('nodejs.util.inspect.custom')
 const PERSON = toBytes('srpnode event')
 const PERSON_AT = 48 // in BLAKE2b's parameter block
 const CODE_BYTES = 24
+const UNSET = ['', 'undefined', 'null', 'None'] // what an unset variable becomes as text
+const UNDEFINED_SECRET =
+  "createSharedKey(undefined) makes a random key, which no other client has: check that the secret's " +
+  'variable is set. For a random key, pass no argument'
 
 /** @typedef {{publicKey: Uint8Array, privateKey: Uint8Array}} KeyPair  an Ed25519 key pair */
 /** @typedef {string | Uint8Array} Seed */
@@ -71,7 +76,8 @@ export class Encryption {
    * @param {Seed} [seed]
    */
   static async createSharedKey(seed) {
-    return seed === undefined ? randomBytes(32) : blake2b(seedBytes(seed), { dkLen: 32 })
+    if (arguments.length && seed === undefined) warnOnce(UNDEFINED_SECRET)
+    return deriveKey(seed)
   }
 
   /**
@@ -82,7 +88,7 @@ export class Encryption {
    */
   static async createKeyPair(seed) {
     await sodiumReady
-    const bytes = seed instanceof Uint8Array ? seed : await Encryption.createSharedKey(seed)
+    const bytes = seed instanceof Uint8Array ? seed : deriveKey(seed)
     return keyPairOf(checkLength(bytes, 32, 'seed'))
   }
 
@@ -277,4 +283,18 @@ export function keyPairOf(seed) {
   // Node.js then logs the pair without its secret. Copies and JSON still have both keys.
   const value = () => ({ publicKey })
   return Object.defineProperty({ publicKey, privateKey }, INSPECT, { value })
+}
+
+/** @param {Seed} [seed] */
+function deriveKey(seed) {
+  return seed === undefined ? randomBytes(32) : blake2b(seedBytes(seed), { dkLen: 32 })
+}
+
+/**
+ * The secret of a room, if it comes from an unset variable.
+ * @param {KeyPair} keys  of the room
+ * @internal
+ */
+export function findUnsetSecret({ privateKey }) {
+  return UNSET.find(text => deriveKey(text).every((byte, i) => byte === privateKey[i]))
 }

@@ -203,7 +203,8 @@ class Publisher:
         message = self._read(entry, room.packer, plain)
         trace = trace_of(message)
         # An ordered room delivers our own events too. We may later join an inbox as its owner.
-        counts_as_read = not room.is_ordered and (room.is_owner or not room.is_inbox)
+        gets_own = room.is_ordered or room.is_own_feed
+        counts_as_read = not gets_own and (room.is_owner or not room.is_inbox)
         if context.state:
             context.state.add(entry, id_of(trace) if counts_as_read else b"", room.history.clock)
             self.disk.add(entry)

@@ -21,11 +21,15 @@ from functools import partial
 
 from srpnode.core.logwire import position
 from srpnode.peer.clock import wall_s
+from srpnode.peer.delivery.reading.handed_over import HandedOver
+from srpnode.peer.delivery.reading.hints import Hints
 from srpnode.peer.delivery.reading.ledger import id_of, ids_of
 from srpnode.peer.delivery.reading.suspects import Suspects
 from srpnode.peer.delivery.room import Room
+from srpnode.peer.delivery.state.retraction import Retraction
 from srpnode.peer.delivery.state.state import State
-from srpnode.peer.listening.jobs import Outcome, Receipt, is_own_exit
+from srpnode.peer.listening.closers import Retract
+from srpnode.peer.listening.jobs import USE_CONSUME, Outcome, Receipt, is_own_exit
 from srpnode.peer.listening.listeners import Listeners, describe_cursor
 from srpnode.peer.message import Message
 from srpnode.peer.waiting import Waiters
@@ -60,6 +64,9 @@ class ListenerQueue:
     def __init__(self, room: Room, state: State | None) -> None:
         self.backlog: deque[Message] = deque()
         self.waiters = Waiters()
+        self.hints = Hints(room)
+        self.handed_over = HandedOver(room.listeners.runner)
+        self._retraction: Retraction | None = None
         self._room = room
         self._state = state
         self._room_state = room.state if room.saves_reading else None
@@ -159,6 +166,7 @@ class ListenerQueue:
         receipt = Receipt(
             on_settled=partial(self._on_settled, entry),
             on_crash=partial(self._on_crash, entry),
+            prepare_retraction=partial(self._prepare_retraction, entry),
             cursor=entry.cursor,
             has_log=room.listeners.is_lossless,
             is_durable=has_position and entry.cursor is not None,
@@ -175,6 +183,7 @@ class ListenerQueue:
             if is_own_exit(error):
                 receipt.settle(Outcome.SUCCEEDED)
             raise
+        self.hints.note_event(message.event_id, receipt.has_listener)
         receipt.settle(Outcome.SUCCEEDED)
 
     def _admit(self, message: Message, event_id: bytes) -> None:
@@ -201,17 +210,21 @@ class ListenerQueue:
     def _on_settled(self, entry: Unfinished, receipt: Receipt) -> None:
         room = self._room
         if not room.is_inbox:
+            if receipt.futures and receipt.has_log:
+                self.hints.note_future()
             is_needed_again = receipt.is_ordered or room.state is not None
             if receipt.outcome is not Outcome.INTERRUPTED or not is_needed_again:
                 self._finish(entry)
         elif receipt.outcome is Outcome.DOUBTFUL:
             self._suspects.note_passed(entry.id)
+        elif receipt.outcome is Outcome.SUCCEEDED and receipt.futures:
+            self.handed_over.add(receipt, partial(self._on_work_end, entry))
         elif receipt.outcome is Outcome.SUCCEEDED:
             was_left_earlier = position(entry.cursor) <= self._heard_earlier
             if receipt.has_listener or not was_left_earlier:
                 self._finish(entry)
         is_success = receipt.outcome is Outcome.SUCCEEDED and receipt.has_listener
-        if is_success and entry.name in self._has_succeeded:
+        if is_success and not receipt.is_retractable and entry.name in self._has_succeeded:
             self._has_succeeded[entry.name] = True
             self._retry_suspects()
         self.waiters.check()
@@ -238,6 +251,17 @@ class ListenerQueue:
                     entry.receipt.is_erased = True
                 self._finish(entry)
 
+    def _on_work_end(self, entry: Unfinished, outcome: Outcome) -> None:
+        if entry.id not in self._unfinished:  # the owner has given it up
+            return
+        if outcome is Outcome.SUCCEEDED:
+            self._finish(entry)
+        elif outcome is Outcome.DOUBTFUL:
+            self._suspects.note_passed(entry.id)
+        else:
+            self._room.listeners.runner.passed += 1
+            self._suspects.forget(entry.id)
+
     def _note_heard(self, entry: Unfinished) -> None:
         if self._room_state and position(entry.cursor) > self._heard:
             self._heard = position(entry.cursor)
@@ -246,6 +270,8 @@ class ListenerQueue:
     # --- suspects ---
 
     def note_synced(self) -> None:
+        if not self._has_synced:
+            self.hints.note_first_sync()
         self._has_synced = True
         self._retry_suspects()
 
@@ -257,6 +283,20 @@ class ListenerQueue:
     def _on_crash(self, entry: Unfinished, receipt: Receipt) -> None:
         if self._room_state and not receipt.is_ordered:
             self._suspects.note_crash(entry.id, self._has_succeeded.get(entry.name, False))
+
+    def _prepare_retraction(self, entry: Unfinished) -> Retract | None:
+        room = self._room
+        if not (self._state and self._room_state and self._room_state.is_open):
+            return None
+        if self._retraction is None:
+            self._retraction = Retraction(
+                self._state, room.subcluster_id, self._room_state.position()
+            )
+        add = partial(self._retraction.add, entry.id)
+        crashes = self._suspects.crashes(entry.id)
+        has_succeeded = self._has_succeeded.get(entry.name, False)
+        after_crash = self._suspects.mark_after_crash(entry.id, has_succeeded)
+        return lambda is_crash: add(after_crash if is_crash and not room.is_ordered else crashes)
 
     def _retry_suspects(self) -> None:
         if not self._has_synced:
@@ -294,7 +334,8 @@ class ListenerQueue:
         listeners.runner.passed += 1
         text = (
             f"the event at {describe_cursor(entry.cursor)} is passed: it kept crashing the "
-            "application while later events succeeded. Handle it by hand, and check its writer"
+            "application while later events succeeded. Handle it by hand, and check its writer. "
+            + USE_CONSUME
         )
         listeners.warn(text, "keeps_crashing", [entry.cursor] if entry.cursor else [])
         self._finish(entry)

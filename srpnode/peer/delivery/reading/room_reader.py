@@ -20,12 +20,13 @@ Invariants:
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Awaitable, Callable, Coroutine
 from functools import partial
 from typing import Any, TypeVar
 
 from srpnode.core.logwire import START, Listed, position
-from srpnode.peer.clock import wall_s
+from srpnode.peer.clock import monotonic, wall_s
 from srpnode.peer.delivery.log.archive import Archive, Page
 from srpnode.peer.delivery.log.bookmark import Bookmark, Release
 from srpnode.peer.delivery.log.client import LogClient
@@ -45,6 +46,7 @@ from srpnode.peer.wire.history import Trace, trace_of
 STUCK_S = 10.0
 OFFER_AGAIN_S = 1.0  # after a listener of an ordered room was interrupted
 POLL_S = 0.1
+HANDED_OVER_S = 5.0  # that erase() gives the futures which callbacks have returned
 
 T = TypeVar("T")
 
@@ -61,6 +63,7 @@ class RoomReader:
         self.has_history = log.has_history
         self.is_synced = False
         self.preview = Preview(room, queue, log, bookmark)
+        self.hints = queue.hints
         self._room = room
         self._queue = queue
         self._log = log
@@ -112,6 +115,7 @@ class RoomReader:
 
     def close(self) -> None:
         self.stop()
+        self._queue.handed_over.close()
         self._bookmark.close()
 
     async def older(self, count: int, timeout_s: float | None) -> list[Message]:
@@ -129,6 +133,7 @@ class RoomReader:
         room = self._room
         is_whole = through is None and not room.is_inbox
         kept: Unfinished | None = None
+        end_s = math.inf if timeout_s is None else monotonic() + timeout_s
 
         async def erase() -> int:
             nonlocal kept
@@ -138,6 +143,7 @@ class RoomReader:
                 cursor = (await self._archive.back(None, 0)).cursor
             elif through is None:
                 await self._read_all_letters()
+                await self._queue.handed_over.wait(min(HANDED_OVER_S, (end_s - monotonic()) / 2))
                 cursor = self._bookmark.finished
                 kept = self._queue.first_unfinished()
             await self._archive.erase(cursor or START)
@@ -322,6 +328,7 @@ class RoomReader:
             self.has_history = bool(log.has_history)
             self._room.expect_log(self.has_history)
             self._room.listeners.hand_out("#history", self.has_history)
+            self.hints.check_history_soon()
         self._note_catching_up()
         self._require_history()
         if log.refusal:

@@ -35,10 +35,12 @@ class Suspects:
         return self.crashes(event_id) == PASSED
 
     def note_crash(self, event_id: bytes, have_others_succeeded: bool) -> None:
+        self._mark(event_id, self.mark_after_crash(event_id, have_others_succeeded))
+
+    def mark_after_crash(self, event_id: bytes, have_others_succeeded: bool) -> int:
         if have_others_succeeded and self.is_suspect(event_id):
-            self.note_passed(event_id)
-        else:
-            self._mark(event_id, self.crashes(event_id) + 1)
+            return PASSED
+        return self.crashes(event_id) + 1
 
     def note_passed(self, event_id: bytes) -> None:
         self._mark(event_id, PASSED)

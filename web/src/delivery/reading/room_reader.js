@@ -84,6 +84,8 @@ export class RoomReader {
     this.memory = memory
     this.publisher = publisher
     this.progress = parts.progress
+    /** Whether listeners get our own events too, as they also do if an owner follows its feed. */
+    this.getsOwn = room.ordered
     this.joinedMs = core.clock.time()
     this.queue = new ListenerQueue(room, store, parts, this.isInbox)
     this.bypass = new BypassWatch(room, log)
@@ -157,14 +159,14 @@ export class RoomReader {
    */
   noteCommit(cursor, packets, message) {
     message.cursor = cursor
-    if (packets.length > 1 && !this.room.ordered) this.own.set(cursor, message.trace.id)
+    if (packets.length > 1 && !this.getsOwn) this.own.set(cursor, message.trace.id)
   }
 
   /** @param {Packet[]} packets */
   keepOwn(packets, message = this.packer.openRecord(packets)) {
     if (!message) return
     this.packer.remember(message.trace)
-    if (!this.room.ordered) this.queue.accept(message)
+    if (!this.getsOwn) this.queue.accept(message)
     this.room.keep(message)
   }
 
