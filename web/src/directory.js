@@ -10,6 +10,7 @@ const RETRY_MS = 2000
 const RETRY_MAX_MS = 15_000
 const STALE_BACKOFF = 3
 const NO_HISTORY_MS = 600_000 // the operator may turn history on
+const AWAITED_HISTORY_MS = 10_000
 
 /** @typedef {import('./core/service.js').Web} Web */
 /** @typedef {import('./network.js').Network} Network */
@@ -58,7 +59,8 @@ class Directory {
       do await sleep(CHECK_MS)
       while (clock.now() < dueMs && changes === nodes.changes)
       while (!service.error && nodes.answering.length && !this.mayBeStale(fetchedMs)) {
-        if (!service.listing?.log && clock.now() - fetchedMs > NO_HISTORY_MS) break
+        const recheckMs = this.log?.isAwaited() ? AWAITED_HISTORY_MS : NO_HISTORY_MS
+        if (!service.listing?.log && clock.now() - fetchedMs > recheckMs) break
         waitMs = RETRY_MS / 2
         await sleep(CHECK_MS)
       }

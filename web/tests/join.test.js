@@ -170,7 +170,24 @@ scenario('a full disk does not accept an event', async ({ stage, room, disk }) =
   await stage.rejects(room.queue('a', 1), { name: 'NotAcceptedError', code: 'state' })
 })
 
+scenario('queue() says if the browser has withdrawn the state', async ({ stage, room, disk }) => {
+  Object.assign(disk, { isFull: true, loss: new Error('the connection was lost') })
+
+  await stage.rejects(room.queue('a', 1), /StillQueuedError.*only in memory/)
+})
+
 // --- closing and status ---
+
+scenario('flush() fails if closing the network gives events up', async ({ stage }) => {
+  const room = await stage.enter()
+  await stage.setDown(true)
+  const calls = [room.send('a'), room.flush()]
+
+  room.client.network.close(0)
+
+  const names = (await stage.wait(Promise.allSettled(calls))).map(({ reason }) => reason?.name)
+  assert.deepEqual(names, ['ClosedError', 'ClosedError'])
+})
 
 scenario('close() flushes', async ({ stage, service }) => {
   const room = await stage.enter()

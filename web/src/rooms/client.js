@@ -22,7 +22,7 @@ const OWN_SETTINGS = {
 }
 const FIRST_CONTACT_MS = 2000 // after which a client with a state starts offline
 const REVIEW_MS = 1000
-const RECHECK_MS = 15_000 // for history that a room is waiting for
+const RECHECK_MS = 10_000 // for history that a room is waiting for
 const DAY_MS = 86_400_000
 
 /** @import { Network, Options } from '../network.js' */
@@ -63,6 +63,7 @@ export class Client {
     this.application = application
     this.#server = new Server(network, application)
     const review = () => this.#rooms.forEach(({ sender }) => sender.review())
+    network.log.isAwaited = () => this.#usesEvents()
     network.log.watchers.add(review)
     for (const change of ['#ready', '#offline']) {
       network.on(change, review)
@@ -86,6 +87,14 @@ export class Client {
    */
   get network() {
     return this.#server.network
+  }
+
+  /**
+   * With a tag, Vue does not wrap this object in a Proxy, which would lack its private fields.
+   * @internal
+   */
+  get [Symbol.toStringTag]() {
+    return 'Client'
   }
 
   /**
@@ -147,11 +156,14 @@ export class Client {
     return state.storage ? log.problem || problem : log.problem && online
   }
 
+  #usesEvents() {
+    if (this.network.publisher.promised.size) return true
+    return [...this.#rooms.values()].some(({ status }) => status.usesEvents)
+  }
+
   #recheckHistory() {
-    const { log, publisher } = this.network
-    if (!log.isAbsent && !log.refusal) return
-    const isUsed = [...this.#rooms.values()].some(({ status }) => status.usesEvents)
-    if (isUsed || publisher.promised.size) log.connect()
+    const { log } = this.network
+    if (log.isAbsent && this.#usesEvents()) log.connect()
   }
 
   /**
@@ -175,7 +187,8 @@ export class Client {
    * @param {Wait} wait
    */
   async #drain(roomIds, { timeoutMs, signal }) {
-    const { log, progress, publisher, state } = this.network
+    const { log, progress, publisher } = this.network
+    const { isDurable } = publisher.spool
     const { ticket } = progress
     /** @param {string} roomId */
     const isFlowing = roomId => {
@@ -183,13 +196,13 @@ export class Client {
       const isPending = this.#rooms.get(roomId)?.sender.isPending(ticket) ?? queue
       return isPending && !queue?.refusal
     }
-    const isOffline = () => state.storage && this.#server.status.code === 'offline'
+    const isOffline = () => isDurable && this.#server.status.code === 'offline'
     const isDone = () =>
       Boolean(
         signal?.aborted || !roomIds.some(isFlowing) || this.#server.findObstacle() || isOffline()
       )
     const cancel = onAbort(signal, () => progress.notifySoon())
-    if (state.storage) await progress.linger(isDone, timeoutMs, () => log.connection?.isUploading)
+    if (isDurable) await progress.linger(isDone, timeoutMs, () => log.connection?.isUploading)
     else await progress.until(isDone, timeoutMs)
     cancel()
   }

@@ -88,6 +88,14 @@ export class Room {
     return this.#shared.status.current
   }
 
+  /**
+   * With a tag, Vue does not wrap this object in a Proxy, which would lack its private fields.
+   * @internal
+   */
+  get [Symbol.toStringTag]() {
+    return 'Room'
+  }
+
   toString() {
     return `Room ${this.fingerprint} of '${this.#shared.server.application}' (${this.status.code})`
   }

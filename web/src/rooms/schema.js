@@ -72,8 +72,8 @@
 
 /**
  * @typedef {object} ConsumeOptions
- * @property {'start' | 'now' | (string & {}) | null} [after]  a cursor, or where to start without a saved
- *   position
+ * @property {'start' | 'now' | (string & {}) | null} [after]  a cursor, or where to start without a
+ *   saved position
  * @property {'end'} [until]  return at the end of the room's history
  * @property {AbortSignal} [signal]  return when the running handler has ended
  * @property {GapHandler} [onGap]  is called instead of throwing GapError

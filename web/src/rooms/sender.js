@@ -41,6 +41,9 @@ const BLOCKED_MAX = 65_536
  * @property {Promise<void>} [storing]
  */
 
+const networkClosed = () =>
+  new ClosedError('the network was closed before the events were stored: use room.close() instead')
+
 /** @param {Error & {code?: string}} refusal */
 function toNotAccepted(refusal) {
   if (refusal instanceof NoHistoryError) return refusal
@@ -110,7 +113,9 @@ export class Sender {
     if (!this.network.log.isUsed) throw this.server.findObstacle()
     const event = await this.#submit(this.#encode(name, data), false, wait)
     await this.network.clock.yieldIfDue() // in Node.js, storing gives the sockets no turn
-    return event
+    if (!this.network.state.storage?.loss) return event
+    const problem = 'the browser has withdrawn the state, so the event is queued only in memory'
+    throw new StillQueuedError(`${problem}: do not send it again, but await flush()`, event)
   }
 
   /**
@@ -207,7 +212,7 @@ export class Sender {
   #noteRejection(call, error) {
     if (!(error instanceof ClosedError)) this.#refuse(call, error)
     else if (this.publisher.spool.isDurable) this.#stopWaiting(call)
-    else this.#fail(call, new ClosedError('the network was closed: await room.close() instead'))
+    else this.#fail(call, networkClosed())
   }
 
   /**
@@ -295,6 +300,7 @@ export class Sender {
     const { ticket } = progress
     await until(progress, () => this.#isClosed || !this.isPending(ticket), wait)
     if (this.#loss) throw this.#loss
+    if (this.publisher.isClosed) throw networkClosed()
     if (!this.isPending(ticket)) return
     if (this.#isClosed) throw new ClosedError('the room was closed while its events were queued')
     const problem = `${this.entries.size} event(s) are still queued (${this.explainDelay()})`

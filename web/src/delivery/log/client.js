@@ -55,6 +55,7 @@ export class LogClient {
   isAbsent = false // the server has said in this run that the application has no history
   isMissing = false // the services deny the history that the application had
   isUsed = false // whether we have a URL, and may use history
+  isAwaited = () => false // whether events or readers wait for the operator to turn history on
   patience = new Patience()
   turn = 0
   retryMs = RETRY_MS
