@@ -68,6 +68,12 @@ def test_the_javascript_client_imports_downwards_only():
     assert find_circle(graph) == []
 
 
+def test_only_the_entry_points_of_javascript_import_rooms():
+    graph = layers.read_javascript_client(layers.WEB)
+    rooms = {module for module in graph if module.startswith("rooms/")}
+    assert {module for module in graph if graph[module] & rooms} - rooms == {"api", "index", "node"}
+
+
 @pytest.mark.parametrize(
     ("text", "target"),
     [
