@@ -33,6 +33,7 @@ PROBE_STEP_S = 0.5
 # grows, or false alarms could restart a slow upload forever.
 PROBE_S = (1.5, 1.5, 6.0, 24.0, 96.0, math.inf)
 SILENT = "the service does not respond; check the network"
+UNUSED_TICKS = 8  # after which a room is closed; opening it again costs more than a small event
 LOYALTY_TICKS = 4  # to a service whose engine fails, before the next one is tried
 TRANSIENT = {*logwire.RETRYABLE, "closed", "no_history"}
 
@@ -85,6 +86,7 @@ def malformed() -> HistoryError:
 class OpenRoom:
     is_owner: bool = False
     requests: int = 0  # that somebody still awaits
+    unused_ticks: int = 0  # since the last request
     error: HistoryError | None = None  # why it did not open
     subscription: Subscription | None = None
 
@@ -219,7 +221,9 @@ class Connection:
             if self._idle_ticks == PING_TICKS:
                 self._idle_ticks = 0
                 self.ping()
-            self._close_idle_rooms()
+            for room in self._rooms.values():
+                room.unused_ticks += 1
+            self._close_idle_rooms(UNUSED_TICKS)
 
     async def run_probes(self) -> None:
         while True:
@@ -263,6 +267,7 @@ class Connection:
         request.header = {**given, "room": room_id}
         request.room = room
         room.requests += 1
+        room.unused_ticks = 0
         request.response.add_done_callback(room.end_request)
         return self._enqueue(request)
 
@@ -277,7 +282,7 @@ class Connection:
 
     def _open(self, key: RoomKey) -> OpenRoom:
         if len(self._rooms) >= logwire.ROOMS_MAX:
-            self._close_idle_rooms()
+            self._close_idle_rooms(0)
         room_id = key.subcluster_id
         challenge = logwire.room_challenge(self._nonce, self._cluster_id, room_id, self._host)
         keys = Encryption.create_key_pair(key.shared_key)
@@ -296,10 +301,12 @@ class Connection:
         self._enqueue(Request(header, room=room))
         return room
 
-    def _close_idle_rooms(self) -> None:
-        for room_id in [key for key, room in self._rooms.items() if not room.requests]:
-            del self._rooms[room_id]
-            self._enqueue(Request({"op": "close", "room": room_id}))
+    def _close_idle_rooms(self, unused_ticks: int) -> None:
+        for room_id, room in tuple(self._rooms.items()):
+            is_pushed = room.subscription is not None  # only closing the room stops its pages
+            if not room.requests and (is_pushed or room.unused_ticks >= unused_ticks):
+                del self._rooms[room_id]
+                self._enqueue(Request({"op": "close", "room": room_id}))
 
     def _handle(self, frame: Frame, size: int) -> None:
         error = _read_error(frame.header)
