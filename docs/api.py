@@ -14,8 +14,10 @@ from srpnode.peer.options import DEFAULTS, Options
 
 INTRODUCTION = """# Python API
 
-[Python](../guide/python.md) shows how the parts fit together.
+[Rooms and events](../guide/rooms.md) shows how the parts fit together.
+`srpnode.sync` has `join`, `connect`, `Room` and `Client` with the same calls, but without `await`.
 A duration is a number of seconds or a text such as `"30s"`."""
+FIRST_OF_JOIN = ("join", "connect", "ClientOptions", "create_secret", "Room", "Client", "Event")
 FIRST = ("network", "Options", "Network", "Subcluster", "Peer", "Message")
 SIGNATURE_COLUMNS = 60
 FIELD = re.compile(r"^(\w+(?:, \w+)*)  +(.+)", re.M)
@@ -23,11 +25,13 @@ FIELD = re.compile(r"^(\w+(?:, \w+)*)  +(.+)", re.M)
 
 def describe() -> str:
     """The whole page."""
-    names = dict.fromkeys([*FIRST, *srpnode.__all__[1:]])
+    names = dict.fromkeys([*FIRST_OF_JOIN, *FIRST, *srpnode._HOME])
     exports = [getattr(srpnode, name) for name in names]
     errors = [each for each in exports if inspect.isclass(each) and issubclass(each, Exception)]
+    of_join = [each for each in exports if each.__module__.startswith("srpnode.rooms")]
     modules = {
-        "srpnode": [each for each in exports if each not in errors],
+        "Rooms": [each for each in of_join if each not in errors],
+        "The lower layer": [each for each in exports if each not in errors + of_join],
         "srpnode.transfer": [getattr(transfer, name) for name in reversed(transfer.__all__)],
         "srpnode.testing": [testing.private_node, testing.PrivateNode],
         "Errors of srpnode": errors,

@@ -16,14 +16,26 @@ SUFFIXES = {".py", ".pyi", ".pyx", ".pxd"}  # one module may have several
 ROLES = {
     "Node": (("daemon", "config"), "#fbe3c0"),
     "Rest of the server": (("gateway", "service", "history"), "#fdf3cf"),
-    "Clients": (("peer", "quic", "transfer"), "#d9efd9"),
+    "Clients": (("rooms", "peer", "quic", "transfer"), "#d9efd9"),
     "Protocol": (("core", "net"), "#dce9f5"),
     "Tools": (("cli", "sim"), "#e8e8e8"),
 }
 BELOW = {
-    "cli": {"service", "history", "transfer", "gateway", "daemon", "peer", "config", "sim", "core"},
+    "cli": {
+        "service",
+        "history",
+        "transfer",
+        "rooms",
+        "gateway",
+        "daemon",
+        "peer",
+        "config",
+        "sim",
+        "core",
+    },
     "service": {"history", "gateway", "daemon", "config", "net", "core"},
     "history": {"config", "core"},
+    "rooms": {"peer", "net", "core"},
     "transfer": {"peer"},
     "gateway": {"daemon", "config", "net", "core"},
     "daemon": {"config", "net", "core"},
