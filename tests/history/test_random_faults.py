@@ -2,6 +2,7 @@
 
 Their listeners fail, start again and wait for batches: see writer.py.
 Bare followers read beside them: one is pushed to, one waits for each page, and one stalls.
+A second test does the same to clients of join(): see joiner.py.
 SRPNODE_SEED chooses their order and their victims. SRPNODE_LONG=1 repeats and lengthens them, and
 SRPNODE_ROUNDS sets by how much.
 """
@@ -9,6 +10,7 @@ SRPNODE_ROUNDS sets by how much.
 import asyncio
 import contextlib
 import itertools
+import json
 import os
 import shutil
 import signal
@@ -327,4 +329,51 @@ def test_every_flushed_event_is_handled_and_strict_readers_agree(link, tmp_path,
                 check_strict_order(client, room, log)
             else:
                 assert client.said("unfinished", room), "its loop has failed and started again"
+            assert client.said("problem") == [], client.name
+
+
+def check_outcomes(client, texts):
+    """A text is "CLIENT RUN BATCH NUMBER"."""
+    promised = {text for kind in ("confirmed", "queued") for _, text in client.said(kind)}
+    assert promised - set(texts) == set(), "promised, but not in the log"
+    assert {text for _, text in client.said("refused")} & set(texts) == set()
+    own = [[*map(int, text.split()[1:])] for text in texts if text.startswith(client.name)]
+    assert own == sorted(own), f"the events of {client.name} changed their order"
+
+
+def check_consumed(client, texts):
+    """Each run goes on where the last one has ended, or repeats the event that was in hand."""
+    done = 0
+    for run in client.runs:
+        if handled := [text for _, text, _ in run.said("handled")]:
+            first = texts.index(handled[0])
+            assert first in (done - 1, done), run.name
+            done = first + len(handled)
+            assert handled == texts[first:done], run.name
+
+
+@pytest.mark.timeout(600 * ROUNDS)
+@pytest.mark.parametrize("engine", ["sqlite", pytest.param("jetstream", marks=pytest.mark.long)])
+def test_join_stores_what_it_promises_and_consumes_all_of_it(link, tmp_path, engine):
+    kinds = {"python": writers.PythonJoiner, "nodejs": writers.NodejsJoiner}
+    with Servers() as servers, ExitStack() as stack:
+        servers.start(engine)
+        urls = [site.url for site in servers.sites]
+        clients = [kind(tmp_path / name, urls, {"one": True}) for name, kind in kinds.items()]
+        for client in clients:
+            stack.enter_context(closing(client)).start()
+            stack.push(client.describe_failure)
+
+        for _ in range(ROUNDS):
+            strike(servers, clients, link)
+        wait_for_commits(clients)
+        for client in clients:
+            client.driver.request("finish")
+
+        log = asyncio.run(read_logs(servers.sites[0]))["one"]
+        texts = [json.loads(text).strip() for text, _ in log]
+        for client in clients:
+            check_outcomes(client, texts)
+            check_all_handled(client, "one", texts)
+            check_consumed(client, texts)
             assert client.said("problem") == [], client.name

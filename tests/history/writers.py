@@ -70,6 +70,8 @@ class Writer:
 class Process(Writer):
     """Drives a program through its standard input."""
 
+    program = "writer"
+
     def send_signal(self, number):
         self.driver._process.send_signal(number)
 
@@ -87,14 +89,24 @@ class Python(Process):
         """The compiled core reads the clock too, so a preloaded library shifts it."""
         library = built("skew.so")
         clock = ["env", f"LD_PRELOAD={library}", f"SKEW_S={skew_s}"]
-        self.driver = ReferenceProcess([*clock, sys.executable, "-P", HERE / "writer.py"])
+        self.driver = ReferenceProcess([*clock, sys.executable, "-P", HERE / f"{self.program}.py"])
         return {}
 
 
 class Nodejs(Process):
     def _launch(self, skew_s):
-        self.driver = ReferenceProcess([node(), HERE / "writer.mjs", web_dir() / "src/node.js"])
+        self.driver = ReferenceProcess(
+            [node(), HERE / f"{self.program}.mjs", web_dir() / "src/node.js"]
+        )
         return {"skew_s": skew_s}
+
+
+class PythonJoiner(Python):
+    program = "joiner"
+
+
+class NodejsJoiner(Nodejs):
+    program = "joiner"
 
 
 class Files(Handler):

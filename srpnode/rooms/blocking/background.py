@@ -8,7 +8,9 @@ Invariants:
 
 import asyncio
 import concurrent.futures
+import contextlib
 import ctypes
+import importlib
 import os
 import sys
 import threading
@@ -33,6 +35,8 @@ T = TypeVar("T")
 
 class Background:
     def __init__(self) -> None:
+        with contextlib.suppress(ImportError):  # a fork must not interrupt a thread that loads it
+            importlib.import_module("aiohttp")
         self.threads = Threads()
         self.loop = asyncio.new_event_loop()
         self.loop.set_default_executor(self.threads)

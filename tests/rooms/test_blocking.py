@@ -1,0 +1,246 @@
+"""srpnode.sync with a real server: threads, event loops, signals, forks and the exit."""
+
+import asyncio
+import queue
+import signal
+import sys
+import textwrap
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+import srpnode
+from srpnode import AccessError, NoHistoryError, UnreachableError, create_secret, mint, sync
+from tests.support.base.ports import free_port
+from tests.support.base.waiting import DEADLINE_S, eventually
+from tests.support.servers.running import Running
+from tests.support.servers.site import Site
+
+pytestmark = pytest.mark.full
+
+HELLO = '[[application]]\nname = "hello"\nhistory = "1d"'
+PRELUDE = """
+import atexit, functools, os, queue, sys
+import srpnode.sync
+join = functools.partial(srpnode.sync.join, sys.argv[1], "hello", sys.argv[2])
+"""
+
+
+@pytest.fixture(scope="module")
+def site():
+    with Site(HELLO, gateway=False) as running:
+        yield running
+
+
+@pytest.fixture
+def secret():
+    return create_secret()
+
+
+@pytest.fixture
+def room(site, secret):
+    with sync.join(site.url, "hello", secret) as joined:
+        yield joined
+
+
+@pytest.fixture
+def program(site, secret, tmp_path):
+    def start(code, url=site.url, first=""):
+        text = first + PRELUDE + textwrap.dedent(code)
+        return Running(sys.executable, "-u", "-c", text, url, secret, cwd=tmp_path)
+
+    return start
+
+
+def said(room):
+    return [event.data for event in room.latest("said", 100)]
+
+
+@pytest.mark.main_job
+@pytest.mark.parametrize("name", ["Room", "Client"])
+def test_both_forms_have_the_same_calls(name):
+    def documented(kind):
+        texts = {key: value.__doc__ for key, value in vars(kind).items() if key[0] != "_"}
+        return {key for key, text in texts.items() if ":meta private:" not in text}
+
+    assert documented(getattr(sync, name)) - {"id"} == documented(getattr(srpnode, name))
+
+
+@pytest.mark.main_job
+def test_calls_work_from_threads_callbacks_and_a_running_event_loop(room):
+    replies = queue.Queue()
+    room.on("said", lambda event: replies.put(room.send("reply", event.data).data))
+
+    async def notebook():
+        room.send("said", 4)
+
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(room.send, ["said"] * 4, range(4)))
+    asyncio.run(notebook())
+
+    assert [replies.get(timeout=DEADLINE_S) for _ in range(5)] == said(room)
+
+
+@pytest.mark.main_job
+@pytest.mark.parametrize("error", [ConnectionError, SystemExit, KeyboardInterrupt, StopIteration])
+@pytest.mark.parametrize("is_in_pool", [False, True])
+def test_consume_runs_in_the_callers_thread_and_raises_there(room, error, is_in_pool):
+    for number in range(3):
+        room.send("job", number)
+    calls = []
+
+    def save():
+        if len(calls) == 2:
+            raise error
+
+    def handle(event):
+        calls.append((event.data, threading.current_thread()))
+        return pool.submit(save) if is_in_pool else save()
+
+    with ThreadPoolExecutor() as pool:
+        with pytest.raises(error):
+            room.consume("job", handle, after="start")
+        room.consume("job", handle, after="start", until="end")
+
+    assert calls == [(number, threading.current_thread()) for number in (0, 1, 1, 2)]
+
+
+@pytest.mark.main_job
+def test_coroutines_are_refused(room):
+    room.send("job")
+
+    with pytest.raises(TypeError, match="remove its `async`"):
+        room.on("job", asyncio.sleep)
+    with pytest.raises(TypeError, match="remove its `async`"):
+        room.consume("job", lambda _: asyncio.sleep(0), after="start")
+
+
+@pytest.mark.parametrize("ending", ["room.close()", "sys.exit(0)", "os._exit(0)"])
+def test_the_event_of_a_handler_that_closes_or_exits_comes_again(room, program, ending):
+    for number in range(3):
+        room.send("job", number)
+    consume = "room = join(state='worker'); room.consume('job', lambda event: {}, until='end')"
+
+    with program(consume.format(f"event.data and {ending}")) as first:
+        assert first.finish() == 0
+    with program(consume.format("print(event.data)")) as second:
+        assert (second.finish(), second.output) == (0, b"1\n2\n")
+
+
+@pytest.mark.parametrize("driver", ["", "portable"])
+def test_the_exit_runs_the_programs_functions_and_then_flushes(room, program, driver):
+    code = """
+    room = join(state="state")
+    atexit.register(room.queue, "said", "queued")
+    atexit.register(room.send, "said", "sent")
+    """
+    elsewhere = "import aiohttp, ctypes, ifaddr, shutil, sys, uuid; sys.platform = 'darwin'"
+    with program(code, first=driver and elsewhere) as script:
+        assert (script.finish(), script.log) == (0, "")
+
+    assert said(room) == ["sent", "queued"]
+
+
+def test_ctrl_c_interrupts_each_call(program):
+    calls = [
+        "join(network={'timeout_s': 3600})",
+        "room.send('said', timeout_s=None)",
+        "room.queue('said'); room.flush(None)",
+        "room.latest('said', timeout_s=None)",
+        "room.consume('said', print)",
+        "room.consume('said', print)",
+    ]
+    code = f"""
+    import signal
+    signal.signal(signal.SIGINT, signal.default_int_handler)
+    signal.signal(signal.SIGALRM, lambda *_: os.write(1, b"waiting\\n"))
+    room = join(state="state")
+    for call in {calls}:
+        try:
+            signal.setitimer(signal.ITIMER_REAL, 0.3)
+            exec(compile(call, "call", "exec"))
+            sys.exit(call)
+        except KeyboardInterrupt:
+            pass
+    """
+    with program(code, url=f"http://127.0.0.1:{free_port()}") as script:
+        for _ in calls:
+            assert script.line() == "waiting"
+            script.send_signal(signal.SIGINT)
+        assert script.finish() == 0
+
+
+def test_a_forked_child_is_a_member_of_its_own_with_the_same_listeners(room, program):
+    code = """
+    room = join()
+    heard = queue.Queue()
+    room.on("said", heard.put)
+    if not os.fork():
+        room.send("said", f"the child has heard {heard.get().data}")
+        sys.exit()
+    room.send("said", "its parent")
+    os.wait()
+    room.send("said", "the parent still works")
+    """
+    with program(code) as script:
+        assert script.finish() == 0
+
+    parent, child, again = room.latest("said", 3)
+    assert child.data == "the child has heard its parent"
+    assert parent.author == again.author != child.author
+
+
+def test_a_forked_child_leaves_the_state_alone_and_names_the_remedy(room, program):
+    code = """
+    room = join(state="state")
+    if not os.fork():
+        try:
+            room.send("said", "child")
+        except srpnode.StateError as error:
+            sys.exit(str(error))
+    os.wait()
+    room.queue("said", "parent")
+    os._exit(0)
+    """
+    with program(code, url=f"http://127.0.0.1:{free_port()}") as script:
+        assert script.finish() == 0
+        assert "join after the fork" in script.log
+    with program("join(state='state').flush(None)") as script:
+        assert script.finish() == 0
+
+    assert said(room) == ["parent"]
+
+
+def test_gevent_gets_an_error_that_names_it(program):
+    with program("join()", first="from gevent import monkey; monkey.patch_all()") as script:
+        assert script.wait(DEADLINE_S) == 1
+        assert "gevent has patched this process" in script.log
+
+
+def test_joining_without_a_state_needs_the_server(secret):
+    with pytest.raises(UnreachableError):
+        sync.join(f"http://127.0.0.1:{free_port()}", "hello", secret, network={"timeout_s": 0.5})
+
+
+def test_a_lack_of_history_matters_only_to_events(site, secret):
+    with sync.join(site.url, "renamed", secret) as room:
+        assert room.status.ok
+        with pytest.raises(NoHistoryError, match='name = "renamed"'):
+            room.send("said")
+        assert room.status.code == "no_history"
+
+
+def test_a_refused_token_fails_a_join_but_only_delays_a_queued_event(secret, tmp_path):
+    with Site(HELLO, "[access]\nrequire_token = true", gateway=False) as site:
+        issuer = next(site.node.directory.rglob("node.secret")).read_text()
+        tokens = [mint(bytes(32), "sensor")]
+        with pytest.raises(AccessError):
+            sync.join(site.url, "hello", secret, token=tokens[0])
+
+        with sync.join(site.url, "hello", secret, token=lambda: tokens[-1], state=tmp_path) as room:
+            room.queue("said", "patient")
+            eventually(lambda: room.status.code == "denied", "the refusal")
+            tokens.append(mint(issuer, "sensor"))
+            room.flush(DEADLINE_S)
+            assert said(room) == ["patient"]

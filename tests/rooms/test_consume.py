@@ -1,0 +1,202 @@
+"""The position passes an event only when the handler has returned, and the room is still open."""
+
+import asyncio
+import concurrent.futures
+import contextlib
+
+import pytest
+
+from srpnode import GapError
+from tests.rooms.virtual import consume_all, crash, expire, join, send_all
+from tests.support.clients.simulated import simulated
+
+
+def fail(_):
+    raise ConnectionError("the database is down")
+
+
+async def fail_later(event):
+    await asyncio.sleep(1)
+    fail(event)
+
+
+def fail_in_task(event):
+    return asyncio.create_task(fail_later(event))
+
+
+async def fail_in_future(_):
+    future = concurrent.futures.Future()
+    asyncio.get_running_loop().call_later(1, future.set_exception, ConnectionError())
+    return future
+
+
+async def worker_with_jobs(world, count=3):
+    await send_all(await join(world), "job", range(count))
+    return await join(world, "worker")
+
+
+async def after_restart(world, room, name="job", **how):
+    await crash(room)
+    return await consume_all(await join(world, "worker"), name, **how)
+
+
+@pytest.mark.parametrize("handler", [fail, fail_later, fail_in_task, fail_in_future])
+@simulated
+async def test_the_event_of_a_failed_handler_comes_again(world, handler):
+    room = await worker_with_jobs(world)
+
+    with pytest.raises(ConnectionError):
+        await room.consume("job", lambda event: event.data and handler(event))
+
+    assert await after_restart(world, room) == [1, 2]
+
+
+@pytest.mark.parametrize("state", [None, "worker"])
+@simulated
+async def test_a_database_that_fails_now_and_then_gets_each_event_once(world, state):
+    await send_all(await join(world), "job", range(300))
+    room = await join(world, state)
+    rows = []
+
+    def save(event):
+        if world.random.random() < 0.05:
+            fail(event)
+        rows.append(event.data)
+
+    while len(rows) < 300:
+        with contextlib.suppress(ConnectionError):
+            await room.consume("job", save, after="start", until="end")
+
+    assert rows == list(range(300))
+
+
+@simulated
+async def test_a_handler_that_closes_the_room_has_not_finished(world):
+    room = await worker_with_jobs(world)
+
+    await room.consume("job", lambda event: event.data and room.close())
+
+    assert await after_restart(world, room) == [1, 2]
+
+
+@simulated
+async def test_close_waits_for_no_handler(world):
+    room = await worker_with_jobs(world)
+    done = asyncio.Event()
+    consuming = asyncio.create_task(room.consume("job", lambda _: done.wait()))
+    await asyncio.sleep(1)
+
+    await room.close(None)
+    done.set()
+    await consuming
+
+    assert await after_restart(world, room) == [0, 1, 2]
+
+
+@simulated
+async def test_stop_lets_the_running_handler_reply(world):
+    room = await worker_with_jobs(world)
+    stop = asyncio.Event()
+
+    async def reply(event):
+        stop.set()
+        await room.send("reply", event.data)
+
+    cursor = await room.consume("job", reply, stop=stop)
+
+    assert cursor.startswith("1-")
+    assert await after_restart(world, room, ["job", "reply"]) == [1, 2, 0]
+
+
+@simulated
+async def test_stop_ends_a_worker_that_is_offline(world):
+    world.is_down = True
+    room = await join(world, "worker")
+    stop = asyncio.Event()
+    asyncio.get_running_loop().call_later(60, stop.set)
+
+    assert await room.consume("job", fail, stop=stop) == "start"
+
+
+@simulated
+async def test_a_repaired_name_gets_everything(world):
+    room = await worker_with_jobs(world)
+    await asyncio.sleep(3)
+
+    assert await consume_all(room, "jbo") == []
+    assert await after_restart(world, room) == [0, 1, 2]
+
+
+@simulated
+async def test_a_saved_position_overrides_the_words_but_not_a_cursor(world):
+    room = await worker_with_jobs(world)
+    await asyncio.sleep(1)
+    assert await consume_all(room, "job", after="now") == []
+    third, _ = await send_all(room, "job", [3, 4])
+    await asyncio.sleep(1)
+
+    assert await consume_all(room, "job", after="now") == [3, 4]
+    assert await consume_all(room, "job", after="start") == []
+    assert await consume_all(room, "job", after=third.cursor) == [4]
+
+
+@simulated
+async def test_consume_needs_a_position_of_its_own(world):
+    room = await join(world, "worker")
+    first = asyncio.create_task(room.consume("job", fail))
+    await asyncio.sleep(1)
+
+    with pytest.raises(RuntimeError, match="'job' is being consumed already"):
+        await room.consume(["other", "job"], fail)
+    with pytest.raises(ValueError, match='state="FOLDER"'):
+        await (await join(world)).consume("job", fail)
+    first.cancel()
+
+
+@pytest.mark.parametrize("handled", [0, 1])
+@pytest.mark.parametrize("names", ["job", ["job", "new"]])
+@simulated
+async def test_a_gap_raises_until_it_is_handled(world, handled, names):
+    writer = await join(world)
+    await writer.send("job", "before the worker's time")
+    await expire(world)
+    room = await worker_with_jobs(world)
+    with pytest.raises(ConnectionError):
+        await room.consume("job", lambda event: event.data < handled or fail(event))
+    await expire(world)
+    await writer.send("job", 3)
+    gaps = []
+
+    for _ in range(2):
+        with pytest.raises(GapError, match="on_gap"):
+            await consume_all(room, names)
+
+    assert await consume_all(room, names, on_gap=gaps.append) == [3]
+    assert (len(gaps), await consume_all(room, names)) == (1, [])
+
+
+@simulated
+async def test_failing_at_the_oldest_event_of_an_old_room_is_no_gap(world):
+    await (await join(world)).send("job", "expired")
+    await expire(world)
+    room = await worker_with_jobs(world)
+
+    with pytest.raises(ConnectionError):
+        await room.consume("job", fail)
+
+    assert await after_restart(world, room) == [0, 1, 2]
+
+
+@simulated
+async def test_a_rare_name_meets_no_false_gap(world):
+    room = await join(world, "worker")
+    await room.send("rare", 1)
+    *_, last = await send_all(room, "frequent", range(5))
+    cursors = []
+
+    assert await consume_all(room, "rare", on_cursor=cursors.append) == [1]
+    await expire(world)
+    await room.send("rare", 2)
+
+    assert cursors[-1] == last.cursor
+    assert await after_restart(world, room, "rare") == [2]
