@@ -494,7 +494,7 @@ memcheck: build test-tools
 	$(call install,valgrind)
 	python -m tests.hostile.memcheck
 
-# Peers behind real NATs of the kernel, all pairs of kinds: docs/internals/nat-lab.md.
+# Peers behind real NATs of the kernel, all pairs of kinds: docs/internals/paths.md.
 lab: build test-tools web
 	python -m tests.lab $(ARGS)
 	$(if $(ARGS),,python -m tests.browser.recovery)

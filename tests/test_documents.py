@@ -28,7 +28,7 @@ def test_the_pages_that_released_programs_name_exist():
 
 
 def test_a_page_that_has_moved_is_served_under_its_old_name():
-    moved = re.findall(r"'(docs/\S+)': '(docs/\S+)'", (ROOT / "web/manual.js").read_text())
+    moved = re.findall(r"'(docs/\S+)': '(docs/[^:']+)", (ROOT / "web/manual.js").read_text())
 
     assert ("docs/watching.md", "docs/server/monitoring.md") in moved
     assert [new for _, new in moved if not (ROOT / new).exists()] == []

@@ -14,8 +14,8 @@ from tests.support.servers.gateway import Outside
 
 pytestmark = pytest.mark.full
 
-MANUAL = (Path(__file__).parents[2] / "docs/server/quotas.md").read_text()
-(EXAMPLE,) = re.findall(r"```toml\n(.*?)```", MANUAL, re.S)
+MANUAL = (Path(__file__).parents[2] / "docs/server/access.md").read_text()
+(EXAMPLE,) = re.findall(r"```toml\n(.*?)```", MANUAL.split("## Applications and quotas")[1], re.S)
 CHAT = '[[application]]\nname = "chat"\n'
 
 

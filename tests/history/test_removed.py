@@ -190,7 +190,9 @@ def test_a_damaged_record_is_a_gap(site, room):
 
 
 def test_the_sample_of_the_manual_compacts_its_room(site):
-    (sample,) = (each for each in blocks("docs/guide/history.md", "python") if "snapshot" in each)
+    (sample,) = (
+        each for each in blocks("docs/reference/history.md", "python") if "snapshot" in each
+    )
     exec(sample, names := {})
 
     async def run():

@@ -1,6 +1,6 @@
 """Tests and measurements in the NAT laboratory of tests/support/lab.
 
-`python -m tests.lab` prints the matrix; docs/internals/nat-lab.md explains it. The modules, bottom up:
+`python -m tests.lab` prints the matrix; docs/internals/paths.md explains it. The modules, bottom up:
 
 recovery      how long two peers need after a change of address
 disruptions   the table of recovery times

@@ -1,4 +1,4 @@
-"""`python -m tests.lab`: prints the matrix of NAT pairs. See docs/internals/nat-lab.md."""
+"""`python -m tests.lab`: prints the matrix of NAT pairs. See docs/internals/paths.md."""
 
 import argparse
 import asyncio

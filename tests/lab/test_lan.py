@@ -97,7 +97,9 @@ async def test_members_of_a_lan_need_no_server_and_announce_no_room():
         await listener.prints("data", "stored")
         late = await srpnode(stack, one, "listen", "--lan")
         await late.prints("data", "stored")
-        page = (Path(__file__).parents[2] / "docs/guide/lan.md").read_text()
+        page = (
+            (Path(__file__).parents[2] / "docs/guide/network.md").read_text().split("## A LAN")[1]
+        )
         program = re.search(r"```python\n(.*?)```", page, re.S)[1]
         program = program.replace('os.environ["ROOM_KEY"]', repr(ROOM))
         await Command().start(stack, two, "-c", program)

@@ -89,7 +89,7 @@ class Scene:
 
     def run(self, page, heading, number=0, then="", **how):
         """`how` has the `cluster`, the `start` of the room, and whether it `waits` for a member."""
-        code = blocks(f"docs/guide/{page}.md", self.language, heading)[number] + then
+        code = blocks(f"docs/{page}.md", self.language, heading)[number] + then
         how = {"cluster": "hello", "start": {}, "waits": False} | how
         run = self._run_python if self.language == "python" else self._run_nodejs
         self._task = asyncio.create_task(run(code, how))
@@ -144,7 +144,7 @@ def scene(request, site, tmp_path):
 
 @asynchronous
 async def test_the_first_python_client_publishes(site):
-    (code,) = blocks("docs/guide/python.md", "python")
+    (code,) = blocks("docs/guide/network.md", "python", "Connect")
     client = await asyncio.create_subprocess_exec(
         *(sys.executable, "-c", code.replace("http://127.0.0.1:3516", site.url)),
         env=os.environ | {"ROOM_KEY": "lobby"},
@@ -157,8 +157,8 @@ def run_first_sample(page, site, folder):
     return run_javascript(blocks(page, "js")[0].replace("http://127.0.0.1:3516", site.url), folder)
 
 
-def test_javascript_sends_its_note(site, tmp_path):
-    assert run_first_sample("docs/guide/offline.md", site, tmp_path) == "sent\n"
+def test_the_first_javascript_client_publishes(site, tmp_path):
+    assert run_first_sample("docs/guide/network.md", site, tmp_path) == "confirmed\n"
 
 
 def test_the_javascript_test_passes(site, tmp_path):
@@ -185,7 +185,7 @@ def test_a_reader_sees_a_protected_document(site):
 async def test_a_publish_is_confirmed_and_arrives(scene):
     async with scene:
         said = scene.room.events("said")
-        scene.run("delivery", "Publishes")
+        scene.run("reference/delivery", "Publishes")
         await scene.prints("confirmed")
         assert (await anext(said)).json() == {"text": "hello"}
 
@@ -195,14 +195,14 @@ async def test_a_publish_is_confirmed_and_arrives(scene):
 async def test_a_listener_gets_the_text(scene, number):
     async with scene:
         await scene.publish("said", {"text": "hello"})
-        scene.run("delivery", "Receive events", number)
+        scene.run("reference/delivery", "Receive events", number)
         await scene.prints("hello")
 
 
 @asynchronous
 async def test_a_share_outlasts_another(scene):
     async with scene:
-        scene.run("delivery", "Share a room", start=None)
+        scene.run("reference/delivery", "Share a room", start=None)
         await scene.prints("only the second listens")
         await scene.publish("said", "hello")
         await scene.prints("only the second listens", "second: hello")
@@ -212,7 +212,7 @@ async def test_a_share_outlasts_another(scene):
 async def test_direct_messages_arrive(scene):
     async with scene:
         whispers, typing = scene.room.events("whisper"), scene.room.events("typing")
-        scene.run("delivery", "Direct messages", then=scene.prints_at_end(), waits=True)
+        scene.run("reference/delivery", "Direct messages", then=scene.prints_at_end(), waits=True)
         await scene.prints("end")
         assert (await anext(whispers), await anext(typing)) == (b"only for you", b"Alice")
 
@@ -220,7 +220,7 @@ async def test_direct_messages_arrive(scene):
 @asynchronous
 async def test_a_refused_event_is_reported_twice(scene):
     async with scene:
-        scene.run("delivery", "Failures", cluster="full")
+        scene.run("reference/delivery", "Failures", cluster="full")
         await scene.prints("gave up: said", "failed: 1")
 
 
@@ -228,7 +228,7 @@ async def test_a_refused_event_is_reported_twice(scene):
 async def test_a_reply_sorts_after_its_question(scene):
     async with scene:
         await scene.publish("question", "when?")
-        scene.run("delivery", "Order and history")
+        scene.run("reference/delivery", "Order and history")
         await scene.prints("when?", "at noon")
 
 
@@ -239,7 +239,7 @@ async def test_only_the_trusted_author_is_obeyed(scene):
             other = await net.subcluster(scene.key)
             await other.emit("command", "ignored")
         await scene.publish("command", "restart")
-        scene.run("delivery", "Authorship")
+        scene.run("reference/delivery", "Authorship")
         await scene.prints("restart")
 
 
@@ -247,7 +247,7 @@ async def test_only_the_trusted_author_is_obeyed(scene):
 async def test_a_member_is_greeted_and_its_departure_noticed(scene):
     async with scene:
         welcome = scene.room.events("welcome")
-        scene.run("presence", "Follow who is there")
+        scene.run("reference/delivery", "Presence")
         assert await anext(welcome) == b"good to see you"
         await scene.net.close()
         await scene.prints(f"joined: {scene.net.peer_id}", f"left: {scene.net.peer_id}")
@@ -257,7 +257,7 @@ async def test_a_member_is_greeted_and_its_departure_noticed(scene):
 async def test_a_member_is_found_by_its_key(scene):
     async with scene:
         reports = scene.room.events("report")
-        scene.run("presence", "Large rooms")
+        scene.run("reference/delivery", "Large rooms")
         assert await anext(reports) == b"all is well"
 
 
@@ -266,7 +266,7 @@ async def test_a_reader_catches_up_and_adds_a_line(scene):
     async with scene:
         said = scene.room.events("said")
         await scene.publish("said", "earlier")
-        scene.run("history", "Write and read")
+        scene.run("reference/history", "Write and read")
         await scene.prints("earlier", "stored")
         assert await anext(said) == b"I have caught up"
 
@@ -275,7 +275,7 @@ async def test_a_reader_catches_up_and_adds_a_line(scene):
 async def test_a_reader_starts_late_and_pages_back(scene):
     async with scene:
         await scene.publish("said", *"abcdef")
-        scene.run("history", "Load older events", start=None)
+        scene.run("reference/history", "Load older events", start=None)
         await scene.prints("d", "e", "f", "earlier: b", "earlier: c")
 
 
@@ -289,7 +289,9 @@ async def test_a_late_reader_notices_the_gap(scene):
             first, second, _ = [await anext(said) for _ in range(3)]
             await room.snapshot("summary", "a, b", replaces=second.cursor)
         scene.run(
-            "history", "Notice missing events", start={"ordered": True, "after": first.cursor}
+            "reference/history",
+            "Notice missing events",
+            start={"ordered": True, "after": first.cursor},
         )
         await scene.prints("some events are gone", "c")
 
@@ -300,14 +302,14 @@ async def test_a_snapshot_replaces_the_numbers(scene):
         totals = scene.room.events("total")
         await scene.publish("add", *["2"] * 100)
         call = "await keep_total(room)" if scene.language == "python" else "await keepTotal(room)"
-        scene.run("history", "Snapshots", then=call, start={"ordered": True})
+        scene.run("reference/history", "Snapshots", then=call, start={"ordered": True})
         assert await anext(totals) == b"200"
 
 
 @asynchronous
 async def test_a_logout_leaves_no_state(scene):
     async with scene:
-        scene.run("offline", "Delete stored state", then=scene.prints_at_end())
+        scene.run("reference/history", "Delete stored state", then=scene.prints_at_end())
         await scene.prints("end")
         assert not [path for path in scene.folder.rglob("*") if path.stat().st_size]
 
@@ -322,7 +324,7 @@ async def test_a_feed_has_the_posts_of_both_languages(site, tmp_path):
     await follow(other, link, post => console.log(String(post)))"""
     async with Scene("js", site.url, tmp_path) as scene:
         await define("docs/guide/feeds.md")["post"](scene.net, secret, "We open on Monday")
-        scene.run("feeds", "Publish a feed", then=calls, start=None)
+        scene.run("guide/feeds", "Publish a feed", then=calls, start=None)
         await scene.prints("We open on Monday", "and on Tuesday")
 
 
@@ -343,7 +345,7 @@ print(net.public_key.hex())""",
         console.log(Buffer.from(net.publicKey).toString('hex'))""",
     }
     async with scene:
-        scene.run("feeds", "Erase", then=calls[scene.language], start=None)
+        scene.run("guide/feeds", "Erase", then=calls[scene.language], start=None)
         await eventually(lambda: scene.lines, "the owner's key")
         photo = await scene.net.subcluster(scene.key, writer=bytes.fromhex(scene.lines[0]))
         await photo.once("#synced")
@@ -361,7 +363,7 @@ async def test_javascript_counts_the_lines_after_a_cursor(site, tmp_path):
         await scene.publish("line", *"abc")
         async with await scene.connect("hello") as net:
             first = await (await net.subcluster(scene.key, ordered=True)).once("line")
-        scene.run("feeds", "Follow many rooms", then=calls % first.cursor, start=None)
+        scene.run("guide/feeds", "Follow many rooms", then=calls % first.cursor, start=None)
         await scene.prints("2")
 
 
@@ -373,5 +375,5 @@ async def test_an_inbox_in_javascript_has_its_letter(site, tmp_path):
     await readLetters(net, (_, text) => console.log(text))
     console.log('erased')"""
     async with Scene("js", site.url, tmp_path) as scene:
-        scene.run("feeds", "Write to a public key", then=calls % site.url, start=None)
+        scene.run("guide/feeds", "Write to a public key", then=calls % site.url, start=None)
         await scene.prints("hello", "erased")

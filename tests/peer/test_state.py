@@ -2,14 +2,12 @@
 
 import json
 import os
-import re
 import shutil
 import signal
 import sqlite3
 import subprocess
 import sys
 from contextlib import AsyncExitStack, closing
-from pathlib import Path
 
 import pytest
 
@@ -129,16 +127,6 @@ async def test_a_restart_contacts_known_peers_without_any_node(new_world, tmp_pa
         await first.close()
         second = await world.peer(state=tmp_path, peers=SILENT)
         await eventually(lambda: other.peer_id in str(second.peers()), "the known peer")
-
-
-@pytest.mark.full
-def test_the_program_of_the_manual_sends_its_note(node, tmp_path, monkeypatch):
-    monkeypatch.setenv("ROOM_KEY", "lobby")
-    page = (Path(__file__).parents[2] / "docs/guide/offline.md").read_text()
-    (program,) = (each for each in re.findall(r"```python(.*?)```", page, re.S) if "state=" in each)
-    program = re.sub("NODES = .*", f"NODES = {[each.endpoint for each in node.entries]}", program)
-    command = [sys.executable, "-c", program]
-    assert subprocess.check_output(command, cwd=tmp_path, timeout=DEADLINE_S) == b"sent\n"
 
 
 @asynchronous

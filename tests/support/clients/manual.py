@@ -21,7 +21,8 @@ def blocks(page, language, heading=None):
     """The code blocks of a page, or of one of its sections."""
     text = (ROOT / page).read_text()
     if heading:
-        text = text.split(f"\n## {heading}\n")[1].split("\n## ")[0]
+        found = re.search(rf"^(##+) {re.escape(heading)}\n", text, re.M)
+        text = re.split(rf"\n#{{2,{len(found[1])}}} ", text[found.end() :])[0]
     return re.findall(rf"```{language}\n(.*?)```", text, re.S)
 
 

@@ -1,4 +1,4 @@
-"""The workers of the manual handle each event, however they or their server are stopped."""
+"""Workers that were copied from the manual of 0.5.0 still handle every event."""
 
 import asyncio
 import contextlib
@@ -53,7 +53,7 @@ def stored(folder):
 @contextlib.asynccontextmanager
 async def worker(language, heading, node, folder, how=signal.SIGTERM):
     """Runs the sample of a section, and ends it with the signal `how`."""
-    (program,) = blocks("docs/guide/workers.md", language, heading)
+    (program,) = blocks("tests/compat/released/1b3b3803-workers.md", language, heading)
     program = program.replace("http://127.0.0.1:3516", node.peers[0])
     command = [sys.executable, "-c", program]
     if language == "js":
