@@ -142,6 +142,19 @@ async def test_a_part_gets_the_time_that_it_needs_at_16_kbit():
         assert link.connection.upload_ticks * TICK_S == 32.5
 
 
+@asynchronous
+async def test_a_probe_ends_a_silent_connection_and_counts_until_one_catches_up():
+    async with Link().open() as link:
+        link.connection.probe()
+
+        with pytest.raises(HistoryError, match="does not respond"):
+            await link.connection.run_probes()
+
+        assert link.connection.failed_probes == 1
+        link.tick()
+        assert link.connection.failed_probes == 0
+
+
 def gossip_for(seconds, receipt_s, is_log_stalled):
     """The times at which the packets of a large event leave. receipt_s: None if none comes."""
     gossip, sent, receipts = Gossip(Pace(1800)), [], []
