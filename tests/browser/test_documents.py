@@ -11,11 +11,11 @@ from urllib.parse import urlencode
 import pytest
 
 from srpnode import Encryption
-from tests.browser.visiting import leave, sees, visit
 from tests.support.clients.internet import CLUSTER, Internet
 from tests.support.clients.manual import blocks
 from tests.support.clients.pages import PORT, Handler, poll
 from tests.support.clients.release import NEWEST, WITH_HISTORY, WITHOUT_HISTORY, case, since
+from tests.support.clients.visiting import leave, sees, visit
 from tests.support.lab.fixtures import laboratory
 from tests.support.lab.networks import allow_udp
 from tools.node import WEB, node, web_dir
@@ -513,7 +513,7 @@ def test_a_query_that_has_an_identity_in_the_messenger_keeps_it(
     assert link.endswith(f"#{Encryption.create_key_pair(title).public_key.hex()}")
 
 
-def test_the_chat_marks_a_line_as_unsent_while_it_is_offline(internet, pages, title, monkeypatch):
+def test_the_chat_keeps_an_unsent_line_for_the_next_tab(internet, pages, title, monkeypatch):
     monkeypatch.setattr(internet.web, "entries", lambda: internet.url)
     page = pages[0]
     visit(page, f"/examples/chat.html#{title}", "alice")
@@ -523,7 +523,64 @@ def test_the_chat_marks_a_line_as_unsent_while_it_is_offline(internet, pages, ti
         page.request("type", selector="#say input", text="anybody there?")
         sees(page, "not sent yet")
         assert "not sent yet" in sees(page, "offline:")
+        page.request("discard")
+        visit(page, f"/examples/chat.html#{title}", "alice")
+        assert "anybody there?" in sees(page, "not sent yet")
     finally:
         internet.server.start()
 
     poll(lambda: not page.request("has", selector=".unsent"), "the confirmation")
+    visit(page, f"/examples/chat.html#{title}", "alice")
+    assert "not sent yet" not in sees(page, "anybody there?")
+
+
+@pytest.mark.parametrize("is_overlay", [False, True], ids=["android", "safari"])
+def test_a_keyboard_leaves_the_newest_line_in_view(internet, pages, title, monkeypatch, is_overlay):
+    monkeypatch.setattr(internet.web, "entries", lambda: internet.url)
+    page = pages[0]
+    page.request("desk", action="chat", title=title, peers=internet.url, count=20)
+    visit(page, f"/examples/chat.html#{title}", "alice")
+    sees(page, "line 19.")
+
+    page.request("showKeyboard", leftPx=400, isOverlay=is_overlay)
+
+    for selector in ("#talk li:last-child", "#say input"):
+        poll(partial(page.request, "isInView", selector=selector), selector)
+    page.request("discard")
+
+
+def test_the_messenger_copes_with_back_a_second_tab_and_a_discarded_one(
+    internet, pages, title, monkeypatch
+):
+    monkeypatch.setattr(internet.web, "entries", lambda: internet.url)
+    alice, bob = pages
+    link = open_messenger(alice, f"person={title}", "alice")
+    open_messenger(bob, f"person={title}", "bob")
+    bob.request("type", selector="#start input", text=link)
+    press(alice, "invites you", "Accept")
+    sees(alice, "Members")
+
+    alice.request("back")
+    sees(alice, "Copy my link")
+
+    bob.request("type", selector="#say input", text="good morning")
+    sees(alice, "1 unread")
+    poll(lambda: "1 unread" in alice.request("readSecondTab"), "the unread line")
+    alice.request("click", selector="#chats button")
+    poll(lambda: "unread" not in alice.request("readSecondTab"), "no unread line")
+
+    home = internet.homes[alice.name]
+    home.edge.run("nft", "-f", "-", stdin=OFFLINE)
+    try:
+        alice.request("type", selector="#say input", text="in a tunnel")
+        alice.request("discard")
+    finally:
+        allow_udp(home)
+    open_messenger(alice, f"person={title}", "alice")
+    sees(bob, "in a tunnel")
+
+
+def test_a_document_is_saved_while_the_browser_withdraws_its_storage(pages):
+    visit(pages[0], "/tests/lost.html")
+
+    assert "no_storage saved" in sees(pages[0], "reopened")

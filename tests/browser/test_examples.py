@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.browser.visiting import leave
 from tests.support.base.waiting import DEADLINE_S
 from tests.support.clients.internet import Internet
 from tests.support.clients.pages import PARTNER, Page, poll
+from tests.support.clients.visiting import leave
 from tests.support.clients.visitors import KEY, Visitor, start
 from tests.support.lab.fixtures import laboratory
 

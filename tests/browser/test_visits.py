@@ -5,9 +5,9 @@ import re
 
 import pytest
 
-from tests.browser.visiting import leave, sees, visit
 from tests.support.clients.internet import Internet
 from tests.support.clients.pages import PARTNER, poll
+from tests.support.clients.visiting import leave, sees, visit
 from tests.support.lab.fixtures import laboratory
 
 __all__ = ["laboratory"]

@@ -1,19 +1,23 @@
 /** A chat room for pages, and for examples/chat.py in a terminal. */
 
 import { DeliveryError, compareMessages } from '../dist/srpnode.js'
+import { keepAboveKeyboard } from './keyboard.js'
 import { enter, visitor } from './room.js'
+import { Unsent, createLine } from './unsent.js'
 
 const PAGE_MESSAGES = 50
 const NEAR_PX = 100
 const RETRY_MS = 5000
+const WHISPER = /^\/(\S+)\s+(.*)/s
 
 const talk = document.getElementById('talk')
 const scroller = talk.closest('main')
 const say = /** @type {HTMLFormElement} */ (document.getElementById('say'))
 const { room, nameOf } = await enter('srpnode chat', PAGE_MESSAGES)
 const announced = new Set() // members
-const shown = [] // {message, line}, in the order that every member sees
+const shown = [] // {message, said, line}, in the order that every member sees
 const pending = new Set() // {event, value, line}: our lines that nobody has confirmed yet
+const unsent = new Unsent(`chat ${room.id}`)
 let mayLoadOlder = true
 
 function show(kind, who, text, ms = Date.now(), before = null) {
@@ -32,15 +36,20 @@ function show(kind, who, text, ms = Date.now(), before = null) {
   return line
 }
 
+/** A line that was sent again is another event with the same content. */
+const findShown = ({ id, name, text }) =>
+  id && shown.findLast(({ said }) => said.id === id && said.name === name && said.text === text)
+
 /** Events arrive in any order, and some of them twice: live, and on a page of older ones. */
 function showSaid(message) {
   const at = shown.findLastIndex(each => compareMessages(each.message, message) <= 0)
   if (!message.verified || (at >= 0 && !compareMessages(shown[at].message, message))) return
   try {
     const said = message.json()
+    if (findShown(said)) return
     const kind = said.visitor === visitor.id ? 'mine' : ''
     const line = show(kind, said.name, said.text, message.sentMs, shown[at + 1]?.line)
-    shown.splice(at + 1, 0, { message, line })
+    shown.splice(at + 1, 0, { message, said, line })
   } catch (error) {
     console.warn('ignoring a malformed message:', error)
   }
@@ -65,6 +74,7 @@ room.on('said', showSaid)
 room.history('said').forEach(showSaid)
 room.on('#synced', loadOlder)
 scroller.onscroll = loadOlder
+keepAboveKeyboard(scroller)
 
 room.on('#join', peer => {
   peer.on('whisper', message => show('', `${nameOf(peer)}, to you alone`, String(message)))
@@ -76,7 +86,7 @@ room.on('#join', peer => {
 
 room.on('#leave', peer => announced.delete(peer) && show('news', '', `${nameOf(peer)} left`))
 
-/** Marks our line as unsent until it is confirmed: a page that closes earlier loses it. */
+/** Marks our line as unsent until it is confirmed. */
 async function track(line, event, value) {
   const sending = { event, value, line }
   const mark = Object.assign(document.createElement('small'), { textContent: 'not sent yet' })
@@ -106,13 +116,11 @@ function markLost({ event, value, reason }) {
 room.on('#undelivered', markLost)
 addEventListener('beforeunload', event => pending.size && event.preventDefault())
 
-async function publish(text) {
-  const value = { name: visitor.name, text, visitor: visitor.id }
-  const [id] = await room.emit('said', value)
-  const message = room.history('said').findLast(({ packetId }) => `${packetId}` === `${id}`)
-  showSaid(message)
-  const { line } = shown.findLast(each => !compareMessages(each.message, message))
-  await track(line, 'said', JSON.stringify(value))
+async function publish({ id, name, text }) {
+  const value = { id, name, text, visitor: visitor.id }
+  const [sent] = await room.emit('said', value)
+  showSaid(room.history('said').findLast(({ packetId }) => `${packetId}` === `${sent}`))
+  await track(findShown(value).line, 'said', JSON.stringify(value))
 }
 
 async function whisper(to, text) {
@@ -122,16 +130,30 @@ async function whisper(to, text) {
   await track(show('mine', visitor.name, `${text} (to ${to} alone)`), 'whisper', text)
 }
 
-say.line.focus()
-say.onsubmit = async () => {
-  const line = say.line.value.trim()
-  say.reset()
-  if (!line) return
-  scroller.scrollTop = scroller.scrollHeight
-  const [, to, whispered] = line.match(/^\/(\S+)\s+(.*)/s) ?? []
+async function send(line) {
+  const [, to, whispered] = line.text.match(WHISPER) ?? []
+  unsent.keep(line)
   try {
     await (to ? whisper(to, whispered) : publish(line))
   } catch (error) {
-    show('news', '', `“${line}” was not sent: ${error.message}`)
+    show('news', '', `“${line.text}” was not sent: ${error.message}`)
   }
+  unsent.forget(line.id)
+}
+
+/** A whisper is not repeated, because somebody else may have its recipient's name by now. */
+function resume(line) {
+  if (!WHISPER.test(line.text)) return send(line)
+  show('news', '', `“${line.text}” may not have arrived: its page was closed`)
+  unsent.forget(line.id)
+}
+
+unsent.list().forEach(resume)
+say.line.focus()
+say.onsubmit = () => {
+  const text = say.line.value.trim()
+  say.reset()
+  if (!text) return
+  scroller.scrollTop = scroller.scrollHeight
+  send({ ...createLine(text), name: visitor.name })
 }

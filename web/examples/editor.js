@@ -12,6 +12,7 @@ import { offerCopy } from './copy.js'
 import {
   chooseRoom,
   createKey,
+  halt,
   isRandom,
   showError,
   showMembers,
@@ -74,7 +75,7 @@ function takeCopiedText() {
   }
 }
 
-const { title = 'editor', ...access } = await findDocument()
+const { title = 'editor', ...access } = await findDocument().catch(halt)
 const doc = new Y.Doc()
 const Provider = access.writer ? ProtectedProvider : SrpProvider
 const provider = new Provider(title, doc, { peers, ...access, state: 'srpnode editor' })

@@ -6,6 +6,7 @@
 import { Encryption, network } from 'srpnode'
 import { offerCopy } from './copy.js'
 import { FROM_LOG, toHex } from './group.js'
+import { keepAboveKeyboard } from './keyboard.js'
 import { Conversation, idOf } from './messenger/conversation.js'
 import { $, ask, attempt, showProblem } from './messenger/dom.js'
 import { sendInvitation, showInvitations } from './messenger/invitations.js'
@@ -49,6 +50,7 @@ function follow(address) {
   const watch = conversation => {
     conversation.group.addEventListener('error', ({ error }) => report(error))
     conversation.group.addEventListener('warning', ({ error }) => showProblem(error))
+    if (history.state?.conversation === id) Conversation.show(conversation) // after a reload
     return conversation
   }
   const id = idOf(address)
@@ -147,6 +149,9 @@ offerCopy($('invite'), () => location.origin + location.pathname + people.myHash
 document.onvisibilitychange = () => Conversation.current?.draw()
 onhashchange = () => location.hash && offerLink().catch(showProblem)
 onhashchange()
+onpopstate = async ({ state }) => Conversation.show(await conversations.get(state?.conversation))
+onstorage = change => conversations.forEach(async joining => (await joining).noteStored(change))
+keepAboveKeyboard($('scroller'))
 
 $('start').onsubmit = () => attempt(() => writeInTurn(takeLink($('start'))))
 $('add').onsubmit = () => attempt(() => addMember(Conversation.current, takeLink($('add'))))

@@ -63,8 +63,7 @@ export async function enter(cluster, latest) {
     const room = await net.subcluster({ sharedKey, latest })
     return { room, ...showMembers(net, room) }
   } catch (error) {
-    showError(error)
-    throw error
+    halt(error)
   }
 }
 
@@ -128,6 +127,12 @@ export async function findPeers() {
 export function showError(error) {
   $('state').className = 'faint alarm'
   $('state').textContent = error.message
+}
+
+/** @param {Error} error  why the page cannot start */
+export function halt(error) {
+  showError(error)
+  throw error
 }
 
 /** @param {...(string | Node)} content  about something that lasts, but stops nothing */

@@ -2,18 +2,25 @@
 
 import { Encryption, checkUpdate, network, openCatalog } from '../../dist/srpnode.js'
 import { start } from './frame.js'
-import { loadAll, loadVisitor, remove, save } from './store.js'
+import { loadAll, loadVisitor, openStore, remove, save } from './store.js'
 
 const $ = id => document.getElementById(id)
 
-const installed = new Map((await loadAll()).map(each => [each.manifest.name, each]))
+/** @param {Error} error  why the page cannot start */
+function halt(error) {
+  $('state').textContent = error.message
+  throw error
+}
+
 const running = new Map() // frames, by name of the application
 const notes = new Map() // what went wrong, by id
 
-navigator.serviceWorker?.register('worker.js') // needs HTTPS
 const peers = await (await fetch('../peers.json')).json()
 const clusterId = await Encryption.createClusterId('srpnode applications')
-const net = await network({ clusterId, peers })
+const net = await network({ clusterId, peers }).catch(halt)
+await openStore().catch(halt)
+const installed = new Map((await loadAll()).map(each => [each.manifest.name, each]))
+navigator.serviceWorker?.register('worker.js') // needs HTTPS
 const catalog = await openCatalog(net)
 
 // --- what visitors do ---

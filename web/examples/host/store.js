@@ -6,9 +6,19 @@ const settle = request =>
     request.onerror = () => reject(request.error)
   })
 
-const opening = indexedDB.open('applications')
-opening.onupgradeneeded = () => opening.result.createObjectStore('installed')
-const database = await settle(opening)
+let database
+
+export async function openStore() {
+  try {
+    const opening = indexedDB.open('applications')
+    opening.onupgradeneeded = () => opening.result.createObjectStore('installed')
+    database = await settle(opening)
+  } catch (cause) {
+    const remedy = 'allow cookies and site data, and reload'
+    throw new Error(`Applications are installed in this browser: ${remedy}.`, { cause })
+  }
+}
+
 const store = mode => database.transaction('installed', mode).objectStore('installed')
 
 /** @returns {Promise<{manifest: object, files: Map<string, Uint8Array>}[]>} */

@@ -1,13 +1,15 @@
 /** Draws a group: its row in the list and, while it is open, its lines and members. */
 
 import { Group, toHex } from '../group.js'
-import { $, arrange, button, element } from './dom.js'
+import { Unsent, createLine } from '../unsent.js'
+import { $, arrange, attempt, button, element } from './dom.js'
 import { isKey, item, learnName, me, myName, nameOf } from './people.js'
 import { createFrame } from './photos.js'
 
 const LATEST_LINES = 50
 const DRAW_MS = 50 // lines that arrive together are drawn together
 const NEAR_PX = 100
+const INTERRUPTED = 'The page was closed during the upload: choose the photo again.'
 
 /** @param {import('../group.js').Address} address */
 export const idOf = ({ admin, key }) => admin + key
@@ -32,6 +34,13 @@ function sortRows() {
   arrange($('chats'), rows)
 }
 
+/** A line that was sent again appears only in its first place. */
+function dropRepeats(lines) {
+  const first = new Map()
+  for (const line of lines) if (!first.has(line.key)) first.set(line.key, line)
+  return [...first.values()]
+}
+
 export class Conversation {
   /** @type {Conversation | undefined} */
   static current
@@ -43,6 +52,7 @@ export class Conversation {
   #entries = new WeakMap()
   #opener = button('', () => Conversation.open(this))
   #timer = null
+  #unsent
 
   /**
    * @param {import('srpnode').Network} net
@@ -53,20 +63,34 @@ export class Conversation {
     const group = await Group.join(net, address, hasCount ? {} : { latest: LATEST_LINES })
     const conversation = new Conversation(group)
     if (hasCount) conversation.#convertCount()
+    attempt(() => conversation.#resume())
     return conversation
   }
 
   /** @param {Group} group */
   constructor(group) {
     this.group = group
+    this.#unsent = new Unsent(item(idOf(group.address)))
     this.#row.append(this.#opener)
     $('chats').prepend(this.#row)
     group.addEventListener('change', () => (this.#timer ??= setTimeout(() => this.draw(), DRAW_MS)))
     this.draw()
   }
 
-  /** @param {Conversation} [conversation]  none closes the open one */
+  /**
+   * An open conversation is one step in the browser's history, so that Back leads to the list.
+   * @param {Conversation} [conversation]  none closes the open one
+   */
   static open(conversation) {
+    const state = conversation && { conversation: idOf(conversation.group.address) }
+    if (state && history.state) history.replaceState(state, '')
+    else if (state) history.pushState(state, '')
+    else if (history.state) history.back()
+    Conversation.show(conversation)
+  }
+
+  /** @param {Conversation} [conversation] */
+  static show(conversation) {
     const before = Conversation.current
     if (before) before.#draft = $('say').line.value
     Conversation.current = conversation
@@ -85,6 +109,8 @@ export class Conversation {
     if (this === Conversation.current) Conversation.open()
     this.#row.remove()
     this.group.leave()
+    this.#outgoing.clear()
+    for (const { id } of this.#unsent.list()) this.#unsent.forget(id)
     localStorage.removeItem(seenItem(this.group.address))
     localStorage.removeItem(countItem(this.group.address))
   }
@@ -101,26 +127,60 @@ export class Conversation {
    * @param {() => Promise<object>} [prepare]  further fields of the line
    */
   async say(text, prepare) {
-    const id = toHex(crypto.getRandomValues(new Uint8Array(8)))
-    const mark = element('small', {}, 'not sent yet')
+    const line = createLine(text)
+    this.#unsent.keep(prepare ? { ...line, problem: INTERRUPTED } : line)
+    this.#showOutgoing(line).scrollIntoView()
+    await this.#send(line, prepare)
+  }
+
+  /** Sends the lines of earlier tabs, under the group's newest key. */
+  async #resume() {
+    const lines = this.#unsent.list()
+    for (const line of lines) this.#showOutgoing(line)
+    await Promise.all(lines.filter(({ problem }) => !problem).map(line => this.#send(line)))
+  }
+
+  #showOutgoing({ id, text, problem }) {
+    const mark = element('small', {}, problem ? `Not sent. ${problem}` : 'not sent yet')
     const bubble = element('li', { className: 'mine unsent' }, text, mark)
+    const discard = () => {
+      this.#forget(id)
+      this.draw()
+    }
+    if (problem) {
+      bubble.classList.add('lost')
+      bubble.append(button('Discard', discard))
+    }
     this.#outgoing.set(id, bubble)
     this.draw()
-    bubble.scrollIntoView()
+    return bubble
+  }
+
+  /** @param {string} id  of an outgoing line */
+  #forget(id) {
+    if (this.#outgoing.delete(id)) this.#unsent.forget(id)
+  }
+
+  async #send(line, prepare) {
+    const { id, text } = line
     try {
       await this.group.say({ id, name: myName(), text, ...(await prepare?.()) })
     } catch (error) {
-      bubble.classList.add('lost')
-      mark.textContent = `Not sent. ${error.message}`
-      bubble.append(button('Discard', () => this.#outgoing.delete(id) && this.draw()))
+      if (!this.#outgoing.has(id)) return
+      const failed = { ...line, problem: error.message }
+      this.#unsent.keep(failed)
+      this.#showOutgoing(failed)
       return
     }
+    this.#unsent.forget(id)
     if (!this.group.isMember) throw new Error(`You were removed, so “${text}” may not be shown.`)
   }
 
   draw() {
     this.#timer = null
-    const lines = this.group.lines.map(line => this.#entries.get(line) ?? this.#take(line))
+    const lines = dropRepeats(
+      this.group.lines.map(line => this.#entries.get(line) ?? this.#take(line))
+    )
     const title = this.others.map(member => nameOf(member)).join(', ') || 'Only you'
     const isOpen = this === Conversation.current
     const unread = this.#countUnread(lines, isOpen && !document.hidden)
@@ -143,9 +203,10 @@ export class Conversation {
   #take(line) {
     const { id, name, text, photo, added, addedName } = read(line)
     const author = toHex(line.author)
-    const entry = { line, author, photo, text: typeof text === 'string' ? text : '' }
+    const key = typeof id === 'string' ? author + id : line
+    const entry = { key, line, author, photo, text: typeof text === 'string' ? text : '' }
     learnName(author, name, line.sentMs)
-    if (author === me) this.#outgoing.delete(id)
+    if (author === me) this.#forget(id)
     if (isKey(added) && author === this.group.address.admin) {
       learnName(added, addedName)
       const [who, whom] = [author, added].map(each => (each === me ? '' : nameOf(each)))
@@ -154,6 +215,12 @@ export class Conversation {
     }
     this.#entries.set(line, entry)
     return entry
+  }
+
+  /** @param {StorageEvent} change  by another tab, which may have read our unread lines */
+  noteStored({ key, newValue }) {
+    if (key !== seenItem(this.group.address)) return
+    if (this.group.lines.some(({ cursor }) => cursor === newValue)) this.draw()
   }
 
   #countUnread(lines, isInView) {

@@ -2,10 +2,12 @@
 
 import { Encryption } from 'srpnode'
 import { toHex } from '../group.js'
-import { visitor } from '../room.js'
+import { halt, visitor } from '../room.js'
 
 const NAME_LENGTH_MAX = 40
 const NAMES_MAX = 1000
+const NO_STORAGE =
+  'The messenger keeps your identity in this browser: allow cookies and site data, and reload.'
 
 /** Only `?person=` selects another identity, unless this browser has one for the whole query. */
 function findProfile() {
@@ -14,15 +16,21 @@ function findProfile() {
   return person ? `?${new URLSearchParams({ person })}` : ''
 }
 
+try {
+  localStorage.getItem('')
+} catch {
+  halt(new Error(NO_STORAGE))
+}
+
 const profile = findProfile()
 
 /** The key of one of our values in localStorage. */
 export const item = name => `messenger${profile} ${name}`
 
-localStorage[item('seed')] ??= await Encryption.createId()
+localStorage[item('seed')] ??= await Encryption.createId().catch(halt)
 localStorage[item('name')] ??= visitor.name
 export const seed = localStorage[item('seed')]
-export const signingKeys = await Encryption.createKeyPair(seed)
+export const signingKeys = await Encryption.createKeyPair(seed).catch(halt)
 export const me = toHex(signingKeys.publicKey)
 export const myName = () => localStorage[item('name')]
 
