@@ -438,8 +438,9 @@ $(STAMPS)/windows-wheel: $(PACKAGE_SOURCES) $(STAMPS)/windows-python | $(STAMPS)
 	packaging/build-windows-wheel build/windows/python
 	@touch $@
 
-# What `make test-long` runs the clients on: Python and Node.js for Windows in Wine, Bun and Deno.
-platforms: $(STAMPS)/windows-wheelhouse $(STAMPS)/wine $(STAMPS)/runtimes
+# What `make test-long` runs the clients on: Python and Node.js for Windows in Wine, Bun, Deno,
+# WebKitGTK and the Socket runtime.
+platforms: $(STAMPS)/windows-wheelhouse $(STAMPS)/wine $(STAMPS)/runtimes $(STAMPS)/webkit
 
 # pip evaluates the markers of dependencies for Linux here, so ifaddr has to be named.
 $(STAMPS)/windows-wheelhouse: $(STAMPS)/windows-wheel
@@ -456,6 +457,12 @@ $(STAMPS)/wine: | $(STAMPS)/windows-python
 # Their makers publish both on npm.
 $(STAMPS)/runtimes: | $(STAMPS)/nodejs
 	npm install --silent --no-audit --no-fund --prefix build/runtimes bun@latest deno@latest
+	@touch $@
+
+# The Socket runtime links with WebKitGTK. It knows public servers, so none of its code runs here.
+$(STAMPS)/webkit: | $(STAMPS)/nodejs
+	$(call install,dbus-daemon libwebkit2gtk-4.1-dev xvfb)
+	npm install --silent --ignore-scripts --no-audit --no-fund --prefix build/socket @socketsupply/socket@0.5.4
 	@touch $@
 
 # The Debian releases that the tests boot to install the package in.

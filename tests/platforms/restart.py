@@ -5,6 +5,7 @@ import contextlib
 import json
 import os
 import re
+from functools import partial
 from pathlib import Path
 
 from srpnode.testing import private_node
@@ -38,17 +39,17 @@ async def run_program(command, folder, environment):
     return json.loads(lines[0])
 
 
-async def run_once(node, command, folder, environment, run):
+async def run_once(start_partner, do_job, folder, run):
     """The partner is a client on the compiled loop."""
     settings = {"cluster_id": main_job.CLUSTER_ID, "signing_keys": main_job.PARTNER}
-    async with await node.network(**settings, state=folder / "partner") as net:
+    async with await start_partner(**settings, state=folder / "partner") as net:
         room = await main_job.serve(net)
         replies = main_job.listen(room, "reply")
         feed = await net.subcluster(main_job.FEED_KEY, writer=main_job.PARTNER)
         await room.emit("news", run)
         await feed.emit("post", run)
         await net.flush(DEADLINE_S)
-        report = await run_program(command, folder, environment)
+        report = await do_job()
         assert await replies.get() == run.encode() * 1000
         return report
 
@@ -60,7 +61,8 @@ async def run_with_restart(program, folder, environment):
         for run in ("first", "again"):
             await node.start()
             command = [*program, node.peers[0], "state", run]
-            reports.append(await run_once(node, command, folder, environment, run))
+            do_job = partial(run_program, command, folder, environment)
+            reports.append(await run_once(node.network, do_job, folder, run))
             assert (folder / "state").exists() == (run == "first")
             await node.stop()
     assert reports[0]["peerId"] == reports[1]["peerId"]
