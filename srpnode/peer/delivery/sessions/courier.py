@@ -60,6 +60,7 @@ class Courier:
         self._context = context
         self._on_stop = on_stop
         self._is_blocked = False
+        self._has_read = False
         self._ids = itertools.count(int.from_bytes(os.urandom(24) + bytes(8)))
         self._tasks = [context.tasks.start("delivery", self._run)]
         self._tasks.append(context.tasks.start("member checks", self._check_forever))
@@ -153,7 +154,10 @@ class Courier:
     async def _run(self) -> None:
         while True:
             self._is_blocked = False
+            self._has_read = False
             has_more = self._deliver()
+            if self._has_read and not self.room.has_publishes:
+                await asyncio.sleep(0)  # a caller's next call then leaves with the acknowledgement
             self._transmit()
             self._context.waiters.check()
             if has_more:
@@ -206,6 +210,7 @@ class Courier:
     def _deliver_sessions(self) -> bool:
         left = BATCH
         for contact, receiver in self.roster.readable():
+            self._has_read = True
             left -= self._read(contact, receiver, left)
             if not left:
                 return True

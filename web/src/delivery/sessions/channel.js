@@ -47,6 +47,8 @@ const CLOSE_COPIES = 3
  * @property {(frame: import('../../wire/session.js').Frame, isReliable: boolean) => void} send
  * @property {() => object | null} carrier  the reliable, ordered channel that send() uses now
  * @property {() => number} [maxDatagram]  of the path in use
+ * @property {boolean} [batches]  messages of one turn share segments, and short segments in quick
+ *   succession share an acknowledgement
  * @property {() => boolean} isListening  otherwise messages stay unacknowledged
  * @property {(content: Content) => void} deliver
  * @property {() => void} [refill]  the queue may have become shorter
@@ -171,6 +173,7 @@ class Sender {
   recovery = new Recovery()
   heardMs = 0
   timerMs = Infinity
+  isFillQueued = false
 
   /** @param {Channel} channel */
   constructor(channel) {
@@ -191,7 +194,17 @@ class Sender {
     this.uncut ??= queued
     this.unsentBytes += message.record.length
     this.queuedBytes += message.record.length
-    this.fillWindow()
+    if (this.channel.owner.batches) this.fillWindowSoon()
+    else this.fillWindow()
+  }
+
+  fillWindowSoon() {
+    if (this.isFillQueued) return
+    this.isFillQueued = true
+    queueMicrotask(() => {
+      this.isFillQueued = false
+      if (this.channel.isOpen) this.fillWindow()
+    })
   }
 
   *unconfirmed() {
@@ -285,6 +298,7 @@ class Receiver {
   buffered = new Map()
   unacknowledged = 0
   isTimerSet = false
+  acknowledgedMs = -Infinity
   header = new Uint8Array(HEADER_BYTES)
   record = this.header // being filled
   filledBytes = 0
@@ -299,7 +313,10 @@ class Receiver {
    * @param {Uint8Array} bytes
    */
   onData(index, bytes) {
-    const isRoutine = index === this.next && !this.buffered.size && bytes.length >= SEGMENT_BYTES
+    const { clock, owner } = this.channel
+    const isRapid = owner.batches && clock.now() - this.acknowledgedMs < ACK_DELAY_MS
+    const expectsMore = isRapid || bytes.length >= SEGMENT_BYTES
+    const isRoutine = index === this.next && !this.buffered.size && expectsMore
     if (index >= this.next && index < this.next + SPAN) this.buffered.set(index, bytes)
     while (this.buffered.has(this.next) && this.channel.isOpen) {
       this.consume(this.buffered.get(this.next))
@@ -308,7 +325,7 @@ class Receiver {
     if (++this.unacknowledged >= ACK_EVERY || !isRoutine) return this.acknowledge()
     if (this.isTimerSet) return
     this.isTimerSet = true
-    this.channel.clock.after(ACK_DELAY_MS, () => {
+    clock.after(ACK_DELAY_MS, () => {
       this.isTimerSet = false
       this.acknowledge()
     })
@@ -339,6 +356,7 @@ class Receiver {
     const { channel, next } = this
     if (!this.unacknowledged || !channel.isOpen) return
     this.unacknowledged = 0
+    this.acknowledgedMs = channel.clock.now()
     const bits = [...this.buffered.keys()].map(index => index - next)
     const bitmap = new Uint8Array((Math.max(-1, ...bits) >> 3) + 1)
     for (const bit of bits) bitmap[bit >> 3] |= 1 << (bit & 7)

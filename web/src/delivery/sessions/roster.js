@@ -320,13 +320,15 @@ export class Roster {
     const peer = this.room.meet(id, place, { reliable: true, publicKey, capabilities })
     candidate.offer = null
     candidate.hasLeft = false
+    const isSessionRoom = this.packer.rules.publishes === false
     candidate.channel = new Channel(cipher, core.clock, {
       send: (frame, isReliable) => traffic.transmit(peer, framer, frame, isReliable),
       carrier: () => traffic.callTo(peer),
       maxDatagram: () => core.paths.maxDatagram(id),
       deliver: content => traffic.deliver(peer, content),
       // A closed SessionRoom discards messages, so two members who leave wait for no timeout.
-      isListening: () => !this.room.isClosed || this.packer.rules.publishes === false,
+      isListening: () => !this.room.isClosed || isSessionRoom,
+      batches: isSessionRoom,
       progress: () => this.progress.noteConfirmation(),
       refill: () => this.room.streams.pump(peer),
       count: name => core.count(name),
