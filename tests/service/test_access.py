@@ -14,7 +14,8 @@ from srpnode.core import codec, tokens
 from srpnode.core.logwire import LogError
 from srpnode.daemon.node.process import UPKEEP_S
 from srpnode.peer.crypto import Encryption
-from srpnode.peer.transport import netcheck
+from srpnode.peer.transport import find, netcheck
+from srpnode.peer.transport.bootstrap import Bootstrap
 from srpnode.service.allowance import Allowance
 from tests.service.private import CHAT, mint, secret_of, settings, without_udp
 from tests.support.base.coroutines import asynchronous
@@ -377,3 +378,30 @@ def test_srpnode_js_reports_each_refusal(site):
 
 def test_srpnode_js_renews_its_token_for_node_and_log(site):
     assert nodejs(site, "renew", secret_of(site)) == {"errors": [], "read": "late", "direct": "hi"}
+
+
+@asynchronous
+async def test_a_valid_token_over_tcp_causes_no_refusal(site, without_udp, monkeypatch):
+    """The core reads the tunnel before it learns its nodes. A pause decides that race."""
+
+    def adopt_late(*arguments, adopt=Bootstrap.adopt_server):
+        time.sleep(0.3)
+        adopt(*arguments)
+
+    def refusals():
+        identities = site.node.query("status")["identities"]
+        return sum(each["counters"]["drop_token_missing"] for each in identities)
+
+    async def find_nothing(*_):
+        """The search has sockets of its own, which the firewall would miss."""
+
+    monkeypatch.setattr(find, "search", find_nothing)
+    monkeypatch.setattr(Bootstrap, "adopt_server", adopt_late)
+    before = refusals()
+    options = {"token": mint(site).text, "address": without_udp}
+
+    async with await network(cluster_id=CHAT, peers=site.url, **options) as net:
+        await net.ready(DEADLINE_S)
+        assert net.transport != "udp"
+
+    assert refusals() == before

@@ -71,7 +71,8 @@ class Tunnel:
             self.endpoint = (greeting["address"], greeting["port"])
             self.label = str(greeting["label"])
             _pack(self.endpoint)
-            pings = [Ping(address, port) for address, port in greeting["nodes"]]
+            # Without isProbe a node asks for our token, before the core knows that it may show it.
+            pings = [Ping(address, port, isProbe=True) for address, port in greeting["nodes"]]
             for ping in pings:
                 await self._send((ping.address, ping.port), ping.datagram)
         except (ValueError, KeyError, TypeError, RecursionError, struct.error):
