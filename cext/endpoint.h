@@ -63,6 +63,14 @@ static inline int srp_scope_of(uint32_t addr)
     return SRP_SCOPE_PUBLIC;
 }
 
+/* Whether an IPv4 address may be on the link of our own, so that a datagram to it waits for ARP.
+ * Only private subnets are larger than a /16. */
+static inline bool srp_may_be_on_link(uint32_t addr, uint32_t own)
+{
+    const int scope = srp_scope_of(addr);
+    return scope == SRP_SCOPE_PRIVATE || (scope == SRP_SCOPE_PUBLIC && addr >> 16 == own >> 16);
+}
+
 /* Public: 2000::/3 and the NAT64 prefixes in 64:ff9b::/32. Private: fc00::/7. A link-local address
  * is invalid, because an endpoint names no interface. */
 static inline int srp_scope_of_ipv6(const uint8_t *address)

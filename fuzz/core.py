@@ -47,6 +47,7 @@ EARLY = {
     "own_source",
     "unvalidated",
     "rate_unvalidated",
+    "subnet_backlog",
 }
 CLUSTERS = [named(f"cluster {i}") for i in range(6)]
 SUBCLUSTERS = [named(f"sub {i}") for i in range(3)]

@@ -230,6 +230,21 @@ cdef inline bint take_share(State *s, srp.Bucket *bucket, uint32_t eighths) noex
     cdef srp.Rate part = part_of_budget(s, eighths)
     return rate.take(s, bucket, &part, 1, rate.ALL)
 
+cdef inline bint admit_subnet(State *s, srp.Endpoint source) noexcept nogil:
+    """Whether a server has room for a response that may wait for ARP (counted if not).
+
+    A response to an unused address of our subnet stays in the send buffer for three seconds. So
+    new addresses there get only half of the buffer, and forged ones cannot silence the node.
+    """
+    if s.is_client or not srp.may_be_on_link(source.addr, source.local) \
+            or srp.tally_get(&s.peers.addresses, source.addr) != 0:
+        return True
+    if s.admission.is_backlogged:
+        state.drop(s, counters.DROP_SUBNET_BACKLOG)
+        return False
+    s.admission.has_answered_subnet = True
+    return True
+
 cdef inline bint admit_source(State *s, srp.Endpoint source, uint64_t endpoint) noexcept nogil:
     """Whether a ping or join of an unvalidated source is answered. endpoint: hash of the source."""
     cdef Refused *r = &s.admission.refused

@@ -66,7 +66,8 @@ cdef inline bint admit_unvalidated(State *s, const Packet *packet,
             and not routes.is_local_candidate(s, packet.source):
         state.drop(s, counters.DROP_SCOPE)
         return False
-    return admission.admit_source(s, packet.source, endpoint)
+    return admission.admit_subnet(s, packet.source) \
+        and admission.admit_source(s, packet.source, endpoint)
 
 cdef inline bint admit_validated(State *s, const Packet *packet, uint64_t endpoint) noexcept nogil:
     """Whether a validated peer is within its rate limits (counted if not).

@@ -138,6 +138,8 @@ ctypedef struct Admission:
     int64_t checked_us          # the last look at the load
     bint is_busy                # more than a few were admitted before checked_us
     int64_t grown_us
+    bint has_answered_subnet    # since the driver last looked at the send buffer
+    bint is_backlogged          # the driver found the IPv4 send buffer half full
 
 # The receivers of a packet.
 ctypedef struct Choice:

@@ -109,12 +109,21 @@ static void receive_dtls(const web_datagram *datagram)
     }
 }
 
+/* Responses to forged addresses of our subnet must leave room for all others. */
+static bool lacks_room_for_response(const web_datagram *d)
+{
+    const bool is_request = web_is_stun(d->data, d->size) || web_is_client_hello(d->data, d->size);
+    return is_request && web_session_at(&d->path) == NULL && web_port_is_backlogged(&d->path);
+}
+
 static void receive_datagram(const web_datagram *d)
 {
     if (d->size == 0 || d->path.port == 0 || d->size == WEB_DATAGRAM_ROOM)
         web_count[WEB_DROP_MALFORMED]++;
     else if (is_srp(d))
         web_count[WEB_KNOCKS]++;
+    else if (lacks_room_for_response(d))
+        web_count[WEB_DROP_SUBNET_BACKLOG]++;
     else if (web_is_stun(d->data, d->size))
         web_ice_receive(d);
     else

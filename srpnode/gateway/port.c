@@ -1,7 +1,9 @@
 #include "port.h"
 #include <errno.h>
+#include <poll.h>
 #include <sys/socket.h>
 #include "counts.h"
+#include "endpoint.h"
 #include "tcp.h"
 
 enum { BUFFER_BYTES = 4 << 20 };
@@ -96,6 +98,15 @@ static void write_path(struct msghdr *message, const web_path *to)
                                           .sin_addr = {to->browser.s6_addr32[3]}};
         write_control(message, IPPROTO_IP, IP_PKTINFO, &own, sizeof own);
     }
+}
+
+bool web_port_is_backlogged(const web_path *to)
+{
+    if (to->connection != 0 || !IN6_IS_ADDR_V4MAPPED(&to->browser)) return false;
+    if (!srp_may_be_on_link(ntohl(to->browser.s6_addr32[3]), ntohl(to->own.s6_addr32[3])))
+        return false;
+    struct pollfd port = {.fd = port_fd, .events = POLLOUT};
+    return poll(&port, 1, 0) == 0;
 }
 
 void web_port_send(const web_path *to, const void *data, uint32_t size)

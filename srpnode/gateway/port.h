@@ -19,6 +19,9 @@ int web_port_start(int fd);
 /* Returns how many came, at most WEB_BATCH; 0: none waits. */
 uint32_t web_port_receive(web_datagram *out);
 
+/* Whether a response may wait for ARP, while half of the send buffer is already in use. */
+bool web_port_is_backlogged(const web_path *to);
+
 /* Queues a datagram, on the TCP connection of the path if it has one. */
 void web_port_send(const web_path *to, const void *data, uint32_t size);
 

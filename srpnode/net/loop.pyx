@@ -22,6 +22,7 @@ from posix.unistd cimport close, usleep, write
 
 from srpnode.core cimport commands, counters, ipv6, srp
 from srpnode.core.node cimport Node
+from srpnode.core.state cimport Admission
 from srpnode.net cimport mailbox, tunnel, udp
 from srpnode.net.transport cimport Transport
 
@@ -88,6 +89,13 @@ cdef int32_t carry(void *loop, srp.Datagram *items, uint32_t count) noexcept nog
     cdef int32_t result = (<Loop>loop).node.carry(items, count, (<Loop>loop).now)
     (<Loop>loop).send_output(count)
     return result
+
+
+cdef inline void check_backlog(Admission *admission, int fd) noexcept nogil:
+    """Tells the core whether its responses pile up in the send buffer: see admit_subnet()."""
+    if admission.has_answered_subnet or admission.is_backlogged:
+        admission.has_answered_subnet = False
+        admission.is_backlogged = not udp.has_room(fd)
 
 
 cdef class Loop:
@@ -160,6 +168,7 @@ cdef class Loop:
             if self.tcp != NULL:
                 tunnel.flush(self.tcp, self.now.mono_us)
             self.serve_application()
+            check_backlog(&self.node.state.admission, self.sockets[srp.SOCKET_MAIN].fd)
             self.check_load()
         self.close_tunnel()
 

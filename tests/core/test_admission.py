@@ -179,3 +179,23 @@ def test_any_limit_can_be_cut(limit: int) -> None:
     assert limit // 32 <= allowed(world) <= limit // 32 + 1
     world.pass_time(1)
     assert ask(world, 20, 10_000) > 0
+
+
+@pytest.mark.parametrize(
+    ("source", "local", "is_answered"),
+    [
+        ("203.0.113.77", "203.0.113.5", False),
+        ("10.200.0.77", "10.0.0.5", False),
+        ("203.0.113.8", "203.0.113.5", True),
+        ("198.51.100.77", "203.0.113.5", True),
+        ("198.51.100.77", "10.0.0.5", True),
+        ("127.0.0.77", "127.0.0.1", True),
+    ],
+)
+def test_a_backlog_delays_only_new_addresses_of_the_subnet(source, local, is_answered):
+    world = World()
+    world.connect(Peer("203.0.113.8"))
+    inside.report_backlog(world.node)
+    peer = Peer(source, 9123)
+
+    assert bool(world.send(peer, peer.ping(), local=local)) == is_answered

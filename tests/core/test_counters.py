@@ -190,6 +190,14 @@ def rate_unvalidated() -> World:
 
 
 @drop
+def subnet_backlog() -> World:
+    world = World()
+    inside.report_backlog(world.node)
+    world.send(("203.0.113.77", 9000), PING, local=NODE_ADDRESS)
+    return world
+
+
+@drop
 def name_taken() -> World:
     world = World()
     holder = world.connect(Peer("198.51.100.8"))

@@ -308,6 +308,11 @@ def cache_bytes(Node node):
     return store.bytes, memory + store.count * <uint64_t>sizeof(srp.Entry)
 
 
+def report_backlog(Node node):
+    """Does what the driver does when the send buffer is half full."""
+    node.state.admission.is_backlogged = True
+
+
 def wind_events(Node node, uint32_t position):
     """Empties the event queue, and sets its counters as if `position` bytes had passed."""
     node.state.events.head = node.state.events.tail = position
