@@ -10,6 +10,7 @@ from pathlib import Path
 
 from srpnode.cli.compat import add_old_options
 from srpnode.cli.grammar import parser
+from srpnode.config.installation import explain_missing_file
 from srpnode.errors import OperatorError, require_linux
 
 # Commands that share a file or a function. All others have a file and a function of their name.
@@ -45,6 +46,7 @@ def main(arguments: list[str] | None = None) -> int:
             from srpnode.config.load import override
 
             override(options.overrides)
+        _warn_of_missing_file(options)
         file, function = SHARED.get(options.command, (options.command, options.command))
         command = getattr(import_module(f"srpnode.cli.{file}"), function)
         if arguments is None:
@@ -73,6 +75,14 @@ def main(arguments: list[str] | None = None) -> int:
     except BrokenPipeError:  # the reader of our output has ended, as in `srpnode peers | head`
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         return 0
+
+
+def _warn_of_missing_file(options: argparse.Namespace) -> None:
+    """With the defaults, a command would look for the service in the working directory."""
+    uses_default = "config" in options and options.config is None
+    shows_warnings = options.command in ("run", "check", "doctor")
+    if uses_default and not shows_warnings and (text := explain_missing_file(None)):
+        print(f"warning: {text}", file=sys.stderr)
 
 
 def parse_words(words: list[str]) -> argparse.Namespace:

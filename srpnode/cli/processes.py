@@ -9,8 +9,10 @@ import os
 import sys
 
 from srpnode.config import load as configuration
+from srpnode.config.installation import explain_missing_file
 from srpnode.config.locations import SUPERVISED
 from srpnode.config.schema import DEFAULT_FILE, Config, Peer
+from srpnode.daemon.state import accepted
 from srpnode.errors import OperatorError
 from srpnode.terminal import printable
 
@@ -62,6 +64,7 @@ def web(options: argparse.Namespace) -> int:
             raise OperatorError(f"the gateway for browsers needs libusrsctp: {remedy}") from error
         remedy = "install the Debian package srpnode-web, or build with SRPNODE_WEB=1"
         raise OperatorError(f"the gateway for browsers is not installed: {remedy}") from error
+    _sync(loaded)
     gc.freeze()
     return service.run(loaded)
 
@@ -79,8 +82,17 @@ def http(options: argparse.Namespace) -> int:
             raise  # main() names the missing package
         remedy = "install the Debian package srpnode-web"
         raise OperatorError(f"the HTTP service is not installed ({error}): {remedy}") from error
+    from srpnode.daemon.health.sandbox import nats_files
+
+    _sync(loaded, *nats_files(loaded.config).values())
     gc.freeze()
     return process.run(loaded.config, options.config)
+
+
+def _sync(loaded: configuration.Loaded, *secret_files: str) -> None:
+    """A part may restart without the node, and has secrets that the node cannot read."""
+    for text in accepted.sync(loaded, secret_files):
+        print(printable(f"warning: {text}"), file=sys.stderr)
 
 
 def check(options: argparse.Namespace) -> int:
@@ -99,7 +111,7 @@ def check(options: argparse.Namespace) -> int:
         print(printable(line), file=sys.stderr)
     result: dict[str, object] = {"ok": not problems, "files": loaded.files, "problems": problems}
     origin = ", ".join(loaded.files) or f"no {DEFAULT_FILE}, the embedded defaults apply"
-    text = printable(f"fine: {origin}")
+    text = printable(origin if explain_missing_file(options.config) else f"fine: {origin}")
     if options.print and not problems:
         from srpnode.config import write
 

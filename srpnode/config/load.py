@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from srpnode import parse
-from srpnode.config import applications, compat, issuers, locations, schema
+from srpnode.config import applications, compat, installation, issuers, locations, schema
 from srpnode.config.document import Document
 from srpnode.config.keys import Entry, entries
 from srpnode.config.schema import Access, Config, Listen, Peer
@@ -46,9 +46,14 @@ def load(path: str | None) -> Loaded:
     """
     is_embedded = path is None and not os.path.lexists(schema.DEFAULT_FILE)
     path = schema.DEFAULT_FILE if path is None else path
+    missing = installation.explain_missing_file(path)
+    if missing and not is_embedded:
+        raise OperatorError(missing)
     drop_ins, warnings = _drop_ins(path)
     if is_embedded:
         warnings = [f"{file}:1: file: ignored because {path} is missing" for file in drop_ins]
+    if missing:
+        warnings.insert(0, missing)
     document = Document()
     for file in () if is_embedded else (path, *drop_ins):
         document.read(file)

@@ -6,7 +6,7 @@ import copy
 import itertools
 import os
 import time
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from srpnode import __version__
@@ -30,7 +30,7 @@ from srpnode.daemon.shared import gateway, journal, systemd
 from srpnode.daemon.shared.access_rules import configured_terms
 from srpnode.daemon.shared.journal import Journal
 from srpnode.daemon.shared.service import read_status as read_http_status
-from srpnode.daemon.state import issuers
+from srpnode.daemon.state import accepted, issuers
 from srpnode.daemon.state.blocks import find_target, is_subject
 from srpnode.daemon.state.histories import KnownHistories
 from srpnode.errors import OperatorError
@@ -185,6 +185,8 @@ class Commands:
         systemd.reloading()
         try:
             loaded = configuration.load(self.path)
+            unsynced = accepted.sync(loaded, issuers.all_files(loaded.config))
+            loaded = replace(loaded, warnings=(*loaded.warnings, *unsynced))
             applied = self._take_over(loaded)
         except OperatorError as error:
             self._was_refused = True

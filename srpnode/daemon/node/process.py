@@ -28,7 +28,7 @@ from srpnode.daemon.shared.failure import fail
 from srpnode.daemon.shared.interfaces import bound_ipv6
 from srpnode.daemon.shared.journal import Journal, Level
 from srpnode.daemon.shared.service import read_status
-from srpnode.daemon.state import identity, state_dir
+from srpnode.daemon.state import accepted, identity, issuers, state_dir
 from srpnode.daemon.state.known_peers import KnownPeers
 from srpnode.errors import OperatorError
 from srpnode.net.sockets import Inherited
@@ -51,10 +51,11 @@ def run(
     `children` is entered once the identities serve.
     """
     log = Journal(loaded.config.log.level, loaded.config.log.addresses)
+    unsynced = accepted.sync(loaded, issuers.all_files(loaded.config))
     try:
         with contextlib.ExitStack() as stack:
             daemon = Daemon(loaded, path, log, stack)
-            for warning in loaded.warnings:
+            for warning in (*loaded.warnings, *unsynced):
                 log.write(journal.CONFIGURATION, warning)
             if children:
                 stack.enter_context(children)
@@ -89,6 +90,8 @@ class Daemon:
         stack.callback(self._policy.volume.save)
         self._identities = Identities(config, self._policy, log)
         self._addresses = Addresses(log)
+        if loaded.files:  # once the default file is deleted, None would mean "open to everybody"
+            path = loaded.files[0]
         self._commands = Commands(path, self._identities, self._addresses, self._policy, log)
         self._servers: list[StreamServer] = []
         for server in self._open_servers(config):

@@ -69,6 +69,11 @@ def generated_files(config: Config) -> list[str]:
     return [_default_path(config, at) for at in issuers.effective(config) if not at.secret_file]
 
 
+def all_files(config: Config) -> list[str]:
+    """The named and the generated secret files. An operator may copy either kind here."""
+    return [*named_files(config), *generated_files(config)]
+
+
 def find_problems(config: Config) -> Iterator[str]:
     """Generates nothing, and skips the files that only this user cannot read."""
     files = [(path, 1, "") for path in generated_files(config) if os.path.exists(path)]
