@@ -4,7 +4,6 @@ import argparse
 import asyncio
 import contextlib
 import itertools
-import operator
 import secrets
 import shutil
 from collections.abc import Callable, Iterator
@@ -13,17 +12,19 @@ from pathlib import Path
 from typing import Any, NamedTuple
 from urllib.parse import urlsplit
 
+from rich.console import Group, RenderableType
+from rich.segment import Segment, Segments
 from rich.table import Column, Table
 from rich.text import Text
 
 from srpnode import parse
-from srpnode.cli import trials
+from srpnode.cli import remedies, trials
 from srpnode.cli.formatting import show
-from srpnode.config import issuers
+from srpnode.config import installation, issuers
 from srpnode.config import load as configuration
 from srpnode.config.schema import Application, Config, Listen
 from srpnode.daemon.commands import control
-from srpnode.daemon.health import assessment, preflight
+from srpnode.daemon.health import assessment, conntrack, preflight
 from srpnode.daemon.health.conditions import CRITICAL
 from srpnode.daemon.shared import interfaces
 from srpnode.daemon.shared.units import amount
@@ -38,18 +39,18 @@ KNOCKS = 3  # unasked datagrams that another peer sends to test a port
 FIREWALLS = "the provider's firewall, port forwarding"
 PING_TIMEOUT_S = 2.0
 KNOCK_TIMEOUT_S = 0.5
+URL_TIMEOUT_S = 4.0
+CHECK_COLUMNS = 24
 SKEW_MS = 2000  # the Socket runtime drops queries that seem older
 FREE_DISK_BYTES = 16 << 20
 CONNTRACK_SHARE = 0.8
+CONNTRACK_ENTRIES = 65_536  # the kernel's default above 1 GB of memory; about 20 MB when full
+FLOWS_PER_CLIENT = 4.5  # its main and probe sockets talk to two identities
 LOSS_SHARE = 0.001  # counters run from the start, so a single burst must not warn for ever
-# name, its value in systemd/60-srpnode.conf, how another value must compare to it, what that gains
-SYSCTLS = (
-    ("net.core.rmem_max", 16_777_216, operator.ge, "absorb larger bursts"),
-    ("net.ipv4.neigh.default.unres_qlen_bytes", 4_096, operator.le, "withstand forged neighbours"),
-)
+SYSCTLS = {"net.core.rmem_max": 16_777_216, "net.core.wmem_max": 4_194_304}  # 60-srpnode.conf
 
-CONNTRACK_REMEDY = "raise net.netfilter.nf_conntrack_max with sysctl"
 SYSCTL_REMEDY = "sysctl --system, then restart; if the count still grows, the machine is too slow"
+URL_WORKS = "lists its nodes, and its WebSocket works"
 NO_HISTORY = ("history_down", "history_missing")
 PROXY_REMEDY = "compare the reverse proxy with the snippets in /usr/share/doc/srpnode-web/examples"
 
@@ -57,7 +58,10 @@ Endpoint = tuple[str, int]
 
 
 class Finding(NamedTuple):
-    """What one check found. `remedy` is a command or an edit, empty when all is fine."""
+    """What one check found. `remedy` is a command or an edit, empty when all is fine.
+
+    Any further lines of a remedy are commands to paste.
+    """
 
     check: str
     state: str
@@ -83,14 +87,15 @@ def doctor(options: argparse.Namespace) -> int:
 
 def _examine(path: str | None, via: list[parse.Via]) -> Iterator[Finding]:
     """`via`: peers that test us from outside, by default the configured ones, and URLs."""
+    is_missing = bool(installation.explain_missing_file(path))
     try:
         loaded = configuration.load(path)
     except OperatorError as error:
         for problem in str(error).split("\n"):
-            yield Finding("configuration", BAD, problem, "edit that line")
+            yield Finding("configuration", BAD, problem, "" if is_missing else "edit that line")
         return
     config, problems = loaded.config, preflight.find_problems(loaded)
-    if not problems:
+    if not problems and not is_missing:
         yield Finding("configuration", FINE, "valid")
     yield from (Finding("configuration", BAD, problem) for problem in problems)
     warnings = (*loaded.warnings, *preflight.find_warnings(loaded))
@@ -129,7 +134,7 @@ def _test_as_client(
     for service in services:
         yield asyncio.run(_test_url(service))
     if status.get("http") and not services:
-        yield asyncio.run(_test_own_service(status["http"]["url"]))
+        yield from asyncio.run(_test_shown_urls(status))
     yield from _test_tokens(config)
     # Reading an empty room may succeed although the stored history is gone.
     is_history_down = any(at["name"] in NO_HISTORY for at in status.get("conditions", ()))
@@ -163,16 +168,48 @@ async def _test_url(service: Service) -> Finding:
         return Finding("URL", BAD, str(error), PROXY_REMEDY)
     if warning := netcheck.explain_hidden_clients(service):
         return Finding("URL", WARNING, warning)
-    return Finding("URL", FINE, f"{service.url} lists its nodes, and its WebSocket works")
+    return Finding("URL", FINE, f"{service.url} {URL_WORKS}")
 
 
-async def _test_own_service(url: str) -> Finding:
-    """A failure is only a warning, because access rules may exclude this machine."""
-    service = Service(parse.url(url))
-    finding = await _test_url(service)
+async def _test_shown_urls(status: dict[str, Any]) -> list[Finding]:
+    """Tests the HTTP service, then each other URL that `srpnode status` shows.
+
+    A failure is only a warning: access rules may exclude this machine, and some servers cannot
+    reach their own public address.
+    """
+    own = parse.url(status["http"]["url"])
+    finding = await _test_url(Service(own))
     if finding.state == BAD:
-        return Finding("HTTP service", WARNING, finding.text, "journalctl -u srpnode")
-    return Finding("HTTP service", FINE, f"{service.url} works; test the public URL with --via URL")
+        return [Finding("HTTP service", WARNING, finding.text, "journalctl -u srpnode")]
+    public = [url for url in _shown_urls(status) if url != own]
+    hint = "" if public else "; test the public URL with --via URL"
+    findings = await asyncio.gather(*(_test_public_url(url, own) for url in public))
+    return [Finding("HTTP service", FINE, f"{own} works{hint}"), *findings]
+
+
+def _shown_urls(status: dict[str, Any]) -> list[str]:
+    try:
+        listen = status["processes"]["http"]["settings"]["http.listen"]
+        advertised = status["identities"][0]["address"]
+        urls = assessment.client_urls(listen, status["access"]["hosts"], advertised)
+        return list(dict.fromkeys(map(parse.url, urls)))
+    except (KeyError, ValueError):  # an older node, or one without http.listen
+        return []
+
+
+async def _test_public_url(url: str, own: str) -> Finding:
+    service = Service(url)
+    try:
+        async with asyncio.timeout(URL_TIMEOUT_S):
+            finding = await _test_url(service)
+    except TimeoutError:
+        text = f"no response from {url} within {URL_TIMEOUT_S:g} s"
+        return Finding("URL", WARNING, text, remedies.for_unreachable(url, own))
+    if finding.state != BAD:  # a request from this machine may well seem to come from the proxy
+        return Finding("URL", FINE, f"{url} {URL_WORKS}")
+    if service.error and service.error.code in ("connection", "proxy", "certificate"):
+        return Finding("URL", WARNING, finding.text, remedies.for_unreachable(url, own))
+    return finding._replace(state=WARNING)
 
 
 def _test_tokens(config: Config) -> Iterator[Finding]:
@@ -241,18 +278,16 @@ def _judge(check: str, text: str, harm: str, remedy: str, state: str = WARNING) 
 
 
 def _system(config: Config) -> Iterator[Finding]:
-    for name, wanted, is_enough, gain in SYSCTLS:  # actual losses are the finding of _counters()
+    for name, wanted in SYSCTLS.items():  # actual losses are the finding of _counters()
         value = _read_sysctl(name)
         text = f"{name} is {value or 'not visible here'}"
-        if value is not None and not is_enough(value, wanted):
-            text += f"; {wanted} would {gain}"
+        if value is not None and value < wanted:
+            text += f"; {wanted} would absorb larger bursts"
         yield Finding("kernel settings", FINE, text)
     count = _read_sysctl("net.netfilter.nf_conntrack_count")
-    most = _read_sysctl("net.netfilter.nf_conntrack_max")
+    most = _read_sysctl(conntrack.SETTING)
     if count is not None and most:
-        harm = "a full table drops datagrams of new peers" if count > CONNTRACK_SHARE * most else ""
-        text = f"{count} of {most} entries are in use"
-        yield _judge("connection tracking", text, harm, CONNTRACK_REMEDY, BAD)
+        yield judge_conntrack(count, most, config.limits.peers)
     try:
         free = shutil.disk_usage(config.state_dir).free
     except OSError as error:
@@ -262,6 +297,20 @@ def _system(config: Config) -> Iterator[Finding]:
         harm = "" if free >= FREE_DISK_BYTES else "too little for its files"
         text = f"{amount(free, 'B')} free in {config.state_dir}"
         yield _judge("state directory", text, harm, "make room on the disk")
+
+
+def judge_conntrack(count: int, most: int, peers: int) -> Finding:
+    """Judges a table with `count` of `most` entries in use. It stays empty without a firewall."""
+    check = "connection tracking"
+    text = f"{count} of {most} entries are in use"
+    effect = "the kernel then drops new flows, also those of SSH"
+    remedy = remedies.for_conntrack(max(CONNTRACK_ENTRIES, 2 * most))
+    if count > CONNTRACK_SHARE * most:
+        return Finding(check, BAD, f"{text}: the table is about to fill, and {effect}", remedy)
+    if count and most < min(CONNTRACK_ENTRIES, FLOWS_PER_CLIENT * peers):
+        harm = f"about {round(most / FLOWS_PER_CLIENT, -2):.0f} clients fill the table"
+        return Finding(check, WARNING, f"{text}: {harm}, and {effect}", remedy)
+    return Finding(check, FINE, text)
 
 
 def _read_sysctl(name: str) -> int | None:
@@ -412,13 +461,18 @@ def _knocks_at_gateway(config: Config) -> int:
     return int(web["counters"].get("knocks", 0)) if web else 0
 
 
-def text(findings: list[dict[str, str]]) -> Table:
-    """The findings for people."""
-    grid = Table.grid(
-        "", Column(overflow="fold", max_width=24), Column(overflow="fold"), padding=(0, 2)
-    )
+def text(findings: list[dict[str, str]]) -> Group:
+    """The findings for people. Commands stand outside the table, which would break their lines."""
+    width = min(max(len(finding["check"]) for finding in findings), CHECK_COLUMNS)
+    state_width = max(len(finding["state"]) for finding in findings)
+    parts: list[RenderableType] = []
     for finding in findings:
-        remedy = f"\n→ {finding['remedy']}" if finding["remedy"] else ""
-        state, check = Text(finding["state"], finding["state"]), Text(finding["check"], "bold")
-        grid.add_row(state, check, Text(finding["text"] + remedy))
-    return grid
+        advice, *commands = finding["remedy"].split("\n")
+        remedy = f"\n→ {advice}" if advice else ""
+        state = Text(finding["state"].ljust(state_width), finding["state"])
+        check = Text(finding["check"].ljust(width), "bold")
+        columns = Column(overflow="fold", max_width=CHECK_COLUMNS), Column(overflow="fold")
+        row = Table.grid("", *columns, padding=(0, 2))
+        row.add_row(state, check, Text(finding["text"] + remedy))
+        parts += [row, Segments(Segment(f"    {command}\n") for command in commands)]
+    return Group(*parts)

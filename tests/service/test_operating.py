@@ -2,17 +2,20 @@
 
 import contextlib
 import json
+import socket
 
 import pytest
 
 from tests.support.base.ports import free_port
 from tests.support.base.waiting import eventually
+from tests.support.servers import proxies
 from tests.support.servers.command import srpnode
 from tests.support.servers.node import Node
 from tests.support.servers.site import Site
 
 CHAT = "[[application]]", 'name = "chat"', 'history = "7d"'
 PRIVATE = "[access]", "require_token = true"
+PUBLIC = "127.0.9.1"
 LOCAL = "private_network = true"
 
 pytestmark = [pytest.mark.full, pytest.mark.xdist_group("operating")]
@@ -143,15 +146,15 @@ def test_a_configuration_from_a_pipe_is_read_once():
 
 
 def test_doctor_tries_history_under_each_name_and_a_new_token(site):
-    configure(site, *CHAT, *PRIVATE, "[history]", 'hosts = ["node.example.org"]')
+    configure(site, *CHAT, *PRIVATE, "[history]", f'hosts = ["{PUBLIC}"]')
     site.node.ask("reload")
     eventually(lambda: site.status()["history"]["ready"], "the engine")
 
     found = findings(site)
     assert {"history of chat", "tokens of node"} < found.keys()
-    assert [at for at in found.values() if at["state"] != "fine"] == []
+    assert [name for name, at in found.items() if at["state"] != "fine"] == ["URL"]
     assert site.url not in found["history of chat"]["text"]
-    assert "URL      https://node.example.org, through" in run(site, "status").stdout
+    assert f"URL      https://{PUBLIC}, through" in run(site, "status").stdout
 
     history = findings(site, "--via", site.url)["history of chat"]
     assert history["state"] == "bad"
@@ -159,6 +162,43 @@ def test_doctor_tries_history_under_each_name_and_a_new_token(site):
 
     (site.node.directory / "state/node.secret").write_text("ab" * 32)
     assert findings(site)["tokens of node"]["state"] == "bad"
+
+
+def examine_url(site, port):
+    """What doctor says of a public URL at this port. It never changes the exit status."""
+    configure(site, "[history]", f'hosts = ["{PUBLIC}:{port}"]')
+    site.node.ask("reload")
+    done = run(site, "doctor", "--json")
+    assert done.returncode == 0, done.stdout
+    (finding,) = (at for at in json.loads(done.stdout) if at["check"] == "URL")
+    return finding
+
+
+def test_doctor_gives_the_commands_for_a_missing_proxy(site):
+    port = free_port()
+
+    finding = examine_url(site, port)
+
+    assert finding["state"] == "warning"
+    assert f"no reverse proxy listens on TCP port {port}" in finding["remedy"]
+    assert f"/{PUBLIC}:{port}/;s/127.0.0.1:3516/127.0.0.1:{site.port}/" in finding["remedy"]
+
+
+def test_doctor_gives_up_on_a_silent_url_and_installs_no_second_proxy(site):
+    with socket.create_server((PUBLIC, 0)) as silent:
+        finding = examine_url(site, silent.getsockname()[1])
+
+    assert finding["state"] == "warning"
+    assert "within 4 s" in finding["text"]
+    assert "caddy" not in finding["remedy"]
+
+
+@pytest.mark.parametrize(("without", "state"), [((), "fine"), (("Upgrade",), "warning")])
+def test_doctor_tries_the_proxy_that_status_shows(site, monkeypatch, without, state):
+    with proxies.running("nginx", site.port, without=without, host=PUBLIC) as front:
+        monkeypatch.setenv("SSL_CERT_FILE", str(front.certificate))
+
+        assert examine_url(site, front.port)["state"] == state
 
 
 def test_publish_without_a_url_warns_that_history_has_nothing(site):

@@ -46,6 +46,16 @@ def summary(status: Status) -> str:
 
 
 def client_url(listen: str, hosts: list[str], advertised: str) -> str:
+    """client_urls() for people."""
+    urls = client_urls(listen, hosts, advertised)
+    if not hosts and _is_loopback(parse.endpoint(listen)[0]):
+        return f"{urls[0]}, or that of your reverse proxy"
+    if urls[-1].startswith("https:"):
+        urls.append(f"through a reverse proxy to {listen}")
+    return ", ".join(urls)
+
+
+def client_urls(listen: str, hosts: list[str], advertised: str) -> list[str]:
     """The URLs that clients can use, given http.listen and history.hosts.
 
     History refuses every name that is not in a list of hosts.
@@ -54,7 +64,7 @@ def client_url(listen: str, hosts: list[str], advertised: str) -> str:
     is_wildcard = address in ("0.0.0.0", "::")
     own = f"http://{parse.format_endpoint(advertised if is_wildcard else address, port or 0)}"
     if not hosts:
-        return f"{own}, or that of your reverse proxy" if _is_loopback(address) else own
+        return [own]
     local = {address, advertised, "127.0.0.1"} if is_wildcard else {address}
     if any(map(_is_loopback, local)):
         local.add("localhost")
@@ -65,9 +75,7 @@ def client_url(listen: str, hosts: list[str], advertised: str) -> str:
             direct.append(f"http://{parse.format_endpoint(name, port or 0)}")
         else:
             proxied.append(f"https://{_bracket(host)}")
-    if proxied:
-        proxied.append(f"through a reverse proxy to {listen}")
-    return ", ".join(direct + proxied)
+    return direct + proxied
 
 
 def _bracket(host: str) -> str:

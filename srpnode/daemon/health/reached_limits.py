@@ -3,6 +3,8 @@
 from collections.abc import Iterator
 from typing import Any
 
+from srpnode.daemon.health import conntrack
+
 HOLD_S = 300  # a limit stays reported so long after it was last reached
 
 # counter: what to raise
@@ -51,6 +53,7 @@ class Ceilings:
 
     def __init__(self) -> None:
         self._last: dict[str, tuple[int, float]] = {}
+        self._overflows = conntrack.Overflows()
 
     def observe(self, status: dict[str, Any]) -> Iterator[tuple[str, str]]:
         """Name and text of a condition for each limit that was reached lately.
@@ -63,10 +66,17 @@ class Ceilings:
                 total += web["counters"].get(IN_GATEWAY.get(counter), 0)
             if http := status.get("http"):
                 total += http["counters"].get(counter, 0)
-            before, until_s = self._last.get(counter, (0, 0.0))
-            if total > before:
-                until_s = status["uptime"] + HOLD_S
-            self._last[counter] = total, until_s
-            if status["uptime"] < until_s:
+            if self._note(counter, total, status["uptime"]):
                 name = "cache_full" if counter == "cache_ejected" else "limit_reached"
                 yield name, f"{setting} was reached ({counter})"
+        if self._note(conntrack.SETTING, self._overflows.count(), status["uptime"]):
+            effect = "the kernel drops new flows of all programs; see `srpnode doctor`"
+            yield "limit_reached", f"{conntrack.SETTING} was reached ({effect})"
+
+    def _note(self, counter: str, total: int, now_s: float) -> bool:
+        """Remembers the total. Returns whether it has grown lately."""
+        before, until_s = self._last.get(counter, (0, 0.0))
+        if total > before:
+            until_s = now_s + HOLD_S
+        self._last[counter] = total, until_s
+        return now_s < until_s

@@ -1,0 +1,71 @@
+"""A connection tracking table that is too small, or full. Its size is not per namespace."""
+
+import pytest
+
+from srpnode.cli.doctor import judge_conntrack
+from srpnode.daemon.health import conntrack
+from srpnode.daemon.health.reached_limits import HOLD_S, Ceilings
+
+COLUMNS = "entries  clashres found new invalid insert insert_failed drop early_drop icmp_error"
+
+
+@pytest.fixture
+def report(tmp_path, monkeypatch):
+    """Writes the statistics of a kernel with two processors."""
+
+    def write(**counts):
+        line = " ".join(f"{counts.get(name, 0):08x}" for name in COLUMNS.split())
+        conntrack.STATISTICS.write_text(f"{COLUMNS}\n{line}\n{line}\n")
+
+    monkeypatch.setattr(conntrack, "STATISTICS", tmp_path / "nf_conntrack")
+    return write
+
+
+def observe(ceilings, uptime=1):
+    return dict(ceilings.observe({"identities": [], "uptime": uptime}))
+
+
+@pytest.mark.parametrize("counter", ["drop", "early_drop"])
+def test_a_full_table_raises_limit_reached_for_a_while(report, counter):
+    ceilings = Ceilings()  # the firewall is turned on later
+    report(entries=4096, **{counter: 10})
+
+    assert "net.netfilter.nf_conntrack_max was reached" in observe(ceilings)["limit_reached"]
+    assert observe(ceilings, 1 + HOLD_S) == {}
+
+
+@pytest.mark.parametrize(
+    "counts",
+    [
+        pytest.param({"entries": 4096, "drop": 10}, id="before the start"),
+        pytest.param({"entries": 4096, "drop": 12, "insert_failed": 2}, id="a race"),
+        pytest.param({"entries": 20, "drop": 12}, id="an almost empty table"),
+    ],
+)
+def test_other_drops_raise_nothing(report, counts):
+    report(entries=4096, drop=10)
+    ceilings = Ceilings()
+    report(**counts)
+
+    assert observe(ceilings) == {}
+
+
+@pytest.mark.parametrize(
+    ("count", "most", "peers", "state"),
+    [
+        (12, 4096, 100_000, "warning"),
+        (12, 4096, 500, "fine"),
+        (0, 4096, 100_000, "fine"),
+        (12, 65_536, 100_000, "fine"),
+        (60_000, 65_536, 100_000, "bad"),
+    ],
+)
+def test_doctor_warns_of_a_small_table_that_is_in_use(count, most, peers, state):
+    assert judge_conntrack(count, most, peers).state == state
+
+
+def test_doctor_says_how_many_clients_fit_and_how_to_get_more():
+    finding = judge_conntrack(12, 4096, 100_000)
+
+    assert "about 900 clients" in finding.text
+    assert "nf_conntrack_max=65536 >/etc/sysctl.d/" in finding.remedy
