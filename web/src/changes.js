@@ -3,13 +3,15 @@
 const CHECK_MS = 1000
 
 /**
- * @param {Pick<import('./network.js').Network, 'on' | 'clock' | 'transport'>} network
+ * @param {Pick<import('./network.js').Network, 'on' | 'clock' | 'transport' | 'loopWatch'>} network
  * @param {(line: string) => void} write
+ * @internal
  */
 export function logChanges(network, write) {
   let isOffline = false
   let transport = 'udp'
   network.on('#offline', ({ message }) => {
+    if (network.loopWatch.isBlocked) return // which has its own warning
     if (!isOffline) write(`srpnode: offline: ${message}`)
     isOffline = true
   })

@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict'
 import { mock, test } from 'node:test'
+import { Encryption } from '../src/wire/crypto.js'
 import { Lab, memoryDisk, numbers } from './rooms.js'
 import { Service } from './scripted.js'
 import { runs } from './tiers.js'
@@ -74,6 +75,56 @@ test('a callback that fails because of close() leaves its event unread', async (
 
   assert.deepEqual(await unread(), ['0'])
 })
+
+test('an event comes again if the timeout of close() has cut off its reply', async () => {
+  const { lab, sleep, run, unread } = await start(1)
+  const { net, room } = await run()
+  room.on('news', () => sleep(2000).then(() => room.emit('answer', '').catch(() => {})))
+  await lab.expect(() => room.synced)
+
+  await lab.wait(net.close(500))
+  await lab.pass(3000)
+
+  assert.deepEqual(await unread(), ['0'])
+})
+
+test('a listener reaches its members during close(), but not after it', async () => {
+  const lab = new Lab()
+  const [asker, { net, room }] = await lab.gather({}, {})
+  const asked = room.once('question')
+  room.on('question', async ({ peerId }) => {
+    await new Promise(resolve => lab.after(8000, resolve))
+    await room.peers.get(peerId).emit('news', 'reply')
+  })
+  await lab.wait(Promise.all([asker.room.stream('question', ''), asked]))
+
+  await lab.wait(net.close())
+
+  assert.deepEqual(asker.heard, ['reply'])
+  await assert.rejects(room.emit('news', ''), /ClosedError/)
+})
+
+for (const earlier of [[], ['old']]) {
+  test(`an owner follows its own feed, after ${earlier.length} post(s)`, async () => {
+    const lab = new Lab()
+    const service = new Service(lab)
+    service.hello = () => ({ owners: true })
+    const { net } = await service.join()
+    const key = new Uint8Array(32)
+    const owner = await Encryption.createKeyPair()
+    const post = async texts =>
+      commit(lab, { room: await net.subcluster({ key, writer: owner }) }, texts)
+    const shown = []
+    if (earlier.length) await post(earlier)
+
+    const feed = await net.subcluster({ key, writer: owner.publicKey })
+    feed.on('news', message => shown.push(text(message)))
+    await post(['new'])
+    await lab.pass(1000)
+
+    assert.deepEqual(shown, [...earlier, 'new'])
+  })
+}
 
 const takeOne = {
   'a callback': ({ net, room }) => new Promise(end => room.on('news', () => net.close().then(end))),

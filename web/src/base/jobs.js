@@ -59,6 +59,7 @@ const LATE_MS = 5000 // for listeners that end after close() to be recorded
  * @property {boolean} [isRead]  the caller of next() has looked at the message
  * @property {boolean} [isCloser]  its listener has called close()
  * @property {boolean} [isGivenUp]  close() has stopped waiting for it, because it may be its caller
+ * @property {boolean} [lacksReply]  close() has refused an event of it
  * @property {boolean} [hadExitCode]  when it started
  * @property {number} [waitedMs]  by close()
  * @property {import('./context.js').TaskContext} [context]
@@ -101,7 +102,7 @@ export class Jobs {
 
   /** @param {Job} job  whose callback has returned, or whose loop asks again */
   succeed(job) {
-    if (!job.isCloser) return this.end(job, SUCCEEDED)
+    if (!job.isCloser) return this.end(job, job.lacksReply ? INTERRUPTED : SUCCEEDED)
     if (this.hasExitCode() && !job.hadExitCode) return this.crash(job)
     this.#endCloser(job)
     this.closers?.noteReturn(job)
@@ -325,6 +326,12 @@ export class Jobs {
     }
     this.end(job, SUCCEEDED)
   }
+}
+
+/** The caller has outlasted the timeout of close(). Its event comes again, even if it goes on. */
+export function noteRefusedReply() {
+  const job = currentJob()
+  if (job) job.lacksReply = true
 }
 
 /** @param {Job} job */

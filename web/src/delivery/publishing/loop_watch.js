@@ -19,6 +19,7 @@ const BLOCKED =
 export class LoopWatch {
   /** @type {number | undefined} */
   startedMs
+  isBlocked = false
 
   /** @param {Pick<import('./publisher.js').Publisher, 'clock' | 'confirmedMs' | 'entries'>} publisher */
   constructor(publisher) {
@@ -39,9 +40,11 @@ export class LoopWatch {
     const dueMs = clock.now() + TICK_MS
     clock.after(TICK_MS, () => {
       const isStuck = publisher.entries.size > 0 && publisher.confirmedMs < startedMs
-      if (!isStuck || clock.now() < dueMs + LATE_MS) return void (this.startedMs = undefined)
-      if (tick >= LATE_TICKS && clock.now() >= startedMs + BLOCKED_MS) warnOnce(BLOCKED)
-      this.#tickLater(tick + 1)
+      const isLate = isStuck && clock.now() >= dueMs + LATE_MS
+      this.isBlocked = isLate && tick >= LATE_TICKS && clock.now() >= startedMs + BLOCKED_MS
+      if (this.isBlocked) warnOnce(BLOCKED)
+      if (isLate) this.#tickLater(tick + 1)
+      else this.startedMs = undefined
     })
   }
 }

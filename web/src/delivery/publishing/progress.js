@@ -1,6 +1,7 @@
 /** Numbers the outgoing events of a peer, and wakes those who wait for their confirmation. */
 
 import { ClosedError } from '../../base/errors.js'
+import { noteRefusedReply } from '../../base/jobs.js'
 import { Waiters } from '../../base/waiters.js'
 import { Need } from './census.js'
 
@@ -12,8 +13,14 @@ export class Progress extends Waiters {
   isClosing = false
   takesReplies = false // close() still waits for listeners
 
+  checkOpen() {
+    if (!this.isClosing || this.takesReplies) return
+    noteRefusedReply()
+    throw new ClosedError('this peer is closed')
+  }
+
   issueTicket() {
-    if (this.isClosing && !this.takesReplies) throw new ClosedError('this peer is closed')
+    this.checkOpen()
     return ++this.ticket
   }
 

@@ -134,7 +134,8 @@ export class RoomReader {
    * @param {boolean} isAllowed
    */
   checkWrite(isAllowed) {
-    if (this.isLeft || !this.progress.takesReplies) this.archive.checkOpen()
+    if (this.isLeft) this.archive.checkOpen()
+    this.progress.checkOpen()
     if (!isAllowed) throw denied("only a room's owner may do this: join with the owner's key pair")
     const obstacle = this.log.findObstacle(this.packer)
     if (obstacle) throw obstacle
