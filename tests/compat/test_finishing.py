@@ -18,6 +18,7 @@ pytestmark = pytest.mark.full
         pytest.param("javascript", "so it is if the job closes at #synced", marks=pytest.mark.long),
         ("javascript", "a callback's error that ends the process repeats its event"),
         ("javascript", "one event in each run: break"),
+        ("javascript", "so do callbacks that close and then exit"),
     ],
 )
 def test_a_real_process_follows_the_shared_rule(language, name):

@@ -287,3 +287,23 @@ async def test_gossip_does_not_move_the_cursor_past_unfinished_work(world):
     await room.net.crash()
 
     assert await rest(world) == numbers(20)
+
+
+@simulated
+async def test_a_failure_after_close_and_break_is_not_the_loops(world):
+    writer = await world.join(presence=False)
+    await writer.emit("job", "first")
+    await writer.emit("job", "second")
+
+    async def take_one():
+        room = await world.join("worker")
+        async for _ in room.events("job"):
+            await room.net.close()
+            break
+        raise OSError("cannot write a summary")
+
+    with pytest.raises(OSError, match="summary"):
+        await asyncio.create_task(take_one())
+    await asyncio.sleep(1)
+
+    assert await (await world.join("worker")).once("job") == b"second"

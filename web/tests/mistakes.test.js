@@ -1,6 +1,8 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { Encryption, network } from '../src/node.js'
+import { Lab } from './rooms.js'
+import { Service } from './scripted.js'
 
 const peers = '127.0.0.1:9'
 const clusterId = await Encryption.createClusterId('test')
@@ -47,4 +49,60 @@ test('a mistyped event causes a warning', async t => {
   const warnings = warn.mock.calls.map(call => call.arguments[0]).filter(text => /event/.test(text))
   assert.equal(warnings.length, 1)
   assert.match(warnings[0], /there is no event '#joined': use .*#join,/)
+})
+
+function recordWarnings(t) {
+  const lines = []
+  t.mock.method(console, 'warn', line => lines.push(line))
+  return lines
+}
+
+test('the secret of an unset variable causes a warning', async t => {
+  const lines = recordWarnings(t)
+  const lab = new Lab()
+  const { net } = await lab.join()
+  await Encryption.createSharedKey()
+  await Encryption.createKeyPair(undefined)
+  assert.deepEqual(lines, [])
+
+  for (const secret of [undefined, '']) {
+    await net.subcluster({ sharedKey: await Encryption.createSharedKey(secret) })
+  }
+  await lab.pass(100)
+
+  assert.match(lines.join('\n'), /^.*makes a random key.*\n.*secret is ''.*$/)
+})
+
+test('a wait for #synced without history is explained', async t => {
+  const lines = recordWarnings(t)
+  const lab = new Lab()
+  const { room } = await lab.join()
+  room.on('#synced', () => {})
+  await lab.pass(2000)
+  assert.deepEqual(lines, [])
+
+  room.once('#synced').catch(() => {})
+  await lab.pass(2000)
+  room.leave()
+
+  assert.match(lines.join('\n'), /^.*#synced does not come.*$/)
+})
+
+test('a blocked event loop is told apart from an outage', async t => {
+  const lines = recordWarnings(t)
+  const lab = new Lab()
+  const service = new Service(lab)
+  service.override = ({ op }) => (op === 'append' ? null : undefined)
+  const { net, room } = await service.join()
+  const countWarnings = () => lines.filter(line => line.includes('blocks the event loop')).length
+  await lab.wait(room.emit('reading', ''))
+  await lab.pass(10_000)
+  assert.equal(countWarnings(), 0)
+
+  const after = net.clock.after.bind(net.clock)
+  net.clock.after = (ms, work) => after(ms + 3000, work)
+  room.emit('reading', '')
+  await lab.pass(10_000)
+
+  assert.equal(countWarnings(), 1)
 })

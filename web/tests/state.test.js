@@ -343,3 +343,31 @@ test('close() warns if it stops waiting for the state', async t => {
   while ((await Promise.race([closing, setImmediate()])) !== 'closed') t.mock.timers.tick(1000)
   assert.match(warn.mock.calls.at(-1).arguments[0], /stops waiting for the state/)
 })
+
+for (const [whose, pid] of Object.entries({ 'another process': process.ppid, us: process.pid })) {
+  test(`without /proc, a lock is stale if its process ID now belongs to ${whose}`, async t => {
+    const folder = newFolder(t)
+    const platform = Object.getOwnPropertyDescriptor(process, 'platform')
+    Object.defineProperty(process, 'platform', { value: 'darwin' })
+    t.after(() => Object.defineProperty(process, 'platform', platform))
+    const storage = await openFolder(folder)
+    const lock = fs.readFileSync(join(folder, `lock-${process.pid}`))
+    await assert.rejects(openFolder(folder), /in use/)
+    storage.close()
+
+    fs.writeFileSync(join(folder, `lock-${pid}`), lock)
+
+    assert.deepEqual(await visit(folder, 'first'), ['first'])
+  })
+}
+
+test('a loop of awaited emits lets other tasks run', async t => {
+  const room = await enter()
+  t.after(() => room.network.close(0))
+  let hasRun = false
+  setTimeout(() => (hasRun = true))
+
+  for (let i = 0; i < 4000 && !hasRun; i++) await room.emit('news', '')
+
+  assert.ok(hasRun)
+})

@@ -1,0 +1,57 @@
+"""Mistakes that would look like a quiet room get one warning. finishing.json has more."""
+
+import asyncio
+
+import pytest
+
+from srpnode import Encryption, SilentError
+from srpnode.peer import crypto
+from tests.support.clients.simulated import simulated
+
+
+@pytest.mark.parametrize("secret", ["", "None", "undefined"])
+@simulated
+async def test_the_secret_of_an_unset_variable_is_named(world, caplog, secret):
+    await world.join(key=Encryption.create_shared_key(secret))
+
+    (line,) = caplog.messages
+    assert f"secret is {secret!r}" in line
+
+
+def test_a_random_key_causes_a_warning_only_if_none_was_passed(caplog):
+    """The warning comes once in a process, so the test resets it."""
+    crypto._warn_of_none.cache_clear()
+    Encryption.create_shared_key()
+    Encryption.create_key_pair(None)
+    assert not caplog.messages
+
+    assert Encryption.create_shared_key(None) != Encryption.create_shared_key(None)
+    assert len(caplog.messages) == 1
+
+
+@pytest.mark.parametrize("options", [{}, {"history": False}])
+@simulated
+async def test_a_wait_for_synced_without_history_is_explained(world, caplog, options):
+    await world.configure(history="off")
+    (await world.join(options=options)).on("#synced", print)  # waits for nothing
+    room = await world.join(options=options)
+
+    with pytest.raises(SilentError):
+        await room.once("#synced")
+
+    (line,) = caplog.messages
+    assert "#synced does not come" in line
+
+
+@pytest.mark.parametrize(("flushes", "warnings"), [(False, 1), (True, 0)])
+@simulated
+async def test_a_blocked_event_loop_is_named_if_events_wait(world, caplog, flushes, warnings):
+    room = await world.join("sensor")
+
+    for _ in range(8):
+        await room.emit("reading", "1")
+        if flushes:
+            await room.flush()
+        asyncio.get_running_loop().selector.now_s += 3  # as time.sleep() does
+
+    assert caplog.text.count("blocks the event loop") == warnings
