@@ -433,9 +433,10 @@ function join(parts) {
  */
 export function explain(name, cause) {
   if (cause instanceof StateError) return cause
+  // Each browser has another name for blocked site data.
   const remedy =
-    cause?.name === 'SecurityError'
-      ? 'allow cookies and site data for this site'
+    cause instanceof DOMException && cause.name !== 'QuotaExceededError'
+      ? 'allow cookies and site data, and reload the page'
       : 'check free space and permissions'
   return new StateError(`cannot use the state '${name}' (${cause}): ${remedy}`, { cause })
 }
