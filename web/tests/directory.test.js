@@ -11,7 +11,7 @@ test('a connected client notices that its server has turned history on', async (
   const { net } = await internet.member({ peers: listing.peers })
   const web = { get: () => ({ status: 200, chunks: [Buffer.from(JSON.stringify(listing))] }) }
   const used = []
-  const log = { use: urls => used.push(urls) }
+  const log = { isAwaited: () => false, use: urls => used.push(urls) }
   net.core.link.use = () => {} // the virtual link has no fallback transports
   const options = { peers: 'https://node.test' }
   await followUrls({ core: net.core, state: net.state, log, options, on() {} }, () => web)
