@@ -20,7 +20,7 @@ const MOVED = {
   'docs/counters.md': 'docs/reference/counters.md',
   'docs/delivery-protocol.md': 'docs/internals/delivery-protocol.md',
   'docs/delivery.md': 'docs/reference/delivery.md',
-  'docs/embedding.md': 'docs/guide/embedding.md',
+  'docs/embedding.md': 'docs/guide/blocking.md',
   'docs/events.md': 'docs/reference/javascript-api.md',
   'docs/federation.md': 'docs/server/federation.md',
   'docs/feeds.md': 'docs/guide/feeds.md',

@@ -5,7 +5,6 @@ import json
 import re
 import shlex
 import subprocess
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import IO
@@ -17,7 +16,6 @@ from srpnode.cli.grammar import COMMANDS, GROUPS, parser
 from srpnode.daemon.health.conditions import KINDS
 from tests.support.servers.command import srpnode
 from tests.support.servers.node import Node
-from tests.support.servers.site import Site
 from tools.node import node as program
 from tools.node import reference_dir
 
@@ -34,7 +32,6 @@ ENTRIES = (
     "[/* the output of `srpnode info --json` */]"  # in the program of docs/guide/socket-runtime.md
 )
 SECRET = "/* the room's secret, as a string */"  # in the same program
-PYTHON_IN_LOBBY = [sys.executable, "-", "lobby"]
 URL = "http://127.0.0.1:3516"
 FOLDERS = [ROOT / name for name in (".", "tests", "srpnode", "srpnode/peer", "web", "web/src")]
 
@@ -95,9 +92,9 @@ def test_the_gateway_page_shows_the_tested_files(file):
     assert (ROOT / file).read_text() in DOCUMENTS["docs/server/gateway-deployment.md"]
 
 
-def test_the_readme_has_the_page_that_the_browser_tests_open():
-    page = (ROOT / "web/examples/hello.html").read_text().replace("../dist/", f"{URL}/srp/")
-    assert re.sub("const peers = .*", f"const peers = '{URL}'", page) in DOCUMENTS["README.md"]
+def test_the_readme_has_the_page_that_the_start_page_shows():
+    page = (ROOT / "web/examples/first.html").read_text().replace("../dist/", f"{URL}/srp/")
+    assert re.sub("const server = .*", f"const server = '{URL}'", page) in DOCUMENTS["README.md"]
 
 
 @pytest.mark.parametrize("name", DOCUMENTS)
@@ -138,28 +135,14 @@ def running(command: list[str], document: str, nodes: str, own: object) -> Itera
         process.terminate()
 
 
-def test_the_programs_of_the_manual_hear_each_other(node: Node) -> None:
+def test_the_program_of_the_manual_and_the_commands_hear_each_other(node: Node) -> None:
     """The one in JavaScript is the unmodified reference peer."""
     entries = node.ask("info")
     places = [f"{entry['address']}:{entry['port']}" for entry in entries]
     javascript = [program(), f"--import={reference_dir()}/register.mjs", "--input-type=module"]
     with running(javascript, "docs/guide/socket-runtime.md", ENTRIES, entries) as one:
         assert "hello from JavaScript\n" in one
-        with running(PYTHON_IN_LOBBY, "docs/guide/tutorial.md", f'"{URL}"', places) as other:
-            assert "hello from JavaScript\n" in other
-            assert "hello from Python\n" in one
-
-
-def test_the_tutorial_client_and_the_commands_share_a_room_with_history():
-    with Site("[[application]]", 'name = "hello"', 'history = "7d"', gateway=False) as site:
-        listen, publish = (
-            shlex.split(line.replace(URL, site.url).replace("$ROOM_KEY", "lobby"))[1:]
-            for line in find_commands(
-                DOCUMENTS["docs/guide/tutorial.md"].split("from a terminal\n")[1]
-            )
-        )
-        srpnode(*publish, check=True)
-
-        assert '"data": "hello"' in srpnode(*listen, "-n", "1", check=True).stdout
-        with running(PYTHON_IN_LOBBY, "docs/guide/tutorial.md", f'"{URL}"', site.url) as client:
-            assert client.readline() == "hello\n"
+        room = "--cluster=hello", "--subcluster=lobby", f"--via={','.join(places)}"
+        assert "hello from JavaScript" in srpnode("listen", "said", "-n1", *room).stdout
+        srpnode("publish", "said", "hello from Python", *room, check=True)
+        assert "hello from Python\n" in one

@@ -7,7 +7,7 @@ from urllib.parse import parse_qsl
 
 import pytest
 
-from srpnode import mint
+from srpnode import join, mint
 from srpnode.testing import private_node
 from tests.support.base.coroutines import asynchronous
 from tests.support.clients.manual import blocks, define, run_javascript
@@ -25,6 +25,7 @@ async def start_group(stack, folder):
     secret.touch(0o600)
     secret.write_text(SECRET)
     config = f'access.require_token = true\n[[issuer]]\nname = "node"\nsecret_file = "{secret}"'
+    config += '\n[[application]]\nname = "hello"\nhistory = "1d"'
     return (await stack.enter_async_context(private_node(config))).peers
 
 
@@ -50,26 +51,22 @@ async def test_teams_stay_at_their_group_when_another_is_added(tmp_path):
         for group in groups:
             teams |= {link_at(group, links): group for links in (of_python, of_javascript)}
         for link, group in teams.items():
-            net, room = await guide["open_team"](link, TOKEN)
-            async with net:
-                assert {str(peer["port"]) for peer in net.peers()} & ports(groups[group])
-                await room.emit("said", link)
-                await room.flush()
+            async with await guide["open_team"](link, TOKEN) as room:
+                await room.send("said", link)
+            secret = dict(parse_qsl(link))["room"]
+            async with await join(groups[group], "hello", secret, token=TOKEN) as room:
+                assert await room.latest("said")
 
         groups["c"] = await start_group(stack, tmp_path)
         read = f"""
         const heard = await Promise.all({json.dumps([*teams])}.map(async link => {{
-          const {{ net, room }} = await openTeam(link, '{TOKEN}')
-          const message = await room.once('said')
-          await net.close()
-          return String(message)
+          const room = await openTeam(link, '{TOKEN}')
+          const [event] = await room.latest('said')
+          await room.close()
+          return event.data
         }}))
         console.log(JSON.stringify([heard, {create}]))"""
         heard, new_links = await run_sample(groups, read, tmp_path)
 
     assert heard == [*teams]
     assert link_at("c", new_links)
-
-
-def ports(peers):
-    return {entry.rpartition(":")[2] for entry in peers}

@@ -1,4 +1,4 @@
-"""The tutorial's server with Caddy and Chromium, and its backup."""
+"""The README's page, and the tutorial's server with Caddy and Chromium and its backup."""
 
 import asyncio
 import contextlib
@@ -11,7 +11,7 @@ from urllib.parse import parse_qsl
 
 import pytest
 
-from srpnode import AccessError, Encryption, network
+from srpnode import AccessError, create_secret, join, sync
 from tests.support.base import needs
 from tests.support.base.ports import free_port
 from tests.support.base.waiting import eventually
@@ -25,7 +25,8 @@ from tools.node import web_dir
 pytestmark = pytest.mark.full
 
 TUTORIAL = "docs/guide/tutorial.md"
-CLUSTER = Encryption.create_cluster_id("hello")
+URL = "http://127.0.0.1:3516"
+HELLO = ("[[application]]", 'name = "hello"', 'history = "30d"')
 BLOCK = re.compile(r"sudo (srpnode block .*)")
 CADDY = shutil.which("caddy", path=PATH)
 # A visitor who first tries a truncated link. Then they respond to the stored note, and report what
@@ -40,8 +41,21 @@ document.body.append(frame)
 await until(() => frame.contentWindow.report?.textContent.includes('truncated'))
 await until(() => notes.textContent === 'welcome\\n')
 type('thanks')
-await until(() => report.textContent === 'Saved')
+await until(() => notes.textContent === 'welcome\\nthanks\\n')
 type('saved')
+</script>"""
+# A user of the README's page, who types one line when it is complete, and one in an outage.
+CHATTER = """
+const until = async test => { while (!test()) await new Promise(go => setTimeout(go, 50)) }
+const type = text => { line.value = text; say.requestSubmit() }
+await until(() => here.textContent === '2 here' && talk.textContent === 'earlier')
+const outage = new Promise(resolve => room.onStatus(status => status.ok || resolve()))
+type('ready')
+await outage
+type('later')
+await until(() => talk.textContent.endsWith('later (not sent yet)'))
+await until(() => talk.textContent === 'earlier\\nready\\nlater')
+type('done')
 </script>"""
 # Without automatic HTTPS, Caddy contacts no certificate authority.
 CADDY_OPTIONS = "{\nadmin off\nauto_https off\ndefault_bind 127.0.0.1\n}\n"
@@ -77,11 +91,10 @@ def deployed(folder):
 
 
 async def read_notes(url, room, token, count):
-    options = {"cluster_id": CLUSTER, "peers": url, "token": token}
-    async with asyncio.timeout(DEADLINE_S), await network(**options) as net:
-        notes = (await net.subcluster(Encryption.create_shared_key(room))).events("note")
-        await net.ready()
-        return {(await anext(notes)).decode() for _ in range(count)}
+    async with asyncio.timeout(DEADLINE_S), await join(url, "hello", room, token=token) as joined:
+        notes = asyncio.Queue()
+        joined.on("note", notes.put_nowait, after="start")
+        return {(await notes.get()).data for _ in range(count)}
 
 
 @needs.program("chromium")
@@ -103,6 +116,36 @@ def test_the_invited_visitor_saves_notes_that_a_backup_restores(tmp_path):
             asyncio.run(read_notes(url, room, token, 4))
         shell(export, site.node)
 
-    with Site("[[application]]", 'name = "hello"', 'history = "30d"', gateway=False) as fresh:
+    with Site(*HELLO, gateway=False) as fresh:
         shell(re.sub(r"(?m)^tar .*", "", restore), fresh.node)
         assert asyncio.run(read_notes(fresh.url, room, None, 2)) == {"welcome", "thanks"}
+
+
+@needs.program("chromium")
+@pytest.mark.usefixtures("link")
+def test_the_page_of_the_readme_chats_from_a_file_and_waits_for_the_history(tmp_path):
+    (page,) = blocks("README.md", "html")
+    file, secret, lines = tmp_path / "hello.html", create_secret(), []
+    web_dir()
+    with Site(*HELLO) as site, sync.join(site.url, "hello", secret) as room:
+        file.write_text(substitute(page, {URL: site.url, "</script>": CHATTER}))
+        room.send("said", {"text": "earlier"})
+        room.set_presence("here")
+        room.on("said", lambda event: lines.append(event.data["text"]), after="start")
+        link = f"{file.as_uri()}#{secret}"
+
+        with contextlib.closing(Browser("chromium", SimpleNamespace(enter=list), link)):
+            eventually(lambda: "ready" in lines, "the page")
+            site.service.end()
+            site.service.start()
+            eventually(lambda: "done" in lines, lambda: lines)
+
+    assert lines == ["earlier", "ready", "later", "done"]
+
+
+def test_the_commands_of_the_tutorial_share_a_room():
+    commands = re.search(r"    export SRPNODE_SECRET.*\n.*\n.*", (ROOT / TUTORIAL).read_text())[0]
+    with Site(*HELLO, gateway=False) as site:
+        script = substitute(commands, {URL: site.url, ".venv/bin/": ""})
+
+        assert '"data": "buy milk"' in shell(f"{script} -n 1", site.node)

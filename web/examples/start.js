@@ -93,6 +93,8 @@ async function checkHistory() {
   examples.messenger = 'srpnode messenger'
   const answers = await Promise.all(Object.values(examples).map(name => log && hasHistory(name)))
   const listOf = isOn => Object.keys(examples).filter((_, i) => Boolean(answers[i]) === isOn)
+  // The events of join() need history, and those of network() do not.
+  if (listOf(false).includes('first page')) shown.then(() => showFirstPage('hello.html'))
   const remedy = 'to keep them, set `history` in an [[application]] on the server'
   const on = listOf(true).length && `on for ${listOf(true).join(', ')}`
   const off = listOf(false).length && `off for ${listOf(false).join(', ')}`
@@ -117,14 +119,19 @@ async function hasHistory(cluster) {
   }
 }
 
+/** @param {string} name */
+async function showFirstPage(name) {
+  const page = await (await fetch(`examples/${name}`)).text()
+  snippet.textContent = page
+    .replace('../dist/', `${SERVER}/srp/`)
+    .replace(/const (peers|server) = .*/, `const $1 = '${SERVER}'`)
+}
+
+const snippet = document.getElementById('snippet')
+const shown = showFirstPage('first.html')
 check('Server', checkEntries)
 check('WebSocket', checkWebSocket)
 const connected = check('Node', checkNode)
 check('History', () => connected.then(checkHistory))
 
-const page = await (await fetch('examples/hello.html')).text()
-const snippet = document.getElementById('snippet')
 offerCopy(document.getElementById('copy'), () => snippet.textContent)
-snippet.textContent = page
-  .replace('../dist/', `${SERVER}/srp/`)
-  .replace(/const peers = .*/, `const peers = '${SERVER}'`)
