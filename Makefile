@@ -526,6 +526,9 @@ ifeq ($(ARGS),)
 	python -m bench.aging node
 	python -m bench.documents
 	python -m bench.websocket
+	python -m bench.handover
+	python -m bench.delivery
+	python -m bench.memory
 	python -m bench.pages stream
 	python -m bench.pages yjs
 	python -m bench.pages messages

@@ -55,7 +55,8 @@ Clients have [further counters](counters.md).
 
 Names that end in `_total` are counters, which restart at 0 with the process.
 `srpnode_handling_seconds` is a histogram; the rest are gauges.
-Application metrics appear once an [application is named](../server/access.md#applications-and-quotas), and browser metrics
+Application metrics appear once an
+[application is named](../server/access.md#applications-and-quotas), and browser metrics
 while the gateway runs.
 
 {describe_metrics()}

@@ -76,10 +76,13 @@ def deployed(folder):
             "/var/www": str(folder),
             "/tmp/index.html": f"{folder}/index.html",
             "https://node.example.org": url,
-            "node.example.org {": f"{CADDY_OPTIONS}{url} {{",
+            "node.example.org {": f"{url} {{",
+            "/usr/share/srpnode/Caddyfile": f"{folder}/shipped",
             "node.example.org": "127.0.0.1",
             ":3516": f":{site.port}",
         }
+        (folder / "shipped").write_text(substitute((ROOT / "conf/Caddyfile").read_text(), own))
+        (folder / "Caddyfile").write_text(CADDY_OPTIONS)
         configure, serve, invite = (substitute(each, own) for each in blocks(TUTORIAL, "sh"))
         shell(configure + serve, site.node)
         eventually(lambda: b'"log"' in site.get("/srp/peers").body, "the service's reload")

@@ -14,7 +14,8 @@
  *        - an event that keeps crashing the application while later ones succeed (suspects.js).
  *   4. A passed event counts as finished, except in an inbox: erase() never removes such a letter.
  *
- * docs/reference/history.md states the same rule, and tests/policy/finishing.json holds Python to it.
+ * docs/reference/history.md states the same rule, and
+ * tests/policy/finishing.json holds Python to it.
  *
  * A job is the work of one listener on one event. It ends with an outcome (receipt.js):
  *
