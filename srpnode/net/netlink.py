@@ -72,7 +72,7 @@ def _read_addresses(probe: socket.socket, decode: Decoder) -> Iterator[Address]:
         request = struct.pack("16s24x", os.fsencode(socket.if_indextoname(index)))
         (flags,) = struct.unpack_from("H", fcntl.ioctl(probe, SIOCGIFFLAGS, request), 16)
         is_up = flags & IFF_UP_AND_RUNNING == IFF_UP_AND_RUNNING
-        yield Address(address, is_up, prefix_length)
+        yield Address(address, is_up, prefix_length, index)
 
 
 def _ask_kernel(question: bytes) -> Iterator[bytes]:

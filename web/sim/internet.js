@@ -113,8 +113,8 @@ export class Host {
     return this.internet.dns[name] ?? Promise.reject(new Error('ENOTFOUND'))
   }
 
-  async hasRoute(address) {
-    return Boolean(isIpv6(address) ? this.address6 : this.address)
+  async sourceTowards(address) {
+    return (isIpv6(address) ? this.address6 : this.address) ?? ''
   }
 
   interfaces() {

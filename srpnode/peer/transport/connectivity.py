@@ -94,12 +94,11 @@ class Connectivity:
         down = {each.address for each in own if not each.up}
         # A subnet outlives its default route, as local paths do.
         used = {*sources.values(), *(address for address, _ in self._uplink.subnets)} - down
+        local = [each for each in own if each.address in used and path_to(each.address) == "local"]
+        if bound == ANY:
+            local = [routes.source_in_subnet(each, own) for each in local]
         return Uplink(
             {node: "" if source in down else source for node, source in sources.items()},
-            [
-                (each.address, each.prefix_length)
-                for each in own
-                if each.address in used and path_to(each.address) == "local"
-            ],
+            [(each.address, each.prefix_length) for each in dict.fromkeys(local)],
             routes.source_towards(routes.OUTSIDE6) if sources and self._core.has_ipv6 else "",
         )

@@ -4,17 +4,16 @@ import { createSocket } from 'node:dgram'
 import { lookup } from 'node:dns/promises'
 import { once } from 'node:events'
 import { networkInterfaces } from 'node:os'
-import { formatAddress, hasPrefix, isIpv6, parseAddress, scopeOf } from '../wire/address.js'
+import { formatAddress, isIpv6, parseAddress, scopeOf } from '../wire/address.js'
 import { concat } from '../base/bytes.js'
+import { ANY_GLOBAL_IPV6, Addresses } from './addresses.js'
 import { Flows } from './flows.js'
 import { Reflection } from './reflection.js'
 
 const RECEIVE_BYTES = 1 << 20
-const WATCH_MS = 500 // Node.js has no event for changes of interfaces
 const ANY = ['0.0.0.0', '::']
 const LOCAL_MAX = 4 // local addresses that we offer
 const NAT64_PREFIX_BYTES = 12
-const ANY_GLOBAL_IPV6 = '2000::'
 const DISCARD_PORT = 9
 
 /** @typedef {import('../core/core.js').Endpoint} Endpoint */
@@ -44,16 +43,19 @@ const SYSTEM = {
     return socket.on('error', () => {})
   },
 
-  /** @param {string} address */
-  async hasRoute(address) {
+  /**
+   * The source address of the route to an address, or "".
+   * @param {string} address
+   */
+  async sourceTowards(address) {
     let socket
     try {
       socket = await this.bind(ANY[Number(isIpv6(address))], 0)
       socket.connect(DISCARD_PORT, address) // sends nothing
       await once(socket, 'connect')
-      return true
+      return socket.address().address
     } catch {
-      return false
+      return ''
     } finally {
       socket?.close()
     }
@@ -73,13 +75,6 @@ const SYSTEM = {
     }
   }
 }
-
-/** @param {string[]} cidrs */
-const parseInterfaces = cidrs =>
-  cidrs
-    .map(cidr => cidr.split('/'))
-    .map(([address, bits]) => ({ address, bits: Number(bits), scope: scopeOf(address) }))
-    .filter(({ scope }) => scope === 'private' || scope === 'public')
 
 /** @implements {Link} */
 export class UdpLink {
@@ -105,10 +100,10 @@ export class UdpLink {
     this.flows.moved = () => this.changed()
     /** @type {Map<string, Promise<string[]>>} */
     this.lookups = new Map() // in progress, by name
-    this.cidrs = system.interfaces()
-    this.interfaces = parseInterfaces(this.cidrs)
+    const [first] = this.bound
+    this.addresses = new Addresses(system, clock, ANY.includes(first) ? '' : first)
+    this.addresses.changed = () => this.onNewUplink()
     this.reflection = new Reflection(peerId, clock, (...what) => this.send(...what))
-    clock.every(WATCH_MS, () => this.watchInterfaces())
     this.open().catch(error => {
       this.failed(error)
       this.failed = () => {} // the silence of the nodes would hide the cause
@@ -124,6 +119,7 @@ export class UdpLink {
 
   /** @param {Endpoint[]} nodes */
   async discover(nodes) {
+    this.addresses.follow(nodes.map(({ address }) => address))
     const mapping = await this.findMapping(nodes)
     if (mapping) this.adopt(mapping)
     return mapping !== null
@@ -141,13 +137,8 @@ export class UdpLink {
     this.opened()
   }
 
-  watchInterfaces() {
-    const cidrs = this.system.interfaces()
-    if (cidrs.join() === this.cidrs.join()) return
-    const before = this.interfaces
-    this.cidrs = cidrs
-    this.interfaces = parseInterfaces(cidrs)
-    if (JSON.stringify(before) === JSON.stringify(this.interfaces)) return
+  onNewUplink() {
+    if (this.isClosed) return
     this.flows.hurry()
     this.changed()
   }
@@ -155,16 +146,12 @@ export class UdpLink {
   /** Our private IPv4 endpoints and one public IPv6 endpoint. */
   candidates() {
     if (!this.offersLocal || scopeOf(this.address) === 'loopback') return []
-    const isBound = address => this.bound.some(each => each === address || ANY.includes(each))
-    const own = this.interfaces.filter(
-      ({ address }) => isBound(address) && this.flows.sockets.familyOf(address).main
-    )
-    const local = own.filter(({ address, scope }) => !isIpv6(address) && scope === 'private')
-    const ipv6 = own.filter(({ address, scope }) => isIpv6(address) && scope === 'public')
-    return [...local.slice(0, LOCAL_MAX), ...ipv6.slice(0, 1)].map(({ address }) => ({
-      address,
-      port: this.flows.sockets.familyOf(address).main.address().port
-    }))
+    this.addresses.refresh()
+    const { local, ipv6 } = this.addresses
+    return [...local.slice(0, LOCAL_MAX), ...ipv6.slice(0, 1)].flatMap(address => {
+      const { main } = this.flows.sockets.familyOf(address)
+      return main ? [{ address, port: main.address().port }] : []
+    })
   }
 
   /**
@@ -173,8 +160,7 @@ export class UdpLink {
    */
   isOnLink(address) {
     if (isIpv6(address) || scopeOf(address) !== 'private') return false
-    const bytes = parseAddress(address)
-    return this.interfaces.some(own => hasPrefix(bytes, parseAddress(own.address), own.bits))
+    return this.addresses.isOnLink(address)
   }
 
   // --- names ---
@@ -207,8 +193,8 @@ export class UdpLink {
    */
   async translate(addresses) {
     const wanted = addresses.filter(address => scopeOf(address) === 'public')
-    if (!wanted.length || (await this.system.hasRoute(wanted[0]))) return []
-    if (!(await this.system.hasRoute(ANY_GLOBAL_IPV6))) return []
+    if (!wanted.length || (await this.system.sourceTowards(wanted[0]))) return []
+    if (!(await this.system.sourceTowards(ANY_GLOBAL_IPV6))) return []
     const synthetic = (await this.lookup('ipv4only.arpa').catch(() => [])).find(isIpv6)
     const prefix = synthetic && parseAddress(synthetic)?.subarray(0, NAT64_PREFIX_BYTES)
     return prefix ? wanted.map(address => formatAddress(concat(prefix, parseAddress(address)))) : []
