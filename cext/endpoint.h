@@ -28,7 +28,7 @@ typedef struct srp_endpoint {
     uint16_t port;
     uint16_t socket;   /* own socket: SRP_SOCKET_… */
     uint32_t local;    /* own address, 0: the kernel chooses */
-    uint8_t addr6[16]; /* undefined for IPv4 */
+    uint8_t addr6[16]; /* for IPv4, see srp_interface_of() */
 } srp_endpoint;
 
 static inline bool srp_is_ipv6(uint32_t addr) { return addr >> 28 == SRP_IPV6 >> 28; }
@@ -37,6 +37,20 @@ static inline bool srp_is_ipv6(uint32_t addr) { return addr >> 28 == SRP_IPV6 >>
 static inline srp_endpoint srp_ipv4_endpoint(uint32_t addr, uint16_t port)
 {
     return (srp_endpoint){.addr = srp_is_ipv6(addr) ? 0 : addr, .port = port};
+}
+
+/* The index of the interface on which an IPv4 datagram arrived, or 0 if the driver does not know.
+ * It takes the place of the IPv6 address, so that endpoints stay small. */
+static inline uint32_t srp_interface_of(const srp_endpoint *source)
+{
+    uint32_t index;
+    memcpy(&index, source->addr6, sizeof index);
+    return index;
+}
+
+static inline void srp_set_interface(srp_endpoint *source, uint32_t index)
+{
+    memcpy(source->addr6, &index, sizeof index);
 }
 
 static inline bool srp_is_same_address(const srp_endpoint *a, const srp_endpoint *b)

@@ -120,19 +120,20 @@ static uint32_t number_local(srp_udp_receiver *in, const struct in6_addr *addres
     return (at + 1) | (scope == SRP_SCOPE_PRIVATE ? SRP_LOCAL_PRIVATE : 0);
 }
 
-/* Reads our address and the datagram size of a GRO run from the control data of a message. */
-static void read_control(srp_udp_receiver *in, struct msghdr *message, uint32_t *local,
+/* Reads our address, the interface and the datagram size of a GRO run from the control data. */
+static void read_control(srp_udp_receiver *in, struct msghdr *message, srp_endpoint *source,
                          uint32_t *segment)
 {
     for (struct cmsghdr *c = CMSG_FIRSTHDR(message); c; c = CMSG_NXTHDR(message, c)) {
         if (c->cmsg_level == IPPROTO_IP && c->cmsg_type == IP_PKTINFO) {
             struct in_pktinfo info;
             memcpy(&info, CMSG_DATA(c), sizeof info);
-            *local = ntohl(info.ipi_spec_dst.s_addr);
+            source->local = ntohl(info.ipi_spec_dst.s_addr);
+            srp_set_interface(source, (uint32_t)info.ipi_ifindex);
         } else if (c->cmsg_level == IPPROTO_IPV6 && c->cmsg_type == IPV6_PKTINFO) {
             struct in6_pktinfo info;
             memcpy(&info, CMSG_DATA(c), sizeof info);
-            *local = number_local(in, &info.ipi6_addr);
+            source->local = number_local(in, &info.ipi6_addr);
         } else if (c->cmsg_level == SOL_UDP && c->cmsg_type == UDP_GRO) {
             int size;
             memcpy(&size, CMSG_DATA(c), sizeof size);
@@ -167,7 +168,7 @@ static uint32_t take_message(srp_udp_receiver *in, srp_datagram *out, uint32_t m
     srp_endpoint source = read_source(in);
     uint8_t *data = in->vectors[in->next].iov_base;
     uint32_t segment = m->msg_len, taken = 0;
-    read_control(in, &m->msg_hdr, &source.local, &segment);
+    read_control(in, &m->msg_hdr, &source, &segment);
     if (source.port == 0 || source.addr == 0) {
         /* It cannot be answered. An answer to 0.0.0.0 would reach ourselves. */
         in->count[SRP_UDP_IN_NO_SOURCE]++;

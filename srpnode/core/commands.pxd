@@ -41,6 +41,7 @@ cdef enum:
     ACCESS_SETTINGS = 144       # AccessSettings
     TOKEN = 145                 # Token
     FORGET = 146                # forget.Question; 1: more follows
+    INNER_SUBNETS = 147         # InnerSubnets
 
 cdef enum:
     PEERS_AT_ONCE = 64

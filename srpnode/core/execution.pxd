@@ -155,6 +155,8 @@ cdef inline int32_t execute(State *s, uint32_t kind, void *data, uint32_t size) 
         return configure(s, kind, (<BootstrapNode *>data)[0])
     elif kind == commands.INTERFACES and size == sizeof(Interfaces):
         s.interfaces = (<Interfaces *>data)[0]
+    elif kind == commands.INNER_SUBNETS and size == sizeof(state.InnerSubnets):
+        s.inner = (<state.InnerSubnets *>data)[0]
     elif kind == commands.JOIN and (size == 64 or size == 64 + state.TAG_BYTES):
         return subscriptions.subscribe(s, <uint8_t *>data, <uint8_t *>data + 32,
                                        <uint8_t *>data + 64 if size > 64 else NULL)

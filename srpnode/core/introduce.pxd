@@ -99,6 +99,16 @@ cdef inline void start(State *s, Introduction *x, Packet *join, bint is_rendezvo
 cdef inline bint is_inside(const State *s, const srp.Peer *p) noexcept nogil:
     return srp.scope_of(state.outside_address(s, p.endpoint.addr)) == srp.SCOPE_PRIVATE
 
+cdef inline bint is_inner(const State *s, const srp.Peer *p) noexcept nogil:
+    """Whether a peer reaches our public address from an inner subnet, as a container does."""
+    return s.inner.count != 0 and is_inside(s, p) \
+        and srp.scope_of(p.endpoint.local) == srp.SCOPE_PUBLIC
+
+cdef inline void describe_hidden(State *s, output.Writer *w, const srp.Peer *p) noexcept nogil:
+    """The other peer sends a few pings to our probe socket, then uses us as its relay."""
+    output.describe(s, w, p.id, srp.NAT_ADDRESS_RESTRICTED,
+                    srp.ipv4_endpoint(s.me.address, s.me.probe_port))
+
 cdef inline bint write_intro(State *s, Introduction *x, output.Writer *w,
                              const srp.Peer *about) noexcept nogil:
     """Writes an introduction that describes a peer by its validated endpoint."""
@@ -109,9 +119,7 @@ cdef inline bint write_intro(State *s, Introduction *x, output.Writer *w,
     output.set_field(w, srp.USR1, x.time, x.time_size)
     output.describe(s, w, about.id, about.nat_type, about.endpoint)
     if x.hides_private and is_inside(s, about):
-        # The other peer sends a few pings to our probe socket, then uses us as its relay.
-        output.describe(s, w, about.id, srp.NAT_ADDRESS_RESTRICTED,
-                        srp.ipv4_endpoint(s.me.address, s.me.probe_port))
+        describe_hidden(s, w, about)
     presence.set_claim(w, presence.claim_of(s, about, x.join))
     w.message.has |= srp.RESPONDER_PEER_ID | srp.IS_RENDEZVOUS
     w.message.truth = srp.IS_RENDEZVOUS if x.is_rendezvous else 0
@@ -203,7 +211,7 @@ cdef inline void bridge(State *s, Packet *join, srp.Peer *other) noexcept nogil:
             and validation.are_in_one_scope(s, outer.endpoint.addr, s.me.address) \
             and membership.has_joined(s, other, join) \
             and allow_introduction(s, joiner, other, join):
-        start(s, &x, join, False)
+        start(s, &x, join, srp.has(&join.message, srp.RENDEZVOUS_REQUESTER_PEER_ID))
         x.hides_private = True
         introduce(s, &x, joiner, other)
 

@@ -111,9 +111,13 @@ cdef inline void answer_rendezvous(State *s, Packet *packet) noexcept nogil:
     if (srp.has(m, srp.RENDEZVOUS_PEER_ID)
         and not srp.is_same_id(m.rendezvous_peer_id, s.me.peer_id)) \
             or joiner == NULL or joiner == p or not validation.is_validated(s, joiner) \
-            or not membership.has_joined(s, joiner, packet) \
-            or not validation.are_in_one_scope(s, p.endpoint.addr, joiner.endpoint.addr):
+            or not membership.has_joined(s, joiner, packet):
         state.drop(s, counters.DROP_RENDEZVOUS_UNKNOWN)
+    elif not validation.are_in_one_scope(s, p.endpoint.addr, joiner.endpoint.addr):
+        if introduce.is_inner(s, joiner) or introduce.is_inner(s, p):
+            introduce.bridge(s, packet, joiner)
+        else:
+            state.drop(s, counters.DROP_RENDEZVOUS_UNKNOWN)
     elif introduce.allow_introduction(s, p, joiner, packet):
         introduce.start(s, &x, packet, True)
         introduce.introduce(s, &x, p, joiner)
@@ -157,7 +161,7 @@ cdef inline void relay_direct(State *s, Packet *packet, const Choice *met) noexc
     """
     cdef output.Writer w
     cdef Choice choice
-    cdef uint32_t i, share
+    cdef uint32_t i, share, named = packet.source.addr
     cdef srp.Peer *p
     if packet.frame.hops >= srp.HOPS_MAX or s.me.address == 0 or srp.is_ipv6(s.me.address) \
             or s.me.nat_type != srp.NAT_UNRESTRICTED:
@@ -172,12 +176,15 @@ cdef inline void relay_direct(State *s, Packet *packet, const Choice *met) noexc
     # With fewer hops it would count as a direct join of ours.
     w.draft.hops = max(packet.frame.hops + 1, <uint32_t>2)
     stamp(s, &w, packet)
+    if introduce.is_inner(s, packet.sender):
+        introduce.describe_hidden(s, &w, packet.sender)
+        named = s.me.address
     if choice.count == 0 or not output.write(s, &w):
         return
     for i in range(choice.count):
         p = choice.peer[i]
         share = output.LIVE if i < choice.members or p.flags & srp.PEER_INDEXED else output.FOREIGN
-        if validation.are_in_one_scope(s, packet.source.addr, p.endpoint.addr):
+        if validation.are_in_one_scope(s, named, p.endpoint.addr):
             output.send_join(s, p, w.data, w.size, share)
     s.counter[counters.JOINS_RELAYED] += 1
 

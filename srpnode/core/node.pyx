@@ -443,6 +443,7 @@ QUERY = commands.QUERY
 ADD_BOOTSTRAP = commands.ADD_BOOTSTRAP
 REMOVE_BOOTSTRAP = commands.REMOVE_BOOTSTRAP
 INTERFACES = commands.INTERFACES
+INNER_SUBNETS = commands.INNER_SUBNETS
 HAND_OVER = commands.HAND_OVER
 DEPART = commands.DEPART
 MEET = commands.MEET
@@ -547,6 +548,18 @@ def pack_interfaces(uint16_t port, subnets, str address6=""):
     if address6:
         own.ipv6 = endpoint_of(address6, port)
     return (<char *>&own)[:sizeof(own)]
+
+
+def pack_inner_subnets(subnets):
+    """The data of an INNER_SUBNETS command. subnets: (interface index, address, prefix length)"""
+    cdef state.InnerSubnets inner
+    srp.memset(&inner, 0, sizeof(inner))
+    for index, address, length in subnets[:state.INNER_SUBNETS]:
+        inner.subnet[inner.count].index = index
+        inner.subnet[inner.count].addr = address_number(address)
+        inner.subnet[inner.count].mask = (0xffffffff << (32 - length)) & 0xffffffff
+        inner.count += 1
+    return (<char *>&inner)[:sizeof(inner)]
 
 
 def pack_rules(prefixes=(), bint default_allow=True, clusters=(), bint clusters_allow=False,

@@ -19,6 +19,7 @@ cdef enum:
     PAGE_PACKETS = 64
     WATCHED_MAX = 64            # bootstrap nodes of an application
     SUBNETS = 4                 # local addresses that are offered as candidates
+    INNER_SUBNETS = 256
     RULES_MAX = 256             # prefixes, and also clusters
 
 # Work that no datagram starts. Each task says when it wants to run again.
@@ -317,6 +318,7 @@ ctypedef struct Route:
     uint32_t direct             # handle of the peer's endpoint; 0: the route is relayed
     uint32_t relay              # handle
     uint32_t misses             # probes since the last answer on the current path
+    uint32_t unanswered         # stream probes on the direct path (stream_check.pxd)
     uint32_t punches            # the weight of the attempts without success in a row
     uint16_t relay_max_datagram  # between the relay and the peer; 0: unknown
     Rooms shared                # those that it was introduced for
@@ -330,6 +332,7 @@ ctypedef struct Route:
     int64_t relayed_us          # the last answer through a relay
     int64_t failing_us          # the first of the missed probes
     int64_t probed_us           # the last of them
+    int64_t checked_us          # the last stream probe on the direct path
     int64_t retried_us          # the last pings to the direct candidates
     int64_t opening_us          # the next of the openings
     int64_t renewed_us          # the last renewal of our memberships
@@ -347,6 +350,16 @@ ctypedef struct Interfaces:
     uint32_t mask[SUBNETS]
     uint16_t port
     srp.Endpoint ipv6           # addr 0: none
+
+# A private subnet of a node's machine, on an interface that does not lead to the Internet.
+ctypedef struct InnerSubnet:
+    uint32_t index              # of the interface
+    uint32_t addr
+    uint32_t mask
+
+ctypedef struct InnerSubnets:
+    uint32_t count
+    InnerSubnet subnet[INNER_SUBNETS]
 
 # The buckets of rooms in which two peers' digests are equal, a bit for each (digests.pxd).
 ctypedef struct Agreement:
@@ -590,6 +603,7 @@ ctypedef struct State:
     Rules rules
     uint64_t counter[256]
     srp.Applications applications
+    InnerSubnets inner
 
 cdef inline bint is_browser(const State *s, uint32_t addr) noexcept nogil:
     """Whether the gateway for browsers on this machine has a session at this address."""

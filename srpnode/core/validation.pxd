@@ -77,16 +77,33 @@ cdef inline int local_scope(const State *s, srp.Endpoint source) noexcept nogil:
         return srp.SCOPE_PRIVATE if source.local & srp.LOCAL_PRIVATE else srp.SCOPE_PUBLIC
     return srp.scope_of(source.local)
 
+cdef inline bint is_from_inner_subnet(const State *s, const srp.Endpoint *source) noexcept nogil:
+    """Whether a source is in an inner subnet, such as a bridge for containers.
+
+    Anybody can forge such an address, so the datagram must have arrived on that subnet's interface.
+    """
+    cdef const state.InnerSubnet *subnet
+    cdef uint32_t i
+    if srp.scope_of(source.addr) != srp.SCOPE_PRIVATE:
+        return False
+    for i in range(s.inner.count):
+        subnet = &s.inner.subnet[i]
+        if subnet.index == srp.interface_of(source) \
+                and (source.addr ^ subnet.addr) & subnet.mask == 0:
+            return True
+    return False
+
 cdef inline bint may_be_answered(State *s, srp.Endpoint source) noexcept nogil:
     """Whether an unvalidated source gets answers.
 
-    Its address must be public, on this machine or of the same scope as ours, and its port not
-    privileged. The kernel refuses datagrams of other machines with a loopback address.
+    Its address must be public, on this machine, of the same scope as ours or in an inner subnet,
+    and its port not privileged. The kernel refuses datagrams of other machines with a loopback
+    address.
     """
     cdef int scope = srp.scope_at(source)
     return is_port_allowed(s, source.port) \
         and (scope == srp.SCOPE_PUBLIC or scope == srp.SCOPE_LOOPBACK
-             or scope == local_scope(s, source))
+             or scope == local_scope(s, source) or is_from_inner_subnet(s, &source))
 
 # --- proofs ---
 

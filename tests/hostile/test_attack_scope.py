@@ -84,6 +84,17 @@ def test_neighbours_in_a_private_network_of_the_node_are_answered(
     assert answered(outside, [NEIGHBOUR], (LAN, node.ports[0])) == [NEIGHBOUR]
 
 
+def test_a_neighbour_reaches_the_public_address_only_from_its_own_link(
+    internet: tuple[Node, Namespace],
+) -> None:
+    node, outside = internet
+    public = PUBLIC, node.ports[0]
+
+    assert answered(outside, [NEIGHBOUR, STRANGER], public) == [STRANGER]
+    outside.ip(f"route add {PUBLIC} via {LAN}")
+    assert answered(outside, [*PRIVATE, NEIGHBOUR], public) == [NEIGHBOUR]
+
+
 def test_a_forged_ping_to_another_address_of_the_node_redirects_nobody(
     internet: tuple[Node, Namespace],
 ) -> None:

@@ -21,7 +21,13 @@ from srpnode.daemon.node.applications import pack_settings, unpack_usage, usage_
 from srpnode.daemon.node.kernel_filter import Counts, KernelFilter
 from srpnode.daemon.node.policy import prefix_rules
 from srpnode.daemon.shared import systemd
-from srpnode.daemon.shared.interfaces import Snapshot, advertised_ipv6, all_ipv6, bound_ipv6
+from srpnode.daemon.shared.interfaces import (
+    Snapshot,
+    advertised_ipv6,
+    all_ipv6,
+    bound_ipv6,
+    is_private,
+)
 from srpnode.daemon.state import cache_records
 from srpnode.daemon.state.cache_records import CacheRecord
 from srpnode.daemon.state.identity import Identity
@@ -37,6 +43,7 @@ EVENT_BYTES = 65_536  # of events taken at once
 EXPORT_BYTES = 65_536  # of cached packets, likewise
 RETRY_S = 5.0  # between pings to configured peers, until one has told us our address
 NAT_UNKNOWN = 0
+IP_PKTINFO = 8
 FORGETTING = struct.Struct("32s32s4I")  # Question of core/forget.pxd
 
 
@@ -64,6 +71,7 @@ class Worker:
         self.advertised_port = advertised_port(self.listen)
         self.nat_type = info.NAT_UNRESTRICTED if self.listen.nat == "static" else NAT_UNKNOWN
         self._only_address = ""
+        self._inner_subnets: list[tuple[int, str, int]] = []
         self._cache_max_bytes = start.config.cache.max_bytes
         self._browsers = ipaddress.IPv4Network(start.config.web.network)
         # Only these peers can see our public address. Other identities of this process cannot.
@@ -76,6 +84,7 @@ class Worker:
         self._views: dict[str, tuple[str, float]] = {}  # peerId: our address, when it was told
         main = start.inherited.open_udp(self.listen.address, self.listen.port)
         probe = start.inherited.open_udp(self.listen.address, self.listen.probe_port)
+        self._main = main
         self.ipv6_problem = ""  # why address6 = "auto" could not be bound
         self._twins = self._open_ipv6(start.inherited, main, probe)
         try:
@@ -260,6 +269,7 @@ class Worker:
                     f"{self.name}: the I/O loop does not respond: {error}"
                 ) from None
             self._only_address = only
+        self._set_inner_subnets(addresses.inner_subnets())
         if time.monotonic() >= self._next_question_s:
             is_settled = seen and all(name == "admitted" for name, _ in self._findings.values())
             pause_s = self._keep_alive_s if is_settled else RETRY_S
@@ -274,6 +284,14 @@ class Worker:
         self._ask(node.ADDRESS, node.pack_address(address))
         self.advertised = address
         return True
+
+    def _set_inner_subnets(self, subnets: list[tuple[int, str, int]]) -> None:
+        if subnets == self._inner_subnets:
+            return
+        self._ask(node.INNER_SUBNETS, node.pack_inner_subnets(subnets))
+        self._inner_subnets = subnets
+        if not is_private(self.listen.address):  # a bound socket does not tell the interface
+            self._main.setsockopt(socket.IPPROTO_IP, IP_PKTINFO, bool(subnets))
 
     def reflect(self) -> None:
         """Has the core find out its NAT and address again. Raises OperatorError."""

@@ -51,6 +51,19 @@ class Snapshot:
             return ""
         return others.pop() if others else LOOPBACK
 
+    def inner_subnets(self) -> list[tuple[int, str, int]]:
+        """The private subnets whose hosts reach a public address of ours without a NAT.
+
+        Each is (interface index, address, prefix length). Interfaces that lead to the Internet are
+        left out, because forged datagrams arrive there.
+        """
+        outer = {item.index for item in self.addresses if not is_private(item.address)}
+        if not outer:
+            return []
+        outer |= {item.index for item in self.addresses if item.address in (self.outside, LOOPBACK)}
+        inner = [item for item in self.addresses if item.index not in outer]
+        return [(item.index, item.address, item.prefix_length) for item in inner]
+
     def advertised(self, listen: Listen, seen: str = "") -> str:
         """The address to advertise for one [[listen]].
 
