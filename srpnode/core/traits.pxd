@@ -20,6 +20,7 @@ cdef enum:
     FETCHES_ROOMS = 8           # requests the packets of its rooms itself (catchup.pxd)
     READS_VERDICTS = 16
     SHORT_KEEP_ALIVES = 32      # responds to them (keepalive.pxd)
+    BEHIND_GATEWAY = 64         # a gateway forwards all that is neither local nor IPv6
     EARLY_RELEASE = 128         # never sent: we infer it from a pong without a trailer
     NAMED_AT = 8                # from here on, the packetIds of such a release repeat its peerId
     AGREE_MS = 1000             # clocks that differ by less count as equal
@@ -30,6 +31,8 @@ cdef inline uint8_t own(const State *s) noexcept nogil:
         bits |= METERED
     if s.bootstrap.up != 0:
         bits |= SERVED
+    if s.reflection.is_assigned:
+        bits |= BEHIND_GATEWAY
     if not s.selection.as_reference:
         bits |= SERVES_ROOMS | READS_VERDICTS | SHORT_KEEP_ALIVES
         if s.is_client:

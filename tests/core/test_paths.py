@@ -10,6 +10,7 @@ from tests.core.paths import NODE, events, introduced, relayed, ways
 from tests.support.core.world import (
     KEEP_ALIVE,
     NODE_ADDRESS,
+    NODE_ID,
     START_MS,
     SUB,
     Peer,
@@ -80,6 +81,41 @@ def test_forged_probes_do_not_keep_a_crashed_peer_listed():
         world.advance(KEEP_ALIVE / 3)
         world.send(NODE, relayed(member, b"\1" + bytes(8)))
     assert events(world, "leave") == [("leave", member.peer_id)]
+
+
+# --- a direct path that answers pings ---
+
+
+def talk(world, member, seconds, carriers):
+    """Streams to a member that answers probes only on these paths. Returns the last next hop."""
+    for _ in range(10 * seconds):
+        stream = codec.encode(codec.STREAM, usr3=member.peer_id, usr4=NODE_ID, message=b"x")
+        world.node.ask(node.STREAM, stream)
+        (sent,) = only(world.take(), codec.STREAM)
+        for probe in only(world.advance(0.1), codec.STREAM):
+            if (hop := world.peers[probe.to]) in carriers:
+                world.send(hop, relayed(member, b"\2" + probe.frame["message"][1:] + bytes(2)))
+    return sent.to
+
+
+def connected():
+    world, member, _ = introduced("198.51.100.9")
+    member.traits = 0
+    return world, world.prove(member)
+
+
+def test_a_path_that_carries_no_streams_is_relayed_until_it_does():
+    world, member = connected()
+    assert talk(world, member, 10, [member, NODE]) == member.endpoint
+    assert talk(world, member, 5, [NODE]) == NODE.endpoint
+    assert talk(world, member, 60, [NODE]) == NODE.endpoint
+    assert talk(world, member, 6, [member, NODE]) == member.endpoint
+    assert world.count("paths_failed") == 1
+
+
+def test_a_path_is_not_left_for_a_relay_that_carries_nothing_either():
+    world, member = connected()
+    assert talk(world, member, 20, []) == member.endpoint
 
 
 # --- peers that answer no relay probes ---

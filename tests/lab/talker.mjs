@@ -1,4 +1,6 @@
 // The ticks and reports of talker.py, in Node.js: talker.mjs MODULE OPTIONS_AS_JSON
+import { createInterface } from 'node:readline'
+
 const { Encryption, network } = await import(process.argv[2])
 
 const tell = (event, value = null) => {
@@ -16,5 +18,11 @@ net.on('#offline', () => tell('offline'))
 room.on('#join', peer => tell('path', peer.path))
 room.on('#path', peer => tell('path', peer.path))
 room.on('#leave', () => tell('leave'))
+room.on('event', message => tell('event', message.length))
 room.on('tick', () => tell('tick'))
 setInterval(() => room.stream('tick', 'x', { reliable: false }), 50)
+createInterface(process.stdin).on('line', line => {
+  for (const [action, size] of Object.entries(JSON.parse(line))) {
+    room[action]('event', new Uint8Array(size))
+  }
+})

@@ -1,46 +1,21 @@
 """Routers that keep wrong state, forget it early, or have little room for it. Print with -s."""
 
 import asyncio
-import json
 from time import monotonic
 
 import pytest
 
+from tests.lab.talking import last_path, start_server, start_talker
 from tests.support.base.waiting import eventually_async
-from tests.support.lab.introducers import SRPNODE
 from tests.support.lab.link import LOSSLESS
 from tests.support.lab.nat import NatKind, NatOptions, rules
-from tests.support.lab.programs import Program, Speaker
-from tests.support.lab.scene import STEADY_TICKS, Scene, Talker
+from tests.support.lab.scene import STEADY_TICKS, Scene
 from tests.support.lab.traffic import DAY_S, count_bytes
-from tools.node import node, web_dir
 
 pytestmark = [pytest.mark.full, pytest.mark.usefixtures("laboratory")]
 
 CLIENTS = pytest.mark.parametrize("client", ["python", "nodejs"])
 FIXED_PORT = 4711
-
-
-async def start_server(scene, has_gateway=False):
-    files = f'state_dir = "{scene.folder}/web"\nstatus_file = "{scene.folder}/web.json"'
-    server = await scene.server(settings=f"[web]\n{files}")
-    scene.name(server)
-    if has_gateway:
-        await scene.start(Program, server.hosts[0], [SRPNODE, "web", "-c", server.config])
-        await eventually_async((scene.folder / "web.json").exists, "the gateway")
-
-
-async def start_talker(scene, client, site, **options):
-    if client == "python":
-        return await scene.talker(site.hosts[0], **options)
-    script = __file__.replace("test_flows.py", "talker.mjs")
-    argv = [
-        node(),
-        script,
-        web_dir() / "src/node.js",
-        json.dumps({"peers": "node.test", **options}),
-    ]
-    return Talker(await scene.start(Speaker, site.hosts[0], argv))
 
 
 def translate_statically(site):
@@ -64,10 +39,6 @@ def udp_ports(site):
     return {int(line.split()[3].rpartition(":")[2]) for line in lines}
 
 
-def last_path(talker):
-    return [report["value"] for report in talker.reports if report["event"] == "path"][-1]
-
-
 async def recover(client, has_gateway, nat=None, **options):
     """Returns both talkers and the UDP ports of the client, once messages flow again."""
     async with Scene() as scene:
@@ -75,8 +46,8 @@ async def recover(client, has_gateway, nat=None, **options):
         home = scene.world.site("home", NatKind.PORT_RESTRICTED, nat, link=LOSSLESS.half())
         translate_statically(home)
         talkers = [
-            await start_talker(scene, client, home, **options),
-            await start_talker(scene, "nodejs", scene.site()),
+            await start_talker(scene, client, home.hosts[0], **options),
+            await start_talker(scene, "nodejs", scene.site().hosts[0]),
         ]
         for talker in talkers:
             await talker.wait("tick", after=await talker.wait("path", "direct"), count=STEADY_TICKS)
@@ -130,7 +101,7 @@ def test_mappings_of_ten_seconds_cost_at_most_20_megabytes_a_day(client):
             await start_server(scene)
             nat = NatOptions(unreplied_timeout_s=10, replied_timeout_s=10)
             home = scene.world.site("home", NatKind.SYMMETRIC, nat, link=LOSSLESS.half())
-            talker = await start_talker(scene, client, home, metered=True)
+            talker = await start_talker(scene, client, home.hosts[0], metered=True)
             await talker.wait("start")
             await asyncio.sleep(settle_s)
             before = count_bytes(home)
@@ -148,10 +119,10 @@ def test_hole_punching_leaves_room_in_the_table_of_the_router():
         async with Scene() as scene:
             await start_server(scene)
             sites = [scene.site(NatKind.SYMMETRIC) for _ in range(members)]
-            for talker in [await start_talker(scene, "nodejs", site) for site in sites]:
+            for talker in [await start_talker(scene, "nodejs", site.hosts[0]) for site in sites]:
                 await talker.wait("path", count=members - 1)
             home = scene.site()
-            talker = await start_talker(scene, "python", home)
+            talker = await start_talker(scene, "python", home.hosts[0])
             await talker.wait("path", count=members)
             await asyncio.sleep(5)
             return int(home.edge.run("cat", "/proc/sys/net/netfilter/nf_conntrack_count"))

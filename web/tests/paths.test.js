@@ -71,6 +71,18 @@ test('a path that fails in one direction is replaced', async () => {
   within(await gapAfter(world, block), 3000)
 })
 
+test('a path that carries pings but no messages is replaced until it carries them', async () => {
+  const world = await meet()
+  const { internet, a, b } = world
+  const changes = []
+  peerOf(a, b).on('#path', path => changes.push(path))
+  const isMuted = (from, to, datagram) => from === a && to === b && decode(datagram).type === STREAM
+  within(await gapAfter(world, () => (internet.isDropped = isMuted), 30_000), 5000)
+  internet.mend()
+  within(await internet.until(() => arePaths(a, b, 'direct')), 6000)
+  assert.deepEqual(changes, ['relay', 'direct'])
+})
+
 test('idle peers change paths without leaving', async () => {
   const { internet, a, b } = await meet()
   internet.part(a, b)
@@ -302,6 +314,22 @@ test('peers behind one router connect locally, and go on without the uplink', as
   for (const server of world.servers) server.crash()
   await world.internet.pass(300_000)
   await assertArrives(world)
+})
+
+test('peers offer the addresses that they send from', async () => {
+  function interfaces() {
+    return ['172.17.0.1/16', '192.168.1.99/24', `${this.address}/24`]
+  }
+  const { a, b } = await meet(internet => ({ ...oneRouter(internet), interfaces }))
+  assert.deepEqual(paths(a, b), ['local', 'local'])
+})
+
+test('a bridge that comes and goes is no change of network', async () => {
+  const { internet, a } = await meet()
+  const bridges = () => (internet.nowMs % 10_000 < 5000 ? ['172.17.0.1/16'] : [])
+  a.interfaces = () => [`${a.address}/24`, ...bridges()]
+  await internet.pass(30_000)
+  assert.equal(a.net.counters.network_changes, undefined)
 })
 
 test('localAddresses: false keeps neighbours on the relay', async () => {

@@ -20,6 +20,7 @@ relayed paths end to end.
 From the first miss on, the relays are probed too. Both ends of a relayed route ping the direct
 candidates, which keeps both NATs open until the path returns. A network change, however it was
 noticed, counts as a miss on every route. parting.pxd ends the routes that have no shared room.
+A direct path that answers pings but carries no streams is left as well (stream_check.pxd).
 
 Reference peers and older releases answer no relay probes. For them a relay counts as working while
 it answers pings, and introductions and streams are the signs of life.
@@ -28,7 +29,8 @@ from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t
 
 from srpnode.core cimport bootstrap, counters, events, ipv6, membership, mtu, output, peers
 from srpnode.core cimport presence, reflection, srp, state, validation
-from srpnode.core.client cimport parting, punch, rebinding, relay_probe, routes, subscriptions
+from srpnode.core.client cimport parting, punch, rebinding, relay_probe, routes, stream_check
+from srpnode.core.client cimport subscriptions
 from srpnode.core.state cimport Names, Packet, Route, State, Subscription
 
 cdef enum:
@@ -80,9 +82,10 @@ cdef inline void go_direct(State *s, Route *r, srp.Peer *p) noexcept nogil:
     cdef state.Rooms rooms = r.shared
     cdef bint is_upgrade = r.direct == 0 and routes.has_any(&r.announced)
     routes.set_direct(s, r, p)
+    stream_check.reset(r)
     s.counter[counters.PROXIES_UPGRADED] += is_upgrade
     if routes.has_any(&r.announced):
-        events.tell_path(s, r.id, True, p.endpoint)
+        events.tell_path(s, r.id, not routes.is_at_gateway(s, p), p.endpoint)
     if routes.has_any(&rooms) and srp.nat_is_valid(r.nat_type):
         peers.connect(s, p, r.nat_type)
     while routes.has_any(&rooms):
@@ -128,7 +131,8 @@ cdef inline void probe_relays(State *s, Route *r) noexcept nogil:
     cdef uint32_t i, count = min(s.peers.indexed_count,
                                  <uint32_t>(RELAYS_AT_ONCE if is_in_use(s, r) else 1))
     cdef srp.Peer *node = relay_of(s, r)
-    if r.direct != 0 and node != NULL and not node.flags & srp.PEER_INDEXED:
+    if r.direct != 0 and node != NULL \
+            and (stream_check.is_mute(r) or not node.flags & srp.PEER_INDEXED):
         relay_probe.send(s, r, node)
     for i in range(count):
         node = &s.peers.peer[s.peers.indexed[(r.misses * count + i) % s.peers.indexed_count]]
@@ -174,6 +178,14 @@ cdef inline int64_t probe(State *s, Route *r, srp.Peer *hop) noexcept nogil:
             probe_relays(s, r)
         count_miss(s, r)
     return next_probe_us(s, r, hop)
+
+cdef inline int64_t check_streams(State *s, Route *r, srp.Peer *p) noexcept nogil:
+    """Sends a stream probe on the direct path if that is due. Returns the time of the next one."""
+    if s.now.us >= stream_check.due_us(r, p):
+        stream_check.send(s, r, p)
+        if stream_check.is_mute(r):
+            probe_relays(s, r)
+    return stream_check.due_us(r, p)
 
 cdef inline void ping_candidate(State *s, Route *r, uint32_t kind) noexcept nogil:
     cdef output.Writer w
@@ -247,6 +259,10 @@ cdef inline int64_t tend_direct(State *s, Route *r, srp.Peer *p) noexcept nogil:
         renew_memberships(s, r, p)
     if r.misses <= 1 and (is_in_use(s, r) or 0 < p.mtu_round < mtu.DONE):
         next_us = min(next_us, mtu.measure(s, p))
+    if r.misses >= DOWN_MISSES:  # pings fail too, so a pong will show that the path is back
+        stream_check.reset(r)
+    elif r.answers_probes and is_in_use(s, r):
+        next_us = min(next_us, check_streams(s, r, p))
     return next_us
 
 cdef inline int64_t tend_relayed(State *s, Route *r) noexcept nogil:
@@ -339,6 +355,8 @@ cdef inline void note_pong(State *s, Packet *pong) noexcept nogil:
         bootstrap.check(s, bootstrap.responsive(s, 0))
     if routes.direct_peer(s, r) == p:
         routes.set_direct(s, r, p)
+    elif r.direct == 0 and stream_check.is_mute(r):
+        stream_check.send(s, r, p)
     else:
         go_direct(s, r, p)
 
@@ -389,11 +407,19 @@ cdef inline void on_answer(State *s, Packet *answer, Route *r) noexcept nogil:
         if s.interfaces.ipv6.addr != 0:
             take_candidate(s, answer, r, state.IPV6)
     r.has_candidates = True
+    if r.direct != 0 and stream_check.is_mute(r):
+        go_relayed(s, r)
+        r.punches = routes.HOPELESS
     if r.direct == 0:
         r.misses = 0
         r.answered_us = s.now.us
         announce(s, r)
     routes.wake(s, r, s.now.us)
+
+cdef inline void on_direct_answer(State *s, Route *r, srp.Peer *p) noexcept nogil:
+    if r.direct == 0 and stream_check.is_mute(r):
+        go_direct(s, r, p)
+    stream_check.reset(r)
 
 cdef inline void note_probe(State *s, Route *r) noexcept nogil:
     """The peer's probe spares us ours. It may be forged, so our own must succeed now and then."""
@@ -425,10 +451,12 @@ cdef inline bint take_stream(State *s, Packet *packet) noexcept nogil:
         relay_probe.answer(s, packet, r)
         if r != NULL:
             note_probe(s, r)
-    elif r != NULL and relay_probe.is_answer(s, packet, r):
-        on_answer(s, packet, r)
-    else:
+    elif r == NULL or not relay_probe.is_answer(s, packet, r):
         state.drop(s, counters.DROP_PONG_UNASKED)
+    elif srp.is_named(packet.sender, r.id):
+        on_direct_answer(s, r, packet.sender)
+    elif not srp.is_same_id(packet.sender.id, r.id):  # a former endpoint of the peer is no relay
+        on_answer(s, packet, r)
     return True
 
 cdef inline int choose(State *s, const uint8_t *peer_id, uint32_t size,

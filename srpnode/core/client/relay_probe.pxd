@@ -67,13 +67,15 @@ cdef inline bint write(State *s, output.Writer *w, const uint8_t *to, const uint
     return w.size != 0
 
 cdef inline void send(State *s, const Route *r, srp.Peer *relay) noexcept nogil:
+    """relay: the peer itself tests the direct path (stream_check.pxd)"""
     cdef output.Writer w
     cdef uint8_t body[PROBE_BYTES]
     cdef uint64_t token = token_for(s, r, relay, 0)
     body[0] = PROBE
     srp.memcpy(body + 1, &token, TOKEN_BYTES)
-    if write(s, &w, r.id, body, PROBE_BYTES):
-        s.counter[counters.RELAY_PROBES] += output.send(s, relay, w.data, w.size, output.URGENT)
+    if write(s, &w, r.id, body, PROBE_BYTES) \
+            and output.send(s, relay, w.data, w.size, output.URGENT):
+        s.counter[counters.RELAY_PROBES] += not srp.is_named(relay, r.id)
 
 # --- candidates ---
 

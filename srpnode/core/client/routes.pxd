@@ -106,6 +106,7 @@ cdef inline Route *get(State *s, const uint8_t *peer_id, bint is_trusted) noexce
     r.retried_us = s.now.us
     r.needed_us = s.now.us
     r.used_us = s.now.us - state.MINUTE_US
+    r.checked_us = r.used_us
     if p != NULL and validation.is_validated(s, p):
         set_direct(s, r, p)
     wake(s, r, s.now.us + s.keep_alive_us)
@@ -116,6 +117,11 @@ cdef inline bint is_candidate(const Route *r, uint32_t kind, srp.Endpoint at) no
 
 cdef inline bint is_local(State *s, const srp.Peer *p) noexcept nogil:
     return is_candidate(find(s, p.id), state.LOCAL, p.endpoint)
+
+cdef inline bint is_at_gateway(State *s, const srp.Peer *p) noexcept nogil:
+    """Whether an endpoint is a gateway's port for a peer. Applications see that path as relayed."""
+    return p.traits & traits.BEHIND_GATEWAY != 0 and not srp.is_ipv6(p.endpoint.addr) \
+        and not is_local(s, p)
 
 cdef inline bint is_local_candidate(State *s, srp.Endpoint at) noexcept nogil:
     cdef uint32_t i
@@ -193,4 +199,4 @@ cdef inline bint note_member(State *s, const srp.Peer *p, const Subscription *ow
     if r != NULL:
         add(s, &r.shared, own)
         add(s, &r.announced, own)
-    return r == NULL or r.direct != 0
+    return (r == NULL or r.direct != 0) and not is_at_gateway(s, p)

@@ -83,6 +83,7 @@ export class GatewayLink {
   natType = 0
   /** @type {Link['transport']} */
   transport = 'udp'
+  isBehindGateway = true
   receive = (_from, _datagram) => {}
   opened = () => {}
   changed = () => {}

@@ -10,6 +10,7 @@ import { PING_ID_DIGITS, pad, testedSize } from './mtu.js'
 import { SHORT_KEEP_ALIVES } from '../wire/keepalive.js'
 import { JOIN, PING, PONG, encode } from '../wire/packet.js'
 import {
+  BEHIND_GATEWAY,
   EARLY_RELEASE,
   METERED,
   SERVED,
@@ -56,8 +57,9 @@ export class Contacts {
   }
 
   get traits() {
-    const { isMetered, nodes } = this.core
-    return CONSTANT_TRAITS | (isMetered ? METERED : 0) | (nodes.isReady ? SERVED : 0)
+    const { isMetered, link, nodes } = this.core
+    const needs = (isMetered ? METERED : 0) | (nodes.isReady ? SERVED : 0)
+    return CONSTANT_TRAITS | needs | (link.isBehindGateway ? BEHIND_GATEWAY : 0)
   }
 
   /** @param {Endpoint} endpoint */
@@ -278,8 +280,10 @@ export class Contacts {
     const peer = core.peers.at(source) ?? this.admit(source)
     if (!peer) return
     if (!this.claimName(peer, id)) {
-      // The peer may prefer another of its paths than we do, so we accept packets on both.
-      if (!peer.id && core.paths.isIntroduced(peer, id)) this.noteProof(peer, packet)
+      // A peer may send from another endpoint than we send to. That endpoint has answered our ping,
+      // so we accept its packets, as we would a stranger's. It gets none of the peer's traffic.
+      const isExpected = core.paths.routes.has(id) || core.paths.isIntroduced(peer, id)
+      if (!peer.id && isExpected) this.noteProof(peer, packet)
       return
     }
     if (core.parting.forgive(id)) core.parting.consider(id)

@@ -75,6 +75,7 @@ const REPLY_FACTOR = 3 // bytes sent back for each byte received (RFC 9000, sect
  * @property {(entries: import('../base/parse.js').Bootstrap[],
  *   services: import('./service.js').Service[]) => void} [use]  takes what the URLs list now
  * @property {(nodes: Endpoint[]) => void} [tunnelled]  set by directory.js: a WebSocket is in use
+ * @property {boolean} [isBehindGateway]  our endpoint is a port of a gateway
  * @property {boolean} [isUnsupported]  the platform has no transport for these options
  * @property {boolean} [hasFallback]  TCP is in use or still worth waiting for
  * @property {(name: string) => void} [count]  set by the core

@@ -18,7 +18,7 @@ const PROOF_AGE_MAX = 2.6
 /** @typedef {import('./peers.js').Known} Known */
 
 /** @param {Known} peer */
-const timeoutOf = peer => Math.min(Math.max(TIMEOUT_MIN_MS, 2 * peer.rttMs), TIMEOUT_MAX_MS)
+export const timeoutOf = peer => Math.min(Math.max(TIMEOUT_MIN_MS, 2 * peer.rttMs), TIMEOUT_MAX_MS)
 
 export class Liveness {
   /** @param {import('./core.js').Core} core */

@@ -13,6 +13,7 @@
  * IPv6 endpoints; punch.js pings them. A relay is tested end to end, by a probe in a stream packet.
  * The current path is tested every second while it carries streams, else once per keep-alive. From
  * the first timeout on all relays are probed, so a replacement is known when the path is given up.
+ * A direct path that answers pings but carries no streams is left as well (streamcheck.js).
  *
  * Older and reference peers answer pings but no probes. They get a relay that answers pings.
  */
@@ -20,10 +21,18 @@
 import { sha256 } from '@noble/hashes/sha2.js'
 import { isIpv6 } from '../wire/address.js'
 import { concat, fromHex, isEqual, randomBytes, toBytes, toHex } from '../base/bytes.js'
-import { IN_USE_PROBE_MS, TIMEOUT_MIN_MS } from './liveness.js'
+import { IN_USE_PROBE_MS, TIMEOUT_MIN_MS, timeoutOf } from './liveness.js'
 import { BoundedMap } from '../base/limits.js'
 import { STREAM, encode } from '../wire/packet.js'
-import { ANSWER, PROBE, PROBE_LABEL, TOKEN_BYTES, readProbe, writeProbe } from '../wire/pathwire.js'
+import {
+  ANSWER,
+  BEHIND_GATEWAY,
+  PROBE,
+  PROBE_LABEL,
+  TOKEN_BYTES,
+  readProbe,
+  writeProbe
+} from '../wire/pathwire.js'
 import { keyOf } from './peers.js'
 import { PUNCH_MS } from './punch.js'
 import { Route, isAt } from './route.js'
@@ -36,6 +45,7 @@ const HEAD_START_MS = 300 // of hole punching, before the relay is probed
 const CONFIRM_MS = 500
 const RETRY_DIRECT_MS = 5000
 const FAST_MISSES = 10 // later probes are a second apart
+const FAILING_TIMEOUTS = 2
 const GRACE_MS = 10_000 // of silence beyond one keep-alive
 const SEARCH_MS = 7000 // of unanswered probes before a peer is given up
 const UNMONITORED_KEEP_ALIVES = 16
@@ -140,6 +150,7 @@ export class Paths {
       if (!probe) this.core.count('drop_malformed')
       else if (this.core.parting.refuses(id)) return false
       else if (probe.kind === PROBE) this.onProbe(id, probe, packet.sender)
+      else if (packet.sender.id === id) this.onDirectAnswer(id, probe)
       else this.onAnswer(id, probe, packet.sender)
       return false
     }
@@ -323,6 +334,7 @@ export class Paths {
     if (!route?.subclusters.has(subcluster)) return false
     if (route.direct) return !route.direct.missed
     if (!route.answersProbes || route.misses || !route.introducedAt) return false
+    if (route.streamCheck.isAbandoned) return true
     return route.punches >= PUNCHES_MAX || this.core.punch.isHopeless(route.introducedAt)
   }
 
@@ -377,6 +389,7 @@ export class Paths {
   depart(route) {
     this.routes.delete(route.id)
     Object.assign(route, { isAnnounced: false, nonce: null, punches: 0, usedMs: -Infinity })
+    route.streamCheck.reset()
     if (route.answersProbes) this.departed.set(route.id, route)
     if (route.direct) this.core.contacts.forget(route.direct)
     else this.core.program.left(route.id)
@@ -395,6 +408,8 @@ export class Paths {
       this.core.nodes.check()
       this.probe(route)
     }
+    const peer = this.core.peers.byId.get(id)
+    if (route.streamCheck.isAbandoned && peer?.timeouts === 0) this.probeDirectly(route, peer)
     this.choose(route)
   }
 
@@ -406,7 +421,8 @@ export class Paths {
     route.answersProbes ||= peer?.clockOffsetMs !== undefined
     const hasRelay = () =>
       route.answersProbes ? route.answeredMs > peer.provenMs : this.relaysOf(route).length > 0
-    route.direct = peer && core.isValidated(peer) && !(peer.missed && hasRelay()) ? peer : undefined
+    const isUsable = peer && core.isValidated(peer) && !route.streamCheck.isAbandoned
+    route.direct = isUsable && !(peer.missed && hasRelay()) ? peer : undefined
     if (route.direct) Object.assign(route, { lastDirect: peer, punches: 0 })
     if (peer) route.heardMs = Math.max(route.heardMs, peer.provenMs, peer.pingedMs)
     route.kind = this.kindOf(route)
@@ -424,7 +440,9 @@ export class Paths {
     const { direct } = route
     if (!direct || this.core.link.isDirect?.(direct) === false) return 'relay'
     if (isIpv6(direct.address)) return 'ipv6'
-    return route.isLocal(direct) ? 'local' : 'direct'
+    if (route.isLocal(direct)) return 'local'
+    // If both ends are behind gateways, our link has just told us that it bypasses them.
+    return direct.traits & BEHIND_GATEWAY && !this.core.link.isBehindGateway ? 'relay' : 'direct'
   }
 
   /**
@@ -463,6 +481,7 @@ export class Paths {
     const [hop] = isInUse ? this.hopsOf(route) : []
     if (hop) mtu.measure(hop)
     if (hop && (route.direct || !route.answersProbes)) liveness.checkInUse(hop)
+    if (isInUse && route.direct && route.answersProbes) this.checkStreams(route)
     if (this.isProbeDue(route)) this.probe(route)
     const isUrgent = !route.direct && (isInUse || (route.nonce && route.isMonitored))
     if (now - route.retriedMs >= (isUrgent ? RETRY_DIRECT_MS : 0.8 * keepAliveMs))
@@ -508,6 +527,38 @@ export class Paths {
       if (route.direct) this.core.liveness.check(route.direct)
       else this.probe(route)
     }
+  }
+
+  // --- probes on the direct path ---
+
+  /** @param {Route} route */
+  checkStreams(route) {
+    const { direct, streamCheck } = route
+    // If pings fail too, a pong will show that the path is back.
+    if (direct.timeouts >= FAILING_TIMEOUTS) return streamCheck.reset()
+    if (!streamCheck.isDue(this.core.clock.now(), timeoutOf(direct))) return
+    this.probeDirectly(route, direct)
+    if (streamCheck.isMute) this.probe(route)
+  }
+
+  /**
+   * @param {Route} route
+   * @param {Known} peer
+   */
+  probeDirectly({ id, streamCheck }, peer) {
+    streamCheck.noteProbe(this.core.clock.now())
+    this.sendProbe(id, peer, { kind: PROBE, token: streamCheck.token })
+  }
+
+  /**
+   * @param {string} id
+   * @param {import('../wire/pathwire.js').Probe} answer
+   */
+  onDirectAnswer(id, { token }) {
+    const route = this.routes.get(id)
+    if (!route || !isEqual(token, route.streamCheck.token)) return
+    route.streamCheck.reset()
+    this.choose(route)
   }
 
   // --- probes through relays ---
@@ -600,6 +651,7 @@ export class Paths {
       misses: 0
     })
     route.answeredMs = route.heardMs = this.core.clock.now()
+    route.streamCheck.noteWorkingRelay()
     if (relay.isIndexed) this.core.punch.accept(route, candidates)
     this.choose(route)
     if (!route.isAnnounced) this.announce(route)

@@ -2,6 +2,7 @@
 
 import { isIpv6 } from '../wire/address.js'
 import { keyOf } from './peers.js'
+import { StreamCheck } from './streamcheck.js'
 
 /** @typedef {import('./core.js').Endpoint} Endpoint */
 /** @typedef {import('./peers.js').Known} Known */
@@ -40,6 +41,7 @@ export class Route {
   kind = 'relay'
   /** @type {Uint8Array | null} */
   nonce = null // of the relay probes in flight
+  streamCheck = new StreamCheck()
   isAnnounced = false
   answersProbes = false // older and reference peers do not
   relayLimit = Infinity // the largest datagram between the relay and the peer

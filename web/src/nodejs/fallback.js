@@ -90,6 +90,10 @@ export class FallbackLink extends UdpLink {
     return this.tunnel.target.entry ? 'tcp' : 'websocket'
   }
 
+  get isBehindGateway() {
+    return this.tunnel !== null
+  }
+
   get hasFallback() {
     return this.targets.length + this.services.length > 0 && !this.hasFailed
   }

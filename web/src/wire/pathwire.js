@@ -5,6 +5,7 @@ import { concat, fromHex, isEqual, randomBytes, toBytes, toHex } from '../base/b
 
 export const METERED = 1 // trait: wants no packets of other clusters
 export const SERVED = 2 // trait: gets packets of other clusters from a bootstrap node
+export const BEHIND_GATEWAY = 64 // trait: a gateway forwards all that is neither local nor IPv6
 export const EARLY_RELEASE = 128 // trait: never sent, but inferred from a pong without a trailer
 export const PROBE = 1
 export const ANSWER = 2
