@@ -2,6 +2,10 @@
 
 Reads go to a stream's leader, because a direct get may come from a replica that lags.
 Polling uses direct gets, because NATS copies each request for a leader to all its servers.
+
+A leader that was cut off goes on responding for some seconds, with what it had. A certain read is
+therefore followed by a write that changes nothing, which only the true leader can commit. That
+leader has then responded to the read too, so the read counts if no other response differs.
 """
 
 import asyncio
@@ -10,8 +14,10 @@ import random
 import ssl
 import time
 from base64 import b64decode
-from collections.abc import Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager, suppress
+from enum import Enum, auto
+from functools import partial
 from typing import Any, NamedTuple
 
 from nats.aio.client import Client
@@ -29,6 +35,7 @@ PATIENCE_S = 12.0  # an election takes up to 9 s
 PAUSE_S = 0.2
 CONFLICT_PAUSE_S = 0.005
 REQUESTS_MAX = 256
+PURGE_NOTHING = b'{"filter": "srp.nothing", "seq": 2}'
 # Error codes of JetStream.
 NO_LEADER = 10008
 NO_MESSAGE = 10037
@@ -43,6 +50,14 @@ Json = dict[str, Any]
 
 class NoSpaceError(EngineError):
     """NATS refuses every message until something is removed."""
+
+
+class Source(Enum):
+    """Who may respond to a read. Each costs more than the one before."""
+
+    REPLICA = auto()
+    LEADER = auto()  # also a deposed one
+    TRUE_LEADER = auto()
 
 
 class Message(NamedTuple):
@@ -122,7 +137,12 @@ class Broker:
 
     async def call(self, verb: str, request: Json, absent: int = 0) -> Json:
         """Calls the stream API. The error code `absent` gives an empty result."""
-        return await self._request(f"$JS.API.STREAM.{verb}", json.dumps(request).encode(), {absent})
+        ask = partial(_ask, f"$JS.API.STREAM.{verb}", json.dumps(request).encode(), None)
+        return await self._request(ask, {absent})
+
+    async def call_certain(self, verb: str, request: Json, absent: int = 0) -> Json:
+        """Like call(), for a read of one stream whose result must not be stale."""
+        return await self._request(partial(_ask_true_leader, verb, request), {absent})
 
     async def attempt(self, verb: str, request: Json) -> Json:
         """Calls the stream API once. Returns JetStream's error, which is empty after a success."""
@@ -135,17 +155,25 @@ class Broker:
                     return error
         raise EngineError("JetStream does not respond")
 
-    async def get(self, stream: str, **selector: object) -> Message | None:
-        if found := (await self.call(f"MSG.GET.{stream}", selector, NO_MESSAGE)).get("message"):
+    async def get(self, stream: str, certain: bool = False, **selector: object) -> Message | None:
+        call = self.call_certain if certain else self.call
+        if found := (await call(f"MSG.GET.{stream}", selector, NO_MESSAGE)).get("message"):
             data = b64decode(found.get("data", ""))
             return Message(found["subject"], found["seq"], found["time"], data)
         return None
 
+    async def find(self, stream: str, **selector: object) -> Message | None:
+        """Like get(), but None is always certain."""
+        return await self.get(stream, False, **selector) or await self.get(stream, True, **selector)
+
+    async def find_next(self, stream: str, after: int, subject: str) -> Message | None:
+        return await self.find(stream, seq=after + 1, next_by_subj=subject)
+
     async def get_next(self, stream: str, after: int, subject: str) -> Message | None:
         return await self.get(stream, seq=after + 1, next_by_subj=subject)
 
-    async def get_last(self, stream: str, subject: str, may_lag: bool) -> Message | None:
-        if may_lag and self._client and self._client.is_connected:
+    async def get_last(self, stream: str, subject: str, source: Source) -> Message | None:
+        if source is Source.REPLICA and self._client and self._client.is_connected:
             with _trying():
                 direct = f"$JS.API.DIRECT.GET.{stream}.{subject}"
                 reply = await self._client.request(direct, timeout=ATTEMPT_S)
@@ -154,7 +182,7 @@ class Broker:
                     return Message(subject, int(sequence), "", reply.data)
                 if headers.get("Status") == "404":
                     return None
-        return await self.get(stream, last_by_subj=subject)
+        return await self.get(stream, source is Source.TRUE_LEADER, last_by_subj=subject)
 
     async def publish(
         self, subject: str, data: bytes, after: int | None = None, start: str = ""
@@ -168,15 +196,13 @@ class Broker:
             # NATS 2.9 compares the sequence before it replicates, so two concurrent messages can
             # both pass. It recognises a repeated ID afterwards, which lets only one of them in.
             headers["Nats-Msg-Id"] = str(after or f"{subject}.{start}")
-        response = await self._request(subject, data, CONFLICTS, headers or None)
+        response = await self._request(partial(_ask, subject, data, headers or None), CONFLICTS)
         if response and not response.get("duplicate"):
             return int(response["seq"])
         await asyncio.sleep(random.uniform(0, CONFLICT_PAUSE_S))
         return 0
 
-    async def _request(
-        self, subject: str, data: bytes, absent: set[int], headers: dict[str, str] | None = None
-    ) -> Json:
+    async def _request(self, ask: Callable[[Client], Awaitable[Json]], absent: set[int]) -> Json:
         start_s = time.monotonic()
         while (waited_s := time.monotonic() - start_s) < PATIENCE_S:
             if self._client and self._client.is_connected:
@@ -184,8 +210,7 @@ class Broker:
                     async with self._slots:
                         if time.monotonic() - start_s > PATIENCE_S:
                             break
-                        reply = await self._client.request(subject, data, ATTEMPT_S, False, headers)
-                    response: Json = json.loads(reply.data)
+                        response = await ask(self._client)
                     if not (error := response.get("error")):
                         return response
                     if error.get("err_code") in absent:
@@ -241,6 +266,32 @@ class Broker:
             reason = getattr(error, "strerror", "not text")
             raise EngineError(f"cannot read {path}: {reason}") from None
         return options
+
+
+async def _ask(subject: str, data: bytes, headers: dict[str, str] | None, client: Client) -> Json:
+    reply = await client.request(subject, data, ATTEMPT_S, False, headers)
+    response: Json = json.loads(reply.data)
+    return response
+
+
+async def _ask_true_leader(verb: str, request: Json, client: Client) -> Json:
+    """While two servers respond differently, the result is the error of an election."""
+    stream = verb.rpartition(".")[2]
+    inbox = await client.subscribe(client.new_inbox())
+    try:
+        await client.publish(f"$JS.API.STREAM.{verb}", json.dumps(request).encode(), inbox.subject)
+        written = await _ask(f"$JS.API.STREAM.PURGE.{stream}", PURGE_NOTHING, None, client)
+        if "error" in written:
+            return written
+        replies: set[bytes] = set()
+        while inbox.pending_msgs or not replies:
+            replies.add((await inbox.next_msg(ATTEMPT_S)).data)
+    finally:
+        await inbox.unsubscribe()
+    if len(replies) > 1 or b"" in replies:  # an empty one means that no server listens
+        return {"error": {"err_code": NO_LEADER}}
+    response: Json = json.loads(replies.pop())
+    return response
 
 
 @contextmanager

@@ -137,7 +137,12 @@ def join_identities(old: list[str], new: list[str]) -> list[str]:
 
 
 class Engine(Protocol):
-    """Stores the records of rooms. Every coroutine may raise EngineError."""
+    """Stores the records of rooms. Every coroutine may raise EngineError.
+
+    Nothing may be reported as gone or damaged on a stale read. So an engine makes certain of each
+    refusal, and of each record, part, mark, room, tombstone or identity that it does not find.
+    Only bounds can be stale: a caller asks for certain ones before it draws such a conclusion.
+    """
 
     poll_s: float  # how often to look for changes that watch() has missed
     warning: str  # why the engine is at risk, as of the last usage()
@@ -164,6 +169,9 @@ class Engine(Protocol):
 
     async def bounds(self, room: Room, certain: bool = False) -> Bounds:
         """Unless `certain`, the result may be outdated during a failover."""
+
+    async def readable_bounds(self, room: Room) -> Bounds:
+        """Certain bounds. An engine that can lose a floor raises it over the missing records."""
 
     async def glance(self, room: Room) -> Bounds:
         """A cheaper bounds() for polling, whose result may always lag a little."""

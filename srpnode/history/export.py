@@ -39,11 +39,11 @@ class Export:
             async for room in engine.rooms(cluster):
                 records = self.records
                 damaged = self.damaged
-                bounds = await engine.bounds(room)
+                bounds = await engine.bounds(room, certain=True)
                 while not await self._add_room(engine, room, bounds):
                     self.records = records
                     self.damaged = damaged
-                    bounds = await engine.bounds(room, certain=True)
+                    bounds = await engine.readable_bounds(room)
 
     def add_wreck(self, wreck: Wreck, is_wanted: Callable[[bytes], bool]) -> None:
         self.records = 0
@@ -84,7 +84,7 @@ class Export:
                 self._add_record(room, record)
                 done = record.position
             if done < position(bounds.head):
-                if position((await engine.bounds(room, certain=True)).floor) > done:
+                if position((await engine.readable_bounds(room)).floor) > done:
                     return False
                 done = await find_readable(engine, room, bounds, done + 1) - 1
         self._end_room(bounds.head)

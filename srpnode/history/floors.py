@@ -27,12 +27,12 @@ class Floors:
     async def read_tombstones(self, room: Room) -> bytes:
         """Reads in the opposite order of add_tombstones(), so it misses none that are moving."""
         stream = name_of(room.cluster, FLOORS)
-        newest = await self._broker.get(stream, last_by_subj=subject_of(room, "erased"))
+        newest = await self._broker.get(stream, True, last_by_subj=subject_of(room, "erased"))
         if not newest:
             return b""
         chunks = []
         sequence = 0
-        while chunk := await self._broker.get_next(stream, sequence, subject_of(room, "erased.*")):
+        while chunk := await self._broker.find_next(stream, sequence, subject_of(room, "erased.*")):
             chunks.append(chunk.data)
             sequence = chunk.sequence
         return b"".join(chunks) + newest.data

@@ -16,7 +16,7 @@ from srpnode.config.schema import History
 from srpnode.core.logwire import PAGE_BYTES, PART_BYTES, LogError, position
 from srpnode.history import batches, tombstones
 from srpnode.history.batches import Batch, Link
-from srpnode.history.broker import PATIENCE_S, Broker, Message
+from srpnode.history.broker import PATIENCE_S, Broker, Message, Source
 from srpnode.history.capacity import Capacity
 from srpnode.history.engine import (
     SKEW_MS,
@@ -105,13 +105,19 @@ class JetStreamEngine:
         buried = 0  # the last position whose tombstone is written
         deadline_s = time.monotonic() + PATIENCE_S
         guess = None if erases else await self._recall(room)  # tombstones rest on the floor
+        source = Source.LEADER
         while time.monotonic() < deadline_s:
-            floor, head = guess or await self._load(room)
+            floor, head = guess or await self._load(room, source)
+            if not head:  # the floor alone sets the position, and JetStream cannot check it
+                floor, _ = await self._streams.read_floor(room, Source.TRUE_LEADER)
             results, new, new_floor = await self._plan(room, floor, head, appends)
             is_guess = guess is not None
             guess = None
             if is_guess and len(new) < len(appends):
                 continue  # JetStream checks the head, but a repeat or a refusal rests on the floor
+            if source is Source.LEADER and (None in results or STALE in results):
+                source = Source.TRUE_LEADER  # a refusal is final
+                continue
             if large := [each for each in new if each.is_large and each.id not in tokens]:
                 tokens |= {each.id: await self._upload(room, each) for each in large}
                 deadline_s = time.monotonic() + PATIENCE_S
@@ -139,15 +145,16 @@ class JetStreamEngine:
         raise LogError("busy", "too many services append to this room at once; try again")
 
     async def bounds(self, room: Room, certain: bool = False) -> Bounds:
-        if certain:
-            await self._streams.confirm_leader(room)
-        floor, head = await self._load(room)
-        if certain and head:
+        return _to_bounds(*await self._load(room, Source.TRUE_LEADER if certain else Source.LEADER))
+
+    async def readable_bounds(self, room: Room) -> Bounds:
+        floor, head = await self._load(room, Source.TRUE_LEADER)
+        if head:
             floor = await self._find_floor(room, floor, head)
         return _to_bounds(floor, head)
 
     async def glance(self, room: Room) -> Bounds:
-        return _to_bounds(*await self._load(room, may_lag=True))
+        return _to_bounds(*await self._load(room, Source.REPLICA))
 
     async def read(self, room: Room, bounds: Bounds, positions: range) -> list[Record]:
         head = await self._follow(room, Link(sequence=bounds.address, cursor=bounds.head))
@@ -162,11 +169,11 @@ class JetStreamEngine:
         return records
 
     async def read_part(self, room: Room, record: Record, offset: int) -> bytes | None:
-        message = await self._get_last(room, f"part.{record.data.hex()}.{offset}")
+        message = await self._find_last(room, f"part.{record.data.hex()}.{offset}")
         return message.data if message else None
 
     async def find(self, room: Room, mark: bytes) -> int:
-        message = await self._get_last(room, f"mark.{mark.hex()}")
+        message = await self._find_last(room, f"mark.{mark.hex()}")
         return int(message.data) if message else 0
 
     async def watch(self, room: Room, notify: Notify | None) -> None:
@@ -178,8 +185,10 @@ class JetStreamEngine:
         await self._broker.watch(subject, partial(self._take_notice, room) if notify else None)
 
     async def drop(self, room: Room, cursor: str, erases: bool = False) -> bool:
-        old_floor, head = await self._load(room)
-        floor = await self._locate(room, old_floor, head, cursor)
+        for source in Source.LEADER, Source.TRUE_LEADER:
+            old_floor, head = await self._load(room, source)
+            if floor := await self._locate(room, old_floor, head, cursor):
+                break
         if not floor:
             return False
         if erases:
@@ -332,15 +341,15 @@ class JetStreamEngine:
                 return max(floor, head.earlier[0], key=lambda link: link.position), head
         return None
 
-    async def _load(self, room: Room, may_lag: bool = False) -> tuple[Link, Batch | None]:
+    async def _load(self, room: Room, source: Source) -> tuple[Link, Batch | None]:
         """The floor and the last batch. Trimming writes the floor first, so we read it last."""
-        message = await self._get_last(room, "batch", may_lag)
-        floor, _ = await self._streams.read_floor(room, may_lag)
+        message = await self._get_last(room, "batch", source)
+        floor, _ = await self._streams.read_floor(room, source)
         head = self._decode(room, message) if message else None
         # A floor without a batch is from an import, which a first append may have overtaken.
         if head and not (floor.sequence and floor.position >= head.earlier[0].position):
             floor = head.earlier[0]
-        if not may_lag and (watch := self._watches.get(room)):
+        if source is not Source.REPLICA and (watch := self._watches.get(room)):
             watch.floor = floor
             watch.head = head.link if head else None
         return floor, head
@@ -373,14 +382,19 @@ class JetStreamEngine:
         if cached and cached[0].link.sequence == link.sequence:
             self._cache.move_to_end((room, link.cursor))
             return cached[0]
-        message = await self._broker.get(stream_of(room), seq=link.sequence)
+        message = await self._broker.find(stream_of(room), seq=link.sequence)
         if message and message.subject == subject_of(room, "batch"):
             batch = self._decode(room, message)
             return batch if batch.link.cursor == link.cursor else None
         return None
 
-    async def _get_last(self, room: Room, kind: str, may_lag: bool = False) -> Message | None:
-        return await self._broker.get_last(stream_of(room), subject_of(room, kind), may_lag)
+    async def _get_last(
+        self, room: Room, kind: str, source: Source = Source.LEADER
+    ) -> Message | None:
+        return await self._broker.get_last(stream_of(room), subject_of(room, kind), source)
+
+    async def _find_last(self, room: Room, kind: str) -> Message | None:
+        return await self._broker.find(stream_of(room), last_by_subj=subject_of(room, kind))
 
     def _take_notice(self, room: Room, notice: Message | None) -> None:
         """A notice is a copy of the batch, so live readers cost no request."""

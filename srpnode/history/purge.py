@@ -34,7 +34,7 @@ class Purge:
 
     async def drop_room(self, room: Room) -> None:
         """The notes come after the drop, which makes space for them on a full disk."""
-        bounds = await self._engine.bounds(room)
+        bounds = await self._engine.bounds(room, certain=True)
         cursor = bounds.floor
         notes = bytearray()
         async for record in scan_older(self._engine, room, bounds, self._before_ms):

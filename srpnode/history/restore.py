@@ -97,7 +97,7 @@ class RoomImport:
                 await self._engine.add_tombstones(self._room, new)
             await self._remove(removed)
 
-        bounds = await self._engine.bounds(self._room)
+        bounds = await self._engine.bounds(self._room, certain=True)
         async for record in scan_readable(self._engine, self._room, bounds):
             self._present[record.id] = record.position
             self._times_ms[record.position] = record.time_ms
@@ -108,7 +108,7 @@ class RoomImport:
         first = await self._skip_to_first(section.floor, records)
         if not first:
             return
-        old_head = position((await self._engine.bounds(self._room)).head)
+        old_head = position((await self._engine.bounds(self._room, certain=True)).head)
         for page in _pages(self._find_missing(chain([first], records), position(bounds.floor))):
             await self._add(page)
 
@@ -124,7 +124,7 @@ class RoomImport:
         """Removes the store's records that these tombstones name, and no other."""
         if not removed:
             return
-        bounds = await self._engine.bounds(self._room)
+        bounds = await self._engine.bounds(self._room, certain=True)
         last = None
         has_passed_live = False
         is_prefix = True
@@ -200,7 +200,7 @@ class RoomImport:
 
     async def _restore_order(self, old_head: int) -> None:
         """Moves the records of clients that came before the import behind the imported ones."""
-        head = position((await self._engine.bounds(self._room)).head)
+        head = position((await self._engine.bounds(self._room, certain=True)).head)
         moved = await self._move_newer(old_head, self._newest_ms)
         was_interrupted = head > old_head + self._added
         unmoved_ms = list(self._times_ms.values())[moved:]
@@ -226,7 +226,7 @@ class RoomImport:
 
     async def _read_oldest(self, last: int) -> list[Record]:
         """One page of the room's records, up to a position."""
-        bounds = await self._engine.bounds(self._room)
+        bounds = await self._engine.bounds(self._room, certain=True)
         records: list[Record] = []
         async for record in scan_readable(self._engine, self._room, bounds):
             if record.position > last or len(records) == PAGE_RECORDS:

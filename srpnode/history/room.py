@@ -102,9 +102,7 @@ class RoomLog:
     async def verify(self, cursor: str) -> tuple[bool, str]:
         """Whether a cursor is still in the log or was dropped from it, and the one to ask next."""
         for attempt in range(ATTEMPTS):
-            if attempt:  # only to end a failover: this floor would pass over missing records
-                await self._engine.bounds(self.room, certain=True)
-            bounds = await self._engine.bounds(self.room)
+            bounds = await self._engine.bounds(self.room, certain=attempt > 0)
             is_dropped = position(cursor) < position(bounds.floor)
             if is_intact := is_dropped or await self._has_cursor(bounds, cursor):
                 break
@@ -124,10 +122,13 @@ class RoomLog:
         self._writer = self._writer or asyncio.create_task(self._write())
         return await done
 
-    async def erase(self, cursor: str) -> None:
-        """Removes the records up to a cursor for good."""
-        if not await self._engine.drop(self.room, cursor, erases=True):
+    async def erase(self, cursor: str) -> bool:
+        """Removes the records up to a cursor for good. False if they were dropped already."""
+        if await self._engine.drop(self.room, cursor, erases=True):
+            return True
+        if position(cursor) > position((await self._engine.bounds(self.room, certain=True)).floor):
             raise LogError("gone", "the room has no record with that cursor; read the room again")
+        return False
 
     async def read(self, after: str | None, limit: int) -> Page:
         return await self._read(await self._engine.bounds(self.room), after, limit)
@@ -150,7 +151,8 @@ class RoomLog:
 
     async def back(self, before: str | None, limit: int) -> Page:
         for attempt in range(ATTEMPTS):
-            bounds = await self._engine.bounds(self.room, certain=attempt > 0)
+            load_bounds = self._engine.readable_bounds if attempt else self._engine.bounds
+            bounds = await load_bounds(self.room)
             floor = position(bounds.floor)
             head = position(bounds.head)
             last = head if before is None else position(before) - 1
@@ -166,6 +168,8 @@ class RoomLog:
     async def find(self, mark: bytes) -> Page:
         at = await self._engine.find(self.room, mark)
         record = await self._get(await self._engine.bounds(self.room), at)
+        if at and not record:
+            record = await self._get(await self._engine.bounds(self.room, certain=True), at)
         return self._page([record] if record and record.mark == mark else [])
 
     async def fetch(self, cursor: str, offset: int) -> bytes:
@@ -173,8 +177,12 @@ class RoomLog:
             loading = self._engine.bounds(self.room, True) if certain else self._shared_bounds()
             record = await self._get(await loading, position(cursor))
             if record and record.cursor == cursor:
-                if record.is_hole or not await self._is_intact(record):
+                if record.is_hole:
                     break
+                if not await self._is_intact(record):
+                    if certain:
+                        await self._report_unless_dropped(record)
+                    continue
                 if not record.is_large or offset % PART_BYTES or offset >= record.size:
                     raise LogError("malformed", "the record has no part at this offset")
                 if part := await self._engine.read_part(self.room, record, offset):
@@ -192,7 +200,7 @@ class RoomLog:
     async def _read(self, bounds: Bounds, after: str | None, limit: int) -> Page:
         for attempt in range(ATTEMPTS):
             if attempt:
-                bounds = await self._engine.bounds(self.room, certain=True)
+                bounds = await self._engine.readable_bounds(self.room)
             gap = after is not None and not await self._has_cursor(bounds, after)
             if gap and not attempt:
                 self.witness.note(None)
@@ -211,7 +219,7 @@ class RoomLog:
 
     async def _confirm_damage(self, bounds: Bounds) -> None:
         """A record within the bounds is missing. That is damage, unless it was dropped."""
-        if (await self._engine.bounds(self.room, certain=True)).floor != bounds.floor:
+        if (await self._engine.readable_bounds(self.room)).floor != bounds.floor:
             raise LogError("busy", "the room is being trimmed; try again")
         self._on_damage(self.room)
 
@@ -227,11 +235,13 @@ class RoomLog:
     async def _is_intact(self, record: Record) -> bool:
         if record.cursor != self._checked:
             if not is_intact(self.room, await load(self._engine, self.room, record)):
-                if position((await self._engine.bounds(self.room)).floor) < record.position:
-                    self._on_damage(self.room)
                 return False
             self._checked = record.cursor
         return True
+
+    async def _report_unless_dropped(self, record: Record) -> None:
+        if position((await self._engine.bounds(self.room, certain=True)).floor) < record.position:
+            self._on_damage(self.room)
 
     async def _has_cursor(self, bounds: Bounds, cursor: str) -> bool:
         if cursor in (bounds.floor, bounds.head):

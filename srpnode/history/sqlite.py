@@ -107,6 +107,7 @@ class SqliteEngine:
         rows = self._select(f"SELECT floor, head, size, key FROM rooms WHERE {IS_ROOM}", *room)
         return Bounds(*next(rows, ()))
 
+    readable_bounds = bounds
     glance = bounds
 
     async def read(self, room: Room, bounds: Bounds, positions: range) -> list[Record]:

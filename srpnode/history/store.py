@@ -189,8 +189,7 @@ class Store:
 
     async def erase(self, log: RoomLog, cursor: str) -> None:
         """It may be repeated, also after a later cursor was erased."""
-        if logwire.position(cursor) > await self._floor_of(log):
-            await log.erase(cursor)
+        if logwire.position(cursor) > await self._floor_of(log) and await log.erase(cursor):
             self.events["erased"] += 1
         else:
             await self._erase_purged(log, cursor)
@@ -199,9 +198,9 @@ class Store:
         assert self.engine is not None  # the room is open
         await purge.erase_purged(self.engine, log.room, cursor)
 
-    async def _floor_of(self, log: RoomLog) -> int:
+    async def _floor_of(self, log: RoomLog, certain: bool = False) -> int:
         assert self.engine is not None  # the room is open
-        return logwire.position((await self.engine.bounds(log.room)).floor)
+        return logwire.position((await self.engine.bounds(log.room, certain)).floor)
 
     async def append(self, log: RoomLog, source: bytes, request: Request, turn: Turn) -> str:
         """Checks and commits a record, and returns its cursor. Raises LogError.
@@ -258,7 +257,7 @@ class Store:
         """What a source holds in an inbox. Only a full share asks what the owner has erased."""
         share = self._shares.of(log.room, source)
         if share.used_bytes + size > self.quota_of(log.room.cluster).share_bytes:
-            share.drop(await self._floor_of(log))
+            share.drop(await self._floor_of(log, certain=True))
         return share
 
     async def _commit_reserved(

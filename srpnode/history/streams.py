@@ -18,7 +18,7 @@ from hashlib import sha256
 
 from srpnode.history import batches
 from srpnode.history.batches import Batch, Link
-from srpnode.history.broker import NO_STREAM, Broker, Json, Message, NoSpaceError
+from srpnode.history.broker import NO_STREAM, Broker, Json, Message, NoSpaceError, Source
 from srpnode.history.engine import EngineError, Room
 from srpnode.history.scan import is_from_future
 
@@ -100,7 +100,7 @@ class Streams:
             found = set()
             for shard in (*shards, FLOORS):
                 request = {"subjects_filter": f"{prefix_of(cluster, shard)}.{bucket}.*.*"}
-                info = await self._broker.call(f"INFO.{name_of(cluster, shard)}", request)
+                info = await self._broker.call_certain(f"INFO.{name_of(cluster, shard)}", request)
                 subjects = info["state"].get("subjects", ())
                 if info.get("total", 0) > len(subjects):
                     raise EngineError("the application has more rooms than NATS can list")
@@ -108,16 +108,10 @@ class Streams:
             for name in sorted(found):
                 yield Room(cluster, bytes.fromhex(name))
 
-    async def confirm_leader(self, room: Room) -> None:
-        """Returns once a majority has accepted a write, which a deposed leader cannot achieve."""
-        await self._broker.call(
-            f"PURGE.{stream_of(room)}", {"filter": subject_of(room, "nothing"), "seq": 2}
-        )
-
-    async def read_floor(self, room: Room, may_lag: bool = False) -> tuple[Link, int]:
+    async def read_floor(self, room: Room, source: Source = Source.LEADER) -> tuple[Link, int]:
         """The floor, and the sequence of the message that holds it."""
         stream = name_of(room.cluster, FLOORS)
-        message = await self._broker.get_last(stream, subject_of(room, "floor"), may_lag)
+        message = await self._broker.get_last(stream, subject_of(room, "floor"), source)
         if not message:
             return Link(), 0
         return batches.decode_floor(message.data), message.sequence
@@ -145,7 +139,7 @@ class Streams:
     async def _free(self, room: Room, floor: Link) -> None:
         stream = stream_of(room)
         sequence = 0
-        last = await self._broker.get(stream, seq=floor.sequence)
+        last = await self._broker.find(stream, seq=floor.sequence)
         if not last or last.subject != subject_of(room, "batch"):
             return
         link = batches.decode(last.sequence, last.data).link
@@ -176,7 +170,7 @@ class Streams:
         """Whether the record of a part is above the floor, or may still be on its way."""
         token = bytes.fromhex(part.subject.split(".")[TOKEN])
         sequence = part.sequence
-        while message := await self._broker.get_next(
+        while message := await self._broker.find_next(
             stream_of(room), sequence, subject_of(room, "batch")
         ):
             sequence = message.sequence
