@@ -164,14 +164,18 @@ async def _list_applications(engine: Engine, config: Config, usage: dict[bytes, 
         name, kept = (entry.name, entry.history) if entry else (None, "off")
         rooms = await _find_largest(engine, cluster, OVERVIEW_ROOMS) if size else []
         row = {"name": name, "cluster": cluster.hex(), "history": kept, "bytes": size}
-        figures.append({**row, "largest_rooms": rooms})
+        buried = await engine.tombstone_bytes(cluster)
+        figures.append({**row, "tombstone_bytes": buried, "largest_rooms": rooms})
         limits = (entry.history_bytes, entry.history_room_bytes) if entry else (0, 0)
         limit, room_limit = (amount(each, "B") if each else "" for each in limits)
-        rows.append((name or "(removed)", cluster.hex()[:16], kept, amount(size, "B"), limit))
+        sizes = amount(size, "B"), limit, amount(buried, "B")
+        rows.append((name or "(removed)", cluster.hex()[:16], kept, *sizes))
         for each in rooms:
             room_rows.append((each["room"], amount(each["bytes"], "B"), room_limit, rows[-1][0]))
     text: list[RenderableType]
-    text = [table("application", "cluster", "history", ">stored", ">limit", rows=rows)]
+    text = [
+        table("application", "cluster", "history", ">stored", ">limit", ">tombstones", rows=rows)
+    ]
     if room_rows:
         text += "", table("largest rooms", ">stored", ">limit", "application", rows=room_rows)
     return figures, Group(*text)

@@ -13,7 +13,6 @@ from typing import Any, BinaryIO, NamedTuple
 from srpnode.core import logwire
 from srpnode.core.logwire import PART_BYTES, Frame, LogError, position
 from srpnode.history.engine import FLOOR_MAX, Record, Room, is_identity
-from srpnode.history.tombstones import Tombstones
 
 MAGIC = b"srpnode history "
 FIRST_LINE = MAGIC + b"1\n"
@@ -58,12 +57,10 @@ class Section:
     floor: str
     offsets: list[int] = field(default_factory=list)
 
-    def read_tombstones(self) -> Tombstones:
-        tombstones = Tombstones()
+    def read_tombstones(self) -> Iterator[bytes]:
         for offset in self.offsets:
             _, entry = next(_read(self.file, offset))
-            tombstones.add(entry.body)
-        return tombstones
+            yield entry.body
 
     def read_records(self) -> Iterator[Record]:
         """The records and holes, with their positions."""

@@ -87,10 +87,9 @@ class Database:
         self._flusher: asyncio.Task[None] | None = None
         self._damage = ""
 
-    @property
-    def has_additions(self) -> bool:
-        """A file of 0.4.0 lacks them while its disk is full. It can still be read and purged."""
-        return bool([*self.select("SELECT 1 FROM sqlite_master WHERE name = 'tombstones'")])
+    def has_table(self, name: str) -> bool:
+        """An older file lacks ADDITIONS while its disk is full. It can still be read and purged."""
+        return bool([*self.select("SELECT 1 FROM sqlite_master WHERE name = ?", name)])
 
     async def open(self) -> None:
         """Opens the file that the path names now. It may be called again."""
@@ -101,7 +100,7 @@ class Database:
         self._found_s = math.inf
         if not self._connections:
             await self._run(self._open)
-        if not self.has_additions:
+        if not self.has_table("tombstones"):
             with suppress(EngineError):
                 await self.write(_add_tables)
 

@@ -43,10 +43,6 @@ class Record(NamedTuple):
         """With the time in it, an event that is appended again after a restore gets a new one."""
         return f"{self.position}-{self.id[:4].hex()}{self.time_ms & 0xFFFF_FFFF:08x}"
 
-    def has_check_of(self, cursor: str) -> bool:
-        """Whether a cursor names this record, at whatever position."""
-        return cursor.partition("-")[2] == self.cursor.partition("-")[2]
-
     @property
     def is_large(self) -> bool:
         return self.size > PART_BYTES
@@ -193,8 +189,13 @@ class Engine(Protocol):
         With `erases`, they leave tombstones.
         """
 
-    async def tombstones(self, room: Room) -> bytes:
-        """See tombstones.py. After a failed removal, some may name records that are still there."""
+    def tombstones(self, room: Room) -> AsyncIterator[bytes]:
+        """The chunks of tombstones.py. After a failed removal, some may name live records."""
+
+    async def newest_tombstones(self, room: Room) -> bytes:
+        """The last chunk, if the room has any."""
+
+    async def tombstone_bytes(self, cluster: bytes) -> int: ...
 
     async def add_tombstones(self, room: Room, data: bytes) -> None: ...
 

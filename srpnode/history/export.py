@@ -5,14 +5,13 @@ from collections.abc import Callable, Sequence
 from typing import Any, BinaryIO
 
 from srpnode.core.logwire import position
-from srpnode.history import archive, tombstones
+from srpnode.history import archive
 from srpnode.history.archive import CURSOR_ID_BYTES, HOLES_MAX, RUNS_MAX, Holes, is_time
 from srpnode.history.engine import Bounds, Engine, Record, Room
-from srpnode.history.rescue import Wreck
+from srpnode.history.rescue import Remains, Wreck
 from srpnode.history.scan import find_readable, is_from_future, is_intact, load, scan, scan_readable
-from srpnode.history.tombstones import Tombstones
+from srpnode.history.tombstone_sets import Tombstones, TombstoneSets, open_sets
 
-TOMBSTONE_BYTES = 256 * tombstones.CHUNK_BYTES  # in one entry
 UNKNOWN = bytes(CURSOR_ID_BYTES).hex()  # the name of a record that has left no trace
 CURSOR_TIME_MS = 1 << 32  # a cursor has its record's time modulo this
 
@@ -35,27 +34,26 @@ class Export:
 
     async def add_clusters(self, engine: Engine, clusters: list[bytes]) -> None:
         """Writes each room as it is when its turn comes."""
-        for cluster in clusters:
-            async for room in engine.rooms(cluster):
-                records = self.records
-                damaged = self.damaged
-                bounds = await engine.bounds(room, certain=True)
-                while not await self._add_room(engine, room, bounds):
-                    self.records = records
-                    self.damaged = damaged
-                    bounds = await engine.readable_bounds(room)
+        with open_sets() as sets:
+            for cluster in clusters:
+                async for room in engine.rooms(cluster):
+                    records = self.records
+                    damaged = self.damaged
+                    bounds = await engine.bounds(room, certain=True)
+                    while not await self._add_room(engine, room, bounds, sets):
+                        self.records = records
+                        self.damaged = damaged
+                        bounds = await engine.readable_bounds(room)
 
     def add_wreck(self, wreck: Wreck, is_wanted: Callable[[bytes], bool]) -> None:
         self.records = 0
         self.damaged = 0
-        for remains in wreck.rooms():
-            if is_wanted(remains.room.cluster):
-                self._start_room(remains.room, remains.floor, Tombstones(remains.tombstones))
-                for record in remains.records:
-                    self._add_record(remains.room, record)
-                self._end_room(remains.head)
-            else:
-                self.is_selection = True
+        with open_sets() as sets:
+            for remains in wreck.rooms():
+                if is_wanted(remains.room.cluster):
+                    self._add_remains(remains, sets)
+                else:
+                    self.is_selection = True
 
     def finish(
         self, is_whole: bool, identities: Sequence[str] = (), lacks_history: bool = False
@@ -72,9 +70,22 @@ class Export:
         self._write(archive.END, header)
         self._file.flush()
 
-    async def _add_room(self, engine: Engine, room: Room, bounds: Bounds) -> bool:
+    def _add_remains(self, remains: Remains, sets: TombstoneSets) -> None:
+        with sets.new() as removed:
+            for chunk in remains.tombstones:
+                removed.add(chunk)
+            self._start_room(remains.room, remains.floor, removed)
+        for record in remains.records:
+            self._add_record(remains.room, record)
+        self._end_room(remains.head)
+
+    async def _add_room(
+        self, engine: Engine, room: Room, bounds: Bounds, sets: TombstoneSets
+    ) -> bool:
         """Returns False if a drop overtakes it. Going on would make a hole of what it dropped."""
-        self._start_room(room, bounds.floor, await _read_tombstones(engine, room, bounds))
+        with sets.new() as removed:
+            await _read_tombstones(engine, room, bounds, removed)
+            self._start_room(room, bounds.floor, removed)
         done = position(bounds.floor)
         while done < position(bounds.head):
             async for record in scan(engine, room, bounds, done):
@@ -92,7 +103,9 @@ class Export:
 
     def _start_room(self, room: Room, floor: str, removed: Tombstones) -> None:
         header = {"cluster": room.cluster.hex(), "room": room.id.hex(), "floor": floor}
-        for body in [*tombstones.split(bytes(removed), TOMBSTONE_BYTES)] or [b""]:
+        bodies = removed.encode()
+        self._write(archive.ROOM, header, next(bodies, b""))
+        for body in bodies:
             self._write(archive.ROOM, header, body)
         self._done = position(floor)
 
@@ -145,10 +158,9 @@ class Export:
         archive.write_entry(self._file, kind, header, body)
 
 
-async def _read_tombstones(engine: Engine, room: Room, bounds: Bounds) -> Tombstones:
+async def _read_tombstones(engine: Engine, room: Room, bounds: Bounds, removed: Tombstones) -> None:
     """Leaves out those of records that are still there, so that an import can trust the rest."""
-    removed = Tombstones(await engine.tombstones(room))
+    await removed.load(engine.tombstones(room))
     if removed:
         async for record in scan_readable(engine, room, bounds):
             removed.spare(record)
-    return removed

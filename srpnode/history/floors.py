@@ -10,10 +10,11 @@ The stream keeps the last message of each subject. Services of 0.4.0 ignore thes
 import json
 import re
 import time
+from collections.abc import AsyncIterator
 from hashlib import sha256
 
 from srpnode.history import tombstones
-from srpnode.history.broker import Broker
+from srpnode.history.broker import Broker, Source
 from srpnode.history.engine import FLOOR_S, Room, is_identity, join_identities
 from srpnode.history.streams import FLOORS, TRIM_STEP, name_of, prefix_of, stored_s, subject_of
 
@@ -24,18 +25,35 @@ class Floors:
     def __init__(self, broker: Broker) -> None:
         self._broker = broker
 
-    async def read_tombstones(self, room: Room) -> bytes:
+    async def read_tombstones(self, room: Room) -> AsyncIterator[bytes]:
         """Reads in the opposite order of add_tombstones(), so it misses none that are moving."""
+        if not (newest := await self.read_newest_tombstones(room)):
+            return
         stream = name_of(room.cluster, FLOORS)
-        newest = await self._broker.get(stream, True, last_by_subj=subject_of(room, "erased"))
-        if not newest:
-            return b""
-        chunks = []
         sequence = 0
         while chunk := await self._broker.find_next(stream, sequence, subject_of(room, "erased.*")):
-            chunks.append(chunk.data)
+            yield chunk.data
             sequence = chunk.sequence
-        return b"".join(chunks) + newest.data
+        yield newest
+
+    async def read_newest_tombstones(self, room: Room) -> bytes:
+        stream = name_of(room.cluster, FLOORS)
+        newest = await self._broker.get_last(stream, subject_of(room, "erased"), Source.TRUE_LEADER)
+        return newest.data if newest else b""
+
+    async def measure_tombstones(self, cluster: bytes) -> int:
+        """Full chunks are only counted: a list that starts beyond its end still has the total."""
+        subject = f"{prefix_of(cluster, FLOORS)}.*.*.erased"
+        request = {"subjects_filter": f"{subject}.*", "offset": 2**31 - 1}
+        info = await self._broker.call(f"INFO.{name_of(cluster, FLOORS)}", request)
+        size: int = info.get("total", 0) * tombstones.CHUNK_BYTES
+        sequence = 0
+        while chunk := await self._broker.get_next(name_of(cluster, FLOORS), sequence, subject):
+            sequence = chunk.sequence
+            if sequence > info["state"]["last_seq"]:  # a busy room would be counted again and again
+                break
+            size += len(chunk.data)
+        return size
 
     async def add_tombstones(self, room: Room, data: bytes) -> None:
         stream = name_of(room.cluster, FLOORS)

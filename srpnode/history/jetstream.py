@@ -196,8 +196,14 @@ class JetStreamEngine:
         await self._drop(room, floor)
         return True
 
-    async def tombstones(self, room: Room) -> bytes:
-        return await self._floors.read_tombstones(room)
+    def tombstones(self, room: Room) -> AsyncIterator[bytes]:
+        return self._floors.read_tombstones(room)
+
+    async def newest_tombstones(self, room: Room) -> bytes:
+        return await self._floors.read_newest_tombstones(room)
+
+    async def tombstone_bytes(self, cluster: bytes) -> int:
+        return await self._floors.measure_tombstones(cluster)
 
     async def add_tombstones(self, room: Room, data: bytes) -> None:
         await self._floors.add_tombstones(room, data)

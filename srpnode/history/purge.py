@@ -2,12 +2,14 @@
 
 import asyncio
 
+from srpnode.core.logwire import position
 from srpnode.history import tombstones
 from srpnode.history.engine import UNLIMITED, Engine, EngineError, Room
 from srpnode.history.scan import scan_older
-from srpnode.history.tombstones import Tombstones
+from srpnode.history.tombstones import Fate
 
 ROOMS_AT_ONCE = 64
+UNCHECKED_NOTES = 4  # erase notes in a row whose cursors may be made up
 
 
 class Purge:
@@ -48,15 +50,31 @@ class Purge:
         left = await self._engine.bounds(room)
         self.size += max(bounds.size - left.size, 0)
         try:
-            await self._engine.add_tombstones(room, bytes(notes))
+            for portion in tombstones.split(notes, tombstones.STEP_BYTES):
+                await self._engine.add_tombstones(room, portion)
         except EngineError as error:
             self.unnoted = str(error)
 
 
 async def erase_purged(engine: Engine, room: Room, cursor: str) -> None:
     """A user has removed the records up to a cursor that is not above the room's floor."""
-    data = await engine.tombstones(room)
-    if not tombstones.may_have_purge_note(data, cursor):
-        return
-    if new := Tombstones(data).erase_purged(cursor):
-        await engine.add_tombstones(room, new)
+    if position(cursor) and await _needs_erase_note(engine, room, cursor):
+        await engine.add_tombstones(room, tombstones.encode_erase_note(cursor))
+
+
+async def _needs_erase_note(engine: Engine, room: Room, cursor: str) -> bool:
+    """A needless note is cheaper than a search. But no quota counts notes, so only a few pass."""
+    newest = await engine.newest_tombstones(room)
+    if not newest or tombstones.find_fate(newest, cursor) is Fate.ERASED:
+        return False
+    if not tombstones.ends_with_erase_notes(newest, UNCHECKED_NOTES):
+        return True
+    floor = (await engine.bounds(room, certain=True)).floor
+    if cursor == floor:
+        return True
+    if tombstones.find_fate(newest, floor) is Fate.ERASED:
+        return False
+    fate = None
+    async for chunk in engine.tombstones(room):
+        fate = tombstones.find_fate(chunk, cursor) or fate
+    return fate is Fate.PURGED

@@ -45,7 +45,7 @@ class Remains(NamedTuple):
     room: Room
     floor: str
     head: str
-    tombstones: bytes
+    tombstones: Iterator[bytes]
     records: Iterator[Record]
 
 
@@ -64,7 +64,7 @@ class Wreck(ExitStack):
         self._rooms: dict[int, RoomRow] = {}  # by key
         self._places: dict[int, dict[int, Cell]] = defaultdict(dict)  # by room and position
         self._parts: dict[tuple[int, int], Cell] = {}  # by record and offset
-        self._tombstones: dict[Room, list[bytes]] = defaultdict(list)
+        self._tombstones: dict[Room, list[tuple[int, Cell]]] = defaultdict(list)  # with their keys
         self._identities: dict[int, str] = {}  # by key
         for cell in self._cells():
             with suppress(*MALFORMED):
@@ -93,7 +93,7 @@ class Wreck(ExitStack):
                 floor = f"{first - 1}{START[1:]}" if 0 < first <= FLOOR_MAX else START
                 head = floor
             cells = [places[at] for at in sorted(places) if at > position(floor)]
-            yield Remains(room, floor, head, b"".join(self._tombstones[room]), self._records(cells))
+            yield Remains(room, floor, head, self._chunks(room), self._records(cells))
 
     def _sort(self, cell: Cell) -> None:
         """Tells the table of a row by the types of its columns."""
@@ -107,9 +107,9 @@ class Wreck(ExitStack):
                 self._places[key][at] = cell
             case [_, int(key), int(offset), bytes()]:
                 self._parts[key, offset] = cell
-            case [_, None, bytes(cluster), bytes(name), int(), bytes(data)]:
+            case [int(key), None, bytes(cluster), bytes(name), int(), bytes(data)]:
                 if _is_room(room := Room(cluster, name)) and not len(data) % TOMBSTONE.size:
-                    self._tombstones[room].append(data)
+                    self._tombstones[room].append((key, cell))
             case [int(key), None, str(name)] if is_identity(name):
                 self._identities[key] = name
 
@@ -122,6 +122,13 @@ class Wreck(ExitStack):
             return None
         room = Room(self._clusters.get(row.cluster, b""), row.id)
         return room if _is_room(room) else buried.get(row.id)
+
+    def _chunks(self, room: Room) -> Iterator[bytes]:
+        for _, cell in sorted(self._tombstones[room]):
+            with suppress(*MALFORMED):
+                match self._row(cell):  # a running service may have changed the page
+                    case [_, None, room.cluster, room.id, int(), bytes(data)]:
+                        yield data
 
     def _records(self, cells: list[Cell]) -> Iterator[Record]:
         for cell in cells:

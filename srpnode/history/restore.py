@@ -12,7 +12,7 @@ In a room that no client has written to, each record keeps its position, and so 
 import asyncio
 from collections import Counter
 from collections.abc import Callable, Iterator
-from itertools import chain, takewhile
+from itertools import chain, islice, takewhile
 from typing import BinaryIO, NamedTuple
 
 from srpnode.core.logwire import PAGE_BYTES, PAGE_RECORDS, position
@@ -20,7 +20,7 @@ from srpnode.history import archive, identity
 from srpnode.history.archive import Section
 from srpnode.history.engine import STALE, START, UNLIMITED, Append, Engine, Record, Room
 from srpnode.history.scan import load, scan_readable
-from srpnode.history.tombstones import Tombstones
+from srpnode.history.tombstone_sets import STEP_ROWS, Tombstones, TombstoneSets, open_sets
 
 ROOMS_AT_ONCE = 16
 
@@ -54,12 +54,14 @@ async def import_file(
     counts = Counter(rooms=len(wanted))
     remaining = iter(wanted)
 
-    async def work() -> None:
+    async def work(sets: TombstoneSets) -> None:
         for section in remaining:
             cutoff_ms = cutoffs_ms.get(section.room.cluster, 0)
-            await RoomImport(engine, section.room, cutoff_ms, counts).run(section)
+            with sets.new() as erased:
+                await RoomImport(engine, section.room, cutoff_ms, counts, erased).run(section, sets)
 
-    await asyncio.gather(*(work() for _ in range(ROOMS_AT_ONCE)))
+    with open_sets() as sets:
+        await asyncio.gather(*(work(sets) for _ in range(ROOMS_AT_ONCE)))
     if len(wanted) == len(sections) and not summary.is_selection:
         await engine.add_identities(summary.identities or _guess_identities(sections, had))
     return counts
@@ -77,12 +79,14 @@ def _guess_identities(sections: list[Section], had: Had | None) -> list[str]:
 
 
 class RoomImport:
-    def __init__(self, engine: Engine, room: Room, cutoff_ms: int, counts: Counter[str]) -> None:
+    def __init__(
+        self, engine: Engine, room: Room, cutoff_ms: int, counts: Counter[str], erased: Tombstones
+    ) -> None:
         self._engine = engine
         self._room = room
         self._cutoff_ms = cutoff_ms
         self._counts = counts
-        self._erased = Tombstones()  # of the store and the file
+        self._erased = erased  # of the store and the file
         self._present: dict[bytes, int] = {}  # the store's positions, by record ID
         self._times_ms: dict[int, int] = {}  # and its times, by position
         self._added = 0
@@ -90,11 +94,11 @@ class RoomImport:
         self._oldest_ms = UNLIMITED  # of the added records
         self._newest_ms = 0
 
-    async def run(self, section: Section) -> None:
-        if removed := section.read_tombstones():
-            stored = Tombstones(await self._engine.tombstones(self._room))
-            if new := stored.add(bytes(removed)):
-                await self._engine.add_tombstones(self._room, new)
+    async def run(self, section: Section, sets: TombstoneSets) -> None:
+        with sets.new() as removed:
+            for data in section.read_tombstones():
+                removed.add(data)
+            await self._store_tombstones(removed)
             await self._remove(removed)
 
         bounds = await self._engine.bounds(self._room, certain=True)
@@ -102,7 +106,7 @@ class RoomImport:
             self._present[record.id] = record.position
             self._times_ms[record.position] = record.time_ms
         # In this order, a record that a client erases meanwhile is either present or erased.
-        self._erased.add(await self._engine.tombstones(self._room))
+        await self._erased.load(self._engine.tombstones(self._room))
 
         records = section.read_records()
         first = await self._skip_to_first(section.floor, records)
@@ -117,8 +121,20 @@ class RoomImport:
         elif await self._move_newer(self._present.get(first.id, 1) - 1, first.time_ms + 1):
             self._counts["reordered"] += 1  # an earlier import was interrupted
         if self._has_moved:  # a move may have carried a record past an erase
-            since = self._erased.add(await self._engine.tombstones(self._room))
-            await self._remove(Tombstones(since))
+            with sets.new() as since:
+                async for chunk in self._engine.tombstones(self._room):
+                    for new in self._erased.merge(chunk):
+                        since.add(new)
+                await self._remove(since)
+
+    async def _store_tombstones(self, removed: Tombstones) -> None:
+        """Adds those that the store lacks."""
+        if not removed:
+            return
+        await self._erased.load(self._engine.tombstones(self._room))
+        new = chain.from_iterable(map(self._erased.merge, removed.encode()))
+        while portion := b"".join(islice(new, STEP_ROWS)):
+            await self._engine.add_tombstones(self._room, portion)
 
     async def _remove(self, removed: Tombstones) -> None:
         """Removes the store's records that these tombstones name, and no other."""

@@ -37,6 +37,7 @@ LOW_BYTES = 4 * RESERVE_BYTES
 STEP_RECORDS = 1_000
 STEP_BYTES = 4_000_000
 ROOMS_AT_ONCE = 256
+CHUNKS_AT_ONCE = 32
 SWEEP_S = 3_600
 SCRUB_S = 10  # deleted rows stay in the write-ahead log so long
 CLUSTER = "(SELECT key FROM clusters WHERE id = ?)"
@@ -44,7 +45,8 @@ IS_ROOM = f"cluster = {CLUSTER} AND id = ?"
 ROOM = f"(SELECT key FROM rooms WHERE {IS_ROOM})"
 FIELDS = "position, id, time_ms, size, mark"
 IDENTITIES = "SELECT CAST(id AS BLOB) FROM identities WHERE id NOT NULL ORDER BY key"
-TOMBSTONES = "FROM tombstones WHERE cluster = ? AND room = ? ORDER BY key"
+TOMBSTONES = "FROM tombstones WHERE cluster = ? AND room = ?"
+NEWEST_TOMBSTONES = f"SELECT key, data {TOMBSTONES} ORDER BY key DESC LIMIT 1"
 IS_DROPPED = "room = rooms.key AND position <= CAST(floor AS INTEGER)"
 
 
@@ -81,7 +83,7 @@ class SqliteEngine:
         await self._database.close()
 
     async def identities(self) -> list[str]:
-        if not self._database.has_additions:
+        if not self._database.has_table("identities"):
             return []
         return _to_identities(self._select(IDENTITIES))
 
@@ -147,10 +149,27 @@ class SqliteEngine:
         await self._sweep((await self.bounds(room)).address)
         return True
 
-    async def tombstones(self, room: Room) -> bytes:
-        if not self._database.has_additions:
+    async def tombstones(self, room: Room) -> AsyncIterator[bytes]:
+        if not self._database.has_table("tombstones"):
+            return
+        query = f"SELECT key, data {TOMBSTONES} AND key > ? ORDER BY key LIMIT {CHUNKS_AT_ONCE}"
+        last = 0
+        while rows := list(self._select(query, *room, last)):
+            for _, chunk in rows:
+                yield chunk
+            last = rows[-1][0]
+            await asyncio.sleep(0)
+
+    async def newest_tombstones(self, room: Room) -> bytes:
+        if not self._database.has_table("tombstones"):
             return b""
-        return b"".join(data for (data,) in self._select(f"SELECT data {TOMBSTONES}", *room))
+        return b"".join(chunk for _, chunk in self._select(NEWEST_TOMBSTONES, *room))
+
+    async def tombstone_bytes(self, cluster: bytes) -> int:
+        if not self._database.has_table("tombstones"):
+            return 0
+        query = "SELECT total(length(data)) FROM tombstones WHERE cluster = ?"
+        return int(next(self._select(query, cluster))[0])
 
     async def add_tombstones(self, room: Room, data: bytes) -> None:
         await self._database.write(lambda db: _add_tombstones(db, room, data))
@@ -171,7 +190,7 @@ class SqliteEngine:
         is_swept = "NOT EXISTS (SELECT 1 FROM records WHERE room = rooms.key)"
         query = f"DELETE FROM rooms WHERE {is_old} AND size = 0 AND {is_swept}"
         await self._database.write(lambda db: db.execute(query, forgotten).close())
-        if self._database.has_additions:
+        if self._database.has_table("tombstones"):
             query = "DELETE FROM tombstones WHERE cluster = ? AND time_ms < ?"
             await self._database.write(lambda db: db.execute(query, forgotten).close())
 
@@ -343,7 +362,7 @@ def _make_tombstones(db: Connection, room: int, floor: str, cursor: str) -> byte
 def _add_tombstones(db: Connection, room: Room, data: bytes) -> None:
     """Fills up the room's last row, because an inbox often erases one letter at a time."""
     _create_room(db, room, START)
-    if last := db.execute(f"SELECT key, data {TOMBSTONES} DESC LIMIT 1", room).fetchone():
+    if last := db.execute(NEWEST_TOMBSTONES, room).fetchone():
         db.execute("DELETE FROM tombstones WHERE key = ?", last[:1])
         data = last[1] + data
     now_ms = int(1000 * time.time())
