@@ -23,7 +23,9 @@ from srpnode.cli.formatting import show, table
 from srpnode.config import load as configuration
 from srpnode.config.applications import cluster_id, retention_s
 from srpnode.config.schema import Config
+from srpnode.core import stamps
 from srpnode.core.logwire import LogError, position
+from srpnode.core.stamps import Stamps
 from srpnode.daemon.commands import control
 from srpnode.daemon.shared.journal import Journal
 from srpnode.daemon.shared.units import amount
@@ -101,7 +103,7 @@ async def _run(config: Config, options: argparse.Namespace) -> Result:
             return await _import(engine, config, options, known)
         if options.action == "accept":
             return await _accept(engine, config, known)
-        if problem := _describe_missing(config, known, await engine.identities()):
+        if problem := await _check_store(engine, config, known):
             print(f"warning: {problem}", file=sys.stderr)
         usage = await engine.usage()
         if not options.application:
@@ -124,10 +126,19 @@ def _require_file(config: Config, known: histories.KnownHistories) -> None:
         raise OperatorError(f"{path} does not exist; {remedy}")
 
 
-def _describe_missing(config: Config, known: histories.KnownHistories, present: list[str]) -> str:
+async def _check_store(engine: Engine, config: Config, known: histories.KnownHistories) -> str:
+    return _describe_missing(config, known, await engine.identities(), await engine.stamps())
+
+
+def _describe_missing(
+    config: Config,
+    known: histories.KnownHistories,
+    identities: list[str],
+    present: Stamps | None = None,
+) -> str:
     """Empty if the store has every history that the server has had."""
-    if missing := known.find_missing(present):
-        return f"{histories.describe(missing, location(config))}; {histories.MISSING_REMEDY}"
+    if problem := known.find_problem(identity.named(identities), present, location(config)):
+        return f"{problem}; {histories.MISSING_REMEDY}"
     return ""
 
 
@@ -255,6 +266,7 @@ async def _import(
         had = restore.Had(
             identities=list(filter(is_identity, known.locations)),
             clusters={bytes.fromhex(cluster_id(each)) for each in config.application},
+            stamps=known.newest_stamps,
         )
         counts = await restore.import_file(engine, file, cutoffs_ms, is_wanted, had)
     if not counts["rooms"] and (wanted or options.room):
@@ -264,7 +276,7 @@ async def _import(
     for key, number in found.items():
         nouns = {"records": _count(number, "record"), "rooms": _count(number, "room")}
         lines.append(IMPORT_NOTES[key].format_map(nouns))
-    if problem := _describe_missing(config, known, await engine.identities()):
+    if problem := await _check_store(engine, config, known):
         lines.append(problem)
     return {"imported": counts["imported"], **found}, Text("\n".join(lines))
 
@@ -274,14 +286,20 @@ async def _import(
 
 async def _accept(engine: Engine, config: Config, known: histories.KnownHistories) -> Result:
     """The store takes the missing identities, so every server that shares it is satisfied."""
-    missing = list(filter(is_identity, known.find_missing(await engine.identities())))
-    if not missing:
+    identities = await engine.identities()
+    present = await engine.stamps()
+    missing = list(filter(is_identity, known.find_missing(identities)))
+    lacking = known.find_lacking(identity.own(identities), present)
+    if not missing and not lacking:
         return {"given_up": 0}, Text("no history is missing")
     if not await engine.usage():
         raise OperatorError(f"no service has used {location(config)}; start the server first")
     await identity.establish(engine)
     await engine.add_identities(missing)
-    return {"given_up": len(missing)}, Text(f"{location(config)} is now this server's history")
+    if lacking:
+        await engine.add_stamps({stamps.SETTLED: stamps.next_ms(present | lacking, time.time())})
+    given_up = len(missing) + bool(lacking)
+    return {"given_up": given_up}, Text(f"{location(config)} is now this server's history")
 
 
 # --- export ---
@@ -299,7 +317,7 @@ async def _export(
     with _open_stream(path) if is_stream else _open_temporary(path) as file:
         export = Export(file)
         identities, harm = await _read_store(engine, config, options.application, export)
-        missing = _describe_missing(config, known, identities)
+        missing = _describe_missing(config, known, identities, export.stamps)
         export.finish(not harm, identities, lacks_history=bool(missing))
         problem = harm or missing
         is_other = _is_other_history(previous, identities)
@@ -341,6 +359,7 @@ async def _read_store(
         clusters = [_find_cluster(config, usage, application)] if application else list(usage)
         export.is_selection = any(size for each, size in usage.items() if each not in clusters)
         identities = await engine.identities()
+        export.stamps = await engine.stamps()
         await export.add_clusters(engine, clusters)
     except DamageError:
         wanted = application and _resolve(config, application)

@@ -10,8 +10,9 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Any, BinaryIO, NamedTuple
 
-from srpnode.core import logwire
+from srpnode.core import logwire, stamps
 from srpnode.core.logwire import PART_BYTES, Frame, LogError, position
+from srpnode.core.stamps import Stamps
 from srpnode.history.engine import FLOOR_MAX, Record, Room, is_identity
 
 MAGIC = b"srpnode history "
@@ -46,6 +47,7 @@ class Summary(NamedTuple):
     identities: list[str]
     is_selection: bool  # the store had other applications too
     lacks_history: bool  # the store lacked a history that the server had had
+    stamps: Stamps
 
 
 @dataclass(slots=True)
@@ -137,7 +139,9 @@ def _to_summary(entry: Frame) -> Summary:
     is_whole = not entry.header.get("damaged")
     is_selection = bool(entry.header.get("selection"))
     lacks_history = bool(entry.header.get("lacks_history"))
-    return Summary(int(entry.header["records"]), is_whole, identities, is_selection, lacks_history)
+    records = int(entry.header["records"])
+    its_stamps = stamps.parse(entry.header.get("stamps"))
+    return Summary(records, is_whole, identities, is_selection, lacks_history, its_stamps)
 
 
 def _to_room(entry: Frame) -> tuple[Room, str]:

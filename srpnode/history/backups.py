@@ -2,7 +2,7 @@
 
 The previous file is always kept, under the first of FILE.earlier, FILE.earlier.earlier and so on
 that is free or holds an export which it supersedes. Normally that is FILE.earlier. An export of
-another history, or an empty or partial one, supersedes no good export, however often it is made.
+another history or of an old copy, or an empty or partial one, never supersedes a good export.
 
 If all KEPT_MAX names are taken, the oldest export that is not good gives way, or else the oldest.
 FILE.earlier never does: a server that has lost its own state too takes any store for the right one.
@@ -13,6 +13,7 @@ from itertools import count, islice
 from pathlib import Path
 
 from srpnode import disk
+from srpnode.core import stamps
 from srpnode.history import archive, identity
 from srpnode.history.archive import Summary
 
@@ -46,6 +47,9 @@ def supersedes(newer: Summary | None, older: Summary | None) -> bool:
     if not (older and older.records):
         return True
     if not newer or (_is_good(older) and not _is_good(newer)):
+        return False
+    is_same = identity.own(newer.identities) == identity.own(older.identities)
+    if is_same and stamps.find_lacking(newer.stamps, older.stamps):
         return False
     return identity.continues(newer.identities, older.identities)
 

@@ -60,6 +60,7 @@ ADDITIONS = (
     " (key INTEGER PRIMARY KEY, cluster BLOB, room BLOB, time_ms INTEGER, data BLOB)",
     "CREATE INDEX IF NOT EXISTS tombstone_rooms ON tombstones (cluster, room)",
     "CREATE INDEX IF NOT EXISTS tombstone_ages ON tombstones (cluster, time_ms)",
+    "CREATE TABLE IF NOT EXISTS stamps (key INTEGER PRIMARY KEY, run TEXT, time_ms INTEGER)",
 )
 
 Result = TypeVar("Result")
@@ -100,7 +101,7 @@ class Database:
         self._found_s = math.inf
         if not self._connections:
             await self._run(self._open)
-        if not self.has_table("tombstones"):
+        if not self.has_table("stamps"):
             with suppress(EngineError):
                 await self.write(_add_tables)
 

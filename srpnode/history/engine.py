@@ -6,6 +6,7 @@ from typing import NamedTuple, Protocol
 
 from srpnode.core import logwire
 from srpnode.core.logwire import PART_BYTES, LogError
+from srpnode.core.stamps import Stamps
 
 START = logwire.START
 UNLIMITED = 1 << 62
@@ -136,11 +137,12 @@ class Engine(Protocol):
     """Stores the records of rooms. Every coroutine may raise EngineError.
 
     Nothing may be reported as gone or damaged on a stale read. So an engine makes certain of each
-    refusal, and of each record, part, mark, room, tombstone or identity that it does not find.
+    refusal, and of each record, part, mark, room, tombstone, identity or stamp that it lacks.
     Only bounds can be stale: a caller asks for certain ones before it draws such a conclusion.
     """
 
     poll_s: float  # how often to look for changes that watch() has missed
+    sync_s: float  # a power cut can undo a commit for so long
     warning: str  # why the engine is at risk, as of the last usage()
     defect: str  # why a confirmation may not hold, likewise
 
@@ -153,6 +155,11 @@ class Engine(Protocol):
         """See identity.py. A store of 0.4.0 or earlier has none."""
 
     async def add_identities(self, identities: list[str]) -> None: ...
+
+    async def stamps(self) -> Stamps:
+        """See core/stamps.py. A store of 0.5.0 or earlier has none."""
+
+    async def add_stamps(self, new: Stamps) -> None: ...
 
     async def audit(self) -> None:
         """Looks for damage that would hide records from a walk through the rooms."""

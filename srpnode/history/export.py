@@ -5,6 +5,7 @@ from collections.abc import Callable, Sequence
 from typing import Any, BinaryIO
 
 from srpnode.core.logwire import position
+from srpnode.core.stamps import Stamps
 from srpnode.history import archive
 from srpnode.history.archive import CURSOR_ID_BYTES, HOLES_MAX, RUNS_MAX, Holes, is_time
 from srpnode.history.engine import Bounds, Engine, Record, Room
@@ -26,6 +27,7 @@ class Export:
         self.records = 0  # that an import would find
         self.damaged = 0  # records that were left out
         self.is_selection = False  # whether an application was left out
+        self.stamps: Stamps | None = None  # of the store, if they could be read
         self._file = file
         self._written = 0
         self._done = 0  # the last position of the current room that is accounted for
@@ -67,6 +69,8 @@ class Export:
             header["lacks_history"] = True
         if identities:
             header["identities"] = identities
+        if self.stamps:
+            header["stamps"] = self.stamps
         self._write(archive.END, header)
         self._file.flush()
 

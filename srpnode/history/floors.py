@@ -1,20 +1,23 @@
-"""What the floors stream of an application holds besides floors: tombstones and identities.
+"""What the floors stream of an application holds besides floors: tombstones, identities, stamps.
 
 The stream keeps the last message of each subject. Services of 0.4.0 ignore these subjects:
 
     PREFIX.BUCKET.ROOM.erased        the room's newest tombstones, less than a chunk
     PREFIX.BUCKET.ROOM.erased.HASH   a full chunk
     PREFIX.identity                  the store's identities; each application has a copy
+    PREFIX.stamps                    its stamps, likewise
 """
 
 import json
 import re
 import time
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from hashlib import sha256
 
+from srpnode.core import stamps
+from srpnode.core.stamps import Stamps
 from srpnode.history import tombstones
-from srpnode.history.broker import Broker, Source
+from srpnode.history.broker import Broker, Message, Source
 from srpnode.history.engine import FLOOR_S, Room, is_identity, join_identities
 from srpnode.history.streams import FLOORS, TRIM_STEP, name_of, prefix_of, stored_s, subject_of
 
@@ -24,6 +27,7 @@ class Floors:
 
     def __init__(self, broker: Broker) -> None:
         self._broker = broker
+        self._certain: dict[str, Message | None] = {}  # the last certain read of each copy
 
     async def read_tombstones(self, room: Room) -> AsyncIterator[bytes]:
         """Reads in the opposite order of add_tombstones(), so it misses none that are moving."""
@@ -83,35 +87,61 @@ class Floors:
     async def read_identities(self) -> list[str]:
         identities: list[str] = []
         for cluster in await self._list_clusters():
-            copy, _ = await self._read_copy(cluster)
-            identities = join_identities(identities, copy)
+            copy, _ = await self._read_copy(cluster, "identity")
+            identities = join_identities(identities, _to_identities(copy))
         return identities
 
     async def add_identities(self, identities: list[str]) -> None:
+        def join(copy: object) -> list[str]:
+            return join_identities(_to_identities(copy), identities)
+
         for cluster in await self._list_clusters():
             await self._stop_expiry(cluster)
-            while not await self._add_to_copy(cluster, identities):
-                pass
+            await self._change_copy(cluster, "identity", join)
 
-    async def _add_to_copy(self, cluster: bytes, identities: list[str]) -> bool:
-        """False if another service came first."""
-        old, sequence = await self._read_copy(cluster)
-        new = join_identities(old, identities)
-        if new == old:
-            return True
-        data = json.dumps(new).encode()
-        return bool(await self._broker.publish(_identity_subject(cluster), data, sequence))
+    async def read_stamps(self) -> Stamps:
+        found: Stamps = {}
+        for cluster in await self._list_clusters():
+            copy, _ = await self._read_copy(cluster, "stamps")
+            found = stamps.join(found, stamps.parse(copy))
+        return found
 
-    async def _read_copy(self, cluster: bytes) -> tuple[list[str], int]:
-        """The identities, and the sequence of their message. A damaged message has none."""
+    async def add_stamps(self, new: Stamps) -> None:
+        whole = stamps.join(await self.read_stamps(), new)  # also for a new application's copy
+
+        def join(copy: object) -> Stamps:
+            return stamps.join(stamps.parse(copy), whole)
+
+        for cluster in await self._list_clusters():
+            await self._change_copy(cluster, "stamps", join)
+
+    async def _change_copy(
+        self, cluster: bytes, kind: str, change: Callable[[object], object]
+    ) -> None:
+        """Starts again if another service comes first."""
+        subject = _copy_subject(cluster, kind)
+        while True:
+            old, sequence = await self._read_copy(cluster, kind)
+            if (new := change(old)) == old:
+                return
+            self._certain.pop(subject, None)
+            if await self._broker.publish(subject, json.dumps(new).encode(), sequence):
+                return
+
+    async def _read_copy(self, cluster: bytes, kind: str) -> tuple[object, int]:
+        """The content unless it is damaged, and its sequence. It is never older than the last."""
         stream = name_of(cluster, FLOORS)
-        message = await self._broker.get(stream, last_by_subj=_identity_subject(cluster))
+        subject = _copy_subject(cluster, kind)
+        message = await self._broker.get_last(stream, subject, Source.LEADER)
+        if subject not in self._certain or message != self._certain[subject]:
+            message = await self._broker.get_last(stream, subject, Source.TRUE_LEADER)
+            self._certain[subject] = message
         if not message:
-            return [], 0
+            return None, 0
         try:
-            return list(filter(is_identity, json.loads(message.data))), message.sequence
-        except (ValueError, TypeError):
-            return [], message.sequence
+            return json.loads(message.data), message.sequence
+        except ValueError:
+            return None, message.sequence
 
     async def _list_clusters(self) -> list[bytes]:
         listed = await self._broker.call("NAMES", {"subject": "srp.>"})
@@ -127,5 +157,9 @@ class Floors:
             await self._broker.call(f"UPDATE.{stream}", config | {"max_age": 0})
 
 
-def _identity_subject(cluster: bytes) -> str:
-    return f"{prefix_of(cluster, FLOORS)}.identity"
+def _copy_subject(cluster: bytes, kind: str) -> str:
+    return f"{prefix_of(cluster, FLOORS)}.{kind}"
+
+
+def _to_identities(copy: object) -> list[str]:
+    return list(filter(is_identity, copy)) if isinstance(copy, list) else []

@@ -19,6 +19,10 @@ def is_released(identity: str) -> bool:
     return identity.startswith(RELEASED)
 
 
+def named(identities: Sequence[str]) -> list[str]:
+    return [each for each in identities if each != UNNAMED]
+
+
 def own(identities: Sequence[str]) -> str:
     return next((each for each in identities if each != UNNAMED), UNNAMED)
 

@@ -14,6 +14,7 @@ from functools import partial
 
 from srpnode.config.schema import History
 from srpnode.core.logwire import PAGE_BYTES, PART_BYTES, LogError, position
+from srpnode.core.stamps import Stamps
 from srpnode.history import batches, tombstones
 from srpnode.history.batches import Batch, Link
 from srpnode.history.broker import PATIENCE_S, Broker, Message, Source
@@ -60,6 +61,7 @@ class JetStreamEngine:
     """Implements Engine."""
 
     poll_s = 15.0
+    sync_s = 180.0  # by default, NATS syncs every two minutes
 
     def __init__(self, settings: History) -> None:
         self.warning = ""
@@ -90,6 +92,12 @@ class JetStreamEngine:
 
     async def add_identities(self, identities: list[str]) -> None:
         await self._floors.add_identities(identities)
+
+    async def stamps(self) -> Stamps:
+        return await self._floors.read_stamps()
+
+    async def add_stamps(self, new: Stamps) -> None:
+        await self._floors.add_stamps(new)
 
     async def audit(self) -> None:
         """A room is a chain of batches, so a walk notices each missing one by itself."""

@@ -10,14 +10,17 @@ In a room that no client has written to, each record keeps its position, and so 
 """
 
 import asyncio
+import time
 from collections import Counter
 from collections.abc import Callable, Iterator
 from itertools import chain, islice, takewhile
 from typing import BinaryIO, NamedTuple
 
+from srpnode.core import stamps
 from srpnode.core.logwire import PAGE_BYTES, PAGE_RECORDS, position
+from srpnode.core.stamps import Stamps
 from srpnode.history import archive, identity
-from srpnode.history.archive import Section
+from srpnode.history.archive import Section, Summary
 from srpnode.history.engine import STALE, START, UNLIMITED, Append, Engine, Record, Room
 from srpnode.history.scan import load, scan_readable
 from srpnode.history.tombstone_sets import STEP_ROWS, Tombstones, TombstoneSets, open_sets
@@ -30,6 +33,7 @@ class Had(NamedTuple):
 
     identities: list[str]
     clusters: set[bytes]  # of its applications; empty without a configuration
+    stamps: Stamps
 
 
 async def import_file(
@@ -63,8 +67,32 @@ async def import_file(
     with open_sets() as sets:
         await asyncio.gather(*(work(sets) for _ in range(ROOMS_AT_ONCE)))
     if len(wanted) == len(sections) and not summary.is_selection:
-        await engine.add_identities(summary.identities or _guess_identities(sections, had))
+        summary = summary._replace(
+            identities=summary.identities or _guess_identities(sections, had)
+        )
+        await _settle(engine, summary, counts["imported"] > 0, had.stamps if had else {})
+        await engine.add_identities(summary.identities)
     return counts
+
+
+async def _settle(engine: Engine, file: Summary, has_added: bool, seen: Stamps) -> None:
+    """After a deliberate restore, the store is the history, although it lacks the newest events.
+
+    An export of another history is no restore. Nor is one that brings nothing new, or one of an
+    old copy that goes into an empty store.
+    """
+    own = identity.own(await engine.identities())
+    present = await engine.stamps()
+    if own == identity.UNNAMED:
+        is_restore = not file.lacks_history
+    elif own in file.identities:
+        is_restore = has_added or bool(stamps.find_lacking(present, file.stamps))
+    else:
+        return
+    new = stamps.join(present, file.stamps)
+    if is_restore:
+        new[stamps.SETTLED] = stamps.next_ms(stamps.join(new, seen), time.time())
+    await engine.add_stamps(new)
 
 
 def _guess_identities(sections: list[Section], had: Had | None) -> list[str]:

@@ -23,11 +23,13 @@ from srpnode.history.keeper import Keeper
 from srpnode.history.outlet import Socket
 from srpnode.history.quota import LOW_PERCENT, Quota, address_of
 from srpnode.history.retention import Retention
+from srpnode.history.stamper import Stamper
 from srpnode.history.store import Store
 
 CHECK_S = 2.0
 REVIEW_S = 0.5
 CANCEL_S = 0.1
+LAST_STAMP_S = 1.0  # a stop waits no longer for the engine
 TRIM_S = 60.0
 START_S = 3.0  # the other routes wait no longer for the engine
 WRITE_ERROR_S = 60.0  # how long a failed append shows in the status
@@ -63,6 +65,7 @@ class History:
         self._trim_error = ""
         self._identities: list[str] = []
         self._identified: set[bytes] = set()  # the clusters that the engine had when it got them
+        self._stamper = Stamper()
         self._connections: dict[Connection, asyncio.Timeout] = {}
         self._tasks: list[asyncio.Task[None]] = []
         self._checker: asyncio.Task[None] | None = None
@@ -77,6 +80,9 @@ class History:
         while tasks := [task for task in (*self._tasks, self._checker) if task and task.cancel()]:
             await asyncio.wait(tasks, timeout=CANCEL_S)
         if self._engine:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(LAST_STAMP_S):
+                    await self._stamper.stamp(self._engine, self._store.changes)
             await self._engine.close()
 
     async def reload(self, config: Config) -> None:
@@ -111,7 +117,9 @@ class History:
         return {
             "engine": engine_name(self._config),
             "location": location(self._config),
-            "identities": [each for each in self._identities if each != identity.UNNAMED],
+            "identities": identity.named(self._identities),
+            "stamps": self._stamper.present,
+            "synced_stamps": self._stamper.synced,
             "ready": store.engine is not None,
             "error": self._error or _if_recent(store.write_error, WRITE_ERROR_S),
             "warning": self._trim_error or (self._engine.warning if self._engine else ""),
@@ -196,7 +204,9 @@ class History:
             self._engine = self._engine or create_engine(self._config)
             await self._engine.prepare(list(quotas))
             usage = await self._engine.usage()
-            self._identities = await self._identify(self._engine, set(usage))
+            identities = await self._identify(self._engine, set(usage))
+            await self._stamper.update(self._engine, self._store.changes)
+            self._identities = identities  # the status never mixes two stores
         except EngineError as error:
             if not self._error:  # waiting readers find out, and try another service
                 for log in self._store.rooms.values():

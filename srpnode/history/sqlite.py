@@ -10,7 +10,9 @@ from pathlib import Path
 from sqlite3 import Connection
 from typing import Any
 
+from srpnode.core import stamps
 from srpnode.core.logwire import PAGE_BYTES, PART_BYTES, LogError, position
+from srpnode.core.stamps import Stamps
 from srpnode.history import tombstones
 from srpnode.history.database import Database
 from srpnode.history.engine import (
@@ -45,6 +47,7 @@ IS_ROOM = f"cluster = {CLUSTER} AND id = ?"
 ROOM = f"(SELECT key FROM rooms WHERE {IS_ROOM})"
 FIELDS = "position, id, time_ms, size, mark"
 IDENTITIES = "SELECT CAST(id AS BLOB) FROM identities WHERE id NOT NULL ORDER BY key"
+STAMPS = "SELECT CAST(run AS BLOB), CAST(time_ms AS INTEGER) FROM stamps WHERE run NOT NULL"
 TOMBSTONES = "FROM tombstones WHERE cluster = ? AND room = ?"
 NEWEST_TOMBSTONES = f"SELECT key, data {TOMBSTONES} ORDER BY key DESC LIMIT 1"
 IS_DROPPED = "room = rooms.key AND position <= CAST(floor AS INTEGER)"
@@ -58,6 +61,7 @@ class SqliteEngine:
     """
 
     poll_s = 1.0
+    sync_s = 0.0
 
     def __init__(self, path: Path) -> None:
         self.warning = ""
@@ -90,6 +94,12 @@ class SqliteEngine:
     async def add_identities(self, identities: list[str]) -> None:
         if not {*identities} <= {*await self.identities()}:
             await self._database.write(lambda db: _add_identities(db, identities))
+
+    async def stamps(self) -> Stamps:
+        return _to_stamps(self._select(STAMPS)) if self._database.has_table("stamps") else {}
+
+    async def add_stamps(self, new: Stamps) -> None:
+        await self._database.write(lambda db: _add_stamps(db, new))
 
     async def audit(self) -> None:
         await self._database.audit(_is_consistent)
@@ -379,6 +389,16 @@ def _add_identities(db: Connection, identities: list[str]) -> None:
     joined = join_identities(_to_identities(db.execute(IDENTITIES)), identities)
     db.execute("DELETE FROM identities")
     db.executemany("INSERT INTO identities VALUES (NULL, ?)", ((name,) for name in joined))
+
+
+def _to_stamps(rows: Iterable[tuple[bytes, int]]) -> Stamps:
+    return stamps.parse({run.decode(errors="replace"): time_ms for run, time_ms in rows})
+
+
+def _add_stamps(db: Connection, new: Stamps) -> None:
+    joined = stamps.join(_to_stamps(db.execute(STAMPS)), new)
+    db.execute("DELETE FROM stamps")
+    db.executemany("INSERT INTO stamps VALUES (NULL, ?, ?)", joined.items())
 
 
 def _is_consistent(db: Connection) -> bool:

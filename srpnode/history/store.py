@@ -146,6 +146,11 @@ class Store:
     def budgets(self) -> tuple[Budget, Budget]:
         return self.buffers, self._openings
 
+    @property
+    def changes(self) -> int:
+        """How often clients have changed the history through this service."""
+        return self.events["appended"] + self.events["erased"]
+
     def quota_of(self, cluster: bytes) -> Quota:
         if cluster in self.given_up:
             raise HistoryOffError

@@ -87,6 +87,8 @@ class HistoryStatus(TypedDict):
     defect: NotRequired[Text]
     loss: NotRequired[Text]
     identities: NotRequired[Texts]
+    stamps: NotRequired[Counters]
+    synced_stamps: NotRequired[Counters]
     location: NotRequired[Text]
     connections: int
     open_rooms: int

@@ -3,15 +3,29 @@
 The node keeps this in its own state_dir, because the HTTP service's directory is what goes missing.
 """
 
+import functools
 import os
+import time
 from collections.abc import Sequence
-from typing import Any
+from typing import Any, NamedTuple
 
+from srpnode.core import stamps
+from srpnode.core.stamps import Stamps
 from srpnode.daemon.shared.journal import Journal
 from srpnode.daemon.state.state_files import StateFile
 
 KNOWN_MAX = 16  # beyond these, the first and the newest stay
 MISSING_REMEDY = "bring it back, import its export, or give it up with `srpnode history accept`"
+
+
+class Progress(NamedTuple):
+    """How far one history had come; see core/stamps.py."""
+
+    seen: Stamps
+    lacking: Stamps  # in the store; unlike the others, they do not give way to newer runs
+
+
+NO_PROGRESS = Progress({}, {})
 
 
 class KnownHistories:
@@ -22,20 +36,43 @@ class KnownHistories:
         saved = self._file.read()
         entries = saved.items() if isinstance(saved, dict) else ()
         self.locations = {name: str(location) for name, location in entries}  # by identity
+        self._stamps_file = StateFile(os.path.join(state_dir, "stamps.json"), "stamps", log)
+        self._progress = _to_progress(self._stamps_file.read())  # by identity
 
     @property
     def is_unsaved(self) -> bool:
-        return self._file.failed
+        return self._file.failed or self._stamps_file.failed
+
+    @property
+    def newest_stamps(self) -> Stamps:
+        return functools.reduce(stamps.join, (each.seen for each in self._progress.values()), {})
 
     def find_missing(self, identities: Sequence[str]) -> dict[str, str]:
         """The histories that a store with these identities lacks, and where they last were."""
         return {name: at for name, at in self.locations.items() if name not in identities}
+
+    def find_lacking(self, own: str, present: Stamps) -> Stamps:
+        """The stamps that show a store to be an old copy."""
+        seen, lacking = self._progress.get(own, NO_PROGRESS)
+        return stamps.join(stamps.find_lacking(present, seen), stamps.find_absent(present, lacking))
+
+    def find_problem(self, identities: Sequence[str], present: Stamps | None, location: str) -> str:
+        """Empty if a store has all that the server has had. None stands for unknown stamps."""
+        if missing := self.find_missing(identities):
+            return describe(missing, location)
+        if present is None or not identities:
+            return ""
+        if not (lacking := self.find_lacking(identities[0], present)):
+            return ""
+        until = time.strftime("%Y-%m-%d %H:%M UTC", time.gmtime(max(lacking.values()) / 1000))
+        return f"{location} is an old copy: it lacks the history that this server had on {until}"
 
     def observe(self, figures: dict[str, Any] | None) -> str:
         """Takes the history's status from the HTTP service. Returns the problem, if any."""
         if not figures or not figures["ready"] or not figures.get("location"):  # or a 0.4.0 service
             return ""
         identities = figures.get("identities", [])
+        present = stamps.parse(figures["stamps"]) if "stamps" in figures else None  # up to 0.5.0
         missing = self.find_missing(identities)
         own = identities[0] if identities else None
         has_events = any(usage["bytes"] for usage in figures["applications"].values())
@@ -44,7 +81,22 @@ class KnownHistories:
             del known[1 : -KNOWN_MAX + 1]
             self.locations = dict(known)
             self._file.write(self.locations)
-        return describe(missing, figures["location"]) if missing else ""
+            if present is not None:
+                self._note_progress(own, present, stamps.parse(figures.get("synced_stamps")))
+        return self.find_problem(identities, present, figures["location"])
+
+    def _note_progress(self, own: str, present: Stamps, synced: Stamps) -> None:
+        seen = stamps.join(self._progress.get(own, NO_PROGRESS).seen, synced)
+        progress = self._progress | {own: Progress(seen, self.find_lacking(own, present))}
+        self._progress = {name: each for name, each in progress.items() if name in self.locations}
+        self._stamps_file.write(self._progress)
+
+
+def _to_progress(saved: Any) -> dict[str, Progress]:
+    try:
+        return {name: Progress(*map(stamps.parse, fields)) for name, fields in saved.items()}
+    except (AttributeError, TypeError):
+        return {}
 
 
 def describe(missing: dict[str, str], location: str) -> str:
