@@ -3,9 +3,10 @@
 Reads go to a stream's leader, because a direct get may come from a replica that lags.
 Polling uses direct gets, because NATS copies each request for a leader to all its servers.
 
-A leader that was cut off goes on responding for some seconds, with what it had. A certain read is
-therefore followed by a write that changes nothing, which only the true leader can commit. That
-leader has then responded to the read too, so the read counts if no other response differs.
+A leader that was cut off goes on responding for some seconds, with what it had, and the first
+response always wins. So a certain read comes after a write that changes nothing. Only the true
+leader can commit that, and its messages depose any other. Because a server that has just returned
+may respond before it has handled them, both steps are done twice, and the newer result counts.
 """
 
 import asyncio
@@ -35,6 +36,7 @@ PATIENCE_S = 12.0  # an election takes up to 9 s
 PAUSE_S = 0.2
 CONFLICT_PAUSE_S = 0.005
 REQUESTS_MAX = 256
+CERTAIN_ROUNDS = 2
 PURGE_NOTHING = b'{"filter": "srp.nothing", "seq": 2}'
 # Error codes of JetStream.
 NO_LEADER = 10008
@@ -275,23 +277,25 @@ async def _ask(subject: str, data: bytes, headers: dict[str, str] | None, client
 
 
 async def _ask_true_leader(verb: str, request: Json, client: Client) -> Json:
-    """While two servers respond differently, the result is the error of an election."""
+    """One attempt. After a timeout, the leader may have changed since the write."""
     stream = verb.rpartition(".")[2]
-    inbox = await client.subscribe(client.new_inbox())
-    try:
-        await client.publish(f"$JS.API.STREAM.{verb}", json.dumps(request).encode(), inbox.subject)
+    responses = []
+    for _ in range(CERTAIN_ROUNDS):
         written = await _ask(f"$JS.API.STREAM.PURGE.{stream}", PURGE_NOTHING, None, client)
         if "error" in written:
             return written
-        replies: set[bytes] = set()
-        while inbox.pending_msgs or not replies:
-            replies.add((await inbox.next_msg(ATTEMPT_S)).data)
-    finally:
-        await inbox.unsubscribe()
-    if len(replies) > 1 or b"" in replies:  # an empty one means that no server listens
-        return {"error": {"err_code": NO_LEADER}}
-    response: Json = json.loads(replies.pop())
-    return response
+        response = await _ask(f"$JS.API.STREAM.{verb}", json.dumps(request).encode(), None, client)
+        if "error" in response and response["error"].get("err_code") != NO_MESSAGE:
+            return response
+        responses.append(response)
+    return max(responses, key=_newest_sequence)
+
+
+def _newest_sequence(response: Json) -> int:
+    """Of a message, or of a stream's state."""
+    if "state" in response:
+        return int(response["state"]["last_seq"])
+    return int(response.get("message", {}).get("seq", 0))
 
 
 @contextmanager
