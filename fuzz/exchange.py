@@ -54,6 +54,7 @@ HTTP = {
         **dict.fromkeys(("engine", "error", "warning", "defect", "loss", "location"), "a"),
         **dict.fromkeys(("connections", "open_rooms"), 1),
         **dict.fromkeys(("crowded", "identities"), ("a",)),
+        **{key: {"0" * 16: 1} for key in ("stamps", "synced_stamps")},
         "ready": True,
         "events": {"appended": 1},
         "refusals": {"full": 1},

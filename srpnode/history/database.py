@@ -101,7 +101,7 @@ class Database:
         self._found_s = math.inf
         if not self._connections:
             await self._run(self._open)
-        if not self.has_table("stamps"):
+        if not all(map(self.has_table, ("tombstones", "stamps"))):
             with suppress(EngineError):
                 await self.write(_add_tables)
 

@@ -54,8 +54,9 @@ class Stamper:
             if present.get(self._run, -1) < self._stamp_ms:
                 self._run = os.urandom(stamps.RUN_BYTES).hex()
                 self._pause_s = 0.0
-            self._stamp_ms = stamps.next_ms(present, time.time())
-            await engine.add_stamps({self._run: self._stamp_ms})
+            stamp_ms = stamps.next_ms(present, time.time())
+            await engine.add_stamps({self._run: stamp_ms})
+            self._stamp_ms = stamp_ms
             self._changes = changes
             self._due_s = time.monotonic() + self._pause_s
             self._pause_s = min(self._pause_s + PAUSE_STEP_S, PAUSE_MAX_S)

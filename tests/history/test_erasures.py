@@ -4,17 +4,19 @@ import asyncio
 import fcntl
 import os
 import subprocess
+import sys
 import time
 
 import pytest
 
 from srpnode.core import codec
-from srpnode.core.logwire import READER, position, split_record
+from srpnode.core.logwire import READER, START, position, split_record
+from srpnode.history import tombstones
 from srpnode.history.broker import Broker
 from srpnode.history.engine import FLOOR_S, EngineError, Room
 from srpnode.history.engines import create_engine
+from srpnode.history.purge import UNCHECKED_NOTES
 from srpnode.history.streams import FLOORS, Streams, name_of
-from srpnode.history.tombstones import Tombstones
 from srpnode.peer.crypto import Encryption
 from tests.history.machines import Machine, machine, new_machine
 from tests.support.servers.stage import next_ms, refusal, staged, until
@@ -195,19 +197,71 @@ async def test_a_purge_and_an_erase_spare_the_records_of_another_store(
     assert await room.read_all() == records
 
 
-@only_sqlite
+async def tombstone_bytes(machine):
+    return (await machine.command())[0]["tombstone_bytes"]
+
+
 @staged
-async def test_a_repeated_erase_parses_no_tombstones(machine, monkeypatch):
-    """Parsing a million would stop the service for seconds, so this looks inside."""
+async def test_an_erase_with_nothing_to_do_searches_no_tombstones(machine, monkeypatch):
+    """Reading a million would take seconds, so this looks inside."""
     room = await open_inbox(machine)
-    _, cursors = await room.fill(3)
+    _, cursors = await room.fill(300)
     await erase(room, cursors[-1])
-    parsed = []
-    monkeypatch.setattr(Tombstones, "add", lambda _, data: parsed.append(data))
+    monkeypatch.setattr(machine.service._engine, "tombstones", None)
 
-    await erase(room, cursors[-1])
+    for cursor in START, cursors[-1], cursors[-1]:
+        await erase(room, cursor)
+    assert await tombstone_bytes(machine) == 16 * 300
+    for cursor in cursors[:20]:
+        await erase(room, cursor)
+    assert await tombstone_bytes(machine) == 16 * (300 + UNCHECKED_NOTES)
 
-    assert parsed == []
+
+@staged
+async def test_unknown_cursors_neither_pile_up_nor_hide_an_erase(machine, tmp_path):
+    room, file = await open_inbox(machine), tmp_path / "backup"
+    records, cursors = await room.fill(3)
+    await machine.command("export", file)
+    await machine.command("purge", "--application=chat")
+
+    for number in range(20):
+        await erase(room, f"1-{number:016x}")
+    await erase(room, cursors[1])
+
+    assert await tombstone_bytes(machine) == 16 * (3 + UNCHECKED_NOTES + 1)
+    assert await machine.command("import", file) == {"imported": 1, "erased": 2}
+    assert await room.read_all() == records[2:]
+
+
+def peak_bytes(machine, *words):
+    """Of `srpnode history`. The kernel's ru_maxrss would include the memory of this process."""
+    program = "import sys; from srpnode.cli.main import main; assert not main(sys.argv[1:]);"
+    program += "print(open('/proc/self/status').read())"
+    command = [sys.executable, "-c", program, "history", *words, "-c", machine.file]
+    status = subprocess.run(command, capture_output=True, text=True, check=True).stdout
+    return 1024 * int(status.partition("VmHWM:")[2].split()[0])
+
+
+@pytest.mark.parametrize(
+    ("new_machine", "count"),
+    [
+        pytest.param("sqlite", 250_000, marks=pytest.mark.full),
+        pytest.param("sqlite", 1_000_000, marks=pytest.mark.long),
+        pytest.param("nats", 1_000_000, marks=pytest.mark.long),
+    ],
+    indirect=["new_machine"],
+)
+@staged
+async def test_many_tombstones_move_in_less_than_100_mb(machine, new_machine, tmp_path, count):
+    """Erasing so many events would take too long, so the engine gets the tombstones directly."""
+    room, file, new = await open_inbox(machine), tmp_path / "backup", new_machine()
+    data = b"".join(tombstones.encode(os.urandom(8), 10**12 + at) for at in range(count))
+    await (await open_engine(machine)).add_tombstones(key_of(room), data)
+    await machine.aclose()
+
+    assert peak_bytes(machine, "export", file) < 100_000_000
+    assert peak_bytes(new, "import", file) < 100_000_000
+    assert await tombstone_bytes(new) == len(data)
 
 
 @staged
@@ -299,10 +353,10 @@ async def test_tombstones_outlast_the_retention_by_a_year(machine, monkeypatch):
 
     await engine.trim(room.client.cluster, 0)  # forever
     await engine.trim(room.client.cluster, int(1000 * (now_s + FLOOR_S - 60)))
-    assert await engine.tombstones(key_of(room))
+    assert await engine.newest_tombstones(key_of(room))
     await engine.trim(room.client.cluster, int(1000 * (now_s + FLOOR_S + 60)))
 
-    assert not await engine.tombstones(key_of(room))
+    assert not await engine.newest_tombstones(key_of(room))
     assert [each async for each in engine.rooms(room.client.cluster)] == []
     assert await engine.identities()
 

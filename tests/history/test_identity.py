@@ -294,7 +294,8 @@ async def test_a_released_store_gets_an_identity_and_continues_its_exports(tmp_p
         records, _ = await (await machine.join()).fill(3)
         await machine.aclose()
         with closing(sqlite3.connect(machine.directory / "history.sqlite")) as database:
-            database.executescript("DROP TABLE identities; DROP TABLE tombstones")
+            for table in "identities", "tombstones", "stamps":
+                database.execute(f"DROP TABLE {table}")
         await machine.command("export", file := tmp_path / "backup")
         if has_expired:
             await machine.command("purge", "--application=chat")

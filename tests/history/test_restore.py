@@ -144,7 +144,7 @@ async def test_an_export_rescues_what_a_bad_page_leaves_readable(sqlite, tmp_pat
     await sqlite.aclose()
     path, good = sqlite.directory / "history.sqlite", file.read_bytes()
     whole, missing = path.read_bytes(), {}
-    for start in range(0, 20 * PAGE_BYTES, PAGE_BYTES):
+    for start in range(0, 21 * PAGE_BYTES, PAGE_BYTES):
         path.write_bytes(whole[:start] + bytes(PAGE_BYTES) + whole[start + PAGE_BYTES :])
         assert "is damaged, so some may be missing" in await sqlite.command("export", file)
         missing[start] = sum(record not in file.read_bytes() for record in [*records, large])

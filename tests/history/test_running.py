@@ -77,6 +77,31 @@ async def test_the_node_misses_a_history_whose_volume_is_gone(tmp_path):
         await until(lambda: "history_missing" not in str(site.node.query("status")["conditions"]))
 
 
+@staged
+async def test_the_node_notices_an_old_copy_of_the_store(tmp_path):
+    with Site(*APPLICATION, gateway=False) as site:
+        options, state = ("-c", str(site.node.file)), site.node.directory / "state"
+        async with aiohttp.ClientSession() as session:
+            room = await open_room(session, site)
+            shutil.copytree(
+                state / "http", tmp_path / "copy", ignore=shutil.ignore_patterns("*.new")
+            )
+            await room.fill(3)
+        await until(lambda: site.node.query("status")["http"]["history"]["synced_stamps"])
+        await until((state / "stamps.json").exists)
+        for process in site.service, site.node:
+            process.end(signal.SIGKILL)
+        shutil.rmtree(state / "http")
+        shutil.copytree(tmp_path / "copy", state / "http")
+        for process in site.node, site.service:
+            process.start()
+
+        await wait_for_condition(site, "history_missing")
+        assert "is an old copy" in " ".join(srpnode("status", *options).stdout.split())
+        srpnode("history", "accept", *options)
+        await until(lambda: "history_missing" not in str(site.node.query("status")["conditions"]))
+
+
 @pytest.mark.parametrize("kind", ["python", pytest.param("node", marks=pytest.mark.long)])
 def test_after_the_repair_of_a_bad_page_a_reader_gets_the_rest_and_a_gap(kind, tmp_path):
     site = Site("[[application]]", 'name = "chat"', 'history = "7d"', gateway=False)
