@@ -88,7 +88,7 @@ class Consumer:
         is_cursor = isinstance(after, str) and after != OLDEST
         if names := [each for each in job.names.values() if is_cursor or each not in self._cursors]:
             if isinstance(after, Moment):
-                after = await self._wait(after.find(self._records.archive))
+                after = await self._wait(after.find(self._log, self._records.archive))
             self._cursors.update(dict.fromkeys(names, after))
             self._positions.save(self._cursors)
         if len(set(self._cursors.values())) > 1 and (lost := await self._find_lost(self._cursors)):

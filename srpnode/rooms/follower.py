@@ -42,7 +42,7 @@ class Follower:
     async def _follow(self, after: str | Moment, callback: Callback, on_gap: Callback) -> None:
         if isinstance(after, Moment):
             moment = after
-            after = await self._persist(lambda: moment.find(self._records.archive))
+            after = await self._persist(lambda: moment.find(self._log, self._records.archive))
         with contextlib.closing(Reader(self._log, self._records, self._names, after)) as reader:
             while not self._is_stopped:
                 batch = await self._persist(reader.take)

@@ -3,9 +3,11 @@
 import logging
 from collections.abc import AsyncIterator
 
+from srpnode.core.logwire import START
 from srpnode.net.clock import now_ns
 from srpnode.peer.clock import monotonic
 from srpnode.peer.delivery.log.archive import Archive, Page
+from srpnode.peer.delivery.log.client import LogClient
 from srpnode.rooms.event import Event, EventList, Names
 from srpnode.rooms.records import Missing, Records
 
@@ -28,7 +30,7 @@ class Moment:
         self._started_s = monotonic()
         self._started_ns = now_ns()  # this clock also runs during a suspend
 
-    async def find(self, archive: Archive) -> str:
+    async def find(self, log: LogClient, archive: Archive) -> str:
         """A cursor before all events that were sent after the moment. Raises HistoryError."""
         server_ms = await archive.time_ms()
         age_s = max(monotonic() - self._started_s, (now_ns() - self._started_ns) / 1e9)
@@ -39,6 +41,8 @@ class Moment:
                 if record.time_ms < moment_ms or record.cursor == self._behind:
                     return record.cursor
             is_empty = is_empty and not page.records and not page.has_gap
+        if age_s > log.retention_s:
+            return START  # a reader then reports a gap if the log has lost any record
         return page.cursor if is_empty else OLDEST
 
 

@@ -44,6 +44,24 @@ async def test_on_finds_its_moment_after_an_outage(world):
     assert found == list(range(30))
 
 
+@simulated
+async def test_on_reports_a_gap_if_its_first_outage_outlasts_the_retention(world):
+    await world.configure(history="1h")
+    writer = await join(world)
+    await writer.send("said", "old")
+    world.is_down = True
+    gaps = []
+
+    collect(await join(world, "state"), "said", on_gap=gaps.append)
+    await writer.send("said", "missed")
+    await asyncio.sleep(3600)
+    await expire(world)
+    world.is_down = False
+    await asyncio.sleep(10)
+
+    assert len(gaps) == 1
+
+
 @pytest.mark.parametrize("seed", range(3))
 @simulated
 async def test_readers_that_come_pause_and_go_take_nothing_from_each_other(world, seed):

@@ -59,6 +59,7 @@ COUNTERS = (
     "drop_history_replay",
     "drop_history_unproved",
     "outbox_full",
+    "attachments_waited",
     "drop_gossip_held",
     "drop_unreliable",
     "history_bypassed",
@@ -82,6 +83,7 @@ class LogClient:
         self.has_history: bool | None = None if urls else False
         self.wants_gossip = False
         self.allows_snapshots = False
+        self.retention_s = math.inf
         self.refuses_gossip: bool | None = state.get(NO_GOSSIP, None) if state else None
         self.connection: Connection | None = None
         self.problem: HistoryError | None = None
@@ -223,6 +225,8 @@ class LogClient:
         self.wants_gossip = terms.get("gossip") is not False
         self.refuses_gossip = not self.wants_gossip
         self.allows_snapshots = terms.get("snapshots") is True
+        if isinstance(retention_s := terms.get("retention_s"), int | float):
+            self.retention_s = retention_s or math.inf
         self._without_history.clear()
         self._has_seen = True
         self._absent_s = math.inf
