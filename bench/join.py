@@ -1,4 +1,4 @@
-"""Measures the events of join(): python -m bench.join [traffic] [speed] [growth] [javascript]
+"""Measures the events of join(): python -m bench.join [PART ...]
 
 It needs root, for a network namespace in which all traffic is its own. Traffic is the bytes of all
 IP packets in both directions, with a server's default settings. Speed counts the CPU time of the
@@ -7,8 +7,10 @@ Python client and of the server together, for events of 200 bytes.
 
 import argparse
 import asyncio
+import os
 import subprocess
 import sys
+import tempfile
 import time
 import tracemalloc
 from collections import defaultdict
@@ -24,6 +26,7 @@ from srpnode import Room, create_secret, join
 from tests.support.base.parallel import enter_own_network
 from tests.support.base.waiting import eventually_async
 from tests.support.servers.site import Site
+from tools.node import node, web_dir
 
 SENSORS = 20
 READINGS = 30  # of each sensor, one a second
@@ -31,6 +34,29 @@ STAY_S = 10
 EVENTS = 3000
 WINDOW = 128
 RUNS = 3
+# Each uploads a file and downloads it again, and prints its peak memory before and after.
+MOVE_IN_PYTHON = """
+import re, sys
+from srpnode.sync import create_secret, join
+url, name, path = sys.argv[1:]
+peak = lambda: print(re.search(r"VmHWM:\\s*(\\d+)", open("/proc/self/status").read())[1])
+with join(url, name, create_secret()) as room:
+    peak()
+    room.download(room.upload(path), to=f"{path}.copy")
+    peak()
+"""
+MOVE_IN_NODEJS = """
+import fs from 'node:fs'
+import { createSecret, join } from 'srpnode'
+const [url, name, path] = process.argv.slice(1)
+const peak = () => console.log(/VmHWM:\\s*(\\d+)/.exec(fs.readFileSync('/proc/self/status'))[1])
+const room = await join(url, name, createSecret())
+peak()
+const reference = await room.upload(fs.createReadStream(path))
+await room.download(reference, { to: fs.createWriteStream(`${path}.copy`) })
+peak()
+await room.close()
+"""
 
 
 def count_bytes() -> int:
@@ -131,14 +157,36 @@ async def growth() -> None:
             )
 
 
+async def files() -> None:
+    programs = {
+        "Python": [sys.executable, "-c", MOVE_IN_PYTHON],
+        "Node.js": [node(), "--input-type=module", "-e", MOVE_IN_NODEJS],
+    }
+    for title, program in programs.items():
+        async with Join() as system:
+            await system.start()
+            path = Path(system.enter_context(tempfile.TemporaryDirectory()), "file")
+            for size_mb in (3, 100):
+                path.write_bytes(os.urandom(size_mb * 1_000_000))
+                before = count_bytes()
+                peaks = subprocess.check_output(
+                    [*program, system.site.url, NAME, path], cwd=web_dir()
+                )
+                idle_kib, busy_kib = map(int, peaks.split())
+                print(
+                    f"{title}, a file of {size_mb} MB: {(count_bytes() - before) / 2e6:.1f} MB for "
+                    f"each transfer, {(busy_kib - idle_kib) * 1024 / 1e6:.0f} MB more memory"
+                )
+
+
 async def javascript() -> None:
     subprocess.run([sys.executable, "-m", "bench.join_javascript"], check=True)
 
 
 def main() -> None:
-    parts = {part.__name__: part for part in (traffic, speed, growth, javascript)}
+    parts = {part.__name__: part for part in (traffic, speed, growth, files, javascript)}
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("parts", nargs="*", default=list(parts))
+    parser.add_argument("parts", nargs="*", default=list(parts), help=", ".join(parts))
     names = parser.parse_args().parts
     if not parts.keys() >= set(names):
         parser.error(f"the parts are {', '.join(parts)}")

@@ -64,6 +64,7 @@ _PARTS = {
 }
 # The same for srpnode/rooms. In __all__, these would shadow an application's own `join` or `Event`.
 _ROOM_PARTS = {
+    "attachments.layout": ("Attachment", "AttachmentError"),
     "client": ("Client", "connect", "join"),
     "errors": ("GapError", "NoHistoryError", "NotAcceptedError", "StillQueuedError"),
     "event": ("Event", "EventList"),

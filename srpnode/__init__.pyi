@@ -35,6 +35,8 @@ from srpnode.peer.share import Share as Share
 from srpnode.peer.subcluster import Peer as Peer
 from srpnode.peer.subcluster import Subcluster as Subcluster
 from srpnode.peer.transport.find import find_peers as find_peers
+from srpnode.rooms.attachments.layout import Attachment as Attachment
+from srpnode.rooms.attachments.layout import AttachmentError as AttachmentError
 from srpnode.rooms.client import Client as Client
 from srpnode.rooms.client import connect as connect
 from srpnode.rooms.client import join as join

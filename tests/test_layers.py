@@ -126,8 +126,8 @@ def test_a_planted_circle_is_found(tmp_path: Path) -> None:
 
 def test_type_checkers_know_what_programs_can_import() -> None:
     stub = (PACKAGE / "__init__.pyi").read_text()
-    known = re.findall(r"^from (srpnode\.peer\.[\w.]+) import (\w+) as \2$", stub, re.MULTILINE)
+    known = re.findall(r"^from (srpnode\.[\w.]+) import (\w+) as \2$", stub, re.MULTILINE)
     package = import_module("srpnode")
-    assert sorted(name for _, name in known) == sorted(set(package.__all__) - {"__version__"})
+    assert sorted(name for _, name in known) == sorted(package._HOME)
     for module, name in known:
         assert getattr(package, name) is getattr(import_module(module), name)

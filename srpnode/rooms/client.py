@@ -15,6 +15,7 @@ from srpnode.peer.errors import ClosedError, DeliveryError, HistoryError, Undeli
 from srpnode.peer.home import Home
 from srpnode.peer.network import Network, network
 from srpnode.rooms import keys
+from srpnode.rooms.attachments.attachments import Attachments
 from srpnode.rooms.options import ClientOptions, ServerOption, check_secrets, to_settings
 from srpnode.rooms.room import TIMEOUT_S, Room, Timeout, close_after
 from srpnode.rooms.server import Server
@@ -36,6 +37,7 @@ class Client:
         self.network = net
         self._context = net._parts.context
         self._server = server
+        self._attachments = Attachments(self._context, server)
         self._home = Home()
         self._home.enter()
         self._rooms: dict[bytes, SharedRoom] = {}  # by shared key
@@ -66,7 +68,7 @@ class Client:
             if len(self._rooms) >= ROOMS_MAX:
                 raise HistoryError(f"{ROOMS_MAX} rooms are open: close() one first", "quota")
             self._add_room(shared_key)
-        return Room(self, self._rooms[shared_key], self._home, owns_client)
+        return Room(self, self._rooms[shared_key], self._attachments, self._home, owns_client)
 
     async def close(self, timeout_s: Timeout = TIMEOUT_S) -> None:
         """Closes all rooms, flushes them, and stops the client. It never waits for a handler.
@@ -87,7 +89,8 @@ class Client:
         for room in rooms:
             room.close_handles()
         async with _closed_on_error(self.network):
-            await asyncio.gather(*(room.sender.drain(timeout_s) for room in rooms))
+            senders = (room.sender.drain(timeout_s) for room in rooms)
+            await asyncio.gather(self._attachments.drain(timeout_s), *senders)
         lost = self._close_rooms()
         try:
             await self.network.close(timeout_s)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import io
 import logging
 from collections.abc import Awaitable, Callable, Iterable
 from typing import TYPE_CHECKING, Any, Literal, Self
@@ -12,6 +13,9 @@ from srpnode.peer.home import Home
 from srpnode.peer.network import ABORT_S
 from srpnode.peer.subcluster import check_count
 from srpnode.rooms import lookback
+from srpnode.rooms.attachments.attachments import Attachments, Caller
+from srpnode.rooms.attachments.files import Source, Target
+from srpnode.rooms.attachments.layout import Attachment
 from srpnode.rooms.consumer import Consumer, Job
 from srpnode.rooms.errors import GapError
 from srpnode.rooms.event import Event, EventList, read_names
@@ -29,12 +33,14 @@ if TYPE_CHECKING:
     from srpnode.rooms.client import Client
 
 TIMEOUT_S = 30.0
+TRANSFER_TIMEOUT_S = 60.0
 NEEDS_POSITION = (
     'consume() must know where to start: pass state="FOLDER" to join(), so that it saves its '
     'position, or pass after="start", after="now" or a cursor'
 )
 
 Timeout = float | str | None
+Progress = Callable[[int, int | None], object]
 
 
 class Room:
@@ -44,10 +50,18 @@ class Room:
     fingerprint  a short text that is equal for all who have the same application and secret
     """
 
-    def __init__(self, client: Client, shared: SharedRoom, home: Home, owns_client: bool) -> None:
+    def __init__(
+        self,
+        client: Client,
+        shared: SharedRoom,
+        attachments: Attachments,
+        home: Home,
+        owns_client: bool,
+    ) -> None:
         self.client = client
         self.fingerprint = shared.fingerprint
         self._shared = shared
+        self._attachments = attachments
         self._home = home
         self._owns_client = owns_client
         self._waits = Waits(shared.server)
@@ -276,6 +290,58 @@ class Room:
         """
         timeout_s = parse.seconds(timeout_s, "timeout_s")
         return await self._use_members().call(self, member, name, data, timeout_s)
+
+    # --- attachments ---
+
+    async def upload(
+        self,
+        file: Source,
+        *,
+        name: str | None = None,
+        type: str | None = None,  # noqa: A002
+        on_progress: Progress | None = None,
+        timeout_s: Timeout = TRANSFER_TIMEOUT_S,
+    ) -> Attachment:
+        """Stores a file on the server, and returns a small reference to put into an event.
+
+        file         a path, bytes, or an open binary file
+        name, type   for the reference; by default from the path
+        on_progress  gets the bytes that are done, and their total, or None for that of a stream
+        timeout_s    how long to wait without any progress
+
+        Raises NotAcceptedError, StalledError, OSError. A failed or cancelled call erases its parts.
+        """
+        caller = self._start_transfer(timeout_s, on_progress)
+        return await self._attachments.upload(file, name, type, caller)
+
+    async def download(
+        self,
+        reference: Attachment,
+        *,
+        to: Target | None = None,
+        on_progress: Progress | None = None,
+        timeout_s: Timeout = TRANSFER_TIMEOUT_S,
+    ) -> bytes:
+        """Fetches and verifies the file of a reference, and returns its content.
+
+        to  a path or an open binary file, to write there and return b"" instead. A path changes
+            only if the whole file is right
+
+        Raises AttachmentError, NoHistoryError, StalledError, OSError.
+        """
+        caller = self._start_transfer(timeout_s, on_progress)
+        memory = io.BytesIO()
+        await self._attachments.download(reference, memory if to is None else to, caller)
+        return memory.getvalue()
+
+    async def remove_upload(self, reference: Attachment, *, timeout_s: Timeout = TIMEOUT_S) -> None:
+        """Erases a file that a client with our ID has uploaded. Raises AttachmentError."""
+        await self._attachments.remove(reference, self._start_transfer(timeout_s, None))
+
+    def _start_transfer(self, timeout_s: Timeout, on_progress: Progress | None) -> Caller:
+        self._use_events()
+        _check_callbacks(on_progress=on_progress)
+        return Caller(self._waits, parse.seconds(timeout_s, "timeout_s"), on_progress)
 
     # --- closing ---
 

@@ -141,6 +141,27 @@ def test_a_worker_keeps_its_own_cursor(room, sample, language):
         assert (worker.finish(), worker.output.decode().split()) == (0, ["new", last.cursor])
 
 
+def test_a_photo_travels_as_an_attachment(room, sample, language, tmp_path):
+    (tmp_path / "cat.jpg").write_bytes(b"cat")
+    file = "const file = new File(['cat'], 'cat.jpg')\n" * (language == "js")
+    show = "print(copy.decode())" if language == "python" else "console.log(await copy.text())"
+
+    with sample("attachments", "Send and receive a file", ROOM[language] + file, show) as program:
+        assert program.line() == "cat"
+
+    assert room.download(room.latest("said")[0].data["photo"]) == b"cat"
+
+
+def test_a_large_file_goes_from_disk_to_disk(room, sample, language, tmp_path):
+    (tmp_path / "video.mp4").write_bytes(video := bytes(range(250)) * 1000)
+
+    with sample("attachments", "Large files", ROOM[language], "await room.close()") as program:
+        assert (program.finish(), program.log) == (0, "")
+
+    assert program.output.endswith(b"250000 250000\n")
+    assert (tmp_path / "copy.mp4").read_bytes() == video
+
+
 @pytest.mark.parametrize("language", ["python"])
 def test_asyncio_sends_side_by_side(room, sample):
     with sample("blocking", "asyncio") as program:

@@ -5,6 +5,7 @@ export * from './base/errors.js'
 export { Message } from './base/events.js'
 export { compareMessages } from './delivery/reading/history.js'
 export { Network } from './network.js'
+export { AttachmentError } from './rooms/attachments/layout.js'
 export { Client } from './rooms/client.js'
 export * from './rooms/errors.js'
 export { createSecret } from './rooms/keys.js'
@@ -24,6 +25,7 @@ export { Peer, Subcluster } from './subcluster.js'
 /** @typedef {import('./delivery/failures.js').Undelivered} Undelivered */
 /** @typedef {import('./core/route.js').PathKind} PathKind */
 /** @typedef {import('./streams.js').Connection} Connection */
+/** @typedef {import('./rooms/attachments/layout.js').Attachment} Attachment */
 /** @typedef {import('./rooms/client.js').ClientOptions} ClientOptions */
 /** @typedef {import('./rooms/schema.js').ConsumeOptions} ConsumeOptions */
 /** @typedef {import('./rooms/schema.js').Schema} Schema */

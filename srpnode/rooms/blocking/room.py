@@ -8,6 +8,8 @@ from collections.abc import Awaitable, Callable, Iterable
 from typing import TYPE_CHECKING, Any, Literal, Self, TypeVar
 
 from srpnode.peer.errors import ClosedError, NetworkError, StateError
+from srpnode.rooms.attachments.files import Source, Target
+from srpnode.rooms.attachments.layout import Attachment
 from srpnode.rooms.blocking import background
 from srpnode.rooms.blocking.callbacks import CallersThread, as_handler, in_thread
 from srpnode.rooms.blocking.twin import Twin
@@ -18,7 +20,7 @@ from srpnode.rooms.listener import Remover
 from srpnode.rooms.lookback import Moment
 from srpnode.rooms.members.members import as_list
 from srpnode.rooms.members.values import Broadcast, Call, Member
-from srpnode.rooms.room import TIMEOUT_S, Timeout, close_after
+from srpnode.rooms.room import TIMEOUT_S, TRANSFER_TIMEOUT_S, Progress, Timeout, close_after
 from srpnode.rooms.room import Room as AsyncRoom
 from srpnode.rooms.status import CLOSED, Status
 from srpnode.rooms.waits import Stop
@@ -195,6 +197,51 @@ class Room:
     ) -> Any:
         """Runs a member's handler at most once, and returns its result. Raises CallError."""
         return self._run(lambda room: room.call(member, name, data, timeout_s=timeout_s))
+
+    def upload(
+        self,
+        file: Source,
+        *,
+        name: str | None = None,
+        type: str | None = None,  # noqa: A002
+        on_progress: Progress | None = None,
+        timeout_s: Timeout = TRANSFER_TIMEOUT_S,
+    ) -> Attachment:
+        """Stores a file on the server, and returns a small reference to put into an event."""
+        here = CallersThread()
+        on_progress = on_progress and here.wrap(on_progress, "on_progress")
+
+        async def upload() -> Attachment:
+            room = await self._twin.get()
+            return await room.upload(
+                file, name=name, type=type, on_progress=on_progress, timeout_s=timeout_s
+            )
+
+        return here.run(upload)
+
+    def download(
+        self,
+        reference: Attachment,
+        *,
+        to: Target | None = None,
+        on_progress: Progress | None = None,
+        timeout_s: Timeout = TRANSFER_TIMEOUT_S,
+    ) -> bytes:
+        """Fetches and verifies the file of a reference. Returns it, or writes it to `to`."""
+        here = CallersThread()
+        on_progress = on_progress and here.wrap(on_progress, "on_progress")
+
+        async def download() -> bytes:
+            room = await self._twin.get()
+            return await room.download(
+                reference, to=to, on_progress=on_progress, timeout_s=timeout_s
+            )
+
+        return here.run(download)
+
+    def remove_upload(self, reference: Attachment, *, timeout_s: Timeout = TIMEOUT_S) -> None:
+        """Erases a file that a client with our ID has uploaded."""
+        self._run(lambda room: room.remove_upload(reference, timeout_s=timeout_s))
 
     def close(self, timeout_s: Timeout = TIMEOUT_S) -> None:
         """Removes the listeners, and flushes. A room of join() also closes its client."""

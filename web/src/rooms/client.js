@@ -6,6 +6,7 @@ import { bootstrap } from '../base/parse.js'
 import { Encryption } from '../wire/crypto.js'
 import { Packer } from '../wire/packing.js'
 import { WAIT_OPTIONS, checkOptions, readWait } from './arguments.js'
+import { Attachments } from './attachments/attachments.js'
 import { checkSecret, deriveSigningKeys, exposedIdentity } from './keys.js'
 import { Room } from './room.js'
 import { SharedRoom } from './shared.js'
@@ -50,6 +51,7 @@ export class Client {
   /** @type {Promise<void> | undefined} */
   #closing
   #server
+  #attachments
 
   /**
    * @param {Network} network
@@ -62,6 +64,7 @@ export class Client {
     /** @type {string} */
     this.application = application
     this.#server = new Server(network, application)
+    this.#attachments = new Attachments(this.#server)
     const review = () => this.#rooms.forEach(({ sender }) => sender.review())
     network.log.isAwaited = () => this.#usesEvents()
     network.log.watchers.add(review)
@@ -123,7 +126,7 @@ export class Client {
     const packer = new Packer(clusterId, keys, signingKeys, clock, { presence: false })
     const shared = this.#rooms.get(packer.roomId) ?? new SharedRoom(this.#server, packer, key)
     this.#rooms.set(packer.roomId, shared)
-    return new Room(this, shared, wait =>
+    return new Room(this, shared, this.#attachments, wait =>
       closesClient ? this.close(wait) : this.#leave(shared, wait)
     )
   }
@@ -227,6 +230,7 @@ export class Client {
     const rooms = [...this.#rooms.values()]
     for (const { handles } of rooms) handles.forEach(room => room.end())
     await this.#drain([...publisher.promised.queues.keys()], wait)
+    await this.#attachments.drain(wait.signal?.aborted ? 0 : Math.max(0, endMs - clock.now()))
     const isKept = publisher.spool.isDurable || publisher.isClosed
     const lost = isKept ? [] : [...publisher.entries].filter(entry => entry.isPromised)
     const loss = lost.length ? this.#explainLoss(lost) : undefined

@@ -19,7 +19,12 @@ import { onAbort } from './waiting.js'
 import { Watch } from './watch.js'
 
 const CONSUME_OPTIONS = ['after', 'until', 'onGap', 'onCursor', ...WAIT_OPTIONS]
+const TRANSFER_OPTIONS = ['onProgress', ...WAIT_OPTIONS]
+const TRANSFER_TIMEOUT_MS = 60_000
 
+/** @import { Caller, TransferOptions } from './attachments/attachments.js' */
+/** @import { Source, Target } from './attachments/files.js' */
+/** @import { Attachment } from './attachments/layout.js' */
 /** @import { ConsumeOptions, DataArguments, EventName, EventOf, EventsOf } from './schema.js' */
 /** @import { GapHandler, Schema, Status, WaitOptions, WatchedEvent } from './schema.js' */
 /** @import { BroadcastOf, BroadcastsOf, CallArguments, CallsOf } from './members/schema.js' */
@@ -56,17 +61,20 @@ export class Room {
   #closing
   #client
   #shared
+  #attachments
   #leave
 
   /**
    * @param {import('./client.js').Client} client
    * @param {import('./shared.js').SharedRoom} shared
+   * @param {import('./attachments/attachments.js').Attachments} attachments
    * @param {(wait: import('./arguments.js').Wait) => Promise<void>} leave
    * @internal
    */
-  constructor(client, shared, leave) {
+  constructor(client, shared, attachments, leave) {
     this.#client = client
     this.#shared = shared
+    this.#attachments = attachments
     this.#leave = leave
     /** @type {string} such as '1a2b-3c4d': equal for all who have the same application and secret */
     this.fingerprint = shared.fingerprint
@@ -325,6 +333,63 @@ export class Room {
    */
   async call(member, name, ...rest) {
     return this.#useMembers().call(this, member, name, readData(rest), rest[1])
+  }
+
+  /**
+   * Stores a file on the server, and returns a small reference to put into an event. Throws
+   * NotAcceptedError or StalledError. A failed or cancelled call erases its parts.
+   * @param {Source} file
+   * @param {TransferOptions & {name?: string, type?: string}} [options]
+   * @returns {Promise<Attachment>}
+   */
+  async upload(file, options = {}) {
+    checkOptions(options, ['name', 'type', ...TRANSFER_OPTIONS], 'upload')
+    return this.#transfer(options, caller => this.#attachments.upload(file, caller))
+  }
+
+  /**
+   * Fetches and verifies the file of a reference. With `to`, it writes the file to that stream and
+   * ends it. Throws AttachmentError or StalledError.
+   * @template {Target | undefined} [To=undefined]
+   * @param {Attachment} reference
+   * @param {TransferOptions & {to?: To}} [options]
+   * @returns {Promise<To extends undefined ? File : void>}
+   */
+  async download(reference, options = {}) {
+    checkOptions(options, ['to', ...TRANSFER_OPTIONS], 'download')
+    return this.#transfer(options, caller => this.#attachments.download(reference, caller))
+  }
+
+  /**
+   * Erases a file that a client with our ID has uploaded. Throws AttachmentError.
+   * @param {Attachment} reference
+   * @param {WaitOptions} [options]
+   * @returns {Promise<void>}
+   */
+  async removeUpload(reference, options) {
+    const wait = readWaitOptions(options, 'removeUpload')
+    await this.#transfer(wait, caller => this.#attachments.remove(reference, caller))
+  }
+
+  /**
+   * The caller's signal ends the work, and so does closing.
+   * @param {TransferOptions} options
+   * @param {(caller: Caller) => Promise<any>} work
+   */
+  async #transfer(options, work) {
+    this.#checkOpen()
+    const { signal } = options
+    const { timeoutMs } = readWait({ signal, timeoutMs: options.timeoutMs ?? TRANSFER_TIMEOUT_MS })
+    const ending = new AbortController()
+    const remove = this.#adopt(() => ending.abort(closed()))
+    const cancel = onAbort(signal, () => ending.abort(signal.reason))
+    this.#shared.status.usesEvents = true
+    try {
+      return await work({ ...options, timeoutMs, signal: ending.signal })
+    } finally {
+      cancel()
+      remove()
+    }
   }
 
   /**

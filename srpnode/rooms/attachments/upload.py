@@ -1,0 +1,91 @@
+"""Appends the parts of one file to its feed, a few at a time. They are only ever in memory."""
+
+from srpnode.peer.delivery.log.appender import PARTS_IN_FLIGHT, Appender
+from srpnode.peer.delivery.publishing.outbox import Entry, Outbox
+from srpnode.peer.delivery.room import Room
+from srpnode.peer.errors import HistoryError
+from srpnode.peer.waiting import Waiters
+from srpnode.rooms.attachments.layout import pack_part
+from srpnode.rooms.errors import NotAcceptedError
+from srpnode.rooms.server import Server
+
+DAILY_LIMIT = "this address has stored too much today; the operator can raise history_source_bytes"
+
+
+class Upload:
+    """The appender keeps the parts in order, and repeats them after a lost connection.
+
+    size, stored_bytes    of the parts that were added, and of those that the server has confirmed
+    """
+
+    def __init__(self, server: Server, feed: Room) -> None:
+        self.size = 0
+        self.stored_bytes = 0
+        self._server = server
+        self._feed = feed
+        self._outbox = Outbox()
+        self._sizes: dict[Entry, int] = {}
+        self._refusal: HistoryError | None = None
+        self._waiters = Waiters()
+        self._appender = Appender(server.log, self._outbox, self._on_response, self._on_limit)
+        server.log.watchers.append(self._follow_log)
+
+    @property
+    def is_full(self) -> bool:
+        return len(self._sizes) >= PARTS_IN_FLIGHT
+
+    @property
+    def is_stored(self) -> bool:
+        return not self._sizes
+
+    @property
+    def is_in_flight(self) -> bool:
+        return any(map(self._appender.is_in_flight, self._sizes))
+
+    @property
+    def has_left_parts(self) -> bool:
+        """Whether the server has a part, or may have."""
+        is_unsure = self.is_in_flight or any(entry.may_be_stored for entry in self._sizes)
+        return is_unsure or self._outbox.confirmations > 0
+
+    def add(self, content: bytes) -> None:
+        entry = pack_part(self._feed, self.size, content)
+        self.size += len(content)
+        self._sizes[entry] = len(content)
+        self._outbox.add(entry)
+        self._appender.add(entry)
+
+    async def wait_for_progress(self) -> None:
+        """Raises NotAcceptedError."""
+        count = len(self._sizes)
+        await self._waiters.wait(
+            lambda: self.is_stored or len(self._sizes) < count or self._find_refusal(), None
+        )
+        if refusal := self._find_refusal():
+            raise refusal
+
+    def stop(self) -> None:
+        """Parts that are in flight can still be stored."""
+        self._server.log.watchers.remove(self._follow_log)
+        for entry in self._sizes:
+            self._outbox.remove(entry)
+
+    def _find_refusal(self) -> NotAcceptedError | None:
+        if error := self._refusal:
+            return NotAcceptedError(f"the file was not accepted: {error}", error.code)
+        return self._server.refusal()
+
+    def _on_response(self, entry: Entry, error: HistoryError | None) -> None:
+        self._outbox.remove(entry)
+        if error:
+            self._refusal = self._refusal or error
+        else:
+            self.stored_bytes += self._sizes.pop(entry)
+        self._waiters.check()
+
+    def _on_limit(self, entry: Entry, _: HistoryError) -> None:
+        self._on_response(entry, HistoryError(DAILY_LIMIT, "quota"))
+
+    def _follow_log(self) -> None:
+        self._appender.resume()
+        self._waiters.check()

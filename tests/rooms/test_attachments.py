@@ -1,0 +1,179 @@
+"""An attachment arrives whole or fails clearly, and a failed upload leaves nothing behind."""
+
+import asyncio
+import io
+import random
+
+import pytest
+
+from srpnode import AttachmentError, ClosedError, NoHistoryError, NotAcceptedError, StalledError
+from srpnode.rooms.attachments.attachments import TRANSFERS_MAX
+from srpnode.rooms.attachments.layout import PART_BYTES
+from tests.rooms.virtual import delivered, expire, join
+from tests.support.clients.simulated import simulated
+
+PHOTO = random.Random(1).randbytes(12 * PART_BYTES + 1)
+
+
+@pytest.fixture(autouse=True)
+def files_without_threads(monkeypatch):
+    """Virtual time would run on while a thread reads."""
+
+    async def call(function, *arguments):
+        return function(*arguments)
+
+    monkeypatch.setattr(asyncio, "to_thread", call)
+
+
+async def stored_bytes(world):
+    """Of the feeds, which the service keeps open for some seconds."""
+    store = world.service._store
+    assert store.rooms
+    return sum([(await store.engine.bounds(room)).size for room in tuple(store.rooms)])
+
+
+async def failure(call):
+    with pytest.raises(AttachmentError) as caught:
+        await call
+    return caught.value.code
+
+
+@pytest.mark.parametrize("size", [0, 1, PART_BYTES, len(PHOTO)])
+@simulated
+async def test_only_a_member_that_asks_downloads_the_file(world, size):
+    author, reader = await join(world), await join(world)
+    (path := world.folder / "cat.jpg").write_bytes(PHOTO[:size])
+    up, down = [], []
+
+    await author.send("photo", await author.upload(path, on_progress=lambda *at: up.append(at)))
+    (event,) = await reader.latest("photo")
+    assert delivered(world) == 1
+    content = await reader.download(event.data, on_progress=lambda *at: down.append(at))
+
+    assert content == PHOTO[:size]
+    assert [event.data[key] for key in ("name", "type", "size")] == ["cat.jpg", "image/jpeg", size]
+    assert up[-1] == down[-1] == (size, size)
+    assert await stored_bytes(world) < 1.2 * size + 2000
+
+
+@simulated
+async def test_both_directions_continue_after_lost_connections(world):
+    room = await join(world)
+
+    def cut_sometimes(*_):
+        if world.random.random() < 0.4:
+            world.cut()
+
+    reference = await room.upload(io.BytesIO(PHOTO), on_progress=cut_sometimes)
+    await room.download(reference, to=world.folder / "copy", on_progress=cut_sometimes)
+
+    assert (world.folder / "copy").read_bytes() == PHOTO
+
+
+@pytest.mark.parametrize("key", ["history_bytes", "history_room_bytes", "history_source_bytes"])
+@simulated
+async def test_a_limit_is_named_and_the_parts_are_removed(world, key):
+    await world.configure(**{key: len(PHOTO) // 2})
+    room = await join(world, "state")
+
+    with pytest.raises(NotAcceptedError, match=key):
+        await room.upload(PHOTO)
+    await asyncio.sleep(15)
+
+    assert await stored_bytes(world) == 0
+
+
+@simulated
+async def test_a_cancelled_upload_removes_its_parts(world):
+    room = await join(world)
+    uploading = asyncio.create_task(
+        room.upload(PHOTO, on_progress=lambda done, _: done and uploading.cancel())
+    )
+
+    await asyncio.wait([uploading])
+
+    assert (uploading.cancelled(), await stored_bytes(world)) == (True, 0)
+
+
+@simulated
+async def test_closing_ends_an_upload_and_removes_its_parts(world):
+    room = await join(world)
+    begun = asyncio.Event()
+    uploading = asyncio.create_task(room.upload(PHOTO, on_progress=lambda n, _: n and begun.set()))
+
+    await begun.wait()
+    await room.close()
+
+    assert (type(uploading.exception()), await stored_bytes(world)) == (ClosedError, 0)
+
+
+@simulated
+async def test_the_parts_of_a_stalled_upload_are_removed_after_the_outage(world):
+    room = await join(world)
+
+    def go_offline(done, _):
+        if done:
+            world.is_down = True
+            world.cut()
+
+    with pytest.raises(StalledError):
+        await room.upload(PHOTO, on_progress=go_offline)
+    world.is_down = False
+    await asyncio.sleep(10)
+
+    assert await stored_bytes(world) == 0
+
+
+@pytest.mark.parametrize("content", [b"", PHOTO], ids=len)
+@simulated
+async def test_a_removed_or_expired_file_is_gone(world, content):
+    author, other = await join(world), await join(world)
+    removed, expired = await author.upload(content), await author.upload(content)
+
+    assert await failure(other.remove_upload(removed)) == "denied"
+    await author.remove_upload(removed)
+    await author.remove_upload(removed)
+    assert await failure(other.download(removed)) == "gone"
+    await expire(world)
+    assert await failure(other.download(expired)) == "gone"
+
+
+@pytest.mark.parametrize(
+    ("change", "code"),
+    [
+        ({"sha256": "0" * 64}, "damaged"),
+        ({"size": 1}, "damaged"),
+        ({"size": 10**12}, "gone"),
+        ({"author": "0" * 64}, "gone"),
+        ({"key": None}, "invalid"),
+        ({"version": 2}, "invalid"),
+    ],
+)
+@simulated
+async def test_a_wrong_reference_leaves_the_target_as_it_was(world, change, code):
+    room = await join(world)
+    reference = await room.upload(PHOTO[: 2 * PART_BYTES])
+    (target := world.folder / "target").write_text("before")
+
+    assert await failure(room.download(reference | change, to=target)) == code
+    assert (target.read_text(), list(world.folder.glob(".*"))) == ("before", [])
+
+
+@simulated
+async def test_transfers_beyond_the_limit_wait_for_their_turn(world):
+    room = await join(world)
+    files = [b"%d" % number for number in range(TRANSFERS_MAX + 3)]
+
+    references = await asyncio.gather(*map(room.upload, files))
+
+    assert await asyncio.gather(*map(room.download, references)) == files
+    assert room.client.network.counters()["attachments_waited"] == 6
+
+
+@simulated
+async def test_an_upload_needs_history(world, caplog):
+    async with await join(world, application="renamed") as room:
+        with pytest.raises(NoHistoryError):
+            await room.upload(PHOTO)
+
+    assert "stay on the server" not in caplog.text

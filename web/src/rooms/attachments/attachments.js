@@ -1,0 +1,244 @@
+/**
+ * Uploads, downloads and removes the attachments of one client. Each is a feed of its own.
+ *
+ * Invariants:
+ *   - A transfer holds only a few parts, whatever the size of its file.
+ *   - An upload that returns no reference erases its feed. The client keeps trying until it closes.
+ */
+
+import { sha256 } from '@noble/hashes/sha2.js'
+import { fromHex, randomBytes, toHex } from '../../base/bytes.js'
+import { StalledError } from '../../base/errors.js'
+import { Archive } from '../../delivery/log/archive.js'
+import { keyPairOf } from '../../wire/crypto.js'
+import { Packer } from '../../wire/packing.js'
+import { readNames } from '../arguments.js'
+import { Reader } from '../reader.js'
+import { abortable, onAbort, until } from '../waiting.js'
+import { openSource, openTarget } from './files.js'
+import { AttachmentError, PART, VERSION, damaged, gone, readPart, readReference } from './layout.js'
+import { Upload } from './upload.js'
+
+const KEY_BYTES = 32
+const TRANSFERS_MAX = 8 // in each direction; further ones wait
+const CLEAN_UP_MS = 5000 // that a failed upload and close() wait for the erasure
+const POLL_MS = 50
+const LEFT_OVER = 'the parts of a failed upload stay on the server until they expire'
+
+/** @import { Source, Target } from './files.js' */
+/** @import { Attachment } from './layout.js' */
+
+/**
+ * @typedef {object} TransferOptions
+ * @property {(doneBytes: number, totalBytes: number | null) => unknown} [onProgress]  the total of
+ *   a stream is null until its end
+ * @property {number | string} [timeoutMs]  without any progress: 60 s
+ * @property {AbortSignal} [signal]  cancels the transfer
+ */
+
+/** @typedef {import('../arguments.js').Wait & Pick<TransferOptions, 'onProgress'>} Caller */
+
+/** @internal */
+export class Attachments {
+  #running = { upload: 0, download: 0 }
+  /** @type {Set<Upload>} */
+  #unfinished = new Set() // neither complete nor erased
+
+  /** @param {import('../status.js').Server} server */
+  constructor(server) {
+    this.server = server
+    this.network = server.network
+    this.log = server.network.log
+  }
+
+  /**
+   * @param {Source} file
+   * @param {Caller & {name?: string, type?: string}} caller
+   * @returns {Promise<Attachment>}
+   */
+  async upload(file, caller) {
+    const source = openSource(file)
+    const { name = source.name, type = source.type } = caller
+    const place = { author: toHex(this.network.publicKey), key: toHex(randomBytes(KEY_BYTES)) }
+    const upload = new Upload(this.server, this.#openFeed(place))
+    this.#unfinished.add(upload)
+    try {
+      const digest = await this.#inTurn('upload', caller, () => sendFile(source, upload, caller))
+      upload.stop()
+      this.#finish(upload)
+      return { version: VERSION, name, type, size: upload.size, ...place, sha256: digest }
+    } catch (error) {
+      upload.stop()
+      source.close()
+      this.#cleanUp(upload)
+      await this.log.waiters.until(() => !this.#unfinished.has(upload), CLEAN_UP_MS)
+      throw error
+    }
+  }
+
+  /**
+   * @param {unknown} given
+   * @param {Caller & {to?: Target}} caller
+   */
+  async download(given, caller) {
+    const reference = readReference(given)
+    const sink = openTarget(caller.to, reference)
+    try {
+      await this.#inTurn('download', caller, () =>
+        this.#read(reference, caller, reader => receiveFile(reader, reference, sink, caller))
+      )
+    } catch (error) {
+      Promise.allSettled([sink.abort(error)]) // it may wait for a write that never ends
+      throw error
+    }
+    return sink.close()
+  }
+
+  /**
+   * @param {unknown} given
+   * @param {Caller} caller
+   */
+  async remove(given, caller) {
+    const reference = readReference(given)
+    if (reference.author !== toHex(this.network.publicKey)) {
+      const remedy = "join with the author's state or identitySecret"
+      throw new AttachmentError(`only its author can remove an attachment: ${remedy}`, 'denied')
+    }
+    const endMs = this.log.clock.now() + caller.timeoutMs
+    await this.#read(reference, caller, ({ archive, signal }) =>
+      abortable(erase(archive, endMs), signal)
+    )
+  }
+
+  /**
+   * Gives the uploads that closing has ended the time to erase their parts.
+   * @param {number} timeoutMs
+   */
+  drain(timeoutMs) {
+    return this.log.waiters.until(() => !this.#unfinished.size, Math.min(timeoutMs, CLEAN_UP_MS))
+  }
+
+  /**
+   * The timeout of this wait applies only while the client is offline.
+   * @template T
+   * @param {'upload' | 'download'} direction
+   * @param {Caller} caller
+   * @param {() => Promise<T>} transfer
+   */
+  async #inTurn(direction, caller, transfer) {
+    const isFree = () => this.#running[direction] < TRANSFERS_MAX
+    if (!isFree()) this.network.core.count('attachments_waited')
+    while (!isFree()) {
+      const isInTime = await until(this.log.waiters, isFree, caller)
+      if (!isInTime && !this.log.connection) throw new StalledError(this.server.status.message)
+    }
+    this.#running[direction]++
+    try {
+      return await transfer()
+    } finally {
+      this.#running[direction]--
+      this.log.waiters.notify()
+    }
+  }
+
+  /**
+   * @param {Attachment} reference
+   * @param {Caller} caller
+   * @param {(reader: Reader) => Promise<void>} work
+   */
+  async #read(reference, { signal, timeoutMs }, work) {
+    const reader = new Reader(this.server, this.#openFeed(reference), readNames(PART))
+    const cancel = onAbort(signal, () => reader.stop(signal.reason))
+    reader.timeoutMs = timeoutMs
+    reader.stopAtObstacle()
+    try {
+      await work(reader)
+    } finally {
+      cancel()
+      reader.stop()
+    }
+  }
+
+  /** @param {Upload} upload */
+  async #cleanUp(upload) {
+    const { waiters } = this.log
+    while (upload.isInFlight && !waiters.isClosed) await waiters.sleep(POLL_MS)
+    try {
+      if (upload.hasLeftParts) await erase(new Archive(this.log, upload.feed), Infinity)
+    } catch (error) {
+      console.warn(`srpnode: ${LEFT_OVER}: ${error.message}`)
+    }
+    this.#finish(upload)
+  }
+
+  /** @param {Upload} upload */
+  #finish(upload) {
+    this.#unfinished.delete(upload)
+    this.log.connection?.closeRoom(upload.feed.roomId)
+    this.log.waiters.notify()
+  }
+
+  /** @param {Pick<Attachment, 'author' | 'key'>} place */
+  #openFeed({ author, key }) {
+    const { clock, clusterId, signingKeys } = this.network
+    const keys = keyPairOf(fromHex(key))
+    const owner = fromHex(author)
+    return new Packer(clusterId, keys, signingKeys, clock, { role: 'writer', owner })
+  }
+}
+
+/**
+ * @param {Archive} archive
+ * @param {number} endMs
+ */
+async function erase(archive, endMs) {
+  const { cursor } = await archive.page({ op: 'back', limit: 0 }, endMs)
+  await archive.request({ op: 'erase', cursor }, endMs)
+}
+
+/**
+ * Returns the digest.
+ * @param {ReturnType<typeof openSource>} source
+ * @param {Upload} upload
+ * @param {Caller} caller
+ */
+async function sendFile(source, upload, caller) {
+  const digest = sha256.create()
+  for (;;) {
+    const { done, value } = await abortable(source.parts.next(), caller.signal)
+    if (value) {
+      digest.update(value)
+      upload.add(value)
+    }
+    while (upload.isFull || (done && !upload.isStored)) await upload.waitForProgress(caller)
+    await caller.onProgress?.(upload.storedBytes, done ? upload.size : source.size)
+    if (done) return toHex(digest.digest())
+  }
+}
+
+/**
+ * @param {Reader} reader
+ * @param {Attachment} reference
+ * @param {import('./files.js').Sink} sink
+ * @param {Caller} caller
+ */
+async function receiveFile(reader, reference, sink, caller) {
+  const digest = sha256.create()
+  let size = 0
+  for await (const { event, isAtEnd } of reader.follow('start')) {
+    if (isAtEnd) throw gone()
+    if (event?.author !== reference.author) continue
+    const { offset, content } = readPart(event.data)
+    if (offset < size) continue // the upload has repeated it
+    if (offset > size) throw gone()
+    size += content.length
+    digest.update(content)
+    const isLast = size >= reference.size
+    if (isLast && (size > reference.size || toHex(digest.digest()) !== reference.sha256)) {
+      throw damaged()
+    }
+    await abortable(Promise.resolve(sink.write(content)), caller.signal)
+    await caller.onProgress?.(size, reference.size)
+    if (isLast) return
+  }
+}
