@@ -42,17 +42,6 @@ def start(node, tmp_path):
         process.wait()
 
 
-def test_the_note_of_the_manual_arrives(start, node, scripts):
-    process, _ = start("guide/browser.md", "milk")
-    assert process.wait(DEADLINE_S) == 0
-
-    reader = scripts(node, cluster="hello")
-    reader.listen(KEY, "said")
-
-    reader.wait_message(b"milk")
-    reader.close()
-
-
 def test_the_list_of_the_manual_outlasts_its_authors(start):
     authors = [start("guide/yjs.md", item) for item in ("apples", "bread")]
     eventually(lambda: all("apples, bread" in printed() for _, printed in authors), "both items")

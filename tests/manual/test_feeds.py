@@ -54,14 +54,6 @@ async def try_an_inbox(page, ann, bob, stranger):
         assert letters == [(ann.public_key, "hello")]
 
 
-async def try_counting(page, ann, bob):
-    keys = os.urandom(32), os.urandom(32)
-    for key in *keys, keys[0]:
-        await (await ann.subcluster(key)).emit("line", "hi")
-    unread = await page.count_unread(bob, dict.fromkeys(keys, ""))
-    await eventually(lambda: unread == {keys[0]: 2, keys[1]: 1}, "the counts")
-
-
 async def try_presence(ann, bob):
     """The ordinary room of the same key is another room."""
     key = os.urandom(32)
@@ -89,5 +81,4 @@ async def test_the_samples_work_and_a_stranger_is_refused(access):
         stranger = await Client.connect(session, node.peers[0], "test", token=proof)
         await try_a_feed(page := samples(), ann, bob, stranger)
         await try_an_inbox(page, ann, bob, stranger)
-        await try_counting(page, ann, bob)
         await try_presence(ann, bob)

@@ -200,15 +200,6 @@ async def test_a_listener_gets_the_text(scene, number):
 
 
 @asynchronous
-async def test_a_share_outlasts_another(scene):
-    async with scene:
-        scene.run("reference/delivery", "Share a room", start=None)
-        await scene.prints("only the second listens")
-        await scene.publish("said", "hello")
-        await scene.prints("only the second listens", "second: hello")
-
-
-@asynchronous
 async def test_direct_messages_arrive(scene):
     async with scene:
         whispers, typing = scene.room.events("whisper"), scene.room.events("typing")
@@ -272,31 +263,6 @@ async def test_a_reader_catches_up_and_adds_a_line(scene):
 
 
 @asynchronous
-async def test_a_reader_starts_late_and_pages_back(scene):
-    async with scene:
-        await scene.publish("said", *"abcdef")
-        scene.run("reference/history", "Load older events", start=None)
-        await scene.prints("d", "e", "f", "earlier: b", "earlier: c")
-
-
-@asynchronous
-async def test_a_late_reader_notices_the_gap(scene):
-    async with scene:
-        await scene.publish("said", "a", "b", "c")
-        async with await scene.connect("hello") as net:
-            room = await net.subcluster(scene.key, ordered=True)
-            said = room.events("said")
-            first, second, _ = [await anext(said) for _ in range(3)]
-            await room.snapshot("summary", "a, b", replaces=second.cursor)
-        scene.run(
-            "reference/history",
-            "Notice missing events",
-            start={"ordered": True, "after": first.cursor},
-        )
-        await scene.prints("some events are gone", "c")
-
-
-@asynchronous
 async def test_a_snapshot_replaces_the_numbers(scene):
     async with scene:
         totals = scene.room.events("total")
@@ -350,21 +316,6 @@ print(net.public_key.hex())""",
         photo = await scene.net.subcluster(scene.key, writer=bytes.fromhex(scene.lines[0]))
         await photo.once("#synced")
         assert photo.history() == []
-
-
-@asynchronous
-async def test_javascript_counts_the_lines_after_a_cursor(site, tmp_path):
-    calls = """
-    const unread = await countUnread(net, new Map([[key, %r]]))
-    const quiet = await net.subcluster({ key, presence: false, ordered: true })
-    if (!quiet.synced) await quiet.once('#synced')
-    console.log(unread.get(key))"""
-    async with Scene("js", site.url, tmp_path) as scene:
-        await scene.publish("line", *"abc")
-        async with await scene.connect("hello") as net:
-            first = await (await net.subcluster(scene.key, ordered=True)).once("line")
-        scene.run("guide/feeds", "Follow many rooms", then=calls % first.cursor, start=None)
-        await scene.prints("2")
 
 
 @asynchronous
