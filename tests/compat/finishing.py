@@ -1,6 +1,6 @@
 """Runs the programs of tests/policy/finishing.json as real processes, with any version's client.
 
-`python -m tests.compat.finishing [PATTERN [VERSION…]]` prints how the clients of 0.3.0, 0.4.0
+`python -m tests.compat.finishing [PATTERN [VERSION…]]` prints how the clients of 0.3.0 to 0.5.0
 and today differ from the vectors, in all cases or in those whose name matches the pattern.
 """
 
@@ -17,12 +17,12 @@ from pathlib import Path
 from srpnode import Encryption, network
 from tests.support.clients.finishing import CASES, compare_warnings, expected_outcome
 from tests.support.clients.programs import parse_numbers
-from tests.support.clients.release import ROOT, TODAY, WITH_FEEDS, WITH_HISTORY
+from tests.support.clients.release import ROOT, TODAY, WITH_FEEDS, WITH_HISTORY, WITH_PUSH
 from tests.support.servers.site import Site
 from tools.node import node
 
 APPLICATION = "[[application]]", 'name = "chat"', 'history = "7d"', "gossip = false"
-VERSIONS = {"0.3.0": WITH_HISTORY, "0.4.0": WITH_FEEDS, "today": TODAY}
+VERSIONS = {"0.3.0": WITH_HISTORY, "0.4.0": WITH_FEEDS, "0.5.0": WITH_PUSH, "today": TODAY}
 HANG_S = 200
 AT_ONCE = 12
 # Too large for virtual time. With its default memory, 0.3.0 has 400 events in each room.

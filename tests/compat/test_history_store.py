@@ -13,7 +13,7 @@ from tests.compat.recorded import RECORDED, stored
 from tests.compat.stored import stage
 from tests.support.base.waiting import eventually
 from tests.support.clients.members import Room
-from tests.support.clients.release import TODAY, WITH_FEEDS, WITH_HISTORY
+from tests.support.clients.release import TODAY, WITH_FEEDS, WITH_HISTORY, since
 from tests.support.servers.cluster import Cluster
 from tests.support.servers.site import Site
 from tests.support.servers.stage import staged, until
@@ -62,22 +62,23 @@ def test_a_released_store_gets_an_identity_and_continues_its_export(stored, engi
         reports = [stage.run_command(TODAY, site, "history", "export", file) for _ in range(2)]
 
     assert reports[0]["exported"] == released.count(b'{"time_ms":') > 0
-    assert (stored / "export.srph.earlier").read_bytes() != released
+    assert b'"identities"' in (stored / "export.srph.earlier").read_bytes()
     assert not (stored / "export.srph.earlier.earlier").exists()
 
 
 @pytest.mark.parametrize("engine", [pytest.param("sqlite", marks=pytest.mark.long), "nats"])
+@pytest.mark.parametrize("earlier", since(WITH_FEEDS))
 @staged
-async def test_a_release_works_on_with_todays_store_and_export(engine, tmp_path):
+async def test_a_release_works_on_with_todays_store_and_export(earlier, engine, tmp_path):
     """On NATS both run at once, as in a rolling upgrade. On SQLite it is the way back."""
-    WITH_FEEDS.require()
+    earlier.require()
     with ExitStack() as stack:
         nats = stack.enter_context(Cluster(1)) if engine == "nats" else None
-        old_site = stack.enter_context(make_site(WITH_FEEDS, nats))
+        old_site = stack.enter_context(make_site(earlier, nats))
         async with aiohttp.ClientSession() as session:
             old = await open_inbox(session, old_site)
             records, cursors = await old.fill(5)
-            stage.run_command(WITH_FEEDS, old_site, "history", "export", tmp_path / "old")
+            stage.run_command(earlier, old_site, "history", "export", tmp_path / "old")
             if nats:
                 new_site = stack.enter_context(make_site(TODAY, nats))
             else:
@@ -88,17 +89,15 @@ async def test_a_release_works_on_with_todays_store_and_export(engine, tmp_path)
             imported = stage.run_command(TODAY, new_site, "history", "import", tmp_path / "old")
             stage.run_command(TODAY, new_site, "history", "export", tmp_path / "new")
             if not nats:
-                old = await open_inbox(session, restart(new_site, WITH_FEEDS))
+                old = await open_inbox(session, restart(new_site, earlier))
 
             records += (await old.fill(1))[0]
 
             assert imported == {"imported": 0, "erased": 2}
             assert await old.read_all() == records[2:]
             assert not old_site.status()["history"]["error"]
-            stage.run_command(WITH_FEEDS, old_site, "history", "purge", "--application=chat")
-            imported = stage.run_command(
-                WITH_FEEDS, old_site, "history", "import", tmp_path / "new"
-            )
+            stage.run_command(earlier, old_site, "history", "purge", "--application=chat")
+            imported = stage.run_command(earlier, old_site, "history", "import", tmp_path / "new")
             assert imported == {"imported": 4}
 
 

@@ -11,7 +11,7 @@ from tests.support.base.waiting import eventually
 from tests.support.clients.release import TODAY, WITH_FEEDS, ReleasedNode
 from tests.support.servers.sut import Settings, SrpNode
 
-pytestmark = pytest.mark.full
+pytestmark = [pytest.mark.full, pytest.mark.long]
 
 KEEP_ALIVE_S = 0.5
 QUIET_EXCHANGES = 100  # with two identities: twenty keep-alives
@@ -64,7 +64,6 @@ def test_a_client_of_one_of_two_servers_stops_renewing(net, earlier):
         await_no_joins(stack.enter_context(idler(version, server, keep_alive_s=KEEP_ALIVE_S)))
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("leaver", [TODAY, WITH_FEEDS], ids=["today's leaves", "0.4.0 leaves"])
 def test_both_ends_forget_each_other(node, leaver):
     stayer = WITH_FEEDS if leaver is TODAY else TODAY

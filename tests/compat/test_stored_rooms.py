@@ -1,4 +1,4 @@
-"""A release's feeds, inboxes, snapshots, floors and compacted client state open whole."""
+"""A release's feeds, inboxes, snapshots, floors, tombstones and client state open whole."""
 
 import json
 import shutil
@@ -7,6 +7,7 @@ from contextlib import ExitStack, contextmanager
 import pytest
 
 from tests.compat.stored import stage
+from tests.support.base.waiting import eventually
 from tests.support.clients.release import TODAY
 from tests.support.servers.cluster import Cluster
 
@@ -17,7 +18,11 @@ POSTS = ["post by python", "post by nodejs", "large"]
 LETTERS = ["letter by python", "letter by nodejs"]
 
 
-@pytest.fixture(params=sorted(path.parent.name for path in stage.HERE.glob("*/rooms")))
+def releases_with(folder):
+    return sorted(path.parent.name for path in stage.HERE.glob(f"*/{folder}"))
+
+
+@pytest.fixture(params=releases_with("rooms"))
 def release(request):
     return stage.HERE / request.param
 
@@ -112,3 +117,50 @@ def test_a_compacted_state_recognises_replayed_events(release, kind, tmp_path):
         delivered = follow(["chat", "read"], state=kind)
 
     assert delivered == {"chat": ["#gap", "unverified forgotten", "new"]}
+
+
+@pytest.mark.parametrize("commit", releases_with("unfinished"))
+@pytest.mark.parametrize("kind", ["python", "nodejs", pytest.param("page", marks=pytest.mark.long)])
+def test_an_unfinished_event_comes_again_and_no_finished_one(commit, kind, tmp_path):
+    folder = shutil.copytree(stage.HERE / commit / "unfinished", tmp_path / "stored")
+
+    with (
+        restored_server(folder, "sqlite", kind) as site,
+        restored_client(folder, kind, site) as follow,
+    ):
+        delivered = follow(["jobs", "read"], state=kind)
+
+    assert delivered == {"jobs": ["unfinished", "unread"]}
+
+
+@pytest.mark.parametrize("commit", releases_with("store"))
+@pytest.mark.parametrize(
+    ("engine", "restored_from"), [("sqlite", "sqlite"), ("nats", "nats"), ("sqlite", "export")]
+)
+def test_a_store_keeps_its_identity_and_its_tombstones(commit, engine, restored_from):
+    folder = stage.HERE / commit / "store" / engine
+    remembered = (folder / "histories.json").read_text()
+
+    with restored_server(folder, restored_from, "python") as site:
+        eventually(
+            lambda: any(each in remembered for each in site.status()["history"]["identities"]),
+            "the recorded identity",
+        )
+        report = stage.run_command(TODAY, site, "history", "import", folder / "before.srph")
+
+    assert report == {"imported": 0, "erased": 1}
+
+
+@pytest.mark.parametrize("commit", releases_with("store"))
+def test_a_node_misses_the_history_that_a_release_remembered(commit):
+    folder = stage.HERE / commit / "store/sqlite"
+    site = stage.public_site(TODAY)
+    shutil.copy(folder / "histories.json", site.node.directory / "state")
+
+    def is_missed():
+        return "history_missing" in site.node.http("/readyz")[1]
+
+    with site:
+        eventually(is_missed, "the condition")
+        stage.run_command(TODAY, site, "history", "import", folder / "export.srph")
+        eventually(lambda: not is_missed(), "the end of the condition")

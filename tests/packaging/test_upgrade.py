@@ -69,6 +69,8 @@ def test_an_upgrade_keeps_edited_files_and_all_state(debian, old, tmp_path):
     with running(debian, old, tmp_path) as machine:
         conf, profile = machine.path(CONF), machine.path(PROFILE)
         edited = re.sub(r"(?m)^#max_bytes = .*", "max_bytes = 20_000_000", conf.read_text())
+        if "20_000_000" not in edited:  # from 0.5.0 on, the file is short
+            edited += "[cache]\nmax_bytes = 20_000_000\n"
         edited += HISTORY * has_history
         conf.write_text(edited)
         own_profile = profile.read_text() + "# mine\n"

@@ -37,6 +37,12 @@ class Visit {
     while (!this.room.synced) await sleep(50)
   }
 
+  /** Receives `count` events, and never finishes the one with this text. */
+  async stall(text, count) {
+    this.room.on('news', message => String(message) === text && new Promise(() => {}))
+    while (this.delivered.length < count) await sleep(50)
+  }
+
   emit(text, size = 0) {
     return this.room.emit('news', text.padEnd(size))
   }

@@ -100,6 +100,17 @@ class Visit:
         while not self.room.synced:
             await asyncio.sleep(0.05)
 
+    async def stall(self, text, count):
+        """Receives `count` events, and never finishes the one with this text."""
+
+        async def handle(message):
+            if message.decode() == text:
+                await asyncio.Future()
+
+        self.room.on("news", handle)
+        while len(self.delivered) < count:
+            await asyncio.sleep(0.05)
+
     async def emit(self, text, size=0):
         await self.room.emit("news", text.ljust(size))
 

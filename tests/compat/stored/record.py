@@ -16,6 +16,7 @@ from pathlib import Path
 from tests.compat.stored import stage
 from tests.compat.stored.record_history import record_history
 from tests.compat.stored.record_rooms import record_compact, record_rooms
+from tests.compat.stored.record_store import record_store, record_unfinished
 from tests.compat.stored.stage import SEEN, TIME_S, WAITING
 from tests.support.clients.internet import Internet
 from tests.support.clients.release import Release
@@ -122,6 +123,7 @@ def receive_cache(manager):
 
 def main(commit):
     release, target = Release(commit), Path(stage.HERE, commit)
+    release.require()  # or today's code would write the data
     target.mkdir()
     record_folders(release, target / "python")
     record_folders(release, target / "nodejs")
@@ -131,6 +133,8 @@ def main(commit):
     record_history(release, target / "history")
     record_rooms(release, target / "rooms")
     record_compact(release, target / "compact")
+    record_store(release, target / "store")
+    record_unfinished(release, target / "unfinished")
 
 
 if __name__ == "__main__":
