@@ -123,7 +123,10 @@ class Peer(Emitter):
         self._home.check()
         record = _record(event, value)
         timeout_s = parse.seconds(timeout_s, "timeout_s")
-        await self._sender.send(self._member, record, reliable, timeout_s)
+        if not (reliable and self._sender.try_to_queue(self._member, record)):
+            await self._sender.send(self._member, record, reliable, timeout_s)
+        elif self._sender.count_emit():
+            await self._sender.give_turn()
 
     async def flush(self, timeout_s: float | str | None = EMIT_TIMEOUT_S) -> None:
         """Waits until this peer has acknowledged all reliable messages emitted so far.

@@ -33,30 +33,28 @@ class DirectSender:
         self._emitted_s = 0.0
         self._turn_s = 0.0
 
+    def try_to_queue(self, member: Member, record: Record) -> bool:
+        """The usual case of send() for a reliable message, without a coroutine or pace()."""
+        session = member.session
+        if session is None or session.is_closed or self._room.listeners.is_closed:
+            return False
+        if session.sender.queued_bytes >= QUEUE_BYTES:
+            return False
+        session.sender.write(record)
+        self._alarm.ring()
+        return True
+
     async def send(
         self, member: Member, record: Record, reliable: bool, timeout_s: float | None
     ) -> None:
         """See Peer.emit()."""
-        session = member.session
-        if (
-            reliable
-            and session is not None
-            and session.sender.queued_bytes < QUEUE_BYTES
-            and not (session.is_closed or self._room.listeners.is_closed)
-        ):
-            # This repeats the usual case of _queue() on purpose. For a small message, the calls on
-            # that path would add about 50 % to the CPU time of this function.
-            session.sender.write(record)
-            self._alarm.ring()
-        elif member.reliable:
+        if member.reliable:
             if reliable and self._queued_bytes(member) >= QUEUE_BYTES:
                 await self._wait_for_any([member], QUEUE_BYTES, timeout_s)
             self._queue(member, self._session_of(member), record, reliable)
+            await self.pace()
         else:
             await self._send_best_effort(member, record, timeout_s)
-            return
-        if self._count_emit():
-            await self._give_turn()
 
     async def send_to_all(self, record: Record, reliable: bool, timeout_s: float | None) -> int:
         """See Subcluster.stream()."""
@@ -82,8 +80,8 @@ class DirectSender:
 
     async def pace(self) -> None:
         """After a message is queued: lets the transmitting task run if its turn has come."""
-        if self._count_emit():
-            await self._give_turn()
+        if self.count_emit():
+            await self.give_turn()
 
     def count_drop(self) -> None:
         self._room.counters["drop_unreliable"] += 1
@@ -139,14 +137,14 @@ class DirectSender:
                 "send this message again later. Earlier messages stay queued"
             )
 
-    def _count_emit(self) -> bool:
+    def count_emit(self) -> bool:
         """Returns whether to send now. Within a long burst that happens only now and then."""
         now_s = monotonic()
         self._burst = self._burst + 1 if now_s - self._emitted_s < BURST_GAP_S else 0
         self._emitted_s = now_s
         return self._burst < BURST or self._burst % TURN_EMITS == 0 or now_s > self._turn_s
 
-    async def _give_turn(self) -> None:
+    async def give_turn(self) -> None:
         await asyncio.sleep(0)
         self._emitted_s = monotonic()
         self._turn_s = self._emitted_s + TURN_S
