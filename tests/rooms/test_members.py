@@ -63,8 +63,8 @@ class Meeting(contextlib.AsyncExitStack):
         self.identity = srpnode.create_secret()
         self.service = srpnode.Encryption.create_key_pair(self.identity).public_key.hex()
 
-    async def join(self, **options):
-        room = await srpnode.join(self.server, "test", self.secret, network=LOOPBACK, **options)
+    async def join(self, network=LOOPBACK, **options):
+        room = await srpnode.join(self.server, "test", self.secret, network=network, **options)
         self.push_async_callback(room.close, 1)
         room.lists, room.heard = [], []
         room.on_members(room.lists.append)
@@ -307,3 +307,16 @@ async def test_calls_find_a_restarted_service_in_a_crowd_and_outlast_the_server(
         await eventually(lambda: all(map(is_direct, rooms)), "direct paths")
         await node.stop()
         assert await call_from_all("echo") == [None] * 8
+
+
+@pytest.mark.long
+@asynchronous
+async def test_in_a_room_of_100_each_member_is_warned_once_and_reached_by_its_id(caplog):
+    async with private_node() as node, Meeting(node) as meeting:
+        rooms = [await meeting.join({"address": f"127.1.{i}.1"}) for i in range(100)]
+
+        for number, room in enumerate(rooms):
+            assert await room.call(rooms[number - 37].client.id, "echo", number) == number
+        calls = (rooms[-1].call(each.client.id, "echo", 1) for each in rooms[:-1])
+        assert await asyncio.gather(*calls) == [1] * 99
+        assert caplog.text.count("more than 33 members") == 100
