@@ -9,6 +9,7 @@ import { yCollab, yUndoManagerKeymap } from 'y-codemirror.next'
 import * as Y from 'yjs'
 import { fromHex, toHex } from '../src/base/bytes.js'
 import { offerCopy } from './copy.js'
+import { keepAboveKeyboard } from './keyboard.js'
 import {
   chooseRoom,
   createKey,
@@ -105,6 +106,7 @@ new EditorView({
     EditorView.contentAttributes.of({ 'aria-label': 'Shared text', tabindex: '0' })
   ]
 }).focus()
+keepAboveKeyboard($('text'))
 
 function describeSaving() {
   if (!provider.saved) return provider.connected ? 'saving …' : 'waiting to save …'

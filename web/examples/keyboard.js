@@ -1,11 +1,14 @@
 /** Keeps a page and its newest lines above a phone's keyboard. */
 
+const CRAMPED_PX = 480
+
 /** Safari lays the keyboard over the page, where other browsers make the page smaller. */
 function fitPage() {
   const { height, scale } = visualViewport
   const isZoomed = Math.abs(scale - 1) > 0.01
   const isCovered = !isZoomed && height < document.documentElement.clientHeight - 1
   document.body.style.height = isCovered ? `${height}px` : ''
+  document.body.classList.toggle('cramped', height * scale < CRAMPED_PX)
   if (isCovered) scrollTo(0, 0)
 }
 
