@@ -71,13 +71,12 @@ export class Wiring {
     this.link = openLink(options, clock)
     this.core = this.#startCore()
     this.link.failed = error => {
-      if (this.isReady && !this.problem) this.log.recheck()
       this.problem = error
       this.rooms?.setOnline(false)
       this.scope.handOut('#offline', error)
     }
     this.#startDelivery(spool)
-    this.link.roamed = () => this.log.recheck()
+    this.link.roamed = () => this.log.noteRoaming()
     this.closing = this.#prepareClosing()
     this.publisher.restore(unsent)
     if (state.tabs) this.siblings = this.#shareOutbox(spool)

@@ -69,11 +69,11 @@ const CHANGES = {
   'the signal returns': async ({ lab, phone, radio }) => {
     radio.hasSignal = false
     for (let i = 0; i < 4; i++) {
-      phone.net.link.changed()
+      phone.net.link.roamed()
       await lab.pass(2000)
     }
     radio.hasSignal = true
-    phone.net.link.changed()
+    phone.net.link.roamed()
   }
 }
 
@@ -116,6 +116,19 @@ test('a connection that works survives a false alarm', async () => {
   await lab.pass(10_000)
 
   assert.equal(radio.dials, 1)
+})
+
+test('an upload that crowds out the nodes keeps its connection', async () => {
+  const { lab, service, radio, phone } = await start()
+  radio.bytesPerMs = SLOW_BYTES_PER_MS
+  phone.room.emit('news', 'large'.padEnd(45_000))
+
+  lab.isolate(phone)
+  await lab.expect(() => !phone.net.online)
+  lab.isDropped = () => false
+  await lab.expect(() => service.records.length)
+
+  assert.deepEqual([phone.net.online, radio.dials], [true, 1])
 })
 
 for (const [from, to] of [

@@ -16,6 +16,7 @@ import { Service } from '../core/service.js'
 import { HEAD_BYTES } from '../wire/frames.js'
 
 const DIAL_MS = 10_000
+const QUICK_DIAL_MS = 2000 // shows that the previous connection was dead, and not congested
 const STAGGER_MS = 200 // between the dials of two gateways
 const SILENT_MS = 500 // of a connection whose nodes do not answer, before it is replaced
 const TRIAL_MS = 3000 // for the nodes of a new connection to answer
@@ -118,6 +119,8 @@ export class GatewayLink {
     /** @type {Set<Connection> | null} */
     this.race = null // dials in progress: the first one that is greeted wins
     this.isLeavingTcp = false // the race is one dial over UDP, while TCP works
+    /** @type {WeakMap<Connection, number>} */
+    this.dialledMs = new WeakMap()
     this.greetedMs = -Infinity
     this.heardMs = -Infinity
     this.listening = new AbortController()
@@ -155,6 +158,7 @@ export class GatewayLink {
     const { connection } = /** @type {any} */ (globalThis.navigator ?? {})
     const onChange = () => {
       if (this.race && !this.isLeavingTcp) this.startRace()
+      this.roamed()
       this.changed()
     }
     let type = connection?.type
@@ -227,9 +231,11 @@ export class GatewayLink {
     try {
       if (gateway instanceof Service) {
         race.add((connection = new Tunnel(gateway, this.clock)))
+        this.dialledMs.set(connection, this.clock.now())
         error = await connection.serve(data => this.take(gateway, connection, connection, data))
       } else {
         race.add((connection = new RTCPeerConnection(configurationFor(gateway, this.gateways))))
+        this.dialledMs.set(connection, this.clock.now())
         error = await this.serve(gateway, connection)
       }
     } catch (cause) {
@@ -348,6 +354,8 @@ export class GatewayLink {
       this.targets.sort((a, b) => Number(b === gateway) - Number(a === gateway))
       this.transport = connection instanceof Tunnel ? 'websocket' : tcp ? 'tcp' : 'udp'
       if (this.transport !== 'udp') this.retryUdp(connection)
+      const wasQuick = this.clock.now() - this.dialledMs.get(connection) < QUICK_DIAL_MS
+      if (wasQuick && this.greetedMs > -Infinity) this.roamed()
       this.greetedMs = this.clock.now()
       this.clock.offsetMs = time - Date.now()
       if (connection instanceof Tunnel) this.tunnelled(connection.greeting.nodes)

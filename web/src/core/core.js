@@ -65,7 +65,7 @@ const REPLY_FACTOR = 3 // bytes sent back for each byte received (RFC 9000, sect
  * @property {() => void} changed  set by the core: the network of this machine has changed
  * @property {(entry: import('../base/parse.js').Bootstrap) => Promise<string[]>} [resolve]  its addresses
  * @property {(nodes: Endpoint[]) => Promise<boolean>} [discover]  finds our endpoint and NAT type
- * @property {() => void} [roamed]  set by wiring.js: the gateway sees us at a new address
+ * @property {() => void} [roamed]  set by wiring.js: a page has certainly changed its network
  * @property {() => void} [stalled]  called about once a second while no node answers
  * @property {(isServed: boolean, answering: Endpoint[]) => void} [review]  called each second;
  *   isServed: a node answers, and its path has no known size limit

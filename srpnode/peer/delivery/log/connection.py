@@ -30,7 +30,7 @@ PATIENCE_TICKS = 6  # without any byte, while a response is due
 SLOWEST_BYTES_PER_TICK = 5_000  # of an upload, whose progress the buffers on its way hide
 PROBE_STEP_S = 0.5
 # The silence that ends a connection after a change of network, by the failed probes in a row. It
-# grows, or false alarms could restart a slow upload forever.
+# grows, or false alarms could end each connection on a slow link.
 PROBE_S = (1.5, 1.5, 6.0, 24.0, 96.0, math.inf)
 SILENT = "the service does not respond; check the network"
 UNUSED_TICKS = 8  # after which a room is closed; opening it again costs more than a small event
@@ -180,8 +180,12 @@ class Connection:
         return self._enqueue(Request({"op": "ping"}))
 
     def probe(self) -> None:
-        """Sends a ping, and ends the connection if it falls silent before the response."""
-        self._needs_probe.set()
+        """Sends a ping, and ends the connection if it falls silent before the response.
+
+        An upload is left alone: on a slow link, it causes the same signs as a change of network.
+        """
+        if all(len(request.body) < SLOWEST_BYTES_PER_TICK for request in self._sent.values()):
+            self._needs_probe.set()
 
     def close(self) -> None:
         self._is_closed = True

@@ -104,8 +104,17 @@ export class LogClient {
     this.connect()
   }
 
-  /** The network has changed, so a connection may be dead or possible again. */
+  /**
+   * The network may have changed, so a connection may be dead or possible again. A transfer that
+   * fills a slow link causes the same signs, and starting it again would only add to the load.
+   */
   recheck() {
+    if (!this.connection?.hasHiddenTransfer) this.connection?.probe()
+    this.hurry()
+  }
+
+  /** The network has certainly changed, so even a transfer or a dial must respond soon. */
+  noteRoaming() {
     this.retryMs = RETRY_MS
     this.attempt?.probe()
     this.hurry()

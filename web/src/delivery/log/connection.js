@@ -10,7 +10,8 @@ const TICK_MS = 2500
 const PING_TICKS = 8
 const DIAL_TICKS = 4
 const DIAL_PROBE_MS = 1500
-const PROBE_STEP_MS = 500
+const PROBE_ROUND_TRIPS = 3
+const PROBE_STEP_MS = 250
 const OVERDUE_MS = 750
 const RESUMED_MS = 2000 // after `hello`, by when the interrupted requests have been repeated
 const DOWNLOADS = ['read', 'back', 'find', 'fetch']
@@ -36,8 +37,7 @@ const TRANSIENT = ['busy', 'unavailable', 'closed', 'no_history']
 const waitsForEvents = ({ header, subscription }) => Boolean(header.wait || subscription)
 
 /** @param {Request} request */
-const mayTakeLong = ({ header, body }) =>
-  DOWNLOADS.includes(header.op) ? !header.wait : uploadTicks(body.length) > 0
+const isDownload = ({ header }) => DOWNLOADS.includes(header.op) && !header.wait
 
 /** @param {string} reason */
 export const unavailable = reason =>
@@ -66,9 +66,12 @@ export class Connection {
   silentTicks = 0
   receivedBytes = 0
   receivedMessages = 0
+  greetedMs = 0
   acceptedMs = Infinity
+  roundTripMs = 0 // of `hello`
   isProbing = false
   isTiming = false // whether a response becomes overdue
+  overdueAt = -1 // the `progress` at which one did
   overdue = () => {}
 
   /**
@@ -103,6 +106,7 @@ export class Connection {
       this.tick()
       const { header } = await this.sayHello()
       this.acceptedMs = this.clock.now()
+      this.roundTripMs = this.acceptedMs - this.greetedMs
       return this.error ? null : header
     } catch (error) {
       this.end(error instanceof HistoryError ? error : unavailable(error.message))
@@ -197,7 +201,10 @@ export class Connection {
     this.clock.after(OVERDUE_MS, () => {
       this.isTiming = false
       if (this.progress !== progress) this.timeResponse()
-      else if (!this.error) this.overdue()
+      else if (!this.error && !this.hasUpload) {
+        this.overdueAt = progress
+        this.overdue()
+      }
     })
   }
 
@@ -213,14 +220,14 @@ export class Connection {
   async probe() {
     if (this.isProbing || this.error) return
     let isAnswered = false
-    let silentMs = 0
+    let silentMs = this.progress === this.overdueAt ? OVERDUE_MS : 0
     const finish = () => {
       isAnswered = true
       this.isProbing = false
     }
     this.isProbing = true
     this.send({ op: 'ping' }).then(finish, finish)
-    while (silentMs < (this.nonce ? this.patience.probeMs : DIAL_PROBE_MS)) {
+    while (silentMs < this.probeMs) {
       const { progress } = this
       await new Promise(resolve => this.clock.after(PROBE_STEP_MS, () => resolve(null)))
       if (isAnswered) return
@@ -257,6 +264,7 @@ export class Connection {
       else request.resolve(message)
     } else if (/^[\da-f]{64}$/.test(header.nonce)) {
       this.nonce ??= fromHex(header.nonce)
+      this.greetedMs = this.clock.now()
     }
     if (error && (id === 0 || error.code === 'no_history')) this.end(error)
     this.transmit()
@@ -290,7 +298,23 @@ export class Connection {
 
   get hasCaughtUp() {
     const hasResumed = this.clock.now() - this.acceptedMs >= RESUMED_MS
-    return hasResumed && this.silentTicks <= 1 && ![...this.sent.values()].some(mayTakeLong)
+    return hasResumed && this.silentTicks <= 1 && !this.hasHiddenTransfer
+  }
+
+  get hasUpload() {
+    return [...this.sent.values()].some(({ body }) => uploadTicks(body.length) > 0)
+  }
+
+  /** Whether a transfer whose progress we cannot see would explain a silence. */
+  get hasHiddenTransfer() {
+    return (
+      this.hasUpload || (!this.socket.countReceived && [...this.sent.values()].some(isDownload))
+    )
+  }
+
+  get probeMs() {
+    if (!this.nonce) return DIAL_PROBE_MS
+    return Math.max(this.patience.probeMs, PROBE_ROUND_TRIPS * this.roundTripMs)
   }
 
   get lateTicks() {
