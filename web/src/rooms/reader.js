@@ -23,9 +23,8 @@ const OTHERS_MAX = 10_000 // records of other names in one look back
 const PAUSE_MS = 500
 const REFUSED_MS = 5000
 const PAGE_GROWTH = 4
-const ROUNDING_MS = 2
 const DRIFT = 0.001 // between our clock and the server's
-const SKEW_MS = 1000 // between the clocks of several servers
+const SKEW_MS = 250 // between the clocks of several servers, which can share one URL
 const OWN_SKEW_MS = 60_000 // of our clock, which stands in for that of a 0.3.0 server
 const NO_EVENT = '0'.repeat(64)
 
@@ -271,7 +270,7 @@ export class Reader {
     const { header } = await this.#persist(() => archive.request({ op: 'find', event: NO_EVENT }))
     // The monotonic clock can stop during a suspend.
     const ageMs = Math.max(log.clock.now() - start.nowMs, Date.now() - start.timeMs)
-    const marginMs = ROUNDING_MS + DRIFT * ageMs + (log.urls.length > 1 ? SKEW_MS : 0)
+    const marginMs = SKEW_MS + DRIFT * ageMs
     const serverMs = header.time_ms ?? log.clock.time() - OWN_SKEW_MS
     return { startMs: serverMs - ageMs - marginMs, ageMs }
   }
