@@ -72,12 +72,14 @@ class Reader:
         if not self._unread:
             page = await self._read_page()
             is_first = self._after == OLDEST
+            # A cursor that the server does not know would lead back to the oldest record.
+            start = _cursor_before(page) if is_first or not page.records else self._after
             has_gap = has_gap_after(self._after, page)
             self._unread.extend(page.records)
             self._after = page.cursor
             self._has_more = page.has_more
             if has_gap or is_first or not page.records:
-                return self._make_batch(has_gap, [], _cursor_before(page))
+                return self._make_batch(has_gap, [], start)
         return await self._open_records()
 
     def close(self) -> None:

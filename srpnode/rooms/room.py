@@ -128,7 +128,7 @@ class Room:
         During an outage it drops nothing. An event whose confirmation was lost is still stored.
         """
         self._check()
-        return self._shared.sender.discard()
+        return await self._shared.sender.discard()
 
     # --- reading events ---
 

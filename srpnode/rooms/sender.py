@@ -38,6 +38,8 @@ from srpnode.rooms.event import Event, to_event
 from srpnode.rooms.records import Records
 from srpnode.rooms.server import Server
 
+POLL_S = 0.05
+
 logger = logging.getLogger("srpnode")
 
 
@@ -136,9 +138,11 @@ class Sender:
         text = f"{backlog.count} event(s) are still queued after {timeout_s:g} s: {self._explain()}"
         raise StalledError(text)
 
-    def discard(self) -> list[Event]:
+    async def discard(self) -> list[Event]:
         """Drops all events if the server refuses them. Raises StateError."""
-        if not self._find_refusal():
+        while self._find_refusal() and any(map(self.appender.is_in_flight, self._backlog.numbers)):
+            await asyncio.sleep(POLL_S)  # the server may take this offer; silence ends it too
+        if self._is_closed or not self._find_refusal():
             return []
         entries = self._backlog.entries()
         events = [to_event(each.event, self._records.open_own(each)) for each in entries]

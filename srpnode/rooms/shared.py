@@ -46,7 +46,7 @@ class SharedRoom:
         self.sender = Sender(server, self.records, backlog, self.check)
         self.handles: list[Callable[[], None]] = []
         self.last_sent: str | None = None
-        self._needs_history = not self.sender.is_idle
+        self._needs_history = False
         self._is_closed = False
         self._on_end = on_end
         self._network = network
@@ -54,6 +54,8 @@ class SharedRoom:
         self._members: Members | None = None
         self._upload = context.tasks.start("history upload", self.sender.appender.upload)
         server.watchers.append(self.reporter.check)
+        if not self.sender.is_idle:
+            self.use_events()
 
     def status(self) -> Status:
         if self._is_closed:
@@ -67,6 +69,7 @@ class SharedRoom:
         """From now on, a lack of history is a problem."""
         if not self._needs_history:
             self._needs_history = True
+            self.server.log.expect_history()
             self.reporter.check()
 
     def use_members(self) -> Members:

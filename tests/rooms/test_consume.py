@@ -3,10 +3,12 @@
 import asyncio
 import concurrent.futures
 import contextlib
+import sqlite3
 
 import pytest
 
 from srpnode import GapError
+from srpnode.history.engines import database_path
 from tests.rooms.virtual import consume_all, crash, expire, join, send_all
 from tests.support.clients.simulated import simulated
 
@@ -200,3 +202,15 @@ async def test_a_rare_name_meets_no_false_gap(world):
 
     assert cursors[-1] == last.cursor
     assert await after_restart(world, room, "rare") == [2]
+
+
+@simulated
+async def test_a_failure_after_a_lost_record_repeats_no_earlier_event(world):
+    room = await worker_with_jobs(world, 4)
+    with contextlib.closing(sqlite3.connect(database_path(world.stage.config))) as db, db:
+        db.execute("DELETE FROM records WHERE position = 3")
+
+    with pytest.raises(ConnectionError):
+        await room.consume("job", lambda event: event.data < 3 or fail(event), on_gap=print)
+
+    assert await after_restart(world, room, on_gap=print) == [3]

@@ -162,9 +162,9 @@ async def test_queued_events_wait_for_history_and_the_problem_is_logged_once(wor
     room = await join(world, "sensor")
 
     await room.queue("reading", 1)
-    await asyncio.sleep(60)
+    await asyncio.sleep(1000)
     await world.configure()
-    await room.flush()
+    await room.flush(20)
 
     assert await stored(world) == [1]
     assert len(caplog.messages) == 1
@@ -217,6 +217,19 @@ async def test_the_state_holds_a_day_of_readings(world):
 
     (last,) = await room.latest("reading")
     assert (last.data, logwire.position(last.cursor)) == (86_399, 86_400)
+
+
+@simulated
+async def test_discard_returns_no_event_that_the_server_is_taking(world):
+    await world.configure(history_room_bytes=1)
+    room = await join(world, "sensor")
+    await room.queue("reading", 1)
+    await asyncio.sleep(1)
+    await world.configure()
+    while not world.service.status()["events"]["appended"]:
+        await asyncio.sleep(DELAY_S / 2)
+
+    assert await room.discard() == []
 
 
 @simulated

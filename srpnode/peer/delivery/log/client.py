@@ -38,6 +38,7 @@ RETRY_MAX_S = 5.0
 # The operator may turn history on. The pause is a tenth of the time that it has been off.
 RECHECK_S = 2.0
 RECHECK_MAX_S = 600.0
+AWAITED_RECHECK_S = 10.0
 FAILURES_BEFORE_WARNING = 6
 DOWNLOADS_MAX = 2  # large records in memory
 NO_HISTORY = "no history"  # in the state folder; False once the client has seen history
@@ -99,6 +100,7 @@ class LogClient:
         self._without_history: set[str] = set()
         self._has_seen = state is not None and state.get(NO_HISTORY, None) is False
         self._absent_s = math.inf  # since when no service has history
+        self._recheck_max_s = RECHECK_MAX_S
         self._failures = 0  # since the last connection that lasted
         self._failed_probes = 0
         self._warnings: set[str] = set()
@@ -150,6 +152,12 @@ class LogClient:
         if not self.connection and self.has_history is not False:
             self._alarm.ring()
 
+    def expect_history(self) -> None:
+        """The application cannot do without history, so it must notice soon when that is on."""
+        self._recheck_max_s = AWAITED_RECHECK_S
+        if self.has_history is False:
+            self._alarm.ring()
+
     def warn_once(self, text: str, *values: object) -> None:
         if text not in self._warnings:
             self._warnings.add(text)
@@ -187,7 +195,7 @@ class LogClient:
             pause_s = min(RETRY_S * self._failures, RETRY_MAX_S)
             if self._without_history.issuperset(self.urls):
                 self._absent_s = min(self._absent_s, monotonic())
-                pause_s = min(RECHECK_S + (monotonic() - self._absent_s) / 10, RECHECK_MAX_S)
+                pause_s = min(RECHECK_S + (monotonic() - self._absent_s) / 10, self._recheck_max_s)
             await self._alarm.sleep_until(monotonic() + pause_s * random.uniform(0.5, 1.5))
 
     async def _use(self, url: str) -> None:
