@@ -168,8 +168,8 @@ async def test_readers_do_not_rely_on_the_service(world, monkeypatch):
 async def test_a_joined_room_never_changes_its_restrictions(world):
     net = await client(world)
     variants = [{}, {"presence": False}, {"sessions_only": True}]
-    feeds = [{"writer": OWNER}, {"writer": OWNER.public_key}, {"writer": OWNER, "presence": True}]
-    for group in variants, feeds:
+    present = {"writer": OWNER, "presence": True}
+    for group in variants, [{"writer": OWNER}, present], [{"writer": OWNER.public_key}, present]:
         for first in group:
             async with await net.subcluster(KEY, **first) as room:
                 assert await net.subcluster(KEY, **first) is room
