@@ -126,6 +126,24 @@ for (const earlier of [[], ['old']]) {
   })
 }
 
+for (const microtasks of [0, 1, 2, 3]) {
+  test(`close() skips no event if it comes ${microtasks} microtasks after one`, async () => {
+    const { lab, run, unread } = await start(5)
+    const { net, room } = await run()
+    const takeFirst = async () => {
+      for await (const message of room.events('news')) {
+        assert.equal(text(message), '0')
+        for (let i = 0; i < microtasks; i++) await null
+        await net.close()
+      }
+    }
+
+    await lab.wait(takeFirst())
+
+    assert.deepEqual(await unread(), numbers(5).slice(1))
+  })
+}
+
 const takeOne = {
   'a callback': ({ net, room }) => new Promise(end => room.on('news', () => net.close().then(end))),
   'a callback after an await': ({ net, room }, sleep) =>

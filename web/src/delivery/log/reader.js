@@ -63,12 +63,14 @@ export class Reader {
     const [record] = page.records
     const bytes = record && (await archive.download(record))
     await this.waitForSink()
+    archive.checkOpen()
     if (page.gap || !bytes) sink.gap()
     if (page.gap) bookmark.noteGap(true)
     if (bytes) sink.take(record, readRecord(bytes), () => bookmark.release(hold))
     else bookmark.release(hold)
   }
 
+  /** The room can end before the caller resumes, and would then finish a record unheard. */
   async waitForSink() {
     const pause = this.log.clock.yieldIfDue()
     if (pause) await pause
@@ -149,6 +151,7 @@ export class Reader {
         await archive.until(() => downloads.length < DOWNLOADS_MAX)
       const bytes = record.bytes ?? (sink.isOrdered ? await archive.download(record) : undefined)
       await this.waitForSink()
+      archive.checkOpen()
       const done = bookmark.pass(record)
       if (bytes !== undefined) this.take(record, bytes, done)
       else if (downloads.push({ record, done }) === 1) this.persist(() => this.downloadAll())
@@ -175,6 +178,7 @@ export class Reader {
       const isOwn = sink.skipOwn(record.cursor)
       const bytes = !isOwn && (await archive.download(record))
       await this.waitForSink()
+      archive.checkOpen()
       if (isOwn) done()
       else this.take(record, bytes, done)
       downloads.shift()
