@@ -164,6 +164,17 @@ scenario('a full outbox refuses only its own room [full]', async ({ stage, room,
   assert.equal(service.records.length, 2)
 })
 
+scenario('a room stays open while it sends regularly', async ({ stage, room, service }) => {
+  const { open, close } = Object.assign(service.operations, { open: mock.fn(), close: mock.fn() })
+
+  for (const pauseMs of [10_000, 10_000, 25_000]) {
+    await stage.sendAll(room, 'a', [1])
+    await stage.pass(pauseMs)
+  }
+
+  assert.deepEqual([open.mock.callCount(), close.mock.callCount()], [1, 1])
+})
+
 scenario('a full disk does not accept an event', async ({ stage, room, disk }) => {
   disk.isFull = true
 

@@ -9,6 +9,8 @@ const IN_FLIGHT_MAX = 200 // the service takes 256, besides those that wait for 
 const TICK_MS = 2500
 const PING_TICKS = 8
 const DIAL_TICKS = 4
+const UNUSED_TICKS = 8 // after which a room is closed; opening it again costs 0.3 kB
+const ROOMS_MAX = 1024 // that the service keeps open
 const DIAL_PROBE_MS = 1500
 const PROBE_ROUND_TRIPS = 3
 const PROBE_STEP_MS = 250
@@ -33,6 +35,11 @@ const TRANSIENT = ['busy', 'unavailable', 'closed', 'no_history']
  *   reject: (error: HistoryError) => void, subscription?: Subscription}} Request
  */
 
+/**
+ * @typedef {{requests: number, unusedTicks?: number, isOwner: boolean, refusal?: HistoryError}}
+ *   OpenRoom
+ */
+
 /** @param {Request} request */
 const waitsForEvents = ({ header, subscription }) => Boolean(header.wait || subscription)
 
@@ -54,7 +61,7 @@ export class Connection {
   queue = []
   /** @type {Map<number, Request>} */
   sent = new Map()
-  /** @type {Map<string, {requests: number, isOwner: boolean, refusal?: HistoryError}>} */
+  /** @type {Map<string, OpenRoom>} */
   rooms = new Map()
   /** @type {Uint8Array | null} */
   nonce = null
@@ -130,6 +137,7 @@ export class Connection {
     let room = this.rooms.get(packer.roomId)
     if (!room || (packer.isOwner && !room.isOwner)) room = this.openRoom(packer)
     room.requests++
+    room.unusedTicks = 0
     try {
       return await this.send({ ...header, room: packer.roomId }, body, subscription)
     } catch (error) {
@@ -142,7 +150,8 @@ export class Connection {
   /** @param {Packer} packer */
   openRoom(packer) {
     const { isOwner, roomId } = packer
-    /** @type {{requests: number, isOwner: boolean, refusal?: HistoryError}} */
+    if (this.rooms.size >= ROOMS_MAX) this.closeUnusedRooms(0)
+    /** @type {OpenRoom} */
     const room = Object.assign(this.rooms.get(roomId) ?? { requests: 0 }, { isOwner })
     this.rooms.set(roomId, room)
     this.send({ op: 'open', ...writeOpen(packer, this.nonce, this.host) }).catch(error => {
@@ -283,7 +292,15 @@ export class Connection {
     const isSlow = this.clock.now() - this.tickedMs > 2 * TICK_MS
     this.tickedMs = this.clock.now()
     if (++this.idleTicks % PING_TICKS === 0 || isSlow) this.notify({ op: 'ping' })
-    for (const [id, { requests }] of this.rooms) if (!requests) this.closeRoom(id)
+    for (const room of this.rooms.values()) room.unusedTicks++
+    this.closeUnusedRooms(UNUSED_TICKS)
+  }
+
+  /** @param {number} ticks  since their last request */
+  closeUnusedRooms(ticks) {
+    for (const [id, { requests, unusedTicks }] of this.rooms) {
+      if (!requests && unusedTicks >= ticks) this.closeRoom(id)
+    }
   }
 
   /** Returns the ticks without progress, beyond those that an upload may need. */
