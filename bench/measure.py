@@ -13,7 +13,6 @@ from bench.servers import ADDRESS, Server
 
 LOAD_PORT = 20000
 FIRST_ADDRESS = (127 << 24) | (1 << 16) | 1  # 127.1.0.1
-LAST_ADDRESS_OFFSET = 1 << 23
 # Two-sided 95 % quantiles of Student's t for 1, 2, … degrees of freedom; beyond the table 2.0.
 T95 = (12.71, 4.30, 3.18, 2.78, 2.57, 2.45, 2.36, 2.31, 2.26, 2.23, 2.20, 2.18, 2.16, 2.14, 2.13)
 

@@ -3,7 +3,7 @@
 import re
 from pathlib import Path
 
-from tests.support.clients.manual import find_dead_links
+from tests.support.clients.manual import find_dead_links, list_anchors
 from tools.pictures import figures, speeds
 
 ROOT = Path(__file__).parents[1]
@@ -28,10 +28,12 @@ def test_the_pages_that_released_programs_name_exist():
 
 
 def test_a_page_that_has_moved_is_served_under_its_old_name():
-    moved = re.findall(r"'(docs/\S+)': '(docs/[^:']+)", (ROOT / "web/manual.js").read_text())
+    moved = re.findall(
+        r"'(docs/\S+)': '(docs/[^:']+):?([\w-]*)'", (ROOT / "web/manual.js").read_text()
+    )
 
-    assert ("docs/watching.md", "docs/server/monitoring.md") in moved
-    assert [new for _, new in moved if not (ROOT / new).exists()] == []
+    assert ("docs/watching.md", "docs/server/monitoring.md", "") in moved
+    assert [old for old, new, part in moved if part not in {"", *list_anchors(ROOT / new)}] == []
 
 
 def test_each_link_leads_to_a_file_and_a_heading():

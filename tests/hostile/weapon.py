@@ -270,16 +270,6 @@ def replayed(scene: Scene, victim: Endpoint) -> Shot:
     return victim, scene_tape[index % len(scene_tape)][1]
 
 
-def own_ping_with_probe(scene: Scene, victim: Endpoint) -> Shot:
-    """The victim is the attacker's own address at most: a ping names no other."""
-    message = {
-        "requesterPeerId": scene.attacker.peer_id,
-        "isReflection": True,
-        "probeExternalPort": VICTIM_PORT,
-    }
-    return scene.attacker, Packet(datagram.PING, json=message)
-
-
 def claiming_join(scene: Scene, victim: Endpoint) -> Shot:
     return scene.attacker, join(victim, hops=1)
 
