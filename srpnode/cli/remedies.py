@@ -22,7 +22,7 @@ def for_conntrack(entries: int) -> str:
         f"raise {conntrack.SETTING}, as root:",
         f"echo {conntrack.SETTING}={entries} >/etc/sysctl.d/90-conntrack.conf",
         "echo nf_conntrack >/etc/modules-load.d/conntrack.conf",
-        "systemctl restart systemd-sysctl",
+        "sysctl -p /etc/sysctl.d/90-conntrack.conf",
     )
     return "\n".join(lines)
 

@@ -5,6 +5,8 @@ import pytest
 from srpnode.cli.doctor import judge_conntrack
 from srpnode.daemon.health import conntrack
 from srpnode.daemon.health.reached_limits import HOLD_S, Ceilings
+from tests.support.base import needs
+from tests.support.lab.namespaces import Namespaces
 
 COLUMNS = "entries  clashres found new invalid insert insert_failed drop early_drop icmp_error"
 
@@ -48,6 +50,23 @@ def test_other_drops_raise_nothing(report, counts):
     report(**counts)
 
     assert observe(ceilings) == {}
+
+
+@pytest.mark.full
+@needs.root("a network namespace")
+@pytest.mark.usefixtures("report")
+def test_without_statistics_a_refused_flow_counts_once_another_has_passed():
+    """A rule refuses new flows with the same error as a full table."""
+    rule = "table ip full { chain out { type filter hook output priority 0; ct state new drop; }; }"
+    ceilings = Ceilings()
+    with Namespaces() as namespaces:
+        machine = namespaces.add("node")
+        assert machine.call(observe, ceilings) == {}
+
+        machine.run("nft", rule)
+
+        assert "limit_reached" in machine.call(observe, ceilings, 1 + conntrack.PROBE_S)
+        assert machine.call(observe, Ceilings()) == {}
 
 
 @pytest.mark.parametrize(

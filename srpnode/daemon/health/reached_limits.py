@@ -69,7 +69,8 @@ class Ceilings:
             if self._note(counter, total, status["uptime"]):
                 name = "cache_full" if counter == "cache_ejected" else "limit_reached"
                 yield name, f"{setting} was reached ({counter})"
-        if self._note(conntrack.SETTING, self._overflows.count(), status["uptime"]):
+        overflows = self._overflows.count(status["uptime"])
+        if self._note(conntrack.SETTING, overflows, status["uptime"]):
             effect = "the kernel drops new flows of all programs; see `srpnode doctor`"
             yield "limit_reached", f"{conntrack.SETTING} was reached ({effect})"
 
