@@ -4,6 +4,7 @@ import argparse
 import asyncio
 import contextlib
 import itertools
+import os
 import secrets
 import shutil
 from collections.abc import Callable, Iterator
@@ -87,15 +88,18 @@ def doctor(options: argparse.Namespace) -> int:
 
 def _examine(path: str | None, via: list[parse.Via]) -> Iterator[Finding]:
     """`via`: peers that test us from outside, by default the configured ones, and URLs."""
-    is_missing = bool(installation.explain_missing_file(path))
+    missing = installation.explain_missing_file(path)
     try:
         loaded = configuration.load(path)
     except OperatorError as error:
         for problem in str(error).split("\n"):
-            yield Finding("configuration", BAD, problem, "" if is_missing else "edit that line")
+            yield Finding("configuration", BAD, problem, "" if missing else "edit that line")
+        return
+    if missing and not os.path.exists(loaded.config.state_dir):  # no node uses the defaults
+        yield Finding("configuration", BAD, missing)
         return
     config, problems = loaded.config, preflight.find_problems(loaded)
-    if not problems and not is_missing:
+    if not problems and not missing:
         yield Finding("configuration", FINE, "valid")
     yield from (Finding("configuration", BAD, problem) for problem in problems)
     warnings = (*loaded.warnings, *preflight.find_warnings(loaded))

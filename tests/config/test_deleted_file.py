@@ -1,6 +1,7 @@
 """The configuration file of the packages is gone."""
 
 import contextlib
+import json
 import sys
 
 import pytest
@@ -38,6 +39,13 @@ def test_a_command_names_the_file_once_and_keeps_its_exit_status(restore, capsys
     said = capsys.readouterr()
     assert said.err.count(restore) == 1
     assert "fine" not in said.out
+
+
+def test_doctor_blames_only_the_file(restore, capsys):
+    assert main(["doctor", "--json"]) == 1
+
+    (finding,) = json.loads(capsys.readouterr().out)
+    assert restore in finding["text"]
 
 
 def test_a_service_refuses_to_start(restore, capsys):
