@@ -14,7 +14,7 @@
     X(denied_cluster)     /* `[access]` or a block refuses the cluster */                          \
     X(rate_endpoint)      /* the sender exceeded its per-minute rate limit */                      \
     X(rate_unvalidated)   /* above `unvalidated_per_second` */                                     \
-    X(subnet_backlog)     /* a new source in our subnet, while the send buffer is half full */     \
+    X(subnet_backlog)     /* new source in the local subnet while the send buffer is half full */  \
     X(unvalidated)        /* this packet type requires a validated source address */               \
     X(reply_budget)       /* the response would exceed three times the request's size */           \
     X(self_named)         /* the sender claims the node's own peer ID */                           \

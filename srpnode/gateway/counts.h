@@ -48,7 +48,7 @@
     X(DROP_NOT_ADMITTED, drop_not_admitted) /* the session has no valid access token */            \
     X(DROP_QUOTA, drop_quota)           /* the monthly quota is exhausted */                       \
     X(DROP_SLOW, drop_slow)             /* the client's send queue is full */                      \
-    X(DROP_SUBNET_BACKLOG, drop_subnet_backlog) /* from our subnet; send buffer half full */       \
+    X(DROP_SUBNET_BACKLOG, drop_subnet_backlog) /* from the local subnet; send buffer half full */ \
     X(DROP_SEND, drop_send)             /* datagrams that the kernel refused */
 /* clang-format on */
 
