@@ -208,7 +208,7 @@ def newest_script(monkeypatch):
 def test_close_waits_for_a_callback_unless_it_may_be_the_caller(
     internet, pages, newest_script, browser, program
 ):
-    """The newest release gets the same result, but never warns."""
+    """The newest release gets the same result."""
     set_links(internet, PERFECT)
     knows_caller = browser == "chromium" and program != "loop"
     steps = ["slow", "closed"] if knows_caller else ["closed"]
@@ -219,7 +219,7 @@ def test_close_waits_for_a_callback_unless_it_may_be_the_caller(
     released = run(script=newest_script, peers=internet.server.entries)
 
     assert today == {"steps": steps, "warns": not knows_caller}
-    assert released == {"steps": steps, "warns": False}
+    assert released == today
 
 
 @pytest.mark.parametrize("kind", ["reference", "released page", "released node", "released python"])
