@@ -283,7 +283,7 @@ async def test_a_burst_shares_syncs_and_its_last_event_gets_one_too(world, monke
         loop.selector.now_s += 0.01
         synced.append(len(store.outbox()))
 
-    monkeypatch.setattr(outbox_sync, "_sync_commits", sync_slowly)
+    monkeypatch.setattr(outbox_sync, "sync_commits", sync_slowly)
     world.is_down = True
     room = await world.join("sensor")
 
