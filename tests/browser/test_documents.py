@@ -48,16 +48,14 @@ createRoot(document.body).render(<StrictMode>{notes}</StrictMode>)
 HOOK_MAIN = """
 import { StrictMode } from 'react'
 import { createRoot } from 'react-dom/client'
-import { network } from 'srpnode'
+import { connect } from 'srpnode'
 
-const clusterId = await Encryption.createClusterId('srpnode chat')
-const net = await network({ clusterId, peers: 'https://node.example.org' })
+const client = await connect('https://node.example.org', 'hello')
 
 function Counter({ id }) {
-  const [count, setCount] = useState(0)
-  const room = useRoom(net, location.hash, 'said', () => setCount(before => before + 1))
-  const text = count ? `heard ${count}` : room && 'joined'
-  return <button id={id} onClick={() => room.emit('said', 'hello')}>{id} {text}</button>
+  const { room, events } = useRoom(client, location.hash, 'said')
+  const text = events.length ? `heard ${events.length}` : room && 'joined'
+  return <button id={id} onClick={() => room.send('said', 'hello')}>{id} {text}</button>
 }
 
 function Both() {
@@ -73,7 +71,7 @@ createRoot(document.body).render(<StrictMode><Both /></StrictMode>)
 @pytest.fixture(scope="module")
 def internet(laboratory):
     with Internet() as made:
-        clusters = CLUSTER, "srpnode chat", "srpnode yjs", "srpnode messenger", TIGHT
+        clusters = CLUSTER, "hello", "srpnode chat", "srpnode yjs", "srpnode messenger", TIGHT
         made.url = made.server.keep_history(*clusters, last=TIGHT_SETTINGS)
         yield made
 
@@ -402,6 +400,40 @@ def test_the_hook_of_the_manual_hears_under_strict_mode(internet, bundle, pages,
     speaker.request("click", selector="#left")
 
     assert "left" not in sees(listener, "right heard 2")
+
+
+def test_the_team_chat_has_names_typing_older_lines_and_photos(internet, pages, title, monkeypatch):
+    monkeypatch.setattr(internet.web, "entries", lambda: internet.url)
+    alice, bob = pages
+    visit(alice, f"/examples/team.html#{title}", "alice")
+    sees(alice, "online")
+    for text in ("the <b>first", *map(str, range(50))):
+        alice.request("type", selector="#line", text=text)
+    photo = base64.b64encode((WEB.parent / "docs/pictures/browser-chat.png").read_bytes()).decode()
+    alice.request("choose", selector="#photo", file="lake.png", base64=photo)
+    sees(alice, "Remove")
+    poll(lambda: "not sent yet" not in alice.request("text"), "all confirmations")
+
+    visit(bob, f"/examples/team.html#{title}", "bob")
+    assert "first" not in sees(bob, "Show photo")
+    bob.request("click", selector="#older")
+    sees(bob, "the <b>first")
+    press(bob, "alice", "Show photo (0.1 MB)")
+    poll(lambda: bob.request("has", selector="#talk img"), "the photo")
+    bob.request("change", selector="#name", text="robert")
+
+    def is_seen_typing():
+        bob.request("change", selector="#line", text="h", event="input")
+        return "robert is typing" in alice.request("text")
+
+    poll(is_seen_typing, "the typing")
+    assert alice.request("audit")["found"] == []
+    press(alice, "Remove", "Remove")
+    sees(alice, "This photo was removed")
+    bob.request("reload")
+    press(bob, "alice", "Show photo (0.1 MB)")
+    sees(bob, "has expired or was removed")
+    poll(lambda: "typing" not in alice.request("text"), "the end of the typing")
 
 
 def test_a_view_only_link_follows_the_editor_and_changes_nothing(internet, pages, monkeypatch):

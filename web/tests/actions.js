@@ -10,9 +10,9 @@ export function makeActions(findPage) {
     has: ({ selector }) => find(selector) !== null,
     property: ({ selector, name }) => find(selector)?.[name] ?? find(selector)?.dataset[name] ?? '',
     handles: ({ selector, event }) => Boolean(find(selector)?.[`on${event}`]),
-    change({ selector, text }) {
+    change({ selector, text, event = 'change' }) {
       find(selector).value = text
-      find(selector).dispatchEvent(new Event('change'))
+      find(selector).dispatchEvent(new Event(event))
     },
     /** Pastes at the start (Home) or the end (End) of a CodeMirror editor, as if it had the focus. */
     paste({ text, key }) {

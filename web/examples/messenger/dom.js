@@ -1,4 +1,4 @@
-/** Small helpers for the messenger's page. */
+/** Small helpers for the pages of the messenger and the team chat. */
 
 import { showError, showNotice } from '../room.js'
 

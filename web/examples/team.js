@@ -1,0 +1,189 @@
+/** A team chat on join(): lines are events, names and typing are presence, photos attachments. */
+
+import { join } from '../dist/srpnode.js'
+import { offerCopy } from './copy.js'
+import { keepAboveKeyboard } from './keyboard.js'
+import { $, arrange, attempt, button, element } from './messenger/dom.js'
+import { chooseRoom, halt, visitor } from './room.js'
+
+const PAGE_LINES = 50
+const NEAR_PX = 100
+const TYPING_MS = 3000
+const NAME_LETTERS = 40
+
+// A state is one person in this browser, with an ID and unsent lines.
+const isSecond = new URLSearchParams(location.search).has('second')
+const state = isSecond ? 'team chat, second person' : 'team chat'
+const { key: secret, peers: server } = await chooseRoom()
+const room = await join(server, 'hello', secret, { state }).catch(halt)
+
+// Any member can send any data, so the page checks what it shows.
+const textOf = value => (typeof value === 'string' ? value : '')
+const nameOf = data => textOf(data?.name).slice(0, NAME_LETTERS) || 'Guest'
+
+$('second').search = isSecond ? '' : 'second'
+offerCopy($('invite'), () => new URL(location.pathname + location.hash, location.href).href)
+keepAboveKeyboard($('scroller'))
+
+room.onStatus(({ ok, code, message }) => {
+  $('state').classList.toggle('alarm', !ok && code !== 'connecting')
+  $('state').textContent = code === 'offline' ? 'offline: your lines will be sent later' : message
+})
+
+// --- names and typing ---
+
+let typingTimer
+
+function announce(typing = false) {
+  room.setPresence({ name: visitor.name, typing })
+  clearTimeout(typingTimer)
+  if (typing) typingTimer = setTimeout(() => announce(), TYPING_MS)
+}
+
+function saveName() {
+  localStorage[state] = visitor.name
+  announce()
+}
+
+visitor.name = localStorage[state] ?? visitor.name
+$('name').value = visitor.name
+$('name').onchange = saveName
+$('line').oninput = () => announce($('line').value !== '')
+saveName()
+
+room.onMembers(members => {
+  const others = members.filter(({ id }) => id !== room.client.id).map(each => each.presence)
+  const typing = others.filter(presence => presence?.typing).map(nameOf)
+  const verb = typing.length > 1 ? 'are' : 'is'
+  $('people').replaceChildren(...others.map(presence => element('li', {}, nameOf(presence))))
+  $('typing').textContent = typing.length ? `${typing.join(', ')} ${verb} typing …` : ''
+})
+
+// --- lines ---
+
+let shown = new Map() // the element of each event, by its ID
+let mayHaveOlder = true
+
+function createLine({ author, data, time }) {
+  return element(
+    'li',
+    { className: author === room.client.id ? 'mine' : '' },
+    element('b', {}, nameOf(data)),
+    data?.photo ? createPhoto(data.photo) : textOf(data?.text),
+    element('time', {}, time.toLocaleTimeString([], { timeStyle: 'short' })),
+    element('small', {}, 'not sent yet')
+  )
+}
+
+/** The view follows new lines only at the end, and stays in place when older lines arrive. */
+function showLines(events) {
+  const scroller = $('scroller')
+  const belowPx = scroller.scrollHeight - scroller.scrollTop
+  const isAtEnd = belowPx < scroller.clientHeight + NEAR_PX
+  const hasGrownAbove = !shown.has(events[0]?.id)
+  shown = new Map(events.map(event => [event.id, shown.get(event.id) ?? createLine(event)]))
+  for (const { id, pending } of events) shown.get(id).classList.toggle('unsent', pending)
+  arrange($('talk'), [...shown.values()])
+  $('older').hidden = !mayHaveOlder || events.length < PAGE_LINES
+  if (isAtEnd || hasGrownAbove) scroller.scrollTop = scroller.scrollHeight - belowPx
+}
+
+const lines = room.watch('said', showLines, { latest: PAGE_LINES })
+
+async function showOlder() {
+  const older = await lines.older(PAGE_LINES)
+  mayHaveOlder = older.length === PAGE_LINES
+  $('older').hidden = !mayHaveOlder
+}
+
+function say(data) {
+  $('scroller').scrollTop = $('scroller').scrollHeight
+  return room.queue('said', { name: visitor.name, ...data })
+}
+
+async function sendLine() {
+  const text = $('line').value.trim()
+  $('say').reset()
+  $('line').focus()
+  announce()
+  try {
+    if (text) await say({ text })
+  } catch (error) {
+    if (error.name !== 'StillQueuedError') $('line').value = text + $('line').value
+    throw error
+  }
+}
+
+$('older').onclick = () => attempt(showOlder)
+$('say').onsubmit = () => attempt(sendLine)
+
+// --- photos ---
+
+function createProgress() {
+  const bar = element('progress', { ariaLabel: 'Progress of the photo' })
+  return { bar, onProgress: (done, total) => (bar.value = done / (total || 1)) }
+}
+
+async function sendPhoto(file) {
+  const { bar, onProgress } = createProgress()
+  const cancelling = new AbortController()
+  const { signal } = cancelling
+  const cancel = button('Cancel', () => cancelling.abort(), 'link')
+  const row = $('uploads').appendChild(element('p', {}, bar, cancel))
+  try {
+    await say({ photo: await room.upload(file, { onProgress, signal }) })
+  } catch (error) {
+    if (!signal.aborted) throw error
+  } finally {
+    row.remove()
+  }
+}
+
+/** The author's media type is replaced: an SVG could run scripts if it is opened by itself. */
+async function toImage(file) {
+  const src = URL.createObjectURL(new Blob([file], { type: 'image/jpeg' }))
+  const image = element('img', { src, alt: 'The photo' })
+  try {
+    await image.decode()
+    return image
+  } catch {
+    return 'This browser cannot show the photo.'
+  } finally {
+    URL.revokeObjectURL(src)
+  }
+}
+
+/** Only those who ask download a photo. */
+function createPhoto(reference) {
+  async function show() {
+    const { bar, onProgress } = createProgress()
+    frame.append(bar)
+    try {
+      showButton.replaceWith(await toImage(await room.download(reference, { onProgress })))
+      frame.scrollIntoView({ block: 'nearest' })
+    } catch (error) {
+      if (error.code !== 'gone') throw error
+      frame.replaceChildren('This photo has expired or was removed.')
+    } finally {
+      bar.remove()
+    }
+  }
+
+  async function remove() {
+    await room.removeUpload(reference)
+    frame.replaceChildren('This photo was removed.')
+  }
+
+  const sizeMb = Number.isFinite(reference.size) ? Math.ceil(reference.size / 1e5) / 10 : '?'
+  const showButton = button(`Show photo (${sizeMb} MB)`, show)
+  const isOurs = reference.author === room.client.id
+  const frame = element('div', {}, showButton, isOurs ? button('Remove', remove) : '')
+  return frame
+}
+
+$('attach').onclick = () => $('photo').click()
+$('photo').onchange = () => {
+  const [file] = $('photo').files
+  $('photo').value = ''
+  if (file) attempt(() => sendPhoto(file))
+}
