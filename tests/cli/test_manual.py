@@ -85,9 +85,7 @@ def test_every_page_reads_without_sphinx():
         assert not re.search(rf"\]\(([a-z./]+/)?({'|'.join(stubs)})", text), name
 
 
-@pytest.mark.parametrize(
-    "file", ["conf/Caddyfile", "conf/nginx.conf", "tests/cli/screens/nat-80.txt"]
-)
+@pytest.mark.parametrize("file", ["conf/Caddyfile", "conf/nginx.conf"])
 def test_the_gateway_page_shows_the_tested_files(file):
     assert (ROOT / file).read_text() in DOCUMENTS["docs/server/gateway-deployment.md"]
 

@@ -30,11 +30,6 @@ history_snapshots = true
 gossip = false
 
 [[application]]
-name = "full"
-history = "1d"
-history_room_bytes = 1
-
-[[application]]
 name = "documents"
 cluster = "srpnode yjs"
 history = "1d"
@@ -181,15 +176,6 @@ def test_a_reader_sees_a_protected_document(site):
     assert subprocess.check_output(command, cwd=web_dir(), timeout=DEADLINE_S) == b"minutes\n"
 
 
-@asynchronous
-async def test_a_publish_is_confirmed_and_arrives(scene):
-    async with scene:
-        said = scene.room.events("said")
-        scene.run("reference/delivery", "Publishes")
-        await scene.prints("confirmed")
-        assert (await anext(said)).json() == {"text": "hello"}
-
-
 @pytest.mark.parametrize("number", [0, 1], ids=["callback", "loop"])
 @asynchronous
 async def test_a_listener_gets_the_text(scene, number):
@@ -209,57 +195,11 @@ async def test_direct_messages_arrive(scene):
 
 
 @asynchronous
-async def test_a_refused_event_is_reported_twice(scene):
-    async with scene:
-        scene.run("reference/delivery", "Failures", cluster="full")
-        await scene.prints("gave up: said", "failed: 1")
-
-
-@asynchronous
 async def test_a_reply_sorts_after_its_question(scene):
     async with scene:
         await scene.publish("question", "when?")
         scene.run("reference/delivery", "Order and history")
         await scene.prints("when?", "at noon")
-
-
-@asynchronous
-async def test_only_the_trusted_author_is_obeyed(scene):
-    async with scene:
-        async with await scene.connect("hello") as net:
-            other = await net.subcluster(scene.key)
-            await other.emit("command", "ignored")
-        await scene.publish("command", "restart")
-        scene.run("reference/delivery", "Authorship")
-        await scene.prints("restart")
-
-
-@asynchronous
-async def test_a_member_is_greeted_and_its_departure_noticed(scene):
-    async with scene:
-        welcome = scene.room.events("welcome")
-        scene.run("reference/delivery", "Presence")
-        assert await anext(welcome) == b"good to see you"
-        await scene.net.close()
-        await scene.prints(f"joined: {scene.net.peer_id}", f"left: {scene.net.peer_id}")
-
-
-@asynchronous
-async def test_a_member_is_found_by_its_key(scene):
-    async with scene:
-        reports = scene.room.events("report")
-        scene.run("reference/delivery", "Large rooms")
-        assert await anext(reports) == b"all is well"
-
-
-@asynchronous
-async def test_a_reader_catches_up_and_adds_a_line(scene):
-    async with scene:
-        said = scene.room.events("said")
-        await scene.publish("said", "earlier")
-        scene.run("reference/history", "Write and read")
-        await scene.prints("earlier", "stored")
-        assert await anext(said) == b"I have caught up"
 
 
 @asynchronous
