@@ -3,6 +3,7 @@
 import asyncio
 import io
 import random
+from unittest import mock
 
 import pytest
 
@@ -177,3 +178,47 @@ async def test_an_upload_needs_history(world, caplog):
             await room.upload(PHOTO)
 
     assert "stay on the server" not in caplog.text
+
+
+@simulated
+async def test_a_file_that_was_not_rewound_is_not_uploaded_as_empty(world):
+    room = await join(world)
+    file = io.BytesIO()
+    file.write(b"picture")
+
+    with pytest.raises(ValueError, match=r"seek\(0\)"):
+        await room.upload(file)
+
+
+@simulated
+async def test_an_asynchronous_file_is_refused_instead_of_left_empty(world):
+    room = await join(world)
+    file = mock.Mock(read=mock.AsyncMock(), write=mock.AsyncMock())
+
+    with pytest.raises(TypeError, match="cannot await"):
+        await room.download(await room.upload(b"file"), to=file)
+    with pytest.raises(TypeError, match="cannot await"):
+        await room.upload(file)
+
+
+@simulated
+async def test_a_download_keeps_a_private_file_private(world):
+    room = await join(world)
+    (target := world.folder / "keys").touch(0o600)
+
+    await room.download(await room.upload(b"file"), to=target)
+
+    assert (target.read_bytes(), target.stat().st_mode & 0o777) == (b"file", 0o600)
+
+
+@simulated
+async def test_a_wrong_path_names_the_remedy(world):
+    room = await join(world)
+    reference = await room.upload(b"file")
+
+    with pytest.raises(FileNotFoundError, match="encode"):
+        await room.upload("a,b\n1,2\n")
+    with pytest.raises(IsADirectoryError, match="name of the file"):
+        await room.download(reference, to=world.folder)
+    with pytest.raises(FileNotFoundError, match="absent/copy"):
+        await room.download(reference, to=world.folder / "absent/copy")

@@ -98,6 +98,8 @@ class Attachments:
         async with self._turn("download", caller):
             with contextlib.closing(reader), files.open_target(to) as target:
                 await _receive_file(reader, reference, target, caller)
+                if target is not to:
+                    await asyncio.to_thread(files.sync, target)
 
     async def remove(self, given: object, caller: Caller) -> None:
         feed = self._feed_of(layout.read_reference(given))

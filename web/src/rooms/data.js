@@ -2,7 +2,8 @@
 
 import { concat, toBytes } from '../base/bytes.js'
 
-const BYTES_PREFIX = Uint8Array.of(0xff, 1) // no UTF-8 starts with the first; the second is a version
+// No UTF-8 starts with the first byte; the second is a version.
+export const BYTES_PREFIX = Uint8Array.of(0xff, 1)
 const DEPTH_MAX = 100
 const REMEDIES = {
   Undefined: 'use null, or leave it out',
@@ -10,6 +11,7 @@ const REMEDIES = {
   Date: 'send date.toISOString() or date.getTime()',
   Map: 'send Object.fromEntries(map)',
   Set: 'send [...set]',
+  Function: 'pass the value itself',
   Promise: 'await it first',
   Blob: 'send `await blob.arrayBuffer()` as the whole data, or use upload()',
   File: 'send `await file.arrayBuffer()` as the whole data, or use upload()'
@@ -90,7 +92,7 @@ function refuse(value, path) {
   const what = value === undefined ? 'undefined' : `of type ${value.constructor?.name || kind}`
   const isBinary = ArrayBuffer.isView(value) || kind.endsWith('ArrayBuffer')
   const remedy = isBinary
-    ? 'send a Uint8Array as the whole data, or encode the bytes as text'
+    ? 'send a Uint8Array as the whole data, upload() it, or encode the bytes as text'
     : (REMEDIES[kind] ?? 'convert it to a plain object, an array or a string')
   return new TypeError(`${describe(path)} is ${what}, which JSON cannot hold: ${remedy}`)
 }

@@ -218,21 +218,19 @@ export class Packer {
    * @param {Uint8Array} [digest]
    * @returns {Message | null} null: no member has made it
    */
-  openRecord(packets, digest = digestOf(packets)) {
+  openRecord(packets, digest) {
     const [first] = packets
     if (first?.type !== PUBLISH || !isEqual(first.clusterId, this.clusterId)) return null
     // Rooms with different owners, or with none, can share a key.
     if (!isEqual(first.subclusterId, this.subclusterId)) return null
     if (first.index !== (packets.length > 1 ? 0 : -1)) return null
+    const sealed = sealedOf(packets)
+    digest ??= sha256(sealed)
     if (first.index === 0 && !isHeadOf(first, digest)) return null
     const claimed = findStamp(first)
     const sentMs = claimed ? this.readTag(first, Infinity) : 0
     if (!sentMs) return null
-    const message = this.decrypt(first, sealedOf(packets), digest, {
-      sentMs,
-      claimed,
-      isCovered: true
-    })
+    const message = this.decrypt(first, sealed, digest, { sentMs, claimed, isCovered: true })
     const hasFalseProof = claimed.length > 0 && !message?.author // no honest client makes one
     return hasFalseProof ? null : message
   }

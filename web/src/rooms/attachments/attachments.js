@@ -81,17 +81,17 @@ export class Attachments {
    * @param {Caller & {to?: Target}} caller
    */
   async download(given, caller) {
-    const reference = readReference(given)
-    const sink = openTarget(caller.to, reference)
+    const sink = openTarget(caller.to)
     try {
+      const reference = readReference(given)
       await this.#inTurn('download', caller, () =>
         this.#read(reference, caller, reader => receiveFile(reader, reference, sink, caller))
       )
+      return await abortable(Promise.resolve(sink.close(reference)), caller.signal)
     } catch (error) {
       Promise.allSettled([sink.abort(error)]) // it may wait for a write that never ends
       throw error
     }
-    return sink.close()
   }
 
   /**

@@ -10,7 +10,7 @@ const SOURCES = 'upload() takes a File, a Blob, bytes, or a stream of bytes'
 /**
  * @typedef {object} Sink
  * @property {(content: Uint8Array) => unknown} write
- * @property {() => any} close
+ * @property {(reference: import('./layout.js').Attachment) => any} close
  * @property {(reason: unknown) => unknown} abort
  */
 
@@ -40,6 +40,9 @@ function toChunks(file) {
   if (ArrayBuffer.isView(file)) return [file]
   if (file?.arrayBuffer && file.slice) return readBlob(file)
   if (file?.getReader) return readStream(file)
+  if (file?.readableEnded) {
+    throw new TypeError('the stream has ended, so the upload would be empty: open a new one')
+  }
   if (file?.[Symbol.asyncIterator]) return file
   throw new TypeError(`${SOURCES}: for a path, pass fs.createReadStream(path)`)
 }
@@ -90,13 +93,12 @@ async function* toParts(chunks) {
 
 /**
  * @param {any} to
- * @param {import('./layout.js').Attachment} reference
  * @returns {Sink}
  */
-export function openTarget(to, { name, type }) {
+export function openTarget(to) {
   if (to === undefined) {
     const parts = []
-    const close = () => new File(parts, name, { type })
+    const close = ({ name, type }) => new File(parts, name, { type })
     return { write: content => parts.push(content), close, abort() {} }
   }
   if (to?.getWriter) return to.getWriter()

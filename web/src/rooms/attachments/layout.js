@@ -3,7 +3,7 @@
 import { concat, readUint, toUint } from '../../base/bytes.js'
 import { NetworkError } from '../../base/errors.js'
 import { decode, encode } from '../../wire/packet.js'
-import { encode as encodeData } from '../data.js'
+import { BYTES_PREFIX } from '../data.js'
 
 export const VERSION = 1
 export const PART = 'part' // the name of the feed's events
@@ -81,7 +81,7 @@ function shorten({ type, clusterId, subclusterId, index, packetId, message }) {
  * @internal
  */
 export function packPart(feed, offset, content) {
-  const payload = encodeData(concat(toUint(offset, OFFSET_BYTES), content))
+  const payload = concat(BYTES_PREFIX, toUint(offset, OFFSET_BYTES), content)
   const [first, ...fragments] = feed.pack(PART, payload, { clock: 1 })
   return [decode(encode(first)), ...fragments.map(each => ({ datagram: encode(shorten(each)) }))]
 }
