@@ -67,7 +67,7 @@ def _name(path: Path) -> str:
 
 def _remedy(value: object) -> str:
     if isinstance(value, BYTES):
-        return "send the bytes as the whole data, or convert them with .hex()"
+        return "send the bytes as the whole data, upload() them, or convert them with .hex()"
     if isinstance(value, date | time):
         return "convert it with .isoformat()"
     return "convert it to a dict, list, string or number"

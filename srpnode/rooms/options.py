@@ -32,6 +32,8 @@ class ClientOptions(TypedDict, total=False):
 def to_settings(server: ServerOption, application: str, options: ClientOptions) -> Options:
     """Raises TypeError, ValueError."""
     known = ClientOptions.__annotations__
+    if "presence" in options:
+        raise TypeError("presence is no option: call room.set_presence() after joining")
     if unknown := options.keys() - known.keys():
         raise TypeError(f"unknown option {min(unknown)!r}: use {', '.join(known)}")
     if not isinstance(application, str) or not application.strip():

@@ -20,6 +20,7 @@ from srpnode.rooms.consumer import Consumer, Job
 from srpnode.rooms.errors import GapError
 from srpnode.rooms.event import Event, EventList, read_names
 from srpnode.rooms.follower import Follower
+from srpnode.rooms.hints import RoomHints
 from srpnode.rooms.listener import Listener, Remover, check_callback
 from srpnode.rooms.lookback import OLDEST, Moment
 from srpnode.rooms.members.members import Members
@@ -43,7 +44,7 @@ Timeout = float | str | None
 Progress = Callable[[int, int | None], object]
 
 
-class Room:
+class Room(RoomHints):
     """A room, made by join() or Client.join(). It is an async context manager.
 
     client       the Client that has joined it
@@ -156,7 +157,9 @@ class Room:
         check_callback(callback, "callback")
         if not self._shared.server.log.urls:
             raise self._shared.server.explain_no_history()
-        follower = Follower(self._shared.server.log, self._shared.records, read_names(name))
+        names = read_names(name)
+        self._shared.event_names.extend(names.values())
+        follower = Follower(self._shared.server.log, self._shared.records, names)
         follower.start(self._read_after("now" if after is None else after), callback, on_gap)
         return self._keep(follower.stop)
 

@@ -1,5 +1,6 @@
 """The parts of one room that all handles of a client share."""
 
+from collections import deque
 from collections.abc import Callable
 
 from srpnode.peer.delivery.context import Context
@@ -17,11 +18,14 @@ from srpnode.rooms.sender import Sender
 from srpnode.rooms.server import Server
 from srpnode.rooms.status import CLOSED, Status, StatusReporter
 
+EVENT_NAMES_MAX = 64
+
 
 class SharedRoom:
     """It lasts while it has a handle or an unconfirmed event, and then calls `on_end`.
 
     handles       for each open handle, the function that closes it
+    event_names   the latest names given to on(), to notice one that means a broadcast
     last_sent     the cursor of the last event that send() has returned
     """
 
@@ -45,6 +49,7 @@ class SharedRoom:
         self.reporter = StatusReporter(self.fingerprint, self.status)
         self.sender = Sender(server, self.records, backlog, self.check)
         self.handles: list[Callable[[], None]] = []
+        self.event_names: deque[str] = deque(maxlen=EVENT_NAMES_MAX)
         self.last_sent: str | None = None
         self._needs_history = False
         self._is_closed = False
@@ -75,7 +80,7 @@ class SharedRoom:
     def use_members(self) -> Members:
         """The client is present from the first call on, until the last handle closes."""
         if self._members is None:
-            self._members = Members(self._network, self._members_key)
+            self._members = Members(self._network, self._members_key, self.event_names)
         return self._members
 
     def release_members(self, handle: object) -> None:

@@ -329,3 +329,23 @@ def test_a_second_tab_takes_over_consume(page, load_tab, ending):
 
     assert early == []
     assert page("await my.consuming; return my.handled") == [2, 3]
+
+
+def test_a_broadcast_that_only_on_listens_for_names_the_remedy(nodejs, where, caplog):
+    program = """
+    const { warn } = console
+    console.warn = text => (my.warning = text)
+    my.room.on('tick', () => {})
+    await my.room.call(python, 'start')
+    await until(() => my.warning?.includes('listen with onBroadcast()'))
+    console.warn = warn
+    await my.room.broadcast('tick')
+    await my.room.call(python, 'start')
+    """
+    with join(where["url"], "chat", where["secret"]) as room:
+        room.on("tick", print)
+        room.handle("start", lambda _: room.broadcast("tick"))
+
+        nodejs(JOIN + program, python=room.client.id)
+
+    assert caplog.text.count("listen with on_broadcast()") == 1

@@ -320,3 +320,34 @@ async def test_in_a_room_of_100_each_member_is_warned_once_and_reached_by_its_id
         calls = (rooms[-1].call(each.client.id, "echo", 1) for each in rooms[:-1])
         assert await asyncio.gather(*calls) == [1] * 99
         assert caplog.text.count("more than 33 members") == 100
+
+
+@asynchronous
+async def test_a_room_that_is_closed_and_joined_again_at_once_works(node, caplog):
+    async with Meeting(node) as meeting, await srpnode.connect(node.peers, "test") as client:
+        service = await meeting.join()
+        for number in range(3):
+            async with await client.join(meeting.secret) as room:
+                room.set_presence(number)
+                assert await room.call(service.client.id, "echo", number) == number
+                await sees(service, number)
+
+        assert "Traceback" not in caplog.text
+
+
+@asynchronous
+async def test_habits_from_other_libraries_are_told_the_remedy(node, caplog):
+    async with Meeting(node) as meeting:
+        caller = await meeting.join()
+        service = meeting.enter_context(sync.join(node.peers, "test", meeting.secret))
+        service.handle("dim", lambda data: data["level"])
+
+        await failure(caller.call(service.client.id, "dim", {"level": 1}))
+
+        assert "use call.data['level']" in caplog.text
+        with pytest.raises(AttributeError, match="on_members"):
+            service.members()
+        with pytest.raises(AttributeError, match="use send"):
+            caller.emit("said")
+        with pytest.raises(TypeError, match="set_presence"):
+            await meeting.join(presence="Ada")

@@ -239,3 +239,12 @@ test('mistakes name their remedy', async () => {
   await assert.rejects(room.call(id, 'echo', new Uint8Array(4e6)), /upload/)
   await assert.rejects(room.broadcast('news', 1, { to: undefined }), /to: pass an entry/)
 })
+
+test('a property of other libraries names the remedy, and can still be set', async t => {
+  const warn = t.mock.method(console, 'warn', () => {})
+  const [, { room }] = await gather(1)
+  assert.equal(room.members, undefined)
+  assert.match(logOf(warn), /no 'members': onMembers/)
+  room.members = ['Ada']
+  assert.deepEqual(room.members, ['Ada'])
+})

@@ -16,6 +16,7 @@ from srpnode.rooms.blocking.twin import Twin
 from srpnode.rooms.data import decode, encode
 from srpnode.rooms.errors import GapError
 from srpnode.rooms.event import Event, EventList, read_names
+from srpnode.rooms.hints import RoomHints
 from srpnode.rooms.listener import Remover
 from srpnode.rooms.lookback import Moment
 from srpnode.rooms.members.members import as_list
@@ -34,7 +35,7 @@ T = TypeVar("T")
 Adder = Callable[[AsyncRoom], Remover]
 
 
-class Room:
+class Room(RoomHints):
     """Has the calls of srpnode.Room without `await`, for any thread. It is a context manager."""
 
     def __init__(

@@ -1,6 +1,6 @@
 """The application's listeners for the list of members, and for broadcasts."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Container
 
 from srpnode.peer.clock import monotonic
 from srpnode.peer.session_room import SessionRoom
@@ -41,7 +41,10 @@ class Subscriber:
 
 
 class Audience:
-    def __init__(self, room: SessionRoom, links: Links, waiting: Waiting) -> None:
+    def __init__(
+        self, room: SessionRoom, links: Links, waiting: Waiting, event_names: Container[str]
+    ) -> None:
+        self._event_names = event_names
         self._room = room
         self._links = links
         self._watchers: list[Listener] = []
@@ -79,8 +82,14 @@ class Audience:
                 watcher.replace()
 
     def take_broadcast(self, link: Link, frame: Frame) -> None:
-        for subscriber in self._subscribers:
-            if frame.name in subscriber.names and not subscriber.admit(link.member, frame):
+        subscribers = [each for each in self._subscribers if frame.name in each.names]
+        if not subscribers and frame.name in self._event_names:
+            self._links.warn_once(
+                f"{frame.name!r} came as a broadcast, which on() does not get: "
+                "listen with on_broadcast(), or send() it"
+            )
+        for subscriber in subscribers:
+            if not subscriber.admit(link.member, frame):
                 self._room.count("drop_broadcast_unread")
                 self._links.warn_once(
                     f"the callback for {frame.name!r} is too far behind, and misses broadcasts: "

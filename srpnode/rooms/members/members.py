@@ -1,6 +1,6 @@
 """This client as a present member of one room: checks arguments, and routes the messages."""
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Container, Iterable
 from functools import partial
 from typing import Any
 
@@ -27,13 +27,13 @@ Recipients = Member | str | Iterable[Member | str] | None
 class Members:
     """Room documents the methods. An `owner` is the handle whose release() ends the wait."""
 
-    def __init__(self, network: Network, key: bytes) -> None:
+    def __init__(self, network: Network, key: bytes, event_names: Container[str]) -> None:
         observer = Observer(self._on_join, self._on_leave, self._on_message, self._on_undelivered)
         room = network.session_room(key, observer)
         self._room = room
         self._links = Links(room)
         self._waiting = Waiting()
-        self._audience = Audience(room, self._links, self._waiting)
+        self._audience = Audience(room, self._links, self._waiting, event_names)
         self._broadcaster = Broadcaster(room, self._links, self._waiting, lambda: network.online)
         self._caller = Caller(room, self._links, self._waiting)
         self._handlers = Handlers(room, self._links)

@@ -4,6 +4,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from srpnode.peer.errors import NetworkError
+from srpnode.rooms.hints import DataHints
 
 
 @dataclass(frozen=True, slots=True)
@@ -21,7 +22,7 @@ class Member:
 
 
 @dataclass(slots=True)
-class Broadcast:
+class Broadcast(DataHints):
     """What on_broadcast() gets.
 
     name    as it was sent
@@ -37,7 +38,7 @@ class Broadcast:
 
 
 @dataclass(slots=True)
-class Call:
+class Call(DataHints):
     """What a handler gets.
 
     name          as it was called

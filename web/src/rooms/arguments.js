@@ -22,6 +22,9 @@ export function checkOptions(options, names, call) {
     throw new TypeError(`${call}() takes its options as an object: { ${names.join(', ')} }`)
   }
   for (const [name, value] of Object.entries(options)) {
+    if (name === 'presence') {
+      throw new TypeError('presence is no option: call room.setPresence() after joining')
+    }
     if (!names.includes(name)) {
       throw new TypeError(`${call}() has no option '${name}': use ${names.join(', ')}`)
     }

@@ -12,6 +12,7 @@ import {
   readWait
 } from './arguments.js'
 import { Consumer } from './consumer.js'
+import { addHints } from './hints.js'
 import { Listener } from './listener.js'
 import { logGap } from './reader.js'
 import { CLOSED } from './status.js'
@@ -186,6 +187,7 @@ export class Room {
     const reader = this.#createReader(names)
     /** @type {Listener<any>} */
     const events = new Listener(callback, `on(${describeNames(reader.names)})`)
+    for (const name of reader.names.values()) this.#shared.eventNames.set(name, true)
     const gaps = new Listener(options.onGap ?? logGap, 'onGap')
     this.#runUntilStopped(reader, async () => {
       for await (const { event, gap } of reader.follow(options.after ?? 'now')) {
@@ -473,3 +475,5 @@ export class Room {
     }
   }
 }
+
+addHints(Room.prototype)

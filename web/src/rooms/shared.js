@@ -1,5 +1,6 @@
 /** What all handles of one room share within a client. */
 
+import { BoundedMap } from '../base/limits.js'
 import { deriveMembersKey, fingerprintOf } from './keys.js'
 import { Members } from './members/members.js'
 import { Positions } from './positions.js'
@@ -7,10 +8,14 @@ import { Reader } from './reader.js'
 import { Sender } from './sender.js'
 import { RoomStatus } from './status.js'
 
+const EVENT_NAMES_MAX = 64
+
 /** @internal */
 export class SharedRoom {
   /** @type {Set<import('./room.js').Room<any>>} */
   handles = new Set() // that are open
+  /** @type {Map<string, true>} the latest given to on(), to notice one that means a broadcast */
+  eventNames = new BoundedMap(EVENT_NAMES_MAX)
   /** @type {Members | null} */
   #members = null
 
@@ -39,7 +44,7 @@ export class SharedRoom {
 
   /** The client is present from the first call on, until the last handle closes. */
   useMembers() {
-    this.#members ??= new Members(this.network, this.membersKey)
+    this.#members ??= new Members(this.network, this.membersKey, this.eventNames)
     return this.#members
   }
 

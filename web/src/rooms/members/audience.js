@@ -49,14 +49,17 @@ export class Audience {
   #hasList = false
   #room
   #links
+  #eventNames
 
   /**
    * @param {import('../../session_room.js').SessionRoom} room
    * @param {import('./links.js').Links} links
    * @param {import('./waiting.js').Waiting} waiting
    * @param {import('../../base/clock.js').Clock} clock
+   * @param {Map<string, true>} eventNames
    */
-  constructor(room, links, waiting, clock) {
+  constructor(room, links, waiting, clock, eventNames) {
+    this.#eventNames = eventNames
     this.#room = room
     this.#links = links
     const firstListMs = clock.now() + FIRST_LIST_MS
@@ -105,8 +108,15 @@ export class Audience {
    * @param {Frame} frame
    */
   takeBroadcast(link, frame) {
-    for (const subscriber of this.#subscribers) {
-      if (!subscriber.names.has(frame.name) || subscriber.admit(link.member, frame)) continue
+    const subscribers = [...this.#subscribers].filter(each => each.names.has(frame.name))
+    if (!subscribers.length && this.#eventNames.has(frame.name)) {
+      warnOnce(
+        `'${frame.name}' came as a broadcast, which on() does not get: ` +
+          'listen with onBroadcast(), or send() it'
+      )
+    }
+    for (const subscriber of subscribers) {
+      if (subscriber.admit(link.member, frame)) continue
       this.#room.count('drop_broadcast_unread')
       warnOnce(
         `the callback for '${frame.name}' is too far behind, and misses broadcasts: ` +

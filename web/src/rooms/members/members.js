@@ -43,8 +43,9 @@ export class Members {
   /**
    * @param {import('../../network.js').Network} network
    * @param {Uint8Array} key
+   * @param {Map<string, true>} eventNames
    */
-  constructor(network, key) {
+  constructor(network, key, eventNames) {
     const { clock } = network
     const room = network.sessionRoom(key, {
       joined: peer => this.#onJoin(peer),
@@ -55,7 +56,7 @@ export class Members {
     this.#room = room
     this.#links = new Links(room, clock)
     this.#waiting = new Waiting(clock)
-    this.#audience = new Audience(room, this.#links, this.#waiting, clock)
+    this.#audience = new Audience(room, this.#links, this.#waiting, clock, eventNames)
     this.#broadcaster = new Broadcaster(room, this.#links, this.#waiting, () => network.online)
     this.#caller = new Caller(room, this.#links, this.#waiting, clock)
     this.#handlers = new Handlers(room, this.#links)
