@@ -7,7 +7,7 @@ from functools import partial
 
 import pytest
 
-from tests.support.clients import release
+from tests.support.clients import reachability, release
 from tests.support.clients.internet import EVENT, SUBCLUSTER, Internet, is_direct, wait_direct
 from tests.support.clients.pages import Handler, poll
 from tests.support.clients.pairings import BROWSERS, gather, join, set_links
@@ -39,6 +39,8 @@ def members(request, internet, pages):
     made = gather(internet, pages, request.param == "direct")
     for one, other in (BROWSERS, ("node", "node2")):
         assert is_direct(made[one], made[other]) == (request.param == "direct")
+    for program in ("python", "node"):
+        assert reachability.path(made[program], made["chromium"]) == "relay"
     yield made
     for member in made.values():
         member.close()
