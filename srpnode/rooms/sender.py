@@ -10,6 +10,7 @@
 Invariants:
   - NotAcceptedError means that the event is in neither the log nor the backlog.
   - A QUEUED event that the server refuses is offered again, and the later ones wait behind it.
+    Only at a quota can a smaller event that is already in flight pass it.
   - Only closing a client without a state gives a QUEUED event up, and close() returns it.
 """
 
@@ -20,6 +21,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from srpnode.peer.delivery.log.appender import Appender
+from srpnode.peer.delivery.log.connection import LimitError
 from srpnode.peer.delivery.publishing.outbox import Entry
 from srpnode.peer.errors import (
     ClosedError,
@@ -140,10 +142,13 @@ class Sender:
 
     async def discard(self) -> list[Event]:
         """Drops all events if the server refuses them. Raises StateError."""
-        while self._find_refusal() and any(map(self.appender.is_in_flight, self._backlog.numbers)):
+        while self._find_obstacle() and any(map(self.appender.is_in_flight, self._backlog.numbers)):
             await asyncio.sleep(POLL_S)  # the server may take this offer; silence ends it too
-        if self._is_closed or not self._find_refusal():
+        obstacle = self._find_obstacle()
+        if self._is_closed or not obstacle:
             return []
+        for number, awaited in self._awaited.items():
+            self._refuse(number, awaited, obstacle)
         entries = self._backlog.entries()
         events = [to_event(each.event, self._records.open_own(each)) for each in entries]
         self._backlog.clear()
@@ -151,6 +156,8 @@ class Sender:
         self.appender.problem = None
         self.appender.resume()
         self._announce()
+        with contextlib.suppress(StateError):  # the caller now has the only copy
+            self._backlog.sync()
         return events
 
     async def drain(self, timeout_s: float | None) -> None:
@@ -217,6 +224,12 @@ class Sender:
         if error := next(iter(self._refused.values()), None):
             return NotAcceptedError(str(error), error.code)
         return self._server.refusal()
+
+    def _find_obstacle(self) -> NotAcceptedError | None:
+        """A refusal, or the daily limit, at which send() waits."""
+        if isinstance(self.problem, LimitError):
+            return NotAcceptedError(str(self.problem), "quota")
+        return self._find_refusal()
 
     def _explain(self) -> str:
         problem = self._find_refusal() or self._server.log.problem or self.problem

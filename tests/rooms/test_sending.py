@@ -233,6 +233,25 @@ async def test_discard_returns_no_event_that_the_server_is_taking(world):
 
 
 @simulated
+async def test_events_that_wait_at_the_daily_limit_can_be_discarded(world):
+    await world.configure(history_source_bytes=10_000)
+    room = await join(world, "sensor")
+    await room.send("other", bytes(5000))
+    queued = await room.queue("reading", bytes(5000))
+    await asyncio.sleep(1)
+    sending = asyncio.create_task(room.send("reading", 2, timeout_s=None))
+    await asyncio.sleep(1)
+
+    assert (room.status.code, await room.discard()) == ("quota", [queued])
+
+    with pytest.raises(NotAcceptedError):
+        await sending
+    await world.configure()
+    await asyncio.sleep(30)
+    assert await stored(world) == []
+
+
+@simulated
 async def test_an_outage_lets_nothing_be_discarded(world):
     room = await join(world, "sensor")
 

@@ -50,6 +50,7 @@ class Spool:
         statement = "DELETE FROM spool WHERE shared_key = ? AND number BETWEEN ? AND ?"
         with self._store.explained(), self._store.db as db:
             db.execute(statement, [self._shared_key, first, last])
+        self._is_synced = False
 
     def note_done(self, number: int) -> None:
         """Keeps its error in `Store.failure`: the event is then only sent again."""
@@ -57,7 +58,7 @@ class Spool:
             self.remove(number, number)
 
     def sync(self) -> None:
-        """Lets the events so far survive a power failure."""
+        """Lets the changes so far survive a power failure."""
         if not self._is_synced and not self._store.is_closed:  # closing syncs too
             with self._store.explained():
                 sync_commits(self._store)
