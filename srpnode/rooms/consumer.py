@@ -67,20 +67,31 @@ class Consumer:
         self._ahead: dict[str, int] = {}  # the positions that the reader has not reached
         self._cursor = OLDEST  # up to which all names are handled
         self._turn_end_s = 0.0
+        self._is_calling = False  # it stays set if the callback fails
 
     async def run(self) -> str:
         """Returns the last cursor, or OLDEST if it has none."""
-        claim = self._positions.claim(self._job.names.values())
-        with claim as self._cursors, contextlib.suppress(EndedError):
-            await self._find_start()
-            reader = Reader(self._log, self._records, self._job.names, self._cursor)
-            with contextlib.closing(reader):
-                while True:
-                    batch = await self._wait(reader.take())
-                    await self._handle(batch)
-                    if batch.is_end and self._job.stops_at_end:
-                        break
+        with self._positions.claim(self._job.names.values(), self._waits) as self._cursors:
+            # Otherwise "start" keeps its meaning, since the next caller may need every event.
+            must_resume = bool(self._cursors) or isinstance(self._job.after, Moment)
+            try:
+                with contextlib.suppress(EndedError):
+                    await self._find_start()
+                    await self._read()
+            except BaseException:
+                if must_resume or self._is_calling:
+                    self._positions.note_failure(self._cursors)
+                raise
         return self._cursor
+
+    async def _read(self) -> None:
+        reader = Reader(self._log, self._records, self._job.names, self._cursor)
+        with contextlib.closing(reader):
+            while True:
+                batch = await self._wait(reader.take())
+                await self._handle(batch)
+                if batch.is_end and self._job.stops_at_end:
+                    return
 
     async def _find_start(self) -> None:
         job = self._job
@@ -90,7 +101,7 @@ class Consumer:
             if isinstance(after, Moment):
                 after = await self._wait(after.find(self._log, self._records.archive))
             self._cursors.update(dict.fromkeys(names, after))
-            self._positions.save(self._cursors)
+            self._positions.commit(self._cursors)
         if len(set(self._cursors.values())) > 1 and (lost := await self._find_lost(self._cursors)):
             await self._report_gap()
             self._cursors.update(dict.fromkeys(lost, OLDEST))
@@ -136,7 +147,9 @@ class Consumer:
         stop = self._job.stop
         if self._waits.is_closed or (stop and stop.is_set()):
             raise EndedError
+        self._is_calling = True
         await call(callback, argument)
+        self._is_calling = False
         if self._waits.is_closed:
             raise EndedError
 

@@ -3,8 +3,10 @@
 from collections.abc import Collection, Iterator
 from contextlib import contextmanager
 
-from srpnode.peer.delivery.state.room_state import RoomState
+from srpnode.peer.delivery.state.outbox_sync import sync_commits
+from srpnode.peer.delivery.state.state import State
 from srpnode.peer.errors import StateError
+from srpnode.rooms.waits import Waits
 
 NAMES_MAX = 1024
 
@@ -12,17 +14,21 @@ NAMES_MAX = 1024
 class Positions:
     """Without a state, a position lasts only from a consume() that has failed to the next one."""
 
-    def __init__(self, state: RoomState | None) -> None:
+    def __init__(self, state: State | None, room_id: bytes) -> None:
         """Raises StateError."""
         self.is_stored = state is not None
         self._state = state
-        self._cursors = state.consumed() if state else {}
-        self._claimed: set[str] = set()
+        self._room_id = room_id
+        self._room = state.open_room(room_id) if state else None
+        self._cursors = self._room.consumed() if self._room else {}
+        self._claims: list[tuple[set[str], Waits]] = []
 
     @contextmanager
-    def claim(self, names: Collection[str]) -> Iterator[dict[str, str]]:
-        """Yields the saved cursors, which the caller updates. Raises RuntimeError, StateError."""
-        if self.is_stored and (taken := self._claimed.intersection(names)):
+    def claim(self, names: Collection[str], handle: Waits) -> Iterator[dict[str, str]]:
+        """Yields the saved cursors. Closing ends a claim. Raises RuntimeError, StateError."""
+        self._reopen_if_forgotten()
+        claimed = {name for held, holder in self._claims if not holder.is_closed for name in held}
+        if self.is_stored and (taken := claimed.intersection(names)):
             raise RuntimeError(
                 f"{min(taken)!r} is being consumed already, and a state has one position for each "
                 "name: stop the first consume(), or give each worker a state of its own"
@@ -36,17 +42,33 @@ class Positions:
         if not self.is_stored:
             for name in cursors:
                 del self._cursors[name]
-        self._claimed.update(names)
+        claim = set(names), handle
+        self._claims.append(claim)
         try:
             yield cursors
-        except BaseException:
-            self._cursors.update(cursors)
-            raise
         finally:
-            self._claimed.difference_update(names)
+            self._claims.remove(claim)
+
+    def note_failure(self, cursors: dict[str, str]) -> None:
+        """The next consume() starts here, even without a state."""
+        if not self.is_stored:
+            self._cursors.update(cursors)
 
     def save(self, cursors: dict[str, str]) -> None:
-        """Raises StateError."""
-        if self._state and not cursors.items() <= self._cursors.items():
+        """A power failure can undo this, and so repeat events. Raises StateError."""
+        self._reopen_if_forgotten()
+        if self._room and not cursors.items() <= self._cursors.items():
+            self._room.save_consumed(self._cursors | cursors)
             self._cursors.update(cursors)
-            self._state.save_consumed(self._cursors)
+
+    def commit(self, cursors: dict[str, str]) -> None:
+        """For a first position, whose loss would move "now" and skip events. Raises StateError."""
+        self.save(cursors)
+        if self._state and not self._state.is_closed:
+            with self._state.explained():
+                sync_commits(self._state)
+
+    def _reopen_if_forgotten(self) -> None:
+        if self._state and self._room and self._room.is_deleted:
+            self._room = self._state.open_room(self._room_id)
+            self._cursors = {}

@@ -45,7 +45,7 @@ class SharedRoom:
         self.server = server
         self.fingerprint = keys.fingerprint(context.me.cluster_id, room.subcluster_id)
         self.records = Records(server.log, room)
-        self.positions = Positions(state.open_room(room.subcluster_id) if state else None)
+        self.positions = Positions(state, room.subcluster_id)
         self.reporter = StatusReporter(self.fingerprint, self.status)
         self.sender = Sender(server, self.records, backlog, self.check)
         self.handles: list[Callable[[], None]] = []

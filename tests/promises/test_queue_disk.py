@@ -1,4 +1,4 @@
-"""An event for which queue() has returned is on disk."""
+"""An event for which queue() has returned is on disk, and so is the start of consume()."""
 
 import subprocess
 import sys
@@ -31,6 +31,13 @@ for (let number = 0; number < count; number++) await room.queue('reading', numbe
 if (!Number(count)) await room.flush({ timeoutMs: '1h' })
 process.kill(process.pid, 'SIGKILL')
 """
+WORKER = """
+import os, sys
+from srpnode.sync import join
+url, secret, state = sys.argv[1:]
+join(url, "chat", secret, state=state).consume("job", print, after="now", until="end")
+os._exit(0)
+"""
 
 
 def test_queued_events_survive_a_power_failure(server, language, disk, state, tmp_path):
@@ -49,3 +56,17 @@ def test_queued_events_survive_a_power_failure(server, language, disk, state, tm
 
     with join(server.url, "chat", secret) as room:
         assert [event.data for event in room.latest("reading", 20)] == list(range(10))
+
+
+def test_a_power_failure_does_not_move_the_start_of_a_worker(server, disk, state, tmp_path):
+    secret = create_secret()
+    command = [*disk.prefix, sys.executable, "-c", WORKER, server.url, secret, state]
+    subprocess.run(command, check=True, timeout=DEADLINE_S)
+    rebooted = disk.after_power_failure(state, tmp_path / "rebooted")
+    handled = []
+
+    with join(server.url, "chat", secret, state=rebooted) as room:
+        sent = room.send("job")
+        room.consume("job", handled.append, after="now", until="end")
+
+    assert handled == [sent]

@@ -9,7 +9,7 @@ import pytest
 
 from srpnode import GapError
 from srpnode.history.engines import database_path
-from tests.rooms.virtual import consume_all, crash, expire, join, send_all
+from tests.rooms.virtual import KEY, SECRET, connect, consume_all, crash, expire, join, send_all
 from tests.support.clients.simulated import simulated
 
 
@@ -214,3 +214,44 @@ async def test_a_failure_after_a_lost_record_repeats_no_earlier_event(world):
         await room.consume("job", lambda event: event.data < 3 or fail(event), on_gap=print)
 
     assert await after_restart(world, room, on_gap=print) == [3]
+
+
+@simulated
+async def test_positions_are_saved_again_after_forget(world):
+    room = await worker_with_jobs(world)
+    await consume_all(room, "job")
+
+    await room.client.network.forget(KEY)
+
+    assert await consume_all(room, "job") == [0, 1, 2]
+    await room.send("job", 3)
+    await asyncio.sleep(1)
+    assert await after_restart(world, room, after="now") == [3]
+
+
+@simulated
+async def test_closing_a_handle_frees_the_name_of_a_handler_that_hangs(world):
+    client = await connect(world, "worker")
+    first, second = await client.join(SECRET), await client.join(SECRET)
+    await first.send("job", 1)
+    hanging = asyncio.create_task(first.consume("job", lambda _: asyncio.Future()))
+    await asyncio.sleep(1)
+
+    await first.close()
+
+    assert await consume_all(second, "job") == [1]
+    hanging.cancel()
+    await asyncio.sleep(1)
+    assert await consume_all(second, "job") == []
+
+
+@pytest.mark.parametrize(("after", "expected"), [("start", [0, 1]), ("now", [1])])
+@simulated
+async def test_a_cancelled_call_without_a_state_hides_nothing_from_the_next(world, after, expected):
+    room = await join(world)
+    await room.send("job", 0)
+    with pytest.raises(TimeoutError):
+        await asyncio.wait_for(room.consume("job", print, after=after), 1)
+    await room.send("job", 1)
+
+    assert await consume_all(room, "job", after=after) == expected

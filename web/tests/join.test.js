@@ -438,6 +438,17 @@ scenario('a retry without a state starts with the event that failed', async ({ s
   assert.deepEqual(await stage.drain(room, 'a', { after: 'start' }), [1])
 })
 
+scenario('a call that has stalled hides nothing from the next', async ({ stage, service }) => {
+  const room = await stage.enter()
+  await stage.sendAll(room, 'a', [1, new Uint8Array(300_000)])
+  const options = { after: 'start', until: 'end', timeoutMs: 1000 }
+  const goOffline = () => Object.assign(service, { isDown: true }).cut()
+  await stage.rejects(room.consume('a', goOffline, options), { name: 'StalledError' })
+  await stage.setDown(false)
+
+  assert.equal((await stage.drain(room, 'a', options)).length, 2)
+})
+
 scenario('the event of a handler that closes comes again', async ({ stage, room, disk }) => {
   await stage.sendAll(room, 'a', range(3))
 

@@ -28,6 +28,8 @@ export class Consumer {
   #cursor // of the reader, or 'start'
   /** @type {string | undefined} */
   #reported // the last cursor that the application has seen
+  #mustResume = false // after any failure, also without a state
+  #isCalling = false // it stays set if a callback fails
   #closing = new AbortController()
 
   /**
@@ -59,7 +61,8 @@ export class Consumer {
       await this.#read()
     } catch (error) {
       if (error !== STOPPED) {
-        this.#noteEnd(true)
+        // Otherwise 'start' keeps its meaning, since the next caller may need every event.
+        this.#noteEnd(this.#mustResume || this.#isCalling)
         throw error
       }
     } finally {
@@ -70,12 +73,12 @@ export class Consumer {
     return this.#cursor ?? after ?? 'start'
   }
 
-  /** @param {boolean} hasFailed */
-  #noteEnd(hasFailed) {
+  /** @param {boolean} isKept */
+  #noteEnd(isKept) {
     if (!this.#cursor) return
     for (const [hash, name] of this.reader.names) {
       const cursor = this.#ahead.get(name) ?? this.#cursor
-      this.positions.noteFailure(hash, hasFailed ? cursor : undefined)
+      this.positions.noteFailure(hash, isKept ? cursor : undefined)
     }
   }
 
@@ -90,6 +93,7 @@ export class Consumer {
     const isWord = after === 'start' || after === 'now'
     for (const [hash, name] of reader.names) {
       const saved = isWord ? positions.get(hash) : undefined
+      if (saved || after === 'now') this.#mustResume = true
       if (!saved && after === 'now') after = await reader.findStart()
       this.#closing.signal.throwIfAborted()
       if (!saved) await positions.commit(hash, after)
@@ -141,22 +145,31 @@ export class Consumer {
 
   /** @param {import('./schema.js').RoomEvent} event */
   #handle(event) {
-    const { handler } = this
     this.#reported = event.cursor
-    return handler(event)
+    return this.#call(this.handler, event)
+  }
+
+  /**
+   * @param {((value: any) => unknown) | undefined} callback
+   * @param {unknown} value
+   */
+  async #call(callback, value) {
+    this.#isCalling = true
+    await callback?.(value)
+    this.#isCalling = false
   }
 
   /** @param {GapError} gap */
   #handleGap(gap) {
     if (!this.options.onGap) throw gap
-    return this.options.onGap(gap)
+    return this.#call(this.options.onGap, gap)
   }
 
   /** @param {string | undefined} cursor */
   async #report(cursor) {
     if (!cursor || cursor === this.#reported) return
     this.#reported = cursor
-    await this.options.onCursor?.(cursor)
+    await this.#call(this.options.onCursor, cursor)
   }
 
   /** @param {string} cursor */
