@@ -140,3 +140,33 @@ def test_a_failed_upload_removes_its_parts(site, nodejs, application, action, me
     assert message in nodejs(code, application=application)["message"]
     eventually(lambda: count_records(site) == before, "the erasure")
     nodejs("await my.other.close()")
+
+
+def test_an_ended_stream_is_not_uploaded_as_empty(nodejs):
+    program = """
+    const stream = (await import('node:stream')).Readable.from([new Uint8Array(1)])
+    await my.room.upload(stream)
+    return failure(my.room.upload(stream))
+    """
+
+    assert "open a new one" in nodejs(program)["message"]
+
+
+def test_a_wrong_reference_releases_the_target(nodejs):
+    program = """
+    const to = new (await import('node:stream')).PassThrough()
+    await failure(my.room.download({}, { to }))
+    return to.destroyed
+    """
+
+    assert nodejs(program)
+
+
+def test_a_signal_ends_the_wait_for_a_target_that_never_closes(python, nodejs):
+    program = """
+    const stop = new AbortController()
+    const to = new WritableStream({ close: () => new Promise(() => stop.abort()) })
+    return failure(my.room.download(reference, { to, signal: stop.signal }))
+    """
+
+    assert "aborted" in nodejs(program, reference=python.upload(b"file"))["message"]
