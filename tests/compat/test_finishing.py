@@ -19,6 +19,7 @@ pytestmark = pytest.mark.full
         ("javascript", "a callback's error that ends the process repeats its event"),
         ("javascript", "one event in each run: break"),
         ("javascript", "so do callbacks that close and then exit"),
+        ("javascript", "one event in each run: an exit after break is not the loop's failure"),
     ],
 )
 def test_a_real_process_follows_the_shared_rule(language, name):

@@ -33,14 +33,16 @@ def test_a_random_key_causes_a_warning_only_if_none_was_passed(caplog):
 @simulated
 async def test_a_wait_for_synced_without_history_is_explained(world, caplog, options):
     await world.configure(history="off")
-    (await world.join(options=options)).on("#synced", print)  # waits for nothing
+    display = await world.join(options=options)
+    display.on("#synced", print)
+    display.on("#unsynced", print)
+    (await world.join(options=options)).on("#synced", asyncio.Queue().put_nowait)
     room = await world.join(options=options)
 
     with pytest.raises(SilentError):
         await room.once("#synced")
 
-    (line,) = caplog.messages
-    assert "#synced does not come" in line
+    assert ["#synced does not come" in line for line in caplog.messages] == [True, True]
 
 
 @pytest.mark.parametrize(("flushes", "warnings"), [(False, 1), (True, 0)])

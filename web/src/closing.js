@@ -4,7 +4,7 @@
  *   OPEN --close()--> LISTENING --> FLUSHING --> CLOSED --> RELEASED
  *
  *   LISTENING  Rooms stop reading. Listeners work through their waiting events, and can still emit
- *              and reach their members. Without such work, close() skips this state.
+ *              and reach their members (base/replies.js). Without such work, close() skips it.
  *   FLUSHING   Rooms refuse further events. The outbox and the sessions drain, and members get a
  *              goodbye.
  *   CLOSED     close() has resolved. The state stays open while a listener may still end, or while
@@ -25,6 +25,7 @@
  *     Flushing ends earlier after 5 s without progress.
  */
 
+import { Replies } from './base/replies.js'
 import { sendLeave } from './core/membership.js'
 import { TERMS_MS } from './delivery/log/client.js'
 
@@ -62,9 +63,6 @@ export async function waitForClosing() {
   await Promise.all(releases)
 }
 
-/** @param {import('./subcluster.js').Subcluster} room */
-const hasWaitingLoop = room => [...room.iterators.keys()].some(({ backlog }) => backlog.size)
-
 /** @internal */
 export class Closing {
   /** @type {Promise<void>} */ closed
@@ -88,7 +86,7 @@ export class Closing {
     progress.isClosing = true
     const rooms = [...subclusters.values()]
     for (const room of rooms) room.courier.reader.queue.windDown()
-    progress.takesReplies = timeoutMs > 0 && (this.jobs.hasWork || rooms.some(hasWaitingLoop))
+    progress.replies = new Replies(this.jobs, rooms, timeoutMs)
     for (const room of rooms) room.end()
     const endMs = clock.now() + timeoutMs
     this.closed = this.#shutDown(timeoutMs)
@@ -119,8 +117,8 @@ export class Closing {
       log.termsDueMs = -Infinity
       publisher.unblock()
     }
-    if (progress.takesReplies) await listening
-    progress.takesReplies = false
+    if (progress.replies.isOpen) await listening
+    progress.replies.close()
     const isUploading = () => log.connection?.isUploading
     if (!isDrained()) await progress.linger(isDrained, endMs - clock.now(), isUploading)
     const { copies } = publisher

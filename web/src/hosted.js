@@ -13,6 +13,7 @@ import { Failures, report } from './delivery/failures.js'
 import { HOSTED_STREAM, pipeThroughHost } from './delivery/sessions/hostpipe.js'
 import { milliseconds } from './base/parse.js'
 import { INTERRUPTED, Receipt } from './base/receipt.js'
+import { Replies } from './base/replies.js'
 import { Waiters } from './base/waiters.js'
 import { Peer, Subcluster, TIMEOUT_MS, readRoomOptions, readRules } from './subcluster.js'
 
@@ -32,6 +33,8 @@ const pending = new Map() // requests, by number
 const networks = new Set()
 /** @type {Map<string, any>} */
 const early = new Map() // the history that a subcluster has when it is joined
+/** @type {Set<Subcluster>} */
+const replying = new Set() // rooms of closing networks, which the host page has not left yet
 let requests = 0
 
 /**
@@ -45,6 +48,11 @@ function request(operation, details) {
     port.postMessage({ ...details, operation, number: ++requests })
     pending.set(requests, { resolve, reject })
   })
+}
+
+/** @param {Subcluster} room */
+function endReplies(room) {
+  if (replying.delete(room)) request('leave', { id: room.id })
 }
 
 /** @param {string} feature */
@@ -74,25 +82,26 @@ export const Encryption = {
 /**
  * Stands in for the Courier of a subcluster, which lives in the host page.
  * @param {Subcluster} room
+ * @param {typeof request} send  for the requests that carry an event
  */
-const remoteCourier = ({ id, peers, streams }) => ({
+const remoteCourier = ({ id, peers, streams }, send) => ({
   pipeTo: peer => (peer.reliable ? pipeThroughHost(peer, streams) : null),
   writer: {
-    publish: (event, value, how) => request('emit', { id, event, value, ...how }),
+    publish: (event, value, how) => send('emit', { id, event, value, ...how }),
     publishSnapshot: async () => refuse('snapshot()')
   },
   // Signed applications bundle the Yjs provider of their day, and 0.3.0 and 0.4.0 call this.
-  feed: { publish: (event, value, how) => request('emit', { id, event, value, ...how }) },
+  feed: { publish: (event, value, how) => send('emit', { id, event, value, ...how }) },
   reader: {
     erase: async () => refuse('erase()'),
     older: async (count, timeoutMs) =>
       (await request('older', { id, count, timeoutMs })).map(toMessage),
     close() {}
   },
-  send: ({ peerId }, event, value, how) => request('emit', { id, peerId, event, value, ...how }),
+  send: ({ peerId }, event, value, how) => send('emit', { id, peerId, event, value, ...how }),
   async broadcast(event, value, how) {
     const members = [...peers.values()]
-    if (members.some(peer => peer.reliable)) return request('stream', { id, event, value, ...how })
+    if (members.some(peer => peer.reliable)) return send('stream', { id, event, value, ...how })
     // Host pages of earlier releases have no 'stream', and list no peer as reliable.
     return (await Promise.all(members.map(peer => peer.emit(event, value, how)))).length
   },
@@ -120,6 +129,8 @@ class HostedNetwork extends Emitter {
     /** @type {Map<string, Promise<Subcluster>>} */
     this.joins = new Map() // by the shared key in hex
     this.failures = new Failures()
+    /** @type {Replies | null} */
+    this.replies = null // from close() on
     this.jobs.clock = new Clock()
   }
 
@@ -152,6 +163,7 @@ class HostedNetwork extends Emitter {
    * @param {object} details  for the host page
    */
   async join(keyText, details) {
+    replying.forEach(endReplies) // the host page must leave a room before it joins it again
     let subclusterId
     try {
       subclusterId = await request('join', { clusterId: this.clusterId, ...details })
@@ -162,7 +174,12 @@ class HostedNetwork extends Emitter {
     const id = toHex(subclusterId)
     const packer = /** @type {any} */ ({ subclusterId, keyText })
     const subcluster = new Subcluster(/** @type {any} */ (this), packer)
-    subcluster.courier = /** @type {any} */ (remoteCourier(subcluster))
+    const send = async (operation, event) => {
+      if (!replying.has(subcluster)) this.replies?.close()
+      this.replies?.admit()
+      return request(operation, event)
+    }
+    subcluster.courier = /** @type {any} */ (remoteCourier(subcluster, send))
     const { messages = [], hasHistory = false } = early.get(id) ?? {}
     subcluster.hasHistory = hasHistory
     for (const data of messages) subcluster.keep(toMessage(data))
@@ -187,13 +204,39 @@ class HostedNetwork extends Emitter {
   /** @param {number | string} [timeoutMs] */
   async close(timeoutMs = CLOSE_MS) {
     this.jobs.noteClose()
-    const settling = this.settle(timeoutMs).catch(() => true) // earlier host pages cannot tell
+    const waitMs = milliseconds(timeoutMs, 'timeoutMs')
+    const endMs = this.jobs.clock.now() + waitMs
+    const rooms = [...this.subclusters.values()]
+    const replies = new Replies(this.jobs, rooms, waitMs)
     this.end()
-    for (const subcluster of this.subclusters.values()) this.leave(subcluster)
-    await this.drain(milliseconds(timeoutMs, 'timeoutMs'))
+    for (const room of rooms) this.windDown(room, replies.isOpen)
+    this.replies ??= replies
+    const draining = this.drain(waitMs)
+    if (replies.isOpen) await draining
+    replies.close()
+    const leftMs = Math.max(0, endMs - this.jobs.clock.now())
+    const settling = this.settle(leftMs, rooms).catch(() => true) // earlier host pages cannot tell
+    rooms.forEach(endReplies)
+    await draining
     if (!(await settling))
       console.warn('srpnode: events are unconfirmed; the host page keeps trying')
     networks.delete(this)
+  }
+
+  /**
+   * @param {Subcluster} room
+   * @param {boolean} hasWork  so listeners may reply, unless the host page is too old for 'stop'
+   */
+  windDown(room, hasWork) {
+    this.endRoom(room)
+    replying.add(room)
+    if (hasWork) request('stop', { id: room.id }).catch(() => endReplies(room))
+  }
+
+  endRoom(room) {
+    this.subclusters.delete(room.id)
+    this.joins.delete(room.packer.keyText)
+    room.end()
   }
 
   /** @param {number} timeoutMs  for running listeners */
@@ -201,7 +244,11 @@ class HostedNetwork extends Emitter {
     const { jobs } = this
     const clock = new Clock() // for each call of close()
     const waiters = new Waiters(clock)
-    jobs.changed = () => waiters.notifySoon()
+    const { changed } = jobs // an earlier call may still wait
+    jobs.changed = () => {
+      changed()
+      waiters.notifySoon()
+    }
     await jobs.drain(waiters.until.bind(waiters), timeoutMs)
     clock.stop()
     jobs.clock.stop()
@@ -209,9 +256,8 @@ class HostedNetwork extends Emitter {
   }
 
   /** @param {number | string} timeoutMs */
-  async settle(timeoutMs) {
+  async settle(timeoutMs, rooms = [...this.subclusters.values()]) {
     const waitMs = milliseconds(timeoutMs, 'timeoutMs')
-    const rooms = [...this.subclusters.values()]
     return (await Promise.all(rooms.map(({ courier }) => courier.settle(waitMs)))).every(Boolean)
   }
 
@@ -219,9 +265,7 @@ class HostedNetwork extends Emitter {
 
   leave(subcluster) {
     if (subcluster.isClosed) return
-    this.subclusters.delete(subcluster.id)
-    this.joins.delete(subcluster.packer.keyText)
-    subcluster.end()
+    this.endRoom(subcluster)
     request('leave', { id: subcluster.id })
   }
 

@@ -38,12 +38,17 @@ function confirmClosers(folder) {
   closedByListener.delete(resolve(folder))
 }
 
+process.on('uncaughtExceptionMonitor', () => {
+  for (const { jobs } of running) jobs.closers.noteUncaughtError()
+  for (const jobs of closedByListener.values()) jobs.closers.noteUncaughtError()
+})
+
 process.on('exit', code => {
   for (const { jobs, state } of running) {
-    jobs.noteExit(Boolean(code))
+    jobs.noteExit(Number(code))
     state.saveNotes()
   }
-  for (const jobs of closedByListener.values()) jobs.noteExit(Boolean(code))
+  for (const jobs of closedByListener.values()) jobs.noteExit(Number(code))
   if (![...running].some(each => !finished.has(each) && each.rooms.isPending(Infinity))) return
   console.warn('srpnode: the process exits with unconfirmed events: await close() first')
 })

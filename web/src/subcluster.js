@@ -583,4 +583,13 @@ export class Subcluster extends Emitter {
     this.streams.close()
     for (const peer of this.peers.values()) peer.end()
   }
+
+  /**
+   * For a host page whose frame is closing: receives nothing more, but can emit until leave().
+   * @internal
+   */
+  stopReceiving() {
+    this.end()
+    this.courier.reader.isLeft = false
+  }
 }

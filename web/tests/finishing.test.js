@@ -76,13 +76,17 @@ class Stage {
     let outcome = null
     const end = (crashes, result = null, isKill = false) => {
       if (outcome) return
-      if (!isKill) jobs.noteExit(crashes)
+      if (!isKill) jobs.noteExit(Number(crashes))
       state.saveNotes()
       if (disk) this.disk = disk.copy()
       outcome = { crashes, result, handled: handled.toSorted((a, b) => a - b) }
       host.crash()
     }
-    const fail = error => (error instanceof DatabaseError ? end(true) : assert.fail(error))
+    const fail = error => {
+      if (!(error instanceof DatabaseError)) assert.fail(error)
+      jobs.closers.noteUncaughtError()
+      end(true)
+    }
     this.uncaught = error => run.survives || fail(error)
     jobs.closers = new Closers()
     jobs.awaitCrash = () => {}

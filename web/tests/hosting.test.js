@@ -93,3 +93,40 @@ test('a frame asks the host page for members, and once for a shared room', async
   assert.equal((await room.find(peerId)).peerId, peerId)
   assert.deepEqual(operations, ['start', 'join', 'find'])
 })
+
+for (const [name, refused, expected] of [
+  ['replies while close() waits for it', '', ['stop', 'emit', 'finish', 'settle', 'leave']],
+  ['keeps its event if an old host page takes no reply', 'stop', ['stop', 'leave', 'settle']]
+]) {
+  test(`the listener of a frame ${name}`, async t => {
+    const key = new Uint8Array(32)
+    const results = { start: {}, join: key, settle: true, older: [] }
+    const operations = []
+    let port
+    globalThis.parent = { postMessage: (text, origin, ports) => ([port] = ports) }
+    const hosted = await import(`../src/hosted.js?refused=${refused}`)
+    t.after(() => port.close())
+    port.onmessage = ({ data: { number, operation } }) => {
+      if (operation !== 'older') operations.push(operation)
+      const error = operation === refused && { name: 'TypeError' }
+      port.postMessage({ number, result: results[operation], error })
+    }
+    const net = await hosted.network({ clusterId: key })
+    const room = await net.subcluster({ key })
+    const roundTrip = () => room.courier.reader.older()
+    port.postMessage({ event: 'message', id: room.id, bytes: key, fields: {}, receipt: 1 })
+    await new Promise(started =>
+      room.on('#message', async () => {
+        started()
+        await new Promise(resolve => room.on('#closed', resolve))
+        await roundTrip()
+        await room.emit('reply', '').catch(() => {})
+      })
+    )
+
+    await Promise.all([net.close(), net.close()])
+    await roundTrip()
+
+    assert.deepEqual(operations, ['start', 'join', ...expected])
+  })
+}

@@ -77,7 +77,7 @@ test('a wait for #synced without history is explained', async t => {
   const lines = recordWarnings(t)
   const lab = new Lab()
   const { room } = await lab.join()
-  room.on('#synced', () => {})
+  room.on('#synced', () => {}).on('#unsynced', () => {})
   await lab.pass(2000)
   assert.deepEqual(lines, [])
 
@@ -86,6 +86,17 @@ test('a wait for #synced without history is explained', async t => {
   room.leave()
 
   assert.match(lines.join('\n'), /^.*#synced does not come.*$/)
+})
+
+test('so is a wait in a callback, outside a page', async () => {
+  const lab = new Lab()
+  const { room } = await lab.join()
+  const codes = []
+
+  room.on('#warning', ({ code }) => codes.push(code)).on('#synced', () => {})
+  await lab.pass(2000)
+
+  assert.deepEqual(codes, ['no_history'])
 })
 
 test('a blocked event loop is told apart from an outage', async t => {

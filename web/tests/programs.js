@@ -249,6 +249,18 @@ export class Programs {
     for await (const message of this.room.events('news')) await this.workOrExit(message)
   }
 
+  async exit_after_break() {
+    for await (const message of this.room.events('news')) {
+      await this.closeAndStore(message)
+      break
+    }
+    await this.stage.exit()
+  }
+
+  exit_at_rejection() {
+    return this.fail_after_close_in_loop().catch(this.stage.exit)
+  }
+
   async fail_later() {
     await this[this.run.first]()
     throw new DatabaseError('cannot store a summary')

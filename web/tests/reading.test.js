@@ -88,6 +88,54 @@ test('an event comes again if the timeout of close() has cut off its reply', asy
   assert.deepEqual(await unread(), ['0'])
 })
 
+test('close() without a timeout ends a callback that emits until it is refused', async () => {
+  const { lab, sleep, run, unread } = await start(1)
+  const { net, room } = await run()
+  let refusal
+  room.on('news', async () => {
+    while (!refusal) {
+      await sleep(500)
+      await room.emit('tick', '').catch(error => (refusal = error))
+    }
+  })
+  await lab.expect(() => room.synced)
+
+  const closing = net.close(Infinity)
+  await lab.expect(() => refusal, 6000)
+  await lab.wait(closing)
+
+  assert.deepEqual([refusal.name, await unread()], ['ClosedError', ['0']])
+})
+
+test('a slow callback can still reply in many parts during close()', async () => {
+  const { lab, sleep, run, unread } = await start(1)
+  const { net, room } = await run()
+  room.on('news', async () => {
+    await sleep(12_000)
+    for (const part of numbers(10)) await room.emit('part', part)
+  })
+  await lab.expect(() => room.synced)
+
+  await lab.wait(net.close())
+
+  assert.deepEqual(await unread(), [])
+})
+
+test('the room of a closing frame emits, but receives nothing', async () => {
+  const { lab, service, writer } = await start(0)
+  const { heard, room } = await service.join()
+  await lab.expect(() => room.synced)
+
+  room.stopReceiving()
+  await commit(lab, writer, ['late'])
+  await commit(lab, { room }, ['reply'])
+  await lab.pass(1000)
+  room.leave()
+
+  assert.deepEqual([heard, writer.heard], [[], ['reply']])
+  await assert.rejects(room.emit('news', ''), /ClosedError/)
+})
+
 test('a listener reaches its members during close(), but not after it', async () => {
   const lab = new Lab()
   const [asker, { net, room }] = await lab.gather({}, {})

@@ -161,9 +161,6 @@ class Listeners:
         self.runner.run_deferred()
         return bool(self._callbacks.get(event) or self._iterators.get(event))
 
-    def has_iterator(self, event: str) -> bool:
-        return bool(self._iterators.get(event))
-
     def has_message_listener(self) -> bool:
         self.runner.run_deferred()
         return bool(self.listened_names())

@@ -104,6 +104,7 @@ class Session {
       ['older', request => this.counted(() => this.older(request))],
       ['find', request => this.counted(() => this.lookUp(request))],
       ['finish', ({ receipt }) => this.finish(receipt)],
+      ['stop', ({ id }) => this.find(id).stopReceiving()],
       ['leave', ({ id }) => this.inTurn(() => this.leave(id))]
     ])
     this.tellReady = () => port.postMessage({ event: 'ready' })

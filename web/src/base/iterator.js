@@ -115,7 +115,7 @@ export class EventIterator {
   async return() {
     this.error = null
     this.end()
-    for (const job of this.inHand) this.jobs.closers?.noteLeft(job, this.jobs.awaitCrash)
+    for (const job of this.inHand) this.jobs.noteLeft(job)
     if (!this.isLeft) this.hooks.left(this.inHand.splice(0))
     this.isLeft = true
     return { done: true, value: undefined }

@@ -104,9 +104,20 @@ export class Jobs {
   /** @param {Job} job  whose callback has returned, or whose loop asks again */
   succeed(job) {
     if (!job.isCloser) return this.end(job, job.lacksReply ? INTERRUPTED : SUCCEEDED)
-    if (this.hasExitCode() && !job.hadExitCode) return this.crash(job)
     this.#endCloser(job)
+    this.#checkExitCode(job)
     this.closers?.noteReturn(job)
+  }
+
+  /** @param {Job} job  whose loop was left */
+  noteLeft(job) {
+    this.#checkExitCode(job)
+    this.closers?.noteLeft(job, this.awaitCrash)
+  }
+
+  /** @param {Job} job */
+  #checkExitCode(job) {
+    if (this.hasExitCode() && !job.hadExitCode) this.closers?.noteFailure(job)
   }
 
   /** @param {Job} job */
@@ -170,7 +181,11 @@ export class Jobs {
 
   /** Whether a listener other than the callers of close() has an event. */
   get hasWork() {
-    return this.scheduled > 0 || [...this.running].some(isWorking)
+    return this.scheduled > 0 || this.working.length > 0
+  }
+
+  get working() {
+    return [...this.running].filter(isWorking)
   }
 
   get hasRunningCallback() {
@@ -207,9 +222,10 @@ export class Jobs {
 
   /**
    * The process ends now. A listener that exits with 0 is like one that calls close().
-   * @param {boolean} isFailure
+   * @param {number} status
    */
-  noteExit(isFailure) {
+  noteExit(status) {
+    const isFailure = Boolean(status)
     this.noteClose()
     for (const job of this.running) {
       if (!job.doubt && !job.isCloser) continue
@@ -217,7 +233,7 @@ export class Jobs {
       else if (job.doubt) this.outlive(job)
       else this.end(job, SUCCEEDED)
     }
-    if (isFailure) this.closers?.noteFailedExit(currentJob())
+    if (isFailure) this.closers?.noteFailedExit(currentJob(), status)
   }
 
   /**
@@ -327,12 +343,6 @@ export class Jobs {
     }
     this.end(job, SUCCEEDED)
   }
-}
-
-/** The caller has outlasted the timeout of close(). Its event comes again, even if it goes on. */
-export function noteRefusedReply() {
-  const job = currentJob()
-  if (job) job.lacksReply = true
 }
 
 /** @param {Job} job */

@@ -71,10 +71,10 @@ class Hints:
             loop.call_later(HISTORY_S, self._check_history)
 
     def _waits_in_vain(self) -> bool:
-        """A callback for #synced may only update a display. Ordered rooms report an error."""
+        """A status display also listens to #unsynced. Ordered rooms report an error."""
         listeners = self._room.listeners
-        is_handled = self._room.is_ordered or "#history" in listeners.listened
-        return not listeners.is_lossless and not is_handled and listeners.has_iterator("#synced")
+        is_handled = self._room.is_ordered or listeners.listened & {"#history", "#unsynced"}
+        return not listeners.is_lossless and not is_handled and "#synced" in listeners.listened
 
     def _check_history(self) -> None:
         if self._waits_in_vain() and not self._room.is_closed:

@@ -38,6 +38,7 @@ from srpnode.peer.wire.history import trace_of
 BACKLOG_MAX = 32_768
 BACKLOG_BYTES = 16_000_000
 UNFINISHED_MAX = 131_072  # beyond it, the oldest event only comes again after a restart
+WORKED_MAX = 256  # event names
 RETRY_SUSPECTS_S = 10.0  # without later events; a supervisor gives up on faster crashes
 
 
@@ -77,6 +78,7 @@ class ListenerQueue:
         )
         self._set_aside: list[tuple[Unfinished, Message]] = []
         self._has_succeeded: dict[str, bool] = {}  # by the name of each suspect
+        self._worked = self._room_state.worked() if self._room_state and room.is_ordered else []
         self._has_synced = False
         self._retry_timer: asyncio.TimerHandle | None = None
         # Up to this position, the unfinished letters of an earlier run had a listener.
@@ -224,6 +226,8 @@ class ListenerQueue:
             if receipt.has_listener or not was_left_earlier:
                 self._finish(entry)
         is_success = receipt.outcome is Outcome.SUCCEEDED and receipt.has_listener
+        if is_success and room.is_ordered and not room.listeners.runner.jobs.is_closing:
+            self._note_worked(entry.name)
         if is_success and not receipt.is_retractable and entry.name in self._has_succeeded:
             self._has_succeeded[entry.name] = True
             self._retry_suspects()
@@ -280,6 +284,14 @@ class ListenerQueue:
         if self._has_synced and not self._room.listeners.runner.jobs.has_running_callback:
             self._offer_suspects(lambda _: True)
 
+    def _has_worker(self, name: str) -> bool:
+        return name in self._worked or len(self._worked) >= WORKED_MAX
+
+    def _note_worked(self, name: str) -> None:
+        if self._room_state and not self._has_worker(name):
+            self._worked = [*self._worked, name]
+            self._room_state.note_worked(self._worked)
+
     def _on_crash(self, entry: Unfinished, receipt: Receipt) -> None:
         if self._room_state and not receipt.is_ordered:
             self._suspects.note_crash(entry.id, self._has_succeeded.get(entry.name, False))
@@ -295,8 +307,9 @@ class ListenerQueue:
         add = partial(self._retraction.add, entry.id)
         crashes = self._suspects.crashes(entry.id)
         has_succeeded = self._has_succeeded.get(entry.name, False)
-        after_crash = self._suspects.mark_after_crash(entry.id, has_succeeded)
-        return lambda is_crash: add(after_crash if is_crash and not room.is_ordered else crashes)
+        may_pass = not self._has_worker(entry.name) if room.is_ordered else has_succeeded
+        after_crash = self._suspects.mark_after_crash(entry.id, may_pass)
+        return lambda is_crash: add(after_crash if is_crash else crashes)
 
     def _retry_suspects(self) -> None:
         if not self._has_synced:
@@ -332,10 +345,10 @@ class ListenerQueue:
             return
         listeners = self._room.listeners
         listeners.runner.passed += 1
+        when = "after close()" if self._room.is_ordered else "while later events succeeded"
         text = (
             f"the event at {describe_cursor(entry.cursor)} is passed: it kept crashing the "
-            "application while later events succeeded. Handle it by hand, and check its writer. "
-            + USE_CONSUME
+            f"application {when}. Handle it by hand, and check its writer. {USE_CONSUME}"
         )
         listeners.warn(text, "keeps_crashing", [entry.cursor] if entry.cursor else [])
         self._finish(entry)

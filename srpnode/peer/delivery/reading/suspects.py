@@ -7,6 +7,10 @@ A suspect waits until the later events have had their turn, and is then offered 
 only if it crashes in a run in which another event of its name has succeeded. During an outage of
 the application's database nothing succeeds, so nothing is passed. A kill is no crash.
 
+An ordered room sets nothing aside, and keeps retrying. But a job that takes one event in each run
+must advance, so a suspect is passed there if its listener fails after close() once more. That does
+not apply to a worker, which has finished an event without closing: it closes because of an outage.
+
 An inbox also marks as PASSED the letters that must neither come again nor be erased.
 """
 
@@ -37,8 +41,8 @@ class Suspects:
     def note_crash(self, event_id: bytes, have_others_succeeded: bool) -> None:
         self._mark(event_id, self.mark_after_crash(event_id, have_others_succeeded))
 
-    def mark_after_crash(self, event_id: bytes, have_others_succeeded: bool) -> int:
-        if have_others_succeeded and self.is_suspect(event_id):
+    def mark_after_crash(self, event_id: bytes, may_pass: bool) -> int:
+        if may_pass and self.is_suspect(event_id):
             return PASSED
         return self.crashes(event_id) + 1
 

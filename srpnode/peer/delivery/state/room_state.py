@@ -10,7 +10,17 @@ from srpnode.peer.delivery.reading.ledger import Generation, IdSet, Ledger, Summ
 from srpnode.peer.delivery.state.store import Store
 
 # Each is followed by the room's ID.
-SETTINGS = ("clock", "cursor", "stragglers", "ledger", "migrated", "suspects", "heard", "consumed")
+SETTINGS = (
+    "clock",
+    "cursor",
+    "stragglers",
+    "ledger",
+    "migrated",
+    "suspects",
+    "heard",
+    "worked",
+    "consumed",
+)
 MERGE_ROWS = 512  # of one ID each, after which they become a chunk
 CHUNK_BYTES = 32_768  # a chunk that has reached this size is not written again
 
@@ -94,6 +104,14 @@ class RoomState:
     def note_heard(self, last: int) -> None:
         if self.is_open:
             self._store.note(f"heard {self._hex_id}", last)
+
+    def worked(self) -> list[str]:
+        """The event names whose listeners have succeeded without closing, in an ordered room."""
+        return list(self._store.get(f"worked {self._hex_id}", []))
+
+    def note_worked(self, names: list[str]) -> None:
+        if self.is_open:
+            self._store.note(f"worked {self._hex_id}", names)
 
     def consumed(self) -> dict[str, str]:
         """The cursors of consume(), by event name."""

@@ -1,7 +1,5 @@
 /** Numbers the outgoing events of a peer, and wakes those who wait for their confirmation. */
 
-import { ClosedError } from '../../base/errors.js'
-import { noteRefusedReply } from '../../base/jobs.js'
 import { Waiters } from '../../base/waiters.js'
 import { Need } from './census.js'
 
@@ -11,12 +9,11 @@ export class Progress extends Waiters {
   ticket = 0 // of the last accepted event
   confirmedMs = 0
   isClosing = false
-  takesReplies = false // close() still waits for listeners
+  /** @type {import('../../base/replies.js').Replies | null} */
+  replies = null // from close() on
 
   checkOpen() {
-    if (!this.isClosing || this.takesReplies) return
-    noteRefusedReply()
-    throw new ClosedError('this peer is closed')
+    this.replies?.admit()
   }
 
   issueTicket() {

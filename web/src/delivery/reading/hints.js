@@ -94,11 +94,15 @@ export class Hints {
     this.clock.after(HISTORY_MS, () => this.#waitsInVain() && this.#warn(text, 'no_history'))
   }
 
-  /** A callback for #synced may only update a display. Rooms that need history report an error. */
+  /**
+   * In a page, or beside one for #unsynced, a callback may only update a display. Rooms that need
+   * history report an error.
+   */
   #waitsInVain() {
     const { room } = this
     const isHandled = room.ordered || room.packer.isLogOnly || room.hasListener('#history')
     if (room.hasHistory !== false || isHandled || room.isClosed) return false
+    if (!globalThis.document && !room.hasListener('#unsynced')) return room.hasListener('#synced')
     const callbacks = [...(room.callbacks.get('#synced')?.values() ?? [])]
     const loops = [...room.iterators.values()]
     return callbacks.some(each => each instanceof Once) || loops.includes('#synced')

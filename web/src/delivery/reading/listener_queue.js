@@ -28,6 +28,7 @@ const RETRY_MAX_MS = 30_000
 const RETRY_SUSPECTS_MS = 10_000 // without later events; a supervisor gives up on faster crashes
 const STUCK_MS = 30_000
 const SAVE_MS = 5000
+const WORKED_MAX = 256 // event names
 
 /** @typedef {import('../../base/events.js').Message} Message */
 
@@ -207,6 +208,7 @@ export class ListenerQueue {
       if (hasListener || !wasLeftEarlier) this.finish(entry)
     }
     const isSuccess = outcome === SUCCEEDED && hasListener && !isRetractable
+    if (isSuccess && room.ordered) this.noteWorked(entry)
     if (isSuccess && this.hasSucceeded.has(entry.name)) {
       this.hasSucceeded.set(entry.name, true)
       this.retrySuspects()
@@ -268,6 +270,22 @@ export class ListenerQueue {
     if (this.hasSynced && !this.room.jobs.hasRunningCallback) this.offerSuspects(() => true)
   }
 
+  /**
+   * Ordered rooms: whether a listener for this name has ever succeeded without closing.
+   * @param {string} name
+   */
+  hasWorker(name) {
+    const worked = this.store.get('worked') ?? []
+    return worked.includes(name) || worked.length >= WORKED_MAX
+  }
+
+  /** @param {Unfinished} entry */
+  noteWorked({ name }) {
+    const { room, store } = this
+    if (room.jobs.isClosing || this.hasWorker(name)) return
+    store.note('worked', [...(store.get('worked') ?? []), name])
+  }
+
   /** @param {Unfinished} entry */
   noteCrash({ name, trace }) {
     if (!this.store.isDurable || this.room.ordered) return
@@ -283,8 +301,9 @@ export class ListenerQueue {
     if (!store.isDurable || !store.state.storage) return undefined
     this.retraction ??= new Retraction(store)
     const crashes = suspects.crashes(id)
-    const afterCrash = suspects.markAfterCrash(id, this.hasSucceeded.get(name) ?? false)
-    return isCrash => this.retraction.add(id, isCrash && !room.ordered ? afterCrash : crashes)
+    const mayPass = room.ordered ? !this.hasWorker(name) : (this.hasSucceeded.get(name) ?? false)
+    const afterCrash = suspects.markAfterCrash(id, mayPass)
+    return isCrash => this.retraction.add(id, isCrash ? afterCrash : crashes)
   }
 
   retrySuspects() {
@@ -322,9 +341,10 @@ export class ListenerQueue {
   /** @param {Unfinished} entry */
   passSuspect(entry) {
     if (this.isInbox) return // a letter stays, and erase() reports it
+    const when = this.room.ordered ? 'after close()' : 'while later events succeeded'
     const text =
       `the event at ${describeCursor(entry.cursor)} is passed: it kept crashing the application ` +
-      `while later events succeeded. Handle it by hand, and check its writer. ${USE_CONSUME}`
+      `${when}. Handle it by hand, and check its writer. ${USE_CONSUME}`
     this.room.jobs.countPassed()
     this.room.warnOfEvents(text, 'keeps_crashing', [entry.cursor])
     this.finish(entry)

@@ -8,6 +8,10 @@
  * passed only if it crashes in a run in which another event of its name has succeeded. During an
  * outage of the application's database nothing succeeds, so nothing is passed. A kill is no crash.
  *
+ * An ordered room sets nothing aside, and keeps retrying. But a job that takes one event in each
+ * run must advance, so a suspect is passed there if its listener fails after close() once more.
+ * That does not apply to a worker, which has finished an event without closing.
+ *
  * An inbox also marks as PASSED the letters that must neither come again nor be erased.
  */
 
@@ -54,10 +58,10 @@ export class Suspects {
 
   /**
    * @param {bigint} id
-   * @param {boolean} haveOthersSucceeded
+   * @param {boolean} mayPass
    */
-  markAfterCrash(id, haveOthersSucceeded) {
-    return haveOthersSucceeded && this.isSuspect(id) ? PASSED : this.crashes(id) + 1
+  markAfterCrash(id, mayPass) {
+    return mayPass && this.isSuspect(id) ? PASSED : this.crashes(id) + 1
   }
 
   /** @param {Map<bigint, number>} marks  of events that are unfinished again */

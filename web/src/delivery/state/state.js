@@ -27,7 +27,7 @@ const RESTRICTED_FORMAT = 2
 const SEED_BYTES = 32
 const UNUSED_MS = 400 * 86_400_000 // after which a room is forgotten
 const ABSENCE_MAX_MS = 30 * 86_400_000 // counts towards that, so a wrong clock expires nothing
-const ROOM_KEYS = ['clock', 'cursor', 'heard', 'suspects', 'used']
+const ROOM_KEYS = ['clock', 'cursor', 'heard', 'suspects', 'used', 'worked']
 
 /** @typedef {[key: string, value: any]} Change  null deletes the key */
 
