@@ -8,6 +8,7 @@ import os
 import resource
 import socket
 import sys
+import time
 
 import pytest
 
@@ -180,3 +181,10 @@ def test_netlink_pyroute2_and_ifaddr_find_the_same_addresses():
     assert found == snapshot().addresses
     portable = {(each.address, each.prefix_length) for each in Portable().read_addresses()}
     assert portable == {(each.address, each.prefix_length) for each in found}
+
+
+def test_the_clock_works_in_a_python_that_was_built_with_old_headers(monkeypatch):
+    boottime = time.CLOCK_BOOTTIME
+    monkeypatch.delattr(time, "CLOCK_BOOTTIME")
+
+    assert time.clock_gettime_ns(boottime) <= now_ns() <= time.clock_gettime_ns(boottime)
