@@ -30,6 +30,7 @@ cdef enum:
     BURST_LEAST = 16
     LINE_BITS = 512             # size of a cache line
     PINGS_PER_SECOND = 1000     # of validated peers in one network
+    BACKLOGGED_PER_SECOND = 10  # their responses hold at most 100 kB of the send buffer
 
 # --- access rules ---
 
@@ -235,11 +236,14 @@ cdef inline bint admit_subnet(State *s, srp.Endpoint source) noexcept nogil:
 
     A response to an unused address of our subnet stays in the send buffer for three seconds. So
     new addresses there get only half of the buffer, and forged ones cannot silence the node.
+    Beyond that half a few still pass, because a congested link fills the buffer too.
     """
-    if s.is_client or not srp.may_be_on_link(source.addr, source.local) \
+    cdef srp.Rate few = srp.rate_of(BACKLOGGED_PER_SECOND, 1000 * <int64_t>state.SECOND_US)
+    if s.is_client or source.addr == source.local \
+            or not srp.may_be_on_link(source.addr, source.local) \
             or srp.tally_get(&s.peers.addresses, source.addr) != 0:
         return True
-    if s.admission.is_backlogged:
+    if s.admission.is_backlogged and not rate.take(s, &s.admission.subnet, &few, 1, rate.ALL):
         state.drop(s, counters.DROP_SUBNET_BACKLOG)
         return False
     s.admission.has_answered_subnet = True

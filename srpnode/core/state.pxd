@@ -133,6 +133,7 @@ ctypedef struct Admission:
     srp.Bucket everybody
     srp.Bucket retries
     srp.Bucket neighbours
+    srp.Bucket subnet           # its new addresses, while is_backlogged
     srp.Bucket excess           # packets of validated peers above their own limits
     uint32_t part               # the part of the limit in use now, in 1024ths
     uint32_t admitted           # since checked_us

@@ -8,6 +8,7 @@
 #include "ice.h"
 #include "meter.h"
 #include "stun.h"
+#include "table.h"
 #include "tcp.h"
 #include "tunnel.h"
 #include "wire.h"
@@ -17,6 +18,7 @@ enum {
     SCTP_TICK_MS = 100,
     SESSIONS_TICK_MS = 200,
     BATCHES_MAX = 8, /* of one turn */
+    BACKLOGGED_PER_SECOND = 20,
     /* What an event is about. Greater than any port of a session. */
     BROWSERS = 1 << 16,
     WAKE = 1 << 17
@@ -109,11 +111,16 @@ static void receive_dtls(const web_datagram *datagram)
     }
 }
 
-/* Responses to forged addresses of our subnet must leave room for all others. */
-static bool lacks_room_for_response(const web_datagram *d)
+/* Responses to forged addresses of our subnet must leave room for all others. A few always pass,
+ * because a congested link fills the send buffer too. */
+static bool admit_subnet(const web_datagram *d)
 {
+    static srp_bucket passed;
+    const int64_t second_ns = 1000000000;
+    const srp_rate few = srp_rate_of(BACKLOGGED_PER_SECOND, second_ns);
     const bool is_request = web_is_stun(d->data, d->size) || web_is_client_hello(d->data, d->size);
-    return is_request && web_session_at(&d->path) == NULL && web_port_is_backlogged(&d->path);
+    if (!is_request || web_session_at(&d->path) != NULL) return true;
+    return !web_port_is_backlogged(&d->path) || srp_take(&passed, &few, web_now_ms * 1000000, 1, 0);
 }
 
 static void receive_datagram(const web_datagram *d)
@@ -122,7 +129,7 @@ static void receive_datagram(const web_datagram *d)
         web_count[WEB_DROP_MALFORMED]++;
     else if (is_srp(d))
         web_count[WEB_KNOCKS]++;
-    else if (lacks_room_for_response(d))
+    else if (!admit_subnet(d))
         web_count[WEB_DROP_SUBNET_BACKLOG]++;
     else if (web_is_stun(d->data, d->size))
         web_ice_receive(d);

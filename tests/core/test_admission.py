@@ -182,7 +182,7 @@ def test_any_limit_can_be_cut(limit: int) -> None:
 
 
 @pytest.mark.parametrize(
-    ("source", "local", "is_answered"),
+    ("source", "local", "is_exempt"),
     [
         ("203.0.113.77", "203.0.113.5", False),
         ("10.200.0.77", "10.0.0.5", False),
@@ -190,12 +190,15 @@ def test_any_limit_can_be_cut(limit: int) -> None:
         ("198.51.100.77", "203.0.113.5", True),
         ("198.51.100.77", "10.0.0.5", True),
         ("127.0.0.77", "127.0.0.1", True),
+        ("10.0.0.5", "10.0.0.5", True),  # the gateway
     ],
 )
-def test_a_backlog_delays_only_new_addresses_of_the_subnet(source, local, is_answered):
+def test_a_backlog_delays_only_new_addresses_of_the_subnet(source, local, is_exempt):
     world = World()
     world.connect(Peer("203.0.113.8"))
     inside.report_backlog(world.node)
-    peer = Peer(source, 9123)
+    peers = [Peer(source, port) for port in range(9100, 9112)]
 
-    assert bool(world.send(peer, peer.ping(), local=local)) == is_answered
+    answered = sum(bool(world.send(peer, peer.ping(), local=local)) for peer in peers)
+
+    assert answered == (12 if is_exempt else 10)

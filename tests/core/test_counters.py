@@ -193,7 +193,8 @@ def rate_unvalidated() -> World:
 def subnet_backlog() -> World:
     world = World()
     inside.report_backlog(world.node)
-    world.send(("203.0.113.77", 9000), PING, local=NODE_ADDRESS)
+    for port in range(9000, 9011):
+        world.send(("203.0.113.77", port), PING, local=NODE_ADDRESS)
     return world
 
 

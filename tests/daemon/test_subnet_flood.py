@@ -39,7 +39,7 @@ def scene():
         node.file.write_text(f"{text}[limits]\nunvalidated_per_second = 0\n")
         node.start(through=inside.enter([]))
         gateway.start(through=inside.enter([]))
-        yield node, gateway, lan
+        yield node, gateway, inside, lan
 
 
 def forge(source, port, request):
@@ -58,9 +58,18 @@ def is_answered(lan, source, port, request, timeout_s=DEADLINE_S):
     return False
 
 
+def allows_large_buffers():
+    with socket.socket(type=socket.SOCK_DGRAM) as sock:
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 4 << 20)
+        return sock.getsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF) >= 4 << 20
+
+
 @pytest.mark.parametrize("part", ["node", "gateway"])
 def test_requests_from_unused_addresses_of_the_subnet_silence_nobody_else(scene, part):
-    node, gateway, lan = scene
+    """The backlog outlasts the flood here, as it does on a congested link."""
+    node, gateway, inside, lan = scene
+    if allows_large_buffers():  # the few responses that pass would fill a small one
+        inside.sysctl({"ipv4/neigh/eth0/retrans_time_ms": 600_000})
     port, request = (node.ports[0], encode_ping()) if part == "node" else (gateway.port, stun())
     forged = [forge(source, port, request) for source in UNUSED]
 
