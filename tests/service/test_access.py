@@ -16,6 +16,7 @@ from srpnode.daemon.node.process import UPKEEP_S
 from srpnode.peer.crypto import Encryption
 from srpnode.peer.transport import find, netcheck
 from srpnode.peer.transport.bootstrap import Bootstrap
+from srpnode.peer.transport.probe import Ping
 from srpnode.service.allowance import Allowance
 from tests.service.private import CHAT, mint, secret_of, settings, without_udp
 from tests.support.base.coroutines import asynchronous
@@ -380,28 +381,46 @@ def test_srpnode_js_renews_its_token_for_node_and_log(site):
     assert nodejs(site, "renew", secret_of(site)) == {"errors": [], "read": "late", "direct": "hi"}
 
 
-@asynchronous
-async def test_a_valid_token_over_tcp_causes_no_refusal(site, without_udp, monkeypatch):
+async def connect_over_tcp(site, address, monkeypatch):
     """The core reads the tunnel before it learns its nodes. A pause decides that race."""
 
     def adopt_late(*arguments, adopt=Bootstrap.adopt_server):
         time.sleep(0.3)
         adopt(*arguments)
 
-    def refusals():
-        identities = site.node.query("status")["identities"]
-        return sum(each["counters"]["drop_token_missing"] for each in identities)
-
     async def find_nothing(*_):
         """The search has sockets of its own, which the firewall would miss."""
 
     monkeypatch.setattr(find, "search", find_nothing)
     monkeypatch.setattr(Bootstrap, "adopt_server", adopt_late)
-    before = refusals()
-    options = {"token": mint(site).text, "address": without_udp}
-
+    options = {"token": mint(site).text, "address": address}
     async with await network(cluster_id=CHAT, peers=site.url, **options) as net:
         await net.ready(DEADLINE_S)
         assert net.transport != "udp"
 
-    assert refusals() == before
+
+def missing_tokens(site):
+    identities = site.node.query("status")["identities"]
+    return sum(each["counters"]["drop_token_missing"] for each in identities)
+
+
+@asynchronous
+async def test_a_valid_token_over_tcp_causes_no_refusal(site, without_udp, monkeypatch):
+    before = missing_tokens(site)
+
+    await connect_over_tcp(site, without_udp, monkeypatch)
+
+    assert missing_tokens(site) == before
+
+
+@asynchronous
+async def test_a_client_that_shows_its_token_late_is_not_logged(without_udp, monkeypatch):
+    """Clients up to 0.5.0 open their tunnel with plain pings, which provoke a challenge."""
+    monkeypatch.setattr("srpnode.peer.transport.tunnel.Ping", lambda *at, **_: Ping(*at))
+    with Site(*settings()) as site:
+        await connect_over_tcp(site, without_udp, monkeypatch)
+        await asyncio.sleep(UPKEEP_S)
+        assert missing_tokens(site)  # after this response, the node does the upkeep that is due
+        site.node.end()
+
+    assert not [line for line in site.node.lines if "no access token" in line]

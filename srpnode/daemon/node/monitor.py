@@ -5,7 +5,7 @@ from collections import Counter
 from typing import Any
 
 from srpnode.daemon.commands import info
-from srpnode.daemon.node.refusals import log_refusal
+from srpnode.daemon.node.refusals import MissingTokens, log_refusal
 from srpnode.daemon.node.worker import Worker
 from srpnode.daemon.shared import journal
 from srpnode.daemon.shared.journal import Journal, Kind, Level
@@ -32,6 +32,7 @@ class Monitor:
 
     def __init__(self, log: Journal) -> None:
         self._log = log
+        self._missing_tokens = MissingTokens(log)
         self._dropped: dict[str, Counter[str]] = {}  # by identity
         self._lost: dict[str, int] = {}
         self._lost_by_all = net_filter.overruns()
@@ -50,10 +51,14 @@ class Monitor:
             except OperatorError:  # the watchdog reports it
                 continue
             self._write_overrun(worker, by_all)
+        self._missing_tokens.flush(time.monotonic())
         if time.monotonic() >= self._next_summary_s:
             self._next_summary_s = time.monotonic() + DROPS_S
             for worker in workers:
                 self._summarize_drops(worker)
+
+    def close(self) -> None:
+        self._missing_tokens.flush()
 
     def _write_event(self, name: str, event: dict[str, Any]) -> None:
         if event["event"] == "nat":
@@ -62,6 +67,11 @@ class Monitor:
             self._log.write(journal.ADDRESS, text, level=Level.NOTICE)
             return
         verdict = (event["reason"] or "").removeprefix("drop_")
+        if verdict == "token_missing":
+            self._missing_tokens.hold(event["address"], event["port"])
+            return
+        if event["event"] == "validated":
+            self._missing_tokens.forget(event["address"], event["port"])
         if log_refusal(self._log, verdict, event["claims"], event["address"]):
             return
         kind, text = EVENTS[event["event"]]

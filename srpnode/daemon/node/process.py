@@ -232,6 +232,7 @@ class Daemon:
                     due_s[task] = time.monotonic() + interval_s
                     task()
         systemd.stopping()
+        self._monitor.close()
         self._log.write(journal.STOP, f"stopping: {self._stopping}")
 
     def _supervise(self) -> None:

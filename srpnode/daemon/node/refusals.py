@@ -1,5 +1,6 @@
 """Logs whose access token was refused, and why. The claims are public; the key is never seen."""
 
+import math
 import time
 
 from srpnode.core import tokens
@@ -15,6 +16,33 @@ REASONS = {
 }
 UNPROVEN_LINES = 16  # a minute for each reason: anybody can cause these
 UNITS_S = {"days": 86_400, "hours": 3_600, "minutes": 60, "s": 1}
+GRACE_S = 5.0
+HELD_MAX = 1_024  # further refusals are logged at once
+
+
+class MissingTokens:
+    """Logs a client without a token only if it does not show one soon.
+
+    Over TCP, Python clients up to 0.5.0 respond to the first challenge without their token.
+    """
+
+    def __init__(self, log: Journal) -> None:
+        self._log = log
+        self._due_s: dict[tuple[str, int], float] = {}  # by endpoint
+
+    def hold(self, address: str, port: int) -> None:
+        if len(self._due_s) < HELD_MAX:
+            self._due_s.setdefault((address, port), time.monotonic() + GRACE_S)
+        else:
+            log_refusal(self._log, "token_missing", "", address)
+
+    def forget(self, address: str, port: int) -> None:
+        self._due_s.pop((address, port), None)
+
+    def flush(self, until_s: float = math.inf) -> None:
+        for address, port in [at for at, due_s in self._due_s.items() if due_s <= until_s]:
+            self.forget(address, port)
+            log_refusal(self._log, "token_missing", "", address)
 
 
 def log_refusal(log: Journal, verdict: str, claims: str, address: str) -> bool:
