@@ -58,8 +58,13 @@ class Purge:
 
 async def erase_purged(engine: Engine, room: Room, cursor: str) -> None:
     """A user has removed the records up to a cursor that is not above the room's floor."""
-    if position(cursor) and await _needs_erase_note(engine, room, cursor):
+    if not (position(cursor) and await _needs_erase_note(engine, room, cursor)):
+        return
+    try:
         await engine.add_tombstones(room, tombstones.encode_erase_note(cursor))
+    except EngineError:  # a full store must not fail an erase that has nothing to do
+        if await _is_purged(engine, room, cursor):
+            raise
 
 
 async def _needs_erase_note(engine: Engine, room: Room, cursor: str) -> bool:
@@ -74,6 +79,10 @@ async def _needs_erase_note(engine: Engine, room: Room, cursor: str) -> bool:
         return True
     if tombstones.find_fate(newest, floor) is Fate.ERASED:
         return False
+    return await _is_purged(engine, room, cursor)
+
+
+async def _is_purged(engine: Engine, room: Room, cursor: str) -> bool:
     fate = None
     async for chunk in engine.tombstones(room):
         fate = tombstones.find_fate(chunk, cursor) or fate

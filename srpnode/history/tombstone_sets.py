@@ -1,10 +1,13 @@
 """Applies the rules of tombstones.py to all tombstones of a room, for exports and imports.
 
 A room can have any number. So the sets are in a temporary SQLite database, which moves to a file
-without a name once it outgrows its cache.
+without a name once it outgrows its cache. It stays in memory if that disk is nearly full, because
+an export must work then too.
 """
 
 import itertools
+import os
+import shutil
 import sqlite3
 from collections.abc import AsyncIterable, Iterator
 from contextlib import closing, contextmanager
@@ -14,6 +17,9 @@ from srpnode.history.engine import UNLIMITED, EngineError, Record
 from srpnode.history.tombstones import CHECK, CHECK_TIME_MASK, ERASE_NOTE_MS, NAME_BYTES, TOMBSTONE
 
 CACHE_KIB = 24_000
+FREE_BYTES_MIN = 500_000_000
+FOLDER_VARIABLES = ("SQLITE_TMPDIR", "TMPDIR")  # SQLite tries these, and then FOLDERS
+FOLDERS = ("/var/tmp", "/usr/tmp", "/tmp", ".")
 STEP_ROWS = 16 * tombstones.CHUNK_BYTES // TOMBSTONE.size
 SCHEMA = f"""
 PRAGMA cache_size = -{CACHE_KIB}; PRAGMA journal_mode = OFF; PRAGMA secure_delete = OFF;
@@ -145,8 +151,9 @@ class TombstoneSets:
 @contextmanager
 def open_sets() -> Iterator[TombstoneSets]:
     """Raises EngineError."""
+    name = "" if _has_temporary_space() else ":memory:"
     try:
-        with closing(sqlite3.connect("", isolation_level=None)) as db:
+        with closing(sqlite3.connect(name, isolation_level=None)) as db:
             db.executescript(SCHEMA)
             yield TombstoneSets(db)
     except sqlite3.OperationalError as error:
@@ -154,3 +161,10 @@ def open_sets() -> Iterator[TombstoneSets]:
         raise EngineError(
             f"cannot sort tombstones in a temporary file: {error}; {remedy}"
         ) from None
+
+
+def _has_temporary_space() -> bool:
+    for folder in (*map(os.environ.get, FOLDER_VARIABLES), *FOLDERS):
+        if folder and os.path.isdir(folder) and os.access(folder, os.W_OK | os.X_OK):
+            return shutil.disk_usage(folder).free >= FREE_BYTES_MIN
+    return False

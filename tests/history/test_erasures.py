@@ -19,6 +19,7 @@ from srpnode.history.purge import UNCHECKED_NOTES
 from srpnode.history.streams import FLOORS, Streams, name_of
 from srpnode.peer.crypto import Encryption
 from tests.history.machines import Machine, machine, new_machine
+from tests.support.base import needs
 from tests.support.servers.stage import next_ms, refusal, staged, until
 
 __all__ = ["machine", "new_machine"]
@@ -231,6 +232,41 @@ async def test_unknown_cursors_neither_pile_up_nor_hide_an_erase(machine, tmp_pa
     assert await tombstone_bytes(machine) == 16 * (3 + UNCHECKED_NOTES + 1)
     assert await machine.command("import", file) == {"imported": 1, "erased": 2}
     assert await room.read_all() == records[2:]
+
+
+@only_sqlite
+@staged
+async def test_a_full_store_fails_only_an_erase_that_has_something_to_do(machine, monkeypatch):
+    room = await open_inbox(machine)
+    _, cursors = await room.fill(300)
+    await erase(room, cursors[-2])
+    await machine.command("purge", "--application=chat")
+
+    async def refuse(*_):
+        raise EngineError("the disk is full")
+
+    monkeypatch.setattr(machine.service._engine, "add_tombstones", refuse)
+
+    await erase(room, cursors[0])
+    assert await refusal(erase(room, cursors[-1])) == "unavailable"
+
+
+@pytest.mark.full
+@needs.root("a mount namespace")
+def test_tombstones_need_no_temporary_space(tmp_path):
+    """With a small cache, a few tombstones stand in for millions."""
+    program = """
+import os
+from srpnode.history import tombstone_sets as module, tombstones
+module.SCHEMA = module.SCHEMA.replace(str(module.CACHE_KIB), "50")
+with module.open_sets() as sets, sets.new() as removed:
+    removed.add(b"".join(tombstones.encode(os.urandom(8), 1) for _ in range(20_000)))
+    print(sum(map(len, removed.encode())))
+"""
+    script = 'mount -t tmpfs -o size=4k none "$0" && TMPDIR="$0" "$@"'
+    command = ["unshare", "--mount", "sh", "-c", script, tmp_path, sys.executable, "-c", program]
+
+    assert int(subprocess.check_output(command)) == 16 * 20_000
 
 
 def peak_bytes(machine, *words):
