@@ -35,8 +35,20 @@ cdef extern from "<sys/epoll.h>" nogil:
     int epoll_create1(int flags)
     int epoll_ctl(int epfd, int op, int fd, epoll_event *event)
     int epoll_wait(int epfd, epoll_event *events, int maxevents, int timeout_ms)
-    int epoll_pwait2(int epfd, epoll_event *events, int maxevents, const timespec *timeout,
-                     const void *sigmask)
+
+# glibc wraps this system call only from 2.35, and RHEL 9 has 2.34.
+cdef extern from "<sys/syscall.h>" nogil:
+    """
+    static int srp_epoll_pwait2(int epfd, void *events, int count, const struct timespec *timeout) {
+    #ifdef SYS_epoll_pwait2
+        int64_t kernel_timespec[2] = {timeout->tv_sec, timeout->tv_nsec};
+        return (int)syscall(SYS_epoll_pwait2, epfd, events, count, kernel_timespec, NULL, 0L);
+    #else
+        return -1;
+    #endif
+    }
+    """
+    int srp_epoll_pwait2(int epfd, epoll_event *events, int count, const timespec *timeout)
 
 cdef extern from "<unistd.h>" nogil:
     int dup3(int source, int target, int flags)
@@ -124,7 +136,7 @@ cdef class Loop:
         self.inbox.wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)
         self.epoll = epoll_create1(EPOLL_CLOEXEC)
         # Linux before 5.11 lacks it, and a filter of system calls may not know it.
-        self.has_pwait2 = epoll_pwait2(self.epoll, self.events, 1, &at_once, NULL) == 0
+        self.has_pwait2 = srp_epoll_pwait2(self.epoll, self.events, 1, &at_once) == 0
         check(self.watch(WAKE, self.inbox.wake_fd))
         check(self.add_socket(srp.SOCKET_MAIN, main))
         if probe >= 0:
@@ -426,7 +438,7 @@ cdef class Loop:
         if self.has_pwait2:
             timeout.tv_sec = timeout_us // 1000000
             timeout.tv_nsec = timeout_us % 1000000 * 1000
-            ready = epoll_pwait2(self.epoll, self.events, EVENTS, &timeout, NULL)
+            ready = srp_epoll_pwait2(self.epoll, self.events, EVENTS, &timeout)
         else:
             ready = epoll_wait(self.epoll, self.events, EVENTS, <int>((timeout_us + 999) // 1000))
         if ready < 0 and c_errno != EINTR:
