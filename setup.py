@@ -246,14 +246,16 @@ class WindowsBuild(ParallelBuild):
 
 
 class BuildWithPages(build_py):
-    """Adds srpnode.js and its pages for the HTTP service, if `make web` has built them."""
+    """Adds the demo's configuration, and srpnode.js with its pages if `make web` has built them."""
 
     def run(self) -> None:
         super().run()
+        if not self.editable_mode:
+            shutil.copyfile("examples/node.toml", Path(self.build_lib, "srpnode/config/node.toml"))
         if FOR_LINUX and Path("web/dist/srpnode.js").exists():
             target = Path(self.build_lib, "srpnode/service")
-            for path in (*Path("web/dist").glob("*.js*"), *Path("web/examples").rglob("*")):
-                if path.suffix in (".html", ".js", ".css", ".br"):
+            for path in (*Path("web/dist").iterdir(), *Path("web/examples").rglob("*")):
+                if path.suffix in (".html", ".js", ".css", ".br", ".tgz"):
                     (target / path).parent.mkdir(parents=True, exist_ok=True)
                     shutil.copyfile(path, target / path)
 

@@ -22,6 +22,7 @@ def web(tmp_path, monkeypatch):
             raise RuntimeError("a later step has failed")
 
     monkeypatch.setattr(node, "_install", lambda _: None)
+    monkeypatch.setattr(node, "_pack", lambda _: None)
     monkeypatch.setattr(node, "npm_run", build)
     node.build_bundles(web)
     return web

@@ -14,6 +14,7 @@ import os
 import re
 import shutil
 import subprocess
+import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -148,7 +149,7 @@ def reference_dir() -> Path:
 
 def _digest_inputs(web: Path) -> str:
     """Changes when an input of the bundles is added, edited or removed, or packages are new."""
-    patterns = ("*.js", "*.json", "src/**/*", "examples/**/*.js")
+    patterns = ("*.js", "*.json", "*.md", "src/**/*", "examples/**/*.js")
     patterns += ("../LICENSE", "../README.md", "../docs/**/*.md")
     installed_ns = (web / "node_modules" / ".installed").stat().st_mtime_ns
     digest = hashlib.sha256(str(installed_ns).encode())
@@ -156,6 +157,17 @@ def _digest_inputs(web: Path) -> str:
         if path.is_file():
             digest.update(bytes(path.relative_to(web)) + b"\0" + path.read_bytes())
     return digest.hexdigest()
+
+
+def _pack(web: Path) -> None:
+    """Writes the npm package that the server hands out. Types are checked by `make lint`."""
+    dist = web / "dist"
+    shutil.rmtree(dist / "types", ignore_errors=True)
+    npm_run(web, "run", "types", "--", "--noCheck")
+    with tempfile.TemporaryDirectory(dir=dist) as folder:
+        npm_run(web, "pack", "--ignore-scripts", "--pack-destination", folder)
+        (package,) = Path(folder).iterdir()
+        package.replace(dist / "srpnode.tgz")
 
 
 def build_bundles(web: Path) -> None:
@@ -171,6 +183,7 @@ def build_bundles(web: Path) -> None:
             return
         stamp.unlink(missing_ok=True)
         npm_run(web, "run", "build")
+        _pack(web)
         stamp.write_text(inputs)
 
 

@@ -139,7 +139,12 @@ SCENARIO = f"a TOML file, or one of {', '.join(sorted(SHIPPED))}"
 COMMANDS: dict[str, tuple[str, tuple[Option, ...]]] = {
     "run": (
         "run the node in the foreground",
-        (CONFIG, SET, option("--web", "also run the browser gateway and the HTTP service")),
+        (
+            CONFIG,
+            SET,
+            option("--web", "also run the browser gateway and the HTTP service"),
+            option("--demo", "like --web, with history for the examples and files in .srpnode/"),
+        ),
     ),
     "web": ("run the browser gateway in the foreground", (CONFIG,)),
     "http": ("run the HTTP service in the foreground", (CONFIG,)),
@@ -309,7 +314,7 @@ GROUPS = {
 }
 ROOM = "--cluster demo --subcluster room --via HOST"
 EXAMPLES = {
-    "run": ("--web", "--set advertise=203.0.113.9"),
+    "run": ("--demo", "--web", "--set advertise=203.0.113.9"),
     "history": ("export backup.srph", "purge --application chat"),
     "doctor": ("--via https://node.example.org",),
     "token": ("alice --for 90d",),

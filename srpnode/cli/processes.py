@@ -10,7 +10,7 @@ import sys
 
 from srpnode.config import load as configuration
 from srpnode.config.installation import explain_missing_file
-from srpnode.config.locations import SUPERVISED
+from srpnode.config.locations import SUPERVISED, find_demo_file
 from srpnode.config.schema import DEFAULT_FILE, Config, Peer
 from srpnode.daemon.state import accepted
 from srpnode.errors import OperatorError
@@ -19,6 +19,11 @@ from srpnode.terminal import printable
 
 def run(options: argparse.Namespace) -> int:
     """Runs the node until a signal."""
+    if options.demo:
+        if options.config:
+            raise OperatorError("--demo has its own configuration: use --web with your file")
+        options.config = find_demo_file()
+        options.web = True
     if options.web:
         os.environ[SUPERVISED] = str(os.getpid())
     loaded = configuration.load(options.config)

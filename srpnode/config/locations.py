@@ -1,10 +1,18 @@
 """Keeps the files of a node that runs outside the packaged services in its own state_dir."""
 
 import os
+from pathlib import Path
 
 from srpnode.config import schema
 
 SUPERVISED = "SRPNODE_SUPERVISED"  # in the environment of `srpnode run --web` and its children
+
+
+def find_demo_file() -> str:
+    """The configuration of `srpnode run --demo`, which setup.py copies into the package."""
+    installed = Path(__file__).with_name("node.toml")
+    in_clone = Path(__file__).parents[2] / "examples/node.toml"
+    return str(installed if installed.exists() else in_clone)
 
 
 def follow_state_dir(config: schema.Config, path: str) -> None:

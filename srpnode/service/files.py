@@ -1,4 +1,4 @@
-"""Serves srpnode.js, the start page and the examples from memory."""
+"""Serves srpnode.js, its npm package, the start page and the examples from memory."""
 
 import gzip
 import hashlib
@@ -16,8 +16,13 @@ FOLDERS = (
     Path(__file__).parents[2] / "web",  # in a clone
     Path("/usr/share/srpnode/web"),
 )
-LIBRARIES = ("srpnode.js", "yjs.js")
-TYPES = {".html": "text/html", ".js": "text/javascript", ".css": "text/css"}
+LIBRARIES = ("srpnode.js", "yjs.js", "srpnode.tgz")
+TYPES = {
+    ".html": "text/html; charset=utf-8",
+    ".js": "text/javascript; charset=utf-8",
+    ".css": "text/css; charset=utf-8",
+    ".tgz": "application/gzip",
+}
 START = "/srp/"
 CHUNK_BYTES = 16_384
 REFUSAL = re.compile(r"q=0(\.0*)?")  # RFC 9110, 12.4.2
@@ -36,11 +41,12 @@ class File:
         brotli = path.with_name(f"{path.name}.br")
         if brotli.exists():
             self._compressed["br"] = brotli.read_bytes()
-        self._compressed["gzip"] = gzip.compress(self._plain, compresslevel=6)
+        if path.suffix != ".tgz":
+            self._compressed["gzip"] = gzip.compress(self._plain, compresslevel=6)
         self._tag = f'"{hashlib.sha256(self._plain).hexdigest()[:20]}"'
         self._headers = {
             **ANY_ORIGIN,
-            "Content-Type": f"{TYPES[path.suffix]}; charset=utf-8",
+            "Content-Type": TYPES[path.suffix],
             "Cache-Control": "no-cache",  # pages and library change together
             "ETag": f"W/{self._tag}",
             "Vary": "Accept-Encoding",
@@ -101,7 +107,7 @@ class Files:
 def _read_folder(folder: Path) -> dict[str, File]:
     files = {
         START + str(path.relative_to(folder)).removesuffix("index.html"): File(path)
-        for path in (*folder.glob("dist/*.js"), *folder.glob("examples/**/*"))
+        for path in (*folder.glob("dist/*"), *folder.glob("examples/**/*"))
         if path.suffix in TYPES
     }
     if page := files.pop(f"{START}examples/start.html", None):

@@ -59,6 +59,9 @@ def test_the_start_page_connects_two_tabs_chat_and_a_refused_page_says_why(visit
     bob.request("visit", url=f"{url}/srp/examples/chat.html#100%", **{"as": "bob"})
     see(alice, "connected by")
     see(alice, f"const peers = '{url}'")
+    see(alice, f"{url}/srp/srpnode.tgz")
+    see(alice, f"await join('{url}', 'hello'")
+    see(alice, f'with join("{url}", "hello"')
     see(alice, "off for chat, editor, first page")
     assert "failed" not in alice.request("text")
     assert alice.request("audit")["found"] == []

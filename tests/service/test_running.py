@@ -12,7 +12,9 @@ import socket
 import pytest
 
 from srpnode import network
+from srpnode.cli.main import main
 from srpnode.config.load import embedded, load
+from srpnode.config.locations import find_demo_file
 from srpnode.config.values import HTTP_PORT
 from srpnode.daemon.health.preflight import has_tcp_listener
 from tests.support.base import needs
@@ -36,6 +38,8 @@ def test_one_key_turns_the_pages_off_and_leaves_the_libraries():
         site.service.wait_for("applied: http.pages")
         assert {site.get(at).status for at in ("/", "/srp/", "/srp/examples/chat.html")} == {404}
         assert b"SrpProvider" in site.get("/srp/yjs.js").body
+        package = site.get("/srp/srpnode.tgz", {"Accept-Encoding": "gzip"})
+        assert package.body == (WEB / "dist/srpnode.tgz").read_bytes()
         response = site.get("/srp/srpnode.js", {"Accept-Encoding": "gzip"})
         assert gzip.decompress(response.body) == library
         assert response.headers["Access-Control-Allow-Origin"] == "*"
@@ -135,6 +139,11 @@ def test_members_who_got_different_servers_meet():
         asyncio.run(meet([own, others]))
 
 
+def test_the_demo_does_not_ignore_a_named_file(capsys):
+    assert main(["run", "--demo", "-c", "own.toml"]) == 1
+    assert "use --web with your file" in capsys.readouterr().err
+
+
 def test_make_run_keeps_its_files_where_commands_look():
     def paths(config):
         parts = (config.web, config.http)
@@ -142,4 +151,4 @@ def test_make_run_keeps_its_files_where_commands_look():
         found += [path for part in parts for path in (part.state_dir, part.status_file)]
         return [os.path.abspath(path) for path in found]
 
-    assert paths(load(str(WEB.parent / "examples/node.toml")).config) == paths(embedded())
+    assert paths(load(find_demo_file()).config) == paths(embedded())

@@ -1,4 +1,4 @@
-/** The start page: checks each step of a connection, and shows a first page for this server. */
+/** The start page: checks each step of a connection, and shows first programs for this server. */
 
 import { offerCopy } from './copy.js'
 
@@ -127,6 +127,17 @@ async function showFirstPage(name) {
     .replace(/const (peers|server) = .*/, `const $1 = '${SERVER}'`)
 }
 
+/** Each visitor gets a room of their own. */
+function showFirstPrograms() {
+  const bytes = crypto.getRandomValues(new Uint8Array(16))
+  const secret = Array.from(bytes, byte => byte.toString(16).padStart(2, '0')).join('')
+  for (const code of document.querySelectorAll('.sample pre')) {
+    code.textContent = code.textContent.replace('SECRET', secret).replace('SERVER', SERVER)
+    offerCopy(code.parentElement.querySelector('button'), () => code.textContent)
+  }
+}
+
+showFirstPrograms()
 const snippet = document.getElementById('snippet')
 const shown = showFirstPage('first.html')
 check('Server', checkEntries)
