@@ -6,6 +6,8 @@ VENV   := .venv
 STAMPS := build/stamps
 ARCH   := $(shell dpkg --print-architecture)
 ARGS   :=
+CPU_amd64 := x86_64
+CPU_arm64 := aarch64
 IS_PRIVILEGED := $(shell packaging/is-privileged && echo yes)
 # The steps of one goal run side by side. Several goals run in the order given.
 ifeq ($(MAKELEVEL)$(word 2,$(MAKECMDGOALS)),0)
@@ -44,10 +46,10 @@ OPTIMIZE  := $(if $(filter $(MEASURING),$(MAKECMDGOALS)),full,quick)
 IS_QUICK  := $(if $(filter quick,$(OPTIMIZE)),1)
 
 EXTENSION_SOURCES := setup.py pyproject.toml srpnode/config/keys.py srpnode/config/schema.py $(wildcard srpnode/*/*.pyx srpnode/*/*.pxd srpnode/*/*/*.pxd srpnode/*/*.pxi srpnode/*/*.c srpnode/*/*.h cext/*.c cext/*.h cext/*.py)
-PACKAGE_SOURCES   := $(EXTENSION_SOURCES) MANIFEST.in $(wildcard *.md web/*.js web/*.json) \
+PACKAGE_SOURCES   := $(EXTENSION_SOURCES) MANIFEST.in examples/node.toml $(wildcard *.md web/*.js web/*.json) \
                      $(shell find conf docs packaging srpnode systemd web/examples web/src -type f ! -name '*.so' ! -name '*.pyc')
 
-.PHONY: all build run conf generated docs layers lint format lock quick repeat test test-all test-rest test-long basic-tools prepared optimized compiled-tests build-root test-tools reference programs sshd nats old-nats proxies web sdist deb emulate-arm64 repo image release released wheel wheelhouse windows-wheel platforms machines hostile soak fuzz memcheck lab bench pictures clean
+.PHONY: all build run conf generated docs layers lint format lock quick repeat test test-all test-rest test-long basic-tools prepared optimized compiled-tests build-root test-tools reference programs sshd nats old-nats proxies web sdist deb emulate-arm64 repo image release release-files released test-wheels minimal-systems wheel wheelhouse windows-wheel platforms machines hostile soak fuzz memcheck lab bench pictures clean
 .DELETE_ON_ERROR:
 
 all: build
@@ -244,7 +246,7 @@ $(STAMPS)/proxies: | $(STAMPS)/test-packages
 	$(call unpack,build/proxies,caddy nginx tinyproxy-bin)
 	@touch $@
 
-# The peer for web pages, in one file: web/dist/srpnode.js.
+# The peer for web pages, in one file, and its npm package: web/dist/srpnode.js and srpnode.tgz.
 web: $(STAMPS)/nodejs
 	@[ -e web/dist/srpnode.js ] || echo "Building web/dist/srpnode.js"
 	@python -c 'from tools.node import web_dir; web_dir()'
@@ -310,7 +312,7 @@ endif
 	@$(if $(IS_PRIVILEGED),,echo "Left out without all privileges of root: the lossy link, and the skipped tests above.")
 	@$(if $(ABSENT_RELEASES),echo "Left out without git history: the tests with $(ABSENT_RELEASES).")
 
-prepared: $(if $(IS_PRIVILEGED),wheelhouse machines sshd) released test-tools nats proxies compiled-tests docs $(if $(SRPNODE_LONG),old-nats platforms)
+prepared: $(if $(IS_PRIVILEGED),wheelhouse machines sshd) released test-tools nats proxies compiled-tests docs $(if $(SRPNODE_LONG),old-nats platforms $(if $(IS_PRIVILEGED),minimal-systems))
 
 compiled-tests: $(STAMPS)/pytest $(STAMPS)/ngtcp2
 	python -m tests.support.base.c_files
@@ -344,7 +346,7 @@ repeat: basic-tools
 
 # Releases are made from one source: the tarball, from it the Debian package, and with that the wheel.
 deb: $(STAMPS)/deb-$(ARCH)
-wheel: $(STAMPS)/wheel
+wheel: $(STAMPS)/wheel-$(ARCH)
 
 # The stamp follows only what the packages contain, and the tarball also has the tests.
 sdist: $(STAMPS)/sdist
@@ -394,27 +396,43 @@ image: deb
 release:
 	packaging/release $(VERSION)
 
+# The files of a release, in dist/release. With TAG, they must have its version.
+release-files: $(STAMPS)/wheel-amd64 $(STAMPS)/wheel-arm64 windows-wheel
+	packaging/build-sdist python
+	packaging/collect-release $(TAG)
+
 # Runs the arm64 package on this machine, emulated.
 emulate-arm64: $(STAMPS)/deb-arm64
 	$(call install,arch-test qemu-user-static)
 	packaging/run-emulated arm64 aarch64 $(MACHINE_PACKAGES)
 
-$(STAMPS)/wheel: $(STAMPS)/deb-$(ARCH)
-	@rm -f dist/srpnode-*.whl
-	umask 022; SOURCE_DATE_EPOCH=$$(dpkg-parsechangelog -l packaging/debian/changelog -S Timestamp) \
-	  auditwheel repair --strip --exclude 'lib*' --wheel-dir dist build/deb/$(ARCH)/build/srpnode/.pybuild/*/*.whl
+$(STAMPS)/wheel-amd64 $(STAMPS)/wheel-arm64: $(STAMPS)/wheel-%: $(STAMPS)/deb-%
+	packaging/fetch-libraries $* build/libraries/$*
+	packaging/build-wheel $* $(CPU_$*)
 	@touch $@
 
 # The wheel with pip and all that it needs, for both releases of Debian: the tests install it without network.
 wheelhouse: $(STAMPS)/wheelhouse
 
-$(STAMPS)/wheelhouse: $(STAMPS)/wheel requirements/wheelhouse-lock.txt $(STAMPS)/packages-$(PACKAGES)
+$(STAMPS)/wheelhouse: $(STAMPS)/wheel-$(ARCH) requirements/wheelhouse-lock.txt $(STAMPS)/packages-$(PACKAGES)
 	@rm -rf build/wheelhouse
 	for version in 3.11 3.13; do \
 	  $(PIP) download $(if $(filter oldest,$(PACKAGES)),--constraint requirements/wheelhouse-lock.txt) \
-	    --only-binary=:all: --python-version $$version --dest build/wheelhouse pip dist/srpnode-*.whl || exit; \
+	    --only-binary=:all: --python-version $$version --dest build/wheelhouse pip dist/srpnode-*_$(CPU_$(ARCH)).whl || exit; \
 	done
 	@touch $@
+
+# Runs this machine's wheel in a Debian with only Python, pip and Node.js, and emulates the arm64 one.
+test-wheels: basic-tools minimal-systems
+	SRPNODE_LONG=1 $(PYTEST) --numprocesses=2 tests/platforms/test_wheels.py
+
+minimal-systems: wheelhouse $(STAMPS)/wheel-arm64 | $(STAMPS)/mmdebstrap
+	$(call install,iproute2 qemu-user-static)
+	packaging/debian-root build/minimal/native trixie $(ARCH) base-files,coreutils,dash,npm,python3-pip --variant=extract
+	packaging/debian-root build/minimal/arm64 bookworm arm64 python3 --variant=extract
+	@rm -rf build/minimal/arm64-packages
+	$(PIP) install --only-binary=:all: --python-version 3.11 --no-warn-conflicts --target build/minimal/arm64-packages \
+	  $(foreach glibc,17 28 34,--platform manylinux_2_$(glibc)_aarch64) dist/srpnode-*_aarch64.whl
 
 # The wheel of the Python client for 64-bit Windows: dist/windows/.
 windows-wheel: $(STAMPS)/windows-wheel
@@ -514,6 +532,7 @@ ifeq ($(ARGS),)
 	python -m bench.federation
 	python -m bench.silence
 	python -m bench.transfers
+	python -m bench.calls
 	$(call install,magic-wormhole python3-magic-wormhole-mailbox-server)
 	python -m bench.files
 	python -m bench.history

@@ -60,7 +60,7 @@ INCOMING_PER_PEER = 4  # connections; a client uses one at a time
 HANDLERS_MAX = 8192
 COUNTERS = ("streams_opened", "streams_accepted", "streams_refused", "stream_packets_ignored")
 REMEDY = (
-    "install the Debian package or the wheel of srpnode, with libgnutls30; or install "
+    "install the Debian package or the wheel of srpnode; or install "
     "libgnutls28-dev, libngtcp2-dev and libngtcp2-crypto-gnutls-dev (1.11 to 1.13, or from 1.20) "
     "and reinstall srpnode with pip --no-cache-dir"
 )

@@ -168,6 +168,10 @@ def test_pip_installs_a_peer_and_a_node_without_compiler(machine: Machine) -> No
     machine.run("bash", "-ec", f"{send} | {receive}; cmp /bin/bash /root/in/bash")
     (licence,) = machine.path("/root/env").glob("**/srpnode-*.dist-info/**/copyright")
     assert "ngtcp2 contributors" in licence.read_text()
+    site = next(machine.path("/root/env").glob("lib/*/site-packages"))
+    assert any(site.glob("srpnode.libs/libgnutls-*"))
+    assert (site / "srpnode/config/node.toml").exists()
+    assert (site / "srpnode/service/web/dist/srpnode.tgz").exists()
     assert "Static-Built-Using: ngtcp2 (= 1." in machine.run("dpkg", "--status", "srpnode").stdout
 
     machine.run("ip", "address", "add", "192.0.2.9/32", "dev", "lo")

@@ -1,0 +1,73 @@
+# A tag of `make release` becomes a release. CONTRIBUTING.md says how to turn on PyPI and npm.
+name: release
+on:
+  push:
+    tags: ["v[0-9]*"]
+permissions:
+  contents: read
+jobs:
+  build:
+    runs-on: ubuntu-latest
+    container:
+      image: debian:12
+      options: --privileged
+    timeout-minutes: 90
+    steps:
+      - run: apt-get update && apt-get install --yes ca-certificates git make
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: mamba-org/setup-micromamba@v2 # gets the Windows builds of conda-forge
+        with:
+          init-shell: none
+          micromamba-binary-path: /usr/local/bin/micromamba
+      - run: make release-files TAG="$GITHUB_REF_NAME"
+      - run: make test-wheels
+      - uses: actions/upload-artifact@v4
+        with:
+          name: release
+          path: dist/release/
+          if-no-files-found: error
+  attach:
+    needs: build
+    runs-on: ubuntu-latest
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          name: release
+      - run: >-
+          gh release create "$GITHUB_REF_NAME" ./* --verify-tag --title "srpnode ${GITHUB_REF_NAME#v}"
+          --notes "See the [changelog]($GITHUB_SERVER_URL/$GH_REPO/blob/$GITHUB_REF_NAME/CHANGELOG.md)."
+        env:
+          GH_REPO: ${{ github.repository }}
+          GH_TOKEN: ${{ github.token }}
+  pypi:
+    if: vars.PUBLISH_TO_PYPI == 'true'
+    needs: attach
+    runs-on: ubuntu-latest
+    permissions:
+      id-token: write
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          name: release
+      - run: mkdir dist && mv ./*.whl ./*.tar.gz dist
+      - uses: pypa/gh-action-pypi-publish@release/v1
+  npm:
+    if: vars.PUBLISH_TO_NPM == 'true'
+    needs: attach
+    runs-on: ubuntu-latest
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          name: release
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 22
+          registry-url: https://registry.npmjs.org
+      - run: npm publish ./srpnode-*.tgz
+        env:
+          NODE_AUTH_TOKEN: ${{ secrets.NPM_TOKEN }}

@@ -1,0 +1,95 @@
+"""Uses an installed wheel as a newcomer does, in an empty folder: wheel_job.py [nodejs]"""
+
+import asyncio
+import html
+import json
+import re
+import ssl
+import subprocess
+import sys
+import time
+import urllib.request
+from importlib import import_module, metadata
+from pathlib import Path
+
+import main_job
+
+from srpnode import network
+
+URL = "http://127.0.0.1:3516"
+
+
+def get(route):
+    with urllib.request.urlopen(URL + route) as response:
+        return response.read().decode()
+
+
+def is_serving():
+    """Whether all three processes run."""
+    try:
+        return bool(json.loads(get("/srp/peers")).get("tunnel"))
+    except OSError:
+        return False
+
+
+def copy_sample(name):
+    code = re.search(f'<pre id="{name}">(.*?)</pre', get("/srp/"), re.S)[1]
+    return html.unescape(code).replace("SERVER", URL).replace("SECRET", "0123456789abcdef" * 2)
+
+
+def run(*command):
+    return subprocess.check_output(command, text=True).splitlines()
+
+
+def check_libraries():
+    import_module("srpnode.gateway.gateway")
+    import_module("srpnode.quic.engine")
+    maps = Path("/proc/self/maps").read_text()
+    (notice,) = (file for file in metadata.files("srpnode") if file.name == "NOTICE")
+    bundled = set(re.findall(r"/srpnode\.libs/(lib[\w-]+)-\w{8}\.so", maps))
+    assert {"libcrypto", "libssl", "libgnutls", "libusrsctp"} <= bundled
+    assert all(f"== {name}" in notice.read_text() for name in bundled - {"libcrypto"})
+    assert "/libssl.so.3" in maps, "Python keeps the system's OpenSSL"
+    assert ssl.create_default_context().get_ciphers()
+
+
+def check_nodejs():
+    Path("package.json").write_text("{}")
+    run("sh", "-c", copy_sample("install"))
+    lock = Path("package-lock.json").read_text()
+    assert f"file:srpnode-{metadata.version('srpnode')}.tgz" in lock
+    assert URL not in lock
+    run("npm", "ci", "--cache=empty")
+    Path("hello.mjs").write_text(copy_sample("javascript"))
+    assert run("node", "hello.mjs") == ["hello from Python", "hello from Node.js"]
+    assert "hello from Node.js" in run(sys.executable, "hello.py")
+
+
+async def do_main_job():
+    keys = main_job.PARTNER
+    async with await network(cluster_id=main_job.CLUSTER_ID, peers=URL, signing_keys=keys) as net:
+        room = await main_job.serve(net)
+        replies = main_job.listen(room, "reply")
+        feed = await net.subcluster(main_job.FEED_KEY, writer=keys.public_key)
+        for place, event in ((room, "news"), (feed, "post")):
+            await place.emit(event, "first")
+            await place.flush(main_job.DEADLINE_S)
+        await main_job.main([URL, "state", "first"])
+        assert await replies.get() == b"first" * 1000
+
+
+if __name__ == "__main__":
+    check_libraries()
+    with subprocess.Popen([sys.executable, "-m", "srpnode", "run", "--demo"]) as server:
+        try:
+            while not is_serving():
+                assert server.poll() is None
+                time.sleep(0.5)
+            Path("hello.py").write_text(copy_sample("python"))
+            assert run(sys.executable, "hello.py") == ["hello from Python"]
+            if "nodejs" in sys.argv:
+                check_nodejs()
+            asyncio.run(do_main_job())
+        finally:
+            server.terminate()
+    assert server.returncode == 0
