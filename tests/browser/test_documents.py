@@ -402,11 +402,12 @@ def test_the_hook_of_the_manual_hears_under_strict_mode(internet, bundle, pages,
     assert "left" not in sees(listener, "right heard 2")
 
 
-def test_the_team_chat_has_names_typing_older_lines_and_photos(internet, pages, title, monkeypatch):
+def test_the_team_chat_has_names_typing_older_lines_and_photos(internet, pages, monkeypatch):
     monkeypatch.setattr(internet.web, "entries", lambda: internet.url)
     alice, bob = pages
-    visit(alice, f"/examples/team.html#{title}", "alice")
-    sees(alice, "online")
+    link = f"/examples/team.html#{os.urandom(16).hex()}"
+    visit(alice, link, "alice")
+    assert "guesses" not in sees(alice, "online")
     for text in ("the <b>first", *map(str, range(50))):
         alice.request("type", selector="#line", text=text)
     photo = base64.b64encode((WEB.parent / "docs/pictures/browser-chat.png").read_bytes()).decode()
@@ -414,7 +415,7 @@ def test_the_team_chat_has_names_typing_older_lines_and_photos(internet, pages, 
     sees(alice, "Remove")
     poll(lambda: "not sent yet" not in alice.request("text"), "all confirmations")
 
-    visit(bob, f"/examples/team.html#{title}", "bob")
+    visit(bob, link, "bob")
     assert "first" not in sees(bob, "Show photo")
     bob.request("click", selector="#older")
     sees(bob, "the <b>first")

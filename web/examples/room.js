@@ -5,6 +5,7 @@ import { offerCopy } from './copy.js'
 
 const KEY_LETTERS = 'abcdefghijklmnopqrstuvwxyz234567'
 const RANDOM_KEY = /^[a-z2-7]{5}(-[a-z2-7]{5}){4}$/
+const RANDOM_SECRET = /^[0-9a-f]{32}$/ // of createSecret()
 const ANIMALS = 'Badger Crane Falcon Gecko Heron Ibis Koala Lynx Otter Panda Robin Seal'.split(' ')
 
 const $ = id => document.getElementById(id)
@@ -70,7 +71,7 @@ export async function enter(cluster, latest) {
 /** The room's key and the bootstrap entries. A page without a key opens a new room. */
 export async function chooseRoom() {
   const key = isHosted ? await askForKey() : keepKeyInAddress()
-  if (!isRandom(key)) {
+  if (!isRandom(key) && !RANDOM_SECRET.test(key)) {
     const link = Object.assign(document.createElement('a'), { href: '#' })
     link.append('Open a random room')
     showNotice(`Anybody who guesses “${key}” can enter this room. `, isHosted ? '' : link)

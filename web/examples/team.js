@@ -65,12 +65,13 @@ let shown = new Map() // the element of each event, by its ID
 let mayHaveOlder = true
 
 function createLine({ author, data, time }) {
+  const dateStyle = time.toDateString() === new Date().toDateString() ? undefined : 'medium'
   return element(
     'li',
     { className: author === room.client.id ? 'mine' : '' },
     element('b', {}, nameOf(data)),
     data?.photo ? createPhoto(data.photo) : textOf(data?.text),
-    element('time', {}, time.toLocaleTimeString([], { timeStyle: 'short' })),
+    element('time', {}, time.toLocaleString([], { dateStyle, timeStyle: 'short' })),
     element('small', {}, 'not sent yet')
   )
 }
