@@ -12,7 +12,7 @@ import pytest
 import srpnode
 from srpnode import CallError, ClosedError, TooLargeError, sync
 from srpnode.rooms.blocking import callbacks
-from srpnode.rooms.members import audience, wire
+from srpnode.rooms.members import audience, broadcaster, handlers, links, wire
 from srpnode.testing import private_node
 from tests.support.base.coroutines import asynchronous
 from tests.support.base.waiting import eventually_async as eventually
@@ -351,3 +351,35 @@ async def test_habits_from_other_libraries_are_told_the_remedy(node, caplog):
             caller.emit("said")
         with pytest.raises(TypeError, match="set_presence"):
             await meeting.join(presence="Ada")
+
+
+@asynchronous
+async def test_the_handlers_of_all_callers_have_one_limit(node, monkeypatch):
+    monkeypatch.setattr(handlers, "PENDING_MAX", 1)
+    monkeypatch.setattr(handlers, "SHARES", 1)
+    async with Meeting(node) as meeting:
+        first, second, service = [await meeting.join() for _ in range(3)]
+        started, work = asyncio.Event(), asyncio.Future()
+        service.handle("work", lambda _: started.set() or work)
+        pending = asyncio.create_task(first.call(service.client.id, "work"))
+        await eventually(started.is_set, "the handler")
+
+        assert (await failure(second.call(service.client.id, "echo"))).code == "busy"
+        work.set_result(1)
+        assert await pending == await second.call(service.client.id, "echo", 1)
+
+
+@asynchronous
+async def test_a_broadcast_beyond_a_limit_is_reported(node, monkeypatch, caplog):
+    monkeypatch.setattr(broadcaster, "WAITING_MAX", 1)
+    async with Meeting(node) as meeting:
+        sender = await meeting.join()
+        early = (sender.broadcast("news") for _ in range(2))
+        _, refusal = await asyncio.gather(*early, return_exceptions=True)
+        await meeting.join()
+        await sees(sender, None)
+        monkeypatch.setattr(links, "QUEUE_BYTES_MAX", 0)
+
+        assert await sender.broadcast("news") == 0
+        assert "send it less" in caplog.text
+        assert "await each broadcast()" in str(refusal)
