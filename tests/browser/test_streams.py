@@ -43,7 +43,7 @@ def test_streams_between_pages_complete_or_fail_with_a_typed_error(laboratory):
             assert act(page, "failure", other, name="throws") == "StreamResetError"
             eventually(partial(holds_native_stream, page, other), "a native stream")
 
-        server, client, _ = re.findall(r"```js\n(.*?)```", MANUAL.read_text(), re.DOTALL)
+        server, client = re.findall(r"```js\n(.*?)```", MANUAL.read_text(), re.DOTALL)
         act(firefox, "example", source=server)
         assert act(chromium, "example", firefox, source=client) == ["HELLO"]
 
