@@ -14,6 +14,7 @@ RELEASED_LINKS = [
     "browser",
     "delivery-protocol",
     "history-protocol",
+    "install",
     "members",
     "platforms",
     "protocol",
