@@ -5,7 +5,6 @@ import inspect
 import re
 import textwrap
 from collections.abc import Iterator
-from pathlib import Path
 from typing import Any
 
 import srpnode
@@ -16,7 +15,8 @@ INTRODUCTION = """# Python API
 
 [Rooms and events](../guide/rooms.md) shows how the parts fit together.
 `srpnode.sync` has `join`, `connect`, `Room` and `Client` with the same calls, but without `await`.
-A duration is a number of seconds or a text such as `"30s"`."""
+A duration is a number of seconds or a text such as `"30s"`.
+The lower layer has the same [built-in events](javascript-api.md#built-in-events) as srpnode.js."""
 FIRST_OF_JOIN = ("join", "connect", "ClientOptions", "create_secret", "Room", "Client", "Event")
 FIRST = ("network", "Options", "Network", "Subcluster", "Peer", "Message")
 SIGNATURE_COLUMNS = 60
@@ -41,16 +41,7 @@ def describe() -> str:
         parts.append(f"## {title}")
         for member in members:
             parts += [f"### {member.__name__}", *describe_export(member)]
-    parts.append(describe_events())
     return "\n\n".join(filter(None, parts)) + "\n"
-
-
-def describe_events() -> str:
-    """Both clients have the same built-in events, so the JavaScript reference is the source."""
-    heading = "## Built-in events\n"
-    page = (Path(__file__).parent / "reference/javascript-api.md").read_text("utf-8")
-    section = page.split(heading)[1].split("\n## ")[0]
-    return heading + section.rstrip()
 
 
 def describe_export(export: Any) -> Iterator[str]:
@@ -59,12 +50,29 @@ def describe_export(export: Any) -> Iterator[str]:
         return
     if issubclass(export, Exception):
         yield "Extends " + " and ".join(f"`{base.__name__}`" for base in export.__bases__) + "."
-    yield format_docstring(export)
-    if fields := list(list_fields(export)):
-        yield "\n".join(["```python", *fields, "```"])
-    for name, member in find_members(export).items():
-        yield f"#### {export.__name__}.{name}"
-        yield from describe_export(member)
+    yield from describe_fields(export)
+    members = find_members(export)
+    of_network = {} if export is srpnode.Network else find_members(srpnode.Network)
+    shared = [name for name, member in members.items() if of_network.get(name) is member]
+    if shared:
+        links = ", ".join(f"[`{name}`](#network{name})" for name in shared)
+        yield f"It also has these methods of Network: {links}."
+    for name, member in members.items():
+        if name not in shared:
+            yield f"#### {export.__name__}.{name}"
+            yield from describe_export(member)
+
+
+def describe_fields(kind: type) -> Iterator[str]:
+    """The docstring with the type of each field that it explains, and then the other fields."""
+    fields = {field.partition(":")[0]: field for field in list_fields(kind)}
+
+    def declare(names: re.Match[str]) -> str:
+        return ", ".join(f"`{fields.pop(name, name)}`" for name in names[1].split(", "))
+
+    yield re.sub(r"(?<=^\* )`([\w, ]+)`", declare, format_docstring(kind), flags=re.M)
+    if fields:
+        yield "\n".join(["```python", *fields.values(), "```"])
 
 
 def find_members(kind: type) -> dict[str, Any]:

@@ -1,29 +1,33 @@
 """Writes docs/reference/ from the source and the man pages: make generated."""
 
 import re
+from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 from docs.configuration import describe, explain, toml_value
-from srpnode.cli.grammar import COMMANDS, GROUPS, NODE, Option, list_examples
+from srpnode.cli.grammar import COMMANDS, GROUPS, Option, list_examples
 from srpnode.config.keys import entries, keys
 from srpnode.config.schema import Config
 
 DOCS = Path(__file__).parent
 NOTICE = "<!-- Written by `make generated`. Change its sources, which docs/generate.py names. -->"
+SHARED_BY = 3  # commands; such an option is described only once
 
 
 def describe_commands() -> str:
     """Each command with its options and examples."""
-    lines = ["Many commands take these options:", "", *map(describe_option, NODE), ""]
+    uses = Counter(describe_option(each) for _, options in COMMANDS.values() for each in options)
+    shared = [line for line, count in uses.items() if count >= SHARED_BY]
+    lines = ["Several commands take these options:", "", *shared, ""]
     for title, names in GROUPS.items():
         lines += [f"## {title}", ""]
         for name in names:
             text, options = COMMANDS[name]
             usage = " ".join(["srpnode", name, *map(format_usage, options)])
             lines += [f"### {name}", "", sentence(text), "", "```text", usage, "```", ""]
-            lines += [describe_option(each) for each in options if each not in NODE]
+            lines += [line for line in map(describe_option, options) if line not in shared]
             if examples := list_examples(name):
                 lines += ["", "For example:", "", *(f"    {line}" for line in examples)]
             lines += [""]
