@@ -11,6 +11,7 @@ from dataclasses import replace
 
 import pytest
 
+from srpnode.daemon.shared.interfaces import snapshot
 from tests.hostile.stage import Member, Subcluster, ping_of
 from tests.support.base import needs
 from tests.support.base.waiting import DEADLINE_S
@@ -93,6 +94,21 @@ def test_a_neighbour_reaches_the_public_address_only_from_its_own_link(
     assert answered(outside, [NEIGHBOUR, STRANGER], public) == [STRANGER]
     outside.ip(f"route add {PUBLIC} via {LAN}")
     assert answered(outside, [*PRIVATE, NEIGHBOUR], public) == [NEIGHBOUR]
+
+
+def test_a_private_uplink_is_no_inner_subnet() -> None:
+    with Namespaces() as spaces:
+        inside = spaces.add("node")
+        spaces.link(inside, "wan", spaces.add("router"), "wan")
+        inside.ip(
+            f"addr add {PUBLIC}/32 dev lo",
+            f"addr add {LAN}/24 dev wan",
+            f"route add default via {NEIGHBOUR} src {PUBLIC}",
+        )
+
+        seen = inside.call(snapshot)
+
+    assert (seen.outside, seen.inner_subnets()) == (PUBLIC, [])
 
 
 def test_a_forged_ping_to_another_address_of_the_node_redirects_nobody(

@@ -12,7 +12,7 @@ from typing import Any
 
 from srpnode.config.schema import Listen, advertised_port
 from srpnode.daemon.shared import own_names
-from srpnode.net.netlink import read_addresses
+from srpnode.net.netlink import interface_towards, read_addresses
 from srpnode.net.routes import OUTSIDE6, Address, source_towards
 
 IPV6_ADDR_PREFERENCES = 72
@@ -40,6 +40,7 @@ class Snapshot:
 
     addresses: tuple[Address, ...]
     outside: str
+    uplink: int = 0  # the index of the default route's interface; 0: none
 
     def only(self, advertised: str) -> str:
         """The only address besides 127.0.0.1; "" when there may be several.
@@ -61,6 +62,8 @@ class Snapshot:
         if not outer:
             return []
         outer |= {item.index for item in self.addresses if item.address in (self.outside, LOOPBACK)}
+        if self.uplink and self.uplink not in outer:
+            return []  # the public address is routed over private links, and any may be an uplink
         inner = [item for item in self.addresses if item.index not in outer]
         return [(item.index, item.address, item.prefix_length) for item in inner]
 
@@ -131,7 +134,8 @@ def is_private(address: str) -> bool:
 
 def snapshot() -> Snapshot:
     """The present addresses of this machine."""
-    return Snapshot(read_addresses(_decode_address), source_towards(OUTSIDE))
+    addresses = read_addresses(_decode_address)
+    return Snapshot(addresses, source_towards(OUTSIDE), interface_towards(OUTSIDE))
 
 
 def _decode_address(data: bytes) -> tuple[str, int, int]:
