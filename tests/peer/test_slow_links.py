@@ -79,6 +79,7 @@ class Link:
 
     async def handle(self, request):
         self.request, socket = request, server.WebSocketResponse(protocols=[logwire.SUBPROTOCOL])
+        self.far_end = socket
         await socket.prepare(request)
         async for _ in socket:
             self.requests += 1
@@ -140,6 +141,7 @@ async def test_a_part_gets_the_time_that_it_needs_at_16_kbit():
 
         assert link.count_ticks_until_timeout() * TICK_S == 15 + 32.5
         assert link.connection.upload_ticks * TICK_S == 32.5
+        assert link.connection.patience_ticks * TICK_S == 60  # for the next attempt
 
 
 @asynchronous
@@ -150,17 +152,36 @@ async def test_a_probe_ends_a_silent_connection_and_counts_until_one_catches_up(
         with pytest.raises(HistoryError, match="does not respond"):
             await link.connection.run_probes()
 
-        assert link.connection.failed_probes == 1
         link.tick()
-        assert link.connection.failed_probes == 0
+        assert link.connection.failed_probes == 1
 
 
-def gossip_for(seconds, receipt_s, is_log_stalled):
+@asynchronous
+async def test_timeouts_are_short_again_once_a_connection_has_caught_up():
+    async with Link().open() as link:
+        connection = link.connection
+        connection.failed_probes = 3
+        connection.patience_ticks = 96
+        receiving = asyncio.create_task(connection.receive())
+        greeting = asyncio.create_task(connection.greet(None))
+        await eventually(lambda: link.requests, "the hello")
+        await link.far_end.send_bytes(logwire.encode(connection.last_id, {}, b""))
+        await greeting
+
+        with mock.patch(f"{Connection.__module__}.RESUMED_S", 0):
+            link.tick()
+
+        await cancel([receiving])
+        assert (connection.failed_probes, connection.patience_ticks) == (0, PATIENCE_TICKS)
+
+
+def gossip_for(seconds, receipt_s, is_log_stalled, is_log_uploading=False):
     """The times at which the packets of a large event leave. receipt_s: None if none comes."""
     gossip, sent, receipts = Gossip(Pace(1800)), [], []
     packets = packer().pack("news", bytes(150_000))
     gossip.add(Entry("news", bytes(32), [codec.encode(**packet) for packet in packets]))
     gossip.is_log_stalled = lambda: is_log_stalled
+    gossip.is_log_uploading = lambda: is_log_uploading
     for step in range(100 * seconds):
         while receipts and receipts[0][0] <= step / 100:
             gossip.confirm(receipts.pop(0)[1])
@@ -174,13 +195,15 @@ def gossip_for(seconds, receipt_s, is_log_stalled):
 def test_unconfirmed_gossip_leaves_the_link_to_a_stalled_log():
     _, alone = gossip_for(30, None, is_log_stalled=False)
     _, beside_log = gossip_for(30, None, is_log_stalled=True)
+    _, beside_upload = gossip_for(30, None, is_log_stalled=True, is_log_uploading=True)
 
     assert sum(at_s >= 10 for at_s in alone) == 10 * 32
     assert sum(at_s >= 10 for at_s in beside_log) == 10
+    assert sum(at_s >= 10 for at_s in beside_upload) == 1
 
 
 @pytest.mark.parametrize("receipt_s", [0.04, 0.6])
 def test_gossip_completes_beside_a_stalled_log_while_receipts_come(receipt_s):
-    gossip, _ = gossip_for(8, receipt_s, is_log_stalled=True)
+    gossip, _ = gossip_for(8, receipt_s, is_log_stalled=True, is_log_uploading=True)
 
     assert not gossip.entries

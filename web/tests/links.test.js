@@ -78,6 +78,12 @@ test('a part gets the time that it needs at 16 kbit/s', async () => {
   assert.equal(await measurePatience({ body: new Uint8Array(65_536) }), 17.5 + 32.5)
 })
 
+test('an upload gets more time after a timeout, because it may share its link', async () => {
+  const upload = { patience: new Patience(), body: new Uint8Array(5000), countReceived: () => 0 }
+  assert.equal(await measurePatience(upload), 20)
+  assert.equal(await measurePatience(upload), 65)
+})
+
 test('a page waits longer after a timeout, until a connection has caught up', async () => {
   const patience = new Patience()
   assert.equal(await measurePatience({ patience }), 17.5)

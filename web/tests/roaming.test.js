@@ -12,6 +12,7 @@ mock.method(console, 'warn', () => {})
 /** The WebSockets of a page: they show only whole messages, and can fall silent without closing. */
 class Radio {
   bytesPerMs = Infinity
+  delayMs = 50
   hasSignal = true
   live = new Set()
   dials = 0
@@ -38,7 +39,7 @@ class Radio {
     let freeMs = 0
     return data => {
       freeMs = Math.max(freeMs, lab.nowMs) + 1 + data.byteLength / this.bytesPerMs
-      lab.after(freeMs - lab.nowMs + 50, () => this.live.has(socket) && arrive(data))
+      lab.after(freeMs - lab.nowMs + this.delayMs, () => this.live.has(socket) && arrive(data))
     }
   }
 
@@ -129,6 +130,54 @@ test('an upload that crowds out the nodes keeps its connection', async () => {
   await lab.expect(() => service.records.length)
 
   assert.deepEqual([phone.net.online, radio.dials], [true, 1])
+})
+
+test('an upload that shares a full link keeps its connection', async () => {
+  const { lab, service, radio, phone } = await start()
+  radio.bytesPerMs = SLOW_BYTES_PER_MS / 3
+  lab.delayMs = 1500
+
+  phone.room.emit('news', 'large'.padEnd(30_000))
+
+  await lab.expect(() => service.records.length, 90_000)
+  assert.equal(radio.dials, 1)
+  assert.equal(phone.net.counters.network_changes ?? 0, 0)
+})
+
+test('a full link excuses a silent service only for a while', async () => {
+  const { lab, service, radio, phone } = await start()
+  lab.delayMs = 1500
+  radio.mute()
+
+  phone.room.emit('news', 'large'.padEnd(5000))
+
+  await lab.expect(() => service.records.length, 210_000)
+})
+
+test('late pongs cause no burst of MTU probes', async () => {
+  const lab = new Lab()
+  const host = await lab.join()
+  await lab.pass(5000)
+  const [node] = host.net.core.nodes.all
+  lab.delayMs = 1500
+  host.bytes = 0
+
+  host.net.core.mtu.reset()
+  host.net.core.mtu.measure(node)
+  await lab.pass(2500)
+
+  assert.ok(host.bytes > 0 && host.bytes < 10_000, `${host.bytes} bytes`)
+})
+
+test('endless false alarms do not end every slow dial', async () => {
+  const { lab, service, radio, phone } = await start()
+  radio.delayMs = 3000
+  radio.mute()
+  phone.net.clock.every(1000, () => phone.net.link.roamed())
+
+  phone.room.emit('news', 'line')
+
+  await lab.expect(() => service.records.length, 120_000)
 })
 
 for (const [from, to] of [

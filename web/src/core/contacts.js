@@ -287,9 +287,11 @@ export class Contacts {
       return
     }
     if (core.parting.forgive(id)) core.parting.consider(id)
-    const wasSilent = peer.missed > 0 || now - peer.provenMs > 2 * core.keepAliveMs
-    const isStranger = wasSilent || json.uptime < peer.uptime - REORDERING_MS
+    const hasMissed = peer.missed > 0
+    const wasSilent = now - peer.provenMs > 2 * core.keepAliveMs
+    const hasRestarted = json.uptime < peer.uptime - REORDERING_MS
     this.noteProof(peer, packet)
+    const isStranger = wasSilent || hasRestarted || (hasMissed && !core.liveness.isCongested)
     core.paths.update(id)
     if (peer.isIndexed) core.nodes.onPong(peer, packet, isStranger)
     else if (json.natType && json.isConnection) this.connect(peer, json.natType)

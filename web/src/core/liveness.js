@@ -5,6 +5,10 @@ import { NO_COOKIE } from './contacts.js'
 export const IN_USE_PROBE_MS = 1000
 export const TIMEOUT_MIN_MS = 250
 const TIMEOUT_MAX_MS = 3000
+const CONGESTED_TIMEOUT_MS = 10_000
+const LATE_MS = 1000 // a node's pong that shows a full link
+const PROMPT_MS = 500 // and one that shows a free link
+const CONGESTED_MS = 30_000 // after a late pong
 const TICK_MS = 1000
 const DOWN_TIMEOUTS = 3
 const GONE_TIMEOUTS = 12
@@ -21,10 +25,21 @@ const PROOF_AGE_MAX = 2.6
 export const timeoutOf = peer => Math.min(Math.max(TIMEOUT_MIN_MS, 2 * peer.rttMs), TIMEOUT_MAX_MS)
 
 export class Liveness {
+  hasTransfer = () => false // to or from the log
+  #latePongMs = -Infinity
+
   /** @param {import('./core.js').Core} core */
   constructor(core) {
     this.core = core
     core.clock.every(TICK_MS, () => this.sendHeartbeats())
+  }
+
+  /**
+   * Whether the nodes answer late during a transfer of the log. The link then works but is
+   * full, and more pings would only take it from the transfer.
+   */
+  get isCongested() {
+    return this.core.clock.now() - this.#latePongMs < CONGESTED_MS && this.hasTransfer()
   }
 
   /** The time between short keep-alives to a node. */
@@ -41,8 +56,12 @@ export class Liveness {
     const { clock, contacts, nodes, paths, peers } = this.core
     if (peer.check) return
     const check = (peer.check = { sinceMs: clock.now() })
+    let askedMs = check.sinceMs
     const onTimeout = () => {
       if (peer.check !== check || peers.at(peer) !== peer) return
+      const mayBeQueued = peer.isIndexed && clock.now() - askedMs < CONGESTED_TIMEOUT_MS
+      if (mayBeQueued && this.isCongested) return clock.after(TICK_MS, onTimeout)
+      askedMs = clock.now()
       if (++peer.timeouts >= DOWN_TIMEOUTS) peer.missed++
       paths.update(peer.id)
       if (peer.isIndexed ? nodes.onTimeout(peer) : peer.timeouts < GONE_TIMEOUTS) {
@@ -66,8 +85,12 @@ export class Liveness {
   /** @param {Known} peer */
   onPong(peer) {
     if (peer.check) {
+      const now = this.core.clock.now()
+      const delayMs = now - peer.check.sinceMs
+      if (peer.isIndexed && delayMs >= LATE_MS && this.hasTransfer()) this.#latePongMs = now
+      if (peer.isIndexed && delayMs < PROMPT_MS) this.#latePongMs = -Infinity
       // A late answer may follow a loss or an outage, so it raises the estimate only gradually.
-      const sampleMs = Math.min(this.core.clock.now() - peer.check.sinceMs, 2 * timeoutOf(peer))
+      const sampleMs = Math.min(delayMs, 2 * timeoutOf(peer))
       peer.rttMs += (sampleMs - peer.rttMs) / 4
     }
     Object.assign(peer, { check: null, timeouts: 0, missed: 0 })

@@ -1,6 +1,9 @@
 /**
  * Path MTU discovery with padded pings (RFC 8899). The 13th digit of the pingId names the size, and
  * the pong is padded alike, so one exchange tests both directions.
+ *
+ * A round of all sizes has 15 kB. It waits until the smallest probe has been answered, because
+ * silence may as well mean that the link is full.
  */
 
 import { PathMtuError } from '../base/errors.js'
@@ -8,8 +11,9 @@ import { encode } from '../wire/packet.js'
 
 export const SIZES = [1421, 1392, 1372, 1352, 1332, 1312, 1292, 1272, 1252, 1232, 1000, 548]
 export const PING_ID_DIGITS = 12
-const FULL_ROUNDS = 2 // try only the full size, so that a late pong causes no burst of probes
-const ROUNDS = 5
+const FULL_ROUNDS = 2 // try the full size, which nearly always arrives
+const SILENT_ROUNDS = 5 // without any answer, after which no limit is known
+const SWEEPS = 3 // rounds of all sizes
 const ROUND_MS = 300
 const STALE_MS = 30_000
 
@@ -95,26 +99,39 @@ export class Mtu {
    * @param {number} [staleMs]
    */
   measure(peer, staleMs = STALE_MS) {
-    const { clock, contacts } = this.core
+    const { clock, liveness } = this.core
     const last = this.searches.get(peer)
     if (last && (last.answered === SIZES[0] || clock.now() - last.startedMs < staleMs)) return
+    if (liveness.isCongested) return
     const search = { startedMs: clock.now(), answered: 0, limit: this.limitOf(peer) }
     this.searches.set(peer, search)
+    let sweeps = 0
     const probe = (round = 0) => {
       if (search.answered === SIZES[0] || this.searches.get(peer) !== search) return
-      if (round === ROUNDS) {
+      if (search.answered ? sweeps === SWEEPS : round === SILENT_ROUNDS) {
         search.limit = search.answered || Infinity
         return
       }
-      for (const [digit, size] of SIZES.slice(0, round < FULL_ROUNDS ? 1 : undefined).entries()) {
-        if (size <= search.answered) break
-        const ping = { ...contacts.question(peer), clock: peer.cookie }
-        ping.json.pingId += digit.toString(16)
-        this.core.send(peer, pad(encode(ping), size))
+      if (search.answered) {
+        sweeps++
+        for (const size of SIZES) if (size > search.answered) this.sendProbe(peer, size)
+      } else {
+        if (round < FULL_ROUNDS) this.sendProbe(peer, SIZES[0])
+        if (round > 0) this.sendProbe(peer, SIZES.at(-1))
       }
       clock.after(ROUND_MS, () => probe(round + 1))
     }
     clock.after(0, probe)
+  }
+
+  /**
+   * @param {Known} peer
+   * @param {number} size
+   */
+  sendProbe(peer, size) {
+    const ping = { ...this.core.contacts.question(peer), clock: peer.cookie }
+    ping.json.pingId += SIZES.indexOf(size).toString(16)
+    this.core.send(peer, pad(encode(ping), size))
   }
 
   /**

@@ -18,6 +18,7 @@ from urllib.parse import urlsplit
 from srpnode.core import logwire
 from srpnode.peer.clock import monotonic
 from srpnode.peer.delivery.log.connection import (
+    PATIENCE_TICKS,
     TRANSIENT,
     Connection,
     HistoryOffError,
@@ -103,6 +104,7 @@ class LogClient:
         self._recheck_max_s = RECHECK_MAX_S
         self._failures = 0  # since the last connection that lasted
         self._failed_probes = 0
+        self._patience_ticks = PATIENCE_TICKS
         self._warnings: set[str] = set()
         self._alarm = Alarm()
         self._access = access
@@ -207,6 +209,7 @@ class LogClient:
         async with dial as socket:
             connection = Connection(socket, self._cluster_id, self.endpoint[0])
             connection.failed_probes = self._failed_probes
+            connection.patience_ticks = self._patience_ticks
             work = (
                 connection.receive(),
                 connection.transmit(),
@@ -221,6 +224,7 @@ class LogClient:
             finally:
                 self.connection = None
                 self._failed_probes = connection.failed_probes
+                self._patience_ticks = connection.patience_ticks
                 connection.close()
                 await cancel(tasks)
 

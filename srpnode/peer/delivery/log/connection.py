@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from srpnode.core import logwire, tokens
 from srpnode.core.logwire import Frame, LogError
+from srpnode.peer.clock import monotonic
 from srpnode.peer.crypto import Encryption, sign_whole
 from srpnode.peer.delivery.log.subscription import CREDIT_BYTES, Subscription, Tap
 from srpnode.peer.errors import HistoryError
@@ -27,8 +28,12 @@ IN_FLIGHT_MAX = 200  # the service takes 256, besides those that wait for events
 TICK_S = 2.5
 PING_TICKS = 8
 PATIENCE_TICKS = 6  # without any byte, while a response is due
+PATIENCE_MAX_TICKS = 96
+PATIENCE_GROWTH = 4  # after an upload has timed out, because other traffic may share its link
 SLOWEST_BYTES_PER_TICK = 5_000  # of an upload, whose progress the buffers on its way hide
+RESUMED_S = 2.0  # after `hello`, by when the interrupted requests have been repeated
 PROBE_STEP_S = 0.5
+PROBE_ROUND_TRIPS = 3
 # The silence that ends a connection after a change of network, by the failed probes in a row. It
 # grows, or false alarms could end each connection on a slow link.
 PROBE_S = (1.5, 1.5, 6.0, 24.0, 96.0, math.inf)
@@ -119,12 +124,14 @@ class Connection:
     calls close().
 
     failed_probes   since a connection last caught up; the owner passes it on to the next one
+    patience_ticks  the silence that ends the connection; passed on likewise
     last_id         of the latest request
     upload_ticks    grows while a request may still be on its way over a slow link
     """
 
     def __init__(self, socket: ClientWebSocketResponse, cluster_id: bytes, host: str) -> None:
         self.failed_probes = 0
+        self.patience_ticks = PATIENCE_TICKS
         self.last_id = 0
         self.upload_ticks = 0
         self.has_owners = False
@@ -142,9 +149,15 @@ class Connection:
         self._silent_ticks = 0
         self._idle_ticks = 0  # since the last pushed page or regular ping
         self._received_bytes = 0
+        self._accepted_s = math.inf
+        self._round_trip_s = 0.0  # of `hello`
         self._alarm = Alarm()
         self._needs_probe = asyncio.Event()
         self._is_closed = False
+
+    @property
+    def has_upload(self) -> bool:
+        return any(len(request.body) >= SLOWEST_BYTES_PER_TICK for request in self._sent.values())
 
     async def greet(self, token: tokens.Token | None) -> Header:
         """Returns the application's terms."""
@@ -153,7 +166,10 @@ class Connection:
             await asyncio.wait_for(self._has_nonce.wait(), TICK_S * PATIENCE_TICKS)
             proof = token.prove(tokens.log_context(self._nonce, self._cluster_id, self._host))
             hello["access"] = {"claims": token.claims, "proof": proof.hex()}
+        sent_s = monotonic()
         terms = (await self._enqueue(Request(hello))).header
+        self._accepted_s = monotonic()
+        self._round_trip_s = self._accepted_s - sent_s
         self.has_owners = terms.get("owners") is True
         self.can_follow = terms.get("follow") is True
         return terms
@@ -184,7 +200,7 @@ class Connection:
 
         An upload is left alone: on a slow link, it causes the same signs as a change of network.
         """
-        if all(len(request.body) < SLOWEST_BYTES_PER_TICK for request in self._sent.values()):
+        if not self.has_upload:
             self._needs_probe.set()
 
     def close(self) -> None:
@@ -234,9 +250,10 @@ class Connection:
             await self._needs_probe.wait()
             self._needs_probe.clear()
             pong = self.ping()
+            shortest_s = PROBE_ROUND_TRIPS * self._round_trip_s
             silent_s = 0.0
             while not pong.done():
-                if silent_s >= PROBE_S[self.failed_probes]:
+                if silent_s >= max(PROBE_S[self.failed_probes], shortest_s):
                     self.failed_probes += 1
                     raise unavailable(SILENT)
                 before = web.count_received(self._socket)
@@ -254,9 +271,13 @@ class Connection:
         largest = max((len(request.body) for request in self._sent.values()), default=0)
         late_ticks = self._silent_ticks - largest // SLOWEST_BYTES_PER_TICK
         self.upload_ticks += bool(largest) and late_ticks <= 0
-        if self._silent_ticks <= 1 and largest < SLOWEST_BYTES_PER_TICK:
+        has_resumed = monotonic() - self._accepted_s >= RESUMED_S
+        if has_resumed and self._silent_ticks <= 1 and not self.has_upload:
             self.failed_probes = 0
-        if late_ticks > PATIENCE_TICKS:
+            self.patience_ticks = PATIENCE_TICKS
+        if late_ticks > self.patience_ticks:
+            if self.has_upload:
+                self.patience_ticks = min(PATIENCE_GROWTH * self.patience_ticks, PATIENCE_MAX_TICKS)
             raise unavailable(SILENT)
 
     def _submit(self, key: RoomKey, request: Request) -> asyncio.Future[Frame]:

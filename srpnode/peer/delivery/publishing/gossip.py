@@ -21,6 +21,7 @@ BURST = 32  # packets sent or repeated at once
 BURST_PAUSE_S = 0.008
 RETRY_S = 0.5
 RETRY_MAX_S = 2.0
+CONGESTED_RETRY_S = 16.0  # a packet for two nodes fills 16 kbit/s for two seconds
 PROMPT_S = 1.0
 
 
@@ -62,6 +63,7 @@ class Gossip:
         self.receipts = 0
         self.was_throttled = False
         self.is_log_stalled: Callable[[], bool] = lambda: False
+        self.is_log_uploading: Callable[[], bool] = lambda: False
         self._window = BURST
         self._queues: list[OrderedDict[Entry, None]] = [OrderedDict(), OrderedDict()]  # by is_large
         self._was_large = True  # the last new packet
@@ -153,4 +155,7 @@ class Gossip:
 
     def _timeout_s(self) -> float:
         oldest = next(iter(self._in_flight.values()), None)
-        return oldest[2] + self._retry_s if oldest else math.inf
+        if oldest is None:
+            return math.inf
+        is_congested = self._window == 1 and self.is_log_stalled() and self.is_log_uploading()
+        return oldest[2] + (CONGESTED_RETRY_S if is_congested else self._retry_s)

@@ -118,6 +118,7 @@ class Publisher:
         self._awaited: dict[Entry, NetworkError | None] = {}  # snapshots, and why they failed
         self._history.watchers.append(self._follow_log)
         self._gossip.is_log_stalled = self._is_log_stalled
+        self._gossip.is_log_uploading = self._is_log_uploading
         for entry in outbox.entries:
             if self._history.is_first_contact and has_payload_signature(entry.datagrams):
                 entry.signature = Signature.PROVISIONAL
@@ -340,6 +341,9 @@ class Publisher:
     def _start_gossip(self, now_s: float) -> None:
         for entry in self.policy.take_due(now_s):
             self._gossip.add(entry)
+
+    def _is_log_uploading(self) -> bool:
+        return self._history.connection is not None and self._history.connection.has_upload
 
     def _is_log_stalled(self) -> bool:
         is_due = self._history.is_used and bool(self.outbox.entries)

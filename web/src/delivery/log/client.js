@@ -63,7 +63,7 @@ export class LogClient {
 
   /**
    * @param {Pick<import('../../core/core.js').Core,
-   *   'clock' | 'clusterId' | 'count' | 'credential' | 'nodes'>} core
+   *   'clock' | 'clusterId' | 'count' | 'credential' | 'liveness' | 'nodes'>} core
    * @param {import('../state/state.js').State} state
    */
   constructor(core, state) {
@@ -78,6 +78,7 @@ export class LogClient {
     /** @type {boolean | undefined} `wantsGossip` at the last contact, also in an earlier run */
     this.wantedGossip = state.entries.get(GOSSIP_KEY)
     this.termsDueMs = core.clock.now() + TERMS_MS
+    core.liveness.hasTransfer = () => Boolean(this.connection?.hasTransfer)
     core.credential.watchers.add(() => this.showToken())
   }
 
@@ -137,6 +138,7 @@ export class LogClient {
       this.patience
     )
     attempt.overdue = () => this.core.nodes.check()
+    attempt.isCongested = () => this.core.liveness.isCongested
     this.attempt = attempt
     const terms = await attempt.start(this.dial, this.core.credential)
     if (!terms || attempt.error) return

@@ -9,9 +9,9 @@ const IN_FLIGHT_MAX = 200 // the service takes 256, besides those that wait for 
 const TICK_MS = 2500
 const PING_TICKS = 8
 const DIAL_TICKS = 4
+const CONGESTED_TICKS_MAX = 72
 const UNUSED_TICKS = 8 // after which a room is closed; opening it again costs 0.3 kB
 const ROOMS_MAX = 1024 // that the service keeps open
-const DIAL_PROBE_MS = 1500
 const PROBE_ROUND_TRIPS = 3
 const PROBE_STEP_MS = 250
 const OVERDUE_MS = 750
@@ -46,6 +46,9 @@ const waitsForEvents = ({ header, subscription }) => Boolean(header.wait || subs
 /** @param {Request} request */
 const isDownload = ({ header }) => DOWNLOADS.includes(header.op) && !header.wait
 
+/** @param {Request} request */
+const isUpload = ({ body }) => uploadTicks(body.length) > 0
+
 /** @param {string} reason */
 export const unavailable = reason =>
   new HistoryError(`history is unavailable: ${reason}`, 'unavailable')
@@ -71,6 +74,7 @@ export class Connection {
   inFlight = 0
   idleTicks = 0 // since the last pushed page
   silentTicks = 0
+  congestedTicks = 0 // those of `silentTicks` that a full link explains
   receivedBytes = 0
   receivedMessages = 0
   greetedMs = 0
@@ -80,6 +84,7 @@ export class Connection {
   isTiming = false // whether a response becomes overdue
   overdueAt = -1 // the `progress` at which one did
   overdue = () => {}
+  isCongested = () => false
 
   /**
    * @param {string} url
@@ -243,6 +248,7 @@ export class Connection {
       silentMs = this.progress === progress ? silentMs + PROBE_STEP_MS : 0
     }
     if (this.nonce) this.patience.failedProbes++
+    else this.patience.failedDials++
     this.mayBeSlow = true
     this.end(unavailable(`${this.url} does not respond; check the network`))
   }
@@ -285,7 +291,7 @@ export class Connection {
     this.clock.after(TICK_MS, () => this.tick())
     if (this.nonce ? this.countSilence() > this.patience.ticks : ++this.silentTicks > DIAL_TICKS) {
       this.mayBeSlow = Boolean(this.nonce && !this.socket.countReceived)
-      if (this.mayBeSlow) this.patience.extend()
+      if (this.mayBeSlow || this.hasUpload) this.patience.extend()
       return this.end(unavailable(`${this.url} does not respond; check the network`))
     }
     // A hidden page may get only one tick a minute.
@@ -303,14 +309,16 @@ export class Connection {
     }
   }
 
-  /** Returns the ticks without progress, beyond those that an upload may need. */
+  /** Returns the ticks without progress, beyond those that an upload or a full link explains. */
   countSilence() {
     const before = this.receivedBytes
     this.receivedBytes = this.socket.countReceived?.() ?? 0
     if (this.receivedBytes !== before) this.silentTicks = 0
+    if (!this.silentTicks) this.congestedTicks = 0
     if (this.inFlight) this.silentTicks++
+    if (this.isCongested()) this.congestedTicks++
     this.patience.tick(this.hasCaughtUp)
-    return this.lateTicks
+    return this.lateTicks - Math.min(this.congestedTicks, CONGESTED_TICKS_MAX)
   }
 
   get hasCaughtUp() {
@@ -319,7 +327,12 @@ export class Connection {
   }
 
   get hasUpload() {
-    return [...this.sent.values()].some(({ body }) => uploadTicks(body.length) > 0)
+    return [...this.sent.values()].some(isUpload)
+  }
+
+  /** Whether a request can fill a slow link. */
+  get hasTransfer() {
+    return [...this.sent.values()].some(request => isUpload(request) || isDownload(request))
   }
 
   /** Whether a transfer whose progress we cannot see would explain a silence. */
@@ -330,7 +343,7 @@ export class Connection {
   }
 
   get probeMs() {
-    if (!this.nonce) return DIAL_PROBE_MS
+    if (!this.nonce) return this.patience.dialProbeMs
     return Math.max(this.patience.probeMs, PROBE_ROUND_TRIPS * this.roundTripMs)
   }
 

@@ -6,6 +6,7 @@ const GROWTH = 4
 const CALM_TICKS = 240 // without a long silence, after which the link counts as fast again
 const SLOWEST_BYTES_PER_TICK = 5000 // 16 kbit/s
 const PROBE_MS = [1500, 1500, 6000, 24_000, 96_000, Infinity] // by failed probes in a row
+const PROBED_DIALS_MAX = 8 // in a row; the next ones get their full time
 
 /**
  * The time that a request may take to reach the service. Buffers on the way hide its progress.
@@ -22,10 +23,15 @@ export class Patience {
   ticks = TICKS
   slowTicks = 0 // for which the link still counts as slow
   failedProbes = 0
+  failedDials = 0 // that a probe has ended
 
   /** The silence that ends a connection after a change of network. */
   get probeMs() {
     return PROBE_MS[this.failedProbes]
+  }
+
+  get dialProbeMs() {
+    return this.failedDials < PROBED_DIALS_MAX ? PROBE_MS[0] : Infinity
   }
 
   extend() {
@@ -42,6 +48,7 @@ export class Patience {
     if (this.slowTicks) this.slowTicks--
     if (!hasCaughtUp) return
     this.failedProbes = 0
+    this.failedDials = 0
     if (!this.slowTicks) this.ticks = TICKS
   }
 }

@@ -18,6 +18,7 @@ const SMALL_PACKETS_MAX = 8
 const IN_FLIGHT_MAX = 32
 const RETRY_MS = 500
 const RETRY_MAX_MS = 2000
+const CONGESTED_RETRY_MS = 16_000 // a packet for two nodes fills 16 kbit/s for two seconds
 const PROMPT_MS = 1000
 const RETRY_PART = 0.9 // of the rate limit: retransmissions cannot starve new packets
 const SUSPECT_TRIES = 4 // without a receipt, after which the MTU is measured again
@@ -125,9 +126,11 @@ export class Gossip {
    * @param {number} now
    */
   retransmit({ unconfirmed }, now) {
+    const isCongested = this.window === 1 && this.core.liveness.isCongested
+    const pauseMs = isCongested ? CONGESTED_RETRY_MS : RETRY_MAX_MS / this.window
     for (const slot of unconfirmed.values()) {
       if (this.inFlight.size >= IN_FLIGHT_MAX || this.transmissions.wait(now)) return
-      const isEarly = now - this.repeatedMs < RETRY_MAX_MS / this.window
+      const isEarly = now - this.repeatedMs < pauseMs
       if (slot.tries && this.window < IN_FLIGHT_MAX && isEarly && this.isLogStalled()) continue
       if (!this.transmitIfDue(slot, now)) return
     }

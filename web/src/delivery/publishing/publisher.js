@@ -131,10 +131,13 @@ export class Publisher {
     this.spool = spool
     this.failed = failed
     this.gossip = new Gossip(core, perMinute, () => this.warnOfThrottling())
+    // Over TCP, a late packet is hardly ever lost, and its repeats would queue beside the upload.
+    const sharesTcpLink = () =>
+      (core.link.transport ?? 'udp') !== 'udp' && log.connection?.hasUpload
     this.gossip.isLogStalled = () =>
       log.hasHistory !== false &&
       this.entries.size > this.promised.size &&
-      this.idleMs(-Infinity) > LOG_PATIENCE_MS
+      (this.idleMs(-Infinity) > LOG_PATIENCE_MS || sharesTcpLink())
     this.appender = new Appender(log, {
       started: entry => this.noteAppend(entry),
       committed: (entry, cursor) => this.commit(entry, cursor),
