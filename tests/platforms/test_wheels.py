@@ -31,6 +31,8 @@ def test_the_first_programs_talk_with_only_python_pip_and_nodejs(tmp_path):
         mount -t tmpfs tmpfs "$ROOT/tmp"
         cp -r "$BUILD/wheelhouse" "$HERE"/*_job.py "$ROOT/tmp"
         chroot "$ROOT" sh -ec '
+            # The packages are only unpacked, so nothing has written this file for pip.
+            cat /usr/share/ca-certificates/*/* >/etc/ssl/certs/ca-certificates.crt
             cd /tmp
             python3 -m venv --without-pip env
             pip --python env install --no-index --no-compile --find-links wheelhouse srpnode

@@ -55,6 +55,7 @@ def check_libraries():
 
 def check_nodejs():
     Path("package.json").write_text("{}")
+    Path(".npmrc").write_text(f"registry={URL}/none/\naudit=false\nupdate-notifier=false\n")
     run("sh", "-c", copy_sample("install"))
     lock = Path("package-lock.json").read_text()
     assert f"file:srpnode-{metadata.version('srpnode')}.tgz" in lock
@@ -67,13 +68,14 @@ def check_nodejs():
 
 async def do_main_job():
     keys = main_job.PARTNER
-    async with await network(cluster_id=main_job.CLUSTER_ID, peers=URL, signing_keys=keys) as net:
+    settings = {"cluster_id": main_job.CLUSTER_ID, "peers": URL, "timeout_s": main_job.DEADLINE_S}
+    async with await network(**settings, signing_keys=keys) as net:
         room = await main_job.serve(net)
         replies = main_job.listen(room, "reply")
-        feed = await net.subcluster(main_job.FEED_KEY, writer=keys.public_key)
-        for place, event in ((room, "news"), (feed, "post")):
-            await place.emit(event, "first")
-            await place.flush(main_job.DEADLINE_S)
+        feed = await net.subcluster(main_job.FEED_KEY, writer=keys)
+        await room.emit("news", "first")
+        await feed.emit("post", "first")
+        await net.flush(main_job.DEADLINE_S)
         await main_job.main([URL, "state", "first"])
         assert await replies.get() == b"first" * 1000
 
