@@ -16,12 +16,14 @@ from srpnode.peer.home import Home
 from srpnode.peer.network import Network, network
 from srpnode.rooms import keys
 from srpnode.rooms.attachments.attachments import Attachments
+from srpnode.rooms.hints import explain_timeouts, needs_await
 from srpnode.rooms.options import ClientOptions, ServerOption, check_secrets, to_settings
 from srpnode.rooms.room import TIMEOUT_S, Room, Timeout, close_after
 from srpnode.rooms.server import Server
 from srpnode.rooms.shared import SharedRoom
 
 
+@explain_timeouts
 class Client:
     """One connection to a server, for many rooms. Made by connect(); an async context manager.
 
@@ -52,6 +54,7 @@ class Client:
     def __repr__(self) -> str:
         return f"<Client {self.id[:12]} of {self.application!r}>"
 
+    @needs_await
     async def join(self, secret: str) -> Room:
         """Returns a new handle of the secret's room. All handles of a room are one member."""
         return self.open(secret, owns_client=False)
@@ -122,6 +125,7 @@ class Client:
         self._closed.set()
 
 
+@needs_await
 async def connect(
     server: ServerOption, application: str, **options: Unpack[ClientOptions]
 ) -> Client:
@@ -137,6 +141,7 @@ async def connect(
         return Client(net, application, contact)
 
 
+@needs_await
 async def join(
     server: ServerOption, application: str, secret: str, **options: Unpack[ClientOptions]
 ) -> Room:

@@ -34,6 +34,8 @@ def to_settings(server: ServerOption, application: str, options: ClientOptions) 
     known = ClientOptions.__annotations__
     if "presence" in options:
         raise TypeError("presence is no option: call room.set_presence() after joining")
+    if options.keys() & {"timeout", "timeout_s"}:
+        raise TypeError('the timeout is a setting of the network: pass network={"timeout_s": ...}')
     if unknown := options.keys() - known.keys():
         raise TypeError(f"unknown option {min(unknown)!r}: use {', '.join(known)}")
     if not isinstance(application, str) or not application.strip():

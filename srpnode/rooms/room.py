@@ -20,7 +20,7 @@ from srpnode.rooms.consumer import Consumer, Job
 from srpnode.rooms.errors import GapError
 from srpnode.rooms.event import Event, EventList, read_names
 from srpnode.rooms.follower import Follower
-from srpnode.rooms.hints import RoomHints
+from srpnode.rooms.hints import RoomHints, allows_await, explain_timeouts, no_decorator
 from srpnode.rooms.listener import Listener, Remover, check_callback
 from srpnode.rooms.lookback import OLDEST, Moment
 from srpnode.rooms.members.members import Members
@@ -44,6 +44,7 @@ Timeout = float | str | None
 Progress = Callable[[int, int | None], object]
 
 
+@explain_timeouts
 class Room(RoomHints):
     """A room, made by join() or Client.join(). It is an async context manager.
 
@@ -133,6 +134,7 @@ class Room(RoomHints):
 
     # --- reading events ---
 
+    @no_decorator
     def on(
         self,
         name: str | Iterable[str],
@@ -231,6 +233,7 @@ class Room(RoomHints):
 
     # --- members ---
 
+    @allows_await
     def set_presence(self, data: Any) -> None:
         """Replaces the value that others see as our Member.presence, of at most 4096 bytes.
 
@@ -267,12 +270,14 @@ class Room(RoomHints):
             self, name, data, to=to, reliable=reliable, timeout_s=timeout_s
         )
 
+    @no_decorator
     def on_broadcast(
         self, name: str | Iterable[str], callback: Callable[[Broadcast], object]
     ) -> Remover:
         """Calls back for each broadcast of another member. Returns what removes the listener."""
         return self._keep(self._use_members().on_broadcast(name, callback))
 
+    @no_decorator
     def handle(self, name: str, handler: Callable[[Call], object]) -> Remover:
         """Responds to each call of this name with the handler's result. Returns what removes it.
 

@@ -222,3 +222,11 @@ async def test_a_wrong_path_names_the_remedy(world):
         await room.download(reference, to=world.folder)
     with pytest.raises(FileNotFoundError, match="absent/copy"):
         await room.download(reference, to=world.folder / "absent/copy")
+
+
+@simulated
+async def test_an_attribute_of_a_reference_names_its_key(world):
+    reference = await (await join(world)).upload(b"cat")
+
+    with pytest.raises(AttributeError, match=r"use \['size'\]"):
+        _ = reference.size

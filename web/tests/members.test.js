@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { test } from 'node:test'
+import { inspect } from 'node:util'
 import { CallError, Client, Encryption } from '../src/api.js'
 import { fromHex, toHex } from '../src/base/bytes.js'
 import * as wire from '../src/rooms/members/wire.js'
@@ -247,4 +248,24 @@ test('a property of other libraries names the remedy, and can still be set', asy
   assert.match(logOf(warn), /no 'members': onMembers/)
   room.members = ['Ada']
   assert.deepEqual(room.members, ['Ada'])
+})
+
+test('a handler that takes the call for its data is told the remedy', async t => {
+  const warn = t.mock.method(console, 'warn', () => {})
+  const error = t.mock.method(console, 'error', () => {})
+  const [lab, a, b] = await gather()
+  const run = (name, handler, data) => {
+    b.room.handle(name, handler)
+    return lab.wait(a.room.call(b.id, name, data).catch(() => {}))
+  }
+  await run('right', call => inspect([call, { ...call }, JSON.stringify(call), call.signal]), [1])
+  assert.equal(logOf(warn), '')
+
+  await run('object', ({ level }) => level, { level: 1 })
+  await run('number', level => level > 0, 1)
+  await run('text', text => text.length, 'on')
+  await run('list', ([first]) => first, [1])
+  await run('same', data => data, 1)
+  assert.equal(logOf(warn).match(/gets the whole call/g).length, 4)
+  assert.match(logOf(error), /use call\.data/)
 })

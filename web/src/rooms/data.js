@@ -12,6 +12,7 @@ const REMEDIES = {
   Map: 'send Object.fromEntries(map)',
   Set: 'send [...set]',
   Function: 'pass the value itself',
+  Call: 'use call.data',
   Promise: 'await it first',
   Blob: 'send `await blob.arrayBuffer()` as the whole data, or use upload()',
   File: 'send `await file.arrayBuffer()` as the whole data, or use upload()'

@@ -25,3 +25,22 @@ export function addHints(prototype) {
     })
   }
 }
+
+/**
+ * Warns if a handler uses the call as its data. Only a property that calls lack reaches the proxy.
+ * @param {object} prototype  of calls
+ */
+export function addCallHints(prototype) {
+  /** @type {ProxyHandler<object>['get']} */
+  const get = (target, key, call) => {
+    const isMissing = !(key in target) && Object.hasOwn(call, 'data')
+    if (isMissing && (key === Symbol.toPrimitive || key in Object(call.data))) {
+      warnOnce(
+        `the handler for '${call.name}' gets the whole call, not its data: ` +
+          'use call.data, or write ({ data }) => ...'
+      )
+    }
+    return Reflect.get(target, key, call)
+  }
+  Object.setPrototypeOf(prototype, new Proxy({}, { get }))
+}
