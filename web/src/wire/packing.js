@@ -173,7 +173,9 @@ export class Packer {
       ? hashFields({ ...common, sig: sign(CONSTANT, this.signingKeys.privateKey) })
       : undefined
     const meta = { sha256: toHex(digest), fields: hashFields(common), constant, author }
-    const packets = split(sealed, time, meta, needsHead).map(part => ({ ...common, ...part }))
+    const parts = split(sealed, time, meta, needsHead)
+    // In Node.js 20, two spreads make garbage that survives collections, and so grows the heap.
+    const packets = parts.map(part => Object.assign({}, common, part))
     if (stamp && packets.length === 1) Object.assign(packets[0], stampFields(stamp))
     packets[0].previousId = this.tag(packets[0], time)
     return packets
