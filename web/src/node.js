@@ -2,8 +2,10 @@
 
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { resolve } from 'node:path'
+import { MessageChannel } from 'node:worker_threads'
 import { Closers } from './base/closers.js'
 import { useAsyncContext } from './base/context.js'
+import { freeThrough } from './base/free.js'
 import { BoundedMap } from './base/limits.js'
 import { milliseconds } from './base/parse.js'
 import { logChanges } from './changes.js'
@@ -24,6 +26,8 @@ const CLOSED_MAX = 64
 const CRASH_MS = 1000 // after close(), for the rest of a `finally` that precedes a crash
 
 useNativeExchange()
+// Another runtime might keep what a closed port is given.
+if (!process.versions.bun && !process.versions.deno) freeThrough(new MessageChannel().port1)
 useAsyncContext(new AsyncLocalStorage())
 
 /** @type {Set<import('./network.js').Network>} */

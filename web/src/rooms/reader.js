@@ -8,6 +8,7 @@
  */
 
 import { StalledError } from '../base/errors.js'
+import { free } from '../base/free.js'
 import { RecentIds } from '../base/ids.js'
 import { warnOnce } from '../base/warn.js'
 import { Archive, Tail } from '../delivery/log/archive.js'
@@ -221,7 +222,9 @@ export class Reader {
     if (!bytes) return { cursor, gap: this.#noteGap() }
     const message = openRecord(this.archive, bytes)
     if (!message || !this.#admit(message.trace.id)) return { cursor }
-    return { cursor, event: toEvent(name, message, cursor) }
+    const event = toEvent(name, message, cursor)
+    free(message)
+    return { cursor, event }
   }
 
   /**

@@ -2,6 +2,7 @@
 
 import sodium from 'libsodium-wrappers'
 import { concat, randomBytes } from '../base/bytes.js'
+import { free } from '../base/free.js'
 
 const KEY_BYTES = 32
 const NONCE_BYTES = 24
@@ -50,7 +51,10 @@ export class Box {
    */
   seal(message) {
     const { ephemeral, key } = this.exchange.offer()
-    return concat(ephemeral, sodium.crypto_secretbox_easy(message, this.nonceOf(ephemeral), key))
+    const encrypted = sodium.crypto_secretbox_easy(message, this.nonceOf(ephemeral), key)
+    const sealed = concat(ephemeral, encrypted)
+    free(encrypted)
+    return sealed
   }
 
   /**

@@ -17,6 +17,7 @@ import {
   toUint
 } from '../base/bytes.js'
 import { KeyLengthError, PlatformError, SealError } from '../base/errors.js'
+import { free } from '../base/free.js'
 import { checkLength } from '../base/keys.js'
 import { encodeValue } from '../base/values.js'
 import { warnOnce } from '../base/warn.js'
@@ -234,7 +235,11 @@ export class Sealer {
   seal(message) {
     const inner = this.box.seal(message)
     const signature = sodium.crypto_sign_detached(inner, this.keys.privateKey)
-    return this.box.seal(concat(signature, inner))
+    const signed = concat(signature, inner)
+    const sealed = this.box.seal(signed)
+    free(inner)
+    free(signed)
+    return sealed
   }
 
   /**
@@ -248,10 +253,11 @@ export class Sealer {
       const outer = this.box.open(sealed)
       const signature = outer.subarray(0, SIGNATURE_BYTES)
       const inner = outer.subarray(SIGNATURE_BYTES)
-      return isAuthentic ||
-        sodium.crypto_sign_verify_detached(signature, inner, this.keys.publicKey)
-        ? this.box.open(inner)
-        : null
+      const isValid =
+        isAuthentic || sodium.crypto_sign_verify_detached(signature, inner, this.keys.publicKey)
+      const message = isValid ? this.box.open(inner) : null
+      free(outer)
+      return message
     } catch {
       return null
     }

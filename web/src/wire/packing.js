@@ -21,6 +21,7 @@ import {
 } from '../base/bytes.js'
 import { TooLargeError } from '../base/errors.js'
 import { Message } from '../base/events.js'
+import { free } from '../base/free.js'
 import { RecentIds, readId } from '../base/ids.js'
 import { BoundedMap, Bucket } from '../base/limits.js'
 import { encodeValue } from '../base/values.js'
@@ -233,6 +234,7 @@ export class Packer {
     const sentMs = claimed ? this.readTag(first, Infinity) : 0
     if (!sentMs) return null
     const message = this.decrypt(first, sealed, digest, { sentMs, claimed, isCovered: true })
+    if (packets.length > 1) free(sealed) // else it is a view of the packet
     const hasFalseProof = claimed.length > 0 && !message?.author // no honest client makes one
     return hasFalseProof ? null : message
   }
@@ -348,7 +350,9 @@ export class Packer {
     const stamp = isStamped ? verifyStamp(claimed, first, digest) : null
     const opened = this.sealer.open(sealed, isCovered || Boolean(stamp))
     const plain = opened && (this.rules.role ? stamp && this.applyRule(opened, first) : opened)
-    return plain && toMessage(plain, first, digest, sentMs, stamp)
+    const message = plain && toMessage(plain, first, digest, sentMs, stamp)
+    if (opened) free(opened)
+    return message
   }
 
   /**

@@ -9,6 +9,7 @@
  */
 
 import { HistoryError } from '../../base/errors.js'
+import { free } from '../../base/free.js'
 import { PARTS_IN_FLIGHT, PART_BYTES, writeRecord } from '../../wire/logwire.js'
 import { encode } from '../../wire/packet.js'
 import { isTransient } from './connection.js'
@@ -125,7 +126,9 @@ export class Appender {
     try {
       packer.renewTag(packets[0])
       const datagrams = packets.map((packet, i) => (i ? packet.datagram : encode(packet)))
-      const { header } = await this.send(entry, writeRecord(datagrams))
+      const record = writeRecord(datagrams)
+      const { header } = await this.send(entry, record)
+      free(record)
       this.noteResult(packer.roomId, null)
       this.window = Math.min(this.window + 1, RECORDS_IN_FLIGHT)
       this.outcomes.committed(entry, header.cursor)

@@ -2,6 +2,7 @@
 
 import { concat, readUint, toUint } from '../../base/bytes.js'
 import { NetworkError } from '../../base/errors.js'
+import { free } from '../../base/free.js'
 import { decode, encode } from '../../wire/packet.js'
 import { BYTES_PREFIX } from '../data.js'
 
@@ -83,7 +84,10 @@ function shorten({ type, clusterId, subclusterId, index, packetId, message }) {
 export function packPart(feed, offset, content) {
   const payload = concat(BYTES_PREFIX, toUint(offset, OFFSET_BYTES), content)
   const [first, ...fragments] = feed.pack(PART, payload, { clock: 1 })
-  return [decode(encode(first)), ...fragments.map(each => ({ datagram: encode(shorten(each)) }))]
+  const shortened = fragments.map(each => ({ datagram: encode(shorten(each)) }))
+  free(payload)
+  if (fragments.length) free(fragments[0].message) // all are views of the sealed payload
+  return [decode(encode(first)), ...shortened]
 }
 
 /**
