@@ -3,6 +3,7 @@
 import asyncio
 import os
 import time
+from collections.abc import Callable
 from dataclasses import dataclass
 
 from srpnode.core import logwire, tokens
@@ -22,6 +23,7 @@ from srpnode.parse import ascii_host
 HELLO_S = 10
 IDLE_S = 120
 PART_S = 120  # on a slow link, a part waits behind other records
+ARRIVAL_S = 360  # on top of both, for a request that has begun to arrive
 REQUEST_OVERHEAD_BYTES = 4_000  # of its task
 SPARE_TASKS = 8  # of a connection, which no budget counts
 REFUSAL_PAUSE_S = 5  # at most, between two refusals for the daily limit
@@ -45,6 +47,7 @@ class Connection:
     ) -> None:
         self.grant: Grant | None = None
         self.cluster = b""
+        self.is_receiving: Callable[[], bool] = lambda: False  # a request has arrived in part
         self._deadline_s = time.monotonic() + HELLO_S
         self._store = store
         self._groups = groups
@@ -65,8 +68,13 @@ class Connection:
     def deadline_s(self) -> float:
         """On a slow link, the next request waits for a response, so that counts as activity."""
         if self.cluster:
-            return max(self._deadline_s, self._outlet.sent_s + IDLE_S)
+            return max(self._deadline_s, self._outlet.sent_s + IDLE_S) + self._grace_s
         return self._deadline_s
+
+    @property
+    def _grace_s(self) -> float:
+        """A client would repeat an interrupted request from its start, and no faster."""
+        return ARRIVAL_S if self.is_receiving() else 0
 
     async def greet(self) -> None:
         await self._outlet.respond(0, Page({"version": 1, "nonce": self._nonce.hex()}))
@@ -103,7 +111,7 @@ class Connection:
         return True
 
     def expire_upload(self, now_s: float) -> None:
-        if self._upload and now_s > self._upload.deadline_s:
+        if self._upload and now_s > self._upload.deadline_s + self._grace_s:
             self._end_upload()
 
     async def close(self) -> None:

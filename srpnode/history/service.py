@@ -3,7 +3,7 @@
 import asyncio
 import random
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from typing import Any
 
@@ -145,9 +145,12 @@ class History:
             },
         }
 
-    async def serve(self, socket: Socket, address: str) -> None:
+    async def serve(
+        self, socket: Socket, address: str, is_receiving: Callable[[], bool] = lambda: False
+    ) -> None:
         """Serves a prepared WebSocket. The caller closes it afterwards."""
         connection = Connection(self._store, self._groups, self._admission, address, socket)
+        connection.is_receiving = is_receiving
         try:
             async with asyncio.timeout(None) as self._connections[connection]:
                 await connection.greet()

@@ -109,6 +109,10 @@ class Connection(asyncio.BufferedProtocol):
         self._own_bytes += always_bytes
         self._backlog_bytes = backlog_bytes
 
+    def is_receiving(self) -> bool:
+        """Whether a message of the WebSocket has arrived in part."""
+        return self._framing is not None and self._framing.held_bytes > self._framing.complete_bytes
+
     def finish_message(self) -> None:
         """The handler is done with a message of the WebSocket."""
         if self._framing:

@@ -119,10 +119,11 @@ class Server:
 
     async def _serve_log(self, request: web.BaseRequest) -> web.StreamResponse:
         client = client_of(request)
+        is_receiving = connection_of(request).is_receiving
         socket = WebSocket(request, History.PROTOCOL, History.MESSAGE_MAX)
         await socket.prepare(request)
         with contextlib.suppress(ConnectionError):
-            await self.history.serve(socket, str(client))
+            await self.history.serve(socket, str(client), is_receiving)
         return socket
 
     async def _serve_file(self, request: web.BaseRequest) -> web.Response:

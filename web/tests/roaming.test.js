@@ -144,6 +144,19 @@ test('an upload that shares a full link keeps its connection', async () => {
   assert.equal(phone.net.counters.network_changes ?? 0, 0)
 })
 
+test('an upload with a small share of a slow link ends despite false alarms', async () => {
+  const { lab, service, radio, phone } = await start()
+  service.override = ({ wait }) => (wait ? null : undefined) // polling would cost CPU time
+  Object.assign(radio, { bytesPerMs: SLOW_BYTES_PER_MS / 7, delayMs: 3000 })
+  lab.delayMs = 3000
+  phone.net.clock.every(7000, () => phone.net.link.roamed())
+
+  phone.room.emit('news', 'large'.padEnd(30_000))
+
+  await lab.wait(phone.room.flush(Infinity), 600_000)
+  assert.equal(service.records.length, 1)
+})
+
 test('a full link excuses a silent service only for a while', async () => {
   const { lab, service, radio, phone } = await start()
   lab.delayMs = 1500
