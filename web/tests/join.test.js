@@ -187,6 +187,14 @@ scenario('queue() says if the browser has withdrawn the state', async ({ stage, 
   await stage.rejects(room.queue('a', 1), /StillQueuedError.*only in memory/)
 })
 
+scenario('queue() reports a failed write, whatever follows it', async ({ stage, room, disk }) => {
+  Object.assign(disk, { isFull: true, loss: new Error('the connection was lost') })
+  const { network } = room.client
+  network.clock.yieldIfDue = () => network.state.close() // as if closed during queue()'s pause
+
+  await stage.rejects(room.queue('a', 1), /only in memory/)
+})
+
 // --- closing and status ---
 
 scenario('flush() fails if closing the network gives events up', async ({ stage }) => {

@@ -2,6 +2,8 @@
 
 import assert from 'node:assert/strict'
 import { mock, test } from 'node:test'
+import { setImmediate } from 'node:timers/promises'
+import { openDatabase } from '../src/browser/indexeddb.js'
 import { Lab, memoryDisk } from './rooms.js'
 
 mock.method(console, 'warn', () => {})
@@ -19,4 +21,31 @@ test('close() reports the events that a lost storage has not taken', async () =>
   await lab.wait(a.net.close(0))
 
   assert.deepEqual(a.failed, ['unsent'])
+})
+
+// Node.js has no IndexedDB, so this replaces the connection.
+test('a database counts as lost until it has stored the missing entries', async t => {
+  const database = await openDatabase('returning')
+  t.after(() => database.close())
+  globalThis.IDBKeyRange = { upperBound() {} }
+  t.after(() => delete globalThis.IDBKeyRange)
+  const listing = { result: [] }
+  const transaction = { objectStore: () => ({ transaction, put() {} }), commit() {} }
+  database.connection = { transaction: () => transaction, close() {} }
+  database.connect = async () => ({ getAllKeys: () => listing })
+  database.entries.set('outbox/1', 'unsent')
+  database.loss = new Error('lost')
+
+  await assert.rejects(database.write([], true), /lost/)
+  await setImmediate()
+  listing.onsuccess()
+  await setImmediate()
+  assert.ok(database.loss)
+
+  const waiting = database.write([], true)
+  transaction.oncomplete()
+  await setImmediate()
+  assert.equal(database.loss, null)
+  transaction.oncomplete()
+  await waiting
 })

@@ -118,6 +118,7 @@ class Database {
   isClosed = false
   /** @type {Error | null} */
   loss = null
+  isRestoring = false // the missing entries are being stored, and later operations wait for that
   reopenedMs = -Infinity
   lost = () => {}
   removed = () => {}
@@ -202,7 +203,7 @@ class Database {
    * @param {boolean} isDurable
    */
   async runOrReopen(work, isDurable) {
-    if (this.loss) {
+    if (this.loss && !this.isRestoring) {
       if (performance.now() - this.reopenedMs > REOPEN_MS) this.reopenOnce().catch(() => {})
       throw this.loss
     }
@@ -230,13 +231,16 @@ class Database {
     try {
       const stored = new Set(await settle((await this.connect()).getAllKeys(entryKeys())))
       const missing = [...this.entries].filter(([key]) => !stored.has(key))
-      this.loss = null // later writes wait for this one
+      this.isRestoring = true
       await transact(this.connection, changeEntries(missing), true)
+      this.loss = null
     } catch (error) {
       this.connection.close()
       this.loss = error
       if (!wasLost && !this.isClosed) this.lost()
       throw error
+    } finally {
+      this.isRestoring = false
     }
   }
 

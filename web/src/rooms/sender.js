@@ -111,11 +111,9 @@ export class Sender {
       )
     }
     if (!this.network.log.isUsed) throw this.server.findObstacle()
-    const event = await this.#submit(this.#encode(name, data), false, wait)
-    await this.network.clock.yieldIfDue() // in Node.js, storing gives the sockets no turn
-    if (!this.network.state.storage?.loss) return event
-    const problem = 'the browser has withdrawn the state, so the event is queued only in memory'
-    throw new StillQueuedError(`${problem}: do not send it again, but await flush()`, event)
+    const storing = this.#submit(this.#encode(name, data), false, wait)
+    // In Node.js, storing gives the sockets no turn.
+    return storing.finally(() => this.network.clock.yieldIfDue())
   }
 
   /**
@@ -174,9 +172,18 @@ export class Sender {
       call.entry.rejected = error => this.#noteRejection(call, error)
     }
     call.storing = publisher.acceptPromised(call.entry).then(
-      () => void (call.awaitsCommit || this.#succeed(call, null)),
+      () => void (call.awaitsCommit || this.#finishQueueing(call)),
       error => this.#fail(call, new NotAcceptedError(error.message, 'state'))
     )
+  }
+
+  /** @param {Call} call  of queue() */
+  #finishQueueing(call) {
+    if (call.entry.isWritten) return this.#succeed(call, null)
+    if (this.publisher.isClosed) return this.#fail(call, networkClosed())
+    const problem = 'the browser has withdrawn the state, so the event is queued only in memory'
+    const text = `${problem}: do not send it again, but await flush()`
+    this.#fail(call, new StillQueuedError(text, call.event))
   }
 
   /**

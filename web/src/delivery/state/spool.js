@@ -13,6 +13,7 @@ const SEED_BYTES = 32
 /**
  * @typedef {object} Spooled
  * @property {string} [key]  in the state, once it is stored
+ * @property {boolean} [isWritten]  store() has reached the storage
  * @property {string} event
  * @property {Packer} packer
  * @property {import('../../wire/packing.js').Packet[]} packets
@@ -132,6 +133,7 @@ export class Spool {
     }
     try {
       await this.state.commit(key, value)
+      entry.isWritten = true
     } catch (error) {
       if (!this.state.storage?.loss) throw error
       this.state.note(key, value) // the event is sent anyway, and stored if the storage returns
