@@ -1,6 +1,7 @@
 /** Random access to the log of one room. Requests are repeated across reconnections. */
 
 import { ClosedError, StalledError } from '../../base/errors.js'
+import { free } from '../../base/free.js'
 import { eventIdOf } from '../../base/events.js'
 import { PARTS_IN_FLIGHT, PART_BYTES, readRecord } from '../../wire/logwire.js'
 import { isTransient } from './connection.js'
@@ -26,7 +27,7 @@ export class Tail {
     this.archive = archive
     this.follower = archive.joinFollower()
     this.after = after
-    /** @type {Promise<import('../../wire/logwire.js').LogMessage> | null} */
+    /** @type {Promise<import('../../wire/logwire.js').Page> | null} */
     this.reading = this.read()
   }
 
@@ -35,7 +36,7 @@ export class Tail {
     archive.checkOpen()
     const pushed = this.reading ? null : await follower.take(this.after)
     archive.checkOpen()
-    const page = pushed ?? toPage(await (this.reading ?? this.read()))
+    const page = pushed ?? (await (this.reading ?? this.read()))
     archive.checkOpen()
     this.after = page.cursor
     if (pushed) return page
@@ -46,7 +47,12 @@ export class Tail {
 
   read() {
     const { log, packer } = this.archive
-    const reading = log.request(packer, { op: 'read', after: this.after, wait: false })
+    const request = log.request(packer, { op: 'read', after: this.after, wait: false })
+    const reading = request.then(response => {
+      const page = toPage(response)
+      free(response.body) // the page has copies
+      return page
+    })
     reading.catch(() => {}) // take() awaits it later
     return reading
   }
