@@ -22,8 +22,9 @@ jobs:
         with:
           init-shell: none
           micromamba-binary-path: /usr/local/bin/micromamba
-      - run: make release-files TAG="$GITHUB_REF_NAME"
+      # In the other order, the tests would get a second build of the wheels.
       - run: make test-wheels
+      - run: make release-files TAG="$GITHUB_REF_NAME"
       - uses: actions/upload-artifact@v4
         with:
           name: release
@@ -67,7 +68,9 @@ jobs:
       - uses: actions/setup-node@v4
         with:
           node-version: 22
-          registry-url: https://registry.npmjs.org
-      - run: npm publish ./srpnode-*.tgz
+      - run: |
+          registry=$(npm config get registry)
+          npm config set "${registry#https:}:_authToken" "$NPM_TOKEN"
+          npm publish ./srpnode-*.tgz
         env:
-          NODE_AUTH_TOKEN: ${{ secrets.NPM_TOKEN }}
+          NPM_TOKEN: ${{ secrets.NPM_TOKEN }}
