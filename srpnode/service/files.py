@@ -47,7 +47,9 @@ class File:
         self._headers = {
             **ANY_ORIGIN,
             "Content-Type": TYPES[path.suffix],
-            "Cache-Control": "no-cache",  # pages and library change together
+            # Pages and library change together. With no-cache alone, npm silently
+            # installs its old copy when the server is down.
+            "Cache-Control": "no-cache, must-revalidate",
             "ETag": f"W/{self._tag}",
             "Vary": "Accept-Encoding",
             "X-Content-Type-Options": "nosniff",

@@ -53,10 +53,10 @@ def check_libraries():
     assert ssl.create_default_context().get_ciphers()
 
 
-def check_nodejs():
+def check_nodejs(install_line):
     Path("package.json").write_text("{}")
     Path(".npmrc").write_text(f"registry={URL}/none/\naudit=false\nupdate-notifier=false\n")
-    run("sh", "-c", copy_sample("install"))
+    run("sh", "-c", install_line)
     lock = Path("package-lock.json").read_text()
     assert f"file:srpnode-{metadata.version('srpnode')}.tgz" in lock
     assert URL not in lock
@@ -64,6 +64,14 @@ def check_nodejs():
     Path("hello.mjs").write_text(copy_sample("javascript"))
     assert run("node", "hello.mjs") == ["hello from Python", "hello from Node.js"]
     assert "hello from Node.js" in run(sys.executable, "hello.py")
+
+
+def check_install_fails(line):
+    """Without the server, npm must install neither its cached copy nor the project itself."""
+    command = ["env", "npm_config_fetch_retries=0", "sh", "-c", line]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert done.returncode != 0
+    assert "ECONNREFUSED" in done.stderr
 
 
 async def do_main_job():
@@ -89,9 +97,12 @@ if __name__ == "__main__":
                 time.sleep(0.5)
             Path("hello.py").write_text(copy_sample("python"))
             assert run(sys.executable, "hello.py") == ["hello from Python"]
+            install_line = copy_sample("install")
             if "nodejs" in sys.argv:
-                check_nodejs()
+                check_nodejs(install_line)
             asyncio.run(do_main_job())
         finally:
             server.terminate()
     assert server.returncode == 0
+    if "nodejs" in sys.argv:
+        check_install_fails(install_line)

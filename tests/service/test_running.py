@@ -40,6 +40,7 @@ def test_one_key_turns_the_pages_off_and_leaves_the_libraries():
         assert b"SrpProvider" in site.get("/srp/yjs.js").body
         package = site.get("/srp/srpnode.tgz", {"Accept-Encoding": "gzip"})
         assert package.body == (WEB / "dist/srpnode.tgz").read_bytes()
+        assert "must-revalidate" in package.headers["Cache-Control"]
         response = site.get("/srp/srpnode.js", {"Accept-Encoding": "gzip"})
         assert gzip.decompress(response.body) == library
         assert response.headers["Access-Control-Allow-Origin"] == "*"
