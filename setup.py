@@ -26,7 +26,7 @@ from pathlib import Path
 if sys.platform == "win32":
     sys.exit(
         "srpnode cannot be compiled on Windows: install the wheel that `make windows-wheel` "
-        "builds on Debian, as docs/platforms.md describes."
+        "builds on Debian, as docs/reference/platforms.md describes."
     )
 
 from Cython.Build import cythonize

@@ -67,7 +67,7 @@ static inline bool srp_is_true(const srp_message *message, uint32_t key)
 }
 
 /* Reads the message of a frame by its type. The result is the same as that of the reference peer,
- * except for the differences in docs/protocol.md. Types without a JSON message have no
+ * except for the differences in docs/internals/protocol.md. Types without a JSON message have no
  * keys. A query is always valid, because an answer has the message of another packet. */
 enum srp_decode_result srp_read_message(const uint8_t *data, const srp_frame *frame,
                                         srp_message *message);

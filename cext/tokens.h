@@ -1,4 +1,4 @@
-/* Reads the claims of an access token, and computes its key (docs/access.md). */
+/* Reads the claims of an access token, and computes its key (docs/server/access.md). */
 #ifndef SRP_TOKENS_H
 #define SRP_TOKENS_H
 

@@ -126,7 +126,7 @@ def split(bytes message not None, str meta not None="{}", *, ts, bint with_head=
 
     Each is the part of encode()'s arguments that differs: index, message, packet_id, previous_id,
     next_id. `ts` is the time in ms for the head, `meta` the JSON text kept in it. Rules: protocol
-    of split messages, docs/protocol.md.
+    of split messages, docs/internals/protocol.md.
     """
     if len(message) <= FRAGMENT_BYTES and not with_head:
         return [{"index": -1, "message": message, "packet_id": sha256(message),

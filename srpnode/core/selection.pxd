@@ -2,7 +2,7 @@
 
 The cost of a choice is bounded. A peer of an application looks at 48 members. A hub (a node without
 subscriptions) looks at five times publish_fan_out, or at ten members if its budget is used up.
-docs/simulation.md has the figures behind these rules.
+docs/internals/simulation.md has the figures behind these rules.
 """
 from libc.stdint cimport int64_t, uint16_t, uint32_t, uint64_t
 

@@ -1,7 +1,7 @@
 /* Carries QUIC datagrams in ordinary stream packets, which every relay forwards.
  *
  * QUIC needs 1200 bytes and the message field holds 1024, so the datagram continues in fields that
- * relays do not read: docs/delivery-protocol.md has the layout. */
+ * relays do not read: docs/internals/delivery-protocol.md has the layout. */
 #ifndef QUIC_CARRIER_H
 #define QUIC_CARRIER_H
 
