@@ -18,6 +18,8 @@ from srpnode.peer.errors import HistoryError
 from srpnode.peer.message import Message
 from srpnode.peer.tasks import cancel
 
+OWN_CLOCK_LEAD_MS = 60_000  # that our clock may have over a server which does not tell its time
+
 
 class Page(NamedTuple):
     records: list[Listed]
@@ -119,7 +121,7 @@ class Archive:
         """The time that a commit would get now. For a service of 0.3.0, our own clock must do."""
         response = await self._request({"op": "find", "event": bytes(32).hex()})
         time_ms = response.header.get("time_ms")
-        return time_ms if isinstance(time_ms, int) else wall_ms()
+        return time_ms if isinstance(time_ms, int) else wall_ms() - OWN_CLOCK_LEAD_MS
 
     async def erase(self, cursor: str) -> None:
         await self._request({"op": "erase", "cursor": cursor})
