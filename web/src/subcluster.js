@@ -244,6 +244,7 @@ export class Subcluster extends Emitter {
     /** Whether we have the owner's private key. */
     this.isOwner = Boolean(packer.isOwner)
     this.jobs = network.jobs
+    /** @internal */
     this.listenerAdded = (event, listener) => this.hints?.noteListener(event, listener)
     this.vacancies = new Vacancies(this)
     this.network = network
