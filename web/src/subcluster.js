@@ -208,6 +208,8 @@ export class Peer extends Emitter {
  * @extends {Emitter<RoomEvents>}
  */
 export class Subcluster extends Emitter {
+  /** @internal @type {(event: string, listener: any) => void} */
+  listenerAdded = (event, listener) => this.hints?.noteListener(event, listener)
   /** @internal @type {import('./wire/packing.js').Packer} */
   packer
   /** @internal @type {import('./delivery/sessions/courier.js').Courier} */
@@ -244,8 +246,6 @@ export class Subcluster extends Emitter {
     /** Whether we have the owner's private key. */
     this.isOwner = Boolean(packer.isOwner)
     this.jobs = network.jobs
-    /** @internal */
-    this.listenerAdded = (event, listener) => this.hints?.noteListener(event, listener)
     this.vacancies = new Vacancies(this)
     this.network = network
     this.packer = packer
