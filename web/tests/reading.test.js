@@ -88,23 +88,43 @@ test('an event comes again if the timeout of close() has cut off its reply', asy
   assert.deepEqual(await unread(), ['0'])
 })
 
-test('close() without a timeout ends a callback that emits until it is refused', async () => {
-  const { lab, sleep, run, unread } = await start(1)
-  const { net, room } = await run()
-  let refusal
-  room.on('news', async () => {
-    while (!refusal) {
-      await sleep(500)
-      await room.emit('tick', '').catch(error => (refusal = error))
-    }
+const LISTENERS = {
+  callback: (room, work) => room.on('news', work),
+  loop: async (room, work) => {
+    for await (const message of room.events('news')) await work(message)
+  }
+}
+
+for (const [kind, listen] of Object.entries(LISTENERS)) {
+  test(`close() without a timeout ends a ${kind} that emits until it is refused`, async () => {
+    const { lab, sleep, run, unread } = await start(1)
+    const { net, room } = await run()
+    let refusal
+    listen(room, async () => {
+      while (!refusal) {
+        await sleep(500)
+        await room.emit('tick', '').catch(error => (refusal = error))
+      }
+    })
+    await lab.expect(() => room.synced)
+
+    const closing = net.close(Infinity)
+    await lab.expect(() => refusal, 6000)
+    await lab.wait(closing)
+
+    assert.deepEqual([refusal.name, await unread()], ['ClosedError', ['0']])
   })
+}
+
+test('a loop can reply to its whole backlog during close()', async () => {
+  const { lab, sleep, run, unread } = await start(20)
+  const { net, room } = await run()
+  LISTENERS.loop(room, () => sleep(1000).then(() => room.emit('answer', '')))
   await lab.expect(() => room.synced)
 
-  const closing = net.close(Infinity)
-  await lab.expect(() => refusal, 6000)
-  await lab.wait(closing)
+  await lab.wait(net.close())
 
-  assert.deepEqual([refusal.name, await unread()], ['ClosedError', ['0']])
+  assert.deepEqual(await unread(), [])
 })
 
 test('a slow callback can still reply in many parts during close()', async () => {

@@ -1,7 +1,7 @@
 /**
  * Decides which events a closing network still accepts.
  *
- * Listeners can reply while close() waits for them. But a callback may emit until it gets
+ * Listeners can reply while close() waits for them. But a listener may emit until it gets
  * ClosedError, as a ticker does, so one that keeps emitting is refused well before the timeout.
  *
  * Invariant: the event of a refused listener stays unfinished, even if it catches the error.
@@ -58,7 +58,7 @@ export class Replies {
 
   /** @param {Job} job */
   #noteEmit(job) {
-    if (job.isLoop || this.#isEndless(job)) return
+    if (this.#isEndless(job)) return
     if (!this.#seconds.has(job)) this.#seconds.set(job, new Set())
     this.#seconds.get(job).add(Math.floor(this.jobs.clock.now() / 1000))
   }
