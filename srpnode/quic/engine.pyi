@@ -2,7 +2,6 @@ from typing import Literal, NamedTuple, TypeAlias
 
 CONNECTIONS_MAX: int
 STREAMS_MAX: int
-CARRIER_BYTES: int
 
 _State: TypeAlias = Literal["connecting", "open", "closed", "timed out", "rejected", "failed"]
 

@@ -18,7 +18,6 @@ from srpnode.quic cimport quic, table
 
 CONNECTIONS_MAX = table.CONNECTIONS_MAX
 STREAMS_MAX = quic.STREAMS_MAX
-CARRIER_BYTES = quic.CARRIER_MAX
 cdef dict STATES = {
     quic.CONNECTING: "connecting", quic.OPEN: "open", quic.CLOSED: "closed",
     quic.TIMED_OUT: "timed out", quic.REJECTED: "rejected", quic.FAILED: "failed",

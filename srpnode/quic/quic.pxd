@@ -7,7 +7,6 @@ cdef extern from "connection.h" nogil:
     enum:
         STREAMS_MAX "QUIC_STREAMS_MAX"
         TOKEN_BYTES "QUIC_TOKEN_BYTES"
-        CARRIER_MAX "QUIC_CARRIER_MAX"
         CONNECTING "QUIC_CONNECTING"
         OPEN "QUIC_OPEN"
         CLOSED "QUIC_CLOSED"
