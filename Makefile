@@ -49,7 +49,11 @@ EXTENSION_SOURCES := setup.py pyproject.toml srpnode/config/keys.py srpnode/conf
 PACKAGE_SOURCES   := $(EXTENSION_SOURCES) MANIFEST.in examples/node.toml $(wildcard *.md web/*.js web/*.json) \
                      $(shell find conf docs packaging srpnode systemd web/examples web/src -type f ! -name '*.so' ! -name '*.pyc')
 
-.PHONY: all build run conf generated docs layers lint format lock quick repeat test test-all test-rest test-long basic-tools prepared optimized compiled-tests build-root test-tools reference programs sshd nats old-nats proxies web sdist deb emulate-arm64 repo image release release-files released test-wheels minimal-systems wheel wheelhouse windows-wheel platforms machines hostile soak fuzz memcheck lab bench pictures clean
+# A package's stamp lists its sources, because make does not notice a removed or renamed file.
+# $(call lost-a-source,STAMP) is a prerequisite that outdates the stamp in that case.
+lost-a-source = $(if $(filter-out $(PACKAGE_SOURCES),$(file <$(STAMPS)/$(1))),always)
+
+.PHONY: all always build run conf generated docs layers lint format lock quick repeat test test-all test-rest test-long basic-tools prepared optimized compiled-tests build-root test-tools reference programs sshd nats old-nats proxies web sdist deb emulate-arm64 repo image release release-files released test-wheels minimal-systems wheel wheelhouse windows-wheel platforms machines hostile soak fuzz memcheck lab bench pictures clean
 .DELETE_ON_ERROR:
 
 all: build
@@ -352,10 +356,10 @@ wheel: $(STAMPS)/wheel-$(ARCH)
 sdist: $(STAMPS)/sdist
 	packaging/build-sdist python
 
-$(STAMPS)/sdist: requirements/release.txt $(PACKAGE_SOURCES) $(STAMPS)/docs-tools
+$(STAMPS)/sdist: requirements/release.txt $(PACKAGE_SOURCES) $(call lost-a-source,sdist) $(STAMPS)/docs-tools
 	$(PIP_INSTALL) -r requirements/release.txt
 	packaging/build-sdist python
-	@touch $@
+	@echo $(PACKAGE_SOURCES) >$@
 
 build-root: | $(STAMPS)/mmdebstrap
 	@packaging/build-root $(ARCH)
@@ -451,10 +455,10 @@ $(STAMPS)/windows-python: | $(STAMPS)
 	@touch $@
 
 # It waits for the extensions, because both builds use the same generated C.
-$(STAMPS)/windows-wheel: $(PACKAGE_SOURCES) $(STAMPS)/windows-python | $(STAMPS)/extensions
+$(STAMPS)/windows-wheel: $(PACKAGE_SOURCES) $(call lost-a-source,windows-wheel) $(STAMPS)/windows-python | $(STAMPS)/extensions
 	$(call install,gcc-mingw-w64-x86-64-win32)
 	packaging/build-windows-wheel build/windows/python
-	@touch $@
+	@echo $(PACKAGE_SOURCES) >$@
 
 # What `make test-long` runs the clients on: Python and Node.js for Windows in Wine, Bun, Deno,
 # WebKitGTK and the Socket runtime.
