@@ -270,7 +270,7 @@ const raw = (type, message, { fields = {}, lengths = {}, version = 6, index = -1
 }
 const T = { ping: 1, pong: 2, intro: 3, join: 4, publish: 5, stream: 6, sync: 7, query: 8 }
 const verdicts = []
-// `difference` names a row of docs/protocol.md; without it the reference must agree.
+// `difference` names a row of docs/internals/protocol.md; without it the reference must agree.
 const judge = (verdict, name, data, difference, shown = { hex: hex(data) }) => {
   console.warn = () => {}
   const packet = Packet.decode(data)
@@ -452,4 +452,4 @@ for (const v of verdicts) {
   if (names.has(v.name)) throw new Error(`two vectors named ${v.name}`)
   names.add(v.name)
 }
-write('verdicts', 'Datagrams with the verdict that they must get; reference: whether the reference takes them; difference: the row of docs/protocol.md where the two disagree. The datagram is hex, or text: the message of a packet of that type, index -1, ttl 1000, all other fields unset, in UTF-8.', verdicts)
+write('verdicts', 'Datagrams with the verdict that they must get; reference: whether the reference takes them; difference: the row of docs/internals/protocol.md where the two disagree. The datagram is hex, or text: the message of a packet of that type, index -1, ttl 1000, all other fields unset, in UTF-8.', verdicts)
