@@ -3,6 +3,14 @@
 The admin's room holds numbered notices. Each has a new room key, encrypted for every member. Under
 that key it lists the members, the earlier room keys, and how far each of those rooms had got.
 web/examples/group.js has the same format, so members can use either.
+
+* Only the admin can publish in that room, so no member can fill it and block a removal.
+* If two devices of the admin make a change at once, the first notice with a number counts. The
+  other device reads it, and repeats its change.
+* say() holds a line until the server has confirmed that the member has the newest notice, because
+  the outbox would send it under the old key. It checks the notices again after the commit.
+* In an old room, a removed member's lines count only up to the position that its removal recorded.
+  Those of remaining members always count, so a change loses none of theirs.
 """
 
 import asyncio
