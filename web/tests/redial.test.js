@@ -133,6 +133,7 @@ test('offers that cross open a channel at the first attempt', async () => {
 
 test('browsers that are slow to find their first candidate get a channel', async () => {
   const room = new Room()
+  room.loss = 0 // a lost offer or answer rightly causes a second attempt
   room.ice.gatherMs = [1200, 1800]
 
   await room.fill(2)
