@@ -23,8 +23,8 @@ MESSAGES = 40
 NO_STREAMS = """table ip mute {{ chain forward {{ type filter hook forward priority 0;
 ip daddr {} meta l4proto udp @th,96,8 {} drop; }}; }}
 """
-NO_CLIENT_JOINS = """table ip nodes {{ chain in {{ type filter hook input priority 0;
-ip saddr {} udp sport != 3511-3514 @th,96,8 {} drop; }}; }}
+NO_FORWARDING = """table ip containers {{ chain forward {{ type filter hook forward priority 0;
+ip daddr {} drop; }}; }}
 """
 
 
@@ -157,7 +157,8 @@ async def test_the_join_of_a_container_reaches_the_members_of_another_server():
         await scene.server(one, f'[[peer]]\naddress = "{other.address}"')
         await scene.server(other, f'[[peer]]\naddress = "{one.address}"')
         # The container cannot answer the other member's joins, so its own must get through.
-        other.edge.run("nft", "-f", "-", stdin=NO_CLIENT_JOINS.format(one.address, codec.JOIN))
+        # Nor may its pings arrive: a node leaves a connected peer to send its joins itself.
+        one.edge.run("nft", "-f", "-", stdin=NO_FORWARDING.format(other.address))
 
         talkers = [
             await scene.talker(scene.site().hosts[0], other.address),
