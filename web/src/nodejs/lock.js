@@ -89,9 +89,11 @@ async function listen(path, defer) {
  * @param {string} folder
  * @param {Defer} defer
  */
-function claimByPipe(folder, defer) {
+async function claimByPipe(folder, defer) {
   const hash = createHash('sha256').update(fs.realpathSync.native(folder)).digest('hex')
-  return listen(`\\\\.\\pipe\\srpnode-${hash}`, defer)
+  const pipe = `\\\\.\\pipe\\srpnode-${hash}`
+  if (await isListening(pipe)) throw inUse(folder) // Wine lets several servers listen on one pipe
+  await listen(pipe, defer)
 }
 
 /**
