@@ -68,7 +68,7 @@ def test_the_start_page_connects_two_tabs_chat_and_a_refused_page_says_why(visit
     alice.request("click", selector="a[href*=tutorial]")
     see(alice, "Install the server")
     alice.request("visit", url=f"{url}/srp/examples/manual.html#docs/mesh.md:", **{"as": ""})
-    see(alice, "Pages need a server only to join")
+    see(alice, "Browser mesh")
     assert alice.request("audit")["found"] == []
 
     alice.request("visit", url=f"{url}/srp/examples/chat.html#100%25", **{"as": "alice"})
