@@ -8,8 +8,10 @@ import json
 import os
 import sys
 from collections.abc import AsyncIterator
+from contextlib import suppress
 from dataclasses import fields
 from datetime import datetime
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -18,9 +20,10 @@ from srpnode.cli.client import command, tell_terminal, token_of
 from srpnode.errors import OperatorError
 from srpnode.parse import file_text
 from srpnode.peer.crypto import Encryption
+from srpnode.peer.errors import UnreachableError
 from srpnode.peer.wire.packing import MESSAGE_BYTES_MAX
 from srpnode.rooms import keys
-from srpnode.rooms.client import join
+from srpnode.rooms.client import OFFLINE_REMEDY, join
 from srpnode.rooms.errors import GapError, StillQueuedError
 from srpnode.rooms.event import Event
 from srpnode.rooms.members.values import CallError, Member
@@ -44,16 +47,23 @@ async def room(options: argparse.Namespace) -> int:
     if options.action == "id":
         print(room_id.hex())
         return 0
-    async with join(
-        options.server.split(","),
-        options.application,
-        secret,
-        token=token_of(options),
-        identity_secret=os.environ.get("SRPNODE_IDENTITY_SECRET"),
-        timeout_s=options.timeout,
-    ) as joined:
+    async with await _join(options, secret) as joined:
         await getattr(Actions(joined, options), options.action)(*options.words)
     return 0
+
+
+async def _join(options: argparse.Namespace, secret: str) -> Room:
+    try:
+        return await join(
+            options.server.split(","),
+            options.application,
+            secret,
+            token=token_of(options),
+            identity_secret=os.environ.get("SRPNODE_IDENTITY_SECRET"),
+            timeout_s=options.timeout,
+        )
+    except UnreachableError as error:  # the command has no start_offline
+        raise OperatorError(str(error).removesuffix(f". {OFFLINE_REMEDY}")) from None
 
 
 class Actions:
@@ -63,6 +73,7 @@ class Actions:
         self._room = joined
         self._options = options
         self._timeout_s: float = options.timeout
+        self._output = stdio.Worker()  # a slow reader must not block signals and heartbeats
         self._printed = 0
         self._has_enough = asyncio.Event()
         self._has_gap = False
@@ -92,7 +103,7 @@ class Actions:
     async def members(self) -> None:
         members = await self._room.members(timeout_s=self._timeout_s)
         for member in members:
-            _print_fields(member)
+            await self._print_fields(member)
         if not members:
             tell_terminal("no other member is present; those that use only events are not listed")
 
@@ -102,35 +113,37 @@ class Actions:
             result = await self._room.call(member, name, data, timeout_s=self._timeout_s)
         except CallError as error:
             raise OperatorError(printable(f"{error.code}: {error}")) from None
-        _print_line({"data": result})
+        await self._print_line({"data": result})
 
     async def get(self, name: str) -> None:
         value = await self._room.get_value(name, timeout_s=self._timeout_s)
         if value is None:
             raise OperatorError(f"the room has no value named {name!r}")
-        _print_fields(value)
+        await self._print_fields(value)
 
     async def set(self, name: str, word: str = INPUT) -> None:
         data = await self._read_data(word)
-        _print_fields(await self._room.set_value(name, data, timeout_s=self._timeout_s))
+        await self._print_fields(await self._room.set_value(name, data, timeout_s=self._timeout_s))
 
     async def delete(self, name: str) -> None:
         await self._room.delete_value(name, timeout_s=self._timeout_s)
 
     async def _send(self, name: str, data: object) -> None:
         try:
-            _print_fields(await self._room.send(name, data, timeout_s=self._timeout_s))
+            event = await self._room.send(name, data, timeout_s=self._timeout_s)
         except StillQueuedError as error:  # the queue ends with this process
             raise OperatorError(
                 f"the server has not confirmed the event {error.event.id} ({self._room.status}): "
                 "look for it with `srpnode room read` before you send it again"
             ) from None
+        with suppress(BrokenPipeError):  # the remaining lines must still be sent
+            await self._print_fields(event)
 
     async def _print_latest(self, names: tuple[str, ...]) -> str | None:
         """Returns where to go on."""
         events = await self._room.latest(names, self._options.latest, timeout_s=self._timeout_s)
         for event in events[: self._options.count]:
-            self._print_event(event)
+            await self._print_event(event)
         self._has_gap = not events.complete
         return events[-1].cursor if events else "start"
 
@@ -145,11 +158,23 @@ class Actions:
             timeout_s=self._timeout_s,
         )
 
-    def _print_event(self, event: Event) -> None:
-        _print_fields(event)
+    async def _print_event(self, event: Event) -> None:
+        await self._print_fields(event)
         self._printed += 1
         if self._printed == self._options.count:
             self._has_enough.set()
+
+    async def _print_fields(self, result: Event | Member | Value) -> None:
+        values = {field.name: getattr(result, field.name) for field in fields(result)}
+        await self._print_line(values)
+
+    async def _print_line(self, values: dict[str, Any]) -> None:
+        try:
+            await self._output.call(partial(_write_output, _to_line(values)))
+        except BrokenPipeError:
+            raise
+        except OSError as error:
+            raise OperatorError(f"cannot write the output: {error.strerror}") from None
 
     def _report_gap(self, _: GapError) -> None:
         self._has_gap = True
@@ -183,9 +208,12 @@ def _read_secret(path: Path | None) -> str:
             content = file.read(SECRET_BYTES_MAX + 1)
     except OSError as error:  # the name may be the secret itself
         raise OperatorError(f"cannot read the secret's file: {error.strerror}") from None
-    lines = file_text(content, "strict").strip().splitlines()
+    try:
+        lines = file_text(content).strip().splitlines()
+    except UnicodeDecodeError:
+        lines = []
     if len(content) > SECRET_BYTES_MAX or len(lines) != 1:
-        raise OperatorError(f"{path} must hold only the room's secret, on one line")
+        raise OperatorError(f"{path} must hold only the room's secret, as text on one line")
     return lines[0]
 
 
@@ -217,11 +245,7 @@ def _check_size(content: bytes) -> None:
         )
 
 
-def _print_fields(result: Event | Member | Value) -> None:
-    _print_line({field.name: getattr(result, field.name) for field in fields(result)})
-
-
-def _print_line(values: dict[str, Any]) -> None:
+def _to_line(values: dict[str, Any]) -> bytes:
     """Text stays readable in every script, but cannot control the terminal."""
     shown = {}
     for key, value in values.items():
@@ -233,5 +257,10 @@ def _print_line(values: dict[str, Any]) -> None:
             shown[key] = value
     text = json.dumps(shown, ensure_ascii=False)
     escaped = CONTROLS.sub(lambda found: f"\\u{ord(found[0]):04x}", text)
-    sys.stdout.buffer.write(f"{escaped}\n".encode())
-    sys.stdout.buffer.flush()
+    return f"{escaped}\n".encode()
+
+
+def _write_output(data: bytes) -> None:
+    """A thread that blocks in sys.stdout would hold its lock, which the exit needs."""
+    while data:
+        data = data[os.write(sys.stdout.fileno(), data) :]

@@ -1,7 +1,9 @@
 """`srpnode room` shares a room with a program of join(), on a real server."""
 
+import contextlib
 import json
 import logging
+import signal
 import subprocess
 from datetime import datetime
 
@@ -44,19 +46,19 @@ def _own_log_filters(monkeypatch):
 
 
 @pytest.fixture
-def run(capsys):
+def run(capfd):
     def lines_of(*words):
         assert main(["room", *words]) == 0
-        return [json.loads(line) for line in capsys.readouterr().out.splitlines()]
+        return [json.loads(line) for line in capfd.readouterr().out.splitlines()]
 
     return lines_of
 
 
 @pytest.fixture
-def fail(capsys):
+def fail(capfd):
     def error_of(*words):
         assert main(["room", *words]) == 1
-        return capsys.readouterr().err
+        return capfd.readouterr().err
 
     return error_of
 
@@ -103,12 +105,12 @@ def test_read_prints_the_fields_of_each_event(run, room):
     assert photo["dataHex"] == "ff00"
 
 
-def test_text_is_readable_but_cannot_control_the_terminal(room, capsys):
+def test_text_is_readable_but_cannot_control_the_terminal(room, capfd):
     room.send("note", "größe\x1b\x9b\u202e\ud800")
 
     main(["room", "read", "note"])
 
-    assert r'"größe\u001b\u009b\u202e\ud800"' in capsys.readouterr().out
+    assert r'"größe\u001b\u009b\u202e\ud800"' in capfd.readouterr().out
 
 
 def test_options_choose_the_events(run, room):
@@ -131,6 +133,42 @@ def test_follow_prints_at_once_and_ends_quietly_with_its_reader(room):
         room.send("n", 3)
 
         assert (process.stderr.read(), process.wait()) == (b"", 0)
+
+
+def test_ctrl_c_ends_a_command_whose_reader_does_not_read(room, monkeypatch):
+    monkeypatch.delenv("PYTHONUNBUFFERED", raising=False)
+    room.send("n", bytes(200_000))
+    command = [EXECUTABLE, "room", "read", "n"]
+    with subprocess.Popen(command, stdout=subprocess.PIPE) as process:
+        process.stdout.read(1)
+
+        process.send_signal(signal.SIGINT)
+
+        assert process.wait(DEADLINE_S) == 130
+
+
+def test_all_lines_are_sent_although_the_reader_has_ended(room):
+    command = [EXECUTABLE, "room", "send", "n"]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
+        process.stdout.close()
+
+        process.communicate(b"1\n2\n3\n", DEADLINE_S)
+
+    assert process.returncode == 0
+    assert [event.data for event in room.latest("n", 9)] == [1, 2, 3]
+
+
+def test_a_full_disk_is_explained(room, fail):
+    room.send("n", 1)
+    with open("/dev/full", "w") as full, contextlib.redirect_stdout(full):
+        assert fail("read", "n") == "cannot write the output: No space left on device\n"
+
+
+def test_a_wrong_server_is_explained_without_an_option_of_join(site, fail):
+    error = fail("members", f"--server={site.url}/wrong/")
+
+    assert "check the URL" in error
+    assert "start_offline" not in error
 
 
 def test_each_line_is_an_event_up_to_the_first_mistake(room):
@@ -166,11 +204,11 @@ def test_a_listed_member_can_be_called_under_a_lasting_id(run, fail, room, monke
     assert "failed: no\\x1b[2J" in fail("call", member["id"], "refuse")
 
 
-def test_the_id_purges_the_room_and_a_reader_learns_of_the_gap(site, room, run, fail, capsys):
+def test_the_id_purges_the_room_and_a_reader_learns_of_the_gap(site, room, run, fail, capfd):
     first = room.send("n", 1)
     room.send("n", 2)
     main(["room", "id"])
-    room_id = capsys.readouterr().out.strip()
+    room_id = capfd.readouterr().out.strip()
 
     shell(f"srpnode history purge --application hello --room {room_id}", site.node)
 
@@ -184,6 +222,12 @@ def test_a_file_overrides_the_secret_of_the_environment(run, room, secret, tmp_p
     monkeypatch.setenv("SRPNODE_SECRET", create_secret())
 
     assert data_of(run("read", "n", f"--secret-file={tmp_path}/secret")) == [1]
+
+
+def test_a_binary_file_is_no_secret(fail, tmp_path):
+    (tmp_path / "secret").write_bytes(b"\xe4\xff\x80")
+
+    assert "as text on one line" in fail("id", f"--secret-file={tmp_path}/secret")
 
 
 @pytest.mark.parametrize(
@@ -215,10 +259,10 @@ def test_a_failure_is_explained(fail, words, text):
         ("members", "SERVER", "pass --server"),
     ],
 )
-def test_wrong_usage_is_explained(words, unset, text, capsys, monkeypatch):
+def test_wrong_usage_is_explained(words, unset, text, capfd, monkeypatch):
     monkeypatch.delenv(f"SRPNODE_{unset}", raising=False)
 
     with pytest.raises(SystemExit, match="2"):
         parse_words(["room", *words.split()])
 
-    assert text in capsys.readouterr().err
+    assert text in capfd.readouterr().err
