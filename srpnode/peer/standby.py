@@ -16,6 +16,7 @@ import contextlib
 import math
 from collections.abc import Callable
 
+from srpnode.core.logwire import Frame
 from srpnode.core.tokens import EXPLANATIONS
 from srpnode.net.system import system
 from srpnode.peer.clock import monotonic, wall_s
@@ -30,7 +31,8 @@ from srpnode.peer.waiting import Alarm
 ASLEEP_S = 5.0  # a tick that is this late means that the machine was suspended
 SETTLE_S = 0.25  # one change of network causes several reports
 START_S = 15.0  # for a peer to reach a node, before an empty list of members counts
-READY_S = 0.5  # after which a peer that had started at once could be ready
+SILENT_S = 5.0  # the same, while history does not respond either
+READY_S = 0.05  # after the first contact, when a peer that had started at once could be ready
 REFUSED_TOKEN = {EXPLANATIONS[verdict] for verdict in RENEWABLE}
 
 
@@ -43,28 +45,33 @@ class Standby:
         self._access = access
         self._start_peer = start_peer
         self._tasks: list[asyncio.Task[None]] = []
-        self._began_s = math.inf
+        self._contact_s = math.inf
         self._ended_s = -math.inf
         self._patience_s = 0.0
-        self._has_contact = False
+        self._pong: asyncio.Future[Frame] | None = None  # to the ping at the start of the peer
 
     @property
     def has_just_ended(self) -> bool:
         """Whether the peer may still be on its way to a server that works."""
         has_failed = self._log.problem or self._access.refusal
-        return monotonic() < self._ended_s + START_S and not has_failed
+        is_silent = not self._log.connection or (self._pong and not self._pong.done())
+        start_s = SILENT_S if is_silent else START_S
+        return monotonic() < self._ended_s + start_s and not has_failed
 
     @property
     def is_late(self) -> bool:
         """Whether the peer starts when it could be ready. Another thread may ask before end()."""
         if self.is_active:
-            return monotonic() > self._began_s + READY_S
-        return self.has_just_ended and self._ended_s > self._began_s + READY_S
+            return monotonic() > self._contact_s + READY_S
+        return self.has_just_ended and self._ended_s > self._contact_s + READY_S
+
+    @property
+    def _has_contact(self) -> bool:
+        return self._contact_s < math.inf
 
     def begin(self, tasks: Tasks, patience_s: float) -> None:
         """patience_s: for the first contact"""
         self.is_active = True
-        self._began_s = monotonic()
         self._patience_s = patience_s
         self._log.watchers.append(self._follow_log)
         self._tasks = [
@@ -78,6 +85,8 @@ class Standby:
         if self.is_active:
             self._start_peer()
             self._ended_s = monotonic()
+            if connection := self._log.connection:
+                self._pong = connection.ping()
             self.close()
 
     def close(self) -> None:
@@ -94,7 +103,8 @@ class Standby:
         return self._has_contact
 
     def _follow_log(self) -> None:
-        self._has_contact |= self._log.connection is not None
+        if self._log.connection and not self._has_contact:
+            self._contact_s = monotonic()
         self._access.note_history(refuses_token=str(self._log.problem) in REFUSED_TOKEN)
 
     async def _end_without_history(self) -> None:

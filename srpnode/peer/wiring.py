@@ -71,7 +71,6 @@ if TYPE_CHECKING:
     from srpnode.peer.transport.lan import Lan
 
 NODES_FIRST_S = 3.0  # before a peer without rooms turns to its saved peers
-LISTING_S = 1.0  # a script that ends sooner needs no listing
 PUBLISH_PER_MINUTE = 900  # for each indexed peer; nodes accept 1024 from one endpoint
 
 
@@ -182,14 +181,7 @@ class Wiring:
         start("history connection", self.log.run)
         start("history upload", self.publisher.appender.upload)
         if self.standby.is_active:
-            start("listings", self._fetch_listings)
-
-    async def _fetch_listings(self) -> None:
-        """They reveal separate histories, and lead a later peer to the nodes if HTTP is down."""
-        if len(self.urls) == 1:
-            await asyncio.sleep(LISTING_S)
-        if self.standby.is_active:
-            await self.bootstrap.fetch_listings()
+            start("listings", self.bootstrap.fetch_listings)
 
     def _start_peer(self) -> None:
         """Raises NetworkError, ValueError."""

@@ -13,6 +13,7 @@ import srpnode
 from srpnode.peer import clock, standby, wiring
 from srpnode.peer.errors import ServiceError
 from srpnode.peer.transport import web
+from srpnode.peer.transport.access import Access
 from srpnode.rooms.members import waiting
 from tests.rooms.virtual import KEY, SECRET, URL, collect, outage
 from tests.support.clients.simulated import simulated
@@ -93,6 +94,37 @@ async def test_the_first_list_waits_for_a_slow_start_but_not_for_ever(world):
 
     await asyncio.sleep(2)
     assert lists == [[]]
+
+
+@pytest.mark.parametrize("was_connected", [False, True])
+@simulated
+async def test_a_silent_server_does_not_prolong_the_wait_for_the_first_list(world, was_connected):
+    if not was_connected:
+        dial = world.enter_context(mock.patch.object(web, "websocket"))
+        dial.return_value.__aenter__.side_effect = asyncio.Event().wait
+    room, lists = await join(world, state=world.folder / "state"), []
+    for socket in world.sockets:
+        socket.send_bytes = mock.AsyncMock()
+
+    room.on_members(lists.append)
+    await asyncio.sleep(6)
+
+    assert lists == [[]]
+
+
+@pytest.mark.parametrize(("pause_s", "has_info"), [(0, False), (0.1, True)])
+@simulated
+async def test_history_stands_in_from_when_a_peer_could_be_ready(world, pause_s, has_info):
+    async def get_token_slowly():
+        await asyncio.sleep(2)
+
+    with mock.patch.object(Access, "current_token", side_effect=get_token_slowly):
+        room = await srpnode.join(URL, "chat", SECRET)
+    world.push_async_callback(room.close, 0)
+    world.cores[0].port = 9
+    await asyncio.sleep(pause_s)
+
+    assert (room.client.network.info is not None) == has_info
 
 
 @pytest.mark.parametrize(

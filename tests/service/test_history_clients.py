@@ -118,12 +118,11 @@ async def test_another_thread_can_be_the_first_to_read_the_network(site):
 
 
 def test_a_late_peer_needs_no_response_from_the_http_service(site):
-    with join(site, mint(site).text) as room:
-        bootstrap = room.client._twin.made._network.parts.bootstrap  # `network` starts the peer
-        eventually(lambda: bootstrap.entries, "the listing")
-
-        with mock.patch.object(web, "get", side_effect=ServiceError("down", "connection")):
-            assert room.members(timeout_s=DEADLINE_S) == []
+    with (
+        join(site, mint(site).text) as room,
+        mock.patch.object(web, "get", side_effect=ServiceError("down", "connection")),
+    ):
+        assert room.members(timeout_s=DEADLINE_S) == []
 
 
 @asynchronous

@@ -18,18 +18,29 @@ import { PROTOCOL } from './wire/logwire.js'
 import { EXPLANATIONS } from './wire/token.js'
 
 const START_MS = 15_000 // for a peer to reach a node, before an empty list of members counts
-const READY_MS = 500 // after which a peer that had started at once could be ready
+const SILENT_MS = 5000 // the same, while history does not respond either
+const READY_MS = 200 // after the first contact, when a peer that had started at once could be ready
 const WITNESS_MS = 10_000 // for a second connection to open, and between two of them
 const REFUSED_TOKEN = RENEWABLE.map(verdict => EXPLANATIONS[verdict])
+
+/**
+ * Returns the function that tells whether the connection has been silent since this ping.
+ * @param {import('./delivery/log/connection.js').Connection} connection
+ */
+function ping(connection) {
+  const { progress } = connection
+  connection.notify({ op: 'ping' })
+  return () => !connection.error && connection.progress === progress
+}
 
 /** The peer of network() never stands by, so it never calls begin(). @internal */
 export class Standby {
   isActive = false
   /** @type {(() => void)[]} */
   #starters = []
-  #hasContact = false
-  #beganMs = Infinity
+  #contactMs = Infinity
   #endedMs = -Infinity
+  #isSilentSinceEnd = () => false
   #nextCheckMs = -Infinity
   /** @type {import('./delivery/log/connection.js').Socket | null} */
   #witness = null
@@ -50,12 +61,13 @@ export class Standby {
     const { access, clock, nodes } = this.#core
     const isUnreachable = this.#log.problem || nodes.bootstrap.services.every(each => each.error)
     const isOver = nodes.wasReady || access.refusal || isUnreachable
-    return !isOver && clock.now() < this.#endedMs + START_MS
+    const isSilent = !this.#log.connection || this.#isSilentSinceEnd()
+    return !isOver && clock.now() < this.#endedMs + (isSilent ? SILENT_MS : START_MS)
   }
 
   /** Whether history stands in while a peer starts that the program may take to be ready. */
   get isStandingIn() {
-    const hasEndedLate = this.#endedMs > this.#beganMs + READY_MS
+    const hasEndedLate = this.#endedMs > this.#contactMs + READY_MS
     return hasEndedLate && this.isPeerStarting && this.#log.connection !== null
   }
 
@@ -63,7 +75,6 @@ export class Standby {
   begin(patienceMs) {
     const { clock, nodes } = this.#core
     this.isActive = true
-    this.#beganMs = clock.now()
     nodes.standBy()
     this.#log.watchers.add(() => this.isActive && this.#followLog())
     this.#log.overdue = () => this.isActive && this.#checkSilence()
@@ -84,13 +95,14 @@ export class Standby {
     if (!this.isActive) return
     this.close()
     this.#endedMs = this.#core.clock.now()
+    if (this.#log.connection) this.#isSilentSinceEnd = ping(this.#log.connection)
     this.#core.nodes.start()
     for (const start of this.#starters.splice(0)) start()
   }
 
   /** An attempt to reach history has failed at every server. */
   noteFailure() {
-    if (!this.#hasContact) this.end()
+    if (this.#contactMs === Infinity) this.end()
   }
 
   close() {
@@ -100,7 +112,7 @@ export class Standby {
 
   #followLog() {
     const { connection, isAbsent, problem, turn, urls } = this.#log
-    this.#hasContact ||= connection !== null
+    if (connection) this.#contactMs = Math.min(this.#contactMs, this.#core.clock.now())
     if (connection && this.#core.link.correctClock) this.#correctClock(connection.offsetMs)
     if (isAbsent) this.end()
     else if (problem && turn >= urls.length) this.noteFailure()
@@ -121,10 +133,8 @@ export class Standby {
     const { connection } = this.#log
     const { clock } = this.#core
     if (!connection || connection.hasHiddenTransfer || clock.now() < this.#nextCheckMs) return
-    const { progress } = connection
-    const isSilent = () => !connection.error && connection.progress === progress
+    const isSilent = ping(connection)
     this.#nextCheckMs = clock.now() + WITNESS_MS
-    connection.notify({ op: 'ping' })
     clock.after(OVERDUE_MS, () => {
       if (!this.isActive || !isSilent()) return
       this.#dialWitness(connection.url, () => isSilent() && this.#log.recheck())

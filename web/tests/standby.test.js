@@ -152,6 +152,41 @@ test('a client with a state keeps its timeouts while the server is silent', asyn
   assert.equal(code, 'not_found')
 })
 
+for (const wasConnected of [false, true]) {
+  test(`a silent server does not delay the first list (connected: ${wasConnected})`, async () => {
+    const site = new Site()
+    const dialInVain = () => Object.assign(new EventTarget(), { close() {} })
+    if (!wasConnected) site.service.dial = dialInVain
+    const host = await site.enter({}, memoryDisk())
+    site.silenceConnections()
+    host.maxDatagram = 0
+    const lists = []
+
+    host.room.onMembers(members => lists.push(members))
+    await site.pass(6000)
+
+    assert.deepEqual(lists, [[]])
+  })
+}
+
+test('history does not stand in right after a slow first contact', async () => {
+  const site = new Site()
+  const dial = site.service.dial.bind(site.service)
+  let greet
+  site.service.dial = host => {
+    const socket = dial(host)
+    const send = socket.send.bind(socket)
+    socket.send = frame => (greet = () => (socket.send = send)(frame))
+    return socket
+  }
+  const host = await site.enter()
+
+  greet()
+  await site.expect(() => host.net.log.connection)
+
+  assert.ok(!host.room.client.network.online)
+})
+
 test('a page starts its peer if history does not tell the time', async () => {
   const site = new Site()
   const dial = site.service.dial.bind(site.service)

@@ -147,7 +147,10 @@ class Bootstrap:
                 await self._changed.wait()
 
     async def fetch_listings(self) -> None:
-        """Fetches each URL once, for a client that runs no peer."""
+        """Fetches each URL once, for a client that runs no peer.
+
+        The listings reveal separate histories, and lead a later peer to the nodes if HTTP is down.
+        """
 
         async def fetch(service: Service) -> None:
             await service.fetch()
