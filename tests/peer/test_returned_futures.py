@@ -113,6 +113,21 @@ async def test_erase_removes_only_what_another_awaitable_has_stored(world, wrap,
 
 
 @simulated
+async def test_a_coroutine_that_the_callback_has_awaited_is_finished(world, caplog):
+    async def store(_):
+        work = asyncio.sleep(1)
+        await work
+        return work
+
+    await write_letters(world)
+    _, inbox = await open_inbox(world, store)
+    await asyncio.sleep(5)
+
+    assert await inbox.erase() is None
+    assert not caplog.messages
+
+
+@simulated
 async def test_a_task_that_never_ends_delays_and_repeats_nothing(world):
     await write_letters(world)
     net, inbox = await open_inbox(world, lambda _: asyncio.create_task(asyncio.sleep(9999)))

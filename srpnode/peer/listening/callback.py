@@ -261,9 +261,12 @@ class CallQueue(Backlog):
 
 
 def _note_result(receipt: Receipt | None, result: object) -> None:
-    if (
-        result is not None
-        and receipt
-        and (inspect.isawaitable(result) or isinstance(result, concurrent.futures.Future))
-    ):
+    if result is None or not receipt or _has_started(result):
+        return
+    if inspect.isawaitable(result) or isinstance(result, concurrent.futures.Future):
         receipt.work += (result,)
+
+
+def _has_started(result: object) -> bool:
+    """A coroutine can be awaited only once. Other awaitables do not tell whether they were."""
+    return inspect.iscoroutine(result) and inspect.getcoroutinestate(result) != inspect.CORO_CREATED
