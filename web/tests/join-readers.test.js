@@ -190,7 +190,7 @@ scenario('a position gets its time before the worker asks to skip', async ({ sta
 })
 
 for (const [name, uptimeStepS, expected] of [
-  ['a device whose clock is set gets no old events', 0, []],
+  ['a device whose clock is set gets no old events, but a warning', 0, []],
   ['a suspended device misses nothing', DAY_MS / 1000, [1]],
   ['a suspended page misses nothing', NaN, [1]]
 ]) {
@@ -208,6 +208,7 @@ for (const [name, uptimeStepS, expected] of [
     await stage.setDown(false)
 
     assert.deepEqual(heard, expected)
+    assert.equal(countWarnings(/the clock jumped/), 1 - expected.length)
   })
 }
 

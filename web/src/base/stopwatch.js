@@ -18,7 +18,8 @@ function readUptimeMs() {
 }
 
 /**
- * Returns the function that tells the milliseconds since this call.
+ * Returns the function that tells the milliseconds since this call. `jumpMs` is the further time
+ * that only the wall clock shows: it was set, or a virtual machine was paused.
  * @param {import('./clock.js').Clock} clock
  */
 export function startStopwatch(clock) {
@@ -27,6 +28,7 @@ export function startStopwatch(clock) {
     const wallMs = Date.now() - start.wallMs
     const uptimeMs = readUptimeMs() - start.uptimeMs
     const wasClockSet = Math.abs(wallMs - uptimeMs) > UPTIME_STEP_MS
-    return Math.max(clock.now() - start.nowMs, wasClockSet ? uptimeMs : wallMs)
+    const ageMs = Math.max(clock.now() - start.nowMs, wasClockSet ? uptimeMs : wallMs)
+    return { ageMs, jumpMs: Math.max(0, wallMs - ageMs) }
   }
 }

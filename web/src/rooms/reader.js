@@ -93,7 +93,7 @@ export class Reader {
     this.names = names
     this.archive = new Archive(log, packer, [...names.keys()])
     this.signal = this.#stopping.signal
-    this.start = { nowMs: clock.now(), readAgeMs: startStopwatch(clock), pastCursor }
+    this.start = { nowMs: clock.now(), readAge: startStopwatch(clock), pastCursor }
   }
 
   /** @param {unknown} [reason] */
@@ -281,7 +281,7 @@ export class Reader {
   async findStart() {
     const toldMs = await this.askTime()
     const serverMs = toldMs ?? this.log.clock.time() - OWN_SKEW_MS
-    const ageMs = this.start.readAgeMs()
+    const { ageMs, jumpMs } = this.start.readAge()
     const startMs = Math.trunc(serverMs - ageMs * (1 + DRIFT) - MARGIN_MS)
     const mark = { timeMs: toldMs ? startMs : 0, ids: [], seenMs: this.start.nowMs }
     /** @param {Listed} record */
@@ -294,6 +294,7 @@ export class Reader {
       const known = records.findIndex(({ cursor }) => cursor === this.start.pastCursor)
       const past = records[Math.max(known, (firstNew < 0 ? records.length : firstNew) - 1)]
       if (past) {
+        if (isPast(past) && past.committedMs >= startMs - jumpMs) this.#warnOfJump(jumpMs)
         const isCovered = past.committedMs < mark.timeMs
         return { cursor: past.cursor, mark: isCovered ? mark : this.#markAfter(past) }
       }
@@ -301,6 +302,18 @@ export class Reader {
       // Reading after START reports a gap if the log has lost its first records.
       if (!more || !before) return { cursor: ageMs > this.log.retentionMs ? START : 'start', mark }
     }
+  }
+
+  /**
+   * A clock that is set after booting looks the same as a pause, and must bring no old commands.
+   * @param {number} jumpMs
+   */
+  #warnOfJump(jumpMs) {
+    warnOnce(
+      `the clock jumped by ${Math.round(jumpMs / 1000)} s before the server responded, so any ` +
+        `events of ${describeNames(this.names)} from that time are skipped. If this machine was ` +
+        'paused and needs them, pass a cursor as `after`'
+    )
   }
 
   /**
