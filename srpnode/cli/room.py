@@ -63,7 +63,7 @@ async def _join(options: argparse.Namespace, secret: str) -> Room:
             timeout_s=options.timeout,
         )
     except UnreachableError as error:  # the command has no start_offline
-        raise OperatorError(str(error).removesuffix(f". {OFFLINE_REMEDY}")) from None
+        raise OperatorError(str(error).removesuffix(OFFLINE_REMEDY)) from None
 
 
 class Actions:
@@ -170,7 +170,7 @@ class Actions:
 
     async def _print_line(self, values: dict[str, Any]) -> None:
         try:
-            await self._output.call(partial(_write_output, _to_line(values)))
+            await self._output.call(partial(stdio.write_all, _to_line(values)))
         except BrokenPipeError:
             raise
         except OSError as error:
@@ -258,9 +258,3 @@ def _to_line(values: dict[str, Any]) -> bytes:
     text = json.dumps(shown, ensure_ascii=False)
     escaped = CONTROLS.sub(lambda found: f"\\u{ord(found[0]):04x}", text)
     return f"{escaped}\n".encode()
-
-
-def _write_output(data: bytes) -> None:
-    """A thread that blocks in sys.stdout would hold its lock, which the exit needs."""
-    while data:
-        data = data[os.write(sys.stdout.fileno(), data) :]

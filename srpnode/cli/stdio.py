@@ -82,7 +82,7 @@ async def _upload(writer: asyncio.StreamWriter) -> None:
 async def _download(reader: asyncio.StreamReader) -> None:
     worker = Worker()
     while data := await reader.read(CHUNK_BYTES):
-        await worker.call(partial(_write, data))
+        await worker.call(partial(write_all, data))
     _end_output()
 
 
@@ -91,7 +91,8 @@ def read_input() -> bytes:
     return os.read(STDIN, CHUNK_BYTES)
 
 
-def _write(data: bytes) -> None:
+def write_all(data: bytes) -> None:
+    """A thread that blocks in sys.stdout would hold its lock, which the exit needs."""
     while data:
         select.select([], [STDOUT], [])
         data = data[os.write(STDOUT, data) :]

@@ -1,11 +1,11 @@
 """`srpnode room` shares a room with a program of join(), on a real server."""
 
-import contextlib
 import json
 import logging
 import signal
 import subprocess
 from datetime import datetime
+from unittest import mock
 
 import pytest
 
@@ -160,7 +160,7 @@ def test_all_lines_are_sent_although_the_reader_has_ended(room):
 
 def test_a_full_disk_is_explained(room, fail):
     room.send("n", 1)
-    with open("/dev/full", "w") as full, contextlib.redirect_stdout(full):
+    with open("/dev/full", "w") as full, mock.patch("srpnode.cli.stdio.STDOUT", full.fileno()):
         assert fail("read", "n") == "cannot write the output: No space left on device\n"
 
 
