@@ -3,6 +3,8 @@
 It counts what the core sends: introductions, probes and keep-alives, but no sessions.
 """
 
+from statistics import mean
+
 from srpnode.core import node
 from tests.sim.rooms import HEADER_BYTES, OTHERS, PEERS, PORT_RESTRICTED, Internet
 from tests.support.core.world import CLUSTER, SUB
@@ -43,18 +45,19 @@ def count_kb(internet, group):
 
 def measure(size, join):
     internet = Internet(loss=0.01)
-    gather(internet, size - 1, join)
+    members = gather(internet, size - 1, join)
     newcomer = enter(internet, join, group=OTHERS)
     internet.wait(10)
     figures = [count_known(newcomer), count_kb(internet, OTHERS)]
     for seconds in (50, 480):
         internet.wait(seconds)
         figures.append(count_kb(internet, PEERS) / (size - 1))
-    return figures
+    return [*figures, mean(map(count_known, members))]
 
 
 if __name__ == "__main__":
-    print("members, joins, a newcomer's paths and kB in 10 s, a member's kB in 2 and 10 minutes")
+    print("members, joins; a newcomer's paths and kB in 10 s;")
+    print("a member's kB in 2 and 10 minutes, and its paths at the end")
     for size in (100, 300):
         for name, join in (("sample", node.JOIN), ("whole", node.JOIN_WHOLE)):
             print(size, name, *map(round, measure(size, join)))
