@@ -56,6 +56,7 @@ IMPORT_NOTES = {
     "reordered": "clients had written to {rooms} first; their events now follow the imported ones",
     "unordered": "in {rooms}, imported events follow newer ones; all of them can be read",
     "diverged": "in {rooms}, both stores had changed a value; the version stored last is current",
+    "emptied": "in {rooms}, a value is null, because its newest version was purged or lost",
 }
 
 Result = tuple[Any, RenderableType]  # for --json, and for people
@@ -270,7 +271,7 @@ async def _import(
             clusters={bytes.fromhex(cluster_id(each)) for each in config.application},
             stamps=known.newest_stamps,
         )
-        counts = await restore.import_file(engine, file, cutoffs_ms, is_wanted, had)
+        counts = await restore.import_file(engine, file, cutoffs_ms, is_wanted, _warn_of_value, had)
     if not counts["rooms"] and (wanted or options.room):
         raise OperatorError("the file has no such room or application; nothing was imported")
     found = {key: counts[key] for key in IMPORT_NOTES if counts[key]}
@@ -281,6 +282,11 @@ async def _import(
     if problem := await _check_store(engine, config, known):
         lines.append(problem)
     return {"imported": counts["imported"], **found}, Text("\n".join(lines))
+
+
+def _warn_of_value(room: Room, key: str) -> None:
+    note = IMPORT_NOTES[key].format(rooms=f"room {room.id.hex()}")
+    print(f"warning: {note}", file=sys.stderr)
 
 
 # --- accept ---

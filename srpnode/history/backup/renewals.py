@@ -1,4 +1,4 @@
-"""Finds the outdated version of a value, if a store and an export have different ones.
+"""Compares the versions of a value in a store and an export, and finds what an import loses.
 
 A renewal gives a version a new time, which outlives the tombstone from a change in another store.
 So a version is outdated, whatever its time, if the other side has replaced it and has a successor.
@@ -6,7 +6,6 @@ A tombstone alone proves nothing, because each renewal leaves one too.
 """
 
 from hashlib import sha256
-from itertools import islice
 from typing import NamedTuple
 
 from srpnode.core import logwire
@@ -17,11 +16,30 @@ from srpnode.history.engine import Engine, Record, Room
 from srpnode.history.scan import is_intact, scan
 
 VALUE_EVENT_ID = sha256(logwire.VALUE_EVENT.encode()).digest()
+VERSIONS_MAX = 16  # in one room: a change or a renewal leaves one, and each import can add more
 
 
 class Comparison(NamedTuple):
+    exported: Record | None = None  # the file's current version
+    stored: Record | None = None  # and the store's
+    exported_count: int = 0
     outdated: Record | None = None
-    has_diverged: bool = False  # both versions stay, and clients take the later one
+    renewal: Record | None = None  # a purged one, which is imported in place of the file's records
+    was_purged: bool = False  # the exported version, in the store
+    has_diverged: bool = False  # clients take the later version
+
+    def adapt_tombstones(self, chunk: bytes) -> bytes:
+        """Keeps the file's tombstones from harming its own version, once the store has them."""
+        if not self.exported or not (self.was_purged or self.has_diverged):
+            return chunk
+        adapted = []
+        for name, time_ms in tombstones.decode(chunk):
+            if self.has_diverged and self.exported.id.startswith(name):
+                continue  # a repeated import would conclude that the store has replaced the version
+            if self.was_purged:  # a later time would turn the purge note into a tombstone
+                time_ms = min(time_ms, self.exported.time_ms)
+            adapted.append(tombstones.encode(name, time_ms))
+        return b"".join(adapted)
 
 
 class Side:
@@ -56,46 +74,115 @@ class Side:
         return has_replaced and not self.has_erased_own and not other.has_erased_other
 
 
+class Trace:
+    """The times of a version's last tombstone and last purge note."""
+
+    def __init__(self, version: Record) -> None:
+        self.erased_ms = self.purged_ms = -1
+        self._version = version
+
+    def add(self, chunk: bytes) -> None:
+        for name, time_ms in tombstones.decode(chunk):
+            if self._version.id.startswith(name):
+                self.erased_ms = max(self.erased_ms, time_ms)
+                self.purged_ms = max(self.purged_ms, ~time_ms)
+
+    def find_purged_renewal(self) -> Record | None:
+        """A renewal has the same bytes, so the copy that it erased can stand in for it."""
+        if self._version.time_ms <= self.erased_ms < self.purged_ms:
+            return self._version._replace(time_ms=self.purged_ms)
+        return None
+
+
 async def compare(engine: Engine, section: Section, cutoff_ms: int) -> Comparison:
     """The result is empty for a room of events."""
     room = section.room
-    exported = _only_version(room, list(islice(section.read_records(), 2)))
-    if not exported or exported.time_ms < cutoff_ms:
-        return Comparison()
-    stored = await _read_version(engine, room)
-    if not stored or stored.time_ms < cutoff_ms or stored.id == exported.id:
-        return Comparison()
+    records: list[Record] = []
+    for record in section.read_records():
+        if len(records) == VERSIONS_MAX or not _is_version(room, record):
+            return Comparison()
+        records.append(record)
+    exported = _find_current(records, cutoff_ms)
+    stored = _find_current(await _read_versions(engine, room), cutoff_ms)
+    result = Comparison(exported, stored, len(records))
+    if not exported:
+        return result._replace(renewal=_find_renewal_in(section, stored) if stored else None)
 
+    trace = Trace(exported)
+    async for chunk in engine.tombstones(room):
+        trace.add(chunk)
+    result = result._replace(was_purged=trace.purged_ms >= exported.time_ms)
+    if not stored:
+        return result._replace(renewal=trace.find_purged_renewal())
+    if stored.id == exported.id:
+        return result
+    outdated, has_diverged = await _weigh(engine, section, exported, stored)
+    # After a purge, a tombstone does not prove that the successor's writer knew the version.
+    has_diverged |= result.was_purged and exported.time_ms < stored.time_ms
+    return result._replace(outdated=outdated, has_diverged=has_diverged)
+
+
+def _find_renewal_in(section: Section, stored: Record) -> Record | None:
+    trace = Trace(stored)
+    for chunk in section.read_tombstones():
+        trace.add(chunk)
+    return trace.find_purged_renewal()
+
+
+async def _weigh(
+    engine: Engine, section: Section, exported: Record, stored: Record
+) -> tuple[Record | None, bool]:
+    """Returns the outdated version, and whether only their times can decide."""
     file = Side(exported, stored)
     for chunk in section.read_tombstones():
         file.add(chunk)
     store = Side(stored, exported)
-    async for chunk in engine.tombstones(room):
+    async for chunk in engine.tombstones(section.room):
         store.add(chunk)
 
     if file.is_ahead_of(store) != store.is_ahead_of(file):
         winner, loser = (exported, stored) if file.is_ahead_of(store) else (stored, exported)
         is_settled = store.has_erased_own or store.has_erased_other
         if store.has_purged_older and winner.time_ms < loser.time_ms and not is_settled:
-            return Comparison(has_diverged=True)  # a newer tombstone would erase the purged winner
-        return Comparison(outdated=loser)
-    return Comparison(has_diverged=not file.has_erased_other and not store.has_erased_other)
+            return None, True  # a newer tombstone would erase the purged winner
+        return loser, False
+    return None, not file.has_erased_other and not store.has_erased_other
 
 
-async def _read_version(engine: Engine, room: Room) -> Record | None:
+async def find_loss(engine: Engine, room: Room, before: Comparison) -> str | None:
+    """After the import: `emptied`, or `diverged` if the file's version is beside one of the store.
+
+    The latter also covers a change during the import, and the repeat of an import.
+    """
+    if not before.exported and not before.stored:
+        return None
     bounds = await engine.bounds(room, certain=True)
-    while position(bounds.head) == position(bounds.floor) + 1:
+    count = position(bounds.head) - position(bounds.floor)
+    if not count:
+        return "emptied"
+    if not before.exported or before.has_diverged or count <= before.exported_count:
+        return None
+    present = [version.id for version in await _read_versions(engine, room)]
+    return "diverged" if before.exported.id in present else None
+
+
+async def _read_versions(engine: Engine, room: Room) -> list[Record]:
+    bounds = await engine.bounds(room, certain=True)
+    while 0 < position(bounds.head) - position(bounds.floor) <= VERSIONS_MAX:
         if records := [record async for record in scan(engine, room, bounds)]:
-            return _only_version(room, records)
+            return records if all(_is_version(room, each) for each in records) else []
         old_floor = bounds.floor
         bounds = await engine.bounds(room, certain=True)
         if bounds.floor == old_floor:  # the record was lost, and not replaced meanwhile
             break
-    return None
+    return []
 
 
-def _only_version(room: Room, records: list[Record]) -> Record | None:
-    """A change and a renewal both leave one record in the room."""
-    if len(records) != 1 or not is_intact(room, records[0]):
-        return None
-    return records[0] if logwire.event_id_of(records[0].data) == VALUE_EVENT_ID else None
+def _is_version(room: Room, record: Record) -> bool:
+    return is_intact(room, record) and logwire.event_id_of(record.data) == VALUE_EVENT_ID
+
+
+def _find_current(versions: list[Record], cutoff_ms: int) -> Record | None:
+    """The version that clients take."""
+    live = (each for each in versions if each.time_ms >= cutoff_ms)
+    return max(live, key=lambda each: (each.time_ms, each.position), default=None)

@@ -32,6 +32,8 @@ from srpnode.history.scan import load, scan_readable
 
 ROOMS_AT_ONCE = 16
 
+Warn = Callable[[Room, str], None]  # gets `diverged` or `emptied`
+
 
 class Had(NamedTuple):
     """What a server knows about the histories that it has had."""
@@ -46,6 +48,7 @@ async def import_file(
     file: BinaryIO,
     cutoffs_ms: dict[bytes, int],
     is_wanted: Callable[[Room], bool],
+    warn: Warn,
     had: Had | None = None,
 ) -> Counter[str]:
     """Checks the whole file, then imports the wanted rooms. Raises LogError.
@@ -54,7 +57,8 @@ async def import_file(
 
     Counts the `rooms` that were wanted, the records `imported`, `expired`, `erased` and `lost`, and
     the rooms that had newer records: `reordered` if those were moved to the end, else `unordered`.
-    A value that both the store and the file have changed counts as `diverged`.
+    A value that both the store and the file have changed counts as `diverged`, and one that ends
+    as null as `emptied`. `warn` hears of both at once, because a repeat may find no trace of them.
     """
     sections, summary = archive.check(file)
     wanted = [section for section in sections if is_wanted(section.room)]
@@ -68,7 +72,8 @@ async def import_file(
         for section in remaining:
             cutoff_ms = cutoffs_ms.get(section.room.cluster, 0)
             with sets.new() as erased:
-                await RoomImport(engine, section.room, cutoff_ms, counts, erased).run(section, sets)
+                room_import = RoomImport(engine, section.room, cutoff_ms, counts, erased)
+                await room_import.run(section, sets, warn)
 
     with open_sets() as sets:
         await asyncio.gather(*(work(sets) for _ in range(ROOMS_AT_ONCE)))
@@ -128,22 +133,27 @@ class RoomImport:
         self._oldest_ms = UNLIMITED  # of the added records
         self._newest_ms = 0
 
-    async def run(self, section: Section, sets: TombstoneSets) -> None:
-        old_version, has_diverged = await renewals.compare(self._engine, section, self._cutoff_ms)
-        self._counts["diverged"] += has_diverged
-        await self._merge(section, sets, old_version)
-        if old_version and self._added:
-            await self._remove_renewal(old_version, sets)
+    async def run(self, section: Section, sets: TombstoneSets, warn: Warn) -> None:
+        value = await renewals.compare(self._engine, section, self._cutoff_ms)
+        if value.has_diverged:
+            self._counts["diverged"] += 1
+            warn(self._room, "diverged")
+        await self._merge(section, sets, value)
+        if value.outdated and self._added:
+            await self._remove_renewal(value.outdated, sets)
+        if loss := await renewals.find_loss(self._engine, self._room, value):
+            self._counts[loss] += 1
+            warn(self._room, loss)
 
     async def _merge(
-        self, section: Section, sets: TombstoneSets, old_version: Record | None
+        self, section: Section, sets: TombstoneSets, value: renewals.Comparison
     ) -> None:
         with sets.new() as removed:
-            if old_version:  # first, because the file's tombstones would blur a repeated comparison
-                removed.add(tombstones.encode(old_version.id, old_version.time_ms))
+            if value.outdated:  # first: the file's tombstones would blur a repeated comparison
+                removed.add(tombstones.encode(value.outdated.id, value.outdated.time_ms))
                 await self._store_tombstones(removed)
             for data in section.read_tombstones():
-                removed.add(data)
+                removed.add(value.adapt_tombstones(data))
             await self._store_tombstones(removed)
             outdated = await self._remove_unless_all(removed)
 
@@ -155,7 +165,7 @@ class RoomImport:
         # In this order, a record that a client erases meanwhile is either present or erased.
         await self._erased.load(self._engine.tombstones(self._room))
 
-        records = section.read_records()
+        records = iter([value.renewal]) if value.renewal else section.read_records()
         floor, first = self._skip_to_first(section.floor, records)
         if not first:
             await self._start(floor, outdated)

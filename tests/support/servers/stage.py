@@ -95,12 +95,13 @@ class Stage(contextlib.AsyncExitStack):
             await engine.trim(room.client.cluster, before_ms)
 
     async def command(self, *words):
-        """The JSON that `srpnode history` prints, or its error message."""
-        output = io.StringIO()
+        """The JSON that `srpnode history` prints, or its error message. Sets `warnings`."""
+        output, errors = io.StringIO(), io.StringIO()
         arguments = ["history", *map(str, words), "--json", "-c", str(self.file)]
-        with contextlib.redirect_stdout(output), contextlib.redirect_stderr(output):
+        with contextlib.redirect_stdout(output), contextlib.redirect_stderr(errors):
             status = await asyncio.to_thread(main, arguments)
-        return output.getvalue() if status else json.loads(output.getvalue())
+        self.warnings = errors.getvalue()
+        return output.getvalue() + self.warnings if status else json.loads(output.getvalue())
 
 
 def staged(test):
