@@ -39,6 +39,8 @@ GAP = "some events have expired, or the history was restored; going on with the 
 @command
 async def room(options: argparse.Namespace) -> int:
     """Raises OperatorError."""
+    if sys.stdout is None:  # its descriptor now belongs to another file, such as the event loop's
+        raise OperatorError("standard output is closed: to discard it, redirect it to /dev/null")
     secret = _read_secret(options.secret_file)
     room_id = Encryption.create_key_pair(keys.room_key(secret)).public_key
     if options.application:

@@ -164,6 +164,15 @@ def test_a_full_disk_is_explained(room, fail):
         assert fail("read", "n") == "cannot write the output: No space left on device\n"
 
 
+def test_a_closed_output_is_explained():
+    command = ["sh", "-c", 'exec "$0" room send n 1 >&-', EXECUTABLE]
+
+    result = subprocess.run(command, capture_output=True, timeout=DEADLINE_S)
+
+    assert result.returncode == 1
+    assert result.stderr.startswith(b"standard output is closed")
+
+
 def test_a_wrong_server_is_explained_without_an_option_of_join(site, fail):
     error = fail("members", f"--server={site.url}/wrong/")
 
