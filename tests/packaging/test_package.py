@@ -14,6 +14,7 @@ from tests.packaging.booting import on_both
 from tests.packaging.machine import ROOT, Machine
 from tests.packaging.server import (
     CONF,
+    HISTORY,
     UNITS,
     UNLIMITED,
     Pinging,
@@ -36,6 +37,14 @@ from tests.packaging.server import (
 from tests.support.base.waiting import DEADLINE_S, eventually
 
 pytestmark = pytest.mark.full
+
+LIST_PEERS_WHILE_JOINED = """
+import subprocess
+from srpnode.sync import create_secret, join
+with join("http://127.0.0.1:3516", "kept", create_secret()) as room:
+    room.send("said", "hello")
+    subprocess.run(["srpnode", "peers", "--json", "--all"], check=True)
+"""
 
 
 @on_both
@@ -256,6 +265,18 @@ def test_a_server_becomes_private(machine):
     secret = machine.path("/var/lib/srpnode/node.secret").read_text().strip()
     assert not re.search(f"{secret}|{token[-64:]}", machine.run("journalctl", "-o", "json").stdout)
     machine.run("srpnode", "unblock", "node:laptop")
+
+
+def test_the_operator_sees_a_client_that_has_no_peer(machine):
+    """The node gets that list from the HTTP service, across both sandboxes."""
+    configure(machine, HISTORY)
+    systemctl(machine, "restart", "srpnode")
+
+    rows = json.loads(machine.run("python3", "-c", LIST_PEERS_WHILE_JOINED).stdout)
+
+    assert [(row["identity"], row["address"]) for row in rows if not row["indexed"]] == [
+        ("history", "127.0.0.1")
+    ]
 
 
 def test_the_command_of_the_container_image_serves(machine):
