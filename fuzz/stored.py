@@ -56,7 +56,7 @@ async def restore(export: bytes, folder: str) -> bytes:
     path.write_bytes(export)
     try:
         with path.open("rb") as file:
-            counts = await import_file(engine, file, {}, lambda _: True)
+            counts = await import_file(engine, file, {}, lambda _: True, lambda *_: None)
         again = Export(written := io.BytesIO())
         await again.add_clusters(engine, list(await engine.usage()))
         again.finish(is_whole=True)
