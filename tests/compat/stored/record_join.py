@@ -11,6 +11,13 @@ from tests.support.base.waiting import eventually
 from tests.support.servers.cluster import Cluster
 
 
+def remembers_a_stamp(site):
+    """The node saves only stamps that the engine has synced, which takes three minutes on NATS."""
+    file = site.node.directory / "state/stamps.json"
+    remembered = file.read_text() if file.exists() else ""
+    return any(run in remembered for run in site.status()["history"]["stamps"])
+
+
 def record_engine(release, target, nats=None):
     """Each client has consumed the first event, and has queued two of its own."""
     site = stage.public_site(release, nats, gateway=True)
@@ -26,10 +33,9 @@ def record_engine(release, target, nats=None):
         for kind in "python", "nodejs":
             work(kind, send=stage.DATA, upload=stage.ATTACHED)
         stage.run_command(release, site, "history", "export", target / "export.srph")
+        eventually(lambda: remembers_a_stamp(site), "a stamp in the node's state")
         for name in "histories.json", "stamps.json":
-            remembered = site.node.directory / "state" / name
-            eventually(remembered.exists, f"the node's {name}")
-            shutil.copy(remembered, target)
+            shutil.copy(site.node.directory / "state" / name, target)
         site.service.end()
         site.node.end()
         ids = {kind: work(kind, queue=["queued", kind])["id"] for kind in clients}
