@@ -569,8 +569,6 @@ ifeq ($(ARGS),)
 	python -m bench.standby
 	python -m bench.crowd class
 	python -m bench.crowd drivers
-	python -m bench.live
-	python -m bench.live --waiting
 	python -m bench.feeds
 	python -m bench.durability
 	python -m bench.aging python

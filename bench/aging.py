@@ -36,7 +36,7 @@ def measure(title: str, command: list[str], state: Path, *step: object) -> None:
 
 
 def make_command(client: str, is_released: bool) -> list[str]:
-    here = Path(__file__).parent
+    here = Path(__file__).with_name("support")
     if client == "python":
         return [*(WITH_HISTORY if is_released else TODAY).python, str(here / "aging_reader.py")]
     module = (WITH_HISTORY.web if is_released else web_dir()) / "src/node.js"

@@ -21,7 +21,7 @@ from tests.support.lab.world import World
 from tests.support.servers.cluster import UNPACKED
 from tools import node
 
-PEERS = Path(__file__).with_name("callers")
+PEERS = Path(__file__).parent / "support/callers"
 SYSTEMS = ("srpnode", "srpnode-python", "socket.io", "socket.io-server", "nats")
 FIGURES = ("median latency, ms", "1000 calls per CPU second, one at a time", "the same, 64 at once")
 SETTLE_S = 2.0  # for hole punching to finish

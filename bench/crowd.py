@@ -17,7 +17,7 @@ import sys
 import time
 from pathlib import Path
 
-from bench import servers
+from bench.support import servers
 from bench.transfers import Program
 from tests.support.base.needs import is_privileged
 from tests.support.clients.evaluator import PAGE, Evaluator, node_command
@@ -27,7 +27,7 @@ from tests.support.lab.nat import NatKind
 from tests.support.lab.traffic import ETHERNET_BYTES
 from tests.support.wire.reference import ReferenceProcess
 
-PUPILS = Path(__file__).with_name("callers") / "pupils.py"
+PUPILS = Path(__file__).parent / "support/callers/pupils.py"
 APPLICATION = "bench"
 SECRET = "the secret of the benchmark"
 DRIVERS = 10

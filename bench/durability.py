@@ -25,9 +25,9 @@ from pathlib import Path
 from nats.aio.client import Client
 from nats.errors import Error as NatsError
 
-from bench import durability_faults as faults
-from bench.durability_faults import FAULTS, SERVERS, Pace, Step, shell
-from bench.durability_writers import Conditional, Entry, Plain, Services, Writers, connect
+from bench.support import durability_faults as faults
+from bench.support.durability_faults import FAULTS, SERVERS, Pace, Step, shell
+from bench.support.durability_writers import Conditional, Entry, Plain, Services, Writers, connect
 from srpnode.core.logwire import LogError
 from srpnode.history.engines.nats.streams import SHARDS
 from tests.support.servers.cluster import UNPACKED, Cluster

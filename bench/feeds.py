@@ -18,7 +18,7 @@ from statistics import median
 
 import aiohttp
 
-from bench.history_systems import CLUSTER_ID, EVENT_BYTES, NAME, Nats, Sqlite
+from bench.support.history_systems import CLUSTER_ID, EVENT_BYTES, NAME, Nats, Sqlite
 from srpnode import Encryption, network
 from srpnode.core import logwire
 from srpnode.peer.wire.ownership import Rule

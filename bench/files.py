@@ -12,7 +12,7 @@ import tempfile
 import time
 from pathlib import Path
 
-from bench import servers
+from bench.support import servers
 from bench.transfers import HOST, TIMEOUT_S, Program, bootstrap, print_row, summarize
 from tests.support.lab.namespaces import Namespace
 from tests.support.lab.world import World

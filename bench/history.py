@@ -21,7 +21,7 @@ from statistics import mean, median
 
 import aiohttp
 
-from bench.history_systems import EVENT_BYTES, NAME, Join, Nats, Plain, Sqlite
+from bench.support.history_systems import EVENT_BYTES, NAME, Join, Nats, Plain, Sqlite
 from tests.support.servers.cluster import Cluster
 from tests.support.servers.stage import Stage, until
 from tests.support.wire.log_client import Client, OpenRoom
@@ -96,7 +96,7 @@ async def bulk(system: System, clients: AsyncExitStack) -> Rows:
 async def bulk_in_node(system: System, _: AsyncExitStack) -> Rows:
     if isinstance(system, Plain):
         return
-    program = node(), Path(__file__).with_suffix(".mjs"), web_dir() / "src/node.js"
+    program = node(), Path(__file__).parent / "support/history.mjs", web_dir() / "src/node.js"
     argv = [*map(str, (*program, system.site.url, NAME, EVENTS, EVENT_BYTES))]
     write_s, read_s = map(float, (await asyncio.to_thread(subprocess.check_output, argv)).split())
     yield "Node.js: confirmed events a second, one client", f"{EVENTS / write_s:.0f}"

@@ -20,9 +20,9 @@ from contextlib import AsyncExitStack
 from pathlib import Path
 from statistics import median
 
-from bench.history_systems import NAME
-from bench.join_systems import JetStream, Join, LowerLayer, Mosquitto, repeat
-from bench.servers import cpu_s_of
+from bench.support.history_systems import NAME
+from bench.support.join_systems import JetStream, Join, LowerLayer, Mosquitto, repeat
+from bench.support.servers import cpu_s_of
 from srpnode import Room, create_secret, join
 from tests.support.base.parallel import enter_own_network
 from tests.support.base.waiting import eventually_async

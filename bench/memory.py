@@ -18,7 +18,7 @@ from pathlib import Path
 
 import aiohttp
 
-from bench import programs, servers
+from bench.support import programs, servers
 from srpnode.core import logwire
 from srpnode.daemon.shared import machine
 from tests.support.servers.gateway import Page

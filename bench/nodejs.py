@@ -11,7 +11,7 @@ from pathlib import Path
 from tests.support.servers.site import Site
 from tools.node import node
 
-PROGRAM = Path(__file__).with_suffix(".mjs")
+PROGRAM = Path(__file__).parent / "support/nodejs.mjs"
 DAY_S = 86_400
 
 

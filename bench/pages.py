@@ -25,7 +25,7 @@ from tests.support.clients.pairings import BROWSERS, gather, set_links
 from tests.support.lab.link import LOSSLESS, Link
 from tools.node import installed, node, npm_run
 
-SOURCES = Path(__file__).parent / "web"
+SOURCES = Path(__file__).parent / "support/web"
 PORT = 9000
 PEER_SERVER = ["-e", f"require('peer').PeerServer({{host: '0.0.0.0', port: {PORT}}})"]
 YJS_SERVER = ["node_modules/y-webrtc/bin/server.js"]
@@ -38,7 +38,7 @@ STEP_S = 10
 
 
 class BenchHandler(Handler):
-    """Also serves bench/web."""
+    """Also serves bench/support/web."""
 
     def translate_path(self, path: str) -> str:
         return super().translate_path(path).replace(f"{self.directory}/bench", str(SOURCES))

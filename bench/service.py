@@ -25,9 +25,9 @@ from contextlib import AsyncExitStack
 from pathlib import Path
 from statistics import median
 
-from bench.history_systems import Nats, Sqlite
-from bench.servers import cpu_s_of
-from bench.service_systems import Consumers, Service, Synced
+from bench.support.history_systems import Nats, Sqlite
+from bench.support.servers import cpu_s_of
+from bench.support.service_systems import Consumers, Service, Synced
 from tests.support.clients.release import Version
 
 SYSTEMS = {

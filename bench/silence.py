@@ -25,6 +25,7 @@ MEASURE_S = 288  # a multiple of every keep-alive interval
 FURTHER_ROOMS = 20
 MEMBERS = 10
 WITH_HISTORY = "kept"
+SILENT_NODEJS = Path(__file__).parent / "support/silence.mjs"
 
 
 async def stay_silent(plan: dict[str, Any]) -> None:
@@ -43,7 +44,7 @@ def main() -> None:
         sys.exit("the network namespaces need root with all its capabilities")
     programs = {
         "Python": [sys.executable, "-m", "bench.silence"],
-        "Node.js": [node(), Path(__file__).with_suffix(".mjs"), web_dir() / "src/node.js"],
+        "Node.js": [node(), SILENT_NODEJS, web_dir() / "src/node.js"],
     }
     with Internet(link=None) as internet, ExitStack() as stack:
         url = internet.server.keep_history(WITH_HISTORY)

@@ -17,8 +17,8 @@ from collections.abc import Iterator
 from statistics import median
 
 from bench.join import count_bytes
-from bench.join_systems import Mosquitto
-from bench.servers import cpu_s_of
+from bench.support.join_systems import Mosquitto
+from bench.support.servers import cpu_s_of
 from srpnode import NetworkError, create_secret, sync
 from tests.support.base.parallel import enter_own_network
 from tests.support.clients.evaluator import PAGE, Evaluator, node_command

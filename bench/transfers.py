@@ -21,7 +21,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from bench import servers
+from bench.support import servers
 from tests.support.base.needs import is_privileged
 from tests.support.lab.link import Link
 from tests.support.lab.namespaces import Namespace
@@ -29,7 +29,7 @@ from tests.support.lab.nat import NatKind
 from tests.support.lab.world import INTRODUCERS, Host, World
 from tools import node
 
-HERE = Path(__file__).parent
+SUPPORT = Path(__file__).with_name("support")
 HOST = INTRODUCERS[0]
 MB = 1_000_000
 TIMEOUT_S = 600
@@ -116,8 +116,11 @@ class Program(subprocess.Popen[bytes]):
 
 def command_of(program: str, has_messages: bool = False) -> list[str]:
     if program == "hyperswarm":
-        return [node.node(), str(node.installed(HERE / "hyperswarm") / "peer.js")]
-    return [sys.executable, str(HERE / ("message_peer.py" if has_messages else "stream_peer.py"))]
+        return [node.node(), str(node.installed(SUPPORT / "hyperswarm") / "peer.js")]
+    return [
+        sys.executable,
+        str(SUPPORT / ("message_peer.py" if has_messages else "stream_peer.py")),
+    ]
 
 
 @contextlib.contextmanager

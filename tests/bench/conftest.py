@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from bench import programs
+from bench.support import programs
 
 
 @pytest.fixture(scope="session")

@@ -2,8 +2,8 @@
 
 from pathlib import Path
 
-from bench.measure import Sample, run_load
-from bench.servers import Server, Spec
+from bench.support.measure import Sample, run_load
+from bench.support.servers import Server, Spec
 from tests.support.base.ports import free_port
 
 COUNT = 2000

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from bench import servers
-from bench.rows import FILL_16_MB, INTRODUCTIONS
+from bench.support import servers
+from bench.support.rows import FILL_16_MB, INTRODUCTIONS
 from tests.bench.sending import COUNT, ENDPOINTS, send
 
 pytestmark = pytest.mark.full

@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from bench import servers
-from bench.measure import figure, paired
-from bench.rows import ROWS
+from bench.support import servers
+from bench.support.measure import figure, paired
+from bench.support.rows import ROWS
 from tests.bench.sending import COUNT, ENDPOINTS, send
 from tests.support.base.ports import free_port
 from tests.support.base.waiting import DEADLINE_S

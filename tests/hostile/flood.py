@@ -28,7 +28,7 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any, Final
 
-from bench import programs
+from bench.support import programs
 from tests.hostile import machine
 from tests.hostile.pinger import Pinger, quantile
 from tests.support.base.waiting import DEADLINE_S

@@ -15,7 +15,7 @@ import time
 from pathlib import Path
 from typing import Final
 
-from bench import programs
+from bench.support import programs
 from tests.support.servers.command import EXECUTABLE, srpnode
 from tests.support.servers.node import Node
 

@@ -3,7 +3,7 @@
     python -m tests.hostile.soak [--minutes M] [--rate N] [--endpoints N] [--json FILE] [--svg FILE]
 
 A node, its gateway and its HTTP service in a network namespace of their own, which needs root.
-Each generation is a run of bench/load with endpoints of its own: they prove themselves,
+Each generation is a run of bench/support/load with endpoints of its own: they prove themselves,
 publish at the rate (datagrams a second) for their life, and fall silent. Meanwhile the clients of visitors.py use history.
 Prints samples; exit status 1 when a confirmed event was lost or doubled, or when memory or
 descriptors grew in the second half, or the CPU time for a datagram; the tables had their chance to fill in the first. A machine that was suspended or a program
@@ -22,7 +22,7 @@ import time
 from pathlib import Path
 from typing import Any, Final
 
-from bench import programs
+from bench.support import programs
 from srpnode.sim.chart import drawing
 from tests.hostile import machine, visitors
 from tests.hostile.pinger import Pinger, quantile

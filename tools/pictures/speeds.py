@@ -4,7 +4,7 @@ import re
 import statistics
 from typing import Any, NamedTuple
 
-from bench.measure import paired
+from bench.support.measure import paired
 from srpnode.sim.chart import COLOURS, drawing
 from tools.pictures import FOLDER
 

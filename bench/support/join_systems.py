@@ -15,12 +15,12 @@ from pathlib import Path
 import nats
 from paho.mqtt import client as mqtt
 
-from bench.history_systems import CLUSTER_ID, EVENT_BYTES, NAME, Plain, Sqlite
+from bench.support.history_systems import CLUSTER_ID, EVENT_BYTES, NAME, Plain, Sqlite
 from srpnode import Encryption, join, network
 from tests.support.base.ports import free_port
 from tests.support.base.waiting import eventually_async
 
-MOSQUITTO = Path(__file__).parents[1] / "build/mosquitto/usr/sbin/mosquitto"
+MOSQUITTO = Path(__file__).parents[2] / "build/mosquitto/usr/sbin/mosquitto"
 PAYLOAD = os.urandom(EVENT_BYTES)
 
 

@@ -5,9 +5,9 @@ from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 
-from bench import servers, turn
-from bench.measure import LOAD_PORT, endpoint_base
-from bench.servers import Spec
+from bench.support import servers, turn
+from bench.support.measure import LOAD_PORT, endpoint_base
+from bench.support.servers import Spec
 
 ENDPOINTS = 1000
 GSO_RUN = 32

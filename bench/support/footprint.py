@@ -12,9 +12,9 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from bench import servers
-from bench.measure import run_load
-from bench.servers import Server
+from bench.support import servers
+from bench.support.measure import run_load
+from bench.support.servers import Server
 
 NAME = "footprint"
 READY_TIMEOUT_S = 10.0

@@ -9,7 +9,7 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any
 
-from bench.servers import ADDRESS, Server
+from bench.support.servers import ADDRESS, Server
 
 LOAD_PORT = 20000
 FIRST_ADDRESS = (127 << 24) | (1 << 16) | 1  # 127.1.0.1

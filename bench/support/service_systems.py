@@ -16,7 +16,7 @@ import aiohttp
 import nats
 from nats.js.api import DeliverPolicy, RePublish
 
-from bench.history_systems import EVENT_BYTES, NAME, RECORD_BYTES, Sqlite
+from bench.support.history_systems import EVENT_BYTES, NAME, RECORD_BYTES, Sqlite
 from srpnode.core.logwire import RETRYABLE, LogError
 from tests.support.servers.cluster import Cluster
 from tests.support.wire.log_client import Client, OpenRoom, Pages

@@ -29,7 +29,7 @@ async function serveSocketIo (isRelay) {
 /** Each starts one role. For the caller, it returns the function that makes a call. */
 const SYSTEMS = {
   async srpnode () {
-    const { join } = await import('../../web/src/node.js')
+    const { join } = await import('../../../web/src/node.js')
     const room = await join(host, 'bench', 'the secret of the benchmark')
     if (role === 'callee') return room.handle('echo', call => call.data)
     const callee = await new Promise(resolve => room.onMembers(([one]) => one && resolve(one)))

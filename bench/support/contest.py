@@ -9,11 +9,11 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from bench import servers
-from bench.measure import Sample, run_load, strip
-from bench.report import Result
-from bench.rows import Contestant, Row
-from bench.servers import Server
+from bench.support import servers
+from bench.support.measure import Sample, run_load, strip
+from bench.support.report import Result
+from bench.support.rows import Contestant, Row
+from bench.support.servers import Server
 
 FIRST_PORT = 3500
 CALIBRATION_COUNT = 2000

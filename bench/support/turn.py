@@ -6,8 +6,8 @@ import socket
 import struct
 from ipaddress import IPv4Address
 
-from bench.measure import LOAD_PORT, endpoint_base
-from bench.servers import ADDRESS
+from bench.support.measure import LOAD_PORT, endpoint_base
+from bench.support.servers import ADDRESS
 
 CHANNEL = 0x4000
 COOKIE = 0x2112A442

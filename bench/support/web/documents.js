@@ -5,9 +5,9 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import WebSocketPolyfill from 'ws'
 import { WebsocketProvider } from 'y-websocket'
 import { Doc as RivalDoc, encodeStateAsUpdate } from 'yjs'
-import { randomOf } from '../../web/sim/world.js'
-import { Encryption } from '../../web/src/node.js'
-import { Doc, SrpProvider } from '../../web/yjs-bundle.js' // each library has its own copy of Yjs
+import { randomOf } from '../../../web/sim/world.js'
+import { Encryption } from '../../../web/src/node.js'
+import { Doc, SrpProvider } from '../../../web/yjs-bundle.js' // each library has its own copy of Yjs
 
 const EDITS = 260_000
 const [AGED_EDITS, AGED_LENGTH] = [1_000_000, 50_000]

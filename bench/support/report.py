@@ -7,9 +7,9 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
-from bench.measure import Figure, Sample, figure, paired
-from bench.rows import Bar, Row
-from bench.servers import UNLIMITED
+from bench.support.measure import Figure, Sample, figure, paired
+from bench.support.rows import Bar, Row
+from bench.support.servers import UNLIMITED
 
 BUSY = 0.9  # a server that computed less of the time was not the limit
 QUIET = 0.95  # a load that had less of its core shared it with somebody else

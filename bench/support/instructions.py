@@ -15,9 +15,9 @@ import time
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from bench.measure import Sample, run_load, strip
-from bench.rows import Contestant
-from bench.servers import Server
+from bench.support.measure import Sample, run_load, strip
+from bench.support.rows import Contestant
+from bench.support.servers import Server
 
 COUNT = 20_000
 WINDOW = 64

@@ -7,7 +7,7 @@ import subprocess
 from pathlib import Path
 
 HERE = Path(__file__).parent
-OUT = HERE.parent / "build" / "bench"
+OUT = HERE.parents[1] / "build" / "bench"
 FLAGS = ["-std=gnu11", "-O2", "-g", "-Wall", "-Wextra", "-Wshadow", "-Wpedantic", "-Werror"]
 # The low-level SHA interface is the fastest way to hash one short buffer; OpenSSL 3 calls it
 # deprecated.

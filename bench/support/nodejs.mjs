@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict'
 import process from 'node:process'
 import { setTimeout } from 'node:timers/promises'
-import { join } from '../web/src/node.js'
+import { join } from '../../web/src/node.js'
 
 const [part, url, state, count] = process.argv.slice(2)
 const numbers = [...Array(Number(count)).keys()]

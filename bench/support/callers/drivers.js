@@ -1,7 +1,7 @@
 /** For bench/calls.py: drivers.js drivers|newcomer HOST. Ten drivers move once a second. */
 
 import { readFileSync } from 'node:fs'
-import { join } from '../../web/src/node.js'
+import { join } from '../../../web/src/node.js'
 
 const [role, host] = process.argv.slice(2)
 const DRIVERS = 10

@@ -21,10 +21,10 @@ from itertools import count
 from pathlib import Path
 from typing import Any
 
-from bench import browsers, footprint, instructions, programs, servers
-from bench.contest import FIRST_PORT, Contest
-from bench.report import Result, comparison, machine, table
-from bench.rows import ROWS, Row
+from bench.support import browsers, footprint, instructions, programs, servers
+from bench.support.contest import FIRST_PORT, Contest
+from bench.support.report import Result, comparison, machine, table
+from bench.support.rows import ROWS, Row
 from srpnode.cli.formatting import progress
 from tests.support.base.needs import is_privileged
 
@@ -44,7 +44,7 @@ def enter_namespace() -> bool:
     sys.stdout.flush()
     return os.execvpe(
         command[0],
-        [*command, sys.executable, str(Path(__file__).with_name("run.py")), *sys.argv[1:]],
+        [*command, sys.executable, str(Path(__file__).parents[1] / "run.py"), *sys.argv[1:]],
         {**os.environ, INSIDE: "1"},
     )
 
