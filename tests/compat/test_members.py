@@ -7,7 +7,7 @@ import pytest
 
 from srpnode.sync import create_secret, join
 from tests.support.base.waiting import DEADLINE_S, eventually
-from tests.support.clients.release import TODAY, WITH_JOIN
+from tests.support.clients.release import NEWEST, TODAY, WITH_JOIN, case
 from tests.support.servers.site import Site
 from tools.node import node
 
@@ -37,15 +37,17 @@ process.stdin.on('end', () => room.close()).resume()
 """
 
 
-@pytest.mark.parametrize("server", [TODAY, pytest.param(WITH_JOIN, marks=pytest.mark.long)])
-def test_each_member_calls_all_others(server):
-    WITH_JOIN.require()
+@pytest.mark.parametrize(
+    ("release", "server"), [case(NEWEST, TODAY), case(WITH_JOIN, TODAY), case(WITH_JOIN, WITH_JOIN)]
+)
+def test_each_member_calls_all_others(release, server):
+    release.require()
     secret = create_secret()
     site = server.runs(Site('[[application]]\nname = "chat"\nhistory = "1d"', gateway=False))
     script = [node(), "--input-type=module", "-e", NODEJS]
     programs = [
-        [*WITH_JOIN.python, "-c", PYTHON],
-        [*script, WITH_JOIN.web / "src/node.js"],
+        [*release.python, "-c", PYTHON],
+        [*script, release.web / "src/node.js"],
         [*script, TODAY.web / "src/node.js"],
     ]
     lists = [[]]

@@ -97,7 +97,8 @@ def test_listeners_get_an_imported_change_that_is_older_than_a_renewal(scene, tm
     scene.expect("second")
 
 
-@pytest.mark.parametrize("engine", ["sqlite", pytest.param("nats", marks=pytest.mark.long)])
+@pytest.mark.long
+@pytest.mark.parametrize("engine", ["sqlite", "nats"])
 def test_values_outlast_a_rollback_whose_server_names_the_remedy(engine, tmp_path):
     WITH_JOIN.require()
     with Scene() as scene:
