@@ -1,4 +1,4 @@
-# From a fresh clone on Debian 12 or later, or Ubuntu 24.04:  make run | test | test-all | deb | bench
+# Works from a fresh clone on Debian 12 or later, or Ubuntu 24.04. `make help` lists the targets.
 # Each step leaves a stamp and is skipped until something that it depends on changes.
 
 PYTHON := /usr/bin/python3
@@ -53,10 +53,39 @@ PACKAGE_SOURCES   := $(EXTENSION_SOURCES) MANIFEST.in examples/node.toml $(wildc
 # $(call lost-a-source,STAMP) is a prerequisite that outdates the stamp in that case.
 lost-a-source = $(if $(filter-out $(PACKAGE_SOURCES),$(file <$(STAMPS)/$(1))),always)
 
-.PHONY: all always build run conf generated docs layers lint format lock quick repeat test test-all test-rest test-long basic-tools prepared optimized compiled-tests build-root test-tools reference programs sshd nats old-nats proxies web sdist deb emulate-arm64 repo image release release-files released test-wheels minimal-systems wheel wheelhouse windows-wheel platforms machines hostile soak fuzz memcheck lab bench pictures clean
+.PHONY: help all always build run conf generated docs layers lint format lock quick repeat test test-all test-rest test-long basic-tools prepared optimized compiled-tests test-tools reference programs sshd nats old-nats proxies web released machines clean
 .DELETE_ON_ERROR:
 
 all: build
+
+define HELP
+make run        Build and start a server, with its start page.
+make build      Compile the extensions, with a venv in .venv.
+make web        Build srpnode.js, in web/dist.
+make docs       Build the manual, in build/docs.
+
+make quick      Run the unit tests.
+make test       Run the tests for everybody. They take about five minutes.
+make test-all   Also run lint, browsers, NATs, NATS and the packages. This needs root.
+make test-long  Also run all combinations, releases and platforms.
+make repeat     Run the tests in ARGS until one fails.
+make lint       Run the linters and the type checks.
+make format     Repair the format.
+make generated  Write conf/srpnode.toml and the generated pages of the manual.
+make lock       Write the lock files of pip and npm.
+
+make deb        Build the Debian packages, in dist.
+make wheel      Build the Python wheel, in dist.
+make image      Build a container image.
+make bench      Run the benchmarks. This needs root.
+make release    Test, build and tag the release VERSION.
+make clean      Remove what was built.
+
+CONTRIBUTING.md has the details.
+endef
+
+help:
+	@: $(info $(HELP))
 
 # $(call install,PACKAGES)
 define install
@@ -82,6 +111,17 @@ $(call install,$$(LC_ALL=C $(APT) apt-cache depends $(2) | sed -n 's/^ *Depends:
 @rm -rf $(1) && mkdir $(1)
 @cd $(1) && $(APT) apt-get -qq -o APT::Sandbox::User=root download $(2) \
   && for deb in *.deb; do dpkg-deb --extract $$deb . && rm $$deb || exit; done
+endef
+
+# $(call conda,FOLDER,PACKAGES) installs from conda-forge. micromamba refuses --no-rc while the
+# environment names a configuration file.
+define conda
+@command -v micromamba >/dev/null || { echo "$(1) comes from conda-forge: install micromamba" >&2; exit 1; }
+@echo "Installing $(1)"
+@rm -rf $(1) && mkdir -p $(dir $(1))
+@env -u CONDARC -u MAMBARC flock build/mamba.lock micromamba create --yes --no-rc --override-channels \
+  --channel=conda-forge --root-prefix=$(CURDIR)/build/mamba --prefix=$(CURDIR)/$(1) $(2) >$(1).log 2>&1 \
+  || { tail -20 $(1).log; exit 1; }
 endef
 
 # Steps run side by side, but only one at a time may use apt, and only one may use pip.
@@ -320,7 +360,7 @@ endif
 	@$(if $(IS_PRIVILEGED),,echo "Left out without all privileges of root: the lossy link, and the skipped tests above.")
 	@$(if $(ABSENT_RELEASES),echo "Left out without git history: the tests with $(ABSENT_RELEASES).")
 
-prepared: $(if $(IS_PRIVILEGED),wheelhouse machines sshd) released test-tools nats proxies compiled-tests docs $(if $(SRPNODE_LONG),old-nats platforms $(STAMPS)/uwsgi $(if $(IS_PRIVILEGED),minimal-systems))
+prepared: $(if $(IS_PRIVILEGED),wheelhouse machines sshd) released test-tools nats proxies compiled-tests docs $(if $(SRPNODE_LONG),bench-tools platforms $(STAMPS)/uwsgi $(if $(IS_PRIVILEGED),minimal-systems))
 
 compiled-tests: $(STAMPS)/pytest $(STAMPS)/ngtcp2
 	python -m tests.support.base.c_files
@@ -352,33 +392,6 @@ repeat: basic-tools
 	  SRPNODE_SEED=$(NEW_SEED) SRPNODE_LOSS=$(LOSS) $(PYTEST) --numprocesses=2 $(ARGS) || exit; \
 	done
 
-# Releases are made from one source: the tarball, from it the Debian package, and with that the wheel.
-deb: $(STAMPS)/deb-$(ARCH)
-wheel: $(STAMPS)/wheel-$(ARCH)
-
-# The stamp follows only what the packages contain, and the tarball also has the tests.
-sdist: $(STAMPS)/sdist
-	packaging/build-sdist python
-
-$(STAMPS)/sdist: requirements/release.txt $(PACKAGE_SOURCES) $(call lost-a-source,sdist) $(STAMPS)/docs-tools
-	$(PIP_INSTALL) -r requirements/release.txt
-	packaging/build-sdist python
-	@echo $(PACKAGE_SOURCES) >$@
-
-build-root: | $(STAMPS)/mmdebstrap
-	@packaging/build-root $(ARCH)
-
-$(STAMPS)/vendor: requirements/nats.txt | $(STAMPS)/venv
-	@rm -rf build/vendor
-	$(PIP) install --no-compile --no-deps --target build/vendor -r requirements/nats.txt
-	@touch $@
-
-# For the other architecture: make deb ARCH=arm64
-$(STAMPS)/deb-%: $(STAMPS)/sdist $(STAMPS)/ngtcp2-source $(STAMPS)/vendor web/dist.built | $(STAMPS)/deb-packages build-root
-	packaging/build-deb $* $(VENV)/lib/python3*/site-packages
-	lintian --pedantic --fail-on error,warning --allow-root dist/srpnode_*_$*.deb dist/srpnode-web_*_$*.deb
-	@touch $@
-
 # Earlier releases, from git history, for the tests of interoperation and upgrade.
 # The gates run the oldest and the newest; the stored data and the surface of all are in tests/compat.
 RELEASES        := bd12910 $(if $(SRPNODE_LONG),7aa20e3 b94926e d6ba1205 1b3b3803 39a8fc41) 60119392
@@ -393,210 +406,13 @@ build/released/%/$(RELEASE_STAMP): tests/compat/build-release | $(STAMPS)/test-t
 	tests/compat/build-release $*
 	@touch $@
 
-# A signed apt repository of the packages in dist/. KEY names the secret key of gpg.
-repo:
-	KEY="$(KEY)" packaging/build-repo dist/apt dist/srpnode_*.deb dist/srpnode-web_*.deb
-
-# An image of the package for podman or docker.
-image: deb
-	podman build --format=docker --tag srpnode --file packaging/Containerfile $(ARGS) dist
-
-release:
-	packaging/release $(VERSION)
-
-# The files of a release, in dist/release. With TAG, they must have its version.
-release-files: $(STAMPS)/wheel-amd64 $(STAMPS)/wheel-arm64 windows-wheel
-	packaging/build-sdist python
-	packaging/collect-release $(TAG)
-
-# Runs the arm64 package on this machine, emulated.
-emulate-arm64: $(STAMPS)/deb-arm64
-	$(call install,arch-test qemu-user-static)
-	packaging/run-emulated arm64 aarch64 $(MACHINE_PACKAGES)
-
-$(STAMPS)/wheel-amd64 $(STAMPS)/wheel-arm64: $(STAMPS)/wheel-%: $(STAMPS)/deb-%
-	packaging/fetch-libraries $* build/libraries/$*
-	packaging/build-wheel $* $(CPU_$*)
-	@touch $@
-
-# The wheel with pip and all that it needs, for both releases of Debian: the tests install it without network.
-wheelhouse: $(STAMPS)/wheelhouse
-
-$(STAMPS)/wheelhouse: $(STAMPS)/wheel-$(ARCH) requirements/wheelhouse-lock.txt $(STAMPS)/packages-$(PACKAGES)
-	@rm -rf build/wheelhouse
-	for version in 3.11 3.13; do \
-	  $(PIP) download $(if $(filter oldest,$(PACKAGES)),--constraint requirements/wheelhouse-lock.txt) \
-	    --only-binary=:all: --python-version $$version --dest build/wheelhouse pip dist/srpnode-*_$(CPU_$(ARCH)).whl || exit; \
-	done
-	@touch $@
-
-# Runs this machine's wheel in a Debian with only Python, pip and Node.js, and on the newest of
-# these. It also emulates the arm64 one.
-test-wheels: basic-tools minimal-systems
-	SRPNODE_LONG=1 $(PYTEST) --numprocesses=2 tests/platforms/test_wheels.py
-
-minimal-systems: wheelhouse $(STAMPS)/newest $(STAMPS)/wheel-arm64 | $(STAMPS)/mmdebstrap
-	$(call install,iproute2 qemu-user-static)
-	packaging/debian-root build/minimal/native trixie $(ARCH) base-files,coreutils,dash,npm,python3-pip --variant=extract
-	packaging/debian-root build/minimal/arm64 bookworm arm64 python3 --variant=extract
-	@rm -rf build/minimal/arm64-packages
-	$(PIP) install --only-binary=:all: --python-version 3.11 --no-warn-conflicts --target build/minimal/arm64-packages \
-	  $(foreach glibc,17 28 34,--platform manylinux_2_$(glibc)_aarch64) dist/srpnode-*_aarch64.whl
-
-# The wheel of the Python client for 64-bit Windows: dist/windows/.
-windows-wheel: $(STAMPS)/windows-wheel
-
-# $(call conda,FOLDER,PACKAGES) installs from conda-forge. micromamba refuses --no-rc while the
-# environment names a configuration file.
-define conda
-@command -v micromamba >/dev/null || { echo "$(1) comes from conda-forge: install micromamba" >&2; exit 1; }
-@echo "Installing $(1)"
-@rm -rf $(1) && mkdir -p $(dir $(1))
-@env -u CONDARC -u MAMBARC flock build/mamba.lock micromamba create --yes --no-rc --override-channels \
-  --channel=conda-forge --root-prefix=$(CURDIR)/build/mamba --prefix=$(CURDIR)/$(1) $(2) >$(1).log 2>&1 \
-  || { tail -20 $(1).log; exit 1; }
-endef
-
-# The wheel on the newest Python and Node.js.
-$(STAMPS)/newest: $(STAMPS)/wheel-$(ARCH)
-	$(call conda,build/newest,python pip nodejs)
-	build/newest/bin/pip --quiet install dist/srpnode-*_$(CPU_$(ARCH)).whl
-	@touch $@
-
-$(STAMPS)/windows-python: | $(STAMPS)
-	$(call conda,build/windows/python,--platform=win-64 python=3.11 openssl=3)
-	@touch $@
-
-# It waits for the extensions, because both builds use the same generated C.
-$(STAMPS)/windows-wheel: $(PACKAGE_SOURCES) $(call lost-a-source,windows-wheel) $(STAMPS)/windows-python | $(STAMPS)/extensions
-	$(call install,gcc-mingw-w64-x86-64-win32)
-	packaging/build-windows-wheel build/windows/python
-	@echo $(PACKAGE_SOURCES) >$@
-
-# What `make test-long` runs the clients on: Python and Node.js for Windows in Wine, Bun, Deno,
-# WebKitGTK and the Socket runtime.
-platforms: $(STAMPS)/windows-wheelhouse $(STAMPS)/wine $(STAMPS)/runtimes $(STAMPS)/webkit
-
-# pip evaluates the markers of dependencies for Linux here, so ifaddr has to be named.
-$(STAMPS)/windows-wheelhouse: $(STAMPS)/windows-wheel
-	@rm -rf build/windows/wheelhouse
-	$(PIP) download --only-binary=:all: --platform win_amd64 --python-version 3.11 \
-	  --dest build/windows/wheelhouse pip ifaddr "$$(echo dist/windows/*.whl)[lan]"
-	@touch $@
-
-$(STAMPS)/wine: | $(STAMPS)/windows-python
-	$(call install,wine wine64)
-	$(call conda,build/windows/nodejs,--platform=win-64 nodejs=22)
-	@touch $@
-
-# Their makers publish both on npm.
-$(STAMPS)/runtimes: | $(STAMPS)/nodejs
-	npm install --silent --no-audit --no-fund --prefix build/runtimes bun@latest deno@latest
-	@touch $@
-
-platforms: $(STAMPS)/node-frameworks
-
-# Next.js, Express and Vitest, with a Node.js that is new enough for them.
-$(STAMPS)/node-frameworks: | $(STAMPS)
-	$(call conda,build/frameworks/nodejs,nodejs=24)
-	PATH="$(CURDIR)/build/frameworks/nodejs/bin:$$PATH" npm install --silent --ignore-scripts --no-audit --no-fund \
-	  --prefix build/frameworks next react react-dom typescript @types/node @types/react express compression vitest jsdom
-	@touch $@
-
-# The Socket runtime links with WebKitGTK. It knows public servers, so none of its code runs here.
-$(STAMPS)/webkit: | $(STAMPS)/nodejs
-	$(call install,dbus-daemon libwebkit2gtk-4.1-dev xvfb)
-	npm install --silent --ignore-scripts --no-audit --no-fund --prefix build/socket @socketsupply/socket@0.5.4
-	@touch $@
-
 # The Debian releases that the tests boot to install the package in.
 machines: machine-bookworm machine-trixie
 
 machine-%: | $(STAMPS)/mmdebstrap
 	@packaging/debian-root build/machine/$*.tar $* $(ARCH) $(MACHINE_PACKAGES),$(TESTER_PACKAGES_$*) --variant=minbase
 
-# Long measurements run in a network namespace of their own, as root.
-ALONE = unshare --net sh -ec 'ip link set lo up; exec python -m "$$@"' sh
-
-hostile: build test-tools reference
-	$(ALONE) tests.hostile.weapon
-	$(ALONE) tests.hostile.weapon --reference
-	$(ALONE) tests.hostile.flood $(ARGS)
-	$(ALONE) tests.hostile.attacks
-
-soak: build test-tools
-	$(ALONE) tests.hostile.soak $(ARGS)
-
-# libFuzzer on each C file, then the whole core, then the parsers in Python: docs/internals/reliability.md.
-fuzz: build test-tools
-	$(call install,clang libclang-rt-dev)
-	fuzz/run $(or $(SECONDS),60)
-	python -m fuzz.core $(or $(SEED),0) 500 1000
-	$(PIP) install -r requirements/fuzz.txt
-	@mkdir -p build/fuzz/peer/corpus
-	python -m fuzz.peer build/fuzz/peer/corpus -max_total_time=$(or $(SECONDS),60) \
-	  -len_control=0 -max_len=1000 -artifact_prefix=build/fuzz/peer/
-	for target in ticket files peers sessions history rooms stored exchange settings; do \
-	  python -m fuzz.parsers $$target build/fuzz/$$target -max_total_time=$(or $(SECONDS),60) || exit; \
-	done
-
-# One life of the node under valgrind.
-memcheck: build test-tools
-	$(call install,valgrind)
-	python -m tests.hostile.memcheck
-
-# Peers behind real NATs of the kernel, all pairs of kinds: docs/internals/paths.md.
-lab: build test-tools web
-	python -m tests.lab $(ARGS)
-	$(if $(ARGS),,python -m tests.browser.recovery)
-
-# coturn and valgrind take part where they are installed. With ARGS, only the node is measured.
-bench: build test-tools old-nats proxies $(STAMPS)/mosquitto
-	python bench/run.py $(ARGS)
-ifeq ($(ARGS),)
-	python -m bench.rooms
-	python -m bench.federation
-	python -m bench.silence
-	python -m bench.transfers
-	python -m bench.calls
-	$(call install,magic-wormhole python3-magic-wormhole-mailbox-server)
-	python -m bench.files
-	python -m bench.history
-	python -m bench.service
-	python -m bench.join
-	python -m bench.values
-	python -m bench.nodejs
-	python -m bench.standby
-	python -m bench.crowd class
-	python -m bench.crowd drivers
-	python -m bench.feeds
-	python -m bench.durability
-	python -m bench.aging python
-	python -m bench.aging node
-	python -m bench.documents
-	python -m bench.websocket
-	python -m bench.handover
-	python -m bench.delivery
-	python -m bench.memory
-	python -m bench.pages stream
-	python -m bench.pages yjs
-	python -m bench.pages messages
-	python -m bench.pages megabyte
-	python -m bench.pages pairings
-endif
-
-# The pictures of the manual, from real runs. ARGS=--measure repeats the long measurements, too.
-pictures: build test-tools $(STAMPS)/coturn
-	PATH="$$PATH:$(CURDIR)/build/coturn/usr/bin" python -m tools.pictures $(ARGS)
-
-$(STAMPS)/mosquitto: requirements/bench.txt $(STAMPS)/venv | $(STAMPS)/test-packages
-	$(PIP_INSTALL) -r requirements/bench.txt
-	$(call unpack,build/mosquitto,mosquitto)
-	@touch $@
-
-$(STAMPS)/coturn: | $(STAMPS)/test-packages
-	$(call unpack,build/coturn,coturn)
-	@touch $@
+include packaging/packages.mk tests/platforms.mk bench/measuring.mk
 
 clean:
 	rm -rf build dist $(VENV) .srpnode

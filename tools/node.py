@@ -198,3 +198,9 @@ def installed(directory: Path) -> Path:
     """A directory, with the npm packages of its package.json."""
     with _prepared(directory):
         return directory
+
+
+def install_for_bench() -> None:
+    """Installs the npm packages that the benchmarks compare with."""
+    for manifest in WEB.parent.glob("bench/support/*/package.json"):
+        installed(manifest.parent)

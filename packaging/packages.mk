@@ -1,0 +1,80 @@
+# The part of the Makefile that builds the tarball, the Debian packages, the wheels and a release.
+
+.PHONY: build-root sdist deb emulate-arm64 repo image release release-files wheel wheelhouse windows-wheel
+
+# Releases are made from one source: the tarball, from it the Debian package, and with that the wheel.
+deb: $(STAMPS)/deb-$(ARCH)
+wheel: $(STAMPS)/wheel-$(ARCH)
+
+# The stamp follows only what the packages contain, and the tarball also has the tests.
+sdist: $(STAMPS)/sdist
+	packaging/build-sdist python
+
+$(STAMPS)/sdist: requirements/release.txt $(PACKAGE_SOURCES) $(call lost-a-source,sdist) $(STAMPS)/docs-tools
+	$(PIP_INSTALL) -r requirements/release.txt
+	packaging/build-sdist python
+	@echo $(PACKAGE_SOURCES) >$@
+
+build-root: | $(STAMPS)/mmdebstrap
+	@packaging/build-root $(ARCH)
+
+$(STAMPS)/vendor: requirements/nats.txt | $(STAMPS)/venv
+	@rm -rf build/vendor
+	$(PIP) install --no-compile --no-deps --target build/vendor -r requirements/nats.txt
+	@touch $@
+
+# For the other architecture: make deb ARCH=arm64
+$(STAMPS)/deb-%: $(STAMPS)/sdist $(STAMPS)/ngtcp2-source $(STAMPS)/vendor web/dist.built | $(STAMPS)/deb-packages build-root
+	packaging/build-deb $* $(VENV)/lib/python3*/site-packages
+	lintian --pedantic --fail-on error,warning --allow-root dist/srpnode_*_$*.deb dist/srpnode-web_*_$*.deb
+	@touch $@
+
+# A signed apt repository of the packages in dist/. KEY names the secret key of gpg.
+repo:
+	KEY="$(KEY)" packaging/build-repo dist/apt dist/srpnode_*.deb dist/srpnode-web_*.deb
+
+# An image of the package for podman or docker.
+image: deb
+	podman build --format=docker --tag srpnode --file packaging/Containerfile $(ARGS) dist
+
+release:
+	packaging/release $(VERSION)
+
+# The files of a release, in dist/release. With TAG, they must have its version.
+release-files: $(STAMPS)/wheel-amd64 $(STAMPS)/wheel-arm64 windows-wheel
+	packaging/build-sdist python
+	packaging/collect-release $(TAG)
+
+# Runs the arm64 package on this machine, emulated.
+emulate-arm64: $(STAMPS)/deb-arm64
+	$(call install,arch-test qemu-user-static)
+	packaging/run-emulated arm64 aarch64 $(MACHINE_PACKAGES)
+
+$(STAMPS)/wheel-amd64 $(STAMPS)/wheel-arm64: $(STAMPS)/wheel-%: $(STAMPS)/deb-%
+	packaging/fetch-libraries $* build/libraries/$*
+	packaging/build-wheel $* $(CPU_$*)
+	@touch $@
+
+# The wheel with pip and all that it needs, for both releases of Debian: the tests install it without network.
+wheelhouse: $(STAMPS)/wheelhouse
+
+$(STAMPS)/wheelhouse: $(STAMPS)/wheel-$(ARCH) requirements/wheelhouse-lock.txt $(STAMPS)/packages-$(PACKAGES)
+	@rm -rf build/wheelhouse
+	for version in 3.11 3.13; do \
+	  $(PIP) download $(if $(filter oldest,$(PACKAGES)),--constraint requirements/wheelhouse-lock.txt) \
+	    --only-binary=:all: --python-version $$version --dest build/wheelhouse pip dist/srpnode-*_$(CPU_$(ARCH)).whl || exit; \
+	done
+	@touch $@
+
+# The wheel of the Python client for 64-bit Windows: dist/windows/.
+windows-wheel: $(STAMPS)/windows-wheel
+
+$(STAMPS)/windows-python: | $(STAMPS)
+	$(call conda,build/windows/python,--platform=win-64 python=3.11 openssl=3)
+	@touch $@
+
+# It waits for the extensions, because both builds use the same generated C.
+$(STAMPS)/windows-wheel: $(PACKAGE_SOURCES) $(call lost-a-source,windows-wheel) $(STAMPS)/windows-python | $(STAMPS)/extensions
+	$(call install,gcc-mingw-w64-x86-64-win32)
+	packaging/build-windows-wheel build/windows/python
+	@echo $(PACKAGE_SOURCES) >$@
