@@ -37,6 +37,7 @@ from srpnode.peer.waiting import PATIENCE_S
 from srpnode.rooms.backlog import Backlog
 from srpnode.rooms.errors import NotAcceptedError, StillQueuedError
 from srpnode.rooms.event import Event, to_event
+from srpnode.rooms.hold import Hold
 from srpnode.rooms.records import Records
 from srpnode.rooms.server import Server
 
@@ -72,6 +73,8 @@ class Sender:
     ) -> None:
         """Raises StateError."""
         self.appender = Appender(server.log, backlog.outbox, self._on_response, self._on_limit)
+        self.hold = Hold(backlog, self.appender.resume)
+        self.appender.is_held = self.hold.is_held
         self._server = server
         self._records = records
         self._backlog = backlog
@@ -109,8 +112,12 @@ class Sender:
         awaited = Awaited(entry, message, loop.create_future())
         number = self._accept(entry)
         self._awaited[number] = awaited
-        timer = None if timeout_s is None else loop.call_later(timeout_s, self._time_out, awaited)
+        timer = None
         try:
+            if timeout_s:
+                await self.hold.wait()
+            if timeout_s is not None:
+                timer = loop.call_later(timeout_s, self._time_out, awaited)
             error = await awaited.outcome
         finally:
             del self._awaited[number]
@@ -138,6 +145,7 @@ class Sender:
 
     async def flush(self, timeout_s: float | None) -> None:
         """Waits for the events so far."""
+        self.hold.end()
         backlog = self._backlog
         newest = backlog.newest
         await self._waiters.wait(lambda: backlog.has_passed(newest) or self._is_closed, timeout_s)

@@ -90,7 +90,12 @@ class SharedRoom:
         """The client is present from the first call on, until the last handle closes."""
         if self._members is None:
             self._members = Members(
-                self._network, self.server, self._members_key, self.event_names, self.reporter.check
+                self._network,
+                self.server,
+                self._members_key,
+                self.event_names,
+                self.reporter.check,
+                self.sender.hold,
             )
         return self._members
 

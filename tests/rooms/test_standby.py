@@ -14,6 +14,7 @@ from srpnode.peer import clock, standby, wiring
 from srpnode.peer.errors import ServiceError
 from srpnode.peer.transport import web
 from srpnode.peer.transport.access import Access
+from srpnode.rooms import hold
 from srpnode.rooms.members import waiting
 from tests.rooms.virtual import KEY, SECRET, URL, collect, outage
 from tests.support.clients.simulated import simulated
@@ -187,3 +188,45 @@ async def test_a_silent_server_costs_join_one_timeout(world):
         dial.return_value.__aenter__.side_effect = asyncio.Event().wait
         with pytest.raises(srpnode.UnreachableError, match="within 15 s"):
             await asyncio.wait_for(srpnode.join(URL, "chat", SECRET), 16)
+
+
+async def ask_after_listening(world, **how):
+    """The world has no nodes, so the discovery outlasts the hold."""
+    room = await join(world)
+    room.on_broadcast("piece", repr)
+    asking = asyncio.create_task(room.send("asked", **how))
+    await asyncio.sleep(1)
+    assert not asking.done()
+    return room, asking
+
+
+@simulated
+async def test_the_first_listener_for_broadcasts_holds_events_back_once_and_briefly(world):
+    room, asking = await ask_after_listening(world, timeout_s=0.5)
+    await asyncio.wait_for(asking, hold.HOLD_S - 0.5)
+
+    room.on_broadcast("other", repr)
+
+    await asyncio.wait_for(room.send("asked"), 0.5)
+
+
+@pytest.mark.parametrize("call", ["flush", "close"])
+@simulated
+async def test_a_hold_ends_with(world, call):
+    room, asking = await ask_after_listening(world)
+
+    await getattr(room, call)(0.5)
+
+    assert (await asking).cursor
+
+
+@simulated
+async def test_a_hold_spares_earlier_events_and_other_rooms(world):
+    room = await join(world)
+    other = await room.client.join("another secret of enough length")
+    earlier = [asyncio.create_task(room.send("said", timeout_s=2)) for _ in range(300)]
+    await asyncio.sleep(0)
+
+    room.on_broadcast("piece", repr)
+
+    await asyncio.wait_for(asyncio.gather(*earlier, other.send("said")), 2)

@@ -85,6 +85,7 @@ export class Closing {
     if (scope.isClosed) return this.closed
     scope.end()
     this.parts.standby.close()
+    this.parts.publisher.appender.endHolds()
     progress.isClosing = true
     const rooms = [...subclusters.values()]
     for (const room of rooms) room.courier.reader.queue.windDown()

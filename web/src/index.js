@@ -78,6 +78,7 @@ function leaveWithPage(started) {
   /** @type {(type: string, listener: (event: any) => unknown) => void} */
   const listen = (type, listener) =>
     globalThis.addEventListener?.(type, listener, { signal: listening.signal })
+  listen('pagehide', () => started.publisher.appender.endHolds())
   listen('pagehide', () => started.state.saveNotes())
   listen('pagehide', () => started.parts.closing.sayGoodbye('the page was unloaded'))
   listen('pageshow', ({ persisted }) => persisted && started.link.opened())

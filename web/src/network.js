@@ -393,6 +393,7 @@ export class Network extends Emitter {
    */
   async flush(timeoutMs = TIMEOUT_MS) {
     const waitMs = milliseconds(timeoutMs, 'timeoutMs')
+    this.publisher.appender.endHolds()
     const settling = this.progress.settle(this.rooms.isPending.bind(this.rooms), waitMs)
     await this.failures.check(this.unlessRefused(settling), () => this.publisher.explainStall())
   }

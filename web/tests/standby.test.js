@@ -238,3 +238,68 @@ test('a server that is slow for new connections too keeps its client', async () 
 
   assert.equal(room.status.code, 'online')
 })
+
+test('a client that listens and then asks gets every piece of the answer', async () => {
+  const site = new Site()
+  const bot = await site.enter()
+  bot.room.setPresence('bot')
+  bot.room.on('asked', () => [1, 2, 3].forEach(piece => bot.room.broadcast('piece', piece)))
+  const asker = await site.enter()
+  const pieces = []
+  site.loss = 0.05
+
+  asker.room.onBroadcast('piece', ({ data }) => pieces.push(data))
+  await site.wait(asker.room.send('asked', null, { timeoutMs: 300 }))
+
+  await site.expect(() => pieces.length === 3, 5000)
+})
+
+/** Its peer reaches no node, so the discovery outlasts the hold. */
+async function askAfterListening(site) {
+  const host = await site.enter()
+  host.maxDatagram = 0
+  host.room.onBroadcast('piece', () => {})
+  const asking = host.room.send('asked')
+  await site.pass(1000)
+  assert.equal(host.room.queued, 1)
+  return { room: host.room, asking }
+}
+
+test('the first listener for broadcasts holds events back once, and briefly', async () => {
+  const site = new Site()
+  const { room, asking } = await askAfterListening(site)
+  await site.wait(asking, 2500)
+
+  room.onBroadcast('other', () => {})
+
+  await site.wait(room.send('asked'), 500)
+})
+
+const ENDINGS = {
+  'flush()': room => room.flush(),
+  'close()': room => room.close(),
+  "the network's flush()": room => room.client.network.flush(),
+  "the network's close()": room => room.client.network.close()
+}
+for (const [name, end] of Object.entries(ENDINGS)) {
+  test(`a hold ends with ${name}`, async () => {
+    const site = new Site()
+    const { room, asking } = await askAfterListening(site)
+
+    end(room)
+
+    assert.ok((await site.wait(asking, 500)).cursor)
+  })
+}
+
+test('a hold spares earlier events and other rooms', async () => {
+  const site = new Site()
+  const host = await site.enter({}, memoryDisk())
+  const other = await host.room.client.join('another secret of enough length')
+  host.maxDatagram = 0
+  const earlier = host.room.send('said')
+
+  host.room.onBroadcast('piece', () => {})
+
+  await site.wait(Promise.all([earlier, other.send('said')]), 500)
+})

@@ -105,6 +105,11 @@ class Links:
             not link.is_listed and link.joined_s > recent_s for link in self.by_device.values()
         )
 
+    @property
+    def are_we_known(self) -> bool:
+        """Whether each member has acknowledged our presence, and so broadcasts to us."""
+        return not self.is_discovering and not any(map(self._room.queued_bytes, self.by_device))
+
     def warn_if_crowded(self) -> None:
         if self._is_crowded:
             self.warn_once(

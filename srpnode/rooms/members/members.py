@@ -13,6 +13,7 @@ from srpnode.peer.message import Message
 from srpnode.peer.network import ClientNetwork
 from srpnode.peer.session_room import Observer
 from srpnode.peer.subcluster import Peer
+from srpnode.rooms.hold import Hold
 from srpnode.rooms.listener import Remover, check_callback
 from srpnode.rooms.members import wire
 from srpnode.rooms.members.audience import Audience, Subscriber
@@ -58,12 +59,15 @@ class Members:
         key: bytes,
         event_names: Container[str],
         on_status: Callable[[], None],
+        hold: Hold,
     ) -> None:
         if len(network.parts.rooms.present) >= ROOMS_MAX:
             raise NetworkError(TOO_MANY_ROOMS)
         observer = Observer(self._on_join, self._on_leave, self._on_message, self._on_undelivered)
         room = network.session_room(key, observer)
         self._room = room
+        self._log = server.log
+        self._hold = hold
         self._links = Links(room)
         self._held: list[tuple[Link, wire.Frame]] = []
         self.reach = Reach(server, room.id, on_status)
@@ -114,7 +118,17 @@ class Members:
         for each in names or [""]:
             wire.check_name(each)
         check_callback(callback, "callback")
+        if self._room.is_peer_starting():
+            self._hold.begin()
+            self._waiting.add("hold", self._end_hold_if_known)
         return self._audience.on_broadcast(Subscriber(frozenset(names), callback))
+
+    def _end_hold_if_known(self) -> bool:
+        """In an outage the events wait anyway, so their timeouts should run."""
+        is_over = self._links.are_we_known or self._log.problem is not None
+        if is_over:
+            self._hold.end()
+        return is_over
 
     def handle(self, name: str, handler: Handler) -> Remover:
         wire.check_name(name)
@@ -130,6 +144,7 @@ class Members:
         return await self._caller.call(owner, target, name, wire.encode_body(data), timeout_s)
 
     def release(self, owner: object) -> None:
+        self._hold.end()
         self._broadcaster.release(owner)
         self._caller.release(owner)
 

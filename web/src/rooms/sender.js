@@ -18,8 +18,9 @@ import { RoomState } from '../delivery/state/state.js'
 import { MESSAGE_BYTES_MAX, hashName } from '../wire/packing.js'
 import { encode } from './data.js'
 import { NoHistoryError, NotAcceptedError, StillQueuedError } from './errors.js'
+import { Hold } from './hold.js'
 import { toEvent, toQueuedEvent } from './records.js'
-import { onExpiry, until } from './waiting.js'
+import { until } from './waiting.js'
 
 const BLOCKED_MAX = 65_536
 
@@ -79,6 +80,7 @@ export class Sender {
     this.publisher = server.network.publisher
     this.packer = packer
     this.status = status
+    this.hold = new Hold(this.network, packer.roomId)
     this.logical = new LogicalClock(new RoomState(), this.network.clock)
     this.publisher.promised.watchers.set(packer.roomId, entry => this.#noteChange(entry))
   }
@@ -143,7 +145,7 @@ export class Sender {
     return new Promise((resolve, reject) => {
       /** @type {Call} */
       const call = { name, payload, ticket, awaitsCommit, resolve, reject }
-      call.cancel = onExpiry(this.network.clock, wait, () => this.#stopWaiting(call))
+      call.cancel = this.hold.onExpiry(wait, () => this.#stopWaiting(call))
       this.#blocked.add(call)
       this.#unblock()
     })
@@ -313,6 +315,7 @@ export class Sender {
 
   /** @param {Wait} wait */
   async flush(wait) {
+    this.hold.end()
     const { progress } = this.network
     const { ticket } = progress
     await until(progress, () => this.#isClosed || !this.isPending(ticket), wait)

@@ -48,7 +48,7 @@ export class SharedRoom {
 
   /** The client is present from the first call on, until the last handle closes. */
   useMembers() {
-    this.#members ??= new Members(this.network, this.membersKey, this.eventNames)
+    this.#members ??= new Members(this.network, this.membersKey, this.eventNames, this.sender.hold)
     this.status.reach = this.#members.reach
     return this.#members
   }

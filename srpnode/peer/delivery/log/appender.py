@@ -44,6 +44,7 @@ class Appender:
     Each append names the one that it follows, so the service refuses it if that one has failed.
 
     paused    the IDs of rooms in which an append failed; they resume at their oldest event
+    is_held   whether an event must wait for a later resume(), as must those after it
     waiters   are checked whenever an append has ended, also with a transient error
     """
 
@@ -55,6 +56,7 @@ class Appender:
         on_limit: Callable[[Entry, HistoryError], None],
     ) -> None:
         self.paused: set[bytes] = set()
+        self.is_held: Callable[[Entry], bool] = lambda _: False
         self.problem: HistoryError | None = None  # why the last append failed
         self.has_engine_failed = False  # says the service's last response
         self.advanced_s = -math.inf  # when the service last took a record or a part
@@ -104,8 +106,9 @@ class Appender:
 
     def _is_due(self, entry: Entry) -> bool:
         is_waiting = entry in self._outbox.entries and entry not in self._in_flight
-        is_held = self._barriers.get(entry.subcluster_id, entry) is not entry
-        return is_waiting and not is_held and entry.subcluster_id not in self.paused
+        is_barred = self._barriers.get(entry.subcluster_id, entry) is not entry
+        is_paused = entry.subcluster_id in self.paused
+        return is_waiting and not is_barred and not is_paused and not self.is_held(entry)
 
     def _send(self) -> None:
         while self._queue and (connection := self._history.connection):

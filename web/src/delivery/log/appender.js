@@ -48,6 +48,8 @@ export class Appender {
   newest = new Map() // each room's last small append, while it is unanswered
   /** @type {Set<string>} */
   paused = new Set() // IDs of rooms whose last append failed
+  /** @type {Map<string, number>} */
+  holds = new Map() // by room ID: the ticket of the last event that may leave
   /** @type {HistoryError | null} */
   problem = null // why the last append failed
   hasEngineFailed = false // says the service's last response
@@ -74,6 +76,16 @@ export class Appender {
     this.large.delete(entry)
   }
 
+  endHolds() {
+    this.holds.clear()
+    this.work()
+  }
+
+  /** @param {Entry} entry */
+  isHeld({ packer, ticket }) {
+    return ticket > this.holds.get(packer.roomId)
+  }
+
   work() {
     if (!this.log.connection) return
     const { inFlight, paused } = this
@@ -86,9 +98,10 @@ export class Appender {
       const { roomId } = entry.packer
       if (inFlight.size >= this.window || this.bytesInFlight >= BYTES_IN_FLIGHT) break
       if (inFlight.has(entry) || paused.has(roomId) || entry.ticket > barriers.get(roomId)) continue
-      this.appendSmall(entry)
+      if (!this.isHeld(entry)) this.appendSmall(entry)
     }
-    const next = !this.uploading && [...this.large].find(entry => this.isNext(entry))
+    const isDue = (/** @type {Entry} */ entry) => this.isNext(entry) && !this.isHeld(entry)
+    const next = !this.uploading && [...this.large].find(isDue)
     if (next) this.appendLarge(next)
   }
 

@@ -114,6 +114,11 @@ export class Links {
     return [...this.byPeer.values()].some(link => !link.isListed && link.joinedMs > recentMs)
   }
 
+  /** Whether each member has acknowledged our presence, and so broadcasts to us. */
+  get areWeKnown() {
+    return !this.isDiscovering && ![...this.byPeer.keys()].some(at => this.#room.queuedBytes(at))
+  }
+
   warnIfCrowded() {
     if (!this.#isCrowded) return
     warnOnce(

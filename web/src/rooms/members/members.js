@@ -43,13 +43,16 @@ export class Members {
   #broadcaster
   #caller
   #handlers
+  #hold
+  #log
 
   /**
    * @param {import('../../network.js').Network} network
    * @param {Uint8Array} key
    * @param {Map<string, true>} eventNames
+   * @param {import('../hold.js').Hold} hold
    */
-  constructor(network, key, eventNames) {
+  constructor(network, key, eventNames, hold) {
     const { clock } = network
     const room = network.sessionRoom(key, {
       joined: peer => this.#onJoin(peer),
@@ -59,6 +62,8 @@ export class Members {
     })
     this.reach = new Reach(network)
     this.#room = room
+    this.#hold = hold
+    this.#log = network.log
     this.#links = new Links(room, clock)
     const mayBeOffline = network.state.storage && !network.log.connection
     this.#waiting = new Waiting(clock, () => room.isPeerStarting && !mayBeOffline)
@@ -113,7 +118,18 @@ export class Members {
     if (!all.length) throw new RangeError('the list of names is empty: pass at least one')
     all.forEach(wire.checkName)
     checkFunction(callback, 'the callback of onBroadcast()')
+    if (this.#room.isPeerStarting) {
+      this.#hold.begin()
+      this.#waiting.add('hold', () => this.#endHoldIfKnown())
+    }
     return this.#audience.onBroadcast(all, callback)
+  }
+
+  /** In an outage the events wait anyway, so their timeouts should run. */
+  #endHoldIfKnown() {
+    const isOver = this.#links.areWeKnown || Boolean(this.#log.problem)
+    if (isOver) this.#hold.end()
+    return isOver
   }
 
   /**
@@ -143,6 +159,7 @@ export class Members {
 
   /** @param {object} owner */
   release(owner) {
+    this.#hold.end()
     this.#broadcaster.release(owner)
     this.#caller.release(owner)
   }
