@@ -205,6 +205,7 @@ COMMANDS: dict[str, tuple[str, tuple[Option, ...]]] = {
             option("--application NAME", "name or cluster ID; usage then lists its largest rooms"),
             option("--room ID", "purge or import only the room with this ID", reader(parse.hex_id)),
             option("--older-than TIME", "purge only events of this age, such as 90d", reader(age)),
+            option("--include-values", "with --older-than, also purge the values of that age"),
         ),
     ),
     "token": (

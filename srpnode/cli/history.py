@@ -70,6 +70,8 @@ def history(options: argparse.Namespace) -> int:
         raise OperatorError("only purge and import take --room")
     if options.older_than is not None and options.action != "purge":
         raise OperatorError("only purge takes --older-than")
+    if options.include_values and options.action != "purge":
+        raise OperatorError("only purge takes --include-values")
     if options.action == "accept" and options.application:
         raise OperatorError("accept applies to the whole store, so it takes no --application")
     if options.action == "purge" and not options.application:
@@ -161,6 +163,15 @@ def _find_cluster(config: Config, usage: dict[bytes, int], name: str) -> bytes:
     raise OperatorError(f"{name} has no history; `srpnode history` lists names and cluster IDs")
 
 
+def _find_cutoffs_ms(config: Config) -> dict[bytes, int]:
+    """By cluster: the time before which its records are beyond the retention, if it has one."""
+    return {
+        bytes.fromhex(cluster_id(each)): int(1000 * (time.time() - retention_s(each)))
+        for each in config.application
+        if retention_s(each)
+    }
+
+
 def _count(number: int, noun: str) -> str:
     return f"{number} {noun}{'s' * (number != 1)}"
 
@@ -214,13 +225,17 @@ async def _purge(
 ) -> Result:
     age_s = options.older_than
     before_ms = UNLIMITED if age_s is None else int(1000 * (time.time() - age_s))
-    purge = Purge(engine, before_ms)
+    spares_values = options.room is None and not options.include_values
+    values_before_ms = _find_cutoffs_ms(config).get(cluster, 0) if spares_values else UNLIMITED
+    purge = Purge(engine, before_ms, values_before_ms)
     if options.room is None:
         await purge.drop_cluster(cluster)
     else:
         await purge.drop_room(Room(cluster, bytes.fromhex(options.room)))
     size = purge.size
     text = f"purged {amount(size, 'B')}"
+    if purge.purged_values:
+        text += f", including {_count(purge.purged_values, 'value')}"
     if purge.unnoted:
         text += f"\nsome purged events were not noted ({purge.unnoted}); "
         text += "an import restores them even if users erase them meanwhile"
@@ -237,7 +252,12 @@ async def _purge(
         text += f"\nthe node's cache was not purged: {error}"
     if options.room is not None and age_s is None and not size and not packets:
         raise OperatorError("that room has no records; `history --application NAME` lists IDs")
-    return {"purged_bytes": size}, Text(text)
+    if purge.spared_values:
+        text += f"\nkept {_count(purge.spared_values, 'value')} of that age; "
+        text += "--include-values purges values too"
+    values = {"purged_values": purge.purged_values, "spared_values": purge.spared_values}
+    figures = {"purged_bytes": size} | {key: count for key, count in values.items() if count}
+    return figures, Text(text)
 
 
 # --- import ---
@@ -247,11 +267,7 @@ async def _import(
     engine: Engine, config: Config, options: argparse.Namespace, known: histories.KnownHistories
 ) -> Result:
     wanted = options.application and _resolve(config, options.application)
-    cutoffs_ms = {
-        bytes.fromhex(cluster_id(each)): int(1000 * (time.time() - retention_s(each)))
-        for each in config.application
-        if retention_s(each)
-    }
+    cutoffs_ms = _find_cutoffs_ms(config)
 
     def is_wanted(room: Room) -> bool:
         is_in_cluster = not wanted or _is_cluster(room.cluster, wanted)

@@ -4,9 +4,10 @@ import asyncio
 
 from srpnode.core.logwire import position
 from srpnode.history import tombstones
-from srpnode.history.engine import UNLIMITED, Engine, EngineError, Room
+from srpnode.history.engine import UNLIMITED, Bounds, Engine, EngineError, Room
 from srpnode.history.scan import scan_older
 from srpnode.history.tombstones import Fate
+from srpnode.history.values import read_versions
 
 ROOMS_AT_ONCE = 64
 UNCHECKED_NOTES = 4  # erase notes in a row whose cursors may be made up
@@ -15,11 +16,15 @@ UNCHECKED_NOTES = 4  # erase notes in a row whose cursors may be made up
 class Purge:
     """Drops the records that are older than a time, or all for UNLIMITED. Raises EngineError."""
 
-    def __init__(self, engine: Engine, before_ms: int) -> None:
+    def __init__(self, engine: Engine, before_ms: int, values_before_ms: int = UNLIMITED) -> None:
+        """A value must also be older than `values_before_ms`."""
         self.size = 0  # of the dropped records
+        self.spared_values = 0  # that are older than `before_ms`
+        self.purged_values = 0  # likewise
         self.unnoted = ""  # why some purge notes are missing
         self._engine = engine
         self._before_ms = before_ms
+        self._values_before_ms = min(before_ms, values_before_ms)
 
     async def drop_cluster(self, cluster: bytes) -> None:
         stored = (await self._engine.usage())[cluster]
@@ -37,9 +42,10 @@ class Purge:
     async def drop_room(self, room: Room) -> None:
         """The notes come after the drop, which makes space for them on a full disk."""
         bounds = await self._engine.bounds(room, certain=True)
+        before_ms = await self._choose_cutoff(room, bounds)
         cursor = bounds.floor
         notes = bytearray()
-        async for record in scan_older(self._engine, room, bounds, self._before_ms):
+        async for record in scan_older(self._engine, room, bounds, before_ms):
             notes += tombstones.encode_purge_note(record.id, record.time_ms)
             cursor = record.cursor
         if self._before_ms == UNLIMITED:  # the newest records may be unreadable
@@ -54,6 +60,20 @@ class Purge:
                 await self._engine.add_tombstones(room, portion)
         except EngineError as error:
             self.unnoted = str(error)
+
+    async def _choose_cutoff(self, room: Room, bounds: Bounds) -> int:
+        """The time before which the room's records go. Counts the room if it holds an old value."""
+        if self._before_ms == UNLIMITED:
+            return UNLIMITED
+        versions = await read_versions(self._engine, room, bounds)
+        if not versions:
+            return self._before_ms
+        current_ms = max(each.time_ms for each in versions)
+        if current_ms < self._values_before_ms:
+            self.purged_values += 1
+        elif current_ms < self._before_ms:
+            self.spared_values += 1
+        return self._values_before_ms
 
 
 async def erase_purged(engine: Engine, room: Room, cursor: str) -> None:

@@ -4,8 +4,10 @@ import asyncio
 import threading
 
 from srpnode import Encryption
+from srpnode.core.logwire import VALUE_EVENT
 from srpnode.history.engines.nats.jetstream import JetStreamEngine
 from srpnode.history.engines.sqlite import SqliteEngine
+from srpnode.peer.wire.packing import hash_name
 
 OWNER = Encryption.create_key_pair("owner")
 
@@ -15,6 +17,16 @@ async def enter(stage, signer=OWNER):
     await stage.serve()
     client = await stage.connect()
     return await client.open_owned("writer", OWNER.public_key, stage.room_name, signer)
+
+
+async def open_value(client, name):
+    """A room that its own key owns, as that of a value."""
+    keys = Encryption.create_key_pair(name)
+    return await client.open_owned("writer", keys.public_key, name, keys)
+
+
+def make_version(room, size=500):
+    return room.make(size, hash_name(VALUE_EVENT))
 
 
 async def replace(room, record, cursor, **keys):

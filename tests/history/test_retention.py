@@ -1,14 +1,17 @@
 """No single mistake destroys history, and every limit warns first."""
 
 import re
+from unittest.mock import ANY
 
 import pytest
 
 from srpnode.cli.main import parse_words
 from srpnode.config.applications import retention_s
 from srpnode.config.load import load
+from srpnode.history.engine import START
 from srpnode.history.serving.pace import GRACE_S, Pace
 from tests.history.machines import DAY_S, clock, machine, new_machine
+from tests.history.replacing import make_version, open_value, replace
 from tests.support.servers.stage import Stage, next_ms, refusal, staged, until
 
 pytestmark = pytest.mark.full
@@ -74,6 +77,55 @@ async def test_purging_by_age_acts_at_once_and_ends_the_grace_period(machine, cl
     assert not machine.conditions()
     await wait(machine, clock, 5.1)
     assert await room.read_all() == []
+
+
+async def set_value(machine, name):
+    room = await open_value(machine.opened.client, name)
+    await replace(room, make_version(room), START, empty=True)
+    return room
+
+
+async def is_set(machine, name):
+    return bool(await (await open_value(machine.opened.client, name)).read_all())
+
+
+@staged
+async def test_purging_by_age_spares_values_unless_it_is_told_otherwise(machine, clock):
+    machine.configure(history="forever")
+    events = await machine.join()
+    await events.fill(1)
+    await events.append(make_version(events))  # which does not make its room a value
+    named = await set_value(machine, "named")
+    await set_value(machine, "other")
+    await wait(machine, clock, 10)
+    await set_value(machine, "new")
+    purge = "purge", "--application=chat", "--older-than=5d"
+
+    assert await machine.command(*purge) == {"purged_bytes": ANY, "spared_values": 2}
+    assert await events.read_all() == []
+    assert (await machine.command(*purge, "--room", named.id.hex()))["purged_values"] == 1
+    assert [await is_set(machine, name) for name in ("named", "other")] == [False, True]
+    assert (await machine.command(*purge, "--include-values"))["purged_values"] == 1
+    assert [await is_set(machine, name) for name in ("other", "new")] == [False, True]
+
+
+@staged
+async def test_values_beyond_the_retention_do_not_prolong_the_grace_period(machine, clock):
+    machine.configure(history="forever")
+    await machine.join()
+    await set_value(machine, "beyond")
+    await wait(machine, clock, 7)
+    await set_value(machine, "within")
+    await wait(machine, clock, 3)
+    await machine.change(history="5d")
+    assert "history_expiring" in machine.conditions()
+
+    result = await machine.command("purge", "--application=chat", "--older-than=1d")
+    await machine.expire()
+
+    assert result == {"purged_bytes": ANY, "purged_values": 1, "spared_values": 1}
+    assert [await is_set(machine, name) for name in ("beyond", "within")] == [False, True]
+    assert not machine.conditions()
 
 
 @pytest.mark.parametrize("age", ["90", "6m"])

@@ -5,18 +5,13 @@ So a version is outdated, whatever its time, if the other side has replaced it a
 A tombstone alone proves nothing, because each renewal leaves one too.
 """
 
-from hashlib import sha256
 from typing import NamedTuple
 
-from srpnode.core import logwire
 from srpnode.core.logwire import position
 from srpnode.history import tombstones
 from srpnode.history.backup.archive import Section
 from srpnode.history.engine import Engine, Record, Room
-from srpnode.history.scan import is_intact, scan
-
-VALUE_EVENT_ID = sha256(logwire.VALUE_EVENT.encode()).digest()
-VERSIONS_MAX = 16  # in one room: a change or a renewal leaves one, and each import can add more
+from srpnode.history.values import VERSIONS_MAX, is_version, read_versions
 
 
 class Comparison(NamedTuple):
@@ -99,11 +94,11 @@ async def compare(engine: Engine, section: Section, cutoff_ms: int) -> Compariso
     room = section.room
     records: list[Record] = []
     for record in section.read_records():
-        if len(records) == VERSIONS_MAX or not _is_version(room, record):
+        if len(records) == VERSIONS_MAX or not is_version(room, record):
             return Comparison()
         records.append(record)
     exported = _find_current(records, cutoff_ms)
-    stored = _find_current(await _read_versions(engine, room), cutoff_ms)
+    stored = _find_current(await read_versions(engine, room), cutoff_ms)
     result = Comparison(exported, stored, len(records))
     if not exported:
         return result._replace(renewal=_find_renewal_in(section, stored) if stored else None)
@@ -162,24 +157,8 @@ async def find_loss(engine: Engine, room: Room, before: Comparison) -> str | Non
         return "emptied"
     if not before.exported or before.has_diverged or count <= before.exported_count:
         return None
-    present = [version.id for version in await _read_versions(engine, room)]
+    present = [version.id for version in await read_versions(engine, room)]
     return "diverged" if before.exported.id in present else None
-
-
-async def _read_versions(engine: Engine, room: Room) -> list[Record]:
-    bounds = await engine.bounds(room, certain=True)
-    while 0 < position(bounds.head) - position(bounds.floor) <= VERSIONS_MAX:
-        if records := [record async for record in scan(engine, room, bounds)]:
-            return records if all(_is_version(room, each) for each in records) else []
-        old_floor = bounds.floor
-        bounds = await engine.bounds(room, certain=True)
-        if bounds.floor == old_floor:  # the record was lost, and not replaced meanwhile
-            break
-    return []
-
-
-def _is_version(room: Room, record: Record) -> bool:
-    return is_intact(room, record) and logwire.event_id_of(record.data) == VALUE_EVENT_ID
 
 
 def _find_current(versions: list[Record], cutoff_ms: int) -> Record | None:
