@@ -119,6 +119,7 @@ class Stored(NamedTuple):
     cursor: str
     is_new: bool
     room_bytes: int = 0  # after a new record
+    freed_bytes: int = 0  # of the records that it has replaced
 
 
 STALE = Stored("", is_new=False)  # the room does not have the cursor that a snapshot replaces
@@ -232,6 +233,9 @@ class Engine(Protocol):
 
     async def newest_tombstones(self, room: Room) -> bytes:
         """The last chunk, if the room has any."""
+
+    async def recent_tombstones(self, room: Room) -> bytes:
+        """The last two chunks, so at least a full one if the room has so many."""
 
     async def tombstone_bytes(self, cluster: bytes) -> int: ...
 

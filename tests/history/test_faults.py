@@ -132,7 +132,7 @@ async def test_unfinished_uploads_of_one_source_leave_space_for_others(sqlite, m
 
 def test_a_source_is_an_address_or_a_64_and_recovers_in_a_day(sqlite):
     quota = Quota(sqlite.configure(history_source_bytes=1000).application[0])
-    quota.reserve(source_of("2001:db8::1"), 1000, 0)
+    quota.charge(source_of("2001:db8::1"), 1000, 0)
     assert quota.find_exceeded(source_of("2001:db8::2"), 600, DAY_S / 2) == "source"
     assert not quota.find_exceeded(source_of("2001:db8:0:1::1"), 1000, 0)
     assert not quota.find_exceeded(source_of("2001:db8::1"), 1000, DAY_S)

@@ -6,9 +6,13 @@ import pytest
 from nats.aio.client import Client as NatsClient
 from nats.errors import TimeoutError as NatsTimeoutError
 
+from srpnode.core.logwire import LogError
 from srpnode.history.engine import START
+from srpnode.history.tombstones import CHUNK_BYTES, TOMBSTONE
 from tests.history.replacing import enter, interrupt, replace
 from tests.support.servers.stage import Stage, next_ms, refusal, staged
+
+CHUNK = CHUNK_BYTES // TOMBSTONE.size
 
 
 async def change(room):
@@ -49,6 +53,93 @@ async def test_a_renewal_stores_the_same_record_unless_it_was_removed(stage):
     assert await refusal(replace(room, record, renewed)) == "conflict"
     await replace(room, new := room.make(), renewed, empty=True)
     assert await room.read_all() == [new]
+
+
+async def repeat(room, record, cursor):
+    """The cursor of the original, "unstored", or the error code. A mere conflict proves nothing."""
+    try:
+        return await replace(room, record, cursor, empty=cursor == START, repeat=True)
+    except LogError as error:
+        return "unstored" if error.header.get("unstored") else error.code
+
+
+async def replace_often(room, cursor, count):
+    for _ in range(count):
+        cursor = await replace(room, room.make(), cursor, empty=cursor == START)
+    return cursor
+
+
+@pytest.mark.parametrize(
+    ("earlier", "later"),
+    [(0, 0), (0, 2), (1, 0), (2, 3), pytest.param(CHUNK - 1, 3, marks=pytest.mark.full)],
+)
+@staged
+async def test_a_repeat_learns_whether_it_was_stored(stage, earlier, later):
+    one, two = await enter(stage), await enter(stage)
+    old = await replace_often(one, START, earlier)
+    cursor = await replace(one, record := one.make(), old, empty=old == START)
+    head = await replace_often(one, cursor, later)
+
+    assert await repeat(two, record, old) == cursor
+    assert await repeat(two, two.make(), old) == "unstored"
+    assert (await two.page("back"))["cursor"] == head
+
+
+@staged
+async def test_a_repeat_sees_through_renewals_and_a_purge(stage):
+    room = await enter(stage)
+    first, old = await change(room)
+    record, cursor = await change(room)
+    await next_ms()
+    await replace(room, record, cursor)
+    await stage.command("purge", "--application=chat", "--room", room.id.hex())
+    await change(room)
+
+    assert await repeat(room, record, old) == cursor
+    assert await repeat(room, first, old) == "unstored"
+
+
+@staged
+async def test_a_repeat_of_an_expired_version_stays_unknown(stage):
+    room = await enter(stage)
+    _, old = await change(room)
+    record, _ = await change(room)
+    await stage.trim(room, await next_ms())
+    await change(room)
+
+    assert await repeat(room, record, old) == "conflict"
+
+
+@pytest.mark.full
+@staged
+async def test_a_repeat_from_before_the_recent_tombstones_stays_unknown(sqlite):
+    room = await enter(sqlite)
+    record, cursor = await change(room)
+    await replace_often(room, cursor, 2 * CHUNK + 1)
+
+    assert await repeat(room, record, START) == "conflict"
+
+
+@staged
+async def test_neither_replaced_versions_nor_their_rivals_fill_the_application(stage, monkeypatch):
+    """The service would measure the store again in a moment, which hides a wrong count."""
+    monkeypatch.setattr("srpnode.history.serving.service.CHECK_S", 3600)
+    stage.name = stage.room_name
+    stage.configure(history_bytes=200_000)
+    room = await enter(stage)
+    events = await room.client.open()
+    cursor = await replace(room, room.make(30_000), START, empty=True)
+
+    for _ in range(10):
+        cursor = await replace(room, room.make(30_000), cursor)
+    rivals = (replace(room, room.make(30_000), cursor) for _ in range(10))
+    results = await asyncio.gather(*rivals, events.fill(1), return_exceptions=True)
+
+    codes = [getattr(each, "code", "stored") for each in results]
+    assert codes == ["stored", *["conflict"] * 9, "stored"]
+    size = sum(map(len, await room.read_all() + await events.read_all()))
+    assert stage.service.status()["applications"][stage.name]["bytes"] == size
+    assert await refusal(events.append(events.make(200_000 - size))) == "quota"
 
 
 @staged

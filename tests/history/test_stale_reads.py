@@ -9,10 +9,11 @@ import nats
 import pytest
 from nats.aio.client import Client
 
-from srpnode.core.logwire import READER, position
+from srpnode.core.logwire import READER, START, position
 from srpnode.history.engines.nats.broker import PURGE_NOTHING
 from srpnode.peer.crypto import Encryption
 from tests.history.machines import machine, new_machine
+from tests.history.replacing import make_version, open_value, replace
 from tests.support.base.waiting import DEADLINE_S
 from tests.support.servers.stage import refusal, staged
 from tests.support.wire.log_client import EVENT
@@ -115,6 +116,22 @@ async def test_readers_get_every_event(machine, deposed, word):
     assert (await room.page("back", before=cursors[4]))["data"] == records[:4]
     assert (await room.page("find", event=EVENT.hex()))["data"] == records[4:]
     assert not machine.conditions()
+
+
+@pytest.mark.parametrize("is_new", [False, True])
+@staged
+async def test_a_value_and_the_outcome_of_a_repeat_are_current(machine, deposed, is_new):
+    room = await open_value((await open_inbox(machine)).client, "door")
+    old = START if is_new else await replace(room, make_version(room), START, empty=True)
+    room = await open_value((await deposed.cut_off()).client, "door")
+    first = await replace(room, repeated := make_version(room), old, empty=is_new)
+    second = await replace(room, make_version(room), first)
+    await replace(room, current := make_version(room), second)
+
+    room = await open_value((await deposed.respond(ALL)).client, "door")
+
+    assert (await room.page("back"))["data"] == [current]
+    assert await replace(room, repeated, old, empty=is_new, repeat=True) == first
 
 
 @pytest.mark.parametrize("word", [ALL, PARTS, BATCHES])

@@ -119,15 +119,16 @@ class Commit:
         if not append.fits(row.size, replaced):
             return None
         time_ms = append.time_after(row.time_ms if row.size else 0)
+        freed = 0 if append.is_partial else replaced
         if append.replaces and not append.is_partial:
             self._raise_floor(room, row, append, append.replaces)
-            row.size -= replaced
+        row.size -= freed
         if original:
             self._db.execute("DELETE FROM records WHERE room = ? AND id = ?", (row.key, record.id))
         record = record.placed(position(row.head) + 1, time_ms)
         self._add(row, record)
         new.append(record)
-        return Stored(row.head, True, row.size)
+        return Stored(row.head, True, row.size, freed)
 
     def _raise_floor(self, room: Room, row: RoomRow, append: Append, floor: str) -> None:
         if append.erases:

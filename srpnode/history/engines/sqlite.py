@@ -189,6 +189,12 @@ class SqliteEngine:
             return b""
         return b"".join(chunk for _, chunk in self._select(NEWEST_TOMBSTONES, *room))
 
+    async def recent_tombstones(self, room: Room) -> bytes:
+        if not self._database.has_table("tombstones"):
+            return b""
+        rows = self._select(f"SELECT key, data {TOMBSTONES} ORDER BY key DESC LIMIT 2", *room)
+        return b"".join(chunk for _, chunk in sorted(rows))
+
     async def tombstone_bytes(self, cluster: bytes) -> int:
         if not self._database.has_table("tombstones"):
             return 0

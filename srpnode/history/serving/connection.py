@@ -255,6 +255,7 @@ class Connection:
             turn = self._turns.start(request.id, request.follows)
             self._outlet.start(self._append(request, log, turn))
         else:
+            request.is_value = self._rights[request.room].is_value
             self._outlet.start(self._run(request, log))
 
     async def _append(self, request: Request, log: RoomLog, turn: Turn) -> None:
@@ -300,7 +301,8 @@ class Connection:
                 page = await log.read(request.after, request.limit)
                 return page.select(request.names, request.after)
             case "back":
-                return self._add_time(await log.back(request.before, request.limit))
+                page = await log.back(request.before, request.limit, certain=request.is_value)
+                return self._add_time(page)
             case "erase":
                 await self._store.erase(log, request.cursor)
                 return EMPTY

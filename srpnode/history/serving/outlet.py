@@ -11,6 +11,7 @@ from aiohttp import WSMessage
 from srpnode.history.engine import EngineError
 from srpnode.history.serving.admission import Admission
 from srpnode.history.serving.pages import Page
+from srpnode.history.serving.repeats import UnstoredError
 from srpnode.history.serving.store import DailyLimitError, HistoryOffError, Store
 
 ROW_BYTES = 200  # of a record in the header of a page
@@ -119,6 +120,8 @@ class Outlet:
         header: dict[str, object] = {"error": error.code, "message": message}
         if isinstance(error, HistoryOffError):
             header["off"] = True
+        if isinstance(error, UnstoredError):
+            header["unstored"] = True
         if isinstance(error, DailyLimitError):
             header |= {"limit": "history_source_bytes", "retry_s": error.retry_s}
         return Page(header)

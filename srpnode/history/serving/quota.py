@@ -52,12 +52,12 @@ class Quota:
         self.application = application
         self.is_prepared = False  # in the engine, which has reported stored_bytes
         self.stored_bytes = 0
+        self.pending_bytes = 0  # by which the commits in progress may raise stored_bytes
         self.bypassed = "", 0.0  # the last room whose events missed the log, and when
         self.uncached = "", 0.0  # the same for a document that the caches of nodes lack
         self.damaged = "", 0.0  # the same for a record that failed its hash
         self.crowded_rooms: dict[bytes, Crowding] = {}  # the store keeps their sizes current
         self._crowded_sources: dict[bytes, Crowding] = {}
-        self._pending_bytes = 0
         self._sources: OrderedDict[bytes, tuple[float, float]] = OrderedDict()  # bytes, and when
 
     @property
@@ -93,7 +93,7 @@ class Quota:
         limits = self.application
         most = limits.history_bytes or UNLIMITED
         most += min(most, limits.history_room_bytes or most) if is_snapshot else 0
-        if self.stored_bytes + self._pending_bytes + size > most:
+        if self.stored_bytes + self.pending_bytes + size > most:
             return "application"
         if self._used_by(source, now_s) + size > (limits.history_source_bytes or UNLIMITED):
             return "source"
@@ -105,19 +105,12 @@ class Quota:
         lacking_bytes = self._used_by(source, now_s) + size - limit
         return max(1, math.ceil(DAY_S * lacking_bytes / limit))
 
-    def reserve(self, source: bytes, size: int, now_s: float) -> None:
-        self._pending_bytes += size
+    def charge(self, source: bytes, size: int, now_s: float) -> None:
+        """Counts bytes against the daily limit of a source. A negative size gives them back."""
         self._sources[source] = self._used_by(source, now_s) + size, now_s
         self._sources.move_to_end(source)
         if len(self._sources) > SOURCES_MAX:
             self._sources.popitem(last=False)
-
-    def settle(self, source: bytes, size: int, now_s: float, was_stored: bool) -> None:
-        if was_stored:
-            self._pending_bytes -= size
-            self.stored_bytes += size
-        else:
-            self.reserve(source, -size, now_s)
 
     def note_room(self, room_id: bytes, used_bytes: int, refused_bytes: int, now_s: float) -> None:
         limit = self.application.history_room_bytes

@@ -63,8 +63,10 @@ class Request:
     wait: bool = False
     partial: bool = False
     empty: bool = False
+    repeat: bool = False
     expected: Expected | None = None  # no key: with it, the op "append" stands for "replace"
     is_letter: bool = False  # no key: the service notes that the inbox is another's
+    is_value: bool = False  # no key: the service notes that the room is a value's
 
 
 def parse(frame: Frame) -> Request:
@@ -115,7 +117,7 @@ def _convert(key: str, value: Any) -> object:
         is_valid = len(value) == HEX_BYTES[key]
     elif key in ("after", "before", "cursor", "replaces"):
         is_valid = logwire.position(value) >= 0
-    elif key in ("mark", "wait", "partial", "uncached", "empty"):
+    elif key in ("mark", "wait", "partial", "uncached", "empty", "repeat"):
         is_valid = isinstance(value, bool)
     elif key in ("limit", "size", "offset", "follows", "credit", "bypassed"):
         is_valid = type(value) is int and value >= 0

@@ -21,6 +21,7 @@ OPEN_TO_ALL = {
 class Rights(NamedTuple):
     role: str  # empty in an ordinary room
     is_owner: bool
+    is_value: bool  # only the room of a value is owned by its own key
 
     @property
     def writes_letters(self) -> bool:
@@ -47,7 +48,7 @@ def prove(request: Request, challenge: bytes) -> Rights:
     if request.owner_proof:
         signed = request.owner_proof + logwire.owner_challenge(challenge)
         _verify(signed, owner, "the owner's proof is wrong; check the key pair")
-    return Rights(role, bool(request.owner_proof))
+    return Rights(role, bool(request.owner_proof), role == logwire.WRITER and owner == key)
 
 
 def _verify(signed: bytes, public_key: bytes, refusal: str) -> None:

@@ -40,6 +40,7 @@ class RoomLog:
     def __init__(self, engine: Engine, room: Room, on_damage: Callable[[Room], None]) -> None:
         self.room = room
         self.users = 0
+        self.last_bytes = 0  # the room's size, when a client last read it back or added to it
         self.witness = Witness()
         self.listeners: dict[Listener, None] = {}
         self._engine = engine
@@ -144,15 +145,18 @@ class RoomLog:
             pages[after, limit] = page
         return page
 
-    async def back(self, before: str | None, limit: int) -> Page:
+    async def back(self, before: str | None, limit: int, certain: bool = False) -> Page:
+        """Unless `certain`, the page may lack the newest records during a failover."""
         for attempt in range(ATTEMPTS):
-            load_bounds = self._engine.readable_bounds if attempt else self._engine.bounds
+            is_certain = certain or attempt > 0
+            load_bounds = self._engine.readable_bounds if is_certain else self._engine.bounds
             bounds = await load_bounds(self.room)
+            self.last_bytes = bounds.size
             floor = position(bounds.floor)
             head = position(bounds.head)
             last = head if before is None else position(before) - 1
             seems_emptied = 0 < floor == head
-            if (last > head or seems_emptied) and not attempt:
+            if (last > head or seems_emptied) and not is_certain:
                 continue
             older = range(min(last, head), floor, -1)
             records = await self._engine.read(self.room, bounds, older[:limit])

@@ -23,6 +23,7 @@ from srpnode.history.engine import (
     Stored,
 )
 from srpnode.history.serving.quota import LOW_PERCENT, Quota
+from srpnode.history.serving.repeats import find_original
 from srpnode.history.serving.requests import Request
 from srpnode.history.serving.room import RoomLog
 from srpnode.history.serving.shares import Share, Shares
@@ -236,6 +237,7 @@ class Store:
         * Nothing is awaited between the check of the limits and the reservation, so concurrent
           appends cannot pass a limit together.
         * Each reservation is settled once, also after an error. Only a new record stays counted.
+        * What a record replaces stops counting against the application with its commit.
         * A repeat is confirmed even beyond a limit, because its first response may have been lost.
         * A refusal that passes by itself is `busy`, and no later append of the writer overtakes
           it. Every other refusal is `quota`, and final.
@@ -267,6 +269,9 @@ class Store:
             self.write_error = str(error), time.monotonic()
             raise
 
+        if stored is CONFLICT and request.repeat:
+            assert self.engine is not None  # the room is open
+            stored = await find_original(self.engine, log.room, append)
         if stored is STALE:
             raise LogError("gone", STALE_SNAPSHOT)
         if stored is CONFLICT:
@@ -303,18 +308,26 @@ class Store:
         """Counts the record against the limits while the engine commits it."""
         quota = self.quota_of(log.room.cluster)
         size = append.record.size
+        # Many members may replace one version at once, but only one of their records remains.
+        growth = max(0, size - log.last_bytes) if append.expected else size
         stored = None
-        quota.reserve(source, size, time.monotonic())
+        quota.pending_bytes += growth
+        quota.charge(source, size, time.monotonic())
         if share:
             share.pending_bytes += size
         try:
             stored = await log.append(append, turn)
         finally:
-            quota.settle(source, size, time.monotonic(), bool(stored and stored.is_new))
+            quota.pending_bytes -= growth
+            if not (stored and stored.is_new):
+                quota.charge(source, -size, time.monotonic())
             if share:
                 share.pending_bytes -= size
-        if share and stored and stored.is_new:
-            share.add(logwire.position(stored.cursor), size, quota.share_bytes)
+        if stored and stored.is_new:
+            quota.stored_bytes = max(0, quota.stored_bytes + size - stored.freed_bytes)
+            log.last_bytes = stored.room_bytes
+            if share:
+                share.add(logwire.position(stored.cursor), size, quota.share_bytes)
         return stored
 
     def _refuse(self, room: Room, source: bytes, append: Append, limit: str) -> LogError:

@@ -52,6 +52,13 @@ class Floors:
         newest = await self._broker.get_last(stream, subject_of(room, "erased"), Source.TRUE_LEADER)
         return newest.data if newest else b""
 
+    async def read_recent_tombstones(self, room: Room) -> bytes:
+        """Reads in the same order as read_tombstones(), so some may appear twice."""
+        newest = await self.read_newest_tombstones(room)
+        stream = name_of(room.cluster, FLOORS)
+        full = await self._broker.get_last(stream, subject_of(room, "erased.*"), Source.LEADER)
+        return (full.data if full else b"") + newest
+
     async def measure_tombstones(self, cluster: bytes) -> int:
         """Full chunks are only counted: a list that starts beyond its end still has the total."""
         subject = f"{prefix_of(cluster, FLOORS)}.*.*.erased"

@@ -219,6 +219,9 @@ class JetStreamEngine:
     async def newest_tombstones(self, room: Room) -> bytes:
         return await self._floors.read_newest_tombstones(room)
 
+    async def recent_tombstones(self, room: Room) -> bytes:
+        return await self._floors.read_recent_tombstones(room)
+
     async def tombstone_bytes(self, cluster: bytes) -> int:
         return await self._floors.measure_tombstones(cluster)
 
@@ -293,17 +296,17 @@ class JetStreamEngine:
             elif not append.fits(size, replaced := raised.total_bytes - floor.total_bytes):
                 results.append(None)
             else:
+                freed = 0 if append.is_partial else replaced
                 if not append.is_partial:
                     floor = raised
-                    size = size - replaced
                 if append.skips_positions(last.cursor):
                     last = _link_to(append.starts_at)
-                size = size + record.size
+                size = size - freed + record.size
                 time_ms = append.time_after(time_ms)
                 record = record._replace(position=last.position + len(new) + 1, time_ms=time_ms)
                 new[record.id] = record
                 end = record.cursor
-                results.append(Stored(record.cursor, is_new=True, room_bytes=size))
+                results.append(Stored(record.cursor, True, size, freed))
         return results, list(new.values()), floor
 
     async def _locate(
