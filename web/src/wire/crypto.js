@@ -31,8 +31,7 @@ const STATEMENT = /^(srpnode(\0| hello| author)| {64}TLS 1\.3, |([\da-f]{64} ){3
 const STATEMENT_PREFIX_BYTES = 195
 const ESCAPE = toBytes('srpnode\0payload')
 const INSPECT = Symbol.for('nodejs.util.inspect.custom')
-const PERSON = toBytes('srpnode event')
-const PERSON_AT = 48 // in BLAKE2b's parameter block
+const PERSON = toBytes('srpnode event'.padEnd(16, '\0'))
 const CODE_BYTES = 24
 const UNSET = ['', 'undefined', 'null', 'None'] // what an unset variable becomes as text
 const UNDEFINED_SECRET =
@@ -280,13 +279,9 @@ export class Sealer {
   authenticate(...fields) {
     const parts = []
     for (const field of fields) parts.push(toUint(field.length, 2), field)
-    // This build of libsodium takes no personalization. BLAKE2b XORs it into the initial state, and
-    // the key is still buffered at that point. In JavaScript the hash takes seven times as long.
-    const state = sodium.crypto_generichash_init(this.keys.privateKey, CODE_BYTES)
-    const heap = /** @type {any} */ (sodium).libsodium.HEAPU8
-    for (let i = 0; i < PERSON.length; i++) heap[Number(state) + PERSON_AT + i] ^= PERSON[i]
-    sodium.crypto_generichash_update(state, concat(...parts))
-    return sodium.crypto_generichash_final(state, CODE_BYTES)
+    // This build of libsodium takes no personalization.
+    const options = { key: this.keys.privateKey, dkLen: CODE_BYTES, personalization: PERSON }
+    return blake2b(concat(...parts), options)
   }
 }
 
