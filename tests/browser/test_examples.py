@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
-from functools import partial
 from pathlib import Path
 
 import pytest
@@ -88,10 +87,10 @@ def test_the_page_of_the_manual_chats_in_a_random_room(pages: list[Page]) -> Non
     writer.request("visit", url="/examples/hello.html", **{"as": ""})
     poll(lambda: re.search("#[0-9a-f]{64}", writer.request("address")), "a key")
     reader.request("visit", url=writer.request("address"), **{"as": ""})
-    poll(partial(writer.request, "handles", selector="#say", event="submit"), "the form")
 
-    for text in ("good morning", "second"):
-        writer.request("type", selector="#line", text=text)
+    writer.request("type", selector="#line", text="good morning")  # perhaps before it has joined
+    poll(lambda: "good morning" in writer.request("text"), "the first line")
+    writer.request("type", selector="#line", text="second")
 
     poll(lambda: "good morning\nsecond\n" in writer.request("text"), "the own lines")
     poll(lambda: {"morning", "second"} <= set(reader.request("text").split()), "both lines")

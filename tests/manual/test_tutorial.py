@@ -40,21 +40,24 @@ frame.src = `?truncated${location.hash.slice(0, -9)}`
 document.body.append(frame)
 await until(() => frame.contentWindow.report?.textContent.includes('truncated'))
 await until(() => notes.textContent === 'welcome\\n')
+await until(() => frame.contentWindow.line.hidden && !line.hidden)
 type('thanks')
 await until(() => notes.textContent === 'welcome\\nthanks\\n')
 type('saved')
 </script>"""
-# A user of the README's page, who types one line when it is complete, and one in an outage.
+# A user of the README's page, who types one line before srpnode.js has loaded.
+HASTY = "<script>line.value = 'hasty'; say.requestSubmit()</script></main>"
+# Then they type one when the page is complete, and one in an outage.
 CHATTER = """
 const until = async test => { while (!test()) await new Promise(go => setTimeout(go, 50)) }
 const type = text => { line.value = text; say.requestSubmit() }
-await until(() => here.textContent === '2 here' && talk.textContent === 'earlier')
+await until(() => here.textContent === '2 here' && talk.textContent === 'earlier\\nhasty')
 const outage = new Promise(resolve => room.onStatus(status => status.ok || resolve()))
 type('ready')
 await outage
 type('later')
 await until(() => talk.textContent.endsWith('later (not sent yet)'))
-await until(() => talk.textContent === 'earlier\\nready\\nlater')
+await until(() => talk.textContent === 'earlier\\nhasty\\nready\\nlater')
 type('done')
 </script>"""
 # Without automatic HTTPS, Caddy contacts no certificate authority.
@@ -131,7 +134,7 @@ def test_the_page_of_the_readme_chats_from_a_file_and_waits_for_the_history(tmp_
     file, secret, lines = tmp_path / "hello.html", create_secret(), []
     web_dir()
     with Site(*HELLO) as site, sync.join(site.url, "hello", secret) as room:
-        file.write_text(substitute(page, {URL: site.url, "</script>": CHATTER}))
+        file.write_text(substitute(page, {URL: site.url, "</main>": HASTY, "</script>": CHATTER}))
         room.send("said", {"text": "earlier"})
         room.set_presence("here")
         room.on("said", lambda event: lines.append(event.data["text"]), after="start")
@@ -143,7 +146,7 @@ def test_the_page_of_the_readme_chats_from_a_file_and_waits_for_the_history(tmp_
             site.service.start()
             eventually(lambda: "done" in lines, lambda: lines)
 
-    assert lines == ["earlier", "ready", "later", "done"]
+    assert lines == ["earlier", "hasty", "ready", "later", "done"]
 
 
 def test_the_commands_of_the_tutorial_share_a_room():

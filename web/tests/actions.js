@@ -9,7 +9,6 @@ export function makeActions(findPage) {
     text: () => findPage()?.body?.innerText ?? '',
     has: ({ selector }) => find(selector) !== null,
     property: ({ selector, name }) => find(selector)?.[name] ?? find(selector)?.dataset[name] ?? '',
-    handles: ({ selector, event }) => Boolean(find(selector)?.[`on${event}`]),
     change({ selector, text, event = 'change' }) {
       find(selector).value = text
       find(selector).dispatchEvent(new Event(event))
