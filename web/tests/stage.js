@@ -18,11 +18,11 @@ class Stage extends Lab {
   service = new LogService(this)
 
   /** A client with one room. */
-  async enter(disk) {
+  async enter(disk, { localFirst = false } = {}) {
     const host = await this.join({ disk })
     host.room.leave()
     this.service.serve(host)
-    const room = await new Client(host.net, 'app').join(SECRET)
+    const room = await new Client(host.net, 'app', localFirst).join(SECRET)
     await this.expect(() => room.status.code !== 'connecting')
     return room
   }

@@ -174,10 +174,11 @@ class Database {
   }
 
   /** @type {Storage['readFiles']} */
-  async readFiles(room) {
+  async readFiles(room, only) {
+    const range = only ? chunkKeys(room, only) : chunkKeys(room)
     let reading
     try {
-      await this.run(store => (reading = readRange(store, chunkKeys(room))).catch(() => {}), false)
+      await this.run(store => (reading = readRange(store, range)).catch(() => {}), false)
     } catch (error) {
       if (this.loss) return new Map() // events may repeat, but the room works
       throw error

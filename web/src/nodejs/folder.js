@@ -6,6 +6,7 @@
  * failure can turn anything after the last synced line into zeros. No caller relies on those lines.
  *
  * The files of a room are in rooms/ID. Damage to them can only make events repeat.
+ * The local copies are in rooms/copies.
  */
 
 import { createHash } from 'node:crypto'
@@ -25,6 +26,7 @@ const CLOSING_SLACK_BYTES = 1 << 14
 const BACKLOG_PACKETS_MAX = 100_000 // over a day of one small event a second
 const HEAP_BYTES_PER_PACKET = 8000 // with a margin: a backlog must never exhaust the heap
 const YOUNG_BYTES = 192 << 20 // of the heap's limit, which Node.js 24 keeps for short-lived objects
+const REMOVAL = { force: true, recursive: true }
 const OWN_FILES = ['rooms', 'journal.new', 'journal']
 
 /** @typedef {import('../delivery/state/state.js').Change} Change */
@@ -153,9 +155,10 @@ class Journal {
   }
 
   /** @type {Storage['readFiles']} */
-  async readFiles(room) {
+  async readFiles(room, only = '') {
     const folder = join(this.folder, 'rooms', room)
-    const names = fs.existsSync(folder) ? fs.readdirSync(folder) : []
+    if (!fs.existsSync(join(folder, only))) return new Map()
+    const names = only ? [only] : fs.readdirSync(folder)
     return new Map(names.map(name => [name, fs.readFileSync(join(folder, name))]))
   }
 
@@ -164,7 +167,7 @@ class Journal {
     const rooms = join(this.folder, 'rooms')
     for (const { room, name = '', bytes, isAppended } of changes) {
       const path = join(rooms, room, name)
-      if (!bytes) fs.rmSync(path, { force: true, recursive: true })
+      if (!bytes) for (const each of [path, `${path}.new`]) fs.rmSync(each, REMOVAL)
       else if (isAppended) writeFile(path, 'a', bytes, isDurable)
       else {
         writeFile(`${path}.new`, 'w', bytes, isDurable)
@@ -266,7 +269,7 @@ export async function removeFolder(folder) {
   try {
     const hasState = fs.existsSync(join(folder, 'journal'))
     for (const name of hasState ? OWN_FILES : []) {
-      fs.rmSync(join(folder, name), { force: true, recursive: true })
+      fs.rmSync(join(folder, name), REMOVAL)
     }
   } finally {
     unlock()

@@ -19,7 +19,15 @@ import { SharedRoom } from './shared.js'
 import { Server } from './status.js'
 import { abortable, onAbort, until } from './waiting.js'
 
-const OPTIONS = ['state', 'token', 'identitySecret', 'startOffline', 'network', ...WAIT_OPTIONS]
+const OPTIONS = [
+  'state',
+  'token',
+  'identitySecret',
+  'startOffline',
+  'localFirst',
+  'network',
+  ...WAIT_OPTIONS
+]
 const OWN_SETTINGS = {
   clusterId: 'the argument `application`',
   peers: 'the argument `server`',
@@ -45,6 +53,8 @@ const DAY_MS = 86_400_000
  * @property {string} [identitySecret]  yields the client's ID
  * @property {boolean} [startOffline]  true: resolve within 2 s, as with `state`, even if the server
  *   is away or refuses us
+ * @property {boolean} [localFirst]  true: resolve without waiting for the server, and start watch()
+ *   and onValue() with what they showed last time. It needs `state`
  * @property {Omit<Options, 'clusterId' | 'peers' | 'signingKeys' | 'state' | 'token'> &
  *   {address?: string, port?: number}} [network]  further settings of network()
  * @property {number | string} [timeoutMs]  to reach the server: 30 s
@@ -62,19 +72,22 @@ export class Client {
   #network
   #server
   #attachments
+  #isLocalFirst
 
   /**
    * @param {Network} network
    * @param {string} application
+   * @param {boolean} [isLocalFirst]
    * @internal
    */
-  constructor(network, application) {
+  constructor(network, application, isLocalFirst = false) {
     /** @type {string} our public key, which others see as `event.author` */
     this.id = toHex(network.publicKey)
     /** @type {string} */
     this.application = application
     this.#network = network
     this.#server = new Server(network, application)
+    this.#isLocalFirst = isLocalFirst
     this.#attachments = new Attachments(this.#server)
     const review = () => this.#rooms.forEach(({ sender }) => sender.review())
     network.log.isAwaited = () => this.#usesEvents()
@@ -136,7 +149,9 @@ export class Client {
     if (isEqual(keys.publicKey, signingKeys.publicKey)) throw exposedIdentity()
     if (this.#closing) throw new ClosedError('this client is closed: connect again')
     const packer = new Packer(clusterId, keys, signingKeys, clock, { presence: false })
-    const shared = this.#rooms.get(packer.roomId) ?? new SharedRoom(this.#server, packer, key)
+    const shared =
+      this.#rooms.get(packer.roomId) ??
+      new SharedRoom(this.#server, packer, key, this.#isLocalFirst)
     this.#rooms.set(packer.roomId, shared)
     return new Room(this, shared, this.#attachments, wait =>
       closesClient ? this.close(wait) : this.#leave(shared, wait)
@@ -306,13 +321,18 @@ async function toSettings(server, application, { identitySecret, network = {}, s
 export async function connectWith(start, server, application, options = {}) {
   checkOptions(options, OPTIONS, 'connect')
   const wait = readWait(options)
-  const { startOffline = false } = options
-  if (typeof startOffline !== 'boolean') throw new TypeError('startOffline must be true or false')
+  const { localFirst = false, startOffline = false } = options
+  for (const [name, value] of Object.entries({ localFirst, startOffline })) {
+    if (typeof value !== 'boolean') throw new TypeError(`${name} must be true or false`)
+  }
+  if (localFirst && !options.state) {
+    throw new TypeError('localFirst keeps its copy in a state: also pass the option `state`')
+  }
   const settings = await toSettings(server, application, options)
   wait.signal?.throwIfAborted()
   const network = await start(settings, { contactMs: wait.timeoutMs / 2 })
-  const client = new Client(network, application)
-  await closeOnFailure(client, client.reachServer(wait, startOffline))
+  const client = new Client(network, application, localFirst)
+  if (!localFirst) await closeOnFailure(client, client.reachServer(wait, startOffline))
   return client
 }
 

@@ -182,6 +182,16 @@ export class Reader {
     return findGap(after, await this.#peek(after))
   }
 
+  /** The position up to which the server has removed the records. */
+  async findFloor() {
+    return positionOf(cursorBefore(await this.#peek('start')))
+  }
+
+  /** For reading the log once more, whose events would otherwise count as repeats. */
+  forgetEvents() {
+    this.#recent = new RecentIds(RECENT_MAX)
+  }
+
   /**
    * The number of records that follow() would pass.
    * @param {string} after

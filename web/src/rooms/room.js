@@ -237,7 +237,8 @@ export class Room {
   /**
    * Calls back with a new list at each change: all events, or the newest `latest` and those that
    * follow. Our unsent events come last, with `pending: true`. Returns the function that removes
-   * the listener. Its older() adds earlier events to the list, and returns them.
+   * the listener. Its older() adds earlier events to the list, and returns them. With `localFirst`,
+   * the first list is the one that it showed last time.
    * @template {EventName<S>} Name
    * @param {Name | readonly Name[]} names
    * @param {(events: WatchedList<S, Name>) => unknown} callback
@@ -255,7 +256,8 @@ export class Room {
       callback,
       options.onGap
     )
-    this.#runUntilStopped(watch.reader, () => watch.run(options.latest))
+    const copy = this.#shared.copies?.openList(watch.reader.names, options.latest)
+    this.#runUntilStopped(watch.reader, () => watch.run(options.latest, copy))
     const older = async (count = 50, how = {}) => {
       checkCount(count, 'count')
       const wait = readWaitOptions(how, 'older')

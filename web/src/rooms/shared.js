@@ -2,6 +2,7 @@
 
 import { BoundedMap } from '../base/limits.js'
 import { deriveMembersKey, fingerprintOf } from './keys.js'
+import { RoomCopies } from './local/copies.js'
 import { Members } from './members/members.js'
 import { Positions } from './positions.js'
 import { Reader } from './reader.js'
@@ -24,8 +25,9 @@ export class SharedRoom {
    * @param {import('./status.js').Server} server
    * @param {import('../wire/packing.js').Packer} packer
    * @param {Uint8Array} key
+   * @param {boolean} isLocalFirst
    */
-  constructor(server, packer, key) {
+  constructor(server, packer, key, isLocalFirst) {
     this.server = server
     this.network = server.network
     this.packer = packer
@@ -33,6 +35,7 @@ export class SharedRoom {
     this.fingerprint = fingerprintOf(packer)
     this.status = new RoomStatus(server, packer.roomId, this.fingerprint)
     this.sender = new Sender(server, packer, this.status)
+    this.copies = isLocalFirst ? new RoomCopies(this.network, packer.roomId, key) : null
     this.values = new Values(server, key, this.status.reads)
     this.positions = new Positions(this.network, packer.roomId)
     this.positions.touch()

@@ -6,10 +6,17 @@
  *     does not vanish in between.
  *   - Each list is a new array, and an unchanged event is the same object in all of them.
  *   - A change of `synced` or `expired` causes a list, also without a new event.
+ *
+ * With `localFirst`, the list has two states:
+ *
+ *   HELD --the server's list is complete--> LIVE --a gap--> HELD
+ *
+ * While it is HELD, the listener gets the list from before in place of `stored`, our confirmed
+ * events stay in `own`, and only `own` enters the local copy.
  */
 
 import { warnOnce } from '../base/warn.js'
-import { positionOf } from '../wire/logwire.js'
+import { START, positionOf } from '../wire/logwire.js'
 import { describeNames } from './arguments.js'
 import { explainGap, logGap } from './gaps.js'
 import { Listener } from './listener.js'
@@ -22,6 +29,7 @@ const EVENTS_MANY = 5000
 /** @typedef {import('../delivery/publishing/publisher.js').Entry} Entry */
 /** @typedef {import('./schema.js').RoomEvent & {pending: boolean}} Watched */
 /** @typedef {import('./reader.js').Reader} Reader */
+/** @typedef {{events: Watched[], expired: boolean, ids: Set<string>}} Shown */
 
 /** @internal */
 export class Watch {
@@ -37,7 +45,15 @@ export class Watch {
   #hasNews = true // the first list is due even if it is empty
   #isSynced = false // the last page has reached the end of the log
   #hasExpired = false
-  #position = 0 // up to which the log is read
+  /** @type {string | undefined} */
+  #cursor // up to which the log is read
+  /** @type {Shown | null} */
+  #held = null
+  /** @type {unknown} */
+  #floorConnection // over which we have last learned where the log starts
+  #isSaveDue = false
+  /** @type {import('./local/list.js').ListCopy | undefined} */
+  #copy
 
   /**
    * @param {Reader} reader
@@ -57,21 +73,115 @@ export class Watch {
   /**
    * Runs until close().
    * @param {number} [latest]
+   * @param {import('./local/list.js').ListCopy} [copy]
    */
-  async run(latest) {
+  async run(latest, copy) {
+    this.#isLookingBack = latest !== undefined // older() waits for the first events
+    const kept = copy && (await copy.load())
+    this.reader.signal.throwIfAborted()
+    this.#copy = copy
     this.sender.watchers.add(this.#noteOwn)
     for (const entry of this.sender.entries) this.#noteOwn(entry)
-    const after = latest === undefined ? 'start' : (await this.#lookBack(this.reader, latest)).end
+    if (kept) this.#hold(kept.events.concat(kept.own), kept.expired)
+    if (kept?.cursor && latest === undefined) await this.#resume(kept)
+    for (;;) {
+      const after = latest === undefined ? 'start' : (await this.#lookBack(this.reader, latest)).end
+      await this.#follow(after)
+    }
+  }
+
+  /**
+   * Shows a list until the server's is complete. Queued events remain in `own`, which follows them.
+   * @param {Watched[]} list
+   * @param {boolean} expired
+   */
+  #hold(list, expired) {
+    const queued = new Set([...this.#own.values()].map(({ id }) => id))
+    const events = list.filter(({ id, pending }) => !pending || !queued.has(id))
+    this.#held = { events, expired, ids: new Set(events.map(({ id }) => id)) }
+    this.#isSynced = false
+    this.listener.replace(null)
+  }
+
+  /** @param {import('./local/list.js').Kept} kept */
+  #resume({ events, cursor, expired }) {
+    this.#stored = [...events]
+    this.#ids = new Set(events.map(({ id }) => id))
+    this.#hasExpired = expired
+    return this.#follow(cursor, true)
+  }
+
+  /**
+   * Returns only with `localFirst`, when the list must be read again after a gap.
+   * @param {string} after
+   * @param {boolean} [isResumed]  from the copy, whose gap loses nothing that a new list would have
+   */
+  async #follow(after, isResumed = false) {
+    let isLoading = after === 'start' // the next attempt would meet the same lost records
     for await (const step of this.reader.follow(after)) {
       const { cursor, event, gap, isFirst, endsPage, isAtEnd } = step
+      const isBroken = gap?.code === 'restored' || (gap?.code === 'expired' && !isLoading)
       if (gap || (isFirst && positionOf(cursor) > 0)) this.#noteExpiry()
-      if (gap) await this.gaps.call(gap)
+      if (gap && !(isBroken && isResumed && this.#held)) await this.gaps.call(gap)
+      if (isBroken && this.#copy) return this.#startAgain()
+      if (gap || isFirst) this.#floorConnection = isFirst && this.reader.log.connection
       if (event) this.#stored.push(...this.#admit([event]))
-      if (endsPage) this.#dropOwnThrough(cursor)
-      // A backlog of other names leaves the list as whole as it was.
-      if (isAtEnd || (endsPage && this.#hasNews)) this.#setSynced(isAtEnd)
-      if (isAtEnd || (endsPage && this.#stored.length)) this.#showNews()
+      if (isAtEnd) isLoading = false
+      if (isAtEnd && this.#copy) await this.#dropRemoved()
+      if (isAtEnd) this.#held = null
+      if (endsPage && !this.#held) this.#finishPage(cursor, isAtEnd)
     }
+  }
+
+  /**
+   * @param {string | undefined} cursor
+   * @param {boolean} isAtEnd
+   */
+  #finishPage(cursor = START, isAtEnd = false) {
+    this.#dropOwnThrough(cursor)
+    // A backlog of other names leaves the list as whole as it was.
+    if (isAtEnd || this.#hasNews) this.#setSynced(isAtEnd)
+    if (isAtEnd) this.#saveSoon()
+    if (isAtEnd || this.#stored.length) this.#showNews()
+  }
+
+  /** A reader that has passed the removed records gets no gap, so we ask on each connection. */
+  async #dropRemoved() {
+    const { connection } = this.reader.log
+    if (connection === this.#floorConnection) return
+    this.#floorConnection = connection
+    const floor = await this.reader.findFloor()
+    const removed = this.#stored.filter(({ cursor }) => positionOf(cursor) <= floor)
+    if (!removed.length) return
+    for (const { id } of removed) this.#ids.delete(id)
+    this.#stored = this.#stored.slice(removed.length)
+    this.#hasExpired = true
+    this.#hasNews = true
+  }
+
+  /** Our confirmed events may be gone too, so they are only held. */
+  async #startAgain() {
+    await until(this.reader.log.waiters, () => !this.#isLookingBack, this.reader)
+    this.#hold(this.#list(), (this.#held ?? this.#live).expired)
+    for (const entry of this.#own.keys()) if (entry.cursor) this.#own.delete(entry)
+    this.#stored = []
+    this.#ids.clear()
+    this.#before = undefined
+    this.#cursor = undefined
+    this.#hasExpired = false
+    this.reader.forgetEvents()
+  }
+
+  /** The changes of one moment share a write. */
+  #saveSoon() {
+    if (!this.#copy || this.#isSaveDue) return
+    this.#isSaveDue = true
+    queueMicrotask(() => {
+      this.#isSaveDue = false
+      const own = [...this.#own.values()]
+      const list = { events: this.#stored, cursor: this.#cursor, expired: this.#hasExpired }
+      this.#copy.save(own, this.#isSynced && this.#cursor ? list : null)
+    })
   }
 
   close() {
@@ -104,10 +214,13 @@ export class Watch {
     try {
       const found = await reader.lookBack(count, this.#before)
       if (!this.#before) this.#setSynced(true)
+      this.#held = null
       if (found.gap || found.hasExpired) this.#noteExpiry()
+      if (!this.#before) this.#cursor = found.end === 'start' ? START : found.end
       this.#before = found.before
       this.#stored = this.#admit(found.events).concat(this.#stored)
       if (found.gap) this.gaps.replace(found.gap)
+      this.#saveSoon()
       this.#showNews()
       return found
     } finally {
@@ -124,7 +237,9 @@ export class Watch {
     const news = events.filter(({ id }) => !this.#ids.has(id))
     for (const { id } of news) this.#ids.add(id)
     if (news.length) this.#hasNews = true
-    return news.map(event => ({ ...event, pending: false }))
+    const admitted = news.map(event => ({ ...event, pending: false }))
+    this.#copy?.remember(admitted)
+    return admitted
   }
 
   /** @param {Entry} entry  which has entered or left the outbox */
@@ -133,19 +248,21 @@ export class Watch {
     const known = this.#own.get(entry)
     if (this.sender.entries.has(entry)) {
       this.#own.set(entry, known ?? { ...toQueuedEvent(entry), pending: true })
-    } else if (known && entry.cursor && positionOf(entry.cursor) > this.#position) {
+    } else if (known && entry.cursor && positionOf(entry.cursor) > positionOf(this.#cursor)) {
       this.#own.set(entry, { ...known, cursor: entry.cursor, pending: false })
     } else {
       this.#own.delete(entry)
     }
+    if (known && !entry.cursor && !this.#own.has(entry)) this.#copy?.withdraw(known)
+    this.#saveSoon()
     this.listener.replace(null)
   }
 
-  /** @param {string | undefined} cursor  up to which the log is read */
+  /** @param {string} cursor  up to which the log is read */
   #dropOwnThrough(cursor) {
-    this.#position = positionOf(cursor)
+    this.#cursor = cursor
     for (const entry of this.#own.keys()) {
-      if (entry.cursor && positionOf(entry.cursor) <= this.#position) this.#own.delete(entry)
+      if (entry.cursor && positionOf(entry.cursor) <= positionOf(cursor)) this.#own.delete(entry)
     }
   }
 
@@ -169,11 +286,17 @@ export class Watch {
     warnOnce(`${this.label} holds more than ${EVENTS_MANY} events in memory: ${remedy}`)
   }
 
+  /** @returns {Shown} */
+  get #live() {
+    return { events: this.#stored, expired: this.#hasExpired, ids: this.#ids }
+  }
+
   #list() {
-    const own = [...this.#own.values()].filter(({ id }) => !this.#ids.has(id))
-    return Object.defineProperties(this.#stored.concat(own), {
+    const { events, expired, ids } = this.#held ?? this.#live
+    const own = [...this.#own.values()].filter(({ id }) => !ids.has(id))
+    return Object.defineProperties(events.concat(own), {
       synced: { value: this.#isSynced },
-      expired: { value: this.#hasExpired }
+      expired: { value: expired }
     })
   }
 }

@@ -7,6 +7,7 @@
  *   room/ID/…           clock (logical.js), cursor (log/bookmark.js), heard (listener_queue.js),
  *                       suspects (suspects.js), consumed/NAME (rooms/positions.js), and the age
  *                       when it was last used
+ *   copy/NAME           a local copy of `localFirst` (copies.js)
  *   age                 how long the state has been in use
  *   hasHistory          the application has history, and has not given it up (log/client.js)
  *   noHistory           the service said so at the last contact (log/client.js)
@@ -21,6 +22,7 @@
 import { concat, fromHex, toHex } from '../../base/bytes.js'
 import { StateError } from '../../base/errors.js'
 import { Encryption } from '../../wire/crypto.js'
+import { COPIES, Copies } from './copies.js'
 
 const FORMAT = 1
 const RESTRICTED_FORMAT = 2
@@ -60,7 +62,7 @@ const ROOM_KEYS = ['clock', 'cursor', 'heard', 'suspects', 'used', 'worked']
  * @property {() => Map<string, any> | Promise<Map<string, any>>} read  State keeps the map current
  * @property {(key: string) => Promise<any>} [readEntry]  if it is shared
  * @property {(changes: Change[], isDurable: boolean) => Promise<void>} write  all or nothing
- * @property {(room: string) => Promise<Map<string, Uint8Array>>} readFiles
+ * @property {(room: string, name?: string) => Promise<Map<string, Uint8Array>>} readFiles  all, or one
  * @property {(changes: FileChange[], isDurable: boolean) => Promise<void>} writeFiles
  * @property {() => void} [removed]  the storage calls it when another tab has removed the state
  * @property {Error | null} [loss]  why the browser has withdrawn the storage, until it returns
@@ -85,6 +87,9 @@ export class State {
     /** @type {Map<string, FileChange & {parts: Uint8Array[]}>} */
     this.unsavedFiles = new Map()
     this.saved = Promise.resolve() // the notes so far; a storage finishes its writes in order
+    /** @type {Promise<unknown>} */
+    this.committed = Promise.resolve() // the commits so far
+    this.copies = new Copies(this)
     this.isScheduled = false
     this.hasWarned = false
   }
@@ -117,8 +122,24 @@ export class State {
   async commit(key, value) {
     if (!this.storage) return
     this.saveFiles() // the write includes the noted cursors, which must not get ahead of the IDs
-    await this.write([[key, value]], true)
+    if (this.copies.isUsed) await this.writeAtCostOfCopies([[key, value]])
+    else await this.write([[key, value]], true)
     this.entries.set(key, value)
+  }
+
+  /**
+   * If the write fails, the local copies give way. Later commits wait, to keep their order.
+   * @param {Change[]} changes
+   */
+  async writeAtCostOfCopies(changes) {
+    const writing = this.write(changes, true).catch(async error => {
+      if (!this.storage || this.storage.loss) throw error
+      await this.copies.removeAll()
+      await this.write(changes, true)
+    })
+    this.committed = Promise.allSettled([this.committed, writing]).then(() => {})
+    await this.committed
+    await writing
   }
 
   /**
@@ -167,7 +188,13 @@ export class State {
 
   saveFiles() {
     if (!this.unsavedFiles.size) return
-    this.saved = this.writeFiles(false).catch(error => this.warnOfRepeats(error))
+    const changes = [...this.unsavedFiles.values()]
+    this.saved = this.writeFiles(false).catch(error => {
+      for (const { room, name, bytes } of changes) {
+        if (room !== COPIES) this.warnOfRepeats(error)
+        else if (bytes) this.copies.remove(name)
+      }
+    })
   }
 
   /** @param {Error} error */
@@ -261,6 +288,7 @@ export class State {
    */
   async forgetRoom(id) {
     if (!this.storage) return
+    this.copies.removeRoom(id)
     this.saveNotes()
     const deleting = this.attempt(() => this.storage.writeFiles([{ room: id }], true))
     const names = new Set([...ROOM_KEYS, ...this.list(`room/${id}/`).map(([name]) => name)])

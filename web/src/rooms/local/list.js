@@ -1,0 +1,205 @@
+/**
+ * The local copy of one watch(). Its file starts with the whole list, and each change is appended.
+ * Once the file is twice as large as the list, the list replaces it.
+ *
+ * Invariants:
+ *   - The cursor is the reader's, and `events` has exactly the listed events up to it.
+ *   - Our other events are in `own` from the moment they are queued, so they stay listed even if
+ *     they leave the outbox while nobody watches.
+ *   - Tabs append to the same file. A change counts only where it continues those before it.
+ */
+
+import { warnOnce } from '../../base/warn.js'
+import { positionOf } from '../../wire/logwire.js'
+import { fromLine, toLine } from './copy.js'
+
+const LENGTH_MAX = 4 << 20 // of all lines
+const SLACK_BYTES = 16_384
+const UNSAVED_RECORDS_MAX = 256 // of other names, before the cursor alone is worth a write
+
+/** @import { Watched } from '../watch.js' */
+
+/**
+ * @typedef {object} List
+ * @property {Watched[]} events
+ * @property {string} [cursor]  none until the server's list was complete once
+ * @property {boolean} expired
+ */
+
+/** @typedef {List & {own: Watched[]}} Kept */
+
+/** @type {(events: Watched[], cursor?: string) => Watched[]} */
+const listAfter = (events, cursor) =>
+  events.slice(events.findLastIndex(each => positionOf(each.cursor) <= positionOf(cursor)) + 1)
+
+/**
+ * Whether a reader at `cursor` has passed `after`.
+ * @type {(cursor?: string, after?: string) => boolean}
+ */
+const hasPassed = (cursor, after) => cursor === after || positionOf(cursor) > positionOf(after)
+
+/** @internal */
+export class ListCopy {
+  /** @type {List} */
+  #list = { events: [], expired: false } // as in the file
+  /** @type {Map<string, Watched>} */
+  #own = new Map() // as in the file, by ID
+  /** @type {Set<string>} */
+  #withdrawn = new Set() // IDs that the next change drops from `own`
+  /** @type {WeakMap<Watched, string>} */
+  #lines = new WeakMap()
+  #isTooLarge = false
+  #copy
+  #latest
+  #label
+
+  /**
+   * @param {import('./copy.js').Copy} copy
+   * @param {number | undefined} latest
+   * @param {string} label  the call, for a warning
+   */
+  constructor(copy, latest, label) {
+    this.#copy = copy
+    this.#latest = latest ?? Infinity
+    this.#label = label
+  }
+
+  /** @returns {Promise<Kept | null>} */
+  async load() {
+    for (const text of await this.#copy.read()) this.#apply(text)
+    const { events, cursor, expired } = this.#list
+    for (const { id } of this.#own.size ? events : []) this.#own.delete(id)
+    this.#list.events = events.slice(-this.#latest)
+    if (!cursor && !this.#own.size) return null
+    return { events: this.#list.events, cursor, expired, own: [...this.#own.values()] }
+  }
+
+  /** @param {string} text  one change */
+  #apply(text) {
+    const [header, ...lines] = text.split('\n')
+    const { after, cursor, expired, own, dropped } = JSON.parse(header)
+    const list = this.#list
+    if (cursor && !hasPassed(list.cursor, after)) return
+    const items = lines.map(line => this.#parse(line))
+    for (const id of dropped) this.#own.delete(id)
+    for (const event of items.slice(0, own)) this.#own.set(event.id, event)
+    if (!cursor || (list.cursor && hasPassed(list.cursor, cursor))) return
+    for (const event of listAfter(items.slice(own), list.cursor)) list.events.push(event)
+    Object.assign(list, { cursor, expired })
+  }
+
+  /** @param {string} line */
+  #parse(line) {
+    const event = fromLine(line)
+    this.#lines.set(event, line)
+    return event
+  }
+
+  /**
+   * Takes the content of events before the application gets them, because it may change them.
+   * @param {Watched[]} events
+   */
+  remember(events) {
+    if (!this.#isTooLarge) for (const event of events) this.#lineOf(event)
+  }
+
+  /** @param {Watched} event */
+  #lineOf(event) {
+    if (!this.#lines.has(event)) this.#lines.set(event, toLine(event))
+    return this.#lines.get(event)
+  }
+
+  /** @param {Watched} event  of ours, which has left the outbox unconfirmed */
+  withdraw({ id }) {
+    if (this.#own.has(id)) this.#withdrawn.add(id)
+  }
+
+  /**
+   * Writes what has changed.
+   * @param {Watched[]} ours  that the reader has not brought yet
+   * @param {List | null} current  null while the server's list is not complete
+   */
+  save(ours, current) {
+    if (this.#isTooLarge || !this.#copy.mayReplace) return
+    const own = new Map(current ? [] : this.#own) // only the server's list can tell what is stored
+    for (const id of this.#withdrawn) own.delete(id)
+    for (const event of ours) own.set(event.id, event)
+    this.#withdrawn.clear()
+    const list = current ? this.#cut(current) : this.#list
+    const length = this.#measure(list.events) + this.#measure([...own.values()])
+    if (length > LENGTH_MAX) return this.#giveUp()
+    const { exists, size } = this.#copy
+    const isCompact = exists && size > 0 && size <= 2 * length + SLACK_BYTES
+    if (isCompact && this.#isContinuedBy(list)) this.#append(list, own)
+    else this.#replace(list, own)
+  }
+
+  /**
+   * Leaves out the events of a page that the reader has not finished.
+   * @param {List} list
+   */
+  #cut({ events, cursor, expired }) {
+    const end = events.length - listAfter(events, cursor).length
+    return { events: events.slice(Math.max(0, end - this.#latest), end), cursor, expired }
+  }
+
+  /** @param {Watched[]} events */
+  #measure(events) {
+    return events.reduce((sum, event) => sum + this.#lineOf(event).length, 0)
+  }
+
+  #giveUp() {
+    this.#isTooLarge = true
+    this.#lines = new WeakMap()
+    this.#copy.remove()
+    const problem = `holds more than ${LENGTH_MAX >> 20} MiB, so it gets no local copy`
+    warnOnce(`${this.#label} ${problem}: pass the option \`latest\`, or a smaller one`)
+  }
+
+  /** @param {List} list */
+  #isContinuedBy({ events, cursor, expired }) {
+    const saved = this.#list
+    const continued = saved.events.concat(listAfter(events, saved.cursor)).slice(-this.#latest)
+    if (!hasPassed(cursor, saved.cursor) || Boolean(cursor) !== Boolean(saved.cursor)) return false
+    if (expired !== saved.expired || events.length !== continued.length) return false
+    return events.every((event, i) => event.cursor === continued[i].cursor)
+  }
+
+  /**
+   * @param {List} list
+   * @param {Map<string, Watched>} own
+   */
+  #append(list, own) {
+    const after = this.#list.cursor
+    const events = listAfter(list.events, after)
+    const changed = [...own.values()].filter(event => event !== this.#own.get(event.id))
+    const dropped = [...this.#own.keys()].filter(id => !own.has(id))
+    const isFar = positionOf(list.cursor) - positionOf(after) >= UNSAVED_RECORDS_MAX
+    if (!events.length && !changed.length && !dropped.length && !isFar) return
+    const range = list.cursor === after ? {} : { after, cursor: list.cursor, expired: list.expired }
+    this.#copy.append(this.#toText({ ...range, dropped }, changed, events))
+    this.#list = list
+    this.#own = own
+  }
+
+  /**
+   * @param {List} list
+   * @param {Map<string, Watched>} own
+   */
+  #replace(list, own) {
+    const { events, cursor, expired } = list
+    this.#copy.replace(this.#toText({ cursor, expired, dropped: [] }, [...own.values()], events))
+    this.#list = list
+    this.#own = own
+  }
+
+  /**
+   * @param {object} header
+   * @param {Watched[]} own
+   * @param {Watched[]} events
+   */
+  #toText(header, own, events) {
+    const lines = own.concat(events).map(event => this.#lineOf(event))
+    return [JSON.stringify({ ...header, own: own.length }), ...lines].join('\n')
+  }
+}

@@ -1,0 +1,244 @@
+/** The local copies of `localFirst`, in virtual time. */
+
+import assert from 'node:assert/strict'
+import { mock } from 'node:test'
+import { memoryDisk } from './rooms.js'
+import { dataOf, range, scenario } from './stage.js'
+
+const describe = list => `${dataOf(list)}${list.synced ? '' : ' (copy)'}`.trim()
+const filesOf = disk => disk.files.get('copies') ?? new Map()
+
+/** Opens the application on a disk, and records its lists for a second. */
+async function visit(stage, disk, options, names = 'a') {
+  const room = await stage.enter(disk, { localFirst: true })
+  const lists = []
+  const { older } = room.watch(names, list => lists.push(list), options)
+  await stage.pass(1000)
+  return { room, lists, older, shown: () => lists.map(describe) }
+}
+
+/** What a reload would show now, without the server. */
+async function showOffline(stage, disk, ...how) {
+  const { dial } = stage.service
+  stage.service.dial = () => {
+    const socket = Object.assign(new EventTarget(), { close() {} })
+    stage.after(1, () => socket.dispatchEvent(new Event('close')))
+    return socket
+  }
+  const { room, lists } = await visit(stage, disk.copy(), ...how)
+  await stage.wait(room.close({ timeoutMs: 0 }))
+  stage.service.dial = dial
+  return lists
+}
+
+const describeOffline = async (...how) => (await showOffline(...how)).map(describe)
+
+/** A scenario in which `disk` has a copy of the events 0, 1 and 2, and nobody uses it. */
+const revisit = (name, run, options) =>
+  scenario(name, async ({ stage, room, service }) => {
+    const disk = memoryDisk()
+    await stage.sendAll(room, 'a', range(3))
+    await stage.wait((await visit(stage, disk, options)).room.close())
+    await run({ stage, room, service, disk })
+  })
+
+/** Keeps the first records. As at a real server, a cursor of the others is then unknown. */
+async function restore(stage, count) {
+  const { operations, records } = stage.service
+  const { read } = operations
+  await stage.setDown(true)
+  const lost = new Set(records.splice(count).map(({ cursor }) => cursor))
+  operations.read = ({ after, ...header }) =>
+    lost.delete(after) ? { ...read(header), gap: true } : read({ after, ...header })
+  await stage.setDown(false)
+}
+
+function countWrites(disk) {
+  const writeFiles = mock.method(disk, 'writeFiles')
+  const changes = () => writeFiles.mock.calls.flatMap(call => call.arguments[0])
+  return () => changes().reduce((sum, { bytes }) => sum + (bytes?.length ?? 0), 0)
+}
+
+// --- watch() ---
+
+for (const [latest, first, last] of [
+  [undefined, '0,1,2 (copy)', '0,1,2,3,4'],
+  [2, '1,2 (copy)', '3,4']
+]) {
+  const name = `a list of ${latest ?? 'all'} events`
+  const each = (promise, run) => revisit(`${name} ${promise}`, run, { latest })
+
+  each("starts with its copy, and ends with the server's", async ({ stage, room, disk }) => {
+    const { read } = stage.service.operations
+    stage.service.operations.read = header => read({ ...header, limit: 1 })
+    await stage.sendAll(room, 'a', [3, 4])
+
+    assert.deepEqual((await visit(stage, disk, { latest })).shown(), [first, last])
+    assert.deepEqual(await describeOffline(stage, disk, { latest }), [`${last} (copy)`])
+  })
+
+  each('is confirmed without a write if nothing has changed', async ({ stage, disk }) => {
+    const written = countWrites(disk)
+
+    const { shown } = await visit(stage, disk, { latest })
+
+    assert.deepEqual(shown(), [first, first.replace(' (copy)', '')])
+    assert.equal(written(), 0)
+  })
+
+  for (const [what, change, left] of [
+    ['an expiry', async stage => (stage.service.dropped = 2), '2'],
+    ['a purge', async stage => (stage.service.dropped = 3), ''],
+    ['a restore', stage => restore(stage, 1), '0']
+  ]) {
+    each(`has the server's events after ${what}`, async ({ stage, disk }) => {
+      const onGap = mock.fn()
+      await change(stage)
+
+      const { shown } = await visit(stage, disk, { latest, onGap })
+
+      assert.deepEqual([...new Set(shown())], [first, left])
+      assert.equal(onGap.mock.callCount(), 0)
+      assert.deepEqual(await describeOffline(stage, disk, { latest }), [`${left} (copy)`.trim()])
+    })
+
+    each(`that stays open has the server's events after ${what}`, async ({ stage, disk }) => {
+      const { shown } = await visit(stage, disk, { latest })
+
+      await change(stage)
+      await stage.setDown(true)
+      await stage.setDown(false)
+
+      assert.equal(shown().at(-1), left)
+      assert.deepEqual(await describeOffline(stage, disk, { latest }), [`${left} (copy)`.trim()])
+    })
+  }
+
+  each('writes in proportion to its events', async ({ stage, room, disk }) => {
+    await visit(stage, disk, { latest })
+    const written = countWrites(disk)
+
+    for (const number of range(100)) await stage.sendAll(room, 'a', [number])
+    await stage.pass(1000)
+
+    assert.ok(written() < 100 * 500, `${written()} bytes`)
+    assert.equal((await showOffline(stage, disk, { latest }))[0].length, latest ?? 103)
+    assert.ok(!latest || [...filesOf(disk).values()][0].length < 20_000)
+  })
+}
+
+revisit('a whole list reads on from its cursor', async ({ stage, room, disk, service }) => {
+  await stage.sendAll(room, 'a', range(100))
+  await stage.wait((await visit(stage, disk)).room.close())
+  service.sentBytes = 0
+
+  await visit(stage, disk)
+
+  assert.ok(service.sentBytes < 2000, `${service.sentBytes} bytes`)
+})
+
+revisit('a lost record does not make a list start for ever', async ({ stage, room, disk }) => {
+  const onGap = mock.fn()
+  await stage.sendAll(room, 'a', [3, 4])
+  stage.service.hole = 4
+
+  const { shown } = await visit(stage, disk, { onGap })
+
+  assert.deepEqual([shown().at(-1), onGap.mock.callCount()], ['0,1,2,4', 1])
+})
+
+revisit('a copy has the fields of its events, unchanged', async ({ stage, room, disk }) => {
+  await stage.sendAll(room, 'a', [Uint8Array.of(0, 255), { text: 'a\nb' }, null])
+  const reloaded = await stage.enter(disk, { localFirst: true })
+  let original
+  reloaded.watch('a', list => {
+    if (!list.synced || original) return
+    original = structuredClone(list)
+    list[4].data.text = 'changed by the application'
+  })
+  await stage.pass(1000)
+  stage.service.dropped = 1 // so that the whole file is written again
+  await stage.setDown(true)
+  await stage.setDown(false)
+
+  const [list] = await showOffline(stage, disk)
+
+  assert.deepEqual([list, list.expired], [original.slice(1), true])
+  assert.ok(!Buffer.from([...filesOf(disk).values()][0]).includes(original[1].author))
+})
+
+revisit('a reader that lags behind its confirmations loses nothing', async context => {
+  const { stage, room, disk, service } = context
+  const { room: lagging } = await visit(stage, disk)
+  const pushes = [...service.sockets].map(socket => mock.method(socket, 'push', () => {}))
+  await stage.sendAll(room, 'a', ['theirs'])
+  await stage.sendAll(lagging, 'a', ['ours'])
+
+  const [offline] = await showOffline(stage, disk)
+  const { shown } = await visit(stage, disk.copy())
+
+  assert.equal(pushes.length > 0 && lagging.queued, 0)
+  assert.deepEqual([describe(offline), offline.at(-1).pending], ['0,1,2,ours (copy)', false])
+  assert.deepEqual(shown(), ['0,1,2,ours (copy)', '0,1,2,theirs,ours'])
+})
+
+revisit('our event stays listed if it is confirmed during close()', async ({ stage, disk }) => {
+  const { room } = await visit(stage, disk)
+
+  await room.queue('a', 'ours')
+  await stage.wait(room.close())
+
+  assert.equal(room.queued, 0)
+  assert.deepEqual(await describeOffline(stage, disk), ['0,1,2,ours (copy)'])
+})
+
+revisit('a discarded event leaves the copy', async ({ stage, disk, service }) => {
+  const { room } = await visit(stage, disk)
+  service.isFull = true
+  await room.queue('a', 'refused')
+  await stage.pass(500)
+  const queued = await describeOffline(stage, disk)
+
+  await stage.wait(room.discard())
+
+  assert.deepEqual(queued, ['0,1,2,refused (copy)'])
+  assert.deepEqual(await describeOffline(stage, disk), ['0,1,2 (copy)'])
+})
+
+revisit('listeners share a state, whatever their options', async ({ stage, room, disk }) => {
+  const { room: tab } = await visit(stage, disk)
+  for (const options of [{}, { latest: 1 }, { latest: 1 }]) tab.watch('a', () => {}, options)
+  await stage.pass(1000)
+
+  for (const number of [3, 4]) await stage.sendAll(room, 'a', [number])
+  await stage.pass(1000)
+
+  assert.deepEqual(await describeOffline(stage, disk), ['0,1,2,3,4 (copy)'])
+  assert.deepEqual(await describeOffline(stage, disk, { latest: 1 }), ['4 (copy)'])
+  assert.deepEqual(await describeOffline(stage, disk, { latest: 2 }), [])
+})
+
+revisit(
+  'older() waits for the server, and does not enlarge the copy',
+  async ({ stage, disk }) => {
+    const room = await stage.enter(disk, { localFirst: true })
+
+    const events = await stage.wait(room.watch('a', () => {}, { latest: 1 }).older())
+
+    assert.deepEqual(dataOf(events), [0, 1])
+    assert.deepEqual(await describeOffline(stage, disk, { latest: 1 }), ['2 (copy)'])
+  },
+  { latest: 1 }
+)
+
+revisit('without the option, nothing reads or writes a copy', async ({ stage, room, disk }) => {
+  const written = countWrites(disk)
+  const lists = []
+  await stage.sendAll(room, 'a', [3])
+  const plain = await stage.enter(disk)
+
+  plain.watch('a', list => lists.push(describe(list)))
+  await stage.pass(1000)
+
+  assert.deepEqual([lists, written()], [['0,1,2,3'], 0])
+})
