@@ -98,6 +98,9 @@ class HistoryError(NetworkError):
     As a #warning about unfinished events, it has their cursors in `cursors`.
     """
 
+    reason = ""  # if the server does not admit this client: a code of AccessError
+    is_unstored = False  # with "conflict": no repeat of the request has been stored either
+
     def __init__(self, message: str, code: str = "", cursors: list[str] | None = None) -> None:
         super().__init__(message)
         self.code = code

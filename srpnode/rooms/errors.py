@@ -3,6 +3,8 @@
 from srpnode.peer.errors import NetworkError
 from srpnode.rooms.event import Event
 
+DAILY_LIMIT = "this address has stored too much today; the operator can raise history_source_bytes"
+
 
 class NotAcceptedError(NetworkError):
     """The event is not stored and never will be, so the application may send it again.

@@ -7,7 +7,6 @@ from collections.abc import Awaitable, Callable
 from typing import TypeVar
 
 from srpnode.peer.delivery.log.client import LogClient
-from srpnode.peer.delivery.log.reader import REFUSED_S
 from srpnode.peer.errors import HistoryError
 from srpnode.rooms.event import Names
 from srpnode.rooms.gaps import Gaps, OnGap
@@ -85,13 +84,11 @@ class Follower:
             self._is_calling = False
 
     async def _persist(self, work: Callable[[], Awaitable[T]]) -> T:
-        while True:
-            try:
-                return await work()
-            except HistoryError as error:
-                self._records.archive.on_outcome(error)
-                self._log.warn_once("on() cannot read its room, and keeps trying: %s", error)
-            await asyncio.sleep(REFUSED_S)
+        return await self._log.retries.run(work, self._records.archive.on_outcome, self._warn)
+
+    def _warn(self, error: HistoryError) -> bool:
+        self._log.warn_once("on() cannot read its room, and keeps trying: %s", error)
+        return True
 
 
 def _log_gap(gap: Exception) -> None:

@@ -5,17 +5,14 @@ Invariants:
   - A reader holds one page, and at most one large event.
 """
 
-import asyncio
 import math
 from collections import OrderedDict, deque
 from typing import NamedTuple
 
 from srpnode.core import logwire
 from srpnode.core.logwire import Listed, position
-from srpnode.peer.delivery.log.appender import PAUSE_S
 from srpnode.peer.delivery.log.archive import Archive, Page, Tail
 from srpnode.peer.delivery.log.client import LogClient
-from srpnode.peer.delivery.log.connection import TRANSIENT
 from srpnode.peer.delivery.log.reader import BATCH
 from srpnode.peer.errors import HistoryError
 from srpnode.rooms.event import Event, Names
@@ -95,7 +92,7 @@ class Reader:
     async def take(self) -> Batch:
         """Waits for the next batch. Raises HistoryError if refused, and can be called again."""
         if not self._unread:
-            page = await self._read_page()
+            page = await self._log.retries.run(self._read_page, self._records.archive.on_outcome)
             is_first = self._after == OLDEST
             # A cursor that the server does not know would lead back to the oldest record.
             start = _cursor_before(page) if is_first or not page.records else self._after
@@ -113,20 +110,14 @@ class Reader:
             self._tail = None
 
     async def _read_page(self) -> Page:
-        while True:
-            try:
-                if not self._tail:
-                    names = frozenset(self._names)
-                    self._tail = await self._records.archive.tail(self._after or None, names)
-                page = await self._tail.take()
-                self._records.archive.on_outcome(None)
-                return page
-            except HistoryError as error:
-                self.close()
-                if error.code not in TRANSIENT:
-                    raise
-                self._records.archive.on_outcome(error)
-            await asyncio.sleep(PAUSE_S)
+        try:
+            if not self._tail:
+                names = frozenset(self._names)
+                self._tail = await self._records.archive.tail(self._after or None, names)
+            return await self._tail.take()
+        except HistoryError:
+            self.close()
+            raise
 
     async def _open_records(self) -> Batch:
         """Only a large record can wait, fail or be gone, so it forms a batch of its own."""

@@ -1,6 +1,7 @@
 """Makes the records of a room's events, and opens those that its log returns."""
 
 from enum import Enum, auto
+from typing import Any
 
 from srpnode.core import codec
 from srpnode.core.logwire import Listed
@@ -15,10 +16,19 @@ from srpnode.rooms.data import encode
 from srpnode.rooms.errors import NotAcceptedError
 from srpnode.rooms.event import Event, Names, to_event
 
+# The log's readers take all other fields from an event's first packet.
+FRAGMENT_FIELDS = ("kind", "cluster_id", "subcluster_id", "index", "packet_id", "message")
 UNPROVED = (
     "skipping a stored event without a valid signature of its author, and counting further ones as "
     "drop_history_unproved. If an old client sends them, upgrade it"
 )
+
+
+def to_datagrams(packets: list[dict[str, Any]]) -> list[bytes]:
+    """For an event that is never gossiped."""
+    first, *fragments = packets
+    shortened = ({name: each[name] for name in FRAGMENT_FIELDS} for each in fragments)
+    return [codec.encode(**each) for each in (first, *shortened)]
 
 
 class Missing(Enum):

@@ -13,7 +13,7 @@ from srpnode.peer.home import Home
 from srpnode.peer.network import ABORT_S
 from srpnode.peer.subcluster import check_count
 from srpnode.rooms import lookback
-from srpnode.rooms.attachments.attachments import Attachments, Caller
+from srpnode.rooms.attachments.attachments import Attachments
 from srpnode.rooms.attachments.files import Source, Target
 from srpnode.rooms.attachments.layout import Attachment
 from srpnode.rooms.awaitables import allows_await
@@ -30,7 +30,7 @@ from srpnode.rooms.reader import check_cursor, count_after
 from srpnode.rooms.shared import SharedRoom
 from srpnode.rooms.status import CLOSED, Status
 from srpnode.rooms.values.layout import DELETED, Value, to_payload
-from srpnode.rooms.waits import Stop, Waits
+from srpnode.rooms.waits import Caller, Stop, Waits
 
 if TYPE_CHECKING:
     from srpnode.rooms.client import Client

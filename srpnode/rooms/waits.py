@@ -3,12 +3,13 @@
 import asyncio
 import math
 from collections.abc import Coroutine
+from dataclasses import dataclass
 from typing import Any, Protocol, TypeVar
 
-from srpnode.core.tokens import EXPLANATIONS
 from srpnode.peer.clock import monotonic
 from srpnode.peer.errors import AccessError, ClosedError, StalledError
 from srpnode.peer.waiting import Alarm
+from srpnode.rooms.listener import Callback, call
 from srpnode.rooms.server import Server
 
 STOP_POLL_S = 0.1
@@ -82,11 +83,26 @@ class Waits:
     def _explain_timeout(self, timeout_s: float | None) -> StalledError:
         problem = self._server.log.problem
         if problem and problem.code == "denied":
-            codes = [code for code, text in EXPLANATIONS.items() if text in str(problem)]
-            return DeniedError(str(problem), codes[0] if codes else problem.code)
+            return DeniedError(str(problem), problem.reason or problem.code)
         reason = problem or "check the network, or raise timeout_s"
         return StalledError(f"the server did not respond in {timeout_s:g} s: {reason}")
 
     def _wake(self) -> None:
         for alarm in self._alarms:
             alarm.ring()
+
+
+@dataclass(frozen=True)
+class Caller:
+    """The handle and the options of one call."""
+
+    waits: Waits
+    timeout_s: float | None
+    on_progress: Callback | None = None
+
+    async def wait(self, work: Coroutine[Any, Any, T]) -> T:
+        return await self.waits.run(work, self.timeout_s)
+
+    async def report(self, done_bytes: int, total_bytes: int | None) -> None:
+        if self.on_progress:
+            await call(self.on_progress, done_bytes, total_bytes)

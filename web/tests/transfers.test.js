@@ -6,7 +6,7 @@ import { PassThrough, Writable } from 'node:stream'
 import { buffer } from 'node:stream/consumers'
 import { test } from 'node:test'
 import { Clock } from '../src/base/clock.js'
-import { Slots } from '../src/rooms/attachments/slots.js'
+import { Slots } from '../src/rooms/slots.js'
 import { range, scenario } from './stage.js'
 
 const SLOTS = 8
@@ -128,7 +128,7 @@ withFile('a stream may ignore callbacks, as compression() does', async ({ stage,
 })
 
 test('a thousand transfers take turns, and a cancelled one takes none', async () => {
-  const slots = new Slots({ network: { clock: new Clock(), core: { count() {} } } })
+  const slots = new Slots({ network: { clock: new Clock() } }, SLOTS)
   const stop = new AbortController()
   const started = []
   let running = 0

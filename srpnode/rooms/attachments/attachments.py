@@ -10,10 +10,9 @@ import contextlib
 import logging
 import mimetypes
 from collections import deque
-from collections.abc import AsyncIterator, Coroutine
-from dataclasses import dataclass
+from collections.abc import AsyncIterator
 from hashlib import sha256
-from typing import IO, Any, TypeVar
+from typing import IO
 
 from srpnode.core.logwire import WRITER
 from srpnode.peer.crypto import Encryption
@@ -28,36 +27,17 @@ from srpnode.rooms.attachments import files, layout
 from srpnode.rooms.attachments.layout import Attachment, AttachmentError
 from srpnode.rooms.attachments.upload import Upload
 from srpnode.rooms.event import read_names
-from srpnode.rooms.listener import Callback, call
 from srpnode.rooms.lookback import OLDEST
 from srpnode.rooms.reader import Reader
 from srpnode.rooms.records import Records
 from srpnode.rooms.server import Server
-from srpnode.rooms.waits import Waits
+from srpnode.rooms.waits import Caller as Caller
 
 TRANSFERS_MAX = 8  # in each direction; further ones wait
 CLEAN_UP_S = 5.0  # that a failed upload and close() wait for the erasure
 LEFT_OVER = "the parts of a failed upload stay on the server until they expire: %s"
 
 logger = logging.getLogger("srpnode")
-
-T = TypeVar("T")
-
-
-@dataclass(frozen=True)
-class Caller:
-    """The handle and the options of one call."""
-
-    waits: Waits
-    timeout_s: float | None
-    on_progress: Callback | None = None
-
-    async def wait(self, work: Coroutine[Any, Any, T]) -> T:
-        return await self.waits.run(work, self.timeout_s)
-
-    async def report(self, done_bytes: int, total_bytes: int | None) -> None:
-        if self.on_progress:
-            await call(self.on_progress, done_bytes, total_bytes)
 
 
 class Attachments:

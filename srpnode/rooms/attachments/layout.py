@@ -1,20 +1,18 @@
 """The reference and the parts of an attachment. docs/internals/history-protocol.md has both."""
 
 import re
-from typing import Any, TypedDict, cast
+from typing import TypedDict, cast
 
-from srpnode.core import codec
 from srpnode.peer.delivery.publishing.outbox import Entry
 from srpnode.peer.delivery.room import Room
 from srpnode.peer.errors import NetworkError
 from srpnode.rooms.data import INTEGER_MAX, encode
+from srpnode.rooms.records import to_datagrams
 
 VERSION = 1
 PART = "part"  # the name of the feed's events
 PART_BYTES = 55_000  # so that a record fits into one request
 OFFSET_BYTES = 8
-# A part is never gossiped, and the log's readers take all other fields from its first packet.
-FRAGMENT_FIELDS = ("kind", "cluster_id", "subcluster_id", "index", "packet_id", "message")
 HEX_32 = re.compile("[0-9a-f]{64}")
 
 
@@ -61,13 +59,6 @@ def read_reference(given: object) -> Attachment:
 def pack_part(feed: Room, offset: int, content: bytes) -> Entry:
     packets = feed.packer.pack(PART, encode(offset.to_bytes(OFFSET_BYTES) + content))
     return Entry(PART, feed.shared_key, to_datagrams(packets), rule=feed.rule)
-
-
-def to_datagrams(packets: list[dict[str, Any]]) -> list[bytes]:
-    """For an event that is never gossiped."""
-    first, *fragments = packets
-    shortened = ({name: each[name] for name in FRAGMENT_FIELDS} for each in fragments)
-    return [codec.encode(**each) for each in (first, *shortened)]
 
 
 def read_part(data: object) -> tuple[int, bytes]:

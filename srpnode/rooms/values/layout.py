@@ -13,10 +13,10 @@ from srpnode.peer.errors import NetworkError
 from srpnode.peer.message import Message
 from srpnode.peer.wire.ownership import Rule
 from srpnode.peer.wire.packing import Packer
-from srpnode.rooms.attachments.layout import to_datagrams
 from srpnode.rooms.data import encode
 from srpnode.rooms.errors import NotAcceptedError
 from srpnode.rooms.event import to_event
+from srpnode.rooms.records import to_datagrams
 
 DELETED = b""  # no data has this payload
 PAYLOAD_BYTES_MAX = 40_000

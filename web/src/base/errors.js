@@ -153,6 +153,10 @@ export class HistoryError extends NetworkError {
   name = 'HistoryError'
   /** @internal */
   isOff = false // with 'no_history': the operator has turned history off
+  /** @internal */
+  isUnstored = false // with 'conflict': no repeat of the request has been stored either
+  /** @internal */
+  reason = '' // if the server does not admit this client: a code of AccessError
   /** @type {string[]} of the events that a #warning is about */
   cursors = []
   /** @internal @type {number | undefined} */

@@ -2,6 +2,10 @@
 
 import { NetworkError } from '../base/errors.js'
 
+/** @internal */
+export const DAILY_LIMIT =
+  'this address has stored too much today; the operator can raise history_source_bytes'
+
 /** The event is neither stored nor queued, so the application may send it again. */
 export class NotAcceptedError extends NetworkError {
   name = 'NotAcceptedError'

@@ -29,6 +29,15 @@ export const toEvent = (name, message, cursor) => ({
 export const toQueuedEvent = entry =>
   toEvent(entry.event, entry.packer.openRecord(loadPackets(entry)), null)
 
+/**
+ * For an event that is never gossiped: the log's readers take the rest from its first packet.
+ * @param {Partial<import('../wire/packet.js').Packet>} fragment
+ * @internal
+ */
+export function shorten({ type, clusterId, subclusterId, index, packetId, message }) {
+  return { type, clusterId, subclusterId, index, packetId, message }
+}
+
 /** @param {Uint8Array} bytes  the start of a record */
 export function readNameHash(bytes) {
   const [first] = readRecord(bytes.subarray(0, LENGTH_BYTES + readUint(bytes, 0, LENGTH_BYTES)))

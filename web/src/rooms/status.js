@@ -1,9 +1,8 @@
 /** Says whether a room works now, and if not, why. */
 
-import { AccessError } from '../base/errors.js'
+import { AccessError, StalledError } from '../base/errors.js'
 import { warnOnce } from '../base/warn.js'
 import { isTransient } from '../delivery/log/connection.js'
-import { EXPLANATIONS } from '../wire/token.js'
 import { NoHistoryError } from './errors.js'
 import { ReadHealth } from './read_health.js'
 
@@ -46,9 +45,15 @@ export class Server {
     if (log.isUsed && core.access.refusal) return core.credential.addCause(core.access.refusal)
     if (!log.isUsed || log.isAbsent || log.isMissing) return this.#explainNoHistory()
     if (!log.refusal) return null
-    const { code, message } = log.refusal
-    const verdict = Object.keys(EXPLANATIONS).find(each => EXPLANATIONS[each] === message)
-    return core.credential.addCause(new AccessError(message, verdict ?? code))
+    const { code, message, reason } = log.refusal
+    return core.credential.addCause(new AccessError(message, reason || code))
+  }
+
+  /** @param {number} timeoutMs */
+  explainStall(timeoutMs) {
+    const { code, message } = this.status
+    const reason = code === 'offline' ? message : 'check the connection'
+    return new StalledError(`the server did not respond within ${timeoutMs} ms: ${reason}`)
   }
 
   #explainNoHistory() {

@@ -9,9 +9,10 @@ from typing import NamedTuple
 from srpnode.core import logwire
 from srpnode.core.logwire import PART_BYTES, Frame, Listed, LogError
 from srpnode.peer.clock import wall_ms
-from srpnode.peer.delivery.log.appender import PARTS_IN_FLIGHT, PAUSE_S
+from srpnode.peer.delivery.log.appender import PARTS_IN_FLIGHT
 from srpnode.peer.delivery.log.client import LogClient
-from srpnode.peer.delivery.log.connection import TRANSIENT, Connection, Header, malformed
+from srpnode.peer.delivery.log.connection import Connection, Header, malformed
+from srpnode.peer.delivery.log.retries import OnOutcome
 from srpnode.peer.delivery.log.subscription import Filter, Pushed, Tap, join_filters, to_header
 from srpnode.peer.delivery.room import Room
 from srpnode.peer.errors import HistoryError
@@ -125,7 +126,8 @@ class Archive:
 
     def __init__(self, log: LogClient, room: Room) -> None:
         # Gets the error of each read that is repeated, and None for each success.
-        self.on_outcome: Callable[[HistoryError | None], None] = lambda _: None
+        self.on_outcome: OnOutcome = lambda _: None
+        self.retries = log.retries
         self._log = log
         self._room = room
 
@@ -208,13 +210,7 @@ class Archive:
         return response.body
 
     async def _request(self, header: Header) -> Frame:
-        while True:
-            try:
-                response = await (await self._log.connected()).request(self._room, header)
-                self.on_outcome(None)
-                return response
-            except HistoryError as error:
-                if error.code not in TRANSIENT:
-                    raise
-                self.on_outcome(error)
-            await asyncio.sleep(PAUSE_S)
+        async def attempt() -> Frame:
+            return await (await self._log.connected()).request(self._room, header)
+
+        return await self.retries.run(attempt, self.on_outcome)

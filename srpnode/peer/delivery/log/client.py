@@ -25,6 +25,7 @@ from srpnode.peer.delivery.log.connection import (
     unavailable,
     unsupported,
 )
+from srpnode.peer.delivery.log.retries import Retries
 from srpnode.peer.delivery.room import Room
 from srpnode.peer.delivery.state.state import State
 from srpnode.peer.errors import HistoryError, NetworkError
@@ -93,6 +94,7 @@ class LogClient:
         self.endpoint = ("", 0)  # of that URL
         self.watchers: list[Callable[[], None]] = []
         self.waiters = Waiters()
+        self.retries = Retries(lambda: self.connection, self.connected)
         self.downloads = asyncio.Semaphore(DOWNLOADS_MAX)
         self.uploading = asyncio.Lock()  # a connection takes one large record at a time
         self.counters = dict.fromkeys(COUNTERS, 0)
@@ -255,6 +257,7 @@ class LogClient:
             self._state.note(NO_HISTORY, False)
             self._state.note(NO_GOSSIP, self.refuses_gossip)
         self._announce()
+        self.retries.hurry()
         while True:
             if await self._access.wait_for_renewal(token, RETRY_MAX_S if self._failures else None):
                 token = self._access.token

@@ -48,6 +48,8 @@ SILENT = "the service does not respond; check the network"
 UNUSED_TICKS = 8  # after which a room is closed; opening it again costs more than a small event
 LOYALTY_TICKS = 4  # to a service whose engine fails, before the next one is tried
 TRANSIENT = {*logwire.RETRYABLE, "closed", "no_history"}
+# A service of 0.7.0 or earlier sends no `reason`, but always these sentences.
+REASONS = {text: reason for reason, text in tokens.EXPLANATIONS.items()}
 
 Header = dict[str, Any]
 
@@ -72,13 +74,14 @@ def _read_error(header: Header) -> HistoryError | None:
     if not (code := header.get("error")):
         return None
     text = printable(str(header.get("message")))
+    error = (HistoryOffError if header.get("off") is True else HistoryError)(text, str(code))
     if code == "busy" and "limit" in header:
-        refusal = LimitError(text, code)
+        error = LimitError(text, code)
         if isinstance(retry_s := header.get("retry_s"), int):
-            refusal.retry_s = retry_s
-        return refusal
-    kind = HistoryOffError if header.get("off") is True else HistoryError
-    return kind(text, str(code))
+            error.retry_s = retry_s
+    error.reason = str(header.get("reason") or REASONS.get(text, ""))
+    error.is_unstored = header.get("unstored") is True
+    return error
 
 
 def unavailable(reason: str) -> HistoryError:

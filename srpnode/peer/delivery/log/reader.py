@@ -8,10 +8,9 @@ from collections.abc import Awaitable, Callable
 from typing import Protocol
 
 from srpnode.core.logwire import Listed
-from srpnode.peer.delivery.log.appender import PAUSE_S
-from srpnode.peer.delivery.log.archive import Archive, Page
+from srpnode.peer.delivery.log.archive import Archive, Page, Tail
 from srpnode.peer.delivery.log.bookmark import Bookmark, Release
-from srpnode.peer.delivery.log.connection import TRANSIENT
+from srpnode.peer.delivery.log.retries import is_transient
 from srpnode.peer.errors import HistoryError
 from srpnode.peer.waiting import Waiters
 
@@ -45,12 +44,17 @@ class Reader:
         self._downloads: deque[tuple[Listed, Release]] = deque()
         self._waiters = Waiters()
         self._is_at_end = False
+        self._tail: Tail | None = None
 
     async def follow(self, latest: int | None) -> None:
         if latest is not None and not self._bookmark.cursor:
             await self._persist(lambda: self._skip_all_but(latest))
         await self._persist(self._read_stragglers)
-        await self._persist(self._read_pages)
+        try:
+            while True:
+                await self._persist(self._read_page)
+        finally:
+            self._close_tail()
 
     async def download(self) -> None:
         while True:
@@ -58,13 +62,12 @@ class Reader:
             await self._persist(self._download_next)
 
     async def _persist(self, work: Callable[[], Awaitable[None]]) -> None:
-        while True:
-            try:
-                return await work()
-            except HistoryError as error:
-                if error.code not in TRANSIENT:
-                    self._sink.report_error(error)
-                await asyncio.sleep(PAUSE_S if error.code in TRANSIENT else REFUSED_S)
+        await self._archive.retries.run(work, is_repeated=self._report)
+
+    def _report(self, error: HistoryError) -> bool:
+        if not is_transient(error):
+            self._sink.report_error(error)
+        return True
 
     async def _skip_all_but(self, latest: int) -> None:
         before = None
@@ -89,21 +92,24 @@ class Reader:
                 await self._deliver(page.records[0], release)
             del stragglers[0]
 
-    async def _read_pages(self) -> None:
-        tail = await self._archive.tail(self._bookmark.cursor or None)
+    async def _read_page(self) -> None:
         try:
-            while True:
-                page = await tail.take()
-                self._is_at_end = False
-                await self._take(page)
-                self._is_at_end = not page.has_more
-                self._report_end()
+            self._tail = self._tail or await self._archive.tail(self._bookmark.cursor or None)
+            page = await self._tail.take()
+            self._is_at_end = False
+            await self._take(page)
         except HistoryError:
+            self._close_tail()
             self._is_at_end = False
             self._sink.note_synced(False)
             raise
-        finally:
-            tail.close()
+        self._is_at_end = not page.has_more
+        self._report_end()
+
+    def _close_tail(self) -> None:
+        if self._tail:
+            self._tail.close()
+            self._tail = None
 
     async def _take(self, page: Page) -> None:
         self._sink.note_page(page)

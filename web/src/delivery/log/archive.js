@@ -4,10 +4,7 @@ import { ClosedError, StalledError } from '../../base/errors.js'
 import { free } from '../../base/free.js'
 import { eventIdOf } from '../../base/events.js'
 import { PARTS_IN_FLIGHT, PART_BYTES, readRecord } from '../../wire/logwire.js'
-import { isTransient } from './connection.js'
 import { Follower, joinFilters, malformed, toPage } from './follower.js'
-
-const PAUSE_MS = 500
 
 /** @typedef {import('../../wire/logwire.js').Header} Header */
 /** @typedef {import('../../wire/logwire.js').Listed} Listed */
@@ -63,7 +60,7 @@ export class Tail {
 
 export class Archive {
   isClosed = false
-  /** @type {(error: import('../../base/errors.js').HistoryError | null) => void} */
+  /** @type {import('./retries.js').OnOutcome} */
   onOutcome = () => {} // gets the error of each read that is repeated, and null for a success
 
   /**
@@ -95,17 +92,10 @@ export class Archive {
 
   /** @param {Header} header */
   async request(header, endMs = Infinity) {
-    const { log } = this
-    for (;;) {
-      await this.until(() => log.connection, endMs)
-      try {
-        return await this.within(log.request(this.packer, header), endMs)
-      } catch (error) {
-        if (!isTransient(error)) throw error
-        this.onOutcome(error)
-      }
-      await log.waiters.sleep(PAUSE_MS)
-    }
+    const { log, onOutcome } = this
+    await this.until(() => log.connection, endMs)
+    const attempt = () => this.within(log.request(this.packer, header), endMs)
+    return log.retries.run(attempt, isMet => this.until(isMet, endMs), { onOutcome })
   }
 
   /**

@@ -9,9 +9,9 @@
 
 import { HistoryError } from '../../base/errors.js'
 import { Waiters } from '../../base/waiters.js'
-import { EXPLANATIONS } from '../../wire/token.js'
 import { Connection, isTransient, unavailable } from './connection.js'
 import { Patience } from './patience.js'
+import { Retries } from './retries.js'
 
 const RETRY_MS = 250
 const RETRY_MAX_MS = 5000
@@ -72,6 +72,7 @@ export class LogClient {
     this.clock = core.clock
     this.state = state
     this.waiters = new Waiters(core.clock)
+    this.retries = new Retries(this.waiters, () => this.connection)
     const hasCursor = state.list('room/').some(([key]) => key.endsWith('/cursor')) // from 0.3.0
     /** Whether only a commit confirms an event, whatever a service says. */
     this.isExpected =
@@ -165,6 +166,7 @@ export class LogClient {
     if (!this.state.entries.has(HISTORY_KEY)) this.state.note(HISTORY_KEY, true)
     this.isExpected = true
     this.announce()
+    this.retries.hurry()
   }
 
   /** @param {HistoryError} error */
@@ -180,7 +182,7 @@ export class LogClient {
     this.connection = null
     this.attempt = null
     // An expired token must not fail the waiting events while its successor is on the way.
-    const mayRenew = error.message === EXPLANATIONS.token_expired && this.core.credential.reject()
+    const mayRenew = error.reason === 'token_expired' && this.core.credential.reject()
     this.problem = mayRenew ? unavailable(error.message) : error
     if (this.waiters.isClosed) return
     if (isAbsent) this.giveUp()

@@ -3,6 +3,7 @@
 import { fromHex, toHex } from '../../base/bytes.js'
 import { HistoryError } from '../../base/errors.js'
 import { PROTOCOL, readMessage, writeMessage, writeOpen } from '../../wire/logwire.js'
+import { EXPLANATIONS } from '../../wire/token.js'
 import { Patience, uploadTicks } from './patience.js'
 
 const IN_FLIGHT_MAX = 200 // the service takes 256, besides those that wait for events
@@ -55,6 +56,18 @@ export const unavailable = reason =>
 
 /** @param {HistoryError} error */
 export const isTransient = ({ code }) => TRANSIENT.includes(code)
+
+/** @param {Header} header */
+function readError(header) {
+  const error = new HistoryError(String(header.message), String(header.error))
+  // A service of 0.7.0 or earlier sends no `reason`, but always these sentences.
+  const told = Object.keys(EXPLANATIONS).find(each => EXPLANATIONS[each] === error.message)
+  error.reason = String(header.reason ?? told ?? '')
+  error.isOff = header.off === true
+  error.isUnstored = header.unstored === true
+  if (header.error === 'busy' && 'limit' in header) error.retryMs = 1000 * header.retry_s || 0
+  return error
+}
 
 export class Connection {
   mayBeSlow = false // it has failed a probe, or timed out in a page, which sees only whole messages
@@ -261,9 +274,7 @@ export class Connection {
     const message = typeof data === 'string' ? null : readMessage(new Uint8Array(data))
     if (!message) return this.end(unavailable(`${this.url} sent a malformed message`))
     const { id, header } = message
-    const error = header.error && new HistoryError(String(header.message), String(header.error))
-    if (error) error.isOff = header.off === true
-    if (header.error === 'busy' && 'limit' in header) error.retryMs = 1000 * header.retry_s || 0
+    const error = header.error && readError(header)
     const request = this.sent.get(id)
     this.receivedMessages++
     this.patience.noteResponse(this.silentTicks)

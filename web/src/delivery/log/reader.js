@@ -4,8 +4,6 @@ import { PAGE_RECORDS_MAX, positionOf, readRecord } from '../../wire/logwire.js'
 import { Tail } from './archive.js'
 import { isTransient } from './connection.js'
 
-const PAUSE_MS = 500
-const REFUSED_MS = 5000
 const DOWNLOADS_MAX = 256 // large records that wait for their turn
 
 /** @typedef {import('../../base/events.js').Message} Message */
@@ -28,6 +26,8 @@ export class Reader {
   /** @type {{record: Listed, done: () => void}[]} */
   downloads = []
   isAtEnd = false
+  /** @type {Tail | null} */
+  tail = null
   /** @type {{position: number, before?: string} | null} */
   edge = null // records up to this position are older than all that the application has
   /** @type {Promise<unknown>} */
@@ -53,7 +53,8 @@ export class Reader {
     if (latest !== undefined && this.bookmark.cursor === undefined) {
       await this.persist(async () => this.takePage(await this.findLatest(latest)))
     }
-    await this.persist(() => this.follow())
+    let isOpen = true
+    while (isOpen) isOpen = await this.persist(() => this.readPage())
   }
 
   /** @param {import('./bookmark.js').Hold} hold  of an event that an earlier run did not finish */
@@ -79,19 +80,23 @@ export class Reader {
   }
 
   /**
-   * Repeats a task until it succeeds or the room is left.
+   * Repeats a task until it succeeds. Returns false if the room is left first.
    * @param {() => Promise<void>} task
    */
   async persist(task) {
     const { archive, log } = this
-    for (;;) {
-      try {
-        return await task()
-      } catch (error) {
-        if (archive.isClosed || log.waiters.isClosed) return
-        if (!isTransient(error)) this.sink.failed(error)
-        await log.waiters.sleep(isTransient(error) ? PAUSE_MS : REFUSED_MS)
-      }
+    const hasEnded = () => archive.isClosed || log.waiters.isClosed
+    /** @param {any} error */
+    const isRepeated = error => {
+      if (!hasEnded() && !isTransient(error)) this.sink.failed(error)
+      return !hasEnded()
+    }
+    try {
+      await log.retries.run(task, isMet => archive.until(isMet), { isRepeated })
+      return true
+    } catch (error) {
+      if (hasEnded()) return false
+      throw error
     }
   }
 
@@ -118,20 +123,20 @@ export class Reader {
     return { ...newest, records }
   }
 
-  async follow() {
-    await this.archive.until(() => this.log.connection)
+  async readPage() {
+    if (!this.tail) await this.archive.until(() => this.log.connection)
     try {
       this.archive.checkOpen()
-      const tail = new Tail(this.archive, this.bookmark.cursor || undefined)
-      for (;;) {
-        const page = await tail.take()
-        await this.takePage(page)
-        if (!page.more) this.bookmark.noteGap(false)
-        this.setAtEnd(!page.more)
-      }
-    } finally {
+      this.tail ??= new Tail(this.archive, this.bookmark.cursor || undefined)
+      const page = await this.tail.take()
+      await this.takePage(page)
+      if (!page.more) this.bookmark.noteGap(false)
+      this.setAtEnd(!page.more)
+    } catch (error) {
+      this.tail = null
       this.setAtEnd(false)
       this.sink.synced(false)
+      throw error
     }
   }
 

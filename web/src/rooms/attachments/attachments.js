@@ -14,12 +14,13 @@ import { keyPairOf } from '../../wire/crypto.js'
 import { Packer } from '../../wire/packing.js'
 import { readNames } from '../arguments.js'
 import { Reader } from '../reader.js'
+import { Slots } from '../slots.js'
 import { abortable, onAbort } from '../waiting.js'
 import { openSource, openTarget } from './files.js'
 import { AttachmentError, PART, VERSION, damaged, gone, readPart, readReference } from './layout.js'
-import { Slots } from './slots.js'
 import { Upload } from './upload.js'
 
+const TRANSFERS_MAX = 8 // in each direction; further ones wait
 const KEY_BYTES = 32
 const TAIL_BYTES = 262_144 // at least the content of a page
 const CLEAN_UP_MS = 5000 // that a failed upload and close() wait for the erasure
@@ -28,7 +29,7 @@ const LEFT_OVER = 'the parts of a failed upload stay on the server until they ex
 
 /** @import { Source, Target } from './files.js' */
 /** @import { Attachment } from './layout.js' */
-/** @import { Pause } from './slots.js' */
+/** @import { Pause } from '../slots.js' */
 
 /**
  * @typedef {object} TransferOptions
@@ -52,8 +53,9 @@ export class Attachments {
     this.server = server
     this.network = server.network
     this.log = server.network.log
-    this.#uploads = new Slots(server)
-    this.#downloads = new Slots(server)
+    const countWait = () => this.network.core.count('attachments_waited')
+    this.#uploads = new Slots(server, TRANSFERS_MAX, countWait)
+    this.#downloads = new Slots(server, TRANSFERS_MAX, countWait)
   }
 
   /**

@@ -5,6 +5,7 @@ import { NetworkError } from '../../base/errors.js'
 import { free } from '../../base/free.js'
 import { decode, encode } from '../../wire/packet.js'
 import { BYTES_PREFIX } from '../data.js'
+import { shorten } from '../records.js'
 
 export const VERSION = 1
 export const PART = 'part' // the name of the feed's events
@@ -65,15 +66,6 @@ export function readReference(given) {
     throw new AttachmentError('this is no attachment: pass the whole result of upload()', 'invalid')
   }
   return { version, name: textOf(name), type: textOf(type), size, author, key, sha256 }
-}
-
-/**
- * A part is never gossiped, and the log's readers take all other fields from its first packet.
- * @param {Partial<import('../../wire/packet.js').Packet>} fragment
- * @internal
- */
-export function shorten({ type, clusterId, subclusterId, index, packetId, message }) {
-  return { type, clusterId, subclusterId, index, packetId, message }
 }
 
 /**

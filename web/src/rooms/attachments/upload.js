@@ -3,12 +3,11 @@
 import { HistoryError, StalledError } from '../../base/errors.js'
 import { Appender } from '../../delivery/log/appender.js'
 import { PARTS_IN_FLIGHT } from '../../wire/logwire.js'
-import { NoHistoryError, NotAcceptedError } from '../errors.js'
+import { DAILY_LIMIT, NoHistoryError, NotAcceptedError } from '../errors.js'
 import { until } from '../waiting.js'
 import { packPart } from './layout.js'
 
-export const DAILY_LIMIT =
-  'this address has stored too much today; the operator can raise history_source_bytes'
+export { DAILY_LIMIT }
 
 /** @typedef {import('../../delivery/publishing/publisher.js').Entry} Entry */
 

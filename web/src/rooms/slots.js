@@ -1,5 +1,5 @@
 /**
- * Limits the transfers of one direction that use the server at once.
+ * Limits the transfers that use the server at once: uploads, downloads, or calls on values.
  *
  *   WAITING --a slot is free--> HOLDING --the application is slow--> PAUSED --it goes on--> WAITING
  *
@@ -8,13 +8,12 @@
  *   - A transfer that was PAUSED comes before those that have not started, as it holds parts.
  */
 
-import { StalledError } from '../../base/errors.js'
-import { abortable, onExpiry } from '../waiting.js'
+import { StalledError } from '../base/errors.js'
+import { abortable, onExpiry } from './waiting.js'
 
-const TRANSFERS_MAX = 8
 const PATIENCE_MS = 10 // without it, a thousand transfers of local files would all start at once
 
-/** @typedef {import('../arguments.js').Wait} Wait */
+/** @typedef {import('./arguments.js').Wait} Wait */
 /** @typedef {Set<() => void>} Line  the functions that hand a slot to a WAITING transfer */
 
 /**
@@ -24,14 +23,20 @@ const PATIENCE_MS = 10 // without it, a thousand transfers of local files would 
 
 /** @internal */
 export class Slots {
-  #free = TRANSFERS_MAX
+  #free
   /** @type {Line} */
   #resuming = new Set()
   /** @type {Line} */
   #starting = new Set()
 
-  /** @param {import('../status.js').Server} server */
-  constructor(server) {
+  /**
+   * @param {import('./status.js').Server} server
+   * @param {number} count
+   * @param {() => void} [onWait]  a new transfer has found no free slot
+   */
+  constructor(server, count, onWait) {
+    this.#free = count
+    this.onWait = onWait
     this.server = server
     this.network = server.network
   }
@@ -42,7 +47,7 @@ export class Slots {
    * @param {(pause: Pause) => Promise<T>} transfer
    */
   async run(wait, transfer) {
-    if (!this.#free) this.network.core.count('attachments_waited')
+    if (!this.#free) this.onWait?.()
     await this.#take(this.#starting, wait)
     let isHolding = true
     const release = () => {
