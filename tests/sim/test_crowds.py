@@ -81,7 +81,7 @@ def talk(internet, pair, seconds, source=None):
 
 def talking(nat=PORT_RESTRICTED):
     internet = Internet()
-    pair = enter(internet, nat=nat), enter(internet, nat=nat)
+    pair = enter(internet, nat=nat), enter(internet, nat=PORT_RESTRICTED)
     internet.wait(100)
     talk(internet, pair, 3)
     return internet, pair
@@ -90,9 +90,16 @@ def talking(nat=PORT_RESTRICTED):
 @pytest.mark.parametrize("nat", [PORT_RESTRICTED, SYMMETRIC])
 def test_confirmations_replace_the_probes_of_a_path(nat):
     """Probes would take four datagrams a second."""
-    internet, pair = talking(nat)
-    assert talk(internet, pair, 200) < 200
-    assert pair[0].take("leave") == pair[1].take("leave") == []
+    internet, (a, b) = talking(nat)
+
+    assert talk(internet, (a, b), 200) < 200
+
+    assert a.take("leave") == b.take("leave") == []
+    a.stream(b)
+    internet.wait(0.05)
+    (event,) = b.take("stream")
+    relays = {internet.world.endpoint(each)[0] for each in internet.nodes}
+    assert int(ipaddress.ip_address(event[2][0])) not in relays
 
 
 def test_a_frame_from_a_relay_confirms_no_direct_path():
