@@ -1,4 +1,4 @@
-"""A group with invitation and removal: an example to copy, described in docs/guide/members.md.
+"""A group with invitation and removal: an example to copy, described in docs/guide/group.md.
 
 The admin's room holds numbered notices. Each has a new room key, encrypted for every member. Under
 that key it lists the members, the earlier room keys, and how far each of those rooms had got.

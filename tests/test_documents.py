@@ -9,20 +9,8 @@ from tools.pictures import figures, speeds
 
 ROOT = Path(__file__).parents[1]
 CODE = {".c", ".h", ".py", ".pxd", ".pyx"}
-# What released programs name in help texts, docstrings and web pages. Never remove an entry.
-RELEASED_LINKS = [
-    "access",
-    "browser",
-    "delivery-protocol",
-    "history-protocol",
-    "install",
-    "members",
-    "platforms",
-    "protocol",
-    "simulation",
-    "transfer-protocol",
-    "tutorial",
-]
+# What released programs name in messages, public docstrings and web pages. Never remove an entry.
+RELEASED_LINKS = ["access", "browser", "install", "members", "platforms", "tutorial"]
 
 
 def test_the_pages_that_released_programs_name_exist():

@@ -1,4 +1,4 @@
-"""The group of the page on members, with its admin and its members in either language."""
+"""The samples of the page on groups, with its admin and its members in either language."""
 
 import asyncio
 import os
@@ -60,7 +60,7 @@ def url():
 
 
 def run(language, role, *arguments):
-    sample = blocks("docs/guide/members.md", language)[["admin", "member"].index(role)]
+    sample = blocks("docs/guide/group.md", language)[["admin", "member"].index(role)]
     if language == "python":
         program = PYTHON.replace("SAMPLE", textwrap.indent(sample, 8 * " "))
         command, folder = [sys.executable, "-Bc", program], ROOT / "examples"
