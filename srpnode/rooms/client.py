@@ -31,7 +31,7 @@ from srpnode.rooms.server import Server
 from srpnode.rooms.shared import SharedRoom
 
 EXPLAIN_S = 0.5  # beyond the timeout, for a step to raise its own, more exact error
-OFFLINE_REMEDY = " (to start while the server is away, pass start_offline=True)"
+OFFLINE_REMEDY = "To start while the server is away, pass start_offline=True"
 
 
 class Client:
@@ -164,7 +164,7 @@ async def connect(
             try:
                 await _reach_server(net, contact, timeout_s, deadline)
             except UnreachableError as error:
-                error.args = (f"{error}{OFFLINE_REMEDY}",)
+                error.add_note(OFFLINE_REMEDY)
                 raise
         return Client(net, application, contact)
 
