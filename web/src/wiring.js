@@ -133,7 +133,7 @@ export class Wiring {
       deliver: ({ packer, packets }) =>
         this.subclusters.get(packer.roomId)?.courier.reader.takeFromTab(packets),
       adopt: events => this.#restore(events),
-      removed: key => this.publisher.noteRemoval(key)
+      removed: (key, cursor) => this.publisher.noteRemoval(key, cursor)
     })
   }
 

@@ -452,10 +452,13 @@ export class Publisher {
   /**
    * Another tab has sent or discarded an event that we may have loaded too.
    * @param {string} [key]
+   * @param {string} [cursor]  if it was committed, so that watch() keeps listing it
    */
-  noteRemoval(key) {
+  noteRemoval(key, cursor) {
     for (const entry of key && this.promised.size ? this.entries : []) {
-      if (entry.key === key && entry.isPromised && !entry.rejected) this.remove(entry)
+      if (entry.key !== key || !entry.isPromised || entry.rejected) continue
+      entry.cursor = cursor
+      this.remove(entry)
     }
     this.progress.notify()
   }

@@ -20,7 +20,7 @@ export class Siblings {
    * @param {(key: string, stored: any) => Spooled} handlers.read
    * @param {(event: Spooled) => void} handlers.deliver
    * @param {(events: Spooled[]) => void} handlers.adopt
-   * @param {(key?: string) => void} handlers.removed
+   * @param {(key?: string, cursor?: string) => void} handlers.removed
    */
   constructor(tabs, clock, handlers) {
     this.tabs = tabs
@@ -36,7 +36,7 @@ export class Siblings {
     if (type === 'call' && key === tabs.id) tabs.post({ type: 'present' })
     if (type === 'removed') {
       for (const { events } of busy.values()) events.delete(key)
-      handlers.removed(key)
+      handlers.removed(key, value)
     }
     if (type !== 'stored') return
     const event = handlers.read(key, value)

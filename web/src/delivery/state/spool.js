@@ -187,11 +187,11 @@ export class Spool {
     if (entry.key) this.state.note(entry.key, writeEvent(entry))
   }
 
-  /** @param {Spooled} entry */
-  remove({ key, packer }) {
+  /** @param {Spooled & {cursor?: string}} entry */
+  remove({ key, packer, cursor }) {
     this.state.note(key, null)
     this.restricted.delete(key)
     if (packer.isLogOnly && !this.restricted.size) this.state.noteFormat(false)
-    this.state.tabs?.post({ type: 'removed', key })
+    this.state.tabs?.post({ type: 'removed', key, value: cursor })
   }
 }
