@@ -216,6 +216,7 @@ def delete(store: Store, subcluster_id: bytes) -> None:
     query = "DELETE FROM ids WHERE room = (SELECT number FROM rooms WHERE id = ?)"
     store.db.execute(query, [subcluster_id])
     store.db.execute("DELETE FROM rooms WHERE id = ?", [subcluster_id])
+    store.copies.remove_room(subcluster_id)
 
 
 def register(store: Store, subcluster_id: bytes, day: int) -> RoomState:

@@ -30,6 +30,9 @@ class Spool:
 
     def add(self, entry: Entry) -> int:
         """Returns the event's number."""
+        return self._store.claim_space(lambda: self._insert(entry))
+
+    def _insert(self, entry: Entry) -> int:
         value = dump([entry.event, [datagram.hex() for datagram in entry.datagrams]])
         statement = "INSERT INTO spool (shared_key, size, value) VALUES (?, ?, ?)"
         with self._store.explained(), self._store.db as db:
@@ -60,6 +63,9 @@ class Spool:
     def sync(self) -> None:
         """Lets the changes so far survive a power failure."""
         if not self._is_synced and not self._store.is_closed:  # closing syncs too
-            with self._store.explained():
-                sync_commits(self._store)
-            self._is_synced = True
+            self._store.claim_space(self._sync)
+
+    def _sync(self) -> None:
+        with self._store.explained():
+            sync_commits(self._store)
+        self._is_synced = True

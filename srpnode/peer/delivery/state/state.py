@@ -80,6 +80,9 @@ class State(Store):
 
     def add(self, entry: Entry, event_id: bytes, clock: int) -> None:
         """Stores an event of our own. With its ID it counts as read, because it will come back."""
+        self.claim_space(lambda: self._insert(entry, event_id, clock))
+
+    def _insert(self, entry: Entry, event_id: bytes, clock: int) -> None:
         value = _dump_entry(entry)
         room = self._room_states.get(entry.subcluster_id) or self.open_room(entry.subcluster_id)
         with self.explained(), room.transaction():

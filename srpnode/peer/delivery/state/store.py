@@ -6,13 +6,17 @@ import contextlib
 import json
 import logging
 import os
+import shutil
 import sqlite3
 import zlib
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 
+from srpnode.peer.delivery.state.copies import FOLDER_NAME, Copies
 from srpnode.peer.errors import StateError
+
+T = TypeVar("T")
 
 FILE_NAME = "state.sqlite"
 VERSION = 1
@@ -57,6 +61,7 @@ class Store:
         self.failure: StateError | None = None
         self.is_closed = False
         self.path = Path(folder).expanduser() / FILE_NAME
+        self.copies = Copies(self.path.parent)
         with self.explained():
             self.path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
             if not self.path.exists():  # closing any descriptor would release SQLite's lock
@@ -111,6 +116,15 @@ class Store:
         with self.in_background():
             self.put(name, value)
 
+    def claim_space(self, write: Callable[[], T]) -> T:
+        """Runs a write of the outbox. If it fails, the local copies give way."""
+        try:
+            return write()
+        except StateError:
+            if self.is_closed or not self.copies.remove_all():
+                raise
+        return write()
+
     @contextlib.contextmanager
     def explained(self) -> Iterator[None]:
         try:
@@ -134,7 +148,8 @@ class Store:
 
 
 def remove_state(folder: str | os.PathLike[str]) -> None:
-    """Deletes the `state` of a closed peer, as a logout needs: its keys, outbox and positions.
+    """Deletes the `state` of a closed peer, as a logout needs: its keys, outbox, positions
+    and local copies.
 
     Other files in the folder stay. Raises StateError if a peer still uses it.
     """
@@ -157,6 +172,8 @@ def remove_state(folder: str | os.PathLike[str]) -> None:
 
 
 def _delete(path: Path) -> None:
+    with contextlib.suppress(FileNotFoundError):
+        shutil.rmtree(path.with_name(FOLDER_NAME))
     for suffix in ("", "-wal", "-shm", "-journal"):
         Path(f"{path}{suffix}").unlink(missing_ok=True)
 
