@@ -25,7 +25,7 @@ from srpnode.config import installation, issuers
 from srpnode.config import load as configuration
 from srpnode.config.schema import Application, Config, Listen
 from srpnode.daemon.commands import control
-from srpnode.daemon.health import assessment, conntrack, preflight
+from srpnode.daemon.health import assessment, backup, conntrack, preflight
 from srpnode.daemon.health.conditions import CRITICAL
 from srpnode.daemon.shared import interfaces
 from srpnode.daemon.shared.units import amount
@@ -126,8 +126,18 @@ def _report(status: dict[str, Any]) -> Iterator[Finding]:
         yield Finding(item["name"], state, item["text"], item["remedy"])
     if status.get("blocks"):
         yield Finding("blocks", FINE, f"{status['blocks']} active: see `srpnode blocks`")
+    yield from _backups(status)
     for identity in status["identities"]:
         yield from _counters(identity)
+
+
+def _backups(status: dict[str, Any]) -> Iterator[Finding]:
+    """An operator may have other means, so a server without the timer is fine."""
+    parts = [backup.summarize(status)]
+    if status.get("backup", {}).get("timer") == "off":
+        parts.append("`systemctl enable --now srpnode-backup.timer` makes one every night")
+    if any(parts) and not any(backup.conditions(status)):
+        yield Finding("backup", FINE, "; ".join(filter(None, parts)))
 
 
 def _test_as_client(
@@ -136,7 +146,9 @@ def _test_as_client(
     """Raises OperatorError."""
     services = [Service(url) for url in via if isinstance(url, str)]
     for service in services:
-        yield asyncio.run(_test_url(service))
+        finding = asyncio.run(_test_url(service))
+        clone = asyncio.run(_find_clone(service, status)) if finding.state != BAD else None
+        yield clone or finding
     if status.get("http") and not services:
         yield from asyncio.run(_test_shown_urls(status))
     yield from _test_tokens(config)
@@ -175,6 +187,23 @@ async def _test_url(service: Service) -> Finding:
     return Finding("URL", FINE, f"{service.url} {URL_WORKS}")
 
 
+async def _find_clone(service: Service, status: dict[str, Any]) -> Finding | None:
+    """After a move, the name may still lead to the old server, which has the same keys.
+
+    A listing starts with the entries of the server that sent it.
+    """
+    own_ids = {identity["peerId"] for identity in status["identities"]}
+    if not (service.listing and status.get("http") and service.entries[0].pinned in own_ids):
+        return None
+    own = Service(parse.url(status["http"]["url"]))
+    await own.fetch()
+    if not own.listing or own.listing.get("instance") == service.listing.get("instance"):
+        return None
+    text = f"{service.url} leads to another process that has this server's peer IDs"
+    remedy = "after a move, disable the old server, and point the name to this one"
+    return Finding("URL", WARNING, text, remedy)
+
+
 async def _test_shown_urls(status: dict[str, Any]) -> list[Finding]:
     """Tests the HTTP service, then each other URL that `srpnode status` shows.
 
@@ -187,7 +216,7 @@ async def _test_shown_urls(status: dict[str, Any]) -> list[Finding]:
         return [Finding("HTTP service", WARNING, finding.text, "journalctl -u srpnode")]
     public = [url for url in _shown_urls(status) if url != own]
     hint = "" if public else "; test the public URL with --via URL"
-    findings = await asyncio.gather(*(_test_public_url(url, own) for url in public))
+    findings = await asyncio.gather(*(_test_public_url(url, own, status) for url in public))
     return [Finding("HTTP service", FINE, f"{own} works{hint}"), *findings]
 
 
@@ -201,7 +230,7 @@ def _shown_urls(status: dict[str, Any]) -> list[str]:
         return []
 
 
-async def _test_public_url(url: str, own: str) -> Finding:
+async def _test_public_url(url: str, own: str, status: dict[str, Any]) -> Finding:
     service = Service(url)
     try:
         async with asyncio.timeout(URL_TIMEOUT_S):
@@ -210,7 +239,7 @@ async def _test_public_url(url: str, own: str) -> Finding:
         text = f"no response from {url} within {URL_TIMEOUT_S:g} s"
         return Finding("URL", WARNING, text, remedies.for_unreachable(url, own))
     if finding.state != BAD:  # a request from this machine may well seem to come from the proxy
-        return Finding("URL", FINE, f"{url} {URL_WORKS}")
+        return await _find_clone(service, status) or Finding("URL", FINE, f"{url} {URL_WORKS}")
     if service.error and service.error.code in ("connection", "proxy", "certificate"):
         return Finding("URL", WARNING, finding.text, remedies.for_unreachable(url, own))
     return finding._replace(state=WARNING)

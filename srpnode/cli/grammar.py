@@ -128,6 +128,7 @@ TICKET = option("ticket TICKET", "as the other machine printed it, or @FILE to r
 SEND_TIMEOUT = "how long to wait for a receiver (default: no limit, but 10m after a failed attempt)"
 LISTEN = "accept TCP connections on PORT of 127.0.0.1, or on ADDRESS:PORT"
 HISTORY_ACTION = "usage (the default), purge, export, import, or accept (give up a missing history)"
+HISTORY_FILE = "the file to export to, or the export or backup to import; - is a pipe"
 ACTIONS: dict[str, Any] = {
     "choices": ("usage", "purge", "export", "import", "accept"),
     "default": "usage",
@@ -199,13 +200,33 @@ COMMANDS: dict[str, tuple[str, tuple[Option, ...]]] = {
         (
             *NODE,
             option("action ACTION", HISTORY_ACTION, **ACTIONS),
-            option(
-                "file FILE", "the file to export to or import from; - is a pipe", Path, nargs="?"
-            ),
+            option("file FILE", HISTORY_FILE, Path, nargs="?"),
             option("--application NAME", "name or cluster ID; usage then lists its largest rooms"),
             option("--room ID", "purge or import only the room with this ID", reader(parse.hex_id)),
             option("--older-than TIME", "purge only events of this age, such as 90d", reader(age)),
             option("--include-values", "with --older-than, also purge the values of that age"),
+        ),
+    ),
+    "backup": (
+        "write the configuration, keys, secrets and history into one file",
+        (
+            *NODE,
+            SET,
+            option("file FILE", "the file to write, or a folder, which gets a file with the date"),
+            option("--no-history", "leave history out, as all but one server of a cluster should"),
+            option("--keep N", "good backups to keep in a folder (default: 3)", COUNT, 3),
+        ),
+    ),
+    "restore": (
+        "put back the files and the history of a backup, while the server is stopped",
+        (
+            *NODE,
+            SET,
+            option("file FILE", "a file that `srpnode backup` has written", Path),
+            option("--check", "only verify the file, and describe it"),
+            option("--replace", "also replace the files of a server that is in use"),
+            option("--with-history", "import the history even if the engine is NATS"),
+            option("--allow PATH", "also write this file, or into this folder", **MANY),
         ),
     ),
     "token": (
@@ -349,6 +370,7 @@ COMMANDS: dict[str, tuple[str, tuple[Option, ...]]] = {
 
 GROUPS = {
     "Run a server": ("run", "web", "http", "check", "reload", "info", "history"),
+    "Back it up": ("backup", "restore"),
     "Watch it": ("status", "top", "peers", "doctor"),
     "Control access": ("token", "block", "unblock", "blocks"),
     "Send files and forward ports": ("send", "receive", "expose", "connect"),
@@ -359,6 +381,8 @@ ROOM = "--cluster demo --subcluster room --via HOST"
 EXAMPLES = {
     "run": ("--demo", "--web", "--set advertise=203.0.113.9"),
     "history": ("export backup.srph", "purge --application chat"),
+    "backup": ("/root/srpnode.tar", "/var/backups/srpnode/ --keep 7"),
+    "restore": ("--check srpnode.tar", "srpnode.tar"),
     "doctor": ("--via https://node.example.org",),
     "token": ("alice --for 90d",),
     "block": ("198.51.100.0/24 --for 1h", "node:alice --for 90d"),

@@ -5,13 +5,14 @@ It uses the engine beside the service.
 
 import argparse
 import asyncio
+import errno
 import heapq
 import os
 import shutil
 import sys
 import tempfile
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any, BinaryIO
@@ -30,9 +31,10 @@ from srpnode.daemon.commands import control
 from srpnode.daemon.shared.journal import Journal
 from srpnode.daemon.shared.units import amount
 from srpnode.daemon.state import histories, state_dir
+from srpnode.daemon.state.owners import acting_as_owner
 from srpnode.errors import OperatorError
 from srpnode.history import identity
-from srpnode.history.backup import backups, restore
+from srpnode.history.backup import backups, restore, tarball
 from srpnode.history.backup.archive import Summary
 from srpnode.history.backup.export import Export
 from srpnode.history.backup.rescue import Wreck
@@ -76,21 +78,38 @@ def history(options: argparse.Namespace) -> int:
         raise OperatorError("accept applies to the whole store, so it takes no --application")
     if options.action == "purge" and not options.application:
         raise OperatorError("name what to purge with --application, and perhaps --room")
-    try:
+    with explaining_errors(options.file):
         loaded = configuration.load(options.config)
         if not loaded.files and not loaded.config.application and options.action != "export":
             print(NO_CONFIGURATION, file=sys.stderr)
         figures, text = asyncio.run(_run(loaded.config, options))
-    except LogError as error:
-        raise OperatorError(str(error)) from None
-    except OSError as error:
-        remedy = "; run this with sudo" if isinstance(error, PermissionError) else ""
-        raise OperatorError(f"{error.filename or options.file}: {error.strerror}{remedy}") from None
     if options.action == "export" and _is_stream(options.file):
         print(text, file=sys.stderr)
     else:
         show(options, figures, text)
     return 0
+
+
+@contextmanager
+def explaining_errors(file: Path | str) -> Iterator[None]:
+    """Turns errors of the engine and of files into OperatorError. `file` is the likely one."""
+    try:
+        yield
+    except LogError as error:
+        raise OperatorError(str(error)) from None
+    except OSError as error:
+        remedy = ""
+        if isinstance(error, PermissionError):
+            remedy = "; run this with sudo" if os.geteuid() else "; check its owner and mode"
+        elif error.errno in (errno.ENOSPC, errno.EDQUOT):
+            remedy = "; make room on its disk, or choose another"
+        raise OperatorError(f"{error.filename or file}: {error.strerror}{remedy}") from None
+
+
+def read_known(config: Config) -> histories.KnownHistories:
+    """The histories that the node remembers."""
+    with acting_as_owner(config.state_dir):
+        return histories.KnownHistories(config.state_dir, Journal("error"))
 
 
 async def _run(config: Config, options: argparse.Namespace) -> Result:
@@ -127,15 +146,15 @@ def _require_file(config: Config, known: histories.KnownHistories) -> None:
     """Only the service and an import create the database."""
     path = database_path(config)
     if engine_name(config) == "sqlite" and not path.exists():
-        remedy = _describe_missing(config, known, []) or 'set history = "7d" in an [[application]]'
+        remedy = describe_missing(config, known, []) or 'set history = "7d" in an [[application]]'
         raise OperatorError(f"{path} does not exist; {remedy}")
 
 
 async def _check_store(engine: Engine, config: Config, known: histories.KnownHistories) -> str:
-    return _describe_missing(config, known, await engine.identities(), await engine.stamps())
+    return describe_missing(config, known, await engine.identities(), await engine.stamps())
 
 
-def _describe_missing(
+def describe_missing(
     config: Config,
     known: histories.KnownHistories,
     identities: list[str],
@@ -267,7 +286,6 @@ async def _import(
     engine: Engine, config: Config, options: argparse.Namespace, known: histories.KnownHistories
 ) -> Result:
     wanted = options.application and _resolve(config, options.application)
-    cutoffs_ms = _find_cutoffs_ms(config)
 
     def is_wanted(room: Room) -> bool:
         is_in_cluster = not wanted or _is_cluster(room.cluster, wanted)
@@ -282,13 +300,37 @@ async def _import(
             file = stack.enter_context(tempfile.TemporaryFile(dir=directory))
             shutil.copyfileobj(pipe, file)
             file.flush()
-        had = restore.Had(
-            identities=list(filter(is_identity, known.locations)),
-            clusters={bytes.fromhex(cluster_id(each)) for each in config.application},
-            stamps=known.newest_stamps,
-        )
-        counts = await restore.import_file(engine, file, cutoffs_ms, is_wanted, _warn_of_value, had)
-    if not counts["rooms"] and (wanted or options.room):
+        start = 0
+        if tarball.is_backup(file):
+            made = tarball.read(file)
+            if not made.history:
+                raise OperatorError(f"{options.file} is a backup without history")
+            start = made.history_offset
+        selection = is_wanted if wanted or options.room else None
+        figures, text = await import_export(engine, config, known, file, start, selection)
+    return figures, Text(text)
+
+
+async def import_export(
+    engine: Engine,
+    config: Config,
+    known: histories.KnownHistories,
+    file: BinaryIO,
+    start: int,
+    selection: Callable[[Room], bool] | None = None,
+) -> tuple[dict[str, int], str]:
+    """Imports the export that begins at `start`. Returns the result for --json and for people."""
+    had = restore.Had(
+        identities=list(filter(is_identity, known.locations)),
+        clusters={bytes.fromhex(cluster_id(each)) for each in config.application},
+        stamps=known.newest_stamps,
+    )
+    is_wanted = selection or (lambda _: True)
+    cutoffs_ms = _find_cutoffs_ms(config)
+    counts = await restore.import_file(
+        engine, file, cutoffs_ms, is_wanted, _warn_of_value, had, start
+    )
+    if selection and not counts["rooms"]:
         raise OperatorError("the file has no such room or application; nothing was imported")
     found = {key: counts[key] for key in IMPORT_NOTES if counts[key]}
     lines = [f"imported {_count(counts['imported'], 'record')}"]
@@ -297,7 +339,7 @@ async def _import(
         lines.append(IMPORT_NOTES[key].format_map(nouns))
     if problem := await _check_store(engine, config, known):
         lines.append(problem)
-    return {"imported": counts["imported"], **found}, Text("\n".join(lines))
+    return {"imported": counts["imported"], **found}, "\n".join(lines)
 
 
 def _warn_of_value(room: Room, key: str) -> None:
@@ -340,9 +382,9 @@ async def _export(
     previous = None if is_stream else backups.read_summary(path)
     with _open_stream(path) if is_stream else _open_temporary(path) as file:
         export = Export(file)
-        identities, harm = await _read_store(engine, config, options.application, export)
-        missing = _describe_missing(config, known, identities, export.stamps)
-        export.finish(not harm, identities, lacks_history=bool(missing))
+        identities, harm, missing = await fill_export(
+            engine, config, known, export, options.application
+        )
         problem = harm or missing
         is_other = _is_other_history(previous, identities)
         if not export.records and not harm and (problem or is_other):
@@ -362,6 +404,20 @@ async def _export(
     if problem:
         raise OperatorError("; ".join(parts))
     return {"exported": export.records}, Text("; ".join(parts))
+
+
+async def fill_export(
+    engine: Engine,
+    config: Config,
+    known: histories.KnownHistories,
+    export: Export,
+    application: str | None = None,
+) -> tuple[list[str], str, str]:
+    """Returns the store's identities, what is damaged, and which history the store lacks."""
+    identities, harm = await _read_store(engine, config, application, export)
+    missing = describe_missing(config, known, identities, export.stamps)
+    export.finish(not harm, identities, lacks_history=bool(missing))
+    return identities, harm, missing
 
 
 def _is_other_history(previous: Summary | None, identities: list[str]) -> bool:

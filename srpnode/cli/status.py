@@ -10,7 +10,7 @@ from rich.text import Text
 from srpnode.cli import answers
 from srpnode.cli.formatting import fields, show
 from srpnode.daemon.commands.info import endpoints
-from srpnode.daemon.health import assessment
+from srpnode.daemon.health import assessment, backup
 from srpnode.daemon.shared.units import amount, count
 
 Figures = dict[str, Any]
@@ -35,6 +35,7 @@ def text(figures: Figures) -> Group:
         "access": _access(figures["access"], figures["blocks"]),
         "clients": assessment.clients(figures),
         "history": _history(figures),
+        "backup": backup.summarize(figures),
         "traffic": _traffic(figures),
     }
     summary = fields({name: row for name, row in rows.items() if row})

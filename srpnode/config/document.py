@@ -24,10 +24,10 @@ class Document:
         self.files: list[str] = []
         self.warnings: list[str] = []
 
-    def read(self, path: str) -> None:
-        """Adds a file. Raises OperatorError."""
+    def read(self, path: str, content: bytes | None = None) -> None:
+        """Adds a file, or the content that it is going to have. Raises OperatorError."""
         self.files.append(path)
-        self.add(path, _text(path))
+        self.add(path, _text(path, _read(path) if content is None else content))
 
     def add(self, name: str, text: str) -> None:
         """Adds the text of a file. Raises OperatorError with a line for each fault."""
@@ -98,12 +98,15 @@ class Document:
         return self.places[where]
 
 
-def _text(path: str) -> str:
+def _read(path: str) -> bytes:
     try:
         with open(path, "rb") as file:
-            data = file.read(FILE_MAX + 1)
+            return file.read(FILE_MAX + 1)
     except OSError as error:
         raise OperatorError(f"{path}:1: file: cannot be read ({error.strerror})") from None
+
+
+def _text(path: str, data: bytes) -> str:
     if len(data) > FILE_MAX:
         raise OperatorError(f"{path}:1: file: longer than {FILE_MAX} bytes")
     try:

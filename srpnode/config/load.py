@@ -51,7 +51,7 @@ def load(path: str | None) -> Loaded:
     missing = installation.explain_missing_file(path)
     if missing and not is_embedded:
         raise OperatorError(missing)
-    drop_ins, warnings = _drop_ins(path)
+    drop_ins, warnings = list_drop_ins(path)
     if is_embedded:
         warnings = [f"{file}:1: file: ignored because {path} is missing" for file in drop_ins]
     if missing:
@@ -59,9 +59,21 @@ def load(path: str | None) -> Loaded:
     document = Document()
     for file in () if is_embedded else (path, *drop_ins):
         document.read(file)
+    config = embedded() if is_embedded else Config(listen=schema.default_listen())
+    return _fill(config, document, path, warnings)
+
+
+def preview(path: str, contents: dict[str, bytes]) -> Loaded:
+    """What load() would return if `path` and its drop-ins were these files."""
+    document = Document()
+    for file in sorted(contents):
+        document.read(file, contents[file])
+    return _fill(Config(listen=schema.default_listen()), document, path, [])
+
+
+def _fill(config: Config, document: Document, path: str, warnings: list[str]) -> Loaded:
     for setting in filter(str.strip, os.environ.get(SETTINGS, "").split("\n")):
         document.add_setting(setting.strip())
-    config = embedded() if is_embedded else Config(listen=schema.default_listen())
     if not document.places:
         return Loaded(config, (), tuple(warnings))
     warnings += document.warnings
@@ -77,7 +89,7 @@ def load(path: str | None) -> Loaded:
     validator.finish()
     _follow_set_limits(document, config)
     _warn(validator, config)
-    is_http_optional = ("http", "listen") not in document.places and not _has_history(config)
+    is_http_optional = ("http", "listen") not in document.places and not has_history(config)
     if is_http_optional:
         _give_up_http_port(validator, config)
     _warn_of_http(validator, config)
@@ -113,7 +125,7 @@ def embedded() -> Config:
     return config
 
 
-def _drop_ins(path: str) -> tuple[list[str], list[str]]:
+def list_drop_ins(path: str) -> tuple[list[str], list[str]]:
     """The drop-ins in order, and warnings about files that only look like drop-ins."""
     directory = path + ".d"
     try:
@@ -225,7 +237,7 @@ def _follow_set_limits(document: Document, config: Config) -> None:
         web.sessions_per_address //= 2
 
 
-def _has_history(config: Config) -> bool:
+def has_history(config: Config) -> bool:
     return any(application.history != "off" for application in config.application)
 
 
@@ -247,7 +259,7 @@ def _warn(validator: Validator, config: Config) -> None:
     if config.cache.ttl > schema.Cache().ttl:
         reason = "events live six hours at most; use an application's history for longer"
         validator.warn(("cache", "ttl"), reason)
-    if _has_history(config) and config.peer and config.history.engine == "sqlite":
+    if has_history(config) and config.peer and config.history.engine == "sqlite":
         reason = "servers do not share a SQLite history; use NATS, or give clients only one URL"
         validator.warn(("peer",), reason)
     if len(config.listen) == 1 and not config.peer:

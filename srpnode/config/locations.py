@@ -19,16 +19,29 @@ def follow_state_dir(config: schema.Config, path: str) -> None:
     """Moves the default paths of gateway and HTTP service. `path` is the configuration file."""
     if config.state_dir == schema.DEFAULT_STATE_DIR:
         return
-    web, http = config.web, config.http
-    if os.path.realpath(path) != os.path.realpath(schema.DEFAULT_FILE):
+    http = config.http
+    if not is_default(path):
         if http.state_dir == schema.DEFAULT_HTTP_STATE_DIR:
             http.state_dir = os.path.join(config.state_dir, "http")
         if http.status_file == schema.DEFAULT_HTTP_STATUS:
             http.status_file = os.path.join(config.state_dir, "http.json")
     # A gateway that is started separately may run as a user who cannot enter state_dir.
     if SUPERVISED in os.environ:
-        has_certificate = os.access(os.path.join(web.state_dir, "gateway.pem"), os.R_OK)
-        if web.state_dir == schema.DEFAULT_WEB_STATE_DIR and not has_certificate:
-            web.state_dir = os.path.join(config.state_dir, "web")
-        if web.status_file == schema.DEFAULT_WEB_STATUS:
-            web.status_file = os.path.join(config.state_dir, "web.json")
+        follow_with_gateway(config)
+
+
+def follow_with_gateway(config: schema.Config) -> None:
+    """Moves the gateway's default paths to where `srpnode run --web` has them."""
+    if config.state_dir == schema.DEFAULT_STATE_DIR:
+        return
+    web = config.web
+    has_certificate = os.access(os.path.join(web.state_dir, "gateway.pem"), os.R_OK)
+    if web.state_dir == schema.DEFAULT_WEB_STATE_DIR and not has_certificate:
+        web.state_dir = os.path.join(config.state_dir, "web")
+    if web.status_file == schema.DEFAULT_WEB_STATUS:
+        web.status_file = os.path.join(config.state_dir, "web.json")
+
+
+def is_default(path: str) -> bool:
+    """Whether this is the configuration file of the packaged services."""
+    return os.path.realpath(path) == os.path.realpath(schema.DEFAULT_FILE)

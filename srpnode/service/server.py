@@ -1,6 +1,7 @@
 """The routes of the service, and what they know of the node and the gateway."""
 
 import contextlib
+import secrets
 import time
 from collections.abc import Awaitable, Callable
 
@@ -42,6 +43,7 @@ class Server:
         self.files = Files()
         self.listing: service.Listing | None = None
         self._web: exchange.Figures | None = None
+        self._instance = secrets.token_hex(8)  # tells this server from one with the same keys
         self._access = config.access
         self._clients = Clients(config.http, config.access, self.counts)
         memory = Memory(memory_bytes - history_bytes)
@@ -108,6 +110,7 @@ class Server:
         body = peers.document(self.listing, self._web, client_of(request), self.config.http.servers)
         if request.path == PLAIN_ENTRIES:
             return web.json_response(body["peers"])
+        body["instance"] = self._instance
         if connection_of(request).is_untrusted_proxy:
             body["untrustedProxy"] = True
         if self._clients.is_hidden(client_of(request), request):

@@ -15,6 +15,7 @@ from srpnode.config import load as configuration
 from srpnode.config.applications import effective_access
 from srpnode.config.schema import Config
 from srpnode.daemon.commands.control import Command
+from srpnode.daemon.health import backup
 from srpnode.daemon.health.compat import add_old_status
 from srpnode.daemon.health.conditions import Health, advise
 from srpnode.daemon.health.history import figures_of
@@ -102,6 +103,7 @@ class Commands:
             "http": read_http_status(self.identities.config.http),
             "federation": list(self.identities.each_remote()),
             "access": _describe_access(self.identities.config),
+            "backup": backup.describe(self.identities.config.state_dir, self.parts.is_service),
         }
         status["processes"] = self.parts.describe(status, self.listing.configured_s)
         self._edits.look(self.identities.config)

@@ -10,7 +10,7 @@ from typing import Any, TypedDict
 
 from srpnode import parse
 from srpnode.config.schema import Config
-from srpnode.daemon.health import history, processes
+from srpnode.daemon.health import backup, history, processes
 from srpnode.daemon.health.reached_limits import Ceilings
 from srpnode.daemon.shared import interfaces, journal, machine, own_names
 from srpnode.daemon.shared.journal import Journal, Level
@@ -70,6 +70,7 @@ KINDS = {
     "advertise_unresolved": (WARNING, "the node keeps its last address until DNS works again"),
     "source_rewritten": (WARNING, "use host networking, or externalTrafficPolicy: Local"),
     "state_unsaved": (WARNING, "make room on its disk, and check its owner"),
+    "backup_failed": (WARNING, backup.REMEDY),
     "memory_short": (WARNING, "lower cache.max_bytes, or give the service more memory"),
     "limit_reached": (WARNING, "raise that setting, unless the traffic is unwanted"),
     "cache_full": (WARNING, "raise that setting or use history, if clients miss events"),
@@ -80,8 +81,8 @@ KINDS = {
 }
 
 # These do not fail even the strict readiness check, on which rolling upgrades wait. A busy node is
-# always at some limit, an edit alone changes nothing, a server need not run every part, and the
-# version of NATS is the same as before the upgrade.
+# always at some limit, an edit alone changes nothing, a server need not run every part, the
+# version of NATS is the same as before the upgrade, and no client depends on a backup.
 HARMLESS = (
     "limit_reached",
     "cache_full",
@@ -89,6 +90,7 @@ HARMLESS = (
     "metrics_down",
     "history_unserved",
     "history_unsound",
+    "backup_failed",
 )
 
 MISTAKES = {
@@ -136,6 +138,7 @@ class Health:
             found.append(("state_unsaved", f"nothing can be saved in {config.state_dir}"))
         found += history.conditions(status)
         found += _unserved_history(status)
+        found += backup.conditions(status)
         if self.missing_history:
             found.append(("history_missing", self.missing_history))
         if self.is_refilling:

@@ -1,13 +1,14 @@
 """Writes the figures of `srpnode status --json` for Prometheus."""
 
 import itertools
+import math
 import os
 import resource
 import time
 from collections.abc import Iterable, Iterator
 from typing import Any
 
-from srpnode.daemon.health import compat, history
+from srpnode.daemon.health import backup, compat, history
 from srpnode.daemon.health.conditions import KINDS
 
 STARTED_S = round(time.time(), 2)  # constant, because restart alerts count its changes
@@ -78,6 +79,7 @@ METRICS = {
     "srpnode_http_events_total": ("event", "Events and traffic in the HTTP service."),
     "srpnode_http_dropped_total": ("reason", "Requests and connections the service refused."),
     **history.METRICS,
+    **backup.METRICS,
     "process_start_time_seconds": ("", "Start of the process, in Unix time."),
     "process_cpu_seconds_total": ("", "User and system CPU time."),
     "process_virtual_memory_bytes": ("", "Virtual memory size."),
@@ -120,6 +122,8 @@ def _lines(status: dict[str, Any]) -> Iterator[str]:
     yield from _handling_times(status["identities"])
     yield from _conditions({item["name"] for item in status["conditions"]})
     yield from of_other_processes(status)
+    age_s = status.get("backup", {}).get("age_s")
+    yield from _metric("srpnode_backup_age_seconds", [("", math.inf if age_s is None else age_s)])
     for old in compat.old_metrics(status):
         yield from _metric(*old)
 

@@ -45,7 +45,7 @@ class Parts:
         self._files = {"web": config.web.status_file, "http": config.http.status_file}
         self._has_http = bool(config.http.listen)
         self._settings = {name: fixed_at_start(config, name) for name in ("node", *TITLES)}
-        self._is_service = os.environ.get("RUNTIME_DIRECTORY") == "/run/srpnode"
+        self.is_service = os.environ.get("RUNTIME_DIRECTORY") == "/run/srpnode"
         self._logged_s = dict.fromkeys(TITLES, time.time() - FAILURE_S)
 
     def describe(self, status: Figures, configured_s: float) -> dict[str, Part]:
@@ -82,7 +82,7 @@ class Parts:
                 self._log.write(journal.TROUBLE, text, source=text)
 
     def _is_enabled(self, name: str) -> bool:
-        return self._is_service and os.path.exists(ENABLED.format(name))
+        return self.is_service and os.path.exists(ENABLED.format(name))
 
     def _judge(self, name: str, uptime_s: float) -> State:
         """The state of a part that reports nothing."""
@@ -96,7 +96,7 @@ class Parts:
 
     def _read_failure(self, name: str) -> tuple[float, str]:
         """Time and reason."""
-        if not self._is_service:
+        if not self.is_service:
             return 0.0, ""
         try:
             text, failed_s = exchange.read_bytes(FAILURE.format(name))

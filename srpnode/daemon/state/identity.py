@@ -39,6 +39,12 @@ def load_or_make(directory: str, name: str) -> Identity:
     """The identity of that name. Makes and stores a new one if necessary. Raises OperatorError."""
     path = path_of(directory, name)
     data = state_dir.load_or_make(path, lambda: _text(_from_seed(name, os.urandom(32))).encode())
+    return decode(directory, name, data)
+
+
+def decode(directory: str, name: str, data: bytes) -> Identity:
+    """The identity in the content of its key file. Raises OperatorError."""
+    path = path_of(directory, name)
     text = data.decode("ascii", "replace")
     if text.startswith("srpnode identity ") and not text.startswith(VERSION_LINE):
         raise OperatorError(f"{path}: identity was created by a newer srpnode; upgrade")

@@ -14,6 +14,10 @@ from srpnode.errors import OperatorError
 READ = os.O_RDONLY | os.O_CLOEXEC | os.O_NOFOLLOW | os.O_NONBLOCK
 
 
+class InUseError(OperatorError):
+    """Another process holds the lock."""
+
+
 def remedy_for(error: OSError, directory: str) -> str:
     """What to do about a failure to use a directory or a file in it."""
     if error.errno in (errno.ENOSPC, errno.EDQUOT):
@@ -61,9 +65,7 @@ def lock(state_dir: str, control_socket: str) -> Iterator[None]:
             fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except OSError:
             problem = f"used by another srpnode (process {file.readline().strip() or 'unknown'})"
-            raise OperatorError(
-                f"{state_dir}: {problem}; stop it or set another state_dir"
-            ) from None
+            raise InUseError(f"{state_dir}: {problem}; stop it or set another state_dir") from None
         try:
             with contextlib.suppress(OSError):  # on a full disk the lock works without its text
                 file.truncate(0)
@@ -88,7 +90,7 @@ def load_or_make(path: str, make: Callable[[], bytes]) -> bytes:
     with contextlib.suppress(secret_files.MissingError):
         return secret_files.read(path)
     try:
-        temporary = _write_temporary(path, make())
+        temporary = write_temporary(path, make())
         try:
             os.link(temporary, path)
         finally:
@@ -106,7 +108,7 @@ def load_or_make(path: str, make: Callable[[], bytes]) -> bytes:
 
 def write_over(path: str, data: bytes) -> None:
     """Replaces a file, with mode 0600. Raises OSError."""
-    temporary = _write_temporary(path, data)
+    temporary = write_temporary(path, data)
     try:
         os.rename(temporary, path)
     except OSError:
@@ -115,7 +117,8 @@ def write_over(path: str, data: bytes) -> None:
     disk.sync_name(path)
 
 
-def _write_temporary(path: str, data: bytes) -> str:
+def write_temporary(path: str, data: bytes) -> str:
+    """Writes a file beside `path`, with mode 0600. Returns its name. Raises OSError."""
     temporary = f"{path}.{os.getpid()}.new"
     with contextlib.suppress(FileNotFoundError):
         os.unlink(temporary)

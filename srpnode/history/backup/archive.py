@@ -93,16 +93,16 @@ def write_entry(file: BinaryIO, kind: int, header: dict[str, Any], body: bytes =
     file.write(PREFIX.pack(len(message), zlib.crc32(message)) + message)
 
 
-def check(file: BinaryIO) -> tuple[list[Section], Summary]:
-    """Reads and checks the whole file. Raises LogError."""
-    if (line := os.pread(file.fileno(), len(FIRST_LINE), 0)) != FIRST_LINE:
+def check(file: BinaryIO, start: int = 0) -> tuple[list[Section], Summary]:
+    """Reads and checks the whole export, which begins at `start`. Raises LogError."""
+    if (line := os.pread(file.fileno(), len(FIRST_LINE), start)) != FIRST_LINE:
         problem = "needs a newer srpnode" if line.startswith(MAGIC) else "is not a history export"
         raise LogError("malformed", f"the file {problem}; nothing was imported")
     sections: dict[Room, Section] = {}
     room = None
     count = 0
     try:
-        for offset, entry in _read(file, len(FIRST_LINE)):
+        for offset, entry in _read(file, start + len(FIRST_LINE)):
             _to_holes(entry)
             if entry.request_id == ROOM:
                 room, floor = _to_room(entry)
@@ -121,10 +121,11 @@ def check(file: BinaryIO) -> tuple[list[Section], Summary]:
     raise LogError("malformed", "the file is damaged or incomplete; nothing was imported")
 
 
-def read_summary(file: BinaryIO) -> Summary | None:
-    """Reads only the end of an export. None if it was cut off."""
-    start = file.seek(max(file.seek(0, os.SEEK_END) - END_BYTES_MAX, 0))
-    offset = start + file.read().rfind(END_START) - FRAME_BYTES - PREFIX.size
+def read_summary(file: BinaryIO, end: int | None = None) -> Summary | None:
+    """Reads only the end of an export, by default that of the file. None if it was cut off."""
+    end = end or file.seek(0, os.SEEK_END)
+    start = file.seek(max(end - END_BYTES_MAX, 0))
+    offset = start + file.read(end - start).rfind(END_START) - FRAME_BYTES - PREFIX.size
     if offset < len(FIRST_LINE):
         return None
     try:

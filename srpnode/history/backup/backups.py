@@ -1,25 +1,32 @@
-"""Replaces an export file without ever losing the last good export of a history.
+"""Replaces exports and backups without ever losing the last good one of a history.
 
-The previous file is always kept, under the first of FILE.earlier, FILE.earlier.earlier and so on
+The previous export is always kept, under the first of FILE.earlier, FILE.earlier.earlier and so on
 that is free or holds an export which it supersedes. Normally that is FILE.earlier. An export of
 another history or of an old copy, or an empty or partial one, never supersedes a good export.
 
 If all KEPT_MAX names are taken, the oldest export that is not good gives way, or else the oldest.
 FILE.earlier never does: a server that has lost its own state too takes any store for the right one.
+
+A backup gives way only to backups that lose nothing of it; find_loss() has that rule.
 """
 
+from contextlib import suppress
 from dataclasses import dataclass
 from itertools import count, islice
 from pathlib import Path
 
 from srpnode import disk
 from srpnode.core import stamps
+from srpnode.errors import OperatorError
 from srpnode.history import identity
-from srpnode.history.backup import archive
+from srpnode.history.backup import archive, tarball
 from srpnode.history.backup.archive import Summary
+from srpnode.history.backup.tarball import Backup
 
 SUFFIX = ".earlier"
 KEPT_MAX = 8
+DATED_NAME = "srpnode-%Y%m%dT%H%M%SZ.tar"
+DATED_NAMES = "srpnode-????????T??????Z.tar"
 
 
 @dataclass(slots=True)
@@ -89,3 +96,45 @@ def _rank(path: Path) -> tuple[bool, int]:
 def _is_good(summary: Summary) -> bool:
     is_complete = summary.is_whole and not summary.is_selection and not summary.lacks_history
     return is_complete and summary.records > 0
+
+
+def is_backup(path: Path) -> bool:
+    """Also true for an empty file, which may be replaced."""
+    if not path.is_file():
+        return False
+    with path.open("rb") as file:
+        return tarball.is_backup(file) or not file.read(1)
+
+
+def read_backup(path: Path) -> Backup | None:
+    """Reads only the end of its history. None if there is no backup that could be restored."""
+    if path.is_file():
+        with suppress(OperatorError), path.open("rb") as file:
+            return tarball.read(file, checks_history=False)
+    return None
+
+
+def find_loss(newer: Backup, older: Backup) -> str:
+    """Why one backup cannot take the place of another. Empty if it can."""
+    if newer.about.problem and not older.about.problem:
+        return f"the new backup is incomplete: {newer.about.problem}"
+    if not set(older.about.peer_ids) <= set(newer.about.peer_ids):
+        return "it has keys that this server lacks"
+    if not supersedes(newer.history, older.history):
+        return "it has history that the new backup lacks"
+    return ""
+
+
+def prune(path: Path, made: Backup, keep: int) -> list[Path]:
+    """Removes each backup beside the new one at `path` that `keep` newer ones can replace."""
+    kept = [made]
+    removed = []
+    for other in sorted(path.parent.glob(DATED_NAMES), reverse=True):
+        if other == path or not (older := read_backup(other)):
+            continue
+        if sum(not find_loss(newer, older) for newer in kept) >= keep:
+            other.unlink(missing_ok=True)
+            removed.append(other)
+        else:
+            kept.append(older)
+    return removed

@@ -50,8 +50,9 @@ async def import_file(
     is_wanted: Callable[[Room], bool],
     warn: Warn,
     had: Had | None = None,
+    start: int = 0,
 ) -> Counter[str]:
-    """Checks the whole file, then imports the wanted rooms. Raises LogError.
+    """Checks the export, which begins at `start`, then imports the wanted rooms. Raises LogError.
 
     After an import of all rooms, the store continues the file's history.
 
@@ -60,7 +61,7 @@ async def import_file(
     A value that both the store and the file have changed counts as `diverged`, and one that ends
     as null as `emptied`. `warn` hears of both at once, because a repeat may find no trace of them.
     """
-    sections, summary = archive.check(file)
+    sections, summary = archive.check(file, start)
     wanted = [section for section in sections if is_wanted(section.room)]
     await engine.prepare(list({section.room.cluster for section in wanted}))
     if await identity.has_rooms(engine):  # it has a history of its own

@@ -1,0 +1,172 @@
+"""The format of `srpnode backup`, which docs/internals/backup-format.md describes.
+
+A backup may come from anywhere, so nothing here extracts it. A member's name says what the file is,
+and never where it belongs.
+"""
+
+import hashlib
+import json
+import os
+import tarfile
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from itertools import islice
+from typing import BinaryIO, NamedTuple
+
+from srpnode.core.logwire import LogError
+from srpnode.errors import OperatorError
+from srpnode.history.backup import archive
+from srpnode.history.backup.archive import Summary
+
+FORMAT = "FORMAT"
+MAGIC = b"srpnode backup "
+FIRST_LINE = MAGIC + b"1\n"
+HISTORY = "history.srph"
+ABOUT = "about.json"
+SUMS = "SHA256SUMS"
+END = bytes(2 * tarfile.BLOCKSIZE)
+MEMBERS_MAX = 4_096
+FILES_BYTES_MAX = 64_000_000  # of all members but the history, because they are read into memory
+CHUNK_BYTES = 1 << 20
+DAMAGED = "the backup is damaged or incomplete; copy it again, or use an earlier one"
+NO_BACKUP = (
+    "this is not a file of `srpnode backup`; "
+    "restore the archive and the export of 0.7.0 with tar and `srpnode history import`"
+)
+MALFORMED = (tarfile.TarError, LogError, ValueError, LookupError, TypeError, ArithmeticError)
+
+
+class About(NamedTuple):
+    """What a backup says about itself."""
+
+    time: int
+    host: str
+    release: str
+    configuration: str  # the name of the server's file; empty if it had none
+    peer_ids: list[str]
+    problem: str  # what the backup lacks; empty if it is complete
+
+
+class Backup(NamedTuple):
+    about: About
+    files: dict[str, bytes]  # by member name
+    history: Summary | None
+    history_offset: int  # where the export starts in the file
+
+
+class Writer:
+    """Needs an empty file that it can also read."""
+
+    def __init__(self, file: BinaryIO) -> None:
+        self._file = file
+        self._digests: dict[str, str] = {}
+        self.add(FORMAT, FIRST_LINE)
+
+    def add(self, name: str, content: bytes) -> None:
+        self._file.write(_make_header(name, len(content)) + content)
+        self._pad()
+        self._digests[name] = hashlib.sha256(content).hexdigest()
+
+    @contextmanager
+    def add_history(self) -> Iterator[BinaryIO]:
+        """The header is written again when the size is known, so the export needs no copy."""
+        header = self._file.tell()
+        start = header + self._file.write(_make_header(HISTORY, 0))
+        yield self._file
+        size = self._file.tell() - start
+        self._pad()
+        self._file.flush()
+        os.pwrite(self._file.fileno(), _make_header(HISTORY, size), header)
+        self._digests[HISTORY] = _digest(self._file, start, size)
+
+    def finish(self, about: About) -> None:
+        self.add(ABOUT, json.dumps(about._asdict(), indent=2).encode() + b"\n")
+        self.add(SUMS, _list_digests(self._digests))
+        self._file.write(END)
+        self._file.flush()
+
+    def _pad(self) -> None:
+        self._file.write(bytes(-self._file.tell() % tarfile.BLOCKSIZE))
+
+
+def is_backup(file: BinaryIO) -> bool:
+    """Looks only at the start."""
+    start = os.pread(file.fileno(), tarfile.BLOCKSIZE + len(MAGIC), 0)
+    return start.startswith(f"{FORMAT}\0".encode()) and start.endswith(MAGIC)
+
+
+def read(file: BinaryIO, *, checks_history: bool = True) -> Backup:
+    """Checks the whole file, or else all but its history. Raises OperatorError."""
+    if not is_backup(file):
+        raise OperatorError(NO_BACKUP)
+    try:
+        return _read(file, checks_history)
+    except (*MALFORMED, MemoryError, RecursionError):
+        raise OperatorError(DAMAGED) from None
+
+
+def _read(file: BinaryIO, checks_history: bool) -> Backup:
+    members = _list_members(file)
+    export = members.get(HISTORY)
+    small = [member for member in members.values() if member is not export]
+    if sum(member.size for member in small) > FILES_BYTES_MAX:
+        raise ValueError("too large")
+    files = {each.name: os.pread(file.fileno(), each.size, each.offset_data) for each in small}
+    sums = files.pop(SUMS)
+    digests = {name: hashlib.sha256(content).hexdigest() for name, content in files.items()}
+    summary = None
+    if export and checks_history:
+        digests[HISTORY] = _digest(file, export.offset_data, export.size)
+        _, summary = archive.check(file, export.offset_data)
+    elif export:
+        digests[HISTORY] = sums.partition(f"  {HISTORY}\n".encode())[0][-64:].decode()
+        summary = archive.read_summary(file, export.offset_data + export.size)
+    if sums != _list_digests(digests) or (export and not summary):
+        raise ValueError("a checksum differs")
+    del files[FORMAT]
+    about = _to_about(files.pop(ABOUT))
+    return Backup(about, files, summary, export.offset_data if export else 0)
+
+
+def _list_members(file: BinaryIO) -> dict[str, tarfile.TarInfo]:
+    line = os.pread(file.fileno(), len(FIRST_LINE), tarfile.BLOCKSIZE)
+    if line != FIRST_LINE and line[len(MAGIC) : -1].isdigit():
+        raise OperatorError("the backup has a newer format; upgrade srpnode")
+    file.seek(0)
+    with tarfile.open(fileobj=file, mode="r:") as tar:
+        members = list(islice(tar, MEMBERS_MAX))
+        has_end = os.pread(file.fileno(), len(END), tar.offset) == END
+    by_name = {each.name: each for each in members if each.isreg() and each.size >= 0}
+    if not has_end or len(by_name) != len(members):
+        raise ValueError("cut off, or not only regular files with a name each")
+    return by_name
+
+
+def _to_about(content: bytes) -> About:
+    fields = json.loads(content)
+    about = About(*(fields[name] for name in About._fields))
+    texts = about.host, about.release, about.configuration, about.problem, *about.peer_ids
+    if not all(isinstance(text, str) for text in texts) or not 0 <= about.time < 2**33:
+        raise ValueError(about)
+    return about
+
+
+def _make_header(name: str, size: int) -> bytes:
+    """In GNU format, its length does not depend on the size."""
+    member = tarfile.TarInfo(name)
+    member.size = size
+    member.mode = 0o600
+    member.mtime = int(time.time())
+    return member.tobuf(tarfile.GNU_FORMAT)
+
+
+def _digest(file: BinaryIO, start: int, size: int) -> str:
+    digest = hashlib.sha256()
+    for offset in range(0, size, CHUNK_BYTES):
+        digest.update(os.pread(file.fileno(), min(CHUNK_BYTES, size - offset), start + offset))
+    return digest.hexdigest()
+
+
+def _list_digests(digests: dict[str, str]) -> bytes:
+    return os.fsencode("".join(f"{digests[name]}  {name}\n" for name in sorted(digests)))
