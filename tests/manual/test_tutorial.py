@@ -107,9 +107,7 @@ async def read_notes(url, room, token, count):
 @pytest.mark.skipif(not CADDY, reason="caddy is missing: make proxies")
 @pytest.mark.usefixtures("link")  # its namespace also keeps the browser off the Internet
 def test_the_invited_visitor_saves_notes_that_a_backup_restores(tmp_path):
-    _, export, restore = (
-        each.replace("/root", str(tmp_path)) for each in blocks("docs/server/backup.md", "sh")
-    )
+    (back_up,) = blocks("docs/server/backup.md", "sh", "Make a backup")
     written = {"welcome", "thanks", "saved"}
     with deployed(tmp_path) as (site, url, link):
         room, token = dict(parse_qsl(link.partition("#")[2])).values()
@@ -120,10 +118,10 @@ def test_the_invited_visitor_saves_notes_that_a_backup_restores(tmp_path):
         shell(BLOCK.search((ROOT / "docs/guide/members.md").read_text())[1], site.node)
         with pytest.raises(AccessError, match="revoked"):
             asyncio.run(read_notes(url, room, token, 4))
-        shell(export, site.node)
+        shell(back_up.replace("/root", str(tmp_path)), site.node)
 
     with Site(*HELLO, gateway=False) as fresh:
-        shell(re.sub(r"(?m)^tar .*", "", restore), fresh.node)
+        shell(f"srpnode history import {tmp_path}/srpnode.tar", fresh.node)
         assert asyncio.run(read_notes(fresh.url, room, None, 2)) == {"welcome", "thanks"}
 
 

@@ -11,6 +11,7 @@ from tests.packaging.machine import ROOT
 from tests.packaging.server import (
     CONF,
     HISTORY,
+    LOGGED,
     UNITS,
     apt,
     conditions_of,
@@ -26,10 +27,15 @@ from tests.packaging.server import (
     wait_verdict,
 )
 from tests.support.base.waiting import eventually
+from tests.support.clients.manual import blocks
 
 pytestmark = pytest.mark.full
 
 READINESS = "import urllib.request as r; print(r.urlopen('http://127.0.0.1:9511/readyz').read())"
+OLD_BACKUP = """
+(cd /; tar -cf /root/srpnode.tar --exclude=var/lib/srpnode-http etc/srpnode* var/lib/srpnode*)
+srpnode history export /root/history.srph
+"""
 
 
 def test_reload_takes_over_and_a_bad_edit_changes_nothing(machine):
@@ -94,18 +100,21 @@ def test_keys_restored_by_root_are_adopted(machine):
     assert machine.run("srpnode", "info").stdout == info
 
 
-def test_the_manual_moves_a_node_to_a_fresh_installation(machine):
-    guide = (ROOT / "docs/server/backup.md").read_text()  # tests/manual runs its steps for history
-    archive, _, restore = re.findall(r"```sh\n(.*?)```", guide, re.S)
-    restore = re.sub(r"srpnode history .*", "", restore)
-    machine.path(CONF).write_text("private_network = true\n")
+def test_the_manual_restores_the_two_files_of_an_earlier_release(machine):
+    (restore,) = blocks("docs/server/backup.md", "sh", "Backups of 0.7.0 and earlier")
+    machine.path(CONF).write_text(f"private_network = true\n{HISTORY}")
+    systemctl(machine, "restart", "srpnode")
+    machine.run("srpnode", "publish", "news", "kept", *LOGGED)
     info, conf = machine.run("srpnode", "info").stdout, machine.path(CONF).read_text()
-    machine.run("sh", "-ec", archive)
+    machine.run("sh", "-ec", OLD_BACKUP)
     apt(machine, "purge", "srpnode", "srpnode-web")
     install(machine)
     assert machine.run("srpnode", "info").stdout != info
-    assert machine.run("sh", "-ec", restore).stdout == info
+
+    assert machine.run("sh", "-ec", restore).stdout.endswith(info)
+
     assert machine.path(CONF).read_text() == conf
+    assert '"kept"' in machine.run("srpnode", "listen", "news", "-n1", *LOGGED).stdout
 
 
 @pytest.mark.parametrize("command", ["info", "doctor"])

@@ -24,6 +24,7 @@ from tests.packaging.server import (
     publish,
     publish_event,
     reference_peers,
+    show,
     started_at_boot,
     status_of,
     systemctl,
@@ -97,6 +98,8 @@ def test_an_upgrade_keeps_edited_files_and_all_state(debian, old, tmp_path):
         assert status["identities"][0]["gauges"]["cache_max_bytes"] == 20_000_000
         assert status["blocks"] == 1
         assert status["web"]["entry"]["fingerprint"] == before[0]["web"]["fingerprint"]
+        assert status["backup"]["timer"] == "off"
+        assert show(machine, "ActiveState", "srpnode-backup.timer") == "inactive"
         machine.run("python3", "-c", "import srpnode.web.service")
         if hands_over_cache:
             with reference_peers(machine, 1, cluster="stored") as (late,):
