@@ -41,13 +41,16 @@ class Client:
     application  the application's name
     """
 
-    def __init__(self, net: ClientNetwork, application: str, server: Server) -> None:
+    def __init__(
+        self, net: ClientNetwork, application: str, server: Server, is_local_first: bool = False
+    ) -> None:
         """Resumes the queued events of all rooms, joined or not. Raises StateError."""
         self.id = net.public_key.hex()
         self.application = application
         self._network = net
         self._context = net.parts.context
         self._server = server
+        self._is_local_first = is_local_first
         self._attachments = Attachments(self._context, server)
         self._home = Home()
         self._home.enter()
@@ -131,7 +134,12 @@ class Client:
     def _add_room(self, shared_key: bytes) -> None:
         rooms = self._rooms
         rooms[shared_key] = SharedRoom(
-            self._network, self._context, self._server, shared_key, lambda: rooms.pop(shared_key)
+            self._network,
+            self._context,
+            self._server,
+            shared_key,
+            lambda: rooms.pop(shared_key),
+            self._is_local_first,
         )
 
     def _close_rooms(self) -> list[Undelivered]:
@@ -166,7 +174,7 @@ async def connect(
             except UnreachableError as error:
                 error.add_note(OFFLINE_REMEDY)
                 raise
-        return Client(net, application, contact)
+        return Client(net, application, contact, options.get("local_first", False))
 
 
 async def _reach_server(

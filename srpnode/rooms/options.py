@@ -22,6 +22,7 @@ class ClientOptions(TypedDict, total=False):
     token            the access token for a private server, or a function that returns a fresh one
     identity_secret  yields the client's ID, so that a user has the same one on each device
     start_offline    True: return at once, as with `state`, even if the server is away or refuses us
+    local_first      True: on_value() starts with the version that it had last time; needs `state`
     timeout_s        how long to wait for the server, or for a `state` that is in use: 15 s
     network          further settings for network(); see Options
     """
@@ -30,6 +31,7 @@ class ClientOptions(TypedDict, total=False):
     token: TokenOption
     identity_secret: str | None
     start_offline: bool
+    local_first: bool
     timeout_s: float | str | None
     network: Mapping[str, Any] | None
 
@@ -43,8 +45,11 @@ def to_settings(server: ServerOption, application: str, options: ClientOptions) 
         raise TypeError(f"unknown option {min(unknown)!r}: use {', '.join(known)}")
     if not isinstance(application, str) or not application.strip():
         raise ValueError(f'application must be a name such as "hello", not {application!r}')
-    if not isinstance(start_offline := options.get("start_offline", False), bool):
-        raise TypeError(f"start_offline must be True or False, not {start_offline!r}")
+    for name in "start_offline", "local_first":
+        if not isinstance(flag := options.get(name, False), bool):
+            raise TypeError(f"{name} must be True or False, not {flag!r}")
+    if options.get("local_first") and not options.get("state"):
+        raise TypeError("local_first keeps its copy in a state: also pass the option `state`")
     further = dict(options.get("network") or {})
     if not server and not further.get("lan"):
         raise ValueError(f'server must be a URL such as "https://node.example.org", not {server!r}')

@@ -3,6 +3,7 @@
 from collections import deque
 from collections.abc import Callable
 from dataclasses import replace
+from functools import partial
 
 from srpnode.peer.delivery.context import Context
 from srpnode.peer.delivery.room import Restrictions, Room
@@ -19,6 +20,7 @@ from srpnode.rooms.records import Records
 from srpnode.rooms.sender import Sender
 from srpnode.rooms.server import Server
 from srpnode.rooms.status import CLOSED, Status, StatusReporter
+from srpnode.rooms.values.copy import ValueCopy
 from srpnode.rooms.values.values import Values
 
 EVENT_NAMES_MAX = 64
@@ -39,6 +41,7 @@ class SharedRoom:
         server: Server,
         shared_key: bytes,
         on_end: Callable[[], object],
+        is_local_first: bool,
     ) -> None:
         """Raises StateError."""
         state = context.state
@@ -56,7 +59,12 @@ class SharedRoom:
         self.last_sent: str | None = None
         self._reads = ReadHealth(self.reporter.check)
         self.records.archive.on_outcome = self._reads.note
-        self.values = Values(context, server.log, self._reads, shared_key)
+        open_copy = (
+            partial(ValueCopy, state, room.subcluster_id, shared_key)
+            if state and is_local_first
+            else None
+        )
+        self.values = Values(context, server.log, self._reads, shared_key, open_copy)
         self._needs_history = False
         self._is_closed = False
         self._on_end = on_end

@@ -22,8 +22,14 @@ DELETED = b""  # no data has this payload
 PAYLOAD_BYTES_MAX = 40_000
 
 
+class _Origin:
+    """A slot that is no field, so that a version's equality, constructor and asdict() ignore it."""
+
+    __slots__ = ("_is_copy",)
+
+
 @dataclass(frozen=True, slots=True)
-class Value:
+class Value(_Origin):
     """One version of a value.
 
     name    as it was passed to set_value()
@@ -36,6 +42,11 @@ class Value:
     data: Any
     author: str
     time: datetime
+
+    @property
+    def synced(self) -> bool:
+        """False for a version from the local copy of `local_first`, which may be outdated."""
+        return not hasattr(self, "_is_copy")
 
 
 class UnreadableValueError(NetworkError):
@@ -94,6 +105,10 @@ def unpack(packer: Packer, name: str, record: bytes | None) -> Value | None:
         problem = "has no valid signature" if record else "is damaged or too large"
         raise UnreadableValueError(f"the value {name!r} {problem}: overwrite it with set_value()")
     return _to_value(name, message)
+
+
+def mark_as_copy(value: Value) -> None:
+    object.__setattr__(value, "_is_copy", True)
 
 
 def find_current(records: Iterable[Listed]) -> Listed | None:

@@ -9,6 +9,7 @@ import asyncio
 import concurrent.futures
 import contextlib
 import inspect
+from collections.abc import Callable
 from functools import lru_cache, partial
 from weakref import WeakValueDictionary
 
@@ -20,6 +21,7 @@ from srpnode.rooms.data import decode
 from srpnode.rooms.listener import Callback, Remover, check_callback
 from srpnode.rooms.read_health import ReadHealth
 from srpnode.rooms.values.change import Change, Edit
+from srpnode.rooms.values.copy import ValueCopy
 from srpnode.rooms.values.layout import Value, check_name, to_payload
 from srpnode.rooms.values.register import Reading, Register
 from srpnode.rooms.values.watcher import Watcher
@@ -36,8 +38,14 @@ NO_ASYNC = "the function of update_value() must not be async: await what it need
 
 class Values:
     def __init__(
-        self, context: Context, log: LogClient, reads: ReadHealth, room_key: bytes
+        self,
+        context: Context,
+        log: LogClient,
+        reads: ReadHealth,
+        room_key: bytes,
+        open_copy: Callable[[Register], ValueCopy] | None,
     ) -> None:
+        self._open_copy = open_copy
         self._registers = lru_cache(CACHED_KEYS)(partial(Register, context, log, reads, room_key))
         self._turns: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         self._calls = asyncio.Semaphore(CALLS_MAX)
@@ -61,7 +69,8 @@ class Values:
         return await self._change(register, partial(_apply, function, register), caller)
 
     def watch(self, name: str, callback: Callback) -> Remover:
-        return Watcher(self._open(name), callback).stop
+        register = self._open(name)
+        return Watcher(register, callback).stop
 
     def _open(self, name: str) -> Register:
         check_name(name)

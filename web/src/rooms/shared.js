@@ -36,7 +36,7 @@ export class SharedRoom {
     this.status = new RoomStatus(server, packer.roomId, this.fingerprint)
     this.sender = new Sender(server, packer, this.status)
     this.copies = isLocalFirst ? new RoomCopies(this.network, packer.roomId, key) : null
-    this.values = new Values(server, key, this.status.reads)
+    this.values = new Values(server, key, this.status.reads, this.copies)
     this.positions = new Positions(this.network, packer.roomId)
     this.positions.touch()
   }

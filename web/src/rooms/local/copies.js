@@ -3,6 +3,7 @@
 import { describeNames } from '../arguments.js'
 import { Copy } from './copy.js'
 import { ListCopy } from './list.js'
+import { ValueCopy } from './value.js'
 
 /** @internal */
 export class RoomCopies {
@@ -26,5 +27,10 @@ export class RoomCopies {
   openList(names, latest) {
     const copy = this.#open('list', [...names.values()].sort(), latest ?? null)
     return new ListCopy(copy, latest, `watch(${describeNames(names)})`)
+  }
+
+  /** @param {import('../values/register.js').Register} register */
+  openValue(register) {
+    return new ValueCopy(this.#open('value', register.name), register)
   }
 }

@@ -104,24 +104,3 @@ export class Copy {
     return toText(sodium.crypto_secretbox_open_easy(sealed.subarray(NONCE_BYTES), nonce, this.#key))
   }
 }
-
-/**
- * An event or a version as one line of JSON.
- * @param {Record<string, any>} item
- */
-export function toLine({ data, time, ...fields }) {
-  const content = data instanceof Uint8Array ? { bytes: sodium.to_base64(data) } : { data }
-  return JSON.stringify({ ...fields, time: time.getTime(), ...content })
-}
-
-/**
- * @param {string} line
- * @returns {any}
- */
-export function fromLine(line) {
-  const item = JSON.parse(line)
-  item.time = new Date(item.time)
-  if (item.bytes === undefined) return item
-  const { bytes, ...fields } = item
-  return { ...fields, data: sodium.from_base64(bytes) }
-}

@@ -9,9 +9,9 @@
  *   - Tabs append to the same file. A change counts only where it continues those before it.
  */
 
+import sodium from 'libsodium-wrappers'
 import { warnOnce } from '../../base/warn.js'
 import { positionOf } from '../../wire/logwire.js'
-import { fromLine, toLine } from './copy.js'
 
 const LENGTH_MAX = 4 << 20 // of all lines
 const SLACK_BYTES = 16_384
@@ -202,4 +202,25 @@ export class ListCopy {
     const lines = own.concat(events).map(event => this.#lineOf(event))
     return [JSON.stringify({ ...header, own: own.length }), ...lines].join('\n')
   }
+}
+
+/**
+ * An event as one line of JSON.
+ * @param {Watched} event
+ */
+function toLine({ data, time, ...fields }) {
+  const content = data instanceof Uint8Array ? { bytes: sodium.to_base64(data) } : { data }
+  return JSON.stringify({ ...fields, time: time.getTime(), ...content })
+}
+
+/**
+ * @param {string} line
+ * @returns {Watched}
+ */
+function fromLine(line) {
+  const event = JSON.parse(line)
+  event.time = new Date(event.time)
+  if (event.bytes === undefined) return event
+  const { bytes, ...fields } = event
+  return { ...fields, data: sodium.from_base64(bytes) }
 }

@@ -69,7 +69,9 @@ export class ValuePacker extends Packer {
 function toValue(name, message) {
   if (!message.length) return null
   const { data, author, time } = toEvent(name, message, null)
-  return { name, data, author, time }
+  const version = { name, data, author, time }
+  // Not enumerable, so that it changes neither a version's equality nor its JSON.
+  return Object.defineProperty(version, 'synced', { value: true, configurable: true })
 }
 
 /** @param {unknown} name */

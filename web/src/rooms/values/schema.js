@@ -19,6 +19,7 @@
  * @property {ValuesOf<S>[Name]} data
  * @property {string} author  the proven ID of the client that wrote it
  * @property {Date} time  by the author's clock, which nobody verifies
+ * @property {boolean} [synced]  false for a version from the local copy of `localFirst`, else true
  */
 
 export {}

@@ -45,8 +45,10 @@ export class Values {
    * @param {import('../status.js').Server} server
    * @param {Uint8Array} roomKey
    * @param {import('../read_health.js').ReadHealth} reads
+   * @param {import('../local/copies.js').RoomCopies | null} copies  with `localFirst`
    */
-  constructor(server, roomKey, reads) {
+  constructor(server, roomKey, reads, copies) {
+    this.copies = copies
     this.reads = reads
     this.server = server
     this.roomKey = roomKey
@@ -89,7 +91,8 @@ export class Values {
    * @param {(value: any) => unknown} callback
    */
   watch(name, callback) {
-    const watcher = new Watcher(this.#open(name), callback)
+    const register = this.#open(name)
+    const watcher = new Watcher(register, callback, this.copies?.openValue(register))
     return () => watcher.stop()
   }
 
