@@ -64,8 +64,8 @@ async def test_followers_of_one_room_get_messages_only_for_their_names(stage, mo
     monkeypatch.setattr(followers, "PROGRESS_S", 3_600)
     room = await stage.room()
     other = await (await stage.connect()).open(stage.room_name)
-    commands = await room.follow(after=START, names=NAMES)
-    everything = await other.follow(after=START)
+    commands = await other.follow(after=START, names=NAMES)
+    everything = await room.follow(after=START)
 
     records = [room.make(), room.make(), room.make(event=COMMAND)]
     cursors = [await room.append(each) for each in records]
@@ -80,14 +80,29 @@ async def test_a_follower_learns_the_cursor_after_other_names(sqlite, monkeypatc
     monkeypatch.setattr(followers, "PROGRESS_S", 0.01)
     room = await sqlite.room()
     pages = await room.follow(credit, after=START, names=NAMES)
+    other = await (await sqlite.connect()).open(sqlite.room_name)
 
-    cursor = await room.append(room.make())
+    cursor = await other.append(room.make())
     progress = await pages.take()
-    command = await room.append(room.make(event=COMMAND))
+    command = await other.append(room.make(event=COMMAND))
     await room.ask("refill", credit=1_000)
 
     assert progress.header == {"records": [], "cursor": cursor, "more": False, "gap": False}
     assert listed(await pages.take()) == [command]
+
+
+@pytest.mark.parametrize("follows_first", [True, False])
+@staged
+async def test_a_follower_learns_at_once_of_its_own_append(stage, monkeypatch, follows_first):
+    monkeypatch.setattr(followers, "PROGRESS_S", 3_600)
+    room = await stage.room()
+    pages = follows_first and await room.follow(after=START, names=NAMES)
+
+    cursor = await room.append(room.make())
+
+    pages = pages or await room.follow(after=START, names=NAMES)
+    progress = await pages.take()
+    assert progress.header == {"records": [], "cursor": cursor, "more": False, "gap": False}
 
 
 @staged

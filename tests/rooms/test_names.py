@@ -18,7 +18,8 @@ async def test_a_position_passes_other_names_without_their_download(world):
     await asyncio.sleep(1)
 
     command = await room.send("command")
-    readings = [await room.send("reading") for _ in range(10)]
+    sensor = await join(world)
+    readings = [await sensor.send("reading") for _ in range(10)]
     await asyncio.sleep(11)
 
     assert await consume_all(room, "command", after=command.cursor) == []

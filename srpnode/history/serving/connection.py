@@ -62,6 +62,7 @@ class Connection:
         self._rooms: dict[bytes, RoomLog] = {}
         self._rights: dict[bytes, Rights] = {}  # in the open rooms
         self._followers: dict[bytes, Follower] = {}  # by room; the last one may have ended
+        self._appended: dict[bytes, str] = {}  # by open room: the cursor of our last append
         self._upload: Upload | None = None
         self._turns = Turns()
         self._next_refusal_s = 0.0
@@ -145,6 +146,7 @@ class Connection:
             await self._unfollow(request.room)
             if request.room in self._rooms:
                 del self._rights[request.room]
+                self._appended.pop(request.room, None)
                 await self._store.release(self._rooms.pop(request.room), self._source)
         elif request.op != "ping" or request.bypassed or request.uncached:
             if request.room not in self._rooms:
@@ -234,7 +236,10 @@ class Connection:
         await self._unfollow(request.room)
         if len(self._outlet.tasks) > len(self._rooms) + SPARE_TASKS:
             await self._outlet.drain()  # a client that does not read must not pile up tasks
-        self._followers[request.room] = Follower(request, log, self._outlet, self._groups)
+        follower = Follower(request, log, self._outlet, self._groups)
+        self._followers[request.room] = follower
+        if cursor := self._appended.get(request.room):
+            follower.note_append(cursor)
 
     async def _unfollow(self, room: bytes) -> None:
         follower = self._followers.pop(room, None)
@@ -262,6 +267,7 @@ class Connection:
         try:
             try:
                 cursor = await self._store.append(log, self._source, request, turn)
+                self._note_append(request.room, cursor)
                 response = make_confirmation(cursor)
             except Exception as error:
                 response = await self._refuse_append(error)
@@ -272,6 +278,12 @@ class Connection:
             self._store.buffers.release(self._source, len(request.body) + REQUEST_OVERHEAD_BYTES)
             if not turn.has_ended:  # else the appends after it would wait forever
                 self._turns.end(request.id, "unavailable", turn)
+
+    def _note_append(self, room: bytes, cursor: str) -> None:
+        if room in self._rooms:
+            self._appended[room] = cursor
+        if follower := self._followers.get(room):
+            follower.note_append(cursor)
 
     async def _refuse_append(self, error: Exception) -> Page:
         if isinstance(error, DailyLimitError):

@@ -12,6 +12,8 @@ A waiting `read` is a follower that ends with its first page.
     any state --an error, or end()--> ENDED
 
 Invariants:
+  - A client learns at once of a cursor that passes its own append. Otherwise a device that sends
+    one event and stops would keep a position before that event, and see a gap once it expires.
   - A follower is in a group exactly while it is WAITING, so it gets each page once and in order.
   - A group without a task has read the room since its last change.
   - A group never waits for a socket. Only a follower that is SENDING has a task of its own, and it
@@ -24,7 +26,7 @@ from __future__ import annotations
 import asyncio
 from enum import Enum, auto
 
-from srpnode.core.logwire import LogError
+from srpnode.core.logwire import LogError, position
 from srpnode.history.serving.outlet import Outlet
 from srpnode.history.serving.pages import Page, make_page
 from srpnode.history.serving.requests import Request
@@ -121,6 +123,7 @@ class Follower:
         "_is_single",
         "_names",
         "_outlet",
+        "_own_position",
         "_place",
         "_progress",
         "_state",
@@ -133,6 +136,7 @@ class Follower:
         self._groups = groups
         self._place: Place = log, request.after, request.limit
         self._names = request.names
+        self._own_position = 0  # of the client's last append to the room
         self._expects_more = False  # the last page said so
         self._progress: asyncio.TimerHandle | None = None  # while the client's cursor is behind
         self._is_single = request.op == "read"
@@ -144,6 +148,13 @@ class Follower:
         self._credit_bytes += credit_bytes
         if self._state is State.PAUSED:
             self._wait()
+
+    def note_append(self, cursor: str) -> None:
+        """The client has appended this record. Its page can come before or after this call."""
+        self._own_position = position(cursor)
+        if self._progress and not self._is_before_own(self._place[1]):
+            self._cancel_progress()
+            self._tell_progress()
 
     def end(self) -> bool:
         """Returns whether the caller owes the request its last response."""
@@ -161,7 +172,8 @@ class Follower:
         if self._names is not None:
             page = page.select(self._names, after)
             header = page.header
-            if not (header["records"] or header["gap"] or header["more"] or self._expects_more):
+            has_news = header["records"] or header["gap"] or header["more"] or self._expects_more
+            if not has_news and not self._is_before_own(after):
                 self._plan_progress()
                 return True
             self._expects_more = header["more"]
@@ -174,6 +186,9 @@ class Follower:
         self._cancel_progress()
         refusal = self._outlet.make_refusal(error)
         self._outlet.start(self._outlet.respond(self.request_id, refusal))
+
+    def _is_before_own(self, cursor: str | None) -> bool:
+        return cursor is not None and position(cursor) < self._own_position
 
     def _push(self, page: Page) -> bool:
         """Returns whether the follower is still WAITING."""
