@@ -41,11 +41,12 @@ _to_json = json.JSONEncoder(separators=(",", ":")).encode
 
 
 class LogError(Exception):
-    """A request failed. `code` is one of the protocol's error codes."""
+    """A request failed. `code` is one of the protocol's error codes, which `reason` may refine."""
 
-    def __init__(self, code: str, message: str) -> None:
+    def __init__(self, code: str, message: str, reason: str = "") -> None:
         super().__init__(message)
         self.code = code
+        self.reason = reason
 
 
 class Frame(NamedTuple):

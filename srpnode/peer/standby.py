@@ -17,7 +17,6 @@ import math
 from collections.abc import Callable
 
 from srpnode.core.logwire import Frame
-from srpnode.core.tokens import EXPLANATIONS
 from srpnode.net.system import system
 from srpnode.peer.clock import monotonic, wall_s
 from srpnode.peer.delivery.log.client import LogClient
@@ -33,7 +32,6 @@ SETTLE_S = 0.25  # one change of network causes several reports
 START_S = 15.0  # for a peer to reach a node, before an empty list of members counts
 SILENT_S = 5.0  # the same, while history does not respond either
 READY_S = 0.05  # after the first contact, when a peer that had started at once could be ready
-REFUSED_TOKEN = {EXPLANATIONS[verdict] for verdict in RENEWABLE}
 
 
 class Standby:
@@ -105,7 +103,8 @@ class Standby:
     def _follow_log(self) -> None:
         if self._log.connection and not self._has_contact:
             self._contact_s = monotonic()
-        self._access.note_history(refuses_token=str(self._log.problem) in REFUSED_TOKEN)
+        problem = self._log.problem
+        self._access.note_history(refuses_token=problem is not None and problem.reason in RENEWABLE)
 
     async def _end_without_history(self) -> None:
         try:

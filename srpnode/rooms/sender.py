@@ -273,7 +273,7 @@ class Sender:
                 self._refuse(number, awaited, NotAcceptedError(str(error), error.code))
             if entry in self._backlog.numbers:
                 self._refused[entry] = error
-                self.appender.offer_later(entry)
+                self.appender.offer_later(entry, error)
                 self._refuse_waiting()
         self._announce()
 

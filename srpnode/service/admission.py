@@ -40,6 +40,11 @@ def describe(grant: Grant) -> HistoryClient:
     return client
 
 
+def _refuse(code: str, verdict: str) -> LogError:
+    """Clients up to 0.7.0 ignore the reason, and depend on the exact sentence."""
+    return LogError(code, EXPLANATIONS[verdict], verdict)
+
+
 class NodeAdmission(Admission):
     """The configured terms apply until the node has published its own."""
 
@@ -67,14 +72,14 @@ class NodeAdmission(Admission):
     async def admit(self, applicant: Applicant) -> Grant:
         terms, revision = self._terms, self.revision
         if terms.is_exhausted:
-            raise LogError("quota", EXPLANATIONS["quota"])
+            raise _refuse("quota", "quota")
         verdict, expires_s = "admitted", 0
         if applicant.cluster.hex().startswith(tuple(terms.deny_clusters)):
             verdict = "cluster"
         elif terms.tokens == "required" or (terms.tokens == "optional" and applicant.claims):
             verdict, expires_s = await self._ask_node(applicant)
         if verdict != "admitted":
-            raise LogError("denied", EXPLANATIONS[verdict])
+            raise _refuse("denied", verdict)
         return Grant(applicant, revision, expires_s or math.inf)
 
     async def _ask_node(self, applicant: Applicant) -> tuple[str, int]:

@@ -15,13 +15,11 @@
 import { RENEWABLE } from './core/access.js'
 import { OVERDUE_MS } from './delivery/log/connection.js'
 import { PROTOCOL } from './wire/logwire.js'
-import { EXPLANATIONS } from './wire/token.js'
 
 const START_MS = 15_000 // for a peer to reach a node, before an empty list of members counts
 const SILENT_MS = 5000 // the same, while history does not respond either
 const READY_MS = 200 // after the first contact, when a peer that had started at once could be ready
 const WITNESS_MS = 10_000 // for a second connection to open, and between two of them
-const REFUSED_TOKEN = RENEWABLE.map(verdict => EXPLANATIONS[verdict])
 
 /**
  * Returns the function that tells whether the connection has been silent since this ping.
@@ -116,7 +114,7 @@ export class Standby {
     if (connection && this.#core.link.correctClock) this.#correctClock(connection.offsetMs)
     if (isAbsent) this.end()
     else if (problem && turn >= urls.length) this.noteFailure()
-    if (this.isActive && REFUSED_TOKEN.includes(problem?.message)) this.#core.credential.reject()
+    if (this.isActive && RENEWABLE.includes(problem?.reason)) this.#core.credential.reject()
   }
 
   /** @param {number} [offsetMs]  a server of 0.6.0 tells a page the time only through its gateway */

@@ -118,6 +118,8 @@ class Outlet:
         is_internal = isinstance(error, EngineError)  # its text names files and servers
         message = "the server's storage is unavailable; try again" if is_internal else str(error)
         header: dict[str, object] = {"error": error.code, "message": message}
+        if error.reason:
+            header["reason"] = error.reason
         if isinstance(error, HistoryOffError):
             header["off"] = True
         if isinstance(error, UnstoredError):

@@ -71,6 +71,7 @@ class Upload:
         self._server.log.watchers.remove(self._follow_log)
         for entry in self._sizes:
             self._outbox.remove(entry)
+        self._appender.resume()  # so that it leaves its line
 
     def _find_refusal(self) -> NotAcceptedError | None:
         if error := self._refusal:

@@ -7,7 +7,6 @@
  *   - Every wait ends as soon as the reader is stopped, by throwing the reason.
  */
 
-import { StalledError } from '../base/errors.js'
 import { free } from '../base/free.js'
 import { RecentIds } from '../base/ids.js'
 import { startStopwatch } from '../base/stopwatch.js'
@@ -18,12 +17,10 @@ import { PAGE_RECORDS_MAX, START, positionOf } from '../wire/logwire.js'
 import { describeNames } from './arguments.js'
 import { DRIFT, MARGIN_MS } from './progress.js'
 import { openRecord, readNameHash, toEvent } from './records.js'
-import { abortable, onExpiry } from './waiting.js'
+import { abortable, onExpiry, until } from './waiting.js'
 
 const RECENT_MAX = 8192 // IDs, to drop repeats: more than an outbox holds
 const OTHERS_MAX = 10_000 // records of other names in one look back
-const PAUSE_MS = 500
-const REFUSED_MS = 5000
 const PAGE_GROWTH = 4
 const OWN_SKEW_MS = 60_000 // of our clock, which stands in for that of a 0.3.0 server
 const NO_EVENT = '0'.repeat(64)
@@ -125,40 +122,33 @@ export class Reader {
    * @returns {Promise<T>}
    */
   async #persist(request) {
-    const { log, signal, timeoutMs } = this
-    const cancel = onExpiry(log.clock, { timeoutMs }, () => this.stop(this.explainStall()))
+    const { archive, log, server, signal, timeoutMs } = this
+    const cancel = onExpiry(log.clock, { timeoutMs }, () => {
+      this.stop(server.explainStall(timeoutMs))
+    })
+    /** @param {() => unknown} isMet */
+    const wait = async isMet => {
+      await until(log.waiters, isMet, { timeoutMs: Infinity, signal })
+      if (log.waiters.isClosed) await abortable(new Promise(() => {}), signal) // the room closes next
+    }
     try {
-      for (;;) {
-        signal.throwIfAborted()
-        try {
-          const result = await abortable(request(), signal)
-          this.archive.onOutcome(null)
-          return result
-        } catch (error) {
-          await this.#pauseAfter(error)
-        }
-      }
+      signal.throwIfAborted()
+      return await log.retries.run(() => abortable(request(), signal), wait, {
+        onOutcome: archive.onOutcome,
+        isRepeated: error => this.#isRepeated(error)
+      })
     } finally {
       cancel()
     }
   }
 
   /** @param {any} error */
-  async #pauseAfter(error) {
-    const { log, signal } = this
-    const isRefusal = !isTransient(error)
-    signal.throwIfAborted()
-    if (log.waiters.isClosed) await abortable(new Promise(() => {}), signal) // the room closes next
-    if (isRefusal && this.timeoutMs < Infinity) throw error
-    this.archive.onOutcome(error)
-    if (isRefusal) warnOnce(`cannot read history, retrying: ${error.message}`)
-    await abortable(log.waiters.sleep(isRefusal ? REFUSED_MS : PAUSE_MS), signal)
-  }
-
-  explainStall() {
-    const { code, message } = this.server.status
-    const reason = code === 'offline' ? message : 'check the connection'
-    return new StalledError(`the server did not respond within ${this.timeoutMs} ms: ${reason}`)
+  #isRepeated(error) {
+    this.signal.throwIfAborted()
+    if (isTransient(error) || this.log.waiters.isClosed) return true
+    if (this.timeoutMs < Infinity) return false
+    warnOnce(`cannot read history, retrying: ${error.message}`)
+    return true
   }
 
   /** @param {import('../wire/logwire.js').Header} header */

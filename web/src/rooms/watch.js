@@ -199,7 +199,7 @@ export class Watch {
   async older(reader, count) {
     while (this.#isLookingBack) {
       const isFree = await until(reader.log.waiters, () => !this.#isLookingBack, reader)
-      if (!isFree) throw reader.explainStall()
+      if (!isFree) throw reader.server.explainStall(reader.timeoutMs)
     }
     if (!this.#before) return toList([], true)
     return (await this.#lookBack(reader, count)).events

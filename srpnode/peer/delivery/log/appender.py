@@ -11,6 +11,7 @@ import math
 from collections import deque
 from collections.abc import Callable
 from functools import partial
+from weakref import WeakKeyDictionary
 
 from srpnode.core.logwire import PART_BYTES, Frame, join_record
 from srpnode.peer.clock import monotonic
@@ -22,6 +23,7 @@ from srpnode.peer.delivery.log.connection import (
     LimitError,
     unavailable,
 )
+from srpnode.peer.delivery.log.retries import Line
 from srpnode.peer.delivery.publishing.outbox import Entry, Outbox
 from srpnode.peer.errors import HistoryError
 from srpnode.peer.waiting import Alarm, Waiters
@@ -30,8 +32,6 @@ RECORDS_IN_FLIGHT = 128
 PARTS_IN_FLIGHT = 4
 BYTES_IN_FLIGHT = PARTS_IN_FLIGHT * PART_BYTES  # of small records
 PAUSE_S = 0.5
-LIMIT_PAUSE_MAX_S = 5.0  # the operator may raise the limit at any time
-REFUSED_BYTES_PER_S = 50_000  # for offering a refused record again
 NO_SNAPSHOTS = (
     "this server allows no snapshots: the operator can set `history_snapshots = true` on "
     "srpnode 0.4.0 or later"
@@ -65,27 +65,37 @@ class Appender:
         self._outbox = outbox
         self._on_end = on_end
         self._on_limit = on_limit
-        self._window = RECORDS_IN_FLIGHT  # starts at 1 after a limit, where few records fit
+        self._window = RECORDS_IN_FLIGHT  # starts at 1 after a limit or a lasting refusal
         self._queue: deque[Entry] = deque()
         self._uploads: deque[Entry] = deque()
         self._in_flight: set[Entry] = set()
         self._last: dict[bytes, tuple[Entry, int]] = {}  # by room: in flight, with its request ID
         self._barriers: dict[bytes, Entry] = {}  # by room: a large record that none may pass
-        self._timer: asyncio.TimerHandle | None = None
+        self._waits: dict[bytes, tuple[Entry, Callable[[], None]]] = {}  # by room, with its wake
+        self._lines: WeakKeyDictionary[Entry, Line] = WeakKeyDictionary()  # where each has waited
         self._bytes = 0
         self._alarm = Alarm()
 
     def add(self, entry: Entry) -> None:
-        if self._history.connection:
+        if entry.subcluster_id in self._waits and self._is_needless(entry.subcluster_id):
+            self.resume()
+        elif self._history.connection:
             self._queue.append(entry)
             self._send()
 
     def is_in_flight(self, entry: Entry) -> bool:
         return entry in self._in_flight
 
-    def offer_later(self, entry: Entry) -> None:
-        """For a refused event that stays in the outbox. The room's later events wait behind it."""
-        self._pause_at_limit(entry, LIMIT_PAUSE_MAX_S + entry.size / REFUSED_BYTES_PER_S)
+    def offer_later(self, entry: Entry, error: HistoryError) -> None:
+        """For an event that has failed and stays in the outbox. The room's later events wait."""
+        room_id = entry.subcluster_id
+        if room_id not in self.paused and self._history.connection:
+            if entry in self._lines or isinstance(error, LimitError):
+                self._window = 1
+            wake = partial(self._wake, room_id)
+            self._waits[room_id] = entry, wake
+            self._lines[entry] = self._history.retries.defer(error, wake, entry.size)
+        self.paused.add(room_id)
 
     async def upload(self) -> None:
         """Sends the large records, one at a time."""
@@ -183,43 +193,48 @@ class Appender:
             if self._history.connection:  # else the failure is the connection's
                 self.has_engine_failed = error is not None and error.code == "unavailable"
         if isinstance(error, LimitError):
-            self._pause_at_limit(entry, min(max(error.retry_s, PAUSE_S), LIMIT_PAUSE_MAX_S))
+            self.offer_later(entry, error)
             self._on_limit(entry, error)
         elif error and error.code in TRANSIENT:
             entry.may_be_stored = True
-            self.paused.add(room_id)
-            self._resume_soon()
+            self.offer_later(entry, error)
         else:
             self._window = min(self._window + 1, RECORDS_IN_FLIGHT)
+            if not error and entry in self._lines:
+                self._lines[entry].note_success()
             if entry in self._outbox.entries:
                 self._on_end(entry, error)
             self._lift_barrier(entry)
+        if room_id in self.paused and room_id not in self._waits and room_id not in self._busy:
+            self.resume()
         self._send()
         self.waiters.check()
-
-    def _pause_at_limit(self, entry: Entry, pause_s: float) -> None:
-        self._window = 1
-        self.paused.add(entry.subcluster_id)
-        self._resume_soon(pause_s)
 
     def _lift_barrier(self, entry: Entry) -> None:
         if self._barriers.get(entry.subcluster_id) is entry:
             self._refill()
 
-    def _resume_soon(self, pause_s: float = PAUSE_S) -> None:
-        if self.paused and not self._timer:
-            self._timer = asyncio.get_running_loop().call_later(pause_s, self.resume)
+    def _wake(self, room_id: bytes) -> None:
+        self._waits.pop(room_id, None)
+        self.resume()
+
+    def _is_needless(self, room_id: bytes) -> bool:
+        """Whether the room waits for an event that has expired or was discarded."""
+        return self._waits[room_id][0] not in self._outbox.entries
+
+    @property
+    def _busy(self) -> set[bytes]:
+        return {entry.subcluster_id for entry in self._in_flight}
 
     def resume(self) -> None:
         """Starts again at the oldest events, after a pause or a change of the connection.
 
         A room stays paused until all its appends have a response, or they could swap places.
         """
-        if self._timer:
-            self._timer.cancel()
-            self._timer = None
-        self.paused &= {entry.subcluster_id for entry in self._in_flight}
-        self._resume_soon()
+        for room_id in list(filter(self._is_needless, self._waits)):
+            entry, wake = self._waits.pop(room_id)
+            self._lines[entry].leave(wake)
+        self.paused &= self._busy | self._waits.keys()
         self._refill()
 
     def _refill(self) -> None:

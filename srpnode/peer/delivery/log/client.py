@@ -37,6 +37,7 @@ from srpnode.peer.wire.ownership import Rule
 
 RETRY_S = 0.25
 RETRY_MAX_S = 5.0
+REFUSED_MAX_S = 30.0  # reached after half an hour; each attempt costs a TLS handshake
 # The operator may turn history on. The pause is a tenth of the time that it has been off.
 RECHECK_S = 2.0
 RECHECK_MAX_S = 600.0
@@ -204,7 +205,7 @@ class LogClient:
                 self._lose(url, error)
             except (NetworkError, OSError) as error:
                 self._lose(url, unavailable(str(error)))
-            pause_s = min(RETRY_S * self._failures, RETRY_MAX_S)
+            pause_s = min(RETRY_S * self._failures, REFUSED_MAX_S if self.refusal else RETRY_MAX_S)
             if self._without_history.issuperset(self.urls):
                 self._absent_s = min(self._absent_s, monotonic())
                 pause_s = min(RECHECK_S + (monotonic() - self._absent_s) / 10, self._recheck_max_s)

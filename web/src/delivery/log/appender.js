@@ -17,8 +17,6 @@ import { isTransient } from './connection.js'
 
 const RECORDS_IN_FLIGHT = 128
 const BYTES_IN_FLIGHT = PARTS_IN_FLIGHT * PART_BYTES
-const PAUSE_MS = 500
-const LIMIT_PAUSE_MAX_MS = 5000 // the operator may raise the limit at any time
 
 /** @typedef {import('../publishing/publisher.js').Entry} Entry */
 
@@ -48,12 +46,16 @@ export class Appender {
   newest = new Map() // each room's last small append, while it is unanswered
   /** @type {Set<string>} */
   paused = new Set() // IDs of rooms whose last append failed
+  /** @type {Map<string, {entry: Entry, leave: () => void}>} */
+  waits = new Map() // the paused rooms that wait in a line
+  /** @type {WeakMap<Entry, import('./retries.js').Line>} */
+  lines = new WeakMap() // where each has waited
   /** @type {Map<string, number>} */
   holds = new Map() // by room ID: the ticket of the last event that may leave
   /** @type {HistoryError | null} */
   problem = null // why the last append failed
   hasEngineFailed = false // says the service's last response
-  window = RECORDS_IN_FLIGHT // starts at 1 after a limit, where few records fit
+  window = RECORDS_IN_FLIGHT // starts at 1 after a limit or a lasting refusal
 
   /**
    * @param {import('./client.js').LogClient} log
@@ -74,6 +76,11 @@ export class Appender {
   remove(entry) {
     this.small.delete(entry)
     this.large.delete(entry)
+    const { roomId } = entry.packer
+    if (this.waits.get(roomId)?.entry !== entry) return
+    this.waits.get(roomId).leave()
+    this.waits.delete(roomId)
+    queueMicrotask(() => this.resume(roomId)) // the caller may remove more
   }
 
   endHolds() {
@@ -122,7 +129,7 @@ export class Appender {
     if (this.newest.get(roomId)?.entry === entry) this.newest.delete(roomId)
     this.inFlight.delete(entry)
     this.bytesInFlight -= size
-    this.work()
+    this.resume(roomId)
   }
 
   /** @param {Entry} entry */
@@ -130,7 +137,7 @@ export class Appender {
     this.uploading = entry
     await this.append(entry)
     this.uploading = null
-    this.work()
+    this.resume(entry.packer.roomId)
   }
 
   /** @param {Entry} entry */
@@ -146,6 +153,7 @@ export class Appender {
       free(record)
       this.noteResult(packer.roomId, null)
       this.window = Math.min(this.window + 1, RECORDS_IN_FLIGHT)
+      this.lines.get(entry)?.noteSuccess()
       this.outcomes.committed(entry, header.cursor)
     } catch (error) {
       this.noteFailure(entry, error)
@@ -168,14 +176,10 @@ export class Appender {
    * @param {HistoryError} error
    */
   noteFailure(entry, error) {
-    const { roomId } = entry.packer
-    this.noteResult(roomId, error)
-    if (error.retryMs !== undefined) {
-      this.window = 1
-      this.pause(roomId, Math.min(Math.max(error.retryMs, PAUSE_MS), LIMIT_PAUSE_MAX_MS))
-      this.outcomes.limited(entry, error)
-    } else if (isTransient(error)) this.pause(roomId, PAUSE_MS)
-    else this.outcomes.refused(entry, error)
+    this.noteResult(entry.packer.roomId, error)
+    if (!isTransient(error)) return this.outcomes.refused(entry, error)
+    this.pause(entry, error)
+    if (error.retryMs !== undefined) this.outcomes.limited(entry, error)
   }
 
   /**
@@ -209,20 +213,43 @@ export class Appender {
   }
 
   /**
-   * @param {string} roomId
-   * @param {number} pauseMs
+   * @param {Entry} entry
+   * @param {HistoryError} error
    */
-  pause(roomId, pauseMs) {
-    if (this.paused.has(roomId)) return
-    this.paused.add(roomId)
-    const resume = () => {
-      const isInRoom = (/** @type {Entry} */ entry) => entry?.packer.roomId === roomId
-      if ([...this.inFlight, this.uploading].some(isInRoom)) {
-        return this.log.clock.after(PAUSE_MS, resume)
-      }
-      this.paused.delete(roomId)
-      this.work()
+  pause(entry, error) {
+    const { roomId } = entry.packer
+    const isQueued = this.small.has(entry) || this.large.has(entry)
+    if (isQueued && !this.paused.has(roomId) && this.log.connection) {
+      if (this.lines.has(entry) || error.retryMs !== undefined) this.window = 1
+      const leave = this.defer(entry, error, () => {
+        this.waits.delete(roomId)
+        this.resume(roomId)
+      })
+      this.waits.set(roomId, { entry, leave })
     }
-    this.log.clock.after(pauseMs, resume)
+    this.paused.add(roomId)
+  }
+
+  /**
+   * Calls back when a failed event may be sent again. Returns the function that cancels.
+   * @param {Entry} entry
+   * @param {HistoryError} error
+   * @param {() => void} wake
+   */
+  defer(entry, error, wake) {
+    const line = this.log.retries.defer(error, wake, sizeOf(entry))
+    this.lines.set(entry, line)
+    return () => line.leave(wake)
+  }
+
+  /**
+   * A room stays paused until all its appends have a response, or they could swap places.
+   * @param {string} roomId
+   */
+  resume(roomId) {
+    const isInRoom = (/** @type {Entry} */ entry) => entry?.packer.roomId === roomId
+    const isDue = this.paused.has(roomId) && !this.waits.has(roomId)
+    if (isDue && ![...this.inFlight, this.uploading].some(isInRoom)) this.paused.delete(roomId)
+    this.work()
   }
 }

@@ -15,6 +15,7 @@ import { Retries } from './retries.js'
 
 const RETRY_MS = 250
 const RETRY_MAX_MS = 5000
+const REFUSED_MAX_MS = 30_000 // reached after half an hour; each attempt costs a TLS handshake
 const RECHECK_MS = 600_000 // the operator may turn history on
 const OFF_RECHECK_MS = 2000
 const OFF_RECHECK_PART = 0.1 // of the time for which history has been off
@@ -193,8 +194,10 @@ export class LogClient {
     if (this.isMissing) this.hasHistory = true
     const isOff = isAbsent || isUnlikely || state.entries.has(NO_HISTORY_KEY)
     if (isOff && !this.isExpected) this.hasHistory = false
-    const waitMs = (isAbsent ? this.recheckMs : this.retryMs) * (0.5 + Math.random() / 2)
-    this.retryMs = Math.min(2 * this.retryMs, RETRY_MAX_MS)
+    const longestMs = this.refusal || this.isMissing ? REFUSED_MAX_MS : RETRY_MAX_MS
+    const pauseMs = Math.min(this.retryMs, longestMs)
+    const waitMs = (isAbsent ? this.recheckMs : pauseMs) * (0.5 + Math.random() / 2)
+    this.retryMs = Math.max(Math.min(2 * pauseMs, RETRY_MAX_MS), pauseMs + RETRY_MS)
     clock.after(waitMs, () => this.turn === turn && this.connect())
     this.announce()
   }

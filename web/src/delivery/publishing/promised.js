@@ -13,9 +13,6 @@
 
 const EVENTS_MAX = 4096 // of one room
 const PACKETS_MAX = 16_384
-const RETRY_MS = 1000
-const RETRY_MAX_MS = 10_000
-const RETRY_MS_PER_PACKET = 20 // a refusal comes only after the whole upload
 
 /** @typedef {import('./publisher.js').Entry} Entry */
 /** @typedef {import('../../base/errors.js').HistoryError} HistoryError */
@@ -30,8 +27,8 @@ class Queue {
   limit = null // a limit that refills by itself
   /** @type {Entry | null} */
   refused = null
-  retryMs = RETRY_MS
-  isRetryDue = false
+  /** @type {(() => void) | null} */
+  cancelRetry = null
   isBacklog = false
 
   get isFull() {
@@ -88,23 +85,17 @@ export class Promised {
     for (const each of queue.refusal ? [entry] : queue.entries) this.appender.remove(each)
     queue.refusal = refusal
     queue.refused ??= entry
-    if (!queue.isRetryDue) this.retryLater(queue)
+    queue.cancelRetry ??= this.appender.defer(queue.refused, refusal, () => this.retry(queue))
     this.watchers.get(roomId)?.()
   }
 
   /** @param {Queue} queue */
-  retryLater(queue) {
-    const pauseMs = queue.retryMs + RETRY_MS_PER_PACKET * queue.refused.packets.length
-    queue.retryMs = Math.min(2 * queue.retryMs, RETRY_MAX_MS)
-    queue.isRetryDue = true
-    this.core.clock.after(pauseMs, () => {
-      queue.isRetryDue = false
-      if (!queue.refusal) return
-      const [oldest] = queue.entries
-      queue.refused = oldest
-      this.appender.add(oldest)
-      this.appender.work()
-    })
+  retry(queue) {
+    const [oldest] = queue.entries
+    queue.cancelRetry = null
+    queue.refused = oldest
+    this.appender.add(oldest)
+    this.appender.work()
   }
 
   /**
@@ -135,7 +126,8 @@ export class Promised {
   resume(queue) {
     queue.refusal = null
     queue.refused = null
-    queue.retryMs = RETRY_MS
+    queue.cancelRetry?.()
+    queue.cancelRetry = null
     for (const entry of queue.entries) if (entry.queuedMs !== undefined) this.appender.add(entry)
   }
 }
