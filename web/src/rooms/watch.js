@@ -25,6 +25,7 @@ import { toQueuedEvent } from './records.js'
 import { until } from './waiting.js'
 
 const EVENTS_MANY = 5000
+const FLOOR_CHECK_MS = 3_600_000
 
 /** @typedef {import('../delivery/publishing/publisher.js').Entry} Entry */
 /** @typedef {import('./schema.js').RoomEvent & {pending: boolean}} Watched */
@@ -83,6 +84,14 @@ export class Watch {
     this.sender.watchers.add(this.#noteOwn)
     for (const entry of this.sender.entries) this.#noteOwn(entry)
     if (kept) this.#hold(kept.events.concat(kept.own), kept.expired)
+    await Promise.all([this.#read(latest, kept), copy && this.#checkFloorRegularly()])
+  }
+
+  /**
+   * @param {number | undefined} latest
+   * @param {import('./local/list.js').Kept | null} [kept]
+   */
+  async #read(latest, kept) {
     if (kept?.cursor && latest === undefined) await this.#resume(kept)
     for (;;) {
       const after = latest === undefined ? 'start' : (await this.#lookBack(this.reader, latest)).end
@@ -127,7 +136,8 @@ export class Watch {
       if (gap || isFirst) this.#floorConnection = isFirst && this.reader.log.connection
       if (event) this.#stored.push(...this.#admit([event]))
       if (isAtEnd) isLoading = false
-      if (isAtEnd && this.#copy) await this.#dropRemoved()
+      const isFloorKnown = !this.#copy || this.#floorConnection === this.reader.log.connection
+      if (isAtEnd && !isFloorKnown) await this.#dropRemoved()
       if (isAtEnd) this.#held = null
       if (endsPage && !this.#held) this.#finishPage(cursor, isAtEnd)
     }
@@ -145,17 +155,26 @@ export class Watch {
     if (isAtEnd || this.#stored.length) this.#showNews()
   }
 
-  /** A reader that has passed the removed records gets no gap, so we ask on each connection. */
+  async #checkFloorRegularly() {
+    const { log, signal } = this.reader
+    for (;;) {
+      await until(log.waiters, () => false, { timeoutMs: FLOOR_CHECK_MS, signal })
+      await this.#dropRemoved()
+      if (!this.#isSynced) continue
+      this.#saveSoon()
+      this.#showNews()
+    }
+  }
+
+  /** A reader that has passed the removed records gets no gap, so we ask where the log starts. */
   async #dropRemoved() {
-    const { connection } = this.reader.log
-    if (connection === this.#floorConnection) return
-    this.#floorConnection = connection
+    this.#floorConnection = this.reader.log.connection
     const floor = await this.reader.findFloor()
     const removed = this.#stored.filter(({ cursor }) => positionOf(cursor) <= floor)
+    if (removed.length || (floor > 0 && !this.#before)) this.#noteExpiry()
     if (!removed.length) return
     for (const { id } of removed) this.#ids.delete(id)
     this.#stored = this.#stored.slice(removed.length)
-    this.#hasExpired = true
     this.#hasNews = true
   }
 
@@ -213,10 +232,8 @@ export class Watch {
     this.#isLookingBack = true
     try {
       const found = await reader.lookBack(count, this.#before)
-      if (!this.#before) this.#setSynced(true)
-      this.#held = null
+      if (!this.#before) this.#startAt(found.end)
       if (found.gap || found.hasExpired) this.#noteExpiry()
-      if (!this.#before) this.#cursor = found.end === 'start' ? START : found.end
       this.#before = found.before
       this.#stored = this.#admit(found.events).concat(this.#stored)
       if (found.gap) this.gaps.replace(found.gap)
@@ -227,6 +244,14 @@ export class Watch {
       this.#isLookingBack = false
       reader.log.waiters.notify()
     }
+  }
+
+  /** @param {string} end  of the log, when the newest events were read */
+  #startAt(end) {
+    this.#cursor = end === 'start' ? START : end
+    this.#floorConnection = this.reader.log.connection
+    this.#held = null
+    this.#setSynced(true)
   }
 
   /**
