@@ -124,10 +124,17 @@ def _write(loaded: Loaded, writer: tarball.Writer, has_history: bool) -> None:
         raise OperatorError(f"{config.state_dir} has no key of a server; {remedy}")
     if has_history and (problem := _add_history(config, writer)):
         problems.append(problem)
-    name = loaded.files[0] if loaded.files else ""
-    name = DEFAULT_FILE if locations.is_default(name) else name
-    host = socket.gethostname()
-    writer.finish(About(int(time.time()), host, __version__, name, peer_ids, "; ".join(problems)))
+    path = loaded.files[0] if loaded.files else ""
+    about = About(
+        time=int(time.time()),
+        host=socket.gethostname(),
+        release=__version__,
+        configuration=DEFAULT_FILE if locations.is_default(path) else path,
+        settings=configuration.list_settings(),
+        peer_ids=peer_ids,
+        problem="; ".join(problems),
+    )
+    writer.finish(about)
 
 
 def _add_history(config: Config, writer: tarball.Writer) -> str:

@@ -66,7 +66,7 @@ def restore(options: argparse.Namespace) -> int:
                 made = tarball.read(file)
                 path = options.config or made.about.configuration or None  # for --check
                 config, places = _interpret(made, path)
-            except OperatorError as error:
+            except (OperatorError, ValueError) as error:
                 raise OperatorError(f"{options.file}: {error}") from None
             figures = to_figures(made)
             lines = _describe(made)
@@ -85,11 +85,15 @@ def _describe(made: Backup) -> list[str]:
     date = time.strftime("%Y-%m-%d %H:%M UTC", time.gmtime(about.time))
     lines = [f"backup of {about.host} from {date}: {describe_content(made)}"]
     lines += (f"peer ID {peer_id}" for peer_id in about.peer_ids)
+    lines += (f"the server needs --set {shlex.quote(each)}" for each in about.settings)
     return lines + [f"warning: it is incomplete: {about.problem}"] * bool(about.problem)
 
 
 def _interpret(made: Backup, path: str | None) -> tuple[Config, dict[str, Place]]:
-    """The configuration after a restore to `path`, and the place of each file."""
+    """The configuration after a restore to `path`, and the place of each file.
+
+    Raises OperatorError, or ValueError for a path that no file can have.
+    """
     if bool(made.about.configuration) != (CONFIGURATION in made.files):
         raise OperatorError(tarball.DAMAGED)
     places = {}
@@ -97,11 +101,13 @@ def _interpret(made: Backup, path: str | None) -> tuple[Config, dict[str, Place]
         found = filter(None, map(server_files.DROP_IN.fullmatch, made.files))
         places = server_files.locate_configuration([path, *(f"{path}.d/{at[1]}" for at in found)])
         contents = {place.path: made.files[name] for name, place in places.items()}
-        config = configuration.preview(path, contents).config
+        config = configuration.preview(path, contents, made.about.settings).config
     else:
-        config = configuration.load(path).config
+        config = configuration.load(path, made.about.settings).config
     locations.follow_with_gateway(config)
     places |= server_files.locate(config)
+    if any("\0" in place.path for place in places.values()):
+        raise ValueError("a path in its configuration has a NUL character")
     if strays := made.files.keys() - places.keys():
         raise OperatorError(f"{min(strays)} is no file of a server with this configuration")
     peer_ids = server_files.find_peer_ids(config, made.files)

@@ -5,7 +5,7 @@ Every error is one line: FILE:LINE: key: reason.
 
 import dataclasses
 import os
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -41,10 +41,11 @@ class Loaded:
     is_http_optional: bool = True  # neither http.listen nor history asks for the HTTP service
 
 
-def load(path: str | None) -> Loaded:
+def load(path: str | None, settings: Sequence[str] = ()) -> Loaded:
     """The configuration in `path` and its drop-ins (PATH.d/*.toml). Raises OperatorError.
 
     None means the default file, or embedded() if that does not exist.
+    `settings` count as --set options before those of this process.
     """
     is_embedded = path is None and not os.path.lexists(schema.DEFAULT_FILE)
     path = schema.DEFAULT_FILE if path is None else path
@@ -60,19 +61,21 @@ def load(path: str | None) -> Loaded:
     for file in () if is_embedded else (path, *drop_ins):
         document.read(file)
     config = embedded() if is_embedded else Config(listen=schema.default_listen())
-    return _fill(config, document, path, warnings)
+    return _fill(config, document, path, settings, warnings)
 
 
-def preview(path: str, contents: dict[str, bytes]) -> Loaded:
+def preview(path: str, contents: dict[str, bytes], settings: Sequence[str]) -> Loaded:
     """What load() would return if `path` and its drop-ins were these files."""
     document = Document()
     for file in sorted(contents):
         document.read(file, contents[file])
-    return _fill(Config(listen=schema.default_listen()), document, path, [])
+    return _fill(Config(listen=schema.default_listen()), document, path, settings, [])
 
 
-def _fill(config: Config, document: Document, path: str, warnings: list[str]) -> Loaded:
-    for setting in filter(str.strip, os.environ.get(SETTINGS, "").split("\n")):
+def _fill(
+    config: Config, document: Document, path: str, settings: Sequence[str], warnings: list[str]
+) -> Loaded:
+    for setting in (*settings, *list_settings()):
         document.add_setting(setting.strip())
     if not document.places:
         return Loaded(config, (), tuple(warnings))
@@ -102,10 +105,14 @@ def override(settings: list[str]) -> None:
     os.environ[SETTINGS] = "\n".join([os.environ.get(SETTINGS, ""), *settings])
 
 
+def list_settings() -> list[str]:
+    """The --set options of this process."""
+    return list(filter(str.strip, os.environ.get(SETTINGS, "").split("\n")))
+
+
 def source(path: str | None) -> list[str]:
     """The file and the --set options. Processes with the same source load the same values."""
-    settings = filter(str.strip, os.environ.get(SETTINGS, "").split("\n"))
-    return [os.path.realpath(path or schema.DEFAULT_FILE), *settings]
+    return [os.path.realpath(path or schema.DEFAULT_FILE), *list_settings()]
 
 
 def is_pipe(path: str | None) -> bool:

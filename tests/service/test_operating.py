@@ -2,6 +2,8 @@
 
 import contextlib
 import json
+import re
+import shutil
 import socket
 
 import pytest
@@ -199,6 +201,28 @@ def test_doctor_tries_the_proxy_that_status_shows(site, monkeypatch, without, st
         monkeypatch.setenv("SSL_CERT_FILE", str(front.certificate))
 
         assert examine_url(site, front.port)["state"] == state
+
+
+def test_doctor_notices_a_url_that_leads_to_another_server_with_its_keys(site, monkeypatch):
+    old = Site()
+    keys = shutil.ignore_patterns("lock", "*.json*", "http")
+    shutil.copytree(site.node.directory / "state", old.node.directory / "state", ignore=keys)
+    with old, proxies.running("nginx", old.port, host=PUBLIC) as front:
+        monkeypatch.setenv("SSL_CERT_FILE", str(front.certificate))
+
+        found = [examine_url(site, front.port), findings(site, "--via", old.url)["URL"]]
+
+    assert [each["state"] for each in found] == ["warning"] * 2
+    assert all("another process" in each["text"] for each in found)
+
+
+def test_status_and_a_metric_show_the_age_of_the_last_backup(site, tmp_path):
+    assert "srpnode_backup_age_seconds inf" in site.node.http("/metrics")[1]
+
+    assert run(site, "backup", str(tmp_path / "srpnode.tar")).returncode == 0
+
+    assert re.search(r"(?m)^backup .* s ago, in .*srpnode.tar$", run(site, "status").stdout)
+    assert re.search(r"(?m)^srpnode_backup_age_seconds \d+$", site.node.http("/metrics")[1])
 
 
 def test_publish_without_a_url_warns_that_history_has_nothing(site):

@@ -44,6 +44,7 @@ class About(NamedTuple):
     host: str
     release: str
     configuration: str  # the name of the server's file; empty if it had none
+    settings: list[str]  # its --set options
     peer_ids: list[str]
     problem: str  # what the backup lacks; empty if it is complete
 
@@ -146,7 +147,8 @@ def _list_members(file: BinaryIO) -> dict[str, tarfile.TarInfo]:
 def _to_about(content: bytes) -> About:
     fields = json.loads(content)
     about = About(*(fields[name] for name in About._fields))
-    texts = about.host, about.release, about.configuration, about.problem, *about.peer_ids
+    texts = [about.host, about.release, about.configuration, about.problem]
+    texts += about.settings + about.peer_ids
     if not all(isinstance(text, str) for text in texts) or not 0 <= about.time < 2**33:
         raise ValueError(about)
     return about
