@@ -6,6 +6,7 @@ from unittest import mock
 import pytest
 
 from srpnode.core.logwire import VALUE_EVENT
+from srpnode.history.backup import renewals
 from srpnode.history.backup.restore import RoomImport
 from srpnode.history.engine import EngineError
 from srpnode.peer.wire.packing import hash_name
@@ -13,6 +14,8 @@ from tests.history.replacing import enter, interrupt, replace
 from tests.support.servers.stage import Stage, next_ms, staged
 
 pytestmark = pytest.mark.full
+
+ON_NATS = pytest.param("jetstream", marks=[pytest.mark.long, pytest.mark.xdist_group("nats")])
 
 
 async def store(room, record):
@@ -32,7 +35,7 @@ async def renew(room):
 
 async def merge(source, target, file):
     await source.command("export", file)
-    await target.command("import", file)
+    return await target.command("import", file)
 
 
 async def crash(stage, file, step):
@@ -64,6 +67,92 @@ def file(tmp_path):
     return tmp_path / "export"
 
 
+# The table at the head of renewals.py. Both stores start with version "a". A step acts "here" or
+# "there", and each change makes the next letter. "import" takes a new export from there, "crash" is
+# such an import that stops before it adds a record, and "send" is an import in the other direction.
+# "restore" imports the last "backup" of here. The last step gives the report.
+CASES = [
+    # The case, its steps, the versions here with the current one last, and the loss reported.
+    ("same", "renew here, renew there, import", "a", None),
+    ("same", "renew there, purge there, import", "a", None),
+    ("replaced", "change there, renew here, import", "b", None),
+    ("replaced", "change here, renew there, import", "b", None),
+    ("replaced", "change there, renew here, send, renew here, import", "b", None),
+    ("replaced", "renew there, change here, backup, purge here, import, restore", "b", None),
+    ("interrupted", "change there, renew there, renew here, crash, import", "b", None),
+    ("both changed", "change here, change there, import", "bc", "diverged"),
+    ("both changed", "change there, change here, import", "bc", "diverged"),
+    ("both changed", "change here, change there, renew there, crash, import", "bc", "diverged"),
+    ("both changed", "change there, change here, renew there, crash, import", "cb", "diverged"),
+    ("put back", "change here, backup, revert here, restore", "a", None),
+    ("purged", "change here, renew there, backup, purge here, import, restore", "ba", "diverged"),
+    ("purged", "change here, renew there, backup, purge here, restore, import", "ba", "diverged"),
+    (
+        "purged",
+        "change here, renew there, renew there, backup, purge here, import, restore",
+        "a",
+        "diverged",
+    ),
+    ("purged renewal", "backup, renew here, purge here, restore", "a", None),
+    ("purged successor", "backup, change here, purge here, restore", "", "emptied"),
+    ("purged successor", "change there, purge there, import", "", "emptied"),
+]
+
+
+class TwoStores:
+    """Takes the steps of CASES."""
+
+    def __init__(self, stages, rooms, file):
+        self.stages, self.rooms, self.file = stages, rooms, file
+        self.versions, self.report = [], None
+
+    async def take(self, step, place="here"):
+        here, there = self.stages.values()
+        room = self.rooms[place]
+        backup = self.file.with_name("backup")
+        match step:
+            case "change":
+                self.versions.append(await change(room))
+            case "renew":
+                await renew(room)
+            case "revert":
+                await store(room, self.versions[0])
+            case "purge":
+                await purge(self.stages[place], room)
+            case "backup":
+                await here.command("export", backup)
+            case "restore":
+                self.report = await here.command("import", backup, "--room", room.id.hex())
+            case "import":
+                self.report = await merge(there, here, self.file)
+            case "send":
+                await here.command("export", backup)
+                await there.command("import", backup, "--room", room.id.hex())
+            case "crash":
+                await there.command("export", self.file)
+                await crash(here, self.file, "_add")
+            case _:
+                raise ValueError(step)
+
+
+@pytest.mark.parametrize("stage", ["sqlite", ON_NATS], indirect=True)
+@pytest.mark.parametrize(("case", "steps", "kept", "loss"), CASES, ids=[each[1] for each in CASES])
+@staged
+async def test_each_case_ends_as_the_table_says(stage, file, case, steps, kept, loss):
+    assert f"\n    {case}  " in renewals.__doc__
+    async with Stage(file.with_name("source")) as source:
+        source.room_name = stage.room_name
+        rooms = {"here": await enter(stage), "there": await enter(source)}
+        stores = TwoStores({"here": stage, "there": source}, rooms, file)
+
+        for step in f"change there, import, {steps}".split(", "):
+            await stores.take(*step.split())
+
+    names = dict(zip(stores.versions, "abc", strict=False))
+    assert "".join(names[each] for each in await rooms["here"].read_all()) == kept
+    assert stores.report.keys() & {"diverged", "emptied"} == {loss} - {None}
+
+
 @pytest.mark.parametrize("rounds", [1, 2])
 @pytest.mark.parametrize("is_changed_here", [False, True])
 @staged
@@ -76,14 +165,17 @@ async def test_a_change_beats_a_later_renewal(stage, file, is_changed_here, roun
         for _ in range(rounds):
             await renew(reader)
 
+    counts = set()
+
     async def look():
-        assert len(await here.read_all()) == 1
+        counts.add(len(await here.read_all()))
 
     interrupt(monkeypatch, stage, here, "bounds", look)
     assert await stage.command("import", file) == {"imported": 1 - is_changed_here, "erased": 1}
     assert await here.read_all() == [new]
     assert (await stage.command("import", file))["imported"] == 0
     assert await here.read_all() == [new]
+    assert counts == {1}
 
 
 @pytest.mark.parametrize("is_emptied", [False, True])
@@ -97,18 +189,6 @@ async def test_the_tombstone_of_an_earlier_renewal_erases_nothing(stage, file, i
 
     assert await stage.command("import", file) == {"imported": 0}
     assert await here.read_all() == [live]
-
-
-@staged
-async def test_a_version_that_was_put_back_stays(stage, file):
-    room = await enter(stage)
-    first = await change(room)
-    await change(room)
-    await stage.command("export", file)
-    await store(room, first)
-
-    await stage.command("import", file, "--room", room.id.hex())
-    assert await room.read_all() == [first]
 
 
 @staged
@@ -126,16 +206,6 @@ async def test_an_expired_change_erases_nothing(sqlite, file):
     assert await here.read_all() == [live]
 
 
-@pytest.mark.parametrize("order", [1, -1])
-@staged
-async def test_changes_in_both_stores_are_reported_and_the_later_wins(stage, file, order):
-    async with diverge(stage, file) as rooms:
-        versions = [await change(room) for room in rooms[::order]]
-
-    assert (await stage.command("import", file))["diverged"] == 1
-    assert await rooms[0].read_all() == versions
-
-
 @staged
 async def test_an_event_that_was_appended_again_is_no_renewal(sqlite, file):
     async with diverge(sqlite, file, "value") as (here, there):
@@ -149,65 +219,16 @@ async def test_an_event_that_was_appended_again_is_no_renewal(sqlite, file):
 async def test_a_change_beats_a_renewal_during_the_import(stage, file, monkeypatch):
     async with diverge(stage, file) as (here, there):
         new = await change(there)
+    old = await here.read_all()
+    renewed = []
 
     async def come_first():
         monkeypatch.undo()
-        await renew(here)
+        renewed.append(await renew(here))
 
     interrupt(monkeypatch, stage, here, "append", come_first)
     await stage.command("import", file)
-    assert await here.read_all() == [new]
-
-
-@staged
-async def test_an_interrupted_import_can_be_repeated(stage, file):
-    """It stops where the store has tombstones for both versions."""
-    async with diverge(stage, file) as (here, there):
-        await change(there)
-        new = await renew(there)
-    await renew(here)
-    await crash(stage, file, "_add")
-
-    await stage.command("import", file)
-    assert await here.read_all() == [new]
-
-
-@staged
-async def test_a_repeated_import_takes_no_renewal_for_a_replacement(sqlite, file):
-    async with diverge(sqlite, file) as (here, there):
-        versions = [await change(here), await change(there)]
-        await renew(there)
-    await crash(sqlite, file, "_add")
-
-    assert await sqlite.command("import", file) == {"imported": 1, "diverged": 1}
-    assert await here.read_all() == versions
-
-
-@pytest.mark.parametrize("order", [1, -1])
-@staged
-async def test_a_later_renewal_does_not_erase_a_purged_change(sqlite, file, order):
-    backup = file.with_name("backup")
-    async with diverge(sqlite, file) as (here, there):
-        versions = [await change(here), await renew(there)]
-    await sqlite.command("export", backup)
-    await purge(sqlite, here)
-
-    reports = [await sqlite.command("import", each) for each in (file, backup)[::order]]
-    assert await here.read_all() == versions
-    assert reports[-1]["diverged"] == 1
-
-
-@staged
-async def test_a_purged_change_beats_an_earlier_renewal(sqlite, file):
-    backup = file.with_name("backup")
-    async with diverge(sqlite, file) as (here, there):
-        await renew(there)
-        new = await change(here)
-    await sqlite.command("export", backup)
-    await purge(sqlite, here)
-
-    await sqlite.command("import", file)
-    assert await sqlite.command("import", backup) == {"imported": 1, "erased": 1}
+    assert renewed == old
     assert await here.read_all() == [new]
 
 
@@ -226,18 +247,6 @@ async def test_a_change_beats_a_renewal_after_merging_both_ways(sqlite, file):
         await merge(source, sqlite, file)
 
         assert await here.read_all() == await there.read_all() == [new]
-
-
-@staged
-async def test_a_repeated_import_keeps_a_change_that_was_renewed_last(stage, file):
-    async with diverge(stage, file) as (here, there):
-        renewed = await change(there)
-        other = await change(here)
-        await renew(there)
-    await crash(stage, file, "_add")
-
-    assert await stage.command("import", file) == {"imported": 1, "diverged": 1}
-    assert await here.read_all() == [other, renewed]
 
 
 @pytest.mark.parametrize("order", [1, -1])
@@ -311,20 +320,6 @@ async def test_a_backup_undoes_the_purge_of_a_value_that_was_renewed_since(stage
     assert await room.read_all() == [version]
 
 
-@staged
-async def test_a_renewal_that_the_other_store_has_purged_erases_no_value(stage, file):
-    async with Stage(file.with_name("source")) as source:
-        source.room_name = stage.room_name
-        there = await enter(source)
-        version = await change(there)
-        await merge(source, stage, file)
-        await renew(there)
-        await purge(source, there)
-        await merge(source, stage, file)
-
-    assert await (await enter(stage)).read_all() == [version]
-
-
 @pytest.mark.parametrize("is_live", [False, True])
 @staged
 async def test_an_export_does_not_erase_its_own_purged_version(stage, file, is_live):
@@ -363,34 +358,6 @@ async def test_a_backup_that_cannot_undo_a_purge_says_so(stage, file):
 
     assert await stage.command("import", file) == {"imported": 0, "erased": 1, "emptied": 1}
     assert f"room {room.id.hex()}, a value is null" in stage.warnings
-
-
-@staged
-async def test_a_change_that_the_other_store_has_purged_is_reported(stage, file):
-    async with Stage(file.with_name("source")) as source:
-        source.room_name = stage.room_name
-        there = await enter(source)
-        await change(there)
-        await merge(source, stage, file)
-        await change(there)
-        await purge(source, there)
-        await source.command("export", file)
-
-    assert await stage.command("import", file) == {"imported": 0, "erased": 1, "emptied": 1}
-
-
-@staged
-async def test_a_purged_change_that_loses_to_renewals_is_reported(sqlite, file):
-    backup = file.with_name("backup")
-    async with diverge(sqlite, file) as (here, there):
-        await change(here)
-        await renew(there)
-        await renew(there)
-    await sqlite.command("export", backup)
-    await purge(sqlite, here)
-    await sqlite.command("import", file)
-
-    assert (await sqlite.command("import", backup))["diverged"] == 1
 
 
 @staged

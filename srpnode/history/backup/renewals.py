@@ -3,6 +3,26 @@
 A renewal gives a version a new time, which outlives the tombstone from a change in another store.
 So a version is outdated, whatever its time, if the other side has replaced it and has a successor.
 A tombstone alone proves nothing, because each renewal leaves one too.
+
+The two sides are the store and the file, and either can take either part:
+
+    case              what has happened                       what the import does
+    same              Both have one version, maybe renewed.   It keeps that version.
+    replaced          One side has changed the version that   It erases the replaced version, even
+                      the other still has, or has renewed.    if that was renewed later.
+    interrupted       An earlier import has left a tombstone  It erases that version, and adds the
+                      for the store's own version.            file's version.
+    both changed      Neither has had the other's version.    It keeps both, and reports `diverged`.
+    put back          One side has replaced the other's very  It keeps the version that was put
+                      copy with an earlier version.           back, as the tombstones say.
+    purged            The successor was purged, and is older  It reports `diverged`, because erasing
+                      than a renewal of its predecessor.      the renewal would erase the successor.
+    purged renewal    One side has renewed the other's copy,  It restores the version, with the time
+                      and has then purged the value.          of the renewal.
+    purged successor  One side has changed the other's        It reports `emptied`, because neither
+                      version, and then purged the value.     side has the current version.
+
+`Side` tells the cases from "replaced" to "purged" apart, and `Trace` finds a purged renewal.
 """
 
 from typing import NamedTuple
@@ -38,15 +58,23 @@ class Comparison(NamedTuple):
 
 
 class Side:
-    """What the tombstones of the store, or those of the export, say about the two versions."""
+    """What the tombstones of the store, or those of the export, say about the two versions.
+
+    has_removed_other  some copy of the other version has a tombstone, as in the case "replaced"
+    had_other_first    such a copy is no newer than this side's version, which can be its successor
+    had_own_first      the same for a copy of this side's version, and the other as its successor
+    has_erased_own     this side's very copy has a tombstone, as in the case "interrupted"
+    has_erased_other   the other side's very copy has one, so that side is not ahead: "put back"
+    has_purged_older   the older of the two versions has a purge note, as in the case "purged"
+    """
 
     def __init__(self, own: Record, other: Record) -> None:
-        self.has_erased_own = False  # an interrupted import has found it outdated
+        self.has_erased_own = False
         self.has_erased_other = False
-        self.has_removed_other = False  # any copy of it
-        self.had_own_first = False  # a removed copy is no newer than the opposite version
+        self.has_removed_other = False
+        self.had_own_first = False
         self.had_other_first = False
-        self.has_purged_older = False  # of the two versions
+        self.has_purged_older = False
         self._own = own
         self._other = other
 
