@@ -29,6 +29,7 @@ from srpnode.rooms.options import ClientOptions, ServerOption, check_secrets, to
 from srpnode.rooms.room import TIMEOUT_S, Room, Timeout, close_after
 from srpnode.rooms.server import Server
 from srpnode.rooms.shared import SharedRoom
+from srpnode.rooms.values.register import Setbacks
 
 EXPLAIN_S = 0.5  # beyond the timeout, for a step to raise its own, more exact error
 OFFLINE_REMEDY = "To start while the server is away, pass start_offline=True"
@@ -52,6 +53,7 @@ class Client:
         self._server = server
         self._is_local_first = is_local_first
         self._attachments = Attachments(self._context, server)
+        self._setbacks = Setbacks()
         self._home = Home()
         self._home.enter()
         self._rooms: dict[bytes, SharedRoom] = {}  # by shared key
@@ -112,8 +114,8 @@ class Client:
         for room in rooms:
             room.close_handles()
         async with _closed_on_error(self._network):
-            senders = (room.sender.drain(timeout_s) for room in rooms)
-            await asyncio.gather(self._attachments.drain(timeout_s), *senders)
+            draining = (room.drain(timeout_s) for room in rooms)
+            await asyncio.gather(self._attachments.drain(timeout_s), *draining)
         lost = self._close_rooms()
         uses_network = "network" in vars(self)  # its listeners and streams get the whole timeout
         if timeout_s is not None and not uses_network:
@@ -137,6 +139,7 @@ class Client:
             self._network,
             self._context,
             self._server,
+            self._setbacks,
             shared_key,
             lambda: rooms.pop(shared_key),
             self._is_local_first,

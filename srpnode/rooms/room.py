@@ -283,8 +283,8 @@ class Room:
     ) -> Value:
         """Changes a value atomically, and returns the resulting version.
 
-        function  gets a copy of the data or None, and returns the new data. It runs again if
-                  another member came first. If it raises or returns equal data, nothing is stored
+        function  gets a copy of the data or None, and returns the new data. It may run several
+                  times. If it raises or returns equal data, nothing is stored
 
         Raises the errors of get_value() and set_value().
         """
@@ -437,6 +437,7 @@ class Room:
     async def close(self, timeout_s: Timeout = TIMEOUT_S) -> None:
         """Removes the listeners, and flushes. A room of join() also closes its client.
 
+        While the client is connected, it finishes the changes of values that have begun.
         It never waits for a handler. Raises DeliveryError as Client.close() does.
         """
         timeout_s = parse.seconds(timeout_s, "timeout_s")
@@ -445,7 +446,7 @@ class Room:
         elif not self._waits.is_closed:
             self._home.check()
             self._end()
-            await self._shared.sender.drain(timeout_s)
+            await self._shared.drain(timeout_s, self._waits)
 
     async def __aenter__(self) -> Self:
         return self

@@ -5,6 +5,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 
+from srpnode.peer.clock import monotonic
 from srpnode.peer.delivery.context import Context
 from srpnode.peer.delivery.room import Restrictions, Room
 from srpnode.peer.delivery.state.spool import Spool
@@ -21,13 +22,15 @@ from srpnode.rooms.sender import Sender
 from srpnode.rooms.server import Server
 from srpnode.rooms.status import CLOSED, Status, StatusReporter
 from srpnode.rooms.values.copy import ValueCopy
+from srpnode.rooms.values.register import Setbacks
 from srpnode.rooms.values.values import Values
+from srpnode.rooms.waits import Waits
 
 EVENT_NAMES_MAX = 64
 
 
 class SharedRoom:
-    """It lasts while it has a handle or an unconfirmed event, and then calls `on_end`.
+    """It lasts while it has a handle, an unconfirmed event or a change, and then calls `on_end`.
 
     handles       for each open handle, the function that closes it
     event_names   the latest names given to on(), to notice one that means a broadcast
@@ -39,6 +42,7 @@ class SharedRoom:
         network: ClientNetwork,
         context: Context,
         server: Server,
+        setbacks: Setbacks,
         shared_key: bytes,
         on_end: Callable[[], object],
         is_local_first: bool,
@@ -64,7 +68,7 @@ class SharedRoom:
             if state and is_local_first
             else None
         )
-        self.values = Values(context, server.log, self._reads, shared_key, open_copy)
+        self.values = Values(context, server, setbacks, self._reads, shared_key, open_copy)
         self._needs_history = False
         self._is_closed = False
         self._on_end = on_end
@@ -118,8 +122,19 @@ class SharedRoom:
     def check(self) -> None:
         """A handle has closed, or the sender has news."""
         self.reporter.check()
-        if not self.handles and self.sender.is_idle:
+        if not self.handles and self.sender.is_idle and self.values.is_idle:
             self.close()
+
+    async def drain(self, timeout_s: float | None, handle: Waits | None = None) -> None:
+        """Waits for the queued events, and for the changes of a closed handle or of all."""
+        start_s = monotonic()
+        try:
+            await self.values.finish(timeout_s, handle)
+        finally:
+            self.check()
+        if timeout_s is not None:
+            timeout_s = max(0.0, start_s + timeout_s - monotonic())
+        await self.sender.drain(timeout_s)
 
     def close_handles(self) -> None:
         for close in tuple(self.handles):
@@ -131,6 +146,7 @@ class SharedRoom:
             return []
         self._is_closed = True
         self.close_handles()
+        self.values.close()
         self.server.watchers.remove(self.reporter.check)
         self.server.problems.note(self.fingerprint, CLOSED)
         self._upload.cancel()

@@ -13,6 +13,7 @@ from srpnode.rooms.listener import Callback, call
 from srpnode.rooms.server import Server
 
 STOP_POLL_S = 0.1
+CLOSED_ROOM = "this room is closed: join it again"
 
 T = TypeVar("T")
 
@@ -44,7 +45,7 @@ class Waits:
 
     def check_open(self) -> None:
         if self.is_closed:
-            raise ClosedError("this room is closed: join it again")
+            raise ClosedError(CLOSED_ROOM)
 
     def close(self) -> None:
         self.is_closed = True

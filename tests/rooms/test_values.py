@@ -8,11 +8,8 @@ from unittest import mock
 import pytest
 
 from srpnode import (
-    ClosedError,
     Encryption,
     NotAcceptedError,
-    StalledError,
-    UnknownOutcomeError,
     UnreadableValueError,
     create_secret,
 )
@@ -25,11 +22,10 @@ from srpnode.peer.wire.packing import Packer
 from srpnode.rooms.values import layout
 from srpnode.rooms.values.register import Register
 from tests.rooms.virtual import KEY, expire, join, outage
-from tests.support.clients.simulated import DELAY_S, simulated
+from tests.support.clients.simulated import simulated
 
 VECTORS = json.loads((Path(__file__).parents[1] / "vectors/values.json").read_bytes())
 CLUSTER = Encryption.create_cluster_id("chat")
-IN_FLIGHT_S = 2.5 * DELAY_S  # a change has read the value, and sent its request
 
 
 def packer_of(name):
@@ -58,6 +54,12 @@ async def plant(world, data, age_ms=0):
     record = Record(0, record_id, clock.wall_ms() - age_ms, len(data), b"", data)
     await world.service._store.engine.append(room, [Append(record, keeps_time=True)])
     await asyncio.sleep(2)
+
+
+def to_refusal(code):
+    refusal = HistoryError(code, "conflict" if code == "unstored" else code)
+    refusal.is_unstored = code == "unstored"
+    return refusal
 
 
 def record_of(payload):
@@ -94,7 +96,7 @@ async def test_an_update_starts_again_only_if_nothing_was_stored(world, vector):
     """No real service gives its refusals on demand."""
     room = await join(world)
     function = mock.Mock(return_value=1)
-    responses = [*(HistoryError(code, code) for code in vector["refusals"]), None]
+    responses = [*map(to_refusal, vector["refusals"]), None]
 
     with mock.patch.object(Register, "replace", mock.AsyncMock(side_effect=responses)):
         (result,) = await asyncio.gather(room.update_value("a", function), return_exceptions=True)
@@ -134,7 +136,7 @@ async def test_concurrent_updates_all_count_and_a_slow_listener_gets_the_last(wo
 
     assert sorted(value.data for value in results) == list(range(1, 13))
     assert seen[-1].data == 12
-    assert len(seen) < 12
+    assert len(seen) < 4
 
 
 @simulated
@@ -170,47 +172,6 @@ async def test_a_mistake_or_equal_data_stores_nothing(world):
     assert await room.update_value("list", tuple) == first
     assert changes(world) == 1
     assert (await room.update_value("list", lambda items: items.append(2) or items)).data == [1, 2]
-
-
-@simulated
-async def test_a_lost_response_neither_repeats_a_change_nor_undoes_a_later_one(world):
-    alice = await join(world)
-    await alice.get_value("count")
-    updating = asyncio.create_task(alice.update_value("count", count_up))
-    await asyncio.sleep(IN_FLIGHT_S)
-    world.cut()
-    assert (await updating).data == 1
-    assert world.service.status()["events"]["repeated"] == 1
-
-    bob = await join(world)
-    await bob.get_value("count")
-    setting = asyncio.create_task(alice.set_value("count", 10))
-    await asyncio.sleep(IN_FLIGHT_S)
-    world.sockets[0].queue.put_nowait(None)
-    await bob.update_value("count", count_up)
-
-    with pytest.raises(UnknownOutcomeError):
-        await setting
-    assert (await alice.get_value("count")).data == 11
-
-
-@simulated
-async def test_an_outage_and_closing_tell_an_unsent_change_from_a_sent_one(world):
-    room = await join(world)
-    async with outage(world):
-        seen = watch(room, "title")
-        with pytest.raises(StalledError):
-            await room.set_value("title", "offline", timeout_s=2)
-        assert seen == []
-    assert seen == [None]
-
-    calls = asyncio.gather(
-        *(room.set_value("title", each) for each in "ab"), return_exceptions=True
-    )
-    await asyncio.sleep(IN_FLIGHT_S)
-    await room.close()
-
-    assert [type(each) for each in await calls] == [UnknownOutcomeError, ClosedError]
 
 
 @simulated

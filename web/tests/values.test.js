@@ -58,7 +58,9 @@ for (const { times_ms: timesMs, index } of VECTORS.current) {
 
 for (const { refusals, runs, error } of VECTORS.changes) {
   scenario(`an update meets ${refusals}`, async ({ stage, room, service }) => {
-    const responses = refusals.map(code => ({ error: code, message: code }))
+    const responses = refusals.map(code =>
+      code === 'unstored' ? { error: 'conflict', unstored: true } : { error: code, message: code }
+    )
     service.operations.replace = () => responses.shift()
     const update = mock.fn(countUp)
 
@@ -76,7 +78,7 @@ scenario('calls keep their order, and listeners see them', async ({ stage, room 
   await stage.pass(1000)
   remove()
 
-  room.deleteValue('a')
+  await stage.wait(room.deleteValue('a'))
   room.updateValue('a', countUp)
   const reads = await stage.wait(Promise.all(range(40).map(() => room.getValue('a'))))
 
@@ -108,10 +110,13 @@ scenario('errors tell an unsent change from a sent one', async ({ stage, room, s
   await stage.setDown(false)
   assert.deepEqual(seen, [null])
 
-  service.operations.replace = () => void room.close()
-  const results = await stage.wait(
-    Promise.allSettled([room.setValue('a', 2), room.deleteValue('a')])
-  )
+  const calls = [room.setValue('a', 2)]
+  service.operations.replace = () => {
+    calls.push(room.deleteValue('a'))
+    room.close({ timeoutMs: 0 })
+  }
+  await stage.wait(calls[0].catch(() => calls[1]).catch(() => {}))
+  const results = await Promise.allSettled(calls)
 
   const names = results.map(({ reason }) => reason.name)
   assert.deepEqual(names, ['UnknownOutcomeError', 'ClosedError'])

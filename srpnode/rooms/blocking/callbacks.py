@@ -86,13 +86,21 @@ class CallersThread:
         self._idle = threading.Event()
         self._idle.set()
 
-    def wrap(self, callback: Callback, name: str) -> Callback:
-        """Raises TypeError."""
+    def wrap(self, callback: Callback, name: str, catch: Callback | None = None) -> Callback:
+        """`catch` turns the callback's exception into its result. Raises TypeError."""
         _check(callback, name)
+
+        def run(*arguments: object) -> Any:
+            try:
+                return _call(callback, name, *arguments)
+            except Exception as error:
+                if not catch:
+                    raise
+                return catch(error)
 
         def post(*arguments: object) -> concurrent.futures.Future[Any]:
             future: concurrent.futures.Future[Any] = concurrent.futures.Future()
-            self._calls.put((future, partial(_call, callback, name, *arguments)))
+            self._calls.put((future, partial(run, *arguments)))
             return future
 
         return post

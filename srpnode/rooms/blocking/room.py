@@ -23,6 +23,7 @@ from srpnode.rooms.members.values import Broadcast, Call, Member
 from srpnode.rooms.room import TIMEOUT_S, TRANSFER_TIMEOUT_S, Progress, Timeout, close_after
 from srpnode.rooms.room import Room as AsyncRoom
 from srpnode.rooms.status import CLOSED, Status
+from srpnode.rooms.values.change import FunctionError
 from srpnode.rooms.values.layout import Value
 from srpnode.rooms.waits import Stop
 
@@ -188,13 +189,17 @@ class Room:
     ) -> Value:
         """Changes a value atomically. The function runs in the calling thread, maybe repeatedly."""
         here = CallersThread()
-        function = here.wrap(function, "the second argument of update_value()")
+        function = here.wrap(function, "the second argument of update_value()", FunctionError)
 
         async def update() -> Value:
             room = await self._twin.get()
             return await room.update_value(name, function, timeout_s=timeout_s)
 
-        return here.run(update)
+        try:
+            return here.run(update)
+        except FunctionError as failure:
+            error = failure.error
+        raise error
 
     def delete_value(self, name: str, *, timeout_s: Timeout = TIMEOUT_S) -> None:
         """Erases a value."""

@@ -1,87 +1,90 @@
-"""One change of a value: read it, make the new version, and replace what was read.
-
-Invariants:
-  - A request names the record that it replaces, so a repeat can never overwrite a later version.
-  - The change starts again only when no request of it can have been stored. So it applies once.
-  - `may_be_stored` holds from a request until its refusal. After a lost response it holds for good,
-    because the server forgets a version when the next one replaces it.
-"""
+"""One call on a value: what it makes of the version before it, and how it ends."""
 
 import asyncio
-import random
-from collections.abc import Awaitable, Callable
+import concurrent.futures
+import contextvars
+import inspect
+from collections.abc import Callable
 
 from srpnode.peer.clock import monotonic
-from srpnode.peer.delivery.log.appender import PAUSE_S
-from srpnode.peer.delivery.log.connection import TRANSIENT, LimitError
-from srpnode.peer.errors import HistoryError, NetworkError, StalledError
-from srpnode.rooms.attachments.upload import DAILY_LIMIT
-from srpnode.rooms.values.layout import UnknownOutcomeError, Value
+from srpnode.peer.errors import NetworkError, StalledError
+from srpnode.rooms.data import decode
+from srpnode.rooms.listener import Callback
+from srpnode.rooms.values.layout import UnknownOutcomeError, Value, to_payload
 from srpnode.rooms.values.register import Reading, Register
 
-LOST_RESPONSE = ("unavailable", "no_history")
-BACKOFF_ATTEMPTS_MAX = 8  # the pause after a conflict, in durations of an attempt
-BACKOFF_MAX_S = 1.0
+NO_RESULT = (
+    "the function of update_value() returned None: return the new data, also after changing it in "
+    "place. To remove the value, use delete_value()"
+)
+NO_ASYNC = "the function of update_value() must not be async: await what it needs before the call"
 
-Edit = Callable[[Reading], Awaitable[bytes | None]]  # the new payload, or None to store nothing
+
+class FunctionError(Exception):
+    """srpnode.sync returns this for its function's exception, which a future may not carry."""
+
+    def __init__(self, error: Exception) -> None:
+        self.error = error
 
 
-class Change:
-    """`kept` is the reading that the edit has left as it is."""
+class Call:
+    """Stores a payload, or the result of a function. With neither, it only reads.
 
-    def __init__(self, register: Register, edit: Edit) -> None:
+    value, error  its outcome, which is provisional until `ended` is done
+    kept          the reading that it has returned as it is
+    replaces      the head named by a request with this change, while that request may be stored
+    """
+
+    def __init__(self, edit: bytes | Callback | None, handle: object) -> None:
+        self.handle = handle
+        self.is_change = edit is not None
+        self.started_s = monotonic()
+        self.ended: asyncio.Future[None] = asyncio.Future()
+        self.value: Value | None = None
+        self.error: BaseException | None = None
         self.kept: Reading | None = None
-        self._register = register
+        self.replaces: str | None = None
+        self.conflicts = 0
         self._edit = edit
-        self._may_be_stored = False
-        self._conflicts = 0
+        self._context = contextvars.copy_context()  # the function runs in another task
 
-    async def run(self) -> Value | None:
-        register = self._register
-        while True:
-            start_s = monotonic()
-            reading = await register.read()
-            payload = await self._edit(reading)
-            if payload is None:
-                self.kept = reading
-                return register.open(reading)
-            record, value = register.pack(payload)
-            if await self._replace(reading, record):
-                return value
-            self._conflicts += 1
-            backoff_s = min(self._conflicts, BACKOFF_ATTEMPTS_MAX) * (monotonic() - start_s)
-            await asyncio.sleep(random.uniform(0, min(backoff_s, BACKOFF_MAX_S)))
+    async def apply(self, read_data: Callable[[], object]) -> bytes | None:
+        """The new payload, or None if the call stores nothing. It notes an exception as `error`."""
+        self.error = None
+        if not callable(self._edit):
+            return self._edit
+        try:
+            return await self._update(self._edit, read_data())
+        except Exception as error:
+            self.error = error
+            return None
 
-    def explain(self, error: NetworkError) -> NetworkError:
-        """What the caller must see when this error has ended run()."""
-        name = self._register.name
-        if self._may_be_stored:
+    def explain(self, error: NetworkError, register: Register) -> NetworkError:
+        """What the caller must see when this error ends the call."""
+        name = register.name
+        if self.replaces is not None:
             text = f"the change of the value {name!r} may or may not be stored ({error})"
             return UnknownOutcomeError(f"{text}: read the value before you repeat it")
-        if isinstance(error, StalledError) and self._conflicts and self._register.log.connection:
-            text = f"other members changed the value {name!r} first, {self._conflicts} times"
+        if isinstance(error, StalledError) and self.conflicts and register.log.connection:
+            text = f"other members changed the value {name!r} first, {self.conflicts} times"
             return StalledError(f"{text}: raise timeout_s, or use events for so many changes")
         return error
 
-    async def _replace(self, reading: Reading, record: bytes) -> bool:
-        """False if another member came first."""
-        register = self._register
-        has_lost_response = False
-        while True:
-            connection = await register.log.connected()
-            self._may_be_stored = True
-            try:
-                await register.replace(connection, reading, record)
-                return True
-            except HistoryError as error:
-                has_lost_response |= error.code in LOST_RESPONSE
-                self._may_be_stored = has_lost_response
-                if error.code == "conflict" and has_lost_response:
-                    raise NetworkError("a response was lost, and it has changed since") from None
-                if error.code == "conflict":
-                    return False
-                if isinstance(error, LimitError):
-                    raise register.explain(HistoryError(DAILY_LIMIT, "quota")) from None
-                if error.code not in TRANSIENT:
-                    raise register.explain(error) from None
-            await asyncio.sleep(PAUSE_S)
+    async def _update(self, function: Callback, data: object) -> bytes | None:
+        before = repr(data)  # the function may change it in place, and == takes True for 1
+        result = self._context.run(function, data)
+        if isinstance(result, concurrent.futures.Future):  # srpnode.sync uses the caller's thread
+            running = asyncio.wrap_future(result)
+            await asyncio.wait([running, self.ended], return_when=asyncio.FIRST_COMPLETED)
+            if running.cancel() or running.cancelled():
+                return None
+            result = running.result()
+        if isinstance(result, FunctionError):
+            raise result
+        if inspect.iscoroutine(result):
+            result.close()
+            raise TypeError(NO_ASYNC)
+        if result is None:
+            raise TypeError(NO_RESULT)
+        payload = to_payload(result)
+        return None if repr(decode(payload)) == before else payload

@@ -92,8 +92,8 @@ def to_payload(data: object) -> bytes:
     return payload
 
 
-def pack(packer: Packer, name: str, payload: bytes) -> tuple[bytes, Value | None]:
-    """The record, and what readers will find in it."""
+def pack(packer: Packer, name: str, payload: bytes) -> tuple[bytes, Value]:
+    """The record, and its version. That of a deletion has only an author and a time."""
     datagrams = to_datagrams(packer.pack(logwire.VALUE_EVENT, payload))
     return logwire.join_record(datagrams), _to_value(name, packer.read_own(datagrams, payload))
 
@@ -104,7 +104,7 @@ def unpack(packer: Packer, name: str, record: bytes | None) -> Value | None:
     if message is None or message.author is None:
         problem = "has no valid signature" if record else "is damaged or too large"
         raise UnreadableValueError(f"the value {name!r} {problem}: overwrite it with set_value()")
-    return _to_value(name, message)
+    return None if message == DELETED else _to_value(name, message)
 
 
 def mark_as_copy(value: Value) -> None:
@@ -120,8 +120,6 @@ def _age_order(record: Listed) -> tuple[int, int]:
     return record.time_ms, logwire.position(record.cursor)
 
 
-def _to_value(name: str, message: Message) -> Value | None:
-    if message == DELETED:
-        return None
+def _to_value(name: str, message: Message) -> Value:
     event = to_event(name, message)
     return Value(name, event.data, event.author, event.time)

@@ -2,6 +2,7 @@
 
 It reads again when a page leaves the current record in doubt, after a lost connection, and when a
 renewal is due. So it also finds a restored version, or none after a purge.
+It never goes back to an earlier position, unless the server confirms that it was restored.
 """
 
 import asyncio
@@ -9,14 +10,12 @@ import contextlib
 import logging
 import random
 
-from srpnode.core.logwire import Listed
-from srpnode.peer.delivery.log.appender import PAUSE_S
+from srpnode.core.logwire import START, Listed, position
 from srpnode.peer.delivery.log.archive import Page
-from srpnode.peer.delivery.log.connection import TRANSIENT
-from srpnode.peer.delivery.log.reader import REFUSED_S
+from srpnode.peer.delivery.log.retries import always, is_transient
 from srpnode.peer.errors import HistoryError
-from srpnode.rooms.errors import NotAcceptedError
 from srpnode.rooms.listener import Callback, Listener
+from srpnode.rooms.values.copy import ValueCopy
 from srpnode.rooms.values.layout import UnreadableValueError
 from srpnode.rooms.values.register import DAY_S, Reading, Register
 
@@ -24,12 +23,14 @@ DELAY_PARTS = 0.005, 0.02  # of the retention: spreads the members' renewals, an
 
 
 class Watcher:
-    def __init__(self, register: Register, callback: Callback) -> None:
+    def __init__(self, register: Register, callback: Callback, copy: ValueCopy | None) -> None:
         """Raises TypeError."""
         self._register = register
+        self._copy = copy
         self._label = f"on_value({register.name!r})"
         self._listener = Listener(self._label, callback)
         self._shown: tuple[bytes | None, ...] | None = None  # the bytes of the record, if any
+        self._head = START  # of the last reading that was shown
         self._is_null = False
         self._task = asyncio.Task(self._run())  # never eager, so on_value() returns first
 
@@ -38,20 +39,38 @@ class Watcher:
         self._listener.clear()
 
     async def _run(self) -> None:
+        if self._copy and (kept := self._copy.load()):
+            self._listener.replace(kept)
         register = self._register
+        failure = None
         while True:
+            reading = await register.log.retries.run(
+                self._read, self._note_outcome, always, after=failure
+            )
+            failure = None
+            self._show(reading)
+            if reading.renewal_in_s <= 0:
+                await register.renew(reading)
             try:
-                reading = await register.read()
-                self._show(reading)
-                if reading.renewal_in_s <= 0:
-                    await register.renew(reading)
                 with contextlib.suppress(TimeoutError):
                     await self._follow(reading)
-            except (HistoryError, NotAcceptedError) as error:
-                is_refusal = error.code not in TRANSIENT
-                if is_refusal:
-                    register.log.warn_once("%s keeps trying: %s", self._label, error)
-                await asyncio.sleep(REFUSED_S if is_refusal else PAUSE_S)
+            except HistoryError as error:
+                failure = error
+
+    def _note_outcome(self, error: HistoryError | None) -> None:
+        register = self._register
+        register.reads.note(error)
+        if error and not is_transient(error):
+            register.log.warn_once("%s keeps trying: %s", self._label, register.explain(error))
+
+    async def _read(self) -> Reading:
+        """Raises HistoryError for a stale reading. A service of 0.7.0 is certain only of gaps."""
+        reading = await self._register.read_once()
+        if position(reading.head) < position(self._head):
+            page = await self._register.archive.next(self._head)
+            if position(page.cursor) >= position(self._head):
+                raise HistoryError("the server has sent an outdated version", "busy")
+        return reading
 
     async def _follow(self, reading: Reading) -> None:
         """Raises TimeoutError when it is time to read again."""
@@ -63,12 +82,16 @@ class Watcher:
                     page = await tail.take()
                     if _is_next_version(page, reading.record):
                         reading = reading._replace(head=page.cursor, record=page.records[0])
+                        self._register.note(reading)
                         self._show(reading)
                     elif page.records or page.has_gap:
                         return
 
     def _show(self, reading: Reading) -> None:
         """A renewal has the same bytes, and calls nobody."""
+        if self._copy:
+            self._copy.save(reading)
+        self._head = reading.head
         content = (reading.record.data,) if reading.record else ()
         if content == self._shown:
             return

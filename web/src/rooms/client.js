@@ -17,6 +17,7 @@ import { checkSecret, deriveSigningKeys, exposedIdentity } from './keys.js'
 import { Room } from './room.js'
 import { SharedRoom } from './shared.js'
 import { Server } from './status.js'
+import { Setbacks } from './values/register.js'
 import { abortable, onAbort, until } from './waiting.js'
 
 const OPTIONS = [
@@ -72,6 +73,7 @@ export class Client {
   #network
   #server
   #attachments
+  #setbacks = new Setbacks()
   #isLocalFirst
 
   /**
@@ -151,10 +153,10 @@ export class Client {
     const packer = new Packer(clusterId, keys, signingKeys, clock, { presence: false })
     const shared =
       this.#rooms.get(packer.roomId) ??
-      new SharedRoom(this.#server, packer, key, this.#isLocalFirst)
+      new SharedRoom(this.#server, packer, key, this.#setbacks, this.#isLocalFirst)
     this.#rooms.set(packer.roomId, shared)
-    return new Room(this, shared, this.#attachments, wait =>
-      closesClient ? this.close(wait) : this.#leave(shared, wait)
+    return new Room(this, shared, this.#attachments, (wait, handle) =>
+      closesClient ? this.close(wait) : this.#leave(shared, wait, handle)
     )
   }
 
@@ -203,12 +205,15 @@ export class Client {
    * Events that are still queued stay with the client.
    * @param {SharedRoom} shared
    * @param {Wait} wait
+   * @param {object} handle
    */
-  async #leave(shared, wait) {
+  async #leave(shared, wait, handle) {
     const { roomId } = shared.packer
-    if (!this.#closing) await this.#drain([roomId], wait)
+    if (!this.#closing) {
+      await Promise.all([this.#drain([roomId], wait), shared.values.finish(wait, handle)])
+    }
     if (this.#closing) return this.#closing.catch(() => {})
-    if (shared.handles.size || this.#rooms.get(roomId) !== shared) return
+    if (shared.handles.size || !shared.values.isIdle || this.#rooms.get(roomId) !== shared) return
     this.#rooms.delete(roomId)
     await shared.close()
   }
@@ -259,7 +264,8 @@ export class Client {
     const endMs = clock.now() + wait.timeoutMs
     const rooms = [...this.#rooms.values()]
     for (const { handles } of rooms) handles.forEach(room => room.end())
-    await this.#drain([...publisher.promised.queues.keys()], wait)
+    const changes = rooms.map(({ values }) => values.finish(wait))
+    await Promise.all([this.#drain([...publisher.promised.queues.keys()], wait), ...changes])
     await this.#attachments.drain(wait.signal?.aborted ? 0 : Math.max(0, endMs - clock.now()))
     const isKept = publisher.spool.isDurable || publisher.isClosed
     const lost = isKept ? [] : [...publisher.entries].filter(entry => entry.isPromised)

@@ -1,10 +1,13 @@
 /** The errors that rooms add to those of the lower layer. */
 
-import { NetworkError } from '../base/errors.js'
+import { ClosedError, NetworkError } from '../base/errors.js'
 
 /** @internal */
 export const DAILY_LIMIT =
   'this address has stored too much today; the operator can raise history_source_bytes'
+
+/** @internal */
+export const closedRoom = () => new ClosedError('this room is closed: join it again')
 
 /** The event is neither stored nor queued, so the application may send it again. */
 export class NotAcceptedError extends NetworkError {

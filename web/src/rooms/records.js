@@ -10,6 +10,9 @@ import { fingerprintOf } from './keys.js'
 const LENGTH_BYTES = 2 // before each datagram of a record
 const TIME_MAX_MS = Date.UTC(9999, 11, 31) // an author can claim any time
 
+/** @param {import('../base/events.js').Message} message */
+export const timeOf = ({ sentMs }) => new Date(Math.min(sentMs, TIME_MAX_MS))
+
 /**
  * @param {string} name
  * @param {import('../base/events.js').Message} message
@@ -21,7 +24,7 @@ export const toEvent = (name, message, cursor) => ({
   data: decode(message),
   id: toHex(message.id),
   author: toHex(message.author),
-  time: new Date(Math.min(message.sentMs, TIME_MAX_MS)),
+  time: timeOf(message),
   cursor
 })
 

@@ -1,6 +1,5 @@
 /** An application's handle of a room. It checks arguments, and ends its listeners when it closes. */
 
-import { ClosedError } from '../base/errors.js'
 import {
   WAIT_OPTIONS,
   checkAfter,
@@ -13,6 +12,7 @@ import {
   readWait
 } from './arguments.js'
 import { Consumer } from './consumer.js'
+import { closedRoom } from './errors.js'
 import { follow } from './follower.js'
 import { Listener } from './listener.js'
 import { CLOSED } from './status.js'
@@ -34,8 +34,6 @@ const TRANSFER_TIMEOUT_MS = 60_000
 /** @import { BroadcastOptions, Member } from './members/values.js' */
 /** @import { Reader } from './reader.js' */
 /** @import { ValueName, ValueOf, ValuesOf } from './values/schema.js' */
-
-const closed = () => new ClosedError('this room is closed: join it again')
 
 /**
  * Omitted data is null. An explicit undefined is more likely a mistake, so encoding refuses it.
@@ -71,7 +69,7 @@ export class Room {
    * @param {import('./client.js').Client} client
    * @param {import('./shared.js').SharedRoom} shared
    * @param {import('./attachments/attachments.js').Attachments} attachments
-   * @param {(wait: import('./arguments.js').Wait) => Promise<void>} leave
+   * @param {(wait: import('./arguments.js').Wait, handle: object) => Promise<void>} leave
    * @internal
    */
   constructor(client, shared, attachments, leave) {
@@ -328,7 +326,7 @@ export class Room {
   async setValue(name, data, options) {
     const wait = readWaitOptions(options, 'setValue')
     const payload = toPayload(data)
-    return this.#transfer(wait, caller => this.#shared.values.overwrite(name, payload, caller))
+    return this.#useValues().overwrite(name, payload, wait, this)
   }
 
   /**
@@ -336,14 +334,14 @@ export class Room {
    * and setValue().
    * @template {ValueName<S>} Name
    * @param {Name} name
-   * @param {(data: ValuesOf<S>[Name] | null) => ValuesOf<S>[Name]} update  gets a copy, and runs
-   *   again if another member came first. If it throws or returns equal data, nothing is stored
+   * @param {(data: ValuesOf<S>[Name] | null) => ValuesOf<S>[Name]} update  gets a copy, and may
+   *   run several times. If it throws or returns equal data, nothing is stored
    * @param {WaitOptions} [options]
    * @returns {Promise<ValueOf<S, Name>>}
    */
   async updateValue(name, update, options) {
     const wait = readWaitOptions(options, 'updateValue')
-    return this.#transfer(wait, caller => this.#shared.values.update(name, update, caller))
+    return this.#useValues().update(name, update, wait, this)
   }
 
   /**
@@ -354,7 +352,7 @@ export class Room {
    */
   async deleteValue(name, options) {
     const wait = readWaitOptions(options, 'deleteValue')
-    await this.#transfer(wait, caller => this.#shared.values.overwrite(name, DELETED, caller))
+    await this.#useValues().overwrite(name, DELETED, wait, this)
   }
 
   /**
@@ -495,7 +493,7 @@ export class Room {
     const { signal } = options
     const { timeoutMs } = readWait({ signal, timeoutMs: options.timeoutMs ?? TRANSFER_TIMEOUT_MS })
     const ending = new AbortController()
-    const remove = this.#adopt(() => ending.abort(closed()))
+    const remove = this.#adopt(() => ending.abort(closedRoom()))
     const cancel = onAbort(signal, () => ending.abort(signal.reason))
     this.#shared.status.usesEvents = true
     try {
@@ -507,8 +505,9 @@ export class Room {
   }
 
   /**
-   * Removes this handle's listeners, and flushes. It never waits for a handler. A room from join()
-   * also closes its client, which throws DeliveryError if it has to give events up.
+   * Removes this handle's listeners, and flushes. While connected, it finishes the changes of
+   * values that have begun. It never waits for a handler. A room from join() also closes its
+   * client, which throws DeliveryError if it has to give events up.
    * @param {WaitOptions} [options]
    * @returns {Promise<void>}
    */
@@ -516,7 +515,7 @@ export class Room {
     const wait = readWaitOptions(options, 'close')
     if (this.#closing) return this.#closing.catch(() => {}) // the first caller gets the error
     this.end()
-    this.#closing = this.#leave(wait)
+    this.#closing = this.#leave(wait, this)
     return this.#closing
   }
 
@@ -527,13 +526,19 @@ export class Room {
     for (const remove of this.#removers) remove()
   }
 
+  #useValues() {
+    this.#checkOpen()
+    this.#shared.status.usesEvents = true
+    return this.#shared.values
+  }
+
   #useMembers() {
     this.#checkOpen()
     return this.#shared.useMembers()
   }
 
   #checkOpen() {
-    if (this.#isClosed) throw closed()
+    if (this.#isClosed) throw closedRoom()
   }
 
   /**
@@ -575,7 +580,7 @@ export class Room {
    */
   async #readOnce(names, { timeoutMs, signal }, read) {
     const reader = this.#createReader(names)
-    const remove = this.#adopt(() => reader.stop(closed()))
+    const remove = this.#adopt(() => reader.stop(closedRoom()))
     const cancel = onAbort(signal, () => reader.stop(signal.reason))
     reader.timeoutMs = timeoutMs
     reader.stopAtObstacle()

@@ -25,9 +25,10 @@ export class SharedRoom {
    * @param {import('./status.js').Server} server
    * @param {import('../wire/packing.js').Packer} packer
    * @param {Uint8Array} key
+   * @param {import('./values/register.js').Setbacks} setbacks
    * @param {boolean} isLocalFirst
    */
-  constructor(server, packer, key, isLocalFirst) {
+  constructor(server, packer, key, setbacks, isLocalFirst) {
     this.server = server
     this.network = server.network
     this.packer = packer
@@ -36,7 +37,7 @@ export class SharedRoom {
     this.status = new RoomStatus(server, packer.roomId, this.fingerprint)
     this.sender = new Sender(server, packer, this.status)
     this.copies = isLocalFirst ? new RoomCopies(this.network, packer.roomId, key) : null
-    this.values = new Values(server, key, this.status.reads, this.copies)
+    this.values = new Values(server, key, this.status.reads, setbacks, this.copies)
     this.positions = new Positions(this.network, packer.roomId)
     this.positions.touch()
   }

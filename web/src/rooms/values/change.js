@@ -1,115 +1,125 @@
+/** One call on a value: what it makes of the version before it, and how it ends. */
+
+import { isEqual } from '../../base/bytes.js'
+import { StalledError } from '../../base/errors.js'
+import { encode } from '../data.js'
+import { UnknownOutcomeError, toPayload } from './layout.js'
+
+const NO_RESULT =
+  'the function of updateValue() returned nothing: return the new data, also after changing it ' +
+  'in place. To remove the value, use deleteValue()'
+const NO_ASYNC =
+  'the function of updateValue() must not be async: await what it needs before the call'
+const PUSHED =
+  "the function of updateValue() returned its list's new length, as push() does: return the list"
+
+/** @typedef {Uint8Array | ((data: any) => any) | null} Edit  a payload, a function, or a read */
+
 /**
- * One change of a value: read it, make the new version, and replace what was read.
- *
- * Invariants:
- *   - A request names the record that it replaces, so a repeat can never overwrite a later version.
- *   - The change starts again only when no request of it can have been stored. So it applies once.
- *   - `mayBeStored` holds from a request until its refusal. After a lost response it holds for good,
- *     because the server forgets a version when the next one replaces it.
+ * What a call makes of the data before it. Without a payload, it stores nothing.
+ * @typedef {{payload?: Uint8Array | null, error?: unknown}} Effect
  */
 
-import { NetworkError, StalledError } from '../../base/errors.js'
-import { isTransient } from '../../delivery/log/connection.js'
-import { DAILY_LIMIT } from '../attachments/upload.js'
-import { abortable } from '../waiting.js'
-import { UnknownOutcomeError } from './layout.js'
-import { PAUSE_MS } from './register.js'
-
-const LOST_RESPONSE = ['unavailable', 'no_history']
-const BACKOFF_ATTEMPTS_MAX = 8 // the pause after a conflict, in durations of an attempt
-const BACKOFF_MAX_MS = 1000
-
-/** @import { Reading } from './register.js' */
-/** @typedef {(reading: Reading) => Uint8Array | null} Edit  the new payload; null stores nothing */
+/**
+ * @typedef {object} Outcome
+ * @property {import('./schema.js').ValueOf | null} [value]
+ * @property {unknown} [error]  any value can be thrown, so the presence of this key counts
+ * @property {import('./register.js').Reading} [kept]  the reading that it returns as it is
+ */
 
 /** @internal */
-export class Change {
-  /** @type {Reading | undefined} which the edit has left as it is */
-  kept
-  #mayBeStored = false
-  #conflicts = 0
+export class Call {
+  /** @type {string | null} the head named by a request with this change, which may be stored */
+  replaces = null
+  conflicts = 0
+  /** @type {(outcome: Outcome) => void} */
+  end
+  /** @type {(job: () => void) => void} */
+  #post
+  #edit
 
   /**
-   * @param {import('./register.js').Register} register
    * @param {Edit} edit
+   * @param {number} startedMs
+   * @param {object} [handle]
    */
-  constructor(register, edit) {
-    this.register = register
-    this.edit = edit
+  constructor(edit, startedMs, handle) {
+    this.#edit = edit
+    this.isChange = edit !== null
+    this.startedMs = startedMs
+    this.handle = handle
+    /** @type {Promise<Outcome>} */
+    this.ended = new Promise(resolve => (this.end = resolve))
+    this.#runJobs()
   }
 
-  /** @param {AbortSignal} signal */
-  async run(signal) {
-    const { register } = this
-    const { clock } = register.log
-    for (;;) {
-      const startMs = clock.now()
-      const reading = await register.read(signal)
-      const payload = this.edit(reading)
-      if (!payload) {
-        this.kept = reading
-        return register.open(reading)
-      }
-      const { record, value } = register.packer.packValue(register.name, payload)
-      if (await this.#replace(reading, record, signal)) return value
-      this.#conflicts++
-      const backoffMs = Math.min(this.#conflicts, BACKOFF_ATTEMPTS_MAX) * (clock.now() - startMs)
-      await register.pause(Math.random() * Math.min(backoffMs, BACKOFF_MAX_MS), signal)
+  /**
+   * @param {() => any} readData
+   * @returns {Effect}
+   */
+  apply(readData) {
+    if (typeof this.#edit !== 'function') return { payload: this.#edit }
+    try {
+      return { payload: update(this.#edit, readData()) }
+    } catch (error) {
+      return { error }
     }
   }
 
   /**
-   * What the caller must see when this error has ended run().
-   * @param {any} error
+   * Like apply(), but the function sees its own caller's AsyncLocalStorage, and not another's.
+   * @param {() => any} readData
+   * @returns {Promise<Effect>}
    */
-  explain(error) {
-    const { log, name } = this.register
-    if (this.#mayBeStored) {
+  applyAsCaller(readData) {
+    return new Promise(resolve => this.#post(() => resolve(this.apply(readData))))
+  }
+
+  /**
+   * What the caller must see when this error ends the call.
+   * @param {any} error
+   * @param {import('./register.js').Register} register
+   */
+  explain(error, { log, name }) {
+    if (this.replaces) {
       const problem = `the change of the value '${name}' may or may not be stored`
       const reason = error?.message ?? error
       return new UnknownOutcomeError(`${problem} (${reason}): read the value before you repeat it`)
     }
-    if (error instanceof StalledError && this.#conflicts && log.connection) {
-      const problem = `other members changed the value '${name}' first, ${this.#conflicts} times`
+    if (error instanceof StalledError && this.conflicts && log.connection) {
+      const problem = `other members changed the value '${name}' first, ${this.conflicts} times`
       return new StalledError(`${problem}: raise timeoutMs, or use events for so many changes`)
     }
     return error
   }
 
-  /**
-   * Returns false if another member came first.
-   * @param {Reading} reading
-   * @param {Uint8Array} record
-   * @param {AbortSignal} signal
-   */
-  async #replace(reading, record, signal) {
-    const { register } = this
-    let hasLostResponse = false
+  async #runJobs() {
     for (;;) {
-      await register.waitForConnection(signal)
-      this.#mayBeStored = true
-      try {
-        await abortable(register.replace(reading, record), signal)
-        return true
-      } catch (error) {
-        signal.throwIfAborted()
-        hasLostResponse ||= LOST_RESPONSE.includes(error.code)
-        this.#mayBeStored = hasLostResponse
-        if (error.code === 'conflict' && !hasLostResponse) return false
-        this.#checkRepeatable(error)
-      }
-      await register.pause(PAUSE_MS, signal)
+      const job = await new Promise(resolve => (this.#post = resolve))
+      job()
     }
   }
+}
 
-  /** @param {import('../../base/errors.js').HistoryError} error */
-  #checkRepeatable(error) {
-    if (error.code === 'conflict') {
-      throw new NetworkError('a response was lost, and it has changed since')
-    }
-    if (error.retryMs !== undefined) {
-      throw this.register.explain({ code: 'quota', message: DAILY_LIMIT })
-    }
-    if (!isTransient(error)) throw this.register.explain(error)
+function refuseDataField() {
+  throw new TypeError('the function of updateValue() gets the data itself: leave out `.data`')
+}
+
+/**
+ * The new payload, or null if the data stays the same.
+ * @param {(data: any) => any} edit
+ * @param {any} data
+ */
+function update(edit, data) {
+  const before = encode(data) // the function may change it in place
+  // `list?.data ?? []`, as in a listener, would silently wipe the list.
+  if (Array.isArray(data)) Object.defineProperty(data, 'data', { get: refuseDataField })
+  const result = edit(data)
+  if (result === undefined) throw new TypeError(NO_RESULT)
+  if (typeof result?.then === 'function') throw new TypeError(NO_ASYNC)
+  if (Array.isArray(data) && result === data.length && !isEqual(encode(data), before)) {
+    throw new TypeError(PUSHED)
   }
+  const payload = toPayload(result)
+  return isEqual(payload, before) ? null : payload
 }

@@ -1,15 +1,14 @@
 /** The keys and the record of a value. No I/O; tests/vectors/values.json has examples. */
 
 import { blake2b } from '@noble/hashes/blake2.js'
-import { concat, toBytes } from '../../base/bytes.js'
+import { concat, toBytes, toHex } from '../../base/bytes.js'
 import { NetworkError } from '../../base/errors.js'
 import { positionOf, readRecord, writeRecord } from '../../wire/logwire.js'
 import { encode as encodePacket } from '../../wire/packet.js'
 import { Packer } from '../../wire/packing.js'
-import { shorten } from '../records.js'
-import { encode } from '../data.js'
+import { decode, encode } from '../data.js'
 import { NotAcceptedError } from '../errors.js'
-import { toEvent } from '../records.js'
+import { shorten, timeOf } from '../records.js'
 
 // The name of every version. It hides the value's name, and no application's event has it.
 const EVENT = 'srpnode\0value'
@@ -39,14 +38,14 @@ export class ValuePacker extends Packer {
   }
 
   /**
-   * The record, and what readers will find in it.
+   * The record, and the name, author and time that readers will find in it.
    * @param {string} name
    * @param {Uint8Array} payload
    */
   packValue(name, payload) {
     const { packets, message } = this.packOwn(EVENT, payload, { clock: 1 })
     const datagrams = packets.map((each, index) => encodePacket(index ? shorten(each) : each))
-    return { record: writeRecord(datagrams), value: toValue(name, message) }
+    return { record: writeRecord(datagrams), origin: toOrigin(name, message) }
   }
 
   /**
@@ -55,7 +54,7 @@ export class ValuePacker extends Packer {
    */
   unpackValue(name, record) {
     const message = record && this.openRecord(readRecord(record))
-    if (message?.author) return toValue(name, message)
+    if (message?.author) return toVersion(toOrigin(name, message), message)
     const problem = record ? 'has no valid signature' : 'is damaged or too large'
     throw new UnreadableValueError(`the value '${name}' ${problem}: overwrite it with setValue()`)
   }
@@ -64,12 +63,18 @@ export class ValuePacker extends Packer {
 /**
  * @param {string} name
  * @param {import('../../base/events.js').Message} message
- * @returns {import('./schema.js').ValueOf | null}
  */
-function toValue(name, message) {
-  if (!message.length) return null
-  const { data, author, time } = toEvent(name, message, null)
-  const version = { name, data, author, time }
+const toOrigin = (name, message) => ({ name, author: toHex(message.author), time: timeOf(message) })
+
+/**
+ * @param {{name: string, author: string, time: Date}} origin
+ * @param {Uint8Array} payload
+ * @returns {import('./schema.js').ValueOf | null}
+ * @internal
+ */
+export function toVersion({ name, author, time }, payload) {
+  if (!payload.length) return null
+  const version = { name, data: decode(payload), author, time: new Date(time) }
   // Not enumerable, so that it changes neither a version's equality nor its JSON.
   return Object.defineProperty(version, 'synced', { value: true, configurable: true })
 }

@@ -2,88 +2,87 @@
  * The calls on the values of one room, which all its handles share.
  *
  * Invariants:
- *   - The changes of one value take effect in their order, and a read waits for the earlier ones.
- *   - A call holds a room at the server only while it runs, and only CALLS_MAX run at once.
+ *   - The calls on one value take effect in their order.
+ *   - A value holds a room at the server only during an attempt, and only ATTEMPTS_MAX run at once.
+ *   - Closing a handle ends its reads. Its changes go on until finish() ends them.
  */
 
-import { isEqual } from '../../base/bytes.js'
-import { StalledError } from '../../base/errors.js'
 import { BoundedMap } from '../../base/limits.js'
 import { checkFunction } from '../arguments.js'
-import { encode } from '../data.js'
-import { abortable, onAbort, onExpiry } from '../waiting.js'
-import { Change } from './change.js'
-import { checkName, toPayload } from './layout.js'
+import { closedRoom } from '../errors.js'
+import { Slots } from '../slots.js'
+import { abortable, onAbort, onExpiry, until } from '../waiting.js'
+import { Call } from './change.js'
+import { checkName } from './layout.js'
+import { CallQueue } from './queue.js'
 import { Register } from './register.js'
 import { Watcher } from './watcher.js'
 
-const CALLS_MAX = 32 // further ones wait
+const ATTEMPTS_MAX = 32 // further values wait
 const CACHED_KEYS = 8 // of the values that were used last
 const RENEWAL_MS = 5000 // that a read waits for its renewal, because the program may end after it
-const NO_RESULT =
-  'the function of updateValue() returned nothing: return the new data, also after changing it ' +
-  'in place. To remove the value, use deleteValue()'
-const NO_ASYNC =
-  'the function of updateValue() must not be async: await what it needs before the call'
-const PUSHED =
-  "the function of updateValue() returned its list's new length, as push() does: return the list"
+const CLOSING_MS = 2000 // that closing waits for changes without progress
 
 /** @import { Wait } from '../arguments.js' */
-/** @import { Reading } from './register.js' */
+/** @import { Reading, Setbacks } from './register.js' */
 
 /** @internal */
 export class Values {
-  /** @type {Map<string, Register>} */
-  #registers = new BoundedMap(CACHED_KEYS)
-  /** @type {Map<string, Promise<void>>} by name: the end of all changes so far */
-  #turns = new Map()
-  /** @type {Set<() => void>} each starts a call that waits for CALLS_MAX */
-  #waiting = new Set()
-  #running = 0
+  /** @type {Map<string, {queue: CallQueue, users: number}>} those with a call or a listener */
+  #used = new Map()
+  /** @type {Map<string, CallQueue>} */
+  #recent = new BoundedMap(CACHED_KEYS)
+  /** @type {Map<Call, CallQueue>} that have not ended */
+  #changes = new Map()
+  #slots
 
   /**
    * @param {import('../status.js').Server} server
    * @param {Uint8Array} roomKey
    * @param {import('../read_health.js').ReadHealth} reads
+   * @param {Setbacks} setbacks
    * @param {import('../local/copies.js').RoomCopies | null} copies  with `localFirst`
    */
-  constructor(server, roomKey, reads, copies) {
+  constructor(server, roomKey, reads, setbacks, copies) {
     this.copies = copies
     this.reads = reads
     this.server = server
     this.roomKey = roomKey
+    this.setbacks = setbacks
+    this.#slots = new Slots(server, ATTEMPTS_MAX)
+  }
+
+  get isIdle() {
+    return !this.#changes.size
   }
 
   /**
    * @param {string} name
    * @param {Wait} wait
    */
-  async get(name, wait) {
-    const register = this.#open(name)
-    const reading = await this.#afterChanges(name, wait, signal => register.read(signal))
-    const value = register.open(reading)
-    await this.#renew(register, reading, wait)
-    return value
+  get(name, wait) {
+    return this.#run(name, null, wait)
   }
 
   /**
    * @param {string} name
    * @param {Uint8Array} payload
    * @param {Wait} wait
+   * @param {object} handle
    */
-  overwrite(name, payload, wait) {
-    return this.#change(this.#open(name), () => payload, wait)
+  overwrite(name, payload, wait, handle) {
+    return this.#run(name, payload, wait, handle)
   }
 
   /**
    * @param {string} name
    * @param {(data: any) => any} update
    * @param {Wait} wait
+   * @param {object} handle
    */
-  update(name, update, wait) {
-    const register = this.#open(name)
+  update(name, update, wait, handle) {
     checkFunction(update, 'the second argument of updateValue()')
-    return this.#change(register, reading => apply(update, register.open(reading)), wait)
+    return this.#run(name, update, wait, handle)
   }
 
   /**
@@ -91,67 +90,84 @@ export class Values {
    * @param {(value: any) => unknown} callback
    */
   watch(name, callback) {
-    const register = this.#open(name)
+    checkFunction(callback, `the callback of onValue('${name}')`)
+    const { register } = this.#use(name)
     const watcher = new Watcher(register, callback, this.copies?.openValue(register))
-    return () => watcher.stop()
+    return () => {
+      watcher.stop()
+      this.#release(name)
+    }
+  }
+
+  /**
+   * Waits for the changes of a closed handle, or of all handles. The rest fail.
+   * @param {Wait} wait
+   * @param {object} [handle]
+   */
+  async finish({ timeoutMs, signal }, handle) {
+    const { clock, log } = this.server.network
+    const changes = [...this.#changes].filter(([call]) => !handle || call.handle === handle)
+    const queues = [...new Set(changes.map(([, queue]) => queue))]
+    const startMs = clock.now()
+    const isOver = () => !log.connection || !changes.findLast(([call]) => this.#changes.has(call))
+    while (!isOver() && !signal?.aborted && !log.waiters.isClosed) {
+      const progressMs = queues.reduce((ms, queue) => Math.max(ms, queue.progressMs), startMs)
+      const waitMs = Math.min(progressMs + CLOSING_MS, startMs + timeoutMs) - clock.now()
+      if (waitMs <= 0) break
+      await until(log.waiters, isOver, { timeoutMs: waitMs, signal }).catch(() => {})
+    }
+    for (const [call, queue] of changes) {
+      queue.withdraw(call, closedRoom())
+      this.#changes.delete(call)
+    }
+  }
+
+  /**
+   * Listeners and calls share a register, so a change can start from the version of a listener.
+   * @param {string} name
+   */
+  #use(name) {
+    checkName(name)
+    const queue = this.#used.get(name)?.queue ?? this.#recent.get(name) ?? this.#createQueue(name)
+    this.#used.set(name, { queue, users: (this.#used.get(name)?.users ?? 0) + 1 })
+    return queue
   }
 
   /** @param {string} name */
-  #open(name) {
-    checkName(name)
-    if (!this.#registers.has(name)) {
-      this.#registers.set(name, new Register(this.server.network, this.roomKey, name, this.reads))
-    }
-    return this.#registers.get(name)
+  #release(name) {
+    const use = this.#used.get(name)
+    if (--use.users) return
+    this.#used.delete(name)
+    this.#recent.set(name, use.queue)
+  }
+
+  /** @param {string} name */
+  #createQueue(name) {
+    const { reads, roomKey, server, setbacks } = this
+    return new CallQueue(new Register(server.network, roomKey, name, reads, setbacks), this.#slots)
   }
 
   /**
-   * @param {Register} register
+   * @param {string} name
    * @param {import('./change.js').Edit} edit
    * @param {Wait} wait
+   * @param {object} [handle]
    */
-  async #change(register, edit, wait) {
-    const { name } = register
-    const change = new Change(register, edit)
-    const running = this.#afterChanges(name, wait, signal => change.run(signal))
-    const turn = Promise.allSettled([this.#turns.get(name), running]).then(() => {
-      if (this.#turns.get(name) === turn) this.#turns.delete(name)
+  async #run(name, edit, wait, handle) {
+    const { clock, log } = this.server.network
+    const queue = this.#use(name)
+    const call = new Call(edit, clock.now(), handle)
+    if (call.isChange) this.#changes.set(call, queue)
+    queue.add(call)
+    const outcome = await this.#within(wait, signal => {
+      onAbort(signal, () => queue.withdraw(call, signal.reason))
+      return call.ended
     })
-    this.#turns.set(name, turn)
-    const value = await running.catch(error => Promise.reject(change.explain(error)))
-    if (change.kept) await this.#renew(register, change.kept, wait)
-    return value
-  }
-
-  /**
-   * @template T
-   * @param {string} name
-   * @param {Wait} wait
-   * @param {(signal: AbortSignal) => Promise<T>} work
-   */
-  #afterChanges(name, wait, work) {
-    return this.#within(wait, async signal => {
-      await abortable(Promise.resolve(this.#turns.get(name)), signal)
-      await this.#enter(signal)
-      return work(signal).finally(() => this.#leave())
-    })
-  }
-
-  /** @param {AbortSignal} signal */
-  async #enter(signal) {
-    if (this.#running < CALLS_MAX) return void this.#running++
-    await new Promise((resolve, reject) => {
-      const start = () => resolve(null)
-      this.#waiting.add(start)
-      onAbort(signal, () => this.#waiting.delete(start) && reject(signal.reason))
-    })
-  }
-
-  #leave() {
-    const [start] = this.#waiting
-    this.#waiting.delete(start)
-    if (start) start()
-    else this.#running--
+    this.#release(name)
+    if (this.#changes.delete(call)) log.waiters.notifySoon()
+    if ('error' in outcome) throw outcome.error
+    if (outcome.kept) await this.#renew(queue.register, outcome.kept, wait)
+    return outcome.value
   }
 
   /**
@@ -175,7 +191,9 @@ export class Values {
     const { log } = this.server.network
     const ending = new AbortController()
     const expire = () =>
-      ending.abort(wait.signal?.aborted ? wait.signal.reason : this.#explainStall(wait))
+      ending.abort(
+        wait.signal?.aborted ? wait.signal.reason : this.server.explainStall(wait.timeoutMs)
+      )
     const checkServer = () => {
       const obstacle = this.server.findObstacle()
       if (obstacle) ending.abort(obstacle)
@@ -190,35 +208,4 @@ export class Values {
       log.watchers.delete(checkServer)
     }
   }
-
-  /** @param {Wait} wait */
-  #explainStall({ timeoutMs }) {
-    const { code, message } = this.server.status
-    const reason = code === 'offline' ? message : 'check the connection'
-    return new StalledError(`the server did not respond within ${timeoutMs} ms: ${reason}`)
-  }
-}
-
-function refuseDataField() {
-  throw new TypeError('the function of updateValue() gets the data itself: leave out `.data`')
-}
-
-/**
- * The new payload, or null if the data stays the same.
- * @param {(data: any) => any} update
- * @param {{data: any} | null} value
- */
-function apply(update, value) {
-  const data = value ? value.data : null
-  const before = encode(data) // the function may change it in place
-  // `list?.data ?? []`, as in a listener, would silently wipe the list.
-  if (Array.isArray(data)) Object.defineProperty(data, 'data', { get: refuseDataField })
-  const result = update(data)
-  if (result === undefined) throw new TypeError(NO_RESULT)
-  if (typeof result?.then === 'function') throw new TypeError(NO_ASYNC)
-  if (Array.isArray(data) && result === data.length && !isEqual(encode(data), before)) {
-    throw new TypeError(PUSHED)
-  }
-  const payload = toPayload(result)
-  return isEqual(payload, before) ? null : payload
 }

@@ -1,0 +1,203 @@
+"""The waiting calls on one value. Each attempt reads it, applies them in order, and writes once.
+
+Invariants:
+  - A request names the record that it replaces, so a repeat can never overwrite a later version.
+  - A change runs again only when no request with it can have been stored. So it applies once.
+  - A request is sent only while all of its changes are wanted, unless it may be stored already.
+  - A call that stores nothing ends on a read that began after the call, or else with the write of
+    the changes before it, whose success proves that their version was current.
+"""
+
+import asyncio
+import copy
+import random
+from dataclasses import replace
+from functools import partial
+from itertools import islice
+
+from srpnode.peer.clock import monotonic
+from srpnode.peer.delivery.log.connection import LimitError
+from srpnode.peer.errors import HistoryError, NetworkError
+from srpnode.rooms.data import decode
+from srpnode.rooms.errors import DAILY_LIMIT
+from srpnode.rooms.values.change import Call
+from srpnode.rooms.values.layout import DELETED, UnreadableValueError
+from srpnode.rooms.values.register import Reading, Register, may_pass_soon
+
+LOST_RESPONSE = ("unavailable", "no_history")
+MERGED_MAX = 256  # calls in one write; further ones take the next
+BACKOFF_ATTEMPTS = 8  # the longest pause after a conflict, in durations of an attempt
+BACKOFF_MAX_S = 1.0
+BACKOFF_HALVED_S = 5.0  # after so much waiting, a change pauses half as long as a new one
+
+Merged = dict[Call, bytes]  # the payload after each call
+
+
+class CallQueue:
+    """`progress_s` is the last time that a read or write has brought its calls nearer their end."""
+
+    def __init__(self, register: Register, slots: asyncio.Semaphore) -> None:
+        self.register = register
+        self.progress_s = 0.0
+        self._slots = slots
+        self._calls: dict[Call, None] = {}
+        self._task: asyncio.Task[None] | None = None
+
+    def add(self, call: Call) -> None:
+        self._calls[call] = None
+        if not self._task:
+            self._task = asyncio.Task(self._run())  # never eager, so calls of one moment merge
+            self._task.add_done_callback(self._pass_on_failure)
+
+    def withdraw(self, call: Call, error: NetworkError | None = None) -> None:
+        """Ends a call that is still waiting. A cancelled one needs no error."""
+        if call not in self._calls:
+            return
+        if call.replaces is not None:
+            self.register.doubt(call.replaces)
+        call.error = error and call.explain(error, self.register)
+        self._end(call)
+        if self._task and not self._calls:
+            self._task.cancel()
+            self._task = None
+
+    def _end(self, call: Call) -> None:
+        if call in self._calls:
+            del self._calls[call]
+            call.ended.set_result(None)
+
+    def _pass_on_failure(self, task: asyncio.Task[None]) -> None:
+        """No call may wait for a task that has gone."""
+        if task is self._task:
+            self._task = None
+            for call in tuple(self._calls):
+                self.withdraw(call)
+                call.error = asyncio.CancelledError() if task.cancelled() else task.exception()
+
+    async def _run(self) -> None:
+        while self._calls:
+            if next(iter(self._calls)).is_change and self.register.rest_s:
+                await asyncio.sleep(self.register.rest_s)
+            async with self._slots:
+                backoff_s = await self._attempt()
+            if backoff_s:
+                await asyncio.sleep(backoff_s)
+        self._task = None
+
+    async def _attempt(self) -> float:
+        """Returns the pause before the next attempt."""
+        start_s = monotonic()
+        reading = self.register.recall()
+        merged = await self._merge(reading, set()) if reading else {}
+        if not reading or not merged:
+            earlier = set(self._calls)
+            try:
+                reading = await self.register.read_settled()
+            except NetworkError as error:
+                self._fail([call for call in self._calls if call in earlier], error)
+                return 0
+            if not any(call.conflicts for call in earlier):
+                self.progress_s = monotonic()
+            merged = await self._merge(reading, earlier)
+        if not merged or not await self._store(reading, merged):
+            return 0
+        for call in merged:
+            call.conflicts += 1
+        return _find_backoff_s(next(iter(merged)), monotonic() - start_s)
+
+    async def _merge(self, reading: Reading, earlier: set[Call]) -> Merged:
+        """Ends the calls before the first change, as far as they are earlier than the reading."""
+        merged: Merged = {}
+        payload = None
+        for call in tuple(islice(self._calls, MERGED_MAX)):
+            if call.ended.done():
+                continue
+            changed = await call.apply(partial(self._read_data, reading, payload))
+            if call.ended.done():
+                continue
+            payload = payload if changed is None else changed
+            if payload is not None:
+                merged[call] = payload
+            elif call in earlier:
+                self._keep(call, reading)
+            else:
+                break
+        return merged
+
+    def _read_data(self, reading: Reading, payload: bytes | None) -> object:
+        if payload is not None:
+            return None if payload == DELETED else decode(payload)
+        value = self.register.open(reading)
+        return value.data if value else None
+
+    def _keep(self, call: Call, reading: Reading) -> None:
+        call.kept = reading
+        try:
+            call.value = None if call.error else self.register.open(reading)
+        except UnreadableValueError as error:
+            call.error = error
+        self._end(call)
+
+    async def _store(self, reading: Reading, merged: Merged) -> bool:
+        """Returns whether another member came first. After any failure, the reads wait on."""
+        changes = [call for call in merged if call.is_change]
+        record, version = self.register.pack(next(reversed(merged.values())))
+        try:
+            is_stored = await self._replace(reading, record, changes)
+        except HistoryError as refusal:
+            if refusal.code == "conflict" and changes[0].replaces is None:
+                return True
+            self._fail(changes, self._explain(refusal))
+            return False
+        if is_stored:
+            self.progress_s = monotonic()
+            for call, payload in merged.items():
+                if call in self._calls and payload != DELETED:
+                    call.value = replace(version, data=decode(payload))
+                self._end(call)
+        return False
+
+    async def _replace(self, reading: Reading, record: bytes, changes: list[Call]) -> bool:
+        """False if the request is no longer wanted. Raises the final refusal."""
+        log = self.register.log
+        may_be_stored = False
+
+        async def attempt() -> bool:
+            nonlocal may_be_stored
+            connection = await log.connected()
+            is_wanted = any if may_be_stored else all
+            if not is_wanted(call in self._calls for call in changes):
+                return False
+            for call in changes:
+                call.replaces = reading.head
+            try:
+                await self.register.replace(connection, reading, record, is_repeat=may_be_stored)
+            except HistoryError as error:
+                may_be_stored |= error.code in LOST_RESPONSE
+                may_be_stored &= not error.is_unstored
+                for call in changes:
+                    call.replaces = reading.head if may_be_stored else None
+                raise
+            return True
+
+        return await log.retries.run(attempt, is_repeated=may_pass_soon, size=len(record))
+
+    def _explain(self, refusal: HistoryError) -> NetworkError:
+        if refusal.code == "conflict":
+            return NetworkError("a response was lost, and it has changed since")
+        if isinstance(refusal, LimitError):
+            return self.register.explain(HistoryError(DAILY_LIMIT, "quota"))
+        return self.register.explain(refusal)
+
+    def _fail(self, calls: list[Call], error: NetworkError) -> None:
+        for call in calls:
+            self.withdraw(call, copy.copy(error))  # each gets its own traceback
+
+
+def _find_backoff_s(oldest: Call, attempt_s: float) -> float:
+    """A first conflict is mostly due to an outdated version, and only further ones to a crowd."""
+    if oldest.conflicts == 1:
+        return 0
+    longest_s = min(BACKOFF_ATTEMPTS * attempt_s, BACKOFF_MAX_S)
+    waited_s = monotonic() - oldest.started_s
+    return random.uniform(0, longest_s / (1 + waited_s / BACKOFF_HALVED_S))

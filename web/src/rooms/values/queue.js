@@ -1,0 +1,248 @@
+/**
+ * The waiting calls on one value. Each attempt reads it, applies them in order, and writes once.
+ *
+ * Invariants:
+ *   - A request names the record that it replaces, so a repeat can never overwrite a later version.
+ *   - A change runs again only when no request with it can have been stored. So it applies once.
+ *   - A request is sent only while all of its changes are wanted, unless it may be stored already.
+ *   - A call that stores nothing ends on a read that began after the call, or else with the write
+ *     of the changes before it, whose success proves that their version was current.
+ */
+
+import { HistoryError, NetworkError } from '../../base/errors.js'
+import { decode } from '../data.js'
+import { DAILY_LIMIT } from '../errors.js'
+import { abortable } from '../waiting.js'
+import { toVersion } from './layout.js'
+import { mayPassSoon } from './register.js'
+
+const LOST_RESPONSE = ['unavailable', 'no_history']
+const MERGED_MAX = 256 // calls in one write; further ones take the next
+const BACKOFF_ATTEMPTS = 8 // the longest pause after a conflict, in durations of an attempt
+const BACKOFF_MAX_MS = 1000
+const BACKOFF_HALVED_MS = 5000 // after so much waiting, a change pauses half as long as a new one
+
+/** @import { Call, Effect, Outcome } from './change.js' */
+/** @import { Reading } from './register.js' */
+/** @typedef {Map<Call, Effect>} Merged  each with the payload after its call */
+
+/** @internal */
+export class CallQueue {
+  progressMs = 0 // the last time that a read or write has brought the calls nearer their end
+  /** @type {Set<Call>} */
+  #calls = new Set()
+  /** @type {AbortController | null} */
+  #running = null
+  #slots
+
+  /**
+   * @param {import('./register.js').Register} register
+   * @param {import('../slots.js').Slots} slots
+   */
+  constructor(register, slots) {
+    this.register = register
+    this.clock = register.log.clock
+    this.#slots = slots
+  }
+
+  /** @param {Call} call */
+  add(call) {
+    this.#calls.add(call)
+    if (this.#running) return
+    this.#running = new AbortController()
+    this.#run(this.#running.signal)
+  }
+
+  /**
+   * Ends a call that is still waiting.
+   * @param {Call} call
+   * @param {unknown} error
+   */
+  withdraw(call, error) {
+    if (!this.#calls.has(call)) return
+    if (call.replaces) this.register.doubt(call.replaces)
+    this.#end(call, { error: call.explain(error, this.register) })
+    if (this.#calls.size) return
+    this.#running.abort()
+    this.#running = null
+  }
+
+  /**
+   * @param {Call} call
+   * @param {Outcome} outcome
+   */
+  #end(call, outcome) {
+    this.#calls.delete(call)
+    call.end(outcome)
+  }
+
+  /** @param {AbortSignal} signal  is aborted when the last call is withdrawn */
+  async #run(signal) {
+    const { register } = this
+    const wait = { timeoutMs: Infinity, signal }
+    try {
+      while (this.#calls.size) {
+        const [first] = this.#calls
+        if (first.isChange && register.restMs) await register.pause(register.restMs, signal)
+        const backoffMs = await this.#slots.run(wait, () => this.#attempt(signal))
+        signal.throwIfAborted()
+        if (backoffMs) await register.pause(backoffMs, signal)
+      }
+      this.#running = null
+    } catch (error) {
+      if (!signal.aborted) this.#fail([...this.#calls], error)
+    }
+  }
+
+  /**
+   * Returns the pause before the next attempt.
+   * @param {AbortSignal} signal
+   */
+  async #attempt(signal) {
+    const startMs = this.clock.now()
+    let reading = this.register.recall()
+    let merged = reading && (await this.#merge(reading, new Set(), signal))
+    if (!merged?.size) {
+      const earlier = [...this.#calls]
+      try {
+        reading = await this.register.readSettled(signal)
+      } catch (error) {
+        signal.throwIfAborted()
+        this.#fail(earlier, error)
+        return 0
+      }
+      if (!earlier.some(call => call.conflicts)) this.progressMs = this.clock.now()
+      merged = await this.#merge(reading, new Set(earlier), signal)
+    }
+    if (!merged.size || !(await this.#store(reading, merged, signal))) return 0
+    for (const call of merged.keys()) call.conflicts++
+    const [oldest] = merged.keys()
+    return this.#findBackoffMs(oldest, this.clock.now() - startMs)
+  }
+
+  /**
+   * Ends the calls before the first change, as far as they are earlier than the reading.
+   * @param {Reading} reading
+   * @param {Set<Call>} earlier
+   * @param {AbortSignal} signal
+   */
+  async #merge(reading, earlier, signal) {
+    /** @type {Merged} */
+    const merged = new Map()
+    let payload = null
+    for (const call of [...this.#calls].slice(0, MERGED_MAX)) {
+      if (!this.#calls.has(call)) continue
+      signal.throwIfAborted()
+      const effect = await call.applyAsCaller(() => this.#readData(reading, payload))
+      if (!this.#calls.has(call)) continue
+      payload = effect.payload ?? payload
+      if (payload) merged.set(call, { ...effect, payload })
+      else if (earlier.has(call)) this.#end(call, 'error' in effect ? effect : this.#keep(reading))
+      else break
+    }
+    signal.throwIfAborted()
+    return merged
+  }
+
+  /**
+   * @param {Reading} reading
+   * @param {Uint8Array | null} payload  of the last change since the reading
+   */
+  #readData(reading, payload) {
+    if (payload) return payload.length ? decode(payload) : null
+    return this.register.open(reading)?.data ?? null
+  }
+
+  /**
+   * @param {Reading} reading
+   * @returns {Outcome}
+   */
+  #keep(reading) {
+    try {
+      return { value: this.register.open(reading), kept: reading }
+    } catch (error) {
+      return { error }
+    }
+  }
+
+  /**
+   * Returns whether another member came first. After any failure, the reads wait on.
+   * @param {Reading} reading
+   * @param {Merged} merged
+   * @param {AbortSignal} signal
+   */
+  async #store(reading, merged, signal) {
+    const { name, packer } = this.register
+    const changes = [...merged.keys()].filter(call => call.isChange)
+    const { record, origin } = packer.packValue(name, [...merged.values()].at(-1).payload)
+    try {
+      if (!(await this.#replace(reading, record, changes, signal))) return false
+    } catch (error) {
+      if (signal.aborted || !(error instanceof HistoryError)) throw error
+      if (error.code === 'conflict' && !changes[0].replaces) return true
+      this.#fail(changes, this.#explain(error))
+      return false
+    }
+    this.progressMs = this.clock.now()
+    for (const [call, effect] of merged) {
+      this.#end(call, 'error' in effect ? effect : { value: toVersion(origin, effect.payload) })
+    }
+    return false
+  }
+
+  /**
+   * False if the request is no longer wanted. Throws the final refusal.
+   * @param {Reading} reading
+   * @param {Uint8Array} record
+   * @param {Call[]} changes
+   * @param {AbortSignal} signal
+   */
+  #replace(reading, record, changes, signal) {
+    const { register } = this
+    const isWaiting = (/** @type {Call} */ call) => this.#calls.has(call)
+    let mayBeStored = false
+    const attempt = async () => {
+      const isWanted = mayBeStored ? changes.some(isWaiting) : changes.every(isWaiting)
+      if (!isWanted) return false
+      for (const call of changes) call.replaces = reading.head
+      try {
+        await abortable(register.replace(reading, record, mayBeStored), signal)
+        return true
+      } catch (error) {
+        mayBeStored = (mayBeStored || LOST_RESPONSE.includes(error.code)) && !error.isUnstored
+        for (const call of changes) call.replaces = mayBeStored ? reading.head : null
+        throw error
+      }
+    }
+    return register.repeat(attempt, signal, { isRepeated: mayPassSoon, size: record.length })
+  }
+
+  /** @param {HistoryError} error */
+  #explain(error) {
+    if (error.code === 'conflict') {
+      return new NetworkError('a response was lost, and it has changed since')
+    }
+    const isLimit = error.retryMs !== undefined
+    return this.register.explain(isLimit ? new HistoryError(DAILY_LIMIT, 'quota') : error)
+  }
+
+  /**
+   * @param {Call[]} calls
+   * @param {unknown} error
+   */
+  #fail(calls, error) {
+    for (const call of calls) this.withdraw(call, error)
+  }
+
+  /**
+   * A first conflict is mostly due to an outdated version, and only further ones to a crowd.
+   * @param {Call} oldest
+   * @param {number} attemptMs
+   */
+  #findBackoffMs(oldest, attemptMs) {
+    if (oldest.conflicts === 1) return 0
+    const longestMs = Math.min(BACKOFF_ATTEMPTS * attemptMs, BACKOFF_MAX_MS)
+    const waitedMs = this.clock.now() - oldest.startedMs
+    return (Math.random() * longestMs) / (1 + waitedMs / BACKOFF_HALVED_MS)
+  }
+}
