@@ -100,7 +100,7 @@ def parse_words(words: list[str]) -> argparse.Namespace:
     if options.command == "room" and (mistake := room_options.complete(options)):
         grammar.exit(2, f"srpnode room: {mistake}\n")
     if "subcluster" in options and options.subcluster is None:
-        options.subcluster = os.environ.get("SRPNODE_SECRET")
+        options.subcluster = room_options.read_variable("SRPNODE_SECRET")
         if not options.subcluster:
             grammar.error("the room's secret is required: set SRPNODE_SECRET, or pass --subcluster")
     return options

@@ -5,9 +5,7 @@ from __future__ import annotations
 import argparse
 import asyncio
 import json
-import os
 import sys
-from collections.abc import AsyncIterator
 from contextlib import suppress
 from dataclasses import fields
 from datetime import datetime
@@ -16,24 +14,27 @@ from pathlib import Path
 from typing import Any
 
 from srpnode.cli import stdio
-from srpnode.cli.client import command, tell_terminal, token_of
+from srpnode.cli.client import command, hide_warnings, tell_terminal, token_of
+from srpnode.cli.room_input import INPUT, Input
 from srpnode.errors import OperatorError
 from srpnode.parse import file_text
 from srpnode.peer.crypto import Encryption
-from srpnode.peer.errors import UnreachableError
-from srpnode.peer.wire.packing import MESSAGE_BYTES_MAX
+from srpnode.peer.errors import DeliveryError, NetworkError, UnreachableError
 from srpnode.rooms import keys
-from srpnode.rooms.client import OFFLINE_REMEDY, join
+from srpnode.rooms.client import join
 from srpnode.rooms.errors import GapError, StillQueuedError
 from srpnode.rooms.event import Event
 from srpnode.rooms.members.values import CallError, Member
 from srpnode.rooms.room import Room
-from srpnode.rooms.values.layout import Value
+from srpnode.rooms.values.layout import UnreadableValueError, Value
 from srpnode.terminal import CONTROLS, printable
 
 SECRET_BYTES_MAX = 4096
-INPUT = "-"
 GAP = "some events have expired, or the history was restored; going on with the oldest one left"
+
+
+class UnconfirmedError(OperatorError):
+    """An event may or may not be stored."""
 
 
 @command
@@ -41,7 +42,7 @@ async def room(options: argparse.Namespace) -> int:
     """Raises OperatorError."""
     if sys.stdout is None:  # its descriptor now belongs to another file, such as the event loop's
         raise OperatorError("standard output is closed: to discard it, redirect it to /dev/null")
-    secret = _read_secret(options.secret_file)
+    secret = options.secret or _read_secret(options.secret_file)
     room_id = Encryption.create_key_pair(keys.room_key(secret)).public_key
     if options.application:
         cluster_id = Encryption.create_cluster_id(options.application)
@@ -61,11 +62,13 @@ async def _join(options: argparse.Namespace, secret: str) -> Room:
             options.application,
             secret,
             token=token_of(options),
-            identity_secret=os.environ.get("SRPNODE_IDENTITY_SECRET"),
+            identity_secret=options.identity_secret,
             timeout_s=options.timeout,
         )
-    except UnreachableError as error:  # the command has no start_offline
-        raise OperatorError(str(error).removesuffix(OFFLINE_REMEDY)) from None
+    except UnreachableError as error:
+        if options.action == "send":
+            raise OperatorError(f"{error}\nnothing was sent") from None
+        raise
 
 
 class Actions:
@@ -75,20 +78,18 @@ class Actions:
         self._room = joined
         self._options = options
         self._timeout_s: float = options.timeout
+        self._input = Input(options.text, options.bytes)
         self._output = stdio.Worker()  # a slow reader must not block signals and heartbeats
         self._printed = 0
         self._has_enough = asyncio.Event()
         self._has_gap = False
 
     async def send(self, name: str, word: str = INPUT) -> None:
-        if word != INPUT or self._options.bytes:
-            await self._send(name, await self._read_data(word))
-            return
-        number = 0
-        async for line in _read_lines():
-            number += 1
-            if line.strip() or self._options.text:
-                await self._send(name, self._parse(line, f"line {number}"))
+        hide_warnings()  # they promise a queue, which ends with this process
+        if word == INPUT and not self._options.bytes:
+            await self._send_lines(name)
+        else:
+            await self._print_sent(await self._send(name, await self._input.read_data(word)))
 
     async def read(self, *names: str) -> None:
         if self._options.latest:
@@ -99,8 +100,14 @@ class Actions:
             raise OperatorError("the output may lack events")
 
     async def follow(self, *names: str) -> None:
-        after = await self._print_latest(names) if self._options.latest else self._options.after
-        await self._print_after(names, after or "now")
+        if self._options.value:
+            await self._follow_values(names)
+        elif self._options.latest:
+            # The search may give up before it finds an event. All events up to `end` are old then.
+            end = await self._find_end(names)
+            await self._print_after(names, await self._print_latest(names) or end)
+        else:
+            await self._print_after(names, self._options.after or "now")
 
     async def members(self) -> None:
         members = await self._room.members(timeout_s=self._timeout_s)
@@ -110,7 +117,7 @@ class Actions:
             tell_terminal("no other member is present; those that use only events are not listed")
 
     async def call(self, member: str, name: str, word: str | None = None) -> None:
-        data = None if word is None else await self._read_data(word)
+        data = None if word is None else await self._input.read_data(word)
         try:
             result = await self._room.call(member, name, data, timeout_s=self._timeout_s)
         except CallError as error:
@@ -118,36 +125,102 @@ class Actions:
         await self._print_line({"data": result})
 
     async def get(self, name: str) -> None:
-        value = await self._room.get_value(name, timeout_s=self._timeout_s)
-        if value is None:
+        word = self._options.default
+        default = None if word is None else await self._input.read_data(word)
+        if value := await self._room.get_value(name, timeout_s=self._timeout_s):
+            await self._print_fields(value)
+        elif word is not None:
+            await self._print_line(_without_version(name, default))
+        else:
             raise OperatorError(f"the room has no value named {name!r}")
-        await self._print_fields(value)
 
     async def set(self, name: str, word: str = INPUT) -> None:
-        data = await self._read_data(word)
-        await self._print_fields(await self._room.set_value(name, data, timeout_s=self._timeout_s))
+        data = await self._input.read_data(word)
+        if self._options.if_missing:
+            value = await self._set_if_missing(name, data)
+        else:
+            value = await self._room.set_value(name, data, timeout_s=self._timeout_s)
+        await self._print_fields(value)
 
     async def delete(self, name: str) -> None:
         await self._room.delete_value(name, timeout_s=self._timeout_s)
 
-    async def _send(self, name: str, data: object) -> None:
+    async def _set_if_missing(self, name: str, data: object) -> Value:
+        """It reads first, because update_value() takes a stored null for a missing value."""
+        if data is None:
+            raise OperatorError("--if-missing cannot store null: use `get --default null`")
+        if value := await self._room.get_value(name, timeout_s=self._timeout_s):
+            return value
+        return await self._room.update_value(
+            name, lambda old: data if old is None else old, timeout_s=self._timeout_s
+        )
+
+    async def _follow_values(self, names: tuple[str, ...]) -> None:
+        changes: asyncio.Queue[tuple[str, Value | None]] = asyncio.Queue(1)
+
+        async def note(name: str, value: Value | None) -> None:
+            await changes.put((name, value))
+
+        with suppress(UnreadableValueError):  # a listener would wait at a refusal, and not fail
+            await self._room.get_value(names[0], timeout_s=self._timeout_s)
+        for name in dict.fromkeys(names):
+            self._room.on_value(name, partial(note, name))
+        while not self._has_enough.is_set():
+            name, value = await changes.get()
+            await self._print_counted(_fields_of(value) if value else _without_version(name, None))
+
+    async def _send_lines(self, name: str) -> None:
+        """Stops at the first failure, so that the stored lines are the start of the input."""
+        done = 0
         try:
-            event = await self._room.send(name, data, timeout_s=self._timeout_s)
-        except StillQueuedError as error:  # the queue ends with this process
-            raise OperatorError(
-                f"the server has not confirmed the event {error.event.id} ({self._room.status}): "
+            async for line in self._input.read_lines():
+                event = None
+                if line.strip() or self._options.text:
+                    event = await self._send(name, self._input.parse(line, f"line {done + 1}"))
+                done += 1
+                if event:
+                    await self._print_sent(event)
+        except UnconfirmedError as error:
+            known = f"{_describe_lines(done)}, and " if done else ""
+            outcome = f"{known}line {done + 1} may be stored; later lines were not sent"
+            raise OperatorError(f"{error}\n{outcome}") from None
+        except (OperatorError, NetworkError, ValueError) as error:
+            outcome = f"{_describe_lines(done)}; send the input again from line {done + 1}"
+            raise OperatorError(f"{error}\n{outcome}") from None
+
+    async def _send(self, name: str, data: object) -> Event:
+        try:
+            return await self._room.send(name, data, timeout_s=self._timeout_s)
+        except StillQueuedError as error:
+            reason = self._room.status
+            with suppress(DeliveryError):
+                await self._room.close(0)
+            raise UnconfirmedError(
+                f"the server has not confirmed the event {error.event.id} ({reason}): "
                 "look for it with `srpnode room read` before you send it again"
             ) from None
+
+    async def _print_sent(self, event: Event) -> None:
         with suppress(BrokenPipeError):  # the remaining lines must still be sent
             await self._print_fields(event)
 
+    async def _find_end(self, names: tuple[str, ...]) -> str:
+        return await self._room.consume(
+            names,
+            lambda _: None,
+            after="now",
+            until="end",
+            on_gap=lambda _: None,
+            timeout_s=self._timeout_s,
+        )
+
     async def _print_latest(self, names: tuple[str, ...]) -> str | None:
-        """Returns where to go on."""
+        """Returns the cursor of the newest event that it has found."""
         events = await self._room.latest(names, self._options.latest, timeout_s=self._timeout_s)
         for event in events[: self._options.count]:
             await self._print_event(event)
         self._has_gap = not events.complete
-        return events[-1].cursor if events else "start"
+        return events[-1].cursor if events else None
 
     async def _print_after(self, names: tuple[str, ...], after: str) -> None:
         await self._room.consume(
@@ -161,14 +234,16 @@ class Actions:
         )
 
     async def _print_event(self, event: Event) -> None:
-        await self._print_fields(event)
+        await self._print_counted(_fields_of(event))
+
+    async def _print_counted(self, values: dict[str, Any]) -> None:
+        await self._print_line(values)
         self._printed += 1
         if self._printed == self._options.count:
             self._has_enough.set()
 
     async def _print_fields(self, result: Event | Member | Value) -> None:
-        values = {field.name: getattr(result, field.name) for field in fields(result)}
-        await self._print_line(values)
+        await self._print_line(_fields_of(result))
 
     async def _print_line(self, values: dict[str, Any]) -> None:
         try:
@@ -182,29 +257,8 @@ class Actions:
         self._has_gap = True
         print(GAP, file=sys.stderr)
 
-    async def _read_data(self, word: str) -> Any:
-        if word != INPUT:
-            return self._parse(os.fsencode(word), "DATA")
-        content = b""
-        async for chunk in _read_chunks():
-            content += chunk
-            _check_size(content)
-        return self._parse(content, "the input")
 
-    def _parse(self, content: bytes, source: str) -> Any:
-        if self._options.bytes:
-            return content
-        try:
-            return content.decode() if self._options.text else json.loads(content)
-        except UnicodeDecodeError:
-            raise OperatorError(f"{source} is not UTF-8: add --bytes to send bytes") from None
-        except (ValueError, RecursionError) as error:
-            raise OperatorError(f"{source} is not JSON ({error}): add --text for text") from None
-
-
-def _read_secret(path: Path | None) -> str:
-    if path is None:
-        return os.environ["SRPNODE_SECRET"]
+def _read_secret(path: Path) -> str:
     try:
         with path.open("rb") as file:
             content = file.read(SECRET_BYTES_MAX + 1)
@@ -219,32 +273,19 @@ def _read_secret(path: Path | None) -> str:
     return lines[0]
 
 
-async def _read_chunks() -> AsyncIterator[bytes]:
-    if sys.stdin is None:
-        raise OperatorError("standard input is closed: pass the data as an argument or in a pipe")
-    if sys.stdin.isatty():
-        tell_terminal("type the data, and end with Ctrl+D")
-    worker = stdio.Worker()
-    while chunk := await worker.call(stdio.read_input):
-        yield chunk
+def _describe_lines(last: int) -> str:
+    if last > 1:
+        return f"lines 1 to {last} are stored"
+    return "line 1 is stored" if last else "no line is stored"
 
 
-async def _read_lines() -> AsyncIterator[bytes]:
-    rest = b""
-    async for chunk in _read_chunks():
-        *lines, rest = (rest + chunk).split(b"\n")
-        for line in lines:
-            yield line.removesuffix(b"\r")
-        _check_size(rest)
-    if rest:
-        yield rest
+def _fields_of(result: Event | Member | Value) -> dict[str, Any]:
+    return {field.name: getattr(result, field.name) for field in fields(result)}
 
 
-def _check_size(content: bytes) -> None:
-    if len(content) > MESSAGE_BYTES_MAX:
-        raise OperatorError(
-            f"the data has more than {MESSAGE_BYTES_MAX:,} bytes: use `srpnode send` for files"
-        )
+def _without_version(name: str, data: object) -> dict[str, Any]:
+    """The line for a value that does not exist."""
+    return {"name": name, "data": data, "author": None, "time": None}
 
 
 def _to_line(values: dict[str, Any]) -> bytes:

@@ -1,5 +1,7 @@
 """`srpnode room` shares a room with a program of join(), on a real server."""
 
+import asyncio
+import io
 import json
 import logging
 import signal
@@ -11,6 +13,8 @@ import pytest
 
 from srpnode import CallError, create_secret, sync
 from srpnode.cli.main import main, parse_words
+from srpnode.rooms import lookback
+from srpnode.rooms.room import Room
 from tests.support.base.waiting import DEADLINE_S
 from tests.support.clients.manual import shell
 from tests.support.servers.command import EXECUTABLE
@@ -42,7 +46,11 @@ def room(site, secret):
 @pytest.fixture(autouse=True)
 def _own_log_filters(monkeypatch):
     """A command filters the log of its process, which here is that of other tests too."""
-    monkeypatch.setattr(logging.getLogger("srpnode"), "filters", [])
+    logger = logging.getLogger("srpnode")
+    level = logger.level
+    monkeypatch.setattr(logger, "filters", [])
+    yield
+    logger.setLevel(level)
 
 
 @pytest.fixture
@@ -61,6 +69,15 @@ def fail(capfd):
         return capfd.readouterr().err
 
     return error_of
+
+
+@pytest.fixture
+def give_input(monkeypatch):
+    def give(content, chunk_bytes=1 << 16):
+        file = io.BytesIO(content)
+        monkeypatch.setattr("srpnode.cli.stdio.read_input", lambda: file.read(chunk_bytes))
+
+    return give
 
 
 def pipe(content, *words):
@@ -188,6 +205,147 @@ def test_each_line_is_an_event_up_to_the_first_mistake(room):
     assert [event.data for event in room.latest("n", 9)] == [1, "two"]
 
 
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "utf-16-be", "utf-32"])
+@pytest.mark.parametrize("chunk_bytes", [1, 1000])
+def test_a_file_of_windows_gives_the_events_of_utf_8(run, give_input, encoding, chunk_bytes):
+    bom = "\ufeff" * encoding.endswith("be")
+    content = f'{bom}"größe \u0a0a😀"\r\n\r\n2\r\n'.encode(encoding)
+
+    give_input(content, chunk_bytes)
+    assert data_of(run("send", "n")) == ["größe \u0a0a😀", 2]
+    give_input(content, chunk_bytes)
+    assert data_of(run("send", "n", "--text")) == ['"größe \u0a0a😀"', "", "2"]
+
+
+@pytest.mark.parametrize(
+    ("content", "option", "data"),
+    [
+        ("für".encode("utf-16"), "--text", "für"),
+        (b"a\0b\0", "--text", "a\0b\0"),
+        (b"\xff\xfea", "--bytes", b"\xff\xfea"),
+    ],
+)
+def test_only_text_with_a_bom_is_converted(run, give_input, room, content, option, data):
+    give_input(content)
+
+    run("set", "v", option)
+
+    assert room.get_value("v").data == data
+
+
+@pytest.mark.parametrize(
+    ("content", "cause", "outcome"),
+    [
+        (b"NaN\n2", "JSON lacks", "no line is stored; send the input again from line 1"),
+        (b'1\n"\xe4"', "not UTF-8", "line 1 is stored; send the input again from line 2"),
+        ("1\n2\n3".encode("utf-16")[:-1], "damaged UTF-16", "lines 1 to 2 are stored"),
+        (b"1\n\n" + bytes(9_000_000), "more than", "lines 1 to 2 are stored"),
+    ],
+    ids=["nan", "latin-1", "truncated", "large"],
+)
+def test_a_failure_says_which_lines_are_stored(fail, give_input, content, cause, outcome):
+    give_input(content, 1 << 20)
+
+    first, second = fail("send", "n").splitlines()
+
+    assert cause in first
+    assert second.startswith(outcome)
+
+
+def test_a_wrong_server_says_that_no_line_is_stored(site, fail):
+    assert fail("send", "n", f"--server={site.url}/wrong/").endswith("\nnothing was sent\n")
+
+
+def test_an_outage_says_which_lines_are_stored_and_promises_no_queue(site):
+    command = [EXECUTABLE, "room", "send", "n", "--timeout=3"]
+    pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
+    with subprocess.Popen(command, bufsize=0, **pipes) as process:
+        process.stdin.write(b"1\n")
+        process.stdout.readline()
+        site.service.end()
+        try:
+            _, errors = process.communicate(b"2\n3\n", DEADLINE_S)
+        finally:
+            site.service.start()
+
+    cause, outcome = errors.decode().splitlines()
+    assert process.returncode == 1
+    assert cause.startswith("the server has not confirmed the event")
+    assert outcome == "line 1 is stored, and line 2 may be stored; later lines were not sent"
+
+
+def test_follow_repeats_no_old_event_when_its_search_gives_up(run, room, monkeypatch):
+    """The new event is sent from within the command, so that it comes right after the search."""
+    search = lookback.latest
+
+    async def search_then_send(*arguments):
+        events = await search(*arguments)
+        await asyncio.to_thread(room.send, "command", "new")
+        return events
+
+    monkeypatch.setattr(lookback, "OTHERS_MAX", 3)
+    monkeypatch.setattr(lookback, "latest", search_then_send)
+    for name in ["command"] * 2 + ["reading"] * 8:
+        room.send(name, "old")
+
+    assert data_of(run("follow", "command", "--latest=1", "-n1")) == ["new"]
+
+
+def test_a_default_stands_only_for_a_missing_value(site, run, fail, room):
+    room.set_value("limit", 5)
+
+    assert data_of(run("get", "limit", "--default=0")) == [5]
+    assert run("get", "title", "--default=", "--text") == [
+        {"name": "title", "data": "", "author": None, "time": None}
+    ]
+    assert room.get_value("title") is None
+    assert "check the URL" in fail("get", "limit", "--default=0", f"--server={site.url}/wrong/")
+
+
+@pytest.mark.parametrize("stored", [5, 0, None])
+def test_if_missing_keeps_a_stored_value(run, room, stored):
+    version = room.set_value("limit", stored)
+
+    assert data_of(run("set", "limit", "1", "--if-missing")) == [stored]
+    assert room.get_value("limit") == version
+
+
+def test_if_missing_stores_a_value_unless_another_member_comes_first(run, room):
+    assert data_of(run("set", "limit", "1", "--if-missing")) == [1]
+
+    with mock.patch.object(Room, "get_value", return_value=None):
+        assert data_of(run("set", "limit", "2", "--if-missing")) == [1]
+
+
+def test_follow_prints_each_version_of_a_value(room):
+    def next_data():
+        return json.loads(process.stdout.readline())["data"]
+
+    room.set_value("limit", 1)
+    command = ["timeout", str(DEADLINE_S), EXECUTABLE, "room", "follow", "limit", "--value", "-n3"]
+    with subprocess.Popen(command, stdout=subprocess.PIPE) as process:
+        assert next_data() == 1
+        room.set_value("limit", 2)
+        assert next_data() == 2
+        room.delete_value("limit")
+        assert next_data() is None
+        assert process.wait() == 0
+
+
+@pytest.mark.parametrize(("end", "cause"), [("\r", "Windows line endings"), (" ", "white space")])
+def test_an_invisible_end_of_the_secret_is_named_and_kept(secret, monkeypatch, capfd, end, cause):
+    main(["room", "id"])
+    plain = capfd.readouterr()
+    monkeypatch.setenv("SRPNODE_SECRET", secret + end)
+
+    assert main(["room", "id"]) == 0
+
+    changed = capfd.readouterr()
+    assert (plain.err, changed.out == plain.out) == ("", False)
+    assert cause in changed.err
+    assert secret not in changed.err
+
+
 def test_values_are_set_read_and_deleted(run, fail, room):
     assert pipe(b'{\n "on": true\n}\n', "set", "lamp").returncode == 0
     assert room.get_value("lamp").data == {"on": True}
@@ -246,6 +404,8 @@ def test_a_binary_file_is_no_secret(fail, tmp_path):
         ("send n NaN", "which JSON lacks"),
         ("send n 1 --application=other", "history"),
         ("follow n --application=other", "history"),
+        ("follow n --value --application=other", "history"),
+        ("set n null --if-missing", "cannot store null"),
         ("read n --after=yesterday", "cursor"),
         ("id --secret-file=/dev/null", "on one line"),
         ("id --secret-file=/", "cannot read"),
@@ -264,6 +424,8 @@ def test_a_failure_is_explained(fail, words, text):
         ("call lamp on", "", "an id from `srpnode room members`"),
         ("get n --latest=1", "", "does not take --latest"),
         ("read n --latest=1 --after=now", "", "either --after or --latest"),
+        ("follow n --value --latest=1", "", "either --value or --latest"),
+        ("send n 1 --if-missing", "", "does not take --if-missing"),
         ("id", "SECRET", "set SRPNODE_SECRET"),
         ("members", "SERVER", "pass --server"),
     ],
