@@ -94,7 +94,7 @@ def test_a_full_service_refuses_websockets_but_serves_bootstrap_entries(small):
 async def test_a_small_budget_limits_open_rooms_but_admits_the_largest_event(small):
     async with aiohttp.ClientSession() as session:
         client = await LogClient.connect(session, small.url, "chat")
-        rooms = [await client.open(str(number)) for number in range(25)]
+        rooms = [await client.open(str(number)) for number in range(75)]
         with pytest.raises(LogError, match=r"open rooms.*http\.memory_bytes"):
             await client.open("one more")
         assert await rooms[0].append(rooms[0].make(8_000_000))

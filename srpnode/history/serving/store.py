@@ -32,7 +32,7 @@ from srpnode.history.serving.witness import ClosedRooms
 
 BUFFER_BYTES = 256_000_000  # of requests and responses in progress
 OPEN_ROOMS = 200_000  # counted once for each connection
-SOURCE_SHARE = 4  # one source gets at most a quarter of either
+SOURCE_SHARE = 4  # one source gets a quarter of either
 OPEN_ROOM_BYTES = 8_000  # with its follower and a shared page
 LARGEST_UPLOAD_BYTES = logwire.RECORD_BYTES_MAX + 1_000_000  # and the small requests beside it
 POLL_ROOMS = 200
@@ -96,28 +96,36 @@ class DailyLimitError(LogError):
 
 
 class Budget:
-    """An amount that sources share."""
+    """An amount that sources share. Each can have a quarter, as long as the total allows it."""
 
-    def __init__(self, most: int, affordable: int, name: str, least_share: int = 0) -> None:
-        """`most` applies if memory is plentiful. A source can always have `least_share` of that."""
+    def __init__(
+        self, most: int, affordable: int, name: str, least_share: int = 0, *, lends: bool = False
+    ) -> None:
+        """`most` applies if memory is plentiful. A source can always have `least_share` of that.
+
+        With `lends`, a source can exceed its quarter while another quarter stays free.
+        """
         self.used = 0
         self.name = name
         self.crowded = b"", 0.0  # the last source that came near its share, and when
         self._limit = min(most, max(affordable, least_share))
         self._share = min(most // SOURCE_SHARE, max(affordable // SOURCE_SHARE, least_share))
+        self._lending_limit = self._limit - self._share if lends else 0
         remedy = ", or have the operator raise http.memory_bytes" if affordable < most else ""
         self._refusal = f"the service has too many {name}; try again{remedy}"
         self._by_source: dict[bytes, int] = {}
 
     def take(self, source: bytes, amount: int) -> None:
         """Raises LogError."""
-        share = self._by_source.get(source, 0) + amount
-        if 100 * share >= LOW_PERCENT * self._share:
+        held = self._by_source.get(source, 0)
+        allowed = max(self._share, self._lending_limit - (self.used - held))
+        wanted = held + amount
+        if 100 * wanted >= LOW_PERCENT * allowed:
             self.crowded = source, time.monotonic()
-        if self.used + amount > self._limit or share > self._share:
+        if self.used + amount > self._limit or wanted > allowed:
             raise LogError("busy", self._refusal)
         self.used += amount
-        self._by_source[source] = share
+        self._by_source[source] = wanted
 
     def release(self, source: bytes, amount: int) -> None:
         self.used -= amount
@@ -147,7 +155,7 @@ class Store:
         self.loss = "", 0.0  # the last log that went backwards, and when
         self._closed = ClosedRooms()
         self._shares = Shares()
-        self._openings = Budget(OPEN_ROOMS, half_bytes // OPEN_ROOM_BYTES, "open rooms")
+        self._openings = Budget(OPEN_ROOMS, half_bytes // OPEN_ROOM_BYTES, "open rooms", lends=True)
 
     @property
     def budgets(self) -> tuple[Budget, Budget]:
