@@ -17,5 +17,5 @@ from srpnode.daemon.health.reached_limits import Ceilings
 )
 def test_a_connection_limit_raises_limit_reached(part, counter, setting):
     status = {"identities": [], "uptime": 1, part: {"counters": {counter: 1}}}
-    found = list(Ceilings().observe(status))
+    found = [each[:2] for each in Ceilings().observe(status)]
     assert found == [("limit_reached", f"{setting} was reached ({counter})")]

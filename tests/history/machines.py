@@ -71,7 +71,7 @@ class Machine(Stage):
         """The texts by name, as the node finds them, except what the release of NATS causes."""
         figures = self.service.status()
         found = history.conditions({"http": {"history": figures}})
-        conditions = {name: text for name, text in found if "NATS" not in text}
+        conditions = {name: text for name, text, *_ in found if "NATS" not in text}
         if problem := KnownHistories(self.config.state_dir, Journal()).observe(figures):
             conditions["history_missing"] = problem
         return conditions

@@ -44,7 +44,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: history on {{ $labels.instance }} refuses events ({{ $labels.event }})
-          description: "raise the application's limit, or purge: srpnode history"
+          description: "srpnode status names the limit and its remedy"
       - alert: SrpnodeKernelDrops
         expr: increase(srpnode_kernel_drops_total[10m]) > 0
         labels: {severity: warning}

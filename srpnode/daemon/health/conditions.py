@@ -4,13 +4,14 @@
 assessment.py sums it up.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any, TypedDict
 
 from srpnode import parse
 from srpnode.config.schema import Config
 from srpnode.daemon.health import backup, history, processes
+from srpnode.daemon.health.history import Found
 from srpnode.daemon.health.reached_limits import Ceilings
 from srpnode.daemon.shared import interfaces, journal, machine, own_names
 from srpnode.daemon.shared.journal import Journal, Level
@@ -21,9 +22,16 @@ from srpnode.daemon.state.histories import MISSING_REMEDY
 CRITICAL = "critical"  # clients are not being served
 WARNING = "warning"
 PROXIED_CLIENTS = 4  # fewer at one private address may be the operator's own
-HISTORY_REMEDY = (
-    "raise that setting and reload, or purge with `srpnode history`; "
-    "Yjs documents need history_snapshots"
+SETTING_REMEDY = "raise that setting and reload"
+PART_REMEDY = "see journalctl -u srpnode, then systemctl restart {}; disable it only if unused"
+BUSY_REMEDY = (
+    "if that is a proxy, add it to http.trusted_proxies; otherwise its clients retry, "
+    "and on a small machine more http.memory_bytes helps"
+)
+EXPIRING_REMEDY = "if that is a mistake, correct it and reload; else wait, or purge --older-than"
+CLONED_REMEDY = (
+    "after a move, disable the old server; "
+    "otherwise delete the .key files on the server that has the copy, and restart it"
 )
 UNSERVED_REMEDY = "install srpnode-web, keep http.listen, and systemctl enable --now srpnode-http"
 ADDRESS_REMEDY = (
@@ -32,26 +40,26 @@ ADDRESS_REMEDY = (
 )
 QUOTA_REMEDY = "raise limits.volume_bytes_per_month and reload, or wait for the next month"
 
-# name: (severity, remedy)
+# name: (severity, remedy). A cause that needs another remedy brings its own.
 KINDS = {
     "loop_stalled": (CRITICAL, "see journalctl -u srpnode, then restart the service"),
     "quota_exhausted": (CRITICAL, QUOTA_REMEDY),
-    "gateway_down": (CRITICAL, "see journalctl -u srpnode, or disable srpnode-web"),
-    "http_down": (CRITICAL, "see journalctl -u srpnode, or disable srpnode-http"),
+    "gateway_down": (CRITICAL, PART_REMEDY.format("srpnode-web")),
+    "http_down": (CRITICAL, PART_REMEDY.format("srpnode-http")),
     "not_started": (WARNING, "the output of `srpnode run --web` says why"),
     "fallback_down": (WARNING, "change that key, then systemctl restart srpnode"),
-    "metrics_down": (WARNING, "the node tries again every second"),
+    "metrics_down": (WARNING, "free that port or correct metrics.listen; the node keeps trying"),
     "quota_low": (WARNING, QUOTA_REMEDY),
     "history_unserved": (WARNING, UNSERVED_REMEDY),
-    "history_down": (WARNING, "clients queue their events until the engine works again"),
+    "history_down": (WARNING, "check the disk or the NATS servers; clients queue their events"),
     "history_missing": (WARNING, MISSING_REMEDY),
     "history_lost": (WARNING, "check the disk or the NATS servers, then import a backup"),
-    "history_unsound": (WARNING, "export the history, then upgrade NATS to 2.15.1 or later"),
+    "history_unsound": (WARNING, "export the history, then upgrade all NATS servers at once"),
     "history_at_risk": (WARNING, "check the disk, or the NATS servers"),
-    "history_full": (WARNING, HISTORY_REMEDY),
-    "history_low": (WARNING, HISTORY_REMEDY),
-    "history_busy": (WARNING, "check http.trusted_proxies and http.memory_bytes, or block it"),
-    "history_expiring": (WARNING, "correct a mistake now; else wait, or purge with --older-than"),
+    "history_full": (WARNING, SETTING_REMEDY),
+    "history_low": (WARNING, SETTING_REMEDY),
+    "history_busy": (WARNING, BUSY_REMEDY),
+    "history_expiring": (WARNING, EXPIRING_REMEDY),
     "history_clock": (WARNING, "correct the clock; if it is right, this ends within a week"),
     "history_damaged": (WARNING, "check the disk; readers get #gap for that record"),
     "history_bypassed": (WARNING, "give every writer this server's URL, and version 0.3 or later"),
@@ -62,16 +70,16 @@ KINDS = {
     "peer_wrong_secret": (WARNING, "copy federation_secret_file to all servers, and reload each"),
     "peer_wrong_address": (WARNING, "set advertise to the address in that server's [[peer]]"),
     "peer_access_differs": (WARNING, "use the same require_token, [[issuer]] and secrets on all"),
-    "peer_cloned": (WARNING, "delete the copied .key files on one server, and restart it"),
+    "peer_cloned": (WARNING, CLONED_REMEDY),
     "cache_syncing": (WARNING, "wait before you stop another server"),
     "too_many_peers": (WARNING, "list fewer servers in [[peer]]"),
     "private_address": (WARNING, ADDRESS_REMEDY),
     "no_ipv4": (WARNING, "give the server a public IPv4 address, unless all clients have IPv6"),
-    "advertise_unresolved": (WARNING, "the node keeps its last address until DNS works again"),
+    "advertise_unresolved": (WARNING, "check that name in DNS; the node keeps its last address"),
     "source_rewritten": (WARNING, "use host networking, or externalTrafficPolicy: Local"),
     "state_unsaved": (WARNING, "make room on its disk, and check its owner"),
     "backup_failed": (WARNING, backup.REMEDY),
-    "memory_short": (WARNING, "lower cache.max_bytes, or give the service more memory"),
+    "memory_short": (WARNING, "lower cache.max_bytes and restart, or give the service more memory"),
     "limit_reached": (WARNING, "raise that setting, unless the traffic is unwanted"),
     "cache_full": (WARNING, "raise that setting or use history, if clients miss events"),
     "single_identity": (WARNING, "add a second [[listen]] or a [[peer]]"),
@@ -102,7 +110,6 @@ MISTAKES = {
 }
 
 Status = dict[str, Any]
-Found = Iterator[tuple[str, str]]  # name and text
 
 
 class Condition(TypedDict):
@@ -151,9 +158,9 @@ class Health:
             found += (("fallback_down", problem) for problem in status["web"]["problems"])
         found += [*processes.conditions(status["processes"]), *self.pending]
         return [
-            Condition(name=name, severity=severity, text=text, remedy=remedy)
+            Condition(name=name, severity=severity, text=text, remedy=own[0] if own else remedy)
             for name, (severity, remedy) in KINDS.items()
-            for kind, text in found
+            for kind, text, *own in found
             if kind == name
         ]
 

@@ -1,5 +1,6 @@
 """Conditions and metrics of the room log, from the status that the HTTP service reports."""
 
+import shlex
 import time
 from collections.abc import Iterator
 from typing import Any
@@ -19,7 +20,23 @@ METRICS = {
     "srpnode_history_refused_total": ("reason", "Requests that failed, by error code."),
 }
 
+# A purge frees the space of an application or a room, but returns nothing to an address.
+PURGE = "srpnode history purge --application {application}"
+QUOTA_REMEDIES = {
+    "history_bytes": f"raise it and reload, or remove old events with `{PURGE} --older-than TIME`",
+    "history_room_bytes": (
+        f"raise it and reload, or remove old events with `{PURGE} --room ID --older-than TIME`; "
+        "a Yjs document needs history_snapshots instead"
+    ),
+    "history_source_bytes": (
+        "raise it and reload, or wait, because the limit refills within a day; "
+        "`srpnode peers` shows the clients at that address"
+    ),
+}
+WRONG_CLOCK_REMEDY = "if the clock is wrong, correct it before then; otherwise wait"
+
 Figures = dict[str, Any]
+Found = Iterator[tuple[str, str] | tuple[str, str, str]]  # name, text, and any remedy of its own
 
 
 def figures_of(status: Figures) -> Figures | None:
@@ -27,8 +44,8 @@ def figures_of(status: Figures) -> Figures | None:
     return (status.get("http") or {}).get("history")
 
 
-def conditions(status: Figures) -> Iterator[tuple[str, str]]:
-    """Name and text of each active condition."""
+def conditions(status: Figures) -> Found:
+    """The active conditions."""
     if not (figures := figures_of(status)):
         return
     if figures["error"]:
@@ -40,39 +57,48 @@ def conditions(status: Figures) -> Iterator[tuple[str, str]]:
     if defect := figures.get("defect"):
         yield "history_unsound", defect
     for name, usage in figures["applications"].items():
-        used = usage["bytes"]
-        limit = usage["max_bytes"]
-        if limit and used + FULL_MARGIN_BYTES > limit:
-            yield "history_full", f"the history of {name} is full: it has reached history_bytes"
-        elif limit and 100 * used >= LOW_PERCENT * limit:
-            yield "history_low", f"{name} uses more than {LOW_PERCENT} % of history_bytes"
+        yield from _limits(name, usage)
         if room := usage.get("bypassed_room"):
             yield "history_bypassed", f"members of {name} got events that room {room} did not store"
         if room := usage.get("uncached_room"):
             text = f"clients without history cannot load the large document {room} of {name}"
             yield "history_uncached", text
-        yield from _limits(name, usage)
         yield from _losses(name, usage)
     for problem in figures.get("crowded", ()):
         yield "history_busy", problem
 
 
-def _limits(name: str, usage: Figures) -> Iterator[tuple[str, str]]:
+def _limits(name: str, usage: Figures) -> Found:
+    used = usage["bytes"]
+    limit = usage["max_bytes"]
+    remedy = _quota_remedy("history_bytes", name)
+    if limit and used + FULL_MARGIN_BYTES > limit:
+        yield "history_full", f"the history of {name} is full: it has reached history_bytes", remedy
+    elif limit and 100 * used >= LOW_PERCENT * limit:
+        yield "history_low", f"{name} uses more than {LOW_PERCENT} % of history_bytes", remedy
     for setting, who, is_full in usage.get("crowded", ()):
+        remedy = _quota_remedy(setting, name)
         if is_full:
-            yield "history_full", f"{who} of {name} has reached {setting}"
+            yield "history_full", f"{who} of {name} has reached {setting}", remedy
         else:
-            yield "history_low", f"{who} of {name} uses more than {LOW_PERCENT} % of {setting}"
+            text = f"{who} of {name} uses more than {LOW_PERCENT} % of {setting}"
+            yield "history_low", text, remedy
 
 
-def _losses(name: str, usage: Figures) -> Iterator[tuple[str, str]]:
+def _quota_remedy(setting: str, application: str) -> str:
+    remedy = QUOTA_REMEDIES.get(setting, "raise it and reload")
+    return remedy.format(application=shlex.quote(application))
+
+
+def _losses(name: str, usage: Figures) -> Found:
     if held := usage.get("held"):
-        cause = f"history is now {duration(held['retention_s'])}"
+        until = time.strftime("%Y-%m-%d %H:%M UTC", time.gmtime(held["until"]))
+        effect = f"about {amount(held['bytes'], 'B')} of {name} will be removed at once on {until}"
         if lead_s := held["clock_lead_s"]:
             cause = f"the clock has jumped, or the service was down, by {duration(lead_s)}"
-        until = time.strftime("%Y-%m-%d %H:%M UTC", time.gmtime(held["until"]))
-        what = f"about {amount(held['bytes'], 'B')} of {name}"
-        yield "history_expiring", f"{cause}, so {what} will be removed at once on {until}"
+            yield "history_expiring", f"{cause}, so {effect}", WRONG_CLOCK_REMEDY
+        else:
+            yield "history_expiring", f"history is now {duration(held['retention_s'])}, so {effect}"
     if lag_s := usage.get("clock_lag_s"):
         yield "history_clock", f"the clock went back by {duration(lag_s)}; {name} expires late"
     if room := usage.get("damaged_room"):

@@ -1,9 +1,9 @@
 """Notices when the node refuses work at a limit that an honest application can reach."""
 
-from collections.abc import Iterator
 from typing import Any
 
 from srpnode.daemon.health import conntrack
+from srpnode.daemon.health.history import Found
 
 HOLD_S = 300  # a limit stays reported so long after it was last reached
 
@@ -38,6 +38,14 @@ SETTINGS = {
     "drop_application_peers": "application.peers",
     "drop_application_bandwidth": "application.bytes_per_second",
 }
+MEMORY_REMEDY = "raise that setting if the machine has free memory, and restart"
+# Where merely raising the setting can miss the cause, or do harm.
+REMEDIES = {
+    "drop_address_limit": "add any proxy to http.trusted_proxies; otherwise raise that setting",
+    "drop_memory": MEMORY_REMEDY,
+    "drop_memory_limit": MEMORY_REMEDY,
+    "drop_session_memory": MEMORY_REMEDY,
+}
 IN_GATEWAY = {
     "drop_bandwidth": "drop_bandwidth_out",
     "drop_application_bandwidth": "drop_application",
@@ -55,8 +63,8 @@ class Ceilings:
         self._last: dict[str, tuple[int, float]] = {}
         self._overflows = conntrack.Overflows()
 
-    def observe(self, status: dict[str, Any]) -> Iterator[tuple[str, str]]:
-        """Name and text of a condition for each limit that was reached lately.
+    def observe(self, status: dict[str, Any]) -> Found:
+        """A condition for each limit that was reached lately.
 
         A busy node evicts all the time. Under the same name, that would hide the other limits.
         """
@@ -68,7 +76,8 @@ class Ceilings:
                 total += http["counters"].get(counter, 0)
             if self._note(counter, total, status["uptime"]):
                 name = "cache_full" if counter == "cache_ejected" else "limit_reached"
-                yield name, f"{setting} was reached ({counter})"
+                text = f"{setting} was reached ({counter})"
+                yield (name, text, REMEDIES[counter]) if counter in REMEDIES else (name, text)
         overflows = self._overflows.count(status["uptime"])
         if self._note(conntrack.SETTING, overflows, status["uptime"]):
             effect = "the kernel drops new flows of all programs; see `srpnode doctor`"

@@ -45,7 +45,7 @@ NO_STREAM = 10059
 CONFLICTS = {10071, 10158, 10164}  # another message came first, or is being replicated
 TOO_FEW_SERVERS = {10005, 10074}
 NO_SPACE = {10002, 10023}  # in the account, or on the server
-SPACE_REMEDY = "raise max_file_store, or purge with `srpnode history`"
+SPACE_REMEDY = "raise max_file_store, or remove old events with `history purge --older-than`"
 
 Json = dict[str, Any]
 
