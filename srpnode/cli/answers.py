@@ -3,6 +3,7 @@
 import argparse
 import contextlib
 import sys
+import time
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
@@ -198,8 +199,24 @@ def status(figures: Figures) -> Group:
     )
 
 
-def peers(rows: list[Figures]) -> Table:
-    """The text of `srpnode peers`."""
+def peers(rows: list[Figures]) -> Group:
+    """The text of `srpnode peers`. Clients of history have a table of their own."""
+    clients = [row for row in rows if not row["port"]]
+    tables: list[RenderableType] = [_peers([row for row in rows if row["port"]])]
+    if clients:
+        heads = (
+            "history client",
+            "application",
+            ">stored in a day",
+            ">token left",
+            "subject",
+            "cluster",
+        )
+        tables += "", table(*heads, rows=map(_history_client, clients))
+    return Group(*tables)
+
+
+def _peers(rows: list[Figures]) -> Table:
     heads = ("identity", "address", "peer", "NAT", "state", "path", ">distance", ">seen")
     if any("subject" in row for row in rows):
         cells = ((*_peer(row), row.get("subject", "-")) for row in rows)
@@ -207,17 +224,31 @@ def peers(rows: list[Figures]) -> Table:
     return table(*heads, "clusters", rows=map(_peer, rows))
 
 
+def _history_client(row: Figures) -> tuple[str, ...]:
+    daily = "-"
+    if "dailyMaxBytes" in row:
+        daily = f"{amount(row['dailyBytes'], 'B')} of {amount(row['dailyMaxBytes'], 'B')}"
+    return (
+        row["address"],
+        row.get("application", "-"),  # an older service does not tell
+        daily,
+        duration(max(row["expires"] - time.time(), 0)) if "expires" in row else "-",
+        row.get("subject", "-"),
+        " ".join(row["clusters"]),
+    )
+
+
 def _peer(row: Figures) -> tuple[str | Text, ...]:
     states = [name for name in ("indexed", "browser", "connected", "validated") if row[name]]
     return (
         row["identity"],
-        endpoints(row) if row["port"] else row["address"],
+        endpoints(row),
         (row["peerId"] or "-")[:12],
         str(row["natType"] or "-"),
         Text((states or ["unvalidated"])[0], "fine" if row["validated"] else "warning"),
         row.get("path", "-"),  # an older node does not tell
         "-" if row["distance"] is None else f"{row['distance']} ms",
-        duration(row["age"]) if row["port"] else "-",
+        duration(row["age"]),
         " ".join(row["clusters"]) or "-",
     )
 

@@ -41,6 +41,7 @@ from srpnode.history.backup.rescue import Wreck
 from srpnode.history.engine import UNLIMITED, Engine, Room, is_identity
 from srpnode.history.engines import create_engine, database_path, engine_name, location
 from srpnode.history.engines.database import DamageError
+from srpnode.history.kinds import find_kind
 from srpnode.history.purge import Purge
 
 LARGEST_ROOMS = 20  # of an application
@@ -136,8 +137,8 @@ async def _run(config: Config, options: argparse.Namespace) -> Result:
         if options.action == "purge":
             return await _purge(engine, config, cluster, options)
         rooms = await _find_largest(engine, cluster, LARGEST_ROOMS)
-        lines = [f"{each['room']}  {amount(each['bytes'], 'B')}" for each in rooms]
-        return rooms, Text("\n".join(lines) or "no room has records")
+        lines = [f"{each['room']}  {amount(each['bytes'], 'B')}  {each['kind']}" for each in rooms]
+        return rooms, Text("\n".join(lines) or "no room has records", overflow="ignore")
     finally:
         await engine.close()
 
@@ -215,13 +216,15 @@ async def _list_applications(engine: Engine, config: Config, usage: dict[bytes, 
         sizes = amount(size, "B"), limit, amount(buried, "B")
         rows.append((name or "(removed)", cluster.hex()[:16], kept, *sizes))
         for each in rooms:
-            room_rows.append((each["room"], amount(each["bytes"], "B"), room_limit, rows[-1][0]))
+            stored = amount(each["bytes"], "B")
+            room_rows.append((each["room"], stored, room_limit, rows[-1][0], each["kind"]))
     text: list[RenderableType]
     text = [
         table("application", "cluster", "history", ">stored", ">limit", ">tombstones", rows=rows)
     ]
     if room_rows:
-        text += "", table("largest rooms", ">stored", ">limit", "application", rows=room_rows)
+        heads = "largest rooms", ">stored", ">limit", "application", "kind"
+        text += "", table(*heads, rows=room_rows)
     return figures, Group(*text)
 
 
@@ -233,7 +236,11 @@ async def _find_largest(engine: Engine, cluster: bytes, most: int) -> list[dict[
             push = heapq.heappush if len(largest) < most else heapq.heappushpop
             push(largest, (bounds.size, count, room.id.hex()))
     largest.sort(reverse=True)
-    return [{"room": name, "records": count, "bytes": size} for size, count, name in largest]
+    rooms = []
+    for size, count, name in largest:
+        kind = await find_kind(engine, Room(cluster, bytes.fromhex(name)))
+        rooms.append({"room": name, "records": count, "bytes": size, "kind": kind})
+    return rooms
 
 
 # --- purge ---

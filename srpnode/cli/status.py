@@ -1,13 +1,12 @@
 """The command `srpnode status`: whether the server is well, in about ten lines."""
 
 import argparse
-from collections import Counter
 from typing import Any
 
 from rich.console import Group, RenderableType
 from rich.text import Text
 
-from srpnode.cli import answers
+from srpnode.cli import answers, traffic
 from srpnode.cli.formatting import fields, show
 from srpnode.daemon.commands.info import endpoints
 from srpnode.daemon.health import assessment, backup
@@ -80,11 +79,10 @@ def _history(figures: Figures) -> str:
 
 
 def _traffic(figures: Figures) -> str:
-    total: Counter[str] = Counter()
-    for identity in figures["identities"]:
-        total.update(identity["udp"])
+    carried = traffic.by_process(figures).values()
+    received = amount(sum(each.in_bytes for each in carried), "B")
+    sent = amount(sum(each.out_bytes for each in carried), "B")
     volume = figures["volume"]
     month = amount(volume["used"], "B")
     month += f" of {amount(volume['quota'], 'B')}" if volume["quota"] else ""
-    node = f"{amount(total['in_bytes'], 'B')} in, {amount(total['out_bytes'], 'B')} out"
-    return f"{node} since the start; {month} this month"
+    return f"{received} in, {sent} out since the start; {month} this month"

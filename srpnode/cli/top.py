@@ -18,7 +18,7 @@ from rich.console import Group
 from rich.live import Live
 from rich.table import Table
 
-from srpnode.cli import answers
+from srpnode.cli import answers, traffic
 from srpnode.cli.answers import Figures
 from srpnode.cli.formatting import console, meter, spark, table, write
 from srpnode.config import load as configuration
@@ -42,6 +42,8 @@ def add_totals(history: History, figures: Figures) -> None:
         total.update({**identity["counters"], **identity["udp"]})
     if figures["web"]:
         total.update({f"web_{name}": n for name, n in figures["web"]["counters"].items()})
+    for process, carried in traffic.by_process(figures).items():
+        total.update({f"{process}.{name}": n for name, n in carried._asdict().items()})
     # Gossip delivers each packet several times, so duplicates are listed but not charted.
     total["dropped"] = int(sum(answers.drops(total).values())) - total["drop_duplicate"]
     if not history or figures["uptime"] <= history[-1][0]:
@@ -55,6 +57,23 @@ def rates(history: History, name: str) -> list[float]:
     return [
         (new[name] - old[name]) / (end - start) for (start, old), (end, new) in pairwise(history)
     ]
+
+
+def server_rates(history: History, name: str) -> list[float]:
+    """Like rates(), for a field of Traffic and all processes together."""
+    return [
+        sum(_rate_of(process, name, old, new) for process in traffic.PROCESSES)
+        for (_, old), (_, new) in pairwise(history)
+    ]
+
+
+def _rate_of(process: str, name: str, old: Counter[str], new: Counter[str]) -> float:
+    """By the clock of the process, whose figures may be half a second older than the node's."""
+    clock, key = f"{process}.uptime_s", f"{process}.{name}"
+    if new[clock] < old[clock]:  # it has restarted
+        old = Counter()
+    elapsed_s = new[clock] - old[clock]
+    return max(new[key] - old[key], 0) / elapsed_s if elapsed_s else 0.0
 
 
 def frame(figures: Figures, overview: Figures, history: History) -> Group:
@@ -102,18 +121,18 @@ def _browsers(figures: Figures, now: answers.Counters) -> str:
 
 
 def _charts(history: History) -> Table:
-    """The rates of the last minutes."""
+    """The rates of the last minutes: the packets of the node, and the bits of the whole server."""
     grid = Table.grid(padding=(0, 2))
     grid.add_column(style="dim")
     grid.add_column(justify="right")
-    for title, name, factor, unit, style in (
-        ("packets in", "in_datagrams", 1, "/s", "in"),
-        ("packets out", "out_datagrams", 1, "/s", "out"),
-        ("dropped", "dropped", 1, "/s", "bad"),
-        ("bits in", "in_bytes", 8, "b/s", "in"),
-        ("bits out", "out_bytes", 8, "b/s", "out"),
+    for title, all_values, factor, unit, style in (
+        ("packets in", rates(history, "in_datagrams"), 1, "/s", "in"),
+        ("packets out", rates(history, "out_datagrams"), 1, "/s", "out"),
+        ("dropped", rates(history, "dropped"), 1, "/s", "bad"),
+        ("bits in", server_rates(history, "in_bytes"), 8, "b/s", "in"),
+        ("bits out", server_rates(history, "out_bytes"), 8, "b/s", "out"),
     ):
-        values = rates(history, name)[-max(console.width - 30, 1) :]
+        values = all_values[-max(console.width - 30, 1) :]
         grid.add_row(title, amount(factor * values[-1], unit), spark(values, style))
     return grid
 

@@ -22,6 +22,8 @@
     X(TO_PAGES_BYTES, to_pages_bytes)   /* payload bytes sent to clients */                        \
     X(CARRIED_BYTES, carried_bytes)     /* bytes with headers, of sessions that reach peers */     \
     X(NODE_BYTES, node_bytes)           /* the part of `carried_bytes` that the node counts */     \
+    X(BYPASS_IN_BYTES, bypass_in_bytes) /* payload received that does not go to the node */        \
+    X(BYPASS_OUT_BYTES, bypass_out_bytes) /* payload sent that does not come from the node */      \
     X(TUNNELS, tunnels)                 /* TCP sessions opened by Python and Node.js clients */    \
     X(TCP_ACCEPTED, tcp_accepted)       /* TCP connections accepted */                             \
     X(TCP_CLOSED, tcp_closed)           /* TCP connections closed */                               \

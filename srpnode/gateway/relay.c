@@ -408,6 +408,7 @@ static void receive_from_peer(web_session *session, place from, const uint8_t *d
     }
     contact->until_ms = web_now_ms + CONTACT_MS;
     contact->has_answered = true;
+    web_count[WEB_BYPASS_OUT_BYTES] += size;
     if (contact->is_introducer)
         receive_from_introducer(session, from, false, data, size);
     else
@@ -457,10 +458,12 @@ void web_relay_from_port(uint16_t port)
         }
         const place from = {ntohl(source.sin_addr.s_addr), ntohs(source.sin_port)};
         const web_node *node = find_sending_node(from);
-        if (node == NULL)
+        if (node == NULL) {
+            web_count[WEB_BYPASS_IN_BYTES] += (uint32_t)size;
             receive_from_peer(session, from, data, (uint32_t)size);
-        else
+        } else {
             receive_from_node(session, node, from.port, data, (uint32_t)size);
+        }
     }
 }
 
@@ -525,6 +528,7 @@ void web_relay_from_page(web_session *session, const uint8_t *message, uint32_t 
         send_from(session, session->endpoint.inside, (place){node->inside, bound}, data, size);
         return;
     }
+    web_count[WEB_BYPASS_IN_BYTES] += size;
     if (!allow_send(session, to)) return;
     session->endpoint.is_charged = true;
     if (!web_session_allow_bytes(session, size)) return;
@@ -535,5 +539,6 @@ void web_relay_from_page(web_session *session, const uint8_t *message, uint32_t 
     }
     if (!web_meter_allow(data, size)) return;
     web_meter_count(session, WEB_CARRIED_BYTES, size + WEB_UDP_HEADERS);
+    web_count[WEB_BYPASS_OUT_BYTES] += size;
     send_from(session, relay.nodes[0].is_local ? relay.nodes[0].address : 0, to, data, size);
 }

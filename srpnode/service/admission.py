@@ -7,6 +7,7 @@ import asyncio
 import contextlib
 import json
 import math
+import time
 
 from aiohttp import web
 
@@ -17,6 +18,7 @@ from srpnode.daemon.shared.access_rules import configured_terms, read_terms
 from srpnode.daemon.shared.gateway import check_path
 from srpnode.daemon.shared.history_clients import HistoryClient
 from srpnode.history.serving.admission import Admission, Applicant, Grant
+from srpnode.history.serving.quota import Quota, source_of
 from srpnode.service.allowance import Allowance
 from srpnode.service.clients import networks_of
 from srpnode.service.connections import client_of, connection_of
@@ -28,10 +30,14 @@ CHECK_S = 5.0
 SEGMENT_BYTES, HEADER_BYTES = 1448, 52  # of TCP over IPv4 and Ethernet
 
 
-def describe(grant: Grant) -> HistoryClient:
+def describe(grant: Grant, quota: Quota) -> HistoryClient:
     """A client as `srpnode peers` lists it."""
     applicant = grant.applicant
     client = HistoryClient(address=applicant.address, clusters=[applicant.cluster[:8].hex()])
+    client["application"] = quota.application.name
+    if limit := quota.application.history_source_bytes:
+        client["dailyBytes"] = round(quota.used_by(source_of(applicant.address), time.monotonic()))
+        client["dailyMaxBytes"] = limit
     is_token_verified = grant.expires_s != math.inf
     if is_token_verified:
         claims = read_claims(applicant.claims)

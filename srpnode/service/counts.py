@@ -48,6 +48,7 @@ COUNTERS = {
     "in_bytes": "TCP payload received",
     "out_bytes": "TCP payload sent",
     "tunnel_bytes": "payload passed to or from the gateway",
+    "tunnel_in_bytes": "the part of `tunnel_bytes` that clients sent",
     "carried_bytes": "bytes of history and files that count towards the monthly quota",
     "delayed": "responses that waited for `bandwidth_out_bytes_per_second`",
     "forwarded_ignored": "requests with X-Forwarded-For addresses that were not believed",

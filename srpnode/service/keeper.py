@@ -9,6 +9,8 @@ from srpnode.daemon.shared.journal import Journal
 from srpnode.daemon.state.state_files import StateFile
 from srpnode.history.serving.keeper import Keeper
 
+UNKNOWN_LINES = 16  # a minute, because anybody can invent clusters
+
 
 class ServiceKeeper(Keeper):
     def __init__(self, http: Http, log: Journal) -> None:
@@ -23,6 +25,22 @@ class ServiceKeeper(Keeper):
 
     def log_removal(self, text: str) -> None:
         self._log.write(journal.REMOVED, text)
+
+    def log_no_history(self, address: str, cluster: bytes, name: str | None) -> None:
+        where = self.show_address(address)
+        if name:
+            text = f"{name}, which has none: join() needs `history` in its [[application]]"
+        else:
+            text = (
+                f"an unknown application (cluster {cluster[:8].hex()}): if it uses join(), check "
+                "the name that it passes, or add an [[application]] with history"
+            )
+        self._log.write(
+            journal.NO_HISTORY,
+            f"a client at {where} asked for the history of {text}",
+            source=name or str(hash(cluster) % UNKNOWN_LINES),
+            fields={"address": where},
+        )
 
     def show_address(self, address: str) -> str:
         return self._log.addresses.show(address)

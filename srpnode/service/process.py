@@ -9,6 +9,7 @@ import resource
 import signal
 import socket
 import time
+from itertools import starmap
 
 from aiohttp import web
 from aiohttp.http import HttpProcessingError
@@ -103,7 +104,9 @@ class Process:
     async def _offer_client_list(self) -> asyncio.Server | None:
         config, history = self._server.config, self._server.history
         try:
-            return await history_clients.serve(config, lambda: [*map(describe, history.grants())])
+            return await history_clients.serve(
+                config, lambda: [*starmap(describe, history.clients())]
+            )
         except OSError as error:
             text = f"`srpnode peers` cannot list the clients of history ({error})"
             self._log.write(journal.STATE, f"{text}: choose another http.status_file")

@@ -52,6 +52,7 @@ class Tunnels:
         with contextlib.closing(gateway), contextlib.suppress(OSError):
             while (message := await socket.receive()).type is WSMsgType.BINARY:
                 self._counts["tunnel_bytes"] += len(message.data)
+                self._counts["tunnel_in_bytes"] += len(message.data)
                 gateway.write(message.data)
                 del message  # an idle session holds no data
                 await gateway.drain()

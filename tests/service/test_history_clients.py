@@ -4,6 +4,7 @@ import asyncio
 import itertools
 import json
 import os
+import re
 from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
@@ -26,6 +27,7 @@ from tests.support.servers import command
 from tests.support.servers.site import Site
 
 pytestmark = [pytest.mark.full, pytest.mark.xdist_group("history clients")]
+HISTORY_KEYS = {"application", "dailyBytes", "dailyMaxBytes"}
 
 
 @pytest.fixture(scope="module")
@@ -58,11 +60,12 @@ def test_the_operator_sees_a_client_without_a_peer(site, monkeypatch):
         sibling, _, client = json.loads(output_of(site, "peers", "--json", "--all"))
 
         assert all(row["peerId"] for row in json.loads(output_of(site, "peers", "--json")))
-        assert client.keys() == sibling.keys() | {"subject", "expires"}
+        assert client.keys() == sibling.keys() | {"subject", "expires"} | HISTORY_KEYS
         assert "0 peers, 1 history client" in output_of(site, "status")
         assert "1 history client" in output_of(site, "top", "-n", "1")
-        row = output_of(site, "peers").splitlines()[-1].split()
-        assert (row[:2], row[-1]) == (["history", "127.0.0.1"], "node:sensor")
+        row = output_of(site, "peers").splitlines()[-1]
+        shown = r"127.0.0.1 +chat +[\d.]+ k?B of 200.0 MB +(1 h|5\d min.*) +node:sensor +\w{16}"
+        assert re.fullmatch(shown, row)
     eventually(lambda: not identities_of(site, "sensor"), "its departure")
 
 

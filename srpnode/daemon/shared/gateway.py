@@ -6,7 +6,7 @@ from typing import TypedDict
 from srpnode.config.schema import Access, Config, Web
 from srpnode.daemon.shared import exchange
 from srpnode.daemon.shared.exchange import Figures
-from srpnode.daemon.shared.status_files import GatewayStatus
+from srpnode.daemon.shared.status_files import GatewayStatus, uptime_s
 
 ACCESS_VERSION = 1
 IPV4_MAPPED = bytes(10) + b"\xff\xff"  # the gateway takes every address as 16 bytes
@@ -59,6 +59,7 @@ def read_status(web: Web) -> Figures | None:
     return {
         "entry": status["entry"],
         "pid": status["pid"],
+        "uptime": uptime_s(status),
         "problems": status.get("problems", []),
         "sessions": status["sessions"],
         "counters": status["counters"],

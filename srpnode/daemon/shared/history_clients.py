@@ -53,6 +53,9 @@ class HistoryClient(TypedDict):
     clusters: list[Annotated[str, matching("[0-9a-f]{16}")]]
     subject: NotRequired[Text]
     expires: NotRequired[int]
+    application: NotRequired[Text]
+    dailyBytes: NotRequired[int]  # what its address has used of the daily limit, if there is one
+    dailyMaxBytes: NotRequired[int]
 
 
 def socket_path(config: Config) -> str:

@@ -5,7 +5,7 @@ from typing import NamedTuple, TypedDict
 from srpnode.config.schema import Config, Http
 from srpnode.daemon.shared import exchange
 from srpnode.daemon.shared.exchange import Figures
-from srpnode.daemon.shared.status_files import HttpStatus
+from srpnode.daemon.shared.status_files import HttpStatus, uptime_s
 
 
 class Listing(NamedTuple):
@@ -40,6 +40,7 @@ def read_status(http: Http) -> Figures | None:
         return None
     return {
         "pid": status["pid"],
+        "uptime": uptime_s(status),
         "url": status["url"],
         "connections": status["connections"],
         "counters": status["counters"],

@@ -36,6 +36,11 @@ class Status(TypedDict):
     configuration: NotRequired[Configuration]
 
 
+def uptime_s(status: Status) -> float:
+    """How long the process had run when it wrote its status; 0 for one of an early release."""
+    return round(status["time"] - status["volume"][0], 3) if "volume" in status else 0.0
+
+
 class GatewayEntry(TypedDict):
     """What web pages need to reach the gateway."""
 

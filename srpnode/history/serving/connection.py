@@ -50,6 +50,7 @@ class Connection:
         self.grant: Grant | None = None
         self.cluster = b""
         self.is_receiving: Callable[[], bool] = lambda: False  # a request has arrived in part
+        self.on_no_history: Callable[[bytes], None] = lambda _cluster: None
         self._deadline_s = time.monotonic() + HELLO_S
         self._store = store
         self._groups = groups
@@ -177,6 +178,8 @@ class Connection:
             raise LogError("malformed", "a connection serves one cluster")
         if self._store.hosts and ascii_host(request.host) not in self._store.hosts:
             raise LogError("denied", "the URL's host is not in history.hosts of this server")
+        if request.cluster not in self._store.quotas:
+            self.on_no_history(request.cluster)
         terms = self._store.quota_of(request.cluster).terms()
         context = tokens.log_context(self._nonce, request.cluster, request.host)
         applicant = Applicant(self._address, request.cluster, *request.access, context)

@@ -95,19 +95,19 @@ class Quota:
         most += min(most, limits.history_room_bytes or most) if is_snapshot else 0
         if self.stored_bytes + self.pending_bytes + size > most:
             return "application"
-        if self._used_by(source, now_s) + size > (limits.history_source_bytes or UNLIMITED):
+        if self.used_by(source, now_s) + size > (limits.history_source_bytes or UNLIMITED):
             return "source"
         return ""
 
     def refill_s(self, source: bytes, size: int, now_s: float) -> int:
         """How long a record must wait until it fits the daily limit of its source."""
         limit = self.application.history_source_bytes or UNLIMITED
-        lacking_bytes = self._used_by(source, now_s) + size - limit
+        lacking_bytes = self.used_by(source, now_s) + size - limit
         return max(1, math.ceil(DAY_S * lacking_bytes / limit))
 
     def charge(self, source: bytes, size: int, now_s: float) -> None:
         """Counts bytes against the daily limit of a source. A negative size gives them back."""
-        self._sources[source] = self._used_by(source, now_s) + size, now_s
+        self._sources[source] = self.used_by(source, now_s) + size, now_s
         self._sources.move_to_end(source)
         if len(self._sources) > SOURCES_MAX:
             self._sources.popitem(last=False)
@@ -118,13 +118,13 @@ class Quota:
 
     def note_source(self, source: bytes, refused_bytes: int, now_s: float) -> None:
         limit = self.application.history_source_bytes
-        used_bytes = self._used_by(source, now_s)
+        used_bytes = self.used_by(source, now_s)
         _note(self._crowded_sources, source, used_bytes, refused_bytes, limit, now_s)
 
     def find_crowded(self, now_s: float) -> Iterator[tuple[str, bytes, bool]]:
         """The setting, the room or source that is near it, and whether it has refused a record."""
         for source, crowding in self._crowded_sources.items():
-            crowding.used_bytes = self._used_by(source, now_s)
+            crowding.used_bytes = self.used_by(source, now_s)
         tables = {
             "history_room_bytes": self.crowded_rooms,
             "history_source_bytes": self._crowded_sources,
@@ -136,7 +136,8 @@ class Quota:
                 else:
                     del table[key]
 
-    def _used_by(self, source: bytes, now_s: float) -> float:
+    def used_by(self, source: bytes, now_s: float) -> float:
+        """The part of the daily limit that a source has used, and that has not refilled yet."""
         used, at_s = self._sources.get(source, (0, now_s))
         used -= (now_s - at_s) * self.application.history_source_bytes / DAY_S
         return used if used > 0 else 0

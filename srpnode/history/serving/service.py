@@ -5,6 +5,7 @@ import random
 import time
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import suppress
+from functools import partial
 from typing import Any
 
 from aiohttp import WSMsgType
@@ -57,6 +58,7 @@ class History:
         self._keeper = keeper or Keeper()
         self._retention = Retention(self._keeper)
         self._trim_due_s: dict[bytes, float] = {}  # by cluster
+        self._names: dict[bytes, str] = {}  # of all configured applications, by cluster
         self._trimming = asyncio.Lock()
         self._store = Store(self._retention.now_ms, memory_bytes)
         self._groups: Groups = {}
@@ -99,6 +101,7 @@ class History:
                 quotas[cluster].application = application
         self._retention.configure(list(quotas))
         self._trim_due_s.clear()
+        self._names = {bytes.fromhex(cluster_id(each)): each.name for each in config.application}
         given_up = (each for each in config.application if each.has_given_up_history)
         self._store.given_up = {bytes.fromhex(cluster_id(each)) for each in given_up}
         self._store.hosts = {parse.ascii_host(parse.endpoint(at)[0]) for at in config.history.hosts}
@@ -117,9 +120,11 @@ class History:
             names = ["nats"]  # servers that start together may each have drawn an identity
         return {"version": 1, "identity": names[0]} if names else {"version": 1}
 
-    def grants(self) -> list[Grant]:
-        """Those of the admitted clients."""
-        return [each.grant for each in self._connections if each.grant]
+    def clients(self) -> Iterator[tuple[Grant, Quota]]:
+        """The admitted clients, each with the quota of its application."""
+        for each in self._connections:
+            if each.grant and (quota := self._store.quotas.get(each.cluster)):
+                yield each.grant, quota
 
     def status(self) -> dict[str, Any] | None:
         store = self._store
@@ -163,6 +168,7 @@ class History:
         """Serves a prepared WebSocket. The caller closes it afterwards."""
         connection = Connection(self._store, self._groups, self._admission, address, socket)
         connection.is_receiving = is_receiving
+        connection.on_no_history = partial(self._report_no_history, address)
         try:
             async with asyncio.timeout(None) as self._connections[connection]:
                 await connection.greet()
@@ -188,6 +194,9 @@ class History:
             self._trim_error = ""
         except EngineError as error:
             self._trim_error = f"expired history cannot be removed: {error}"
+
+    def _report_no_history(self, address: str, cluster: bytes) -> None:
+        self._keeper.log_no_history(address, cluster, self._names.get(cluster))
 
     def _describe_source(self, source: bytes) -> str:
         return f"address {self._keeper.show_address(address_of(source))}"

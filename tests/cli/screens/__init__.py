@@ -12,6 +12,7 @@ from rich.console import RenderableType
 
 from srpnode.cli import answers, doctor, nat, top, trace
 from srpnode.cli.formatting import console
+from srpnode.daemon.shared import history_clients
 
 FOLDER = Path(__file__).parent
 WIDTHS = (80, 200)
@@ -98,6 +99,15 @@ BROWSER = {
     "natType": 15,
     "path": "gateway",
 }
+HISTORY_CLIENT = {
+    **history_clients.AS_PEER,
+    "address": "203.0.113.20",
+    "clusters": ["4c0d9fb9a0c73092"],
+    "subject": "node:alice",
+    "application": "chat",
+    "dailyBytes": 41_000_000,
+    "dailyMaxBytes": 200_000_000,
+}
 FINDINGS = [
     {"check": "configuration", "state": "fine", "text": "valid", "remedy": ""},
     {
@@ -158,7 +168,7 @@ def draw_top() -> RenderableType:
 
 SCREENS: dict[str, Callable[[], RenderableType]] = {
     "status": lambda: answers.status(STATUS),
-    "peers": lambda: answers.peers([PEER, PEER | STRANGER, PEER | BROWSER]),
+    "peers": lambda: answers.peers([PEER, PEER | STRANGER, PEER | BROWSER, HISTORY_CLIENT]),
     "top": draw_top,
     "blocks": lambda: answers.blocks([{"what": "10.0.0.0/8", "seconds": 100.0}]),
     "doctor": lambda: doctor.text(FINDINGS),

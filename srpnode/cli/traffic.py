@@ -1,0 +1,39 @@
+"""The payload that the whole server has received and sent, for `status` and `top`.
+
+A datagram can pass the HTTP service, the gateway and the node, and counts only in the innermost. So
+the gateway leaves out what it exchanges with the node, and the service its tunnels to the gateway.
+No process corrects another's counters, because each restarts and reports at its own times.
+"""
+
+from collections import Counter
+from typing import Any, NamedTuple
+
+PROCESSES = ("node", "web", "http")
+
+
+class Traffic(NamedTuple):
+    """That of one process, since its start."""
+
+    uptime_s: float = 0
+    in_bytes: int = 0
+    out_bytes: int = 0
+
+
+def by_process(status: dict[str, Any]) -> dict[str, Traffic]:
+    """A process of an earlier release lacks some counters, which then count as 0."""
+    node: Counter[str] = Counter()
+    for identity in status["identities"]:
+        node.update({**identity["counters"], **identity["udp"]})
+    inner = node["sibling_bytes"]
+    found = {"node": Traffic(status["uptime"], node["in_bytes"] - inner, node["out_bytes"] - inner)}
+    if web := status["web"]:
+        counts = Counter(web["counters"])
+        own = counts["bypass_in_bytes"], counts["bypass_out_bytes"]
+        found["web"] = Traffic(web.get("uptime", 0), *own)
+    if http := status.get("http"):
+        counts = Counter(http["counters"])
+        tunnel_in = counts["tunnel_in_bytes"]
+        tunnel_out = counts["tunnel_bytes"] - tunnel_in
+        own = counts["in_bytes"] - tunnel_in, max(counts["out_bytes"] - tunnel_out, 0)
+        found["http"] = Traffic(http.get("uptime", 0), *own)
+    return found
