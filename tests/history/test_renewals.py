@@ -76,7 +76,7 @@ CASES = [
     ("same", "renew here, renew there, import", "a", None),
     ("same", "renew there, purge there, import", "a", None),
     ("replaced", "change there, renew here, import", "b", None),
-    ("replaced", "change here, renew there, import", "b", None),
+    ("replaced", "change here, renew there, renew there, import", "b", None),
     ("replaced", "change there, renew here, send, renew here, import", "b", None),
     ("replaced", "renew there, change here, backup, purge here, import, restore", "b", None),
     ("interrupted", "change there, renew there, renew here, crash, import", "b", None),
