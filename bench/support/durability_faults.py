@@ -92,16 +92,6 @@ def shell(*words: object) -> None:
     subprocess.run([*map(str, words)], check=True)
 
 
-def cut_off(cluster: Cluster, index: int) -> None:
-    """Drops packets on arrival, so that TCP backs off as it does in a real partition."""
-    sender = f"meta skgid {cluster.groups[index]}"
-    ports = ",".join(map(str, cluster.routes))
-    marks = "".join(f"{sender} tcp {end} {{ {ports} }} mark set 1;" for end in ("sport", "dport"))
-    leaving = f"chain leaving {{ type filter hook output priority 0; {marks} }}"
-    arriving = "chain arriving { type filter hook input priority 0; mark 1 drop; }"
-    shell("nft", f"table ip cut {{ {leaving}; {arriving}; }}")
-
-
 def fill(filler: Path) -> None:
     with filler.open("wb") as file, suppress(OSError):
         while free := shutil.disk_usage(filler).free:
@@ -112,9 +102,8 @@ def fill(filler: Path) -> None:
 def suffering(cluster: Cluster, fault: str, index: int) -> Iterator[None]:
     victims = [*SERVERS] if fault.endswith("_all") else [index]
     if fault == "cut":  # from the other servers, but not from its clients
-        cut_off(cluster, index)
-        yield
-        shell("nft", "delete table ip cut")
+        with cluster.cut_off(index):
+            yield
     elif fault == "fill":
         filler = cluster.directory / f"{index}/filler"
         fill(filler)

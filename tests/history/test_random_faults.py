@@ -2,7 +2,7 @@
 
 Their listeners fail, start again and wait for batches: see writer.py.
 Bare followers read beside them: one is pushed to, one waits for each page, and one stalls.
-Two more tests do the same to clients of join(): see joiner.py and counter.py.
+Two more tests do the same to clients of join(): see joiner.py and caller.py.
 SRPNODE_SEED chooses their order and their victims. SRPNODE_LONG=1 repeats and lengthens them, and
 SRPNODE_ROUNDS sets by how much.
 """
@@ -28,6 +28,7 @@ from srpnode.core.logwire import position
 from srpnode.history.engines import database_path
 from tests.history import writers
 from tests.history.followers import Followers
+from tests.history.linearizability import History
 from tests.support.base.replay import dice
 from tests.support.base.waiting import DEADLINE_S, IS_LONG, eventually
 from tests.support.clients.release import TODAY
@@ -43,6 +44,9 @@ if IS_LONG:
 
 ROUNDS = int(os.environ.get("SRPNODE_ROUNDS", 3 if IS_LONG else 1))
 DISK_BYTES = 1_000_000_000
+STALL_S = 4
+PARTITION_S = 20  # an election takes up to 9 s, and the deposed leader responds for as long
+FIRST_GROUP = 61_000  # of the NATS servers
 SKEWS_S = -2 * 86_400, -3600, 3600, 2 * 86_400
 # Each kind of client reads one room in strict log order, and the other room as events arrive.
 CLIENTS = {
@@ -97,11 +101,11 @@ class Servers(ExitStack):
 
     def start(self, engine):
         self.nats = Cluster() if engine == "jetstream" else None
-        self.engine = ["[history]", f'engine = "{self.nats.url}"'] if self.nats else []
         self.gossip = dice.choice(["true", "false"])
         self.sites = [Site() for _ in range(2 if self.nats else 1)]
         self.configure("chat")
         if self.nats:
+            self.nats.groups = {index: FIRST_GROUP + index for index in range(3)}
             self.disks = [self.nats.directory / str(index) for index in range(3)]
         else:
             self.database = database_path(load(str(self.sites[0].node.file)).config)
@@ -122,8 +126,10 @@ class Servers(ExitStack):
 
     def configure(self, name):
         application = f'name = "{name}"', 'history = "7d"', f"gossip = {self.gossip}"
-        for site in self.sites:
-            site.configure(*self.engine, *(["[[application]]", *application] if name else []))
+        for index, site in enumerate(self.sites):
+            urls = self.nats and ",".join(self.nats.urls[index:] + self.nats.urls[:index])
+            engine = ["[history]", f'engine = "{urls}"'] if urls else []
+            site.configure(*engine, *(["[[application]]", *application] if name else []))
 
     def reload(self, name):
         self.configure(name)
@@ -141,6 +147,19 @@ class Servers(ExitStack):
         yield
         for site in self.sites:
             site.service.start()
+
+    @contextmanager
+    def stalled(self):
+        """Reads pass on SQLite. On NATS, the leaders keep their office but lack a majority."""
+        with ExitStack() as stack:
+            if self.nats:
+                asyncio.run(self.nats.lead(0))
+                for index in 1, 2:
+                    self.nats.pause(index)
+                    stack.callback(self.nats.resume, index)
+            else:
+                stack.enter_context(locked(self.database))
+            yield
 
     def wipe(self):
         for index in range(3 if self.nats else 0):
@@ -439,21 +458,44 @@ def test_join_stores_what_it_promises_and_consumes_all_of_it(link, tmp_path, eng
             assert client.said("problem") == [], client.name
 
 
-def check_count(run, count):
-    """Only a kill leaves updates without any report, at most one for each of its five members."""
-    started, confirmed, unknown, refused = (
-        len(run.said(kind)) for kind in ("started", "confirmed", "unknown", "refused")
-    )
-    unreported = started - confirmed - unknown - refused
-    print(f"{run.name}: {count=}, {confirmed=}, {unknown=}, {refused=}, {unreported=}")
-    assert unreported <= 5 * run.was_killed
-    assert confirmed <= count <= confirmed + unknown + unreported
+def stall_commits(servers, clients):
+    """For longer than the short timeout of a call. The commits then go on, and come too late."""
+    wait_for_commits(clients)
+    print(f"{time.strftime('%X')} commits stalled")
+    with servers.stalled():
+        time.sleep(STALL_S)
+
+
+def cut_off_leader(servers, clients):
+    """The first service stays with the deposed leader, while the other one's clients go on."""
+    with servers.stopped():  # each service returns to its own NATS server
+        servers.nats.wait_ready()
+    wait_for_commits(clients)
+    asyncio.run(servers.nats.lead(0))
+    wait_for_commits(clients)
+    print(f"{time.strftime('%X')} leader cut off")
+    with servers.nats.cut_off(0):
+        time.sleep(PARTITION_S)
+
+
+def read_history(clients, *more):
+    assert [client.said("problem") for client in clients] == [[], []]
+    return History([*(run.reports for client in clients for run in client.runs), *more])
+
+
+def read_value(urls):
+    """The last version, and the reports of its read."""
+    with sync.join(urls, "chat", "one") as room:
+        start_s = time.monotonic()
+        version = room.get_value("door").data
+        started = "started", ["one", "last", "newcomer", "get", None, start_s]
+        return version, [started, ("confirmed", ["one", "last", time.monotonic(), version])]
 
 
 @pytest.mark.timeout(600 * ROUNDS)
 @pytest.mark.parametrize("engine", ["sqlite", pytest.param("jetstream", marks=pytest.mark.long)])
-def test_ten_members_count_a_value_up_and_no_update_is_lost_or_doubled(link, tmp_path, engine):
-    kinds = {"python": writers.PythonCounter, "nodejs": writers.NodejsCounter}
+def test_the_calls_of_ten_members_on_a_value_are_linearizable(link, tmp_path, engine):
+    kinds = {"python": writers.PythonCaller, "nodejs": writers.NodejsCaller}
     with Servers() as servers, ExitStack() as stack:
         servers.start(engine)
         urls = [site.url for site in servers.sites]
@@ -461,19 +503,23 @@ def test_ten_members_count_a_value_up_and_no_update_is_lost_or_doubled(link, tmp
         for client in clients:
             stack.enter_context(closing(client)).start()
             stack.push(client.describe_failure)
-        eventually(lambda: all(len(each.said("confirmed")) >= 20 for each in clients), "updates")
-        assert [each.said("unknown") + each.said("refused") for each in clients] == [[], []]
+        eventually(lambda: all(len(each.said("confirmed")) >= 30 for each in clients), "calls")
+        patient = (call for call in read_history(clients).calls.values() if call.timeout_s > 1)
+        assert {call.outcome for call in patient} <= {"confirmed", "unreported"}
 
         for _ in range(ROUNDS):
             strike(servers, clients, link)
+            stall_commits(servers, clients)
+            if servers.nats:
+                cut_off_leader(servers, clients)
         wait_for_commits(clients)
         for client in clients:
             client.driver.request("finish")
 
-        with sync.join(urls, "chat", "one") as room:
-            counts = room.get_value("counts").data
+        version, last_read = read_value(urls)
         for client in clients:
-            eventually(lambda each=client: each.said("seen")[-1][1] == counts, "the last version")
-            assert client.said("problem") == [], client.name
-            for run in client.runs:
-                check_count(run, counts.get(run.name, 0))
+            eventually(lambda each=client: each.said("seen")[-1][1] == version, "the last version")
+        history = read_history(clients, last_read)
+        print(history.count_outcomes(), len(history.find_merged()), "in merged attempts")
+        history.check()
+        assert {call.member.split()[0] for call in history.find_merged()} == set(kinds)

@@ -109,12 +109,12 @@ class NodejsJoiner(Nodejs):
     program = "joiner"
 
 
-class PythonCounter(Python):
-    program = "counter"
+class PythonCaller(Python):
+    program = "caller"
 
 
-class NodejsCounter(Nodejs):
-    program = "counter"
+class NodejsCaller(Nodejs):
+    program = "caller"
 
 
 class Files(Handler):

@@ -1,5 +1,6 @@
 """Real NATS servers on loopback. SRPNODE_NATS names another nats-server to test with."""
 
+import asyncio
 import json
 import os
 import shutil
@@ -7,10 +8,11 @@ import signal
 import subprocess
 import tempfile
 import time
-from contextlib import closing, suppress
+from contextlib import closing, contextmanager, suppress
 from http.client import HTTPConnection
 from pathlib import Path
 
+import nats
 import pytest
 
 from tests.support.base.ports import free_ports
@@ -88,6 +90,40 @@ class Cluster:
 
     def resume(self, index):
         self.processes[index].send_signal(signal.SIGCONT)
+
+    @contextmanager
+    def cut_off(self, index):
+        """Parts a server from the others, but not from its clients. It needs one of `groups`.
+
+        Packets are dropped on arrival, so that TCP backs off as it does in a real partition.
+        """
+        sender = f"meta skgid {self.groups[index]}"
+        ports = ",".join(map(str, self.routes))
+        ends = "sport", "dport"
+        marks = "".join(f"{sender} tcp {end} {{ {ports} }} mark set 1;" for end in ends)
+        leaving = f"chain leaving {{ type filter hook output priority 0; {marks} }}"
+        arriving = "chain arriving { type filter hook input priority 0; mark 1 drop; }"
+        subprocess.run(["nft", f"table ip cut {{ {leaving}; {arriving}; }}"], check=True)
+        try:
+            yield
+        finally:
+            subprocess.run(["nft", "delete table ip cut"], check=True)
+
+    async def lead(self, index):
+        """Makes one server the leader of all streams."""
+        request = json.dumps({"placement": {"preferred": f"n{index}"}}).encode()
+        async with asyncio.timeout(DEADLINE_S), await nats.connect(self.urls[index]) as client:
+            while streams := self._find_led_by_others(index):
+                for stream in streams:
+                    await client.publish(
+                        f"$JS.API.STREAM.LEADER.STEPDOWN.{stream}", request, client.new_inbox()
+                    )
+                await asyncio.sleep(1)
+
+    def _find_led_by_others(self, index):
+        (account,) = self.report(index, "jsz?streams=true")["account_details"]
+        streams = account["stream_detail"]
+        return [each["name"] for each in streams if each["cluster"].get("leader") != f"n{index}"]
 
     def wait_ready(self):
         running = self.processes
