@@ -1,7 +1,8 @@
-"""A release's feeds, inboxes, snapshots, floors, tombstones and client state open whole."""
+"""A release's feeds, inboxes, floors, tombstones, values and client state open whole."""
 
 import json
 import shutil
+import time
 from contextlib import ExitStack, contextmanager
 
 import pytest
@@ -198,3 +199,26 @@ def test_a_store_keeps_its_stamps(commit, engine):
             lambda: any(run in remembered for run in site.status()["history"]["stamps"]),
             "the recorded stamp",
         )
+
+
+@pytest.mark.parametrize("commit", releases_with("values"))
+@pytest.mark.parametrize(
+    ("engine", "restored_from", "kind"),
+    [("sqlite", "sqlite", "python"), ("nats", "nats", "nodejs"), ("sqlite", "export", "nodejs")],
+)
+def test_values_keep_their_last_version_and_can_change(
+    commit, engine, restored_from, kind, tmp_path
+):
+    folder = stage.HERE / commit / "values" / engine
+    expected = stage.values_of("python") | stage.values_of("nodejs")
+    changes = {"json by python": "changed", "deleted by nodejs": "set again"}
+    client = stage.Application(kind, TODAY, tmp_path)
+
+    with restored_server(folder, restored_from, kind) as site:
+        arguments = {"time_s": int(time.time()), "server": site.url, "read": list(expected)}
+        stage.run_command(TODAY, site, "history", "import", folder / "before.srph")
+        opened = client.request("values", **arguments)
+        changed = client.request("values", store=changes, **arguments)
+
+    assert opened == expected
+    assert changed == expected | changes

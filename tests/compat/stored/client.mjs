@@ -153,6 +153,22 @@ const steps = {
     return { id: room.client.id, handled }
   },
 
+  async values(_, { server, store = {}, read = [] }, library) {
+    const room = await (await import(library)).join(server, 'rooms', SECRET)
+    for (const [name, data] of Object.entries(store)) {
+      if (data === null) await room.deleteValue(name)
+      else if (name.startsWith('bytes')) await room.setValue(name, new TextEncoder().encode(data))
+      else await room.setValue(name, data)
+    }
+    const found = {}
+    for (const name of read) {
+      const data = (await room.getValue(name))?.data ?? null
+      found[name] = name.startsWith('bytes') ? new TextDecoder().decode(data) : data
+    }
+    await room.close({ timeoutMs: 0 })
+    return found
+  },
+
   async idle(member, { reader }) {
     await member(reader)
     await sleep(90_000)

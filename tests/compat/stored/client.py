@@ -167,6 +167,23 @@ async def work(server, state, send=(), queue=(), upload=None, consume=False):
     return {"id": room.client.id, "handled": handled}
 
 
+async def values(server, store=(), read=()):
+    """Stores values as stage.values_of() describes, and returns the data of those in `read`."""
+    room = await srpnode.join(server, "rooms", SECRET)
+    for name, data in dict(store).items():
+        if data is None:
+            await room.delete_value(name)
+        else:
+            await room.set_value(name, data.encode() if name.startswith("bytes") else data)
+    found = {}
+    for name in read:
+        version = await room.get_value(name)
+        data = version and version.data
+        found[name] = data.decode() if name.startswith("bytes") else data
+    await room.close(0)
+    return found
+
+
 async def idle(reader):
     async with member(reader):
         await asyncio.sleep(90)

@@ -18,6 +18,7 @@ from tests.compat.stored.record_history import record_history
 from tests.compat.stored.record_join import record_join
 from tests.compat.stored.record_rooms import record_compact, record_rooms
 from tests.compat.stored.record_store import record_store, record_unfinished
+from tests.compat.stored.record_values import record_values
 from tests.compat.stored.stage import SEEN, TIME_S, WAITING
 from tests.support.clients.internet import Internet
 from tests.support.clients.release import Release
@@ -137,6 +138,7 @@ def main(commit):
     record_store(release, target / "store")
     record_unfinished(release, target / "unfinished")
     record_join(release, target / "join")
+    record_values(release, target / "values")
 
 
 if __name__ == "__main__":

@@ -55,6 +55,13 @@ READ, UNREAD = ["read", "also read"], ["unread", "in parts " * 7500, "last"]
 DATA = ["größer", 21.5, None, {"list": [True, -1]}]
 ATTACHED = "attached " * 6000
 DOCUMENT = "before and after the snapshot"
+VALUE_WRITERS = ["python", "nodejs"]
+
+
+def values_of(writer):
+    """The clients store the value `bytes` as bytes, and None by deleting the value."""
+    values = {"json": {"list": DATA}, "bytes": "raw", "large": "large " * 6000, "deleted": None}
+    return {f"{name} by {writer}": data for name, data in values.items()}
 
 
 @contextmanager
