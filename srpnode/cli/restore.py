@@ -1,8 +1,7 @@
 """srpnode restore: puts back the files and the history of a backup.
 
 It checks the whole backup, plans every change, and only then writes. It can be repeated after an
-interruption. The backup's configuration says where each file belongs, but a backup may be forged.
-So _is_own() decides where the command writes, and it goes by this machine alone.
+interruption. A backup may be forged, so own_places.py limits where it writes.
 """
 
 import argparse
@@ -25,7 +24,7 @@ from srpnode.config import installation, locations
 from srpnode.config import load as configuration
 from srpnode.config.schema import DEFAULT_FILE, Config
 from srpnode.daemon.shared import gateway, service
-from srpnode.daemon.state import server_files, state_dir
+from srpnode.daemon.state import own_places, server_files, state_dir
 from srpnode.daemon.state.owners import acting_as_owner
 from srpnode.daemon.state.server_files import CONFIGURATION, MEMORY, Place
 from srpnode.errors import OperatorError
@@ -33,8 +32,6 @@ from srpnode.history.backup import tarball
 from srpnode.history.backup.tarball import Backup
 from srpnode.history.engines import create_engine, database_path, engine_name
 
-OWN_PREFIXES = ("/etc/srpnode", "/var/lib/srpnode")
-SYSTEM_FOLDERS = ("/etc", "/usr", "/var/lib")
 RUNNING = "the server is running; stop it first, with the packages by `systemctl stop srpnode`"
 NOT_IMPORTED = (
     "the history was not imported, because the NATS servers may still have it; "
@@ -143,7 +140,7 @@ def _restore(
         _refuse_foreign(targets, path, present, options.allow)
         if not options.replace:
             _refuse_used(changes, config)
-        if not present or _resolve(present.state_dir, "") != _resolve(config.state_dir, ""):
+        if not present or os.path.realpath(present.state_dir) != os.path.realpath(config.state_dir):
             _lock(locks, config.state_dir)
         kept = _apply(changes, is_packaged=locations.is_default(path))
         lines = [_describe_change(change, kept) for change in changes] or ["no file differs"]
@@ -202,41 +199,13 @@ def _plan(made: Backup, places: dict[str, Place]) -> list[Change]:
 def _refuse_foreign(
     targets: list[str], path: str, present: Config | None, allowed: list[str]
 ) -> None:
-    own = [".srpnode", *allowed]
-    if present:
-        own += present.state_dir, present.web.state_dir, present.http.state_dir
-        own += (place.path for place in server_files.locate(present).values())
-    own_paths = [Path(os.path.realpath(each)) for each in own]
-    folder = _resolve(*os.path.split(path)).parent
-    resolved = dict.fromkeys(_resolve(*os.path.split(target)) for target in targets)
-    if foreign := [str(at) for at in resolved if not _is_own(at, own_paths, folder)]:
+    if foreign := own_places.find_foreign(targets, path, present, allowed):
         lines = (
             "nothing was restored, because the backup names files outside the server's own places:",
             *(f"  {each}" for each in foreign),
             "if you expect them there, name each file or its folder with --allow",
         )
         raise OperatorError("\n".join(lines))
-
-
-def _resolve(directory: str, name: str) -> Path:
-    """A link at the end stays, because a restore replaces the link itself."""
-    return Path(os.path.normpath(os.path.join(os.path.realpath(directory), name)))
-
-
-def _is_own(path: Path, own_paths: list[Path], folder: Path) -> bool:
-    """`folder` is that of the configuration file."""
-    if path.suffix == ".toml":  # it would be configuration that nothing has checked
-        return False
-    if str(path).startswith(OWN_PREFIXES) or any(map(path.is_relative_to, own_paths)):
-        return True
-    if os.path.lexists(path):
-        return False
-    if path.suffix == ".secret" and path.parent.is_dir():
-        return True
-    is_system = folder == folder.parent or any(map(folder.is_relative_to, SYSTEM_FOLDERS))
-    if is_system or not path.is_relative_to(folder):
-        return False
-    return not any(part.startswith(".") for part in path.relative_to(folder).parts)  # as in a home
 
 
 def _refuse_used(changes: list[Change], config: Config) -> None:

@@ -367,7 +367,7 @@ def test_a_member_that_is_no_regular_file_is_refused(old, new, file, kind):
     "setting",
     [
         'access.federation_secret_file = "{other}/precious.secret"',
-        'access.federation_secret_file = "{other}/new"',
+        'access.federation_secret_file = "{other}/new.secret"',
         'access.federation_secret_file = ".srpnode/../../other/new"',
         'access.federation_secret_file = ".profile"',
         'state_dir = "{other}"',
@@ -387,6 +387,16 @@ def test_a_configuration_cannot_direct_files_elsewhere(old, new, file, tmp_path,
     assert [*new.path.iterdir(), *other.path.iterdir()] == [other.path / "precious.secret"]
     assert other.files() == {"precious.secret": b"precious"}
     new.succeed("restore", file, "--replace", "--allow", other.path, "--allow", ".profile")
+
+
+def test_no_file_goes_among_those_of_another_program(old, new, file):
+    new.write("env/pyvenv.cfg", "")
+    old.succeed("backup", file)
+    setting = b'access.federation_secret_file = "env/lib/planted.pth"'
+    forge(file, {"config/srpnode.toml.d/more.toml": setting})
+
+    assert "--allow" in new.fail("restore", file)
+    assert list(new.files()) == ["env/pyvenv.cfg"]
 
 
 @pytest.mark.parametrize(
