@@ -256,7 +256,7 @@ class BuildWithPages(build_py):
         if FOR_LINUX and Path("web/dist/srpnode.js").exists():
             target = Path(self.build_lib, "srpnode/service")
             for path in (*Path("web/dist").iterdir(), *Path("web/examples").rglob("*")):
-                if path.suffix in (".html", ".js", ".css", ".br", ".tgz"):
+                if path.suffix in (".html", ".js", ".css", ".json", ".svg", ".br", ".tgz"):
                     (target / path).parent.mkdir(parents=True, exist_ok=True)
                     shutil.copyfile(path, target / path)
 

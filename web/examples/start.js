@@ -11,7 +11,7 @@ const TRANSPORTS = {
 }
 // The examples' applications, and what each loses without history.
 const WITHOUT_HISTORY = {
-  hello: 'the team chat and the programs for Node.js and Python do not work',
+  hello: 'the team chat, the shopping list and the programs for Node.js and Python do not work',
   'srpnode messenger': 'the messenger does not work',
   'srpnode yjs': 'the editor keeps its text for a few hours',
   'srpnode chat': "the lower layer's chat keeps its lines for a few hours"

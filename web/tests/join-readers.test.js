@@ -34,6 +34,15 @@ scenario('only a whole list is synced', async ({ stage, room, service }) => {
   assert.deepEqual(Object.keys(lists[0]), ['0', '1'])
 })
 
+scenario('a list says how long the server keeps events', async ({ stage, room, service }) => {
+  await stage.setDown(true)
+  service.retentionMs = 3_600_000
+  const { lists } = watch(room)
+  await stage.setDown(false)
+
+  assert.equal(lists.at(-1).retentionMs, 3_600_000)
+})
+
 scenario('a list of unsent events is not synced', async ({ stage, room }) => {
   await stage.setDown(true)
   await room.queue('a', 1)

@@ -52,10 +52,11 @@
 /**
  * `synced` is false while the list is loading. `expired` says that its range reaches removed events.
  * watch() always sets both. They are optional so that a plain array can take the place of a list.
+ * `retentionMs` is how long the server keeps an event, while `synced` is true.
  * @template S
  * @template {EventName<S>} [Name=EventName<S>]
- * @typedef {WatchedEvent<S, Name>[] & {readonly synced?: boolean, readonly expired?: boolean}}
- *   WatchedList
+ * @typedef {WatchedEvent<S, Name>[] & {readonly synced?: boolean, readonly expired?: boolean,
+ *   readonly retentionMs?: number}} WatchedList
  */
 
 /**

@@ -321,7 +321,8 @@ export class Watch {
     const own = [...this.#own.values()].filter(({ id }) => !ids.has(id))
     return Object.defineProperties(events.concat(own), {
       synced: { value: this.#isSynced },
-      expired: { value: expired }
+      expired: { value: expired },
+      retentionMs: { value: this.#isSynced ? this.reader.log.retentionMs : undefined }
     })
   }
 }
