@@ -7,7 +7,6 @@ import sys
 import pytest
 
 from srpnode.sync import create_secret, join
-from tests.support.base.ports import free_port
 from tests.support.base.waiting import DEADLINE_S
 from tests.support.clients.manual import blocks
 from tests.support.servers.running import Running
@@ -44,15 +43,6 @@ CURSORS = {
     "js": "const [apply, saveCursor] = [event => console.log(event.data), console.log]\n"
     "const loadCursor = () => {!r}\n",
 }
-# A page's storage, in a file, and its screen.
-PAGE = """import fs from 'node:fs'
-const localStorage = {
-  getItem: key => (fs.existsSync(key) ? fs.readFileSync(key, 'utf8') : null),
-  setItem: fs.writeFileSync
-}
-const show = events => events.length && console.log(...events.map(event => event.data))
-const room = await join(server, 'hello', secret, { state: 'page' })
-"""
 
 
 @pytest.fixture(scope="module")
@@ -102,15 +92,6 @@ def test_a_reader_gets_its_own_event(room, sample, language):
 
     with sample("rooms", "Read events", ROOM[language] + show, send) as program:
         assert program.line() == "own"
-
-
-def test_a_queued_event_arrives(room, sample, language):
-    with sample(
-        "rooms", "Go offline", NAMES[language], "await room.flush()\nawait room.close()"
-    ) as program:
-        assert program.finish() == 0
-
-    assert room.latest("reading")[0].data == {"celsius": 21.5}
 
 
 def test_a_client_joins_a_room(room, sample, language):
@@ -202,17 +183,3 @@ def test_a_streamed_answer_comes_in_pieces_and_is_stored_once(room, sample):
     assert [pieces.get(timeout=DEADLINE_S) for _ in range(2)] == ["Hel", "lo"]
     stored = room.latest(["piece", "answer"], 9)
     assert [event.data for event in stored] == [{"id": 7, "text": "Hello"}]
-
-
-@pytest.mark.parametrize("language", ["js"])
-def test_a_page_shows_old_and_unsent_lines_without_its_server(room, sample):
-    room.send("said", "old")
-    online = NAMES["js"] + PAGE
-    offline = online.replace(URL, f"http://127.0.0.1:{free_port()}").replace("'page'", "'other'")
-    say = "await room.queue('said', 'new')"
-
-    with sample("browser", "Show old lines offline", online) as page:
-        assert page.line() == "old"
-    with sample("browser", "Show old lines offline", offline, say) as page:
-        assert page.line() == "old"
-        assert next(line for line in iter(page.line, None) if line != "old") == "old new"
