@@ -14,7 +14,7 @@ import subprocess
 import sys
 import tempfile
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 from urllib.parse import parse_qs, urlsplit
@@ -222,6 +222,7 @@ class Browser:
 
     https_proxy    HOST:PORT
     trusted        self-signed certificates, by HOST:PORT
+    flags          further ones for Chromium
     """
 
     def __init__(
@@ -231,6 +232,8 @@ class Browser:
         url: str,
         https_proxy: str = "",
         trusted: dict[str, Path] | None = None,
+        *,
+        flags: Sequence[str] = (),
     ) -> None:
         self._profile = Path(tempfile.mkdtemp(prefix=f"{kind}-"))
         self.downloads = self._profile / "Downloads"
@@ -250,6 +253,7 @@ class Browser:
                 f"--user-data-dir={self._profile}",
                 *([f"--proxy-server=https={https_proxy}"] if https_proxy else []),
                 *(["--ignore-certificate-errors"] if trusted else []),
+                *flags,
                 url,
             ]
         else:
@@ -261,19 +265,27 @@ class Browser:
             (self._profile / "cert_override.txt").write_text(_list_exceptions(trusted or {}))
             command = ["firefox-esr", "--headless", "--no-remote", "--profile", str(self._profile)]
             command.append(url)
+        self._command = namespace.enter(command)
+        self.start()
+
+    def start(self) -> None:
+        """After stop(), the browser has the data that its pages have stored."""
         self._process = subprocess.Popen(
-            namespace.enter(command),
+            self._command,
             stdin=subprocess.DEVNULL,
             stdout=subprocess.DEVNULL,
             stderr=subprocess.DEVNULL,
             env={"HOME": str(self._profile), **ENVIRONMENT},
         )
 
-    def close(self) -> None:
+    def stop(self) -> None:
         self._process.send_signal(signal.SIGTERM)
         try:
             self._process.wait(STOP_S)
         except subprocess.TimeoutExpired:
             self._process.kill()
             self._process.wait()
+
+    def close(self) -> None:
+        self.stop()
         shutil.rmtree(self._profile, ignore_errors=True)
