@@ -23,12 +23,14 @@ from srpnode import Value
 from srpnode.sync import join
 
 INTERVAL_S = 10
+SETTINGS_S = 2  # to wait for the settings, before the defaults apply
 
 if len(sys.argv) != 3 or not os.environ.get("SRPNODE_SECRET"):
     sys.exit(__doc__)
 server, state = sys.argv[1:]
 
 is_paused = False
+has_settings = threading.Event()
 stop = threading.Event()
 for number in (signal.SIGINT, signal.SIGTERM):
     signal.signal(number, lambda *_: stop.set())
@@ -42,13 +44,16 @@ def set_paused(value: Value | None) -> None:
     global is_paused
     is_paused = value is not None and value.data is True
     print("paused" if is_paused else "reporting", flush=True)
+    has_settings.set()
 
 
 # The state keeps the device's ID and its unsent readings across restarts.
-with join(server, "hello", os.environ["SRPNODE_SECRET"], state=state) as room:
+# With local_first it also keeps the last settings, so a paused device stays paused offline.
+with join(server, "hello", os.environ["SRPNODE_SECRET"], state=state, local_first=True) as room:
     room.handle("measure", lambda call: measure())
     room.set_presence({"host": socket.gethostname()})
     room.on_value("paused", set_paused)
+    has_settings.wait(SETTINGS_S)
     while not stop.is_set():
         if not is_paused:
             room.queue("reading", measure())

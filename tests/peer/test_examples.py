@@ -108,6 +108,28 @@ def test_hello_the_device_and_the_worker_share_a_room(
         assert (member.id,) in database.execute("SELECT device FROM readings")
 
 
+@pytest.mark.long  # the gate has this in tests/rooms/test_offline.py
+def test_the_device_stays_paused_when_it_boots_offline(
+    programs: list[Program], monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    def boot(url: str) -> None:
+        programs.append(device := Program("device.py", url, str(tmp_path)))
+        device.says("paused")
+        device.process.terminate()
+        assert device.process.wait(DEADLINE_S) == 0
+
+    monkeypatch.setenv("SRPNODE_SECRET", secret := create_secret())
+    with Site("[[application]]", 'name = "hello"', 'history = "1d"', gateway=False) as site:
+        with sync.join(site.url, "hello", secret) as room:
+            room.set_value("paused", True)
+        boot(site.url)
+
+    boot(site.url)
+
+    with sync.join(site.url, "hello", secret, state=tmp_path) as room:
+        assert room.queued == 0
+
+
 @pytest.mark.full
 def test_hello_greets_the_other_program(
     programs: list[Program], peers: list[str], monkeypatch: pytest.MonkeyPatch

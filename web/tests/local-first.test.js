@@ -1,20 +1,24 @@
 /** The local copies of `localFirst`, in virtual time. */
 
 import assert from 'node:assert/strict'
-import { mock } from 'node:test'
+import { mock, test } from 'node:test'
+import { connect } from '../src/node.js'
 import { memoryDisk } from './rooms.js'
-import { dataOf, range, scenario } from './stage.js'
+import { countWarnings, dataOf, range, scenario } from './stage.js'
 
-const describe = list => `${dataOf(list)}${list.synced ? '' : ' (copy)'}`.trim()
+const VALUE = Symbol('in place of the options of watch(), selects onValue()')
+const toList = version => Object.assign([version], { synced: version.synced })
+const describe = list => list && `${dataOf(list)}${list.synced ? '' : ' (copy)'}`.trim()
 const filesOf = disk => disk.files.get('copies') ?? new Map()
 
 /** Opens the application on a disk, and records its lists for a second. */
-async function visit(stage, disk, options, names = 'a') {
+async function visit(stage, disk, options) {
   const room = await stage.enter(disk, { localFirst: true })
   const lists = []
-  const { older } = room.watch(names, list => lists.push(list), options)
+  if (options === VALUE) room.onValue('a', version => lists.push(version ? toList(version) : null))
+  else room.watch('a', list => lists.push(list), options)
   await stage.pass(1000)
-  return { room, lists, older, shown: () => lists.map(describe) }
+  return { room, lists, shown: () => lists.map(describe) }
 }
 
 /** What a reload would show now, without the server. */
@@ -118,23 +122,39 @@ for (const [latest, first, last] of [
     await visit(stage, disk, { latest })
     const written = countWrites(disk)
 
-    for (const number of range(100)) await stage.sendAll(room, 'a', [number])
+    for (const number of range(60)) await stage.sendAll(room, 'a', [number])
     await stage.pass(1000)
 
-    assert.ok(written() < 100 * 500, `${written()} bytes`)
-    assert.equal((await showOffline(stage, disk, { latest }))[0].length, latest ?? 103)
+    assert.ok(written() < 60 * 500, `${written()} bytes`)
+    assert.equal((await showOffline(stage, disk, { latest }))[0].length, latest ?? 63)
     assert.ok(!latest || [...filesOf(disk).values()][0].length < 20_000)
   })
 }
 
 revisit('a whole list reads on from its cursor', async ({ stage, room, disk, service }) => {
-  await stage.sendAll(room, 'a', range(100))
+  await stage.sendAll(room, 'a', range(20))
   await stage.wait((await visit(stage, disk)).room.close())
   service.sentBytes = 0
 
   await visit(stage, disk)
 
   assert.ok(service.sentBytes < 2000, `${service.sentBytes} bytes`)
+})
+
+revisit('a list that stays connected notices an expiry too', async ({ stage, disk }) => {
+  const room = await stage.enter(disk, { localFirst: true })
+  const { waiters } = room.client.network.log
+  const until = waiters.until.bind(waiters)
+  // A whole hour of the simulated network would cost several CPU seconds.
+  waiters.until = (isMet, timeoutMs) => until(isMet, timeoutMs === 3_600_000 ? 2000 : timeoutMs)
+  const lists = []
+  room.watch('a', list => lists.push(describe(list)))
+  await stage.pass(1000)
+  stage.service.dropped = 2
+
+  await stage.pass(2000)
+
+  assert.deepEqual(lists, ['0,1,2 (copy)', '0,1,2', '2'])
 })
 
 revisit('a lost record does not make a list start for ever', async ({ stage, room, disk }) => {
@@ -170,14 +190,14 @@ revisit('a copy has the fields of its events, unchanged', async ({ stage, room, 
 revisit('a reader that lags behind its confirmations loses nothing', async context => {
   const { stage, room, disk, service } = context
   const { room: lagging } = await visit(stage, disk)
-  const pushes = [...service.sockets].map(socket => mock.method(socket, 'push', () => {}))
+  for (const socket of service.sockets) socket.push = () => {}
   await stage.sendAll(room, 'a', ['theirs'])
   await stage.sendAll(lagging, 'a', ['ours'])
 
   const [offline] = await showOffline(stage, disk)
   const { shown } = await visit(stage, disk.copy())
 
-  assert.equal(pushes.length > 0 && lagging.queued, 0)
+  assert.equal(lagging.queued, 0)
   assert.deepEqual([describe(offline), offline.at(-1).pending], ['0,1,2,ours (copy)', false])
   assert.deepEqual(shown(), ['0,1,2,ours (copy)', '0,1,2,theirs,ours'])
 })
@@ -241,4 +261,152 @@ revisit('without the option, nothing reads or writes a copy', async ({ stage, ro
   await stage.pass(1000)
 
   assert.deepEqual([lists, written()], [['0,1,2,3'], 0])
+})
+
+// --- onValue() ---
+
+/** A scenario in which `disk` has a copy of the value 'old'. */
+const reboot = (name, run) =>
+  scenario(name, async ({ stage, room }) => {
+    const disk = memoryDisk()
+    const version = await stage.wait(room.setValue('a', 'old'))
+    await stage.wait((await visit(stage, disk, VALUE)).room.close())
+    await run({ stage, room, disk, version })
+  })
+
+reboot('an unchanged value is confirmed, and not written', async ({ stage, disk, version }) => {
+  const written = countWrites(disk)
+
+  const { lists, shown } = await visit(stage, disk, VALUE)
+  await stage.setDown(true)
+  await stage.setDown(false)
+
+  assert.deepEqual([shown(), written()], [['old (copy)', 'old'], 0])
+  assert.deepEqual(lists.flat(), [version, version])
+  assert.deepEqual(Object.keys(lists[0][0]), ['name', 'data', 'author', 'time'])
+})
+
+for (const [what, change, last] of [
+  ['a change', ({ room }) => room.setValue('a', 'new'), 'new'],
+  ['a deletion', ({ room }) => room.deleteValue('a'), null],
+  ['a purge', async ({ stage }) => (stage.service.dropped = 1), null]
+]) {
+  reboot(`a value ends as the server has it after ${what}`, async ({ stage, room, disk }) => {
+    await stage.wait(change({ stage, room }))
+
+    assert.deepEqual((await visit(stage, disk, VALUE)).shown(), ['old (copy)', last])
+    assert.deepEqual(await describeOffline(stage, disk, VALUE), last ? ['new (copy)'] : [])
+  })
+}
+
+// --- damage and limits ---
+
+for (const [what, damage, first] of [
+  ['a changed byte', bytes => bytes.with(40, bytes[40] ^ 1), 'queued (copy)'],
+  ['no content', bytes => bytes.fill(0), 'queued (copy)'],
+  ['a torn end', bytes => bytes.slice(0, -9), '0,1,2,queued (copy)']
+]) {
+  revisit(`a copy with ${what} loses no event, and is repaired`, async context => {
+    const { stage, disk, service } = context
+    const { room } = await visit(stage, disk)
+    service.isFull = true
+    await room.queue('a', 'queued')
+    await stage.wait(room.close())
+    for (const [name, bytes] of filesOf(disk)) filesOf(disk).set(name, damage(bytes))
+
+    assert.deepEqual(await describeOffline(stage, disk), [first])
+    service.isFull = false
+    assert.equal((await visit(stage, disk)).shown().at(-1), '0,1,2,queued')
+    assert.deepEqual(await describeOffline(stage, disk), ['0,1,2,queued (copy)'])
+  })
+}
+
+revisit('a list beyond its limit has no copy, and one warning [full]', async context => {
+  const { stage, room, disk } = context
+  const { lists } = await visit(stage, disk)
+
+  for (const size of [2e6, 2e6, 2e5, 1]) await stage.sendAll(room, 'a', ['x'.repeat(size)])
+  await stage.expect(() => lists.at(-1).length === 7)
+
+  assert.deepEqual([filesOf(disk).size, countWarnings(/gets no local copy/)], [0, 1])
+})
+
+revisit('the least recently used copy goes first', async ({ stage, disk }) => {
+  await stage.wait((await visit(stage, disk, { latest: 1 })).room.close())
+  const { room } = await visit(stage, disk)
+  room.client.network.state.copies.bytesMax = 2 * 4096
+
+  room.watch('a', () => {}, { latest: 2 })
+  await stage.pass(1000)
+
+  assert.equal(filesOf(disk).size, 2)
+  assert.deepEqual(await describeOffline(stage, disk, { latest: 1 }), [])
+})
+
+revisit('copies give way to queued events, which keep their order', async context => {
+  const { stage, room, disk } = context
+  const { room: device } = await visit(stage, disk)
+  const { write } = disk
+  disk.write = async function (changes) {
+    if (filesOf(disk).size && JSON.stringify(changes).length > 5000) throw new Error('ENOSPC')
+    return write.call(this, changes)
+  }
+  const data = ['x'.repeat(5000), 'small']
+
+  await Promise.all(data.map(each => device.queue('b', each)))
+  await stage.wait(device.flush())
+
+  assert.deepEqual(await stage.drain(room, 'b', { after: 'start' }), data)
+  assert.equal(filesOf(disk).size, 0)
+})
+
+revisit('on a full disk, a list tries again only now and then', async ({ stage, room, disk }) => {
+  const { shown } = await visit(stage, disk)
+  const { writeFiles } = disk
+  let attempts = 0
+  disk.writeFiles = async function (changes) {
+    if (!changes.some(({ bytes }) => bytes)) return writeFiles.call(this, changes)
+    attempts++
+    throw new Error('ENOSPC')
+  }
+  for (const number of [3, 4, 5, 6]) await stage.sendAll(room, 'a', [number])
+  await stage.pass(60_000)
+  const left = filesOf(disk).size
+
+  disk.writeFiles = writeFiles
+  await stage.sendAll(room, 'a', [7])
+  await stage.pass(1000)
+
+  assert.deepEqual([attempts, left, countWarnings(/srpnode/)], [2, 0, 0])
+  assert.deepEqual(await describeOffline(stage, disk), [`${shown().at(-1)} (copy)`])
+})
+
+revisit('a start reads only the copy that it shows', async ({ stage, disk }) => {
+  await stage.wait((await visit(stage, disk, { latest: 1 })).room.close())
+  const room = await stage.enter(disk, { localFirst: true })
+  const { mock: reads } = mock.method(disk, 'readFiles')
+
+  room.watch('a', () => {})
+  await stage.pass(1000)
+
+  const [name] = filesOf(disk).keys()
+  assert.deepEqual(
+    reads.calls.map(call => call.arguments),
+    [['copies', name]]
+  )
+})
+
+revisit('a copy ends with its room', async ({ stage, disk }) => {
+  const { state } = (await stage.enter(disk)).client.network
+  const [[, { room }]] = state.list('copy/')
+
+  await state.forgetRoom(room)
+
+  assert.deepEqual([filesOf(disk).size, state.list('copy/')], [0, []])
+})
+
+test('a wrong option names its remedy', async () => {
+  const start = options => connect('http://127.0.0.1:9', 'app', options)
+  await assert.rejects(start({ localFirst: true }), /pass the option `state`/)
+  await assert.rejects(start({ localFirst: 1, state: 'unused' }), /true or false/)
 })

@@ -1,0 +1,186 @@
+"""Programs with `localFirst` and a real server: their state on real disks, and in a page."""
+
+import signal
+import subprocess
+
+import pytest
+
+from srpnode import create_secret
+from srpnode.sync import join
+from tests.support.base import needs
+from tests.support.base.waiting import DEADLINE_S
+from tests.support.clients.evaluator import Evaluator, start_browser, start_node
+from tests.support.clients.release import TODAY, WITH_VALUES, since
+from tests.support.servers.site import Site
+from tools.node import node
+
+pytestmark = [pytest.mark.full, pytest.mark.xdist_group("rooms offline")]
+
+CHAT = '[[application]]\nname = "chat"\nhistory = "7d"'
+NOWHERE = "http://127.0.0.1:9"
+# Each device prints the first version of its settings if it has `local`, and queues `readings`.
+# Those are sizes, or "fill" to fill its disk.
+PYTHON = """
+import os, queue, sys
+from srpnode.sync import join
+url, secret, state, local, *readings = sys.argv[1:]
+with join(url, "chat", secret, state=state, **({"local_first": True} if local else {})) as room:
+    if local:
+        versions = queue.Queue()
+        room.on_value("settings", versions.put)
+        print((first := versions.get()).data[:6], str(first.synced).lower())
+    for size in readings:
+        if size == "fill":
+            os.system(f"cat /dev/zero > {state}/filler 2> /dev/null")
+        else:
+            room.queue("reading", os.urandom(int(size)))
+    if not url.endswith(":9"):
+        room.flush()
+"""
+NODEJS = """
+const [module, url, secret, state, local, ...readings] = process.argv.slice(1)
+const { join } = await import(module)
+const room = await join(url, 'chat', secret, { state, ...(local && { localFirst: true }) })
+if (local) {
+  const first = await new Promise(resolve => room.onValue('settings', resolve))
+  console.log(first.data.slice(0, 6), first.synced)
+}
+const { exec } = await import('node:child_process')
+for (const size of readings) {
+  if (size === 'fill') await new Promise(done => exec(`cat /dev/zero > ${state}/filler`, done))
+  else await room.queue('reading', new Uint8Array(Number(size)))
+}
+if (!url.endsWith(':9')) await room.flush()
+await room.close()
+"""
+VISIT = """
+await my.room?.close()
+my.room = await join(url, 'chat', secret, { state, localFirst: true })
+const describe = (data, { synced }) => `${data}${synced ? '' : ' (copy)'}`
+my.list = my.value = 'nothing yet'
+my.room.watch('said', list => (my.list = describe(list.map(({ data }) => data), list)))
+my.room.onValue('settings', version => {
+  my.value = version && describe(version.data.slice(0, 6), version)
+})
+"""
+SHOWS = "await until(() => my.list === list && my.value === value)"
+
+
+@pytest.fixture(scope="module")
+def site():
+    with Site(CHAT) as running:
+        yield running
+
+
+@pytest.fixture
+def secret():
+    return create_secret()
+
+
+@pytest.fixture
+def operator(site, secret):
+    with join(site.url, "chat", secret) as room:
+        room.set_value("settings", "paused" + 39_000 * " ")
+        yield room
+
+
+@pytest.fixture(params=["python", "nodejs"])
+def boot(request, secret, operator):
+    def run(url, state, *sizes, version=TODAY, local="local"):
+        command = [*version.python, "-c", PYTHON]
+        if request.param == "nodejs":
+            command = [node(), "--input-type=module", "-e", NODEJS, version.web / "src/node.js"]
+        command += [url, secret, state, local, *map(str, sizes)]
+        return subprocess.check_output(command, text=True, timeout=DEADLINE_S).strip()
+
+    return run
+
+
+@pytest.fixture
+def small_disk(tmp_path):
+    needs.require_root("a small file system")
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=1m", "tmpfs", tmp_path], check=True)
+    yield tmp_path
+    subprocess.run(["umount", tmp_path], check=True)
+
+
+def list_sizes(room):
+    return [len(event.data) for event in room.latest("reading", 9)]
+
+
+@pytest.mark.parametrize("release", since(WITH_VALUES))
+def test_a_device_boots_offline_also_after_a_rollback(boot, site, operator, release, tmp_path):
+    release.require()
+    assert boot(site.url, tmp_path) == "paused true"
+    assert boot(NOWHERE, tmp_path, 1) == "paused false"
+
+    boot(site.url, tmp_path, 2, version=release, local="")
+
+    assert list_sizes(operator) == [1, 2]
+    assert boot(NOWHERE, tmp_path) == "paused false"
+
+
+@pytest.mark.parametrize(  # the gate has Node.js in virtual time
+    "boot", ["python", pytest.param("nodejs", marks=pytest.mark.long)], indirect=True
+)
+def test_on_a_full_disk_the_copy_gives_way_to_an_event(boot, site, operator, small_disk):
+    boot(site.url, small_disk)
+
+    assert boot(NOWHERE, small_disk, 1, "fill", 5000) == "paused false"
+
+    (small_disk / "filler").unlink()
+    assert boot(site.url, small_disk) == "paused true"
+    assert list_sizes(operator) == [1, 5000]
+
+
+@pytest.mark.parametrize("kind", ["chromium", pytest.param("firefox", marks=pytest.mark.long)])
+def test_a_page_keeps_its_copy_until_its_state_is_removed(kind, site, secret, operator):
+    needs.require_root("a browser")
+    operator.send("said", 1)
+    with start_browser(kind) as browser:
+        page = Evaluator(browser.page("first"), secret=secret, state="offline")
+        page(VISIT + SHOWS, url=site.url, list="1", value="paused")
+        for number in 2, 3:
+            operator.send("said", number)
+        page(SHOWS, list="1,2,3", value="paused")
+
+        page(VISIT + SHOWS, url=NOWHERE, list="1,2,3 (copy)", value="paused (copy)")
+
+        page("await my.room.close(); await removeState(state)")
+        page(
+            VISIT + "await my.room.queue('said', 4);" + SHOWS,
+            url=NOWHERE,
+            list="4 (copy)",
+            value="nothing yet",
+        )
+        assert page.driver.errors() == []
+
+
+@pytest.mark.long  # the gate has this in virtual time
+def test_listeners_end_with_the_data_of_a_restored_and_a_purged_server(secret, tmp_path):
+    def history(*words):
+        command = [*TODAY.srpnode, "history", *words, "-c", site.node.file]
+        subprocess.run(command, check=True, timeout=DEADLINE_S)
+
+    with Site(CHAT, gateway=False) as site, start_node() as process:
+        nodejs = Evaluator(process, url=site.url, secret=secret, state=str(tmp_path / "state"))
+        change = "await my.room.send('said', text); await my.room.setValue('settings', text);"
+        nodejs(VISIT + change, text="old")
+        history("export", tmp_path / "export")
+        nodejs(change + SHOWS, text="new", list="old,new", value="new")
+
+        site.service.end(signal.SIGTERM)
+        site.configure(CHAT, http={"state_dir": str(tmp_path / "server")})
+        history("import", tmp_path / "export")
+        site.service.start()
+        nodejs(SHOWS, list="old", value="old")
+        nodejs(
+            VISIT + SHOWS + ";await my.room.close()",
+            url=NOWHERE,
+            list="old (copy)",
+            value="old (copy)",
+        )
+
+        history("purge", "--application=chat")
+        nodejs(VISIT + SHOWS, list="", value=None)
+        nodejs(VISIT + SHOWS, url=NOWHERE, list=" (copy)", value="nothing yet")
