@@ -1,6 +1,7 @@
 """The HTTP service behind real proxies, certificates and names, and as the wheel installs it."""
 
 import asyncio
+import gzip
 import json
 import re
 import shutil
@@ -54,6 +55,19 @@ def test_the_manuals_caddy_passes_on_the_client_behind_a_load_balancer(site):
         )
         client.request("GET", "/srp/peers", headers={"X-Forwarded-For": CLIENT})
         assert json.load(client.getresponse())["client"] == CLIENT
+        client.close()
+
+
+def test_caddy_compresses_the_operators_own_pages(site, tmp_path):
+    script = b"console.log('a bundle')\n" * 1000
+    (tmp_path / "index.js").write_bytes(script)
+    with proxies.running(
+        "caddy", site.port, edit=lambda text: text.replace("/var/www/srpnode", str(tmp_path))
+    ) as front:
+        context = ssl.create_default_context(cafile=front.certificate)
+        client = HTTPSConnection("localhost", front.port, context=context)
+        client.request("GET", "/index.js", headers={"Accept-Encoding": "gzip"})
+        assert gzip.decompress(client.getresponse().read()) == script
         client.close()
 
 
