@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
+import { connect, constants, createServer } from 'node:http2'
 import { PassThrough, Writable } from 'node:stream'
 import { buffer } from 'node:stream/consumers'
 import { test } from 'node:test'
@@ -64,6 +65,51 @@ withFile('a visitor who leaves behind pipe() ends the download', async ({ stage,
 
   await assert.rejects(downloading, { code: 'ERR_STREAM_PREMATURE_CLOSE' })
 })
+
+/** A real HTTP/2 response on loopback, and the function with which its visitor leaves. */
+async function visitOverHttp2() {
+  const server = createServer()
+  await once(server.listen(0, '127.0.0.1'), 'listening')
+  const session = connect(`http://127.0.0.1:${server.address().port}`)
+  const request = session.request()
+  const [, response] = await once(server, 'request')
+  async function leave(code) {
+    request.close(code)
+    await once(response.stream, 'aborted')
+    await new Promise(resolve => setTimeout(resolve))
+    session.destroy()
+    server.close()
+  }
+  return { response, leave }
+}
+
+const behindPipe = response => {
+  const to = new PassThrough()
+  to.pipe(response)
+  return to
+}
+const RESPONSES = { 'an HTTP/2 response': response => response, 'its pipe': behindPipe }
+for (const [name, connectTo] of Object.entries(RESPONSES)) {
+  withFile(`a download into ${name} ends with its visitor`, async ({ stage, download }) => {
+    const { response, leave } = await visitOverHttp2()
+    const downloading = download(connectTo(response))
+    downloading.catch(() => {})
+    await stage.expect(() => response.writableLength)
+
+    await leave(constants.NGHTTP2_CANCEL)
+
+    await stage.rejects(downloading, /Premature close|has ended before/)
+  })
+
+  withFile(`a download into ${name} ends if its visitor has left`, async ({ stage, download }) => {
+    const { response, leave } = await visitOverHttp2()
+    await leave(constants.NGHTTP2_NO_ERROR)
+
+    const downloading = download(connectTo(response))
+
+    await assert.rejects(Promise.all([downloading, stage.pass(1000)]), /Premature|has ended/)
+  })
+}
 
 scenario('a visitor who leaves with the whole file is no failure', async ({ stage, room }) => {
   const reference = await stage.wait(room.upload(Uint8Array.of(1)))

@@ -131,6 +131,7 @@ function pipeTo(target, onFailure) {
   }, onFailure)
   const stopWatching = destroyWhenAbandoned(to)
   finished.then(stopWatching, stopWatching)
+  carrierOf(to).once('aborted', () => to.destroy()) // HTTP/2 would wait for its last write
   source.pipe(to, { end: false })
   source.on('end', () => to.end()) // pipe() would leave process.stdout open
   const { write } = openNodeStream(source)
@@ -149,6 +150,15 @@ function pipeTo(target, onFailure) {
 }
 
 /**
+ * The stream whose state shows whether a visitor has left. An HTTP/2 response only wraps it.
+ * @param {any} response
+ */
+const carrierOf = response => (response.stream?.on ? response.stream : response)
+
+/** @param {any} destination */
+const isGone = destination => destination.destroyed || carrierOf(destination).aborted === true
+
+/**
  * After `stream.pipe(response)`, Node.js leaves the stream open when the visitor leaves, and its
  * download would stay in memory for good. Returns the function that stops watching.
  * @param {any} stream
@@ -157,27 +167,31 @@ function destroyWhenAbandoned(stream) {
   const watched = new Set()
   const listPipes = () => [stream._readableState?.pipes ?? []].flat() // no public API lists them
   const check = () => {
-    const closedPipes = listPipes().filter(each => each.destroyed).length
+    const closedPipes = listPipes().filter(isGone).length
     const readers = stream.listenerCount('data') + stream.listenerCount('readable')
     if (!stream.readableFlowing && readers <= closedPipes) stream.destroy()
   }
   const checkSoon = () => setTimeout(check) // the application may attach another reader first
   /** @this {any} the destination, which stays open if the application itself calls unpipe() */
   function onUnpipe(source) {
-    if (source === stream && this.destroyed) checkSoon()
+    if (source === stream && isGone(this)) checkSoon()
   }
   const watch = () => {
     for (const destination of listPipes().filter(each => !watched.has(each))) {
       watched.add(destination)
       destination.on('unpipe', onUnpipe)
+      carrierOf(destination).on('aborted', checkSoon)
     }
-    if (listPipes().some(each => each.destroyed)) checkSoon()
+    if (listPipes().some(isGone)) checkSoon()
   }
   watch()
   stream.on('resume', watch).on('pause', watch)
   return () => {
     stream.off('resume', watch).off('pause', watch)
-    for (const destination of watched) destination.off('unpipe', onUnpipe)
+    for (const destination of watched) {
+      destination.off('unpipe', onUnpipe)
+      carrierOf(destination).off('aborted', checkSoon)
+    }
   }
 }
 
