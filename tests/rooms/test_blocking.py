@@ -193,6 +193,34 @@ def test_ctrl_c_interrupts_each_call(program):
         assert script.finish() == 0
 
 
+def test_a_signal_handler_can_send_wherever_it_interrupts_a_call(room, program):
+    """A signal can take effect anywhere, so a tracer raises one at each new line."""
+    code = """
+    import signal
+    room = join()
+    signal.signal(signal.SIGUSR1, lambda *_: room.send("signal", timeout_s=None))
+    seen = set()
+    def interrupt(frame, *_):
+        place = frame.f_code, frame.f_lineno, frame.f_back.f_code, frame.f_back.f_lineno
+        if place not in seen:
+            seen.add(place)
+            signal.raise_signal(signal.SIGUSR1)
+        return interrupt
+    def call():
+        room.send("said", "sent")
+        room.consume("said", lambda event: print(event.data), after="start", until="end")
+    call()
+    sys.settrace(interrupt)
+    call()
+    sys.settrace(None)
+    """
+    with program(code) as script:
+        assert [script.line() for _ in range(3)] == ["sent"] * 3
+        assert script.finish() == 0
+
+    assert room.latest("signal")
+
+
 def test_a_forked_child_is_a_member_of_its_own_with_the_same_listeners(room, program):
     code = """
     room = join()

@@ -4,6 +4,7 @@ Invariants:
   - No code of the application runs on the loop, not even a logging handler.
   - Python forks only while the loop is between two callbacks, where it holds no lock.
     A fork from C, as by uWSGI, skips the hooks for that. Its child notices it at its first call.
+  - A caller holds no lock that the loop needs, so a signal handler may make calls too.
   - No caller keeps waiting for a loop whose thread is gone.
   - A child starts a loop of its own, and never uses or frees the objects of its parent's loop.
 """
@@ -15,12 +16,14 @@ import ctypes
 import importlib
 import logging
 import os
+import queue
 import sys
 import threading
 from collections.abc import Callable, Coroutine
 from typing import Any, TypeVar
 
 from srpnode.peer.errors import ClosedError
+from srpnode.rooms.blocking.job import Job
 from srpnode.rooms.blocking.logs import CALL_S, Logs
 from srpnode.rooms.blocking.threads import Threads, fulfil
 
@@ -69,14 +72,26 @@ class Background:
         if not self.is_alive:
             raise ClosedError(GONE)
 
-    def start(self, work: Callable[[], Coroutine[Any, Any, T]]) -> concurrent.futures.Future[T]:
+    def start(
+        self,
+        work: Callable[[], Coroutine[Any, Any, T]],
+        on_done: Callable[[], object] = lambda: None,
+    ) -> Job[T]:
         """Raises ClosedError, RuntimeError."""
         self.check()
         if threading.current_thread() is self._thread:
             raise RuntimeError(ON_LOOP)
-        return asyncio.run_coroutine_threadsafe(work(), self.loop)
+        return Job(self.loop, work(), on_done)
+
+    def take(self, items: queue.SimpleQueue[T]) -> T:
+        """Waits for an item from the loop. Raises ClosedError."""
+        while True:
+            with contextlib.suppress(queue.Empty):
+                return items.get(timeout=POLL_S)
+            self.check()
 
     def wait(self, future: concurrent.futures.Future[T]) -> T:
+        """For a future of the application."""
         while not future.done():
             self.check()
             with contextlib.suppress(TimeoutError):
@@ -132,11 +147,13 @@ def started() -> Background | None:
 def run(work: Callable[[], Coroutine[Any, Any, T]], logs_s: float = CALL_S) -> T:
     """Waits for the result. An interruption, as by Ctrl-C, cancels the work."""
     background = current()
-    future = background.start(work)
+    done: queue.SimpleQueue[None] = queue.SimpleQueue()
+    job = background.start(work, lambda: done.put(None))
     try:
-        return background.wait(future)
+        background.take(done)
+        return job.result()
     finally:
-        future.cancel()
+        job.cancel()
         background.logs.wait_if_new(logs_s)
 
 

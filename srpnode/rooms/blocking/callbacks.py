@@ -13,6 +13,7 @@ from collections.abc import Callable, Coroutine
 from functools import partial
 from typing import Any, TypeVar
 
+from srpnode.peer.errors import ClosedError
 from srpnode.rooms.blocking import background
 from srpnode.rooms.blocking.threads import Work
 from srpnode.rooms.listener import Callback, check_callback, name_event
@@ -78,13 +79,15 @@ def as_handler(threaded: Callback) -> Callback:
 
 
 class CallersThread:
-    """Runs callbacks in the thread that waits in run(). Their exceptions never leave the thread."""
+    """Runs callbacks in the thread that waits in run(). Their exceptions never leave the thread.
+
+    Only the loop calls the methods of the futures, because they take a lock; see job.py.
+    """
 
     def __init__(self) -> None:
         self._calls: queue.SimpleQueue[Work | None] = queue.SimpleQueue()
+        self._awaited: set[concurrent.futures.Future[Any]] = set()
         self._background = background.current()
-        self._idle = threading.Event()
-        self._idle.set()
 
     def wrap(self, callback: Callback, name: str, catch: Callback | None = None) -> Callback:
         """`catch` turns the callback's exception into its result. Raises TypeError."""
@@ -100,6 +103,8 @@ class CallersThread:
 
         def post(*arguments: object) -> concurrent.futures.Future[Any]:
             future: concurrent.futures.Future[Any] = concurrent.futures.Future()
+            self._awaited.add(future)
+            future.add_done_callback(self._awaited.discard)
             self._calls.put((future, partial(run, *arguments)))
             return future
 
@@ -107,32 +112,27 @@ class CallersThread:
 
     def run(self, work: Callable[[], Coroutine[Any, Any, T]]) -> T:
         """An exception cancels the work, which has ended when the caller sees the exception."""
-        running = self._background.start(partial(self._supervise, work))
-        running.add_done_callback(lambda _: self._calls.put(None))
+        running = self._background
+        job = running.start(work, lambda: self._calls.put(None))
         try:
-            while call := self._take():
+            while call := running.take(self._calls):
                 future, function = call
-                if future.set_running_or_notify_cancel():
-                    future.set_result(function())
-            return running.result()
+                if future in self._awaited:
+                    result = function()
+                    running.check()  # the function may have forked
+                    running.loop.call_soon_threadsafe(_settle, future, result)
+            return job.result()
         finally:
-            running.cancel()
-            while self._background.is_alive and not self._idle.wait(background.POLL_S):
-                pass
-            self._background.logs.wait_if_new()
+            job.cancel()
+            with contextlib.suppress(ClosedError):
+                while running.is_alive and not job.is_done:
+                    running.take(self._calls)
+            running.logs.wait_if_new()
 
-    async def _supervise(self, work: Callable[[], Coroutine[Any, Any, T]]) -> T:
-        self._idle.clear()
-        try:
-            return await work()
-        finally:
-            self._idle.set()
 
-    def _take(self) -> Work | None:
-        while True:
-            self._background.check()
-            with contextlib.suppress(queue.Empty):
-                return self._calls.get(timeout=background.POLL_S)
+def _settle(future: concurrent.futures.Future[Any], result: object) -> None:
+    if not future.cancelled():
+        future.set_result(result)
 
 
 def _warn_if_multiprocessing() -> None:
