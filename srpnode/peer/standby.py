@@ -1,11 +1,20 @@
 """Runs a client of join() on its WebSocket alone, until it needs a peer. standby.js is its twin.
 
-    FIRST CONTACT --history accepts us--> STANDING BY --end()--> ENDED
-          '--history is absent, refuses or does not respond--------^
+    FIRST CONTACT --history accepts us--> STANDING BY --end(), later than READY_S--.
+      |                                     |                                      |
+      | history is absent, refuses          | end(), within READY_S                |
+      | or does not respond                 v                                      v
+      '------------------------------> PEER STARTING                          STANDING IN
+                                            |                                      |
+                                            '----------------> ENDED <-------------'
+                                    a node responds, the server fails, or START_S is over
 
-The peer starts at ENDED, and runs until the client closes. Before that, this file does for the
-connection to history what the nodes otherwise do: it notices a change of network, and has a
-refused token renewed.
+Before end(), this file does for the connection to history what the nodes otherwise do: it notices
+a change of network, and has a refused token renewed. The peer then runs until the client closes.
+
+The two states after end() follow from timestamps. While the PEER is STARTING, an empty list of
+members proves nothing. STANDING IN is a case of that state, in which the program may take the peer
+to be ready: the network then counts as online, with the address that history sees.
 
 Invariant: after the first contact, no outage or refusal starts the peer. Otherwise one restart of
 the server would leave every client with a peer.
@@ -49,19 +58,19 @@ class Standby:
         self._pong: asyncio.Future[Frame] | None = None  # to the ping at the start of the peer
 
     @property
-    def has_just_ended(self) -> bool:
-        """Whether the peer may still be on its way to a server that works."""
+    def is_peer_starting(self) -> bool:
+        """Holds only until a node responds, which the caller checks."""
         has_failed = self._log.problem or self._access.refusal
         is_silent = not self._log.connection or (self._pong and not self._pong.done())
         start_s = SILENT_S if is_silent else START_S
         return monotonic() < self._ended_s + start_s and not has_failed
 
     @property
-    def is_late(self) -> bool:
-        """Whether the peer starts when it could be ready. Another thread may ask before end()."""
+    def is_standing_in(self) -> bool:
+        """Also holds only until a node responds. Another thread may ask just before end()."""
         if self.is_active:
             return monotonic() > self._contact_s + READY_S
-        return self.has_just_ended and self._ended_s > self._contact_s + READY_S
+        return self.is_peer_starting and self._ended_s > self._contact_s + READY_S
 
     @property
     def _has_contact(self) -> bool:

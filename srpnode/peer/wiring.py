@@ -236,11 +236,11 @@ class Wiring:
 
     def is_peer_starting(self) -> bool:
         """Whether a peer that has started late is about to reach its first node."""
-        return self.status.info is None and self.standby.has_just_ended
+        return self.status.info is None and self.standby.is_peer_starting
 
     def estimate_info(self) -> Info | None:
         """Stands in while a peer starts that the program may take to be ready since long."""
-        if not self.is_started or self.status.info or not self.standby.is_late:
+        if not self.is_started or self.status.info or not self.standby.is_standing_in:
             return None
         connection = self.log.connection
         return Info(self.peer_id, connection.own_address, self.core.port, 0) if connection else None

@@ -1,12 +1,22 @@
 /**
  * Runs a client of join() on its WebSocket alone, until it needs a peer. standby.py is its twin.
  *
- *   FIRST CONTACT --history accepts us--> STANDING BY --end()--> ENDED
- *         '--history is absent, refuses or does not respond--------^
+ *   FIRST CONTACT --history accepts us--> STANDING BY --end(), later than READY_MS--.
+ *     |                                     |                                       |
+ *     | history is absent, refuses          | end(), within READY_MS                |
+ *     | or does not respond                 v                                       v
+ *     '------------------------------> PEER STARTING                           STANDING IN
+ *                                           |                                       |
+ *                                           '----------------> ENDED <--------------'
+ *                                   a node responds, the server fails, or START_MS is over
  *
- * The peer starts at ENDED, and runs until the client closes. Before that, the link is not open and
- * knows no node (directory.js). So this file does for the connection to history what the nodes
- * otherwise do: it notices a change of network, and has a refused token renewed.
+ * Before end(), the link is not open and knows no node (directory.js). So this file does for the
+ * connection to history what the nodes otherwise do: it notices a change of network, and has a
+ * refused token renewed. The peer then runs until the client closes.
+ *
+ * The two states after end() follow from timestamps. While the PEER is STARTING, an empty list of
+ * members proves nothing. STANDING IN is a case of that state, in which the program may take the
+ * peer to be ready: the network then counts as online, with the address that history sees.
  *
  * Invariant: after the first contact, no outage or refusal starts the peer. Otherwise one restart
  * of the server would leave every client with a peer.
