@@ -4,6 +4,7 @@ import os
 import pty
 import re
 import subprocess
+import sys
 from collections.abc import Callable
 
 import pytest
@@ -82,3 +83,9 @@ def test_the_node_does_not_load_rich(make_node: Callable[[], Node]) -> None:
     loaded = {line.rpartition("|")[2].strip() for line in node.lines if "import time:" in line}
     assert "srpnode.daemon.node.process" in loaded
     assert "rich" not in loaded
+
+
+def test_only_a_snapshot_of_the_addresses_loads_pyroute2() -> None:
+    modules = "srpnode.gateway.service, srpnode.service.process, srpnode.cli.status"
+    program = f"import sys, {modules}; sys.exit('pyroute2' in sys.modules)"
+    subprocess.run([sys.executable, "-c", program], check=True, timeout=DEADLINE_S)

@@ -225,7 +225,11 @@ async def test_the_condition_of_a_full_room_ends_with_a_purge(machine):
 @staged
 async def test_an_address_near_its_share_of_open_rooms_is_named(machine, monkeypatch):
     monkeypatch.setattr("srpnode.history.serving.store.OPEN_ROOMS", 8)
-    await (await machine.join()).client.open("another")
+    client = (await machine.join()).client
+    for name in "abc":
+        await client.open(name)
+    assert not machine.conditions()
+    await client.open("fifth of six")
     assert machine.conditions()["history_busy"].startswith("address 192.0.2.1 uses")
 
 

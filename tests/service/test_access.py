@@ -10,6 +10,7 @@ import aiohttp
 import pytest
 
 from srpnode import AccessError, network
+from srpnode.cli import traffic
 from srpnode.core import codec, tokens
 from srpnode.core.logwire import LogError
 from srpnode.daemon.node.process import UPKEEP_S
@@ -276,6 +277,25 @@ def test_relayed_bytes_count_once_for_volume_and_application_across_a_restart(si
         site.node.start()
 
         assert volume(site) - volume_before == pytest.approx(400 * len(PAYLOAD), rel=0.1)
+
+
+@pytest.mark.parametrize("transport", ["webrtc", "websocket"])
+def test_the_traffic_has_each_byte_once_on_its_way_to_a_peer_or_the_node(site, transport):
+    def carried():
+        site.gateway.count("opened")
+        site.status()
+        parts = traffic.by_process(site.node.query("status")).values()
+        return sum(each.in_bytes for each in parts), sum(each.out_bytes for each in parts)
+
+    with pair(site, mint(site), transport) as (client, peer):
+        received, sent = carried()
+        assert (passing(client, peer, 40), passing(peer, client, 20)) == (40, 20)
+        for _ in range(30):
+            client.send(("127.0.0.1", site.node.ports[0]), PAYLOAD)
+        client.received()
+
+        expected = received + 90 * len(PAYLOAD), sent + 60 * len(PAYLOAD)
+        assert carried() == pytest.approx(expected, abs=8 * len(PAYLOAD))
 
 
 @asynchronous

@@ -69,6 +69,29 @@ def test_the_operator_sees_a_client_without_a_peer(site, monkeypatch):
     eventually(lambda: not identities_of(site, "sensor"), "its departure")
 
 
+def test_the_operator_sees_what_a_client_has_stored(site):
+    with join(site, mint(site).text) as room:
+        room.send("photo", bytes(200_000))
+        room.upload(bytes(100_000))
+        room.set_value("title", "Groceries")
+        site.status()
+
+        (client,) = (row for row in list_all(site) if row["identity"] == "history")
+        rooms = output_of(site, "history", "--application=chat").splitlines()
+        received_kb = re.search(r"traffic +([\d.]+) kB in", output_of(site, "status"))[1]
+
+    assert [line.split()[-1] for line in rooms[:3]] == ["events", "attachment", "value"]
+    assert 300_000 < client["dailyBytes"] < 400_000
+    assert 300 < float(received_kb) < 600
+
+
+def test_a_client_of_an_application_without_history_is_in_the_journal(site):
+    with sync.join(site.url, "caht", create_secret(), token=mint(site).text):
+        line = site.service.wait_for("no-history")
+
+    assert "127.0.0.1 asked for the history of an unknown application" in line
+
+
 def test_only_the_user_of_the_node_gets_the_list(site):
     needs.require_root("another user")
     config = load(str(site.node.file)).config
