@@ -31,7 +31,7 @@ from srpnode.rooms.lookback import OLDEST
 from srpnode.rooms.reader import Reader
 from srpnode.rooms.records import Records
 from srpnode.rooms.server import Server
-from srpnode.rooms.waits import Caller as Caller
+from srpnode.rooms.waits import Caller
 
 TRANSFERS_MAX = 8  # in each direction; further ones wait
 CLEAN_UP_S = 5.0  # that a failed upload and close() wait for the erasure

@@ -6,8 +6,7 @@ from srpnode.peer.delivery.room import Room
 from srpnode.peer.errors import HistoryError
 from srpnode.peer.waiting import Waiters
 from srpnode.rooms.attachments.layout import pack_part
-from srpnode.rooms.errors import DAILY_LIMIT as DAILY_LIMIT
-from srpnode.rooms.errors import NotAcceptedError
+from srpnode.rooms.errors import DAILY_LIMIT, NotAcceptedError
 from srpnode.rooms.server import Server
 
 

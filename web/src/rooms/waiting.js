@@ -1,8 +1,5 @@
 /** Waits that a signal or a timeout ends. */
 
-import { ClosedError } from '../base/errors.js'
-import { isTransient } from '../delivery/log/connection.js'
-
 const { setImmediate } = globalThis // an application's tests may install fake timers later
 
 /** @type {WeakMap<AbortSignal, Set<() => void>>} */
@@ -75,27 +72,6 @@ export async function until(waiters, isMet, { timeoutMs, signal }) {
   cancel()
   signal?.throwIfAborted()
   return isDone
-}
-
-/**
- * Repeats a request to history, as delivery/log/retries.js describes. Each attempt starts with a
- * connection. Throws the signal's reason, ClosedError, and an error that is not repeated.
- * @template T
- * @param {import('../delivery/log/client.js').LogClient} log
- * @param {() => Promise<T>} attempt
- * @param {import('../delivery/log/retries.js').RetryOptions & {signal: AbortSignal}} options
- */
-export async function retry(log, attempt, { signal, isRepeated = isTransient, ...options }) {
-  /** @param {() => unknown} isMet */
-  const wait = async isMet => {
-    await until(log.waiters, isMet, { timeoutMs: Infinity, signal })
-    if (log.waiters.isClosed) throw new ClosedError('this client is closed: connect again')
-  }
-  await wait(() => log.connection)
-  return log.retries.run(() => abortable(attempt(), signal), wait, {
-    ...options,
-    isRepeated: error => !signal.aborted && isRepeated(error)
-  })
 }
 
 /** Lets Node.js handle pending signals. Its loop is certain to poll only between two immediates. */

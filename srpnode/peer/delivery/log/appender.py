@@ -31,7 +31,6 @@ from srpnode.peer.waiting import Alarm, Waiters
 RECORDS_IN_FLIGHT = 128
 PARTS_IN_FLIGHT = 4
 BYTES_IN_FLIGHT = PARTS_IN_FLIGHT * PART_BYTES  # of small records
-PAUSE_S = 0.5
 NO_SNAPSHOTS = (
     "this server allows no snapshots: the operator can set `history_snapshots = true` on "
     "srpnode 0.4.0 or later"

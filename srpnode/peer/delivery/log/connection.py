@@ -351,7 +351,8 @@ class Connection:
             is_pushed = room.subscription is not None  # only closing the room stops its pages
             if not room.requests and (is_pushed or room.unused_ticks >= unused_ticks):
                 del self._rooms[room_id]
-                self._enqueue(Request({"op": "close", "room": room_id}))
+                if not room.error:
+                    self._enqueue(Request({"op": "close", "room": room_id}))
 
     def _handle(self, frame: Frame, size: int) -> None:
         error = _read_error(frame.header)

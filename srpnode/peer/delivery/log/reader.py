@@ -14,7 +14,6 @@ from srpnode.peer.delivery.log.retries import is_transient
 from srpnode.peer.errors import HistoryError
 from srpnode.peer.waiting import Waiters
 
-REFUSED_S = 5.0
 DOWNLOADS_MAX = 256  # large records that wait for their turn
 BATCH = 32  # records opened before other tasks get a turn
 

@@ -69,19 +69,19 @@ class Line:
         self._error = error
         self._waiting: dict[Callable[[], None], tuple[int, OnOutcome]] = {}  # by their wake
         self._since_s = monotonic()
-        self._failed_s = self._since_s
+        self._active_s = self._since_s  # when the last request came or went
         self._timer: asyncio.TimerHandle | None = None
 
     @property
     def is_stale(self) -> bool:
-        return not self._waiting and monotonic() > self._failed_s + FORGET_S
+        return not self._waiting and monotonic() > self._active_s + FORGET_S
 
     def join(
         self, error: HistoryError, wake: Callable[[], None], size: int, remind: OnOutcome
     ) -> None:
         self._error = error
-        self._failed_s = monotonic()
-        self._since_s = min(self._since_s, self._failed_s)
+        self._active_s = monotonic()
+        self._since_s = min(self._since_s, self._active_s)
         self._waiting[wake] = size, remind
         self._start_pause()
 
@@ -102,6 +102,7 @@ class Line:
         woken = list(islice(self._waiting, count))
         for wake in woken:
             del self._waiting[wake]
+            self._active_s = monotonic()
         self._start_pause()
         for wake in woken:
             wake()

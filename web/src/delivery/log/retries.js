@@ -62,7 +62,7 @@ export class Line {
   /** @type {HistoryError} */
   #error
   #sinceMs = Infinity
-  #failedMs = 0
+  #activeMs = 0 // when the last request came or went
   /** @type {object | null} */
   #pause = null // a simulated clock cannot cancel, so a timer checks that it is the current one
   #clock
@@ -73,14 +73,14 @@ export class Line {
   }
 
   get isStale() {
-    return !this.#waiting.size && this.#clock.now() > this.#failedMs + FORGET_MS
+    return !this.#waiting.size && this.#clock.now() > this.#activeMs + FORGET_MS
   }
 
   /** @type {(error: HistoryError, wake: () => void, size: number, remind?: OnOutcome) => void} */
   join(error, wake, size, remind) {
     this.#error = error
-    this.#failedMs = this.#clock.now()
-    this.#sinceMs = Math.min(this.#sinceMs, this.#failedMs)
+    this.#activeMs = this.#clock.now()
+    this.#sinceMs = Math.min(this.#sinceMs, this.#activeMs)
     this.#waiting.set(wake, { size, remind })
     this.#startPause()
   }
@@ -103,6 +103,7 @@ export class Line {
   wake(count) {
     const woken = [...this.#waiting.keys()].slice(0, count)
     for (const wake of woken) this.#waiting.delete(wake)
+    if (woken.length) this.#activeMs = this.#clock.now()
     this.#pause = null
     this.#startPause()
     for (const wake of woken) wake()

@@ -7,8 +7,6 @@ import { DAILY_LIMIT, NoHistoryError, NotAcceptedError } from '../errors.js'
 import { until } from '../waiting.js'
 import { packPart } from './layout.js'
 
-export { DAILY_LIMIT }
-
 /** @typedef {import('../../delivery/publishing/publisher.js').Entry} Entry */
 
 /** The appender keeps the parts in order, and repeats them after a lost connection. @internal */

@@ -1,0 +1,212 @@
+"""What a lasting refusal costs, and how soon a client recovers. retries.test.js is the twin."""
+
+import asyncio
+from types import SimpleNamespace
+from unittest import mock
+
+import pytest
+
+from srpnode import AccessError, HistoryError
+from srpnode.core.logwire import LogError
+from srpnode.core.tokens import EXPLANATIONS
+from srpnode.history.engine import EngineError
+from srpnode.history.serving.store import Store
+from srpnode.peer.delivery.log.retries import Retries
+from srpnode.service.admission import NodeAdmission
+from tests.rooms.virtual import collect, connect, join
+from tests.support.clients.simulated import Socket, simulated
+
+DAY_S = 86_400
+DAILY_BYTES_MAX = 50_000_000
+OVERHEAD_BYTES = 130  # of a message: WebSocket, TLS, TCP and IP, and an acknowledgement
+BUSY = LogError("busy", "the service has too many open rooms; try again")
+
+
+@pytest.fixture
+def traffic(monkeypatch):
+    counted = SimpleNamespace(bytes=0)
+    send_now = Socket.send_now
+
+    def count(socket, data):
+        counted.bytes += len(data) + OVERHEAD_BYTES
+        send_now(socket, data)
+
+    monkeypatch.setattr(Socket, "send_now", count)
+    return counted
+
+
+@pytest.fixture
+def openings(monkeypatch):
+    """The service opens `left` more rooms, and then raises `error`."""
+    openings = SimpleNamespace(left=1000, error=BUSY)
+    open_room = Store.open
+
+    async def limit(*arguments):
+        if not openings.left:
+            raise openings.error
+        openings.left -= 1
+        return await open_room(*arguments)
+
+    monkeypatch.setattr(Store, "open", limit)
+    return openings
+
+
+async def measure_daily_bytes(traffic, duration_s):
+    before = traffic.bytes
+    await asyncio.sleep(duration_s)
+    return (traffic.bytes - before) * DAY_S / duration_s
+
+
+def watch(room, count):
+    shown = []
+    for number in range(count):
+        room.on_value(f"sensor {number}", shown.append)
+    return shown
+
+
+@pytest.mark.parametrize("count", [1, 100])
+@simulated
+async def test_refused_listeners_cost_little_and_all_recover(world, traffic, openings, count):
+    openings.left = 0
+    room = await join(world)
+    shown = watch(room, count)
+    await asyncio.sleep(15)
+    statuses = []
+    room.on_status(lambda status: statuses.append(status.message))
+
+    assert await measure_daily_bytes(traffic, 120) < DAILY_BYTES_MAX
+    assert statuses == [str(BUSY)]
+    openings.left = 1000
+    await asyncio.sleep(6)
+
+    assert len(shown) == count
+    assert room.status.ok
+
+
+@simulated
+async def test_each_room_keeps_showing_the_refusal_while_others_ask(world, traffic, openings):
+    openings.left = 0
+    client = await connect(world)
+    rooms = [client.open(f"the secret of room {number}", owns_client=False) for number in range(20)]
+    for room in rooms:
+        collect(room, "said")
+    await asyncio.sleep(15)
+
+    assert await measure_daily_bytes(traffic, 60) < DAILY_BYTES_MAX
+    assert {room.status.message for room in rooms} == {str(BUSY)}
+
+
+@simulated
+async def test_a_new_call_passes_the_line_and_one_free_place_wakes_few(world, traffic, openings):
+    openings.left = 0
+    room = await join(world)
+    shown = watch(room, 20)
+    await asyncio.sleep(60)
+
+    openings.left = 2
+    assert await room.send("said", timeout_s=0.2)
+    before = traffic.bytes
+    await asyncio.sleep(5)
+
+    assert len(shown) == 1
+    assert traffic.bytes - before < 25_000
+
+
+@simulated
+async def test_all_listeners_are_back_within_a_second_of_the_storage(world, openings):
+    openings.left, openings.error = 0, EngineError("the disk")
+    shown = watch(await join(world), 50)
+    await asyncio.sleep(36)
+
+    openings.left = 1000
+    await asyncio.sleep(1)
+
+    assert len(shown) == 50
+
+
+@pytest.mark.parametrize(("rooms", "size"), [(10, 10), (1, 50_000)])
+@simulated
+async def test_refused_events_cost_little_and_are_stored_in_the_end(world, traffic, rooms, size):
+    client = await connect(world, "sensor")
+    handles = [
+        client.open(f"the secret of room {number}", owns_client=False) for number in range(rooms)
+    ]
+    with mock.patch.object(Store, "append", side_effect=LogError("quota", "it is full")):
+        for room in handles:
+            await room.queue("reading", bytes(size))
+        await asyncio.sleep(3600 if size > 1000 else 100)
+
+        assert await measure_daily_bytes(traffic, 700) < DAILY_BYTES_MAX
+        assert {room.status.code for room in handles} == {"quota"}
+
+    await asyncio.gather(*(room.flush(400) for room in handles))
+
+
+@simulated
+async def test_a_discarded_event_takes_its_pause_along(world):
+    room = await join(world, "camera")
+    with mock.patch.object(Store, "append", side_effect=LogError("quota", "it is full")):
+        await room.queue("photo", bytes(50_000))
+        await asyncio.sleep(600)
+        await room.discard()
+
+    assert await room.send("said", timeout_s=0.2)
+
+
+@simulated
+async def test_a_request_that_always_fails_blocks_neither_its_line_nor_another(world):
+    """The loop alone: no real refusal stays with one request but has the cause of others."""
+    retries = Retries(lambda: True, mock.AsyncMock())
+    busy, other = HistoryError("full", "busy"), HistoryError("trimming", "busy")
+    hopeless = asyncio.create_task(retries.run(mock.AsyncMock(side_effect=busy)))
+    await asyncio.sleep(60)
+
+    async with asyncio.timeout(0.6):
+        assert await retries.run(mock.AsyncMock(side_effect=[other, 1])) == 1
+    async with asyncio.timeout(11):
+        assert await retries.run(mock.AsyncMock(side_effect=[busy, 2])) == 2
+    hopeless.cancel()
+
+
+@simulated
+async def test_a_client_that_is_not_admitted_dials_less_and_less(world):
+    admit = mock.AsyncMock(side_effect=LogError("denied", "no"))
+    with mock.patch.object(world.service._admission, "admit", admit):
+        room = await join(world)
+        await asyncio.sleep(2000)
+        admit.reset_mock()
+        await asyncio.sleep(600)
+
+    assert admit.call_count < 30
+    await asyncio.sleep(46)
+    assert room.status.ok
+
+
+@pytest.mark.parametrize(
+    "refusal",
+    [
+        LogError("denied", "in other words", "token_revoked"),
+        LogError("denied", "the access token was revoked: ask the node's operator"),
+    ],
+    ids=["by its key", "by the sentence of an old server"],
+)
+@simulated
+async def test_the_cause_of_a_refusal_is_recognized(world, refusal):
+    with mock.patch.object(world.service._admission, "admit", side_effect=refusal):
+        room = await join(world)
+
+        with pytest.raises(AccessError) as caught:
+            await room.latest("said", timeout_s=1)
+
+    assert caught.value.code == "token_revoked"
+
+
+@simulated
+async def test_the_service_names_the_reason_beside_the_released_sentence(world):
+    admission = NodeAdmission(world.stage.config, {})
+    admission._terms = admission._terms._replace(deny_clusters=[""])
+
+    with pytest.raises(LogError) as caught:
+        await admission.admit(SimpleNamespace(cluster=bytes(32)))
+
+    assert (caught.value.reason, str(caught.value)) == ("cluster", EXPLANATIONS["cluster"])

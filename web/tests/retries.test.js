@@ -1,0 +1,159 @@
+/** What a lasting refusal costs, and how soon a client recovers. test_retries.py is the twin. */
+
+import assert from 'node:assert/strict'
+import { range, scenario } from './stage.js'
+
+const DAY_MS = 86_400_000
+const DAILY_BYTES_MAX = 50_000_000
+const READ_BYTES = 1400 // of one refused read with its `open`, and all headers
+const BUSY = { error: 'busy', message: 'the service has too many open rooms; try again' }
+const FULL = { error: 'quota', message: 'the room is full' }
+const BROKEN = { error: 'unavailable', message: "the server's storage is unavailable; try again" }
+
+/** The service responds to `left` more of these requests, and refuses the others. */
+function refuse(service, ops, refusal) {
+  const gate = { left: 0, refused: 0, bytes: 0 }
+  for (const op of ops) {
+    const respond = service.operations[op]
+    service.operations[op] = (header, body, socket) => {
+      if (gate.left > 0 && gate.left--) return respond(header, body, socket)
+      gate.refused++
+      gate.bytes += READ_BYTES + body.length
+      return refusal
+    }
+  }
+  return gate
+}
+
+async function measureDailyBytes(stage, gate, durationMs) {
+  const before = gate.bytes
+  await stage.pass(durationMs)
+  return ((gate.bytes - before) * DAY_MS) / durationMs
+}
+
+function watch(room, count) {
+  const shown = []
+  for (const number of range(count)) room.onValue(`sensor ${number}`, value => shown.push(value))
+  return shown
+}
+
+const joinRooms = (room, count) =>
+  Promise.all(range(count).map(number => room.client.join(`the secret of room ${number}`)))
+
+for (const count of [1, 50]) {
+  scenario(`${count} refused listeners cost little, and all recover`, async at => {
+    const { stage, room, service } = at
+    const gate = refuse(service, ['back'], BUSY)
+    const shown = watch(room, count)
+    await stage.pass(15_000)
+    const statuses = []
+    room.onStatus(({ message }) => statuses.push(message))
+
+    assert.ok((await measureDailyBytes(stage, gate, 60_000)) < DAILY_BYTES_MAX)
+    assert.deepEqual(statuses, [BUSY.message])
+    gate.left = Infinity
+    await stage.pass(6500)
+
+    assert.equal(shown.length, count)
+    assert.ok(room.status.ok)
+  })
+}
+
+scenario('each room keeps showing the refusal while others ask', async at => {
+  const { stage, room, service } = at
+  const gate = refuse(service, ['find'], BUSY)
+  const rooms = await stage.wait(joinRooms(room, 8))
+  for (const each of rooms) each.on('said', () => {})
+  await stage.pass(15_000)
+
+  assert.ok((await measureDailyBytes(stage, gate, 30_000)) < DAILY_BYTES_MAX)
+  for (const each of rooms) assert.equal(each.status.message, BUSY.message)
+})
+
+scenario('a new call passes the line, and one free place wakes few', async at => {
+  const { stage, room, service } = at
+  const gate = refuse(service, ['back'], BUSY)
+  const shown = watch(room, 20)
+  await stage.pass(30_000)
+
+  Object.assign(gate, { left: 2, refused: 0 })
+  await stage.wait(room.getValue('other', { timeoutMs: 200 }))
+  await stage.pass(5000)
+
+  assert.equal(shown.length, 1)
+  assert.ok(gate.refused < 15)
+})
+
+scenario('all listeners are back within a second of the storage', async at => {
+  const { stage, room, service } = at
+  const gate = refuse(service, ['back'], BROKEN)
+  const shown = watch(room, 30)
+  await stage.pass(36_000)
+
+  gate.left = Infinity
+  await stage.pass(1000)
+
+  assert.equal(shown.length, 30)
+})
+
+for (const refusal of [FULL, BUSY]) {
+  scenario(`events refused with ${refusal.error} cost little, and are stored`, async at => {
+    const { stage, room, service } = at
+    const gate = refuse(service, ['append'], refusal)
+    const rooms = await stage.wait(joinRooms(room, 8))
+    await stage.wait(Promise.all(rooms.map(each => each.queue('reading', 1))))
+    await stage.pass(60_000)
+
+    assert.ok((await measureDailyBytes(stage, gate, 60_000)) < DAILY_BYTES_MAX)
+    gate.left = Infinity
+    await stage.pass(15_000)
+
+    assert.equal(service.records.length, 8)
+  })
+}
+
+scenario('a large event is offered less and less, and takes its pause along [full]', async at => {
+  const { stage, room, service } = at
+  const gate = refuse(service, ['append'], FULL)
+  await stage.wait(room.queue('photo', new Uint8Array(30_000)))
+  await stage.pass(1_500_000)
+  assert.ok((await measureDailyBytes(stage, gate, 400_000)) < DAILY_BYTES_MAX)
+
+  await stage.wait(room.discard())
+  gate.left = Infinity
+
+  await stage.wait(room.send('said', 1, { timeoutMs: 200 }))
+})
+
+scenario(
+  'a client that is not admitted dials less and less [full]',
+  async ({ stage, room, service }) => {
+    const gate = refuse(service, ['hello'], { error: 'denied', message: 'no' })
+    await stage.setDown(true)
+    await stage.setDown(false)
+    await stage.pass(1_400_000)
+    gate.refused = 0
+    await stage.pass(300_000)
+    assert.ok(gate.refused < 20)
+
+    gate.left = Infinity
+    await stage.pass(32_000)
+
+    assert.ok(room.status.ok)
+  }
+)
+
+for (const [how, refusal] of Object.entries({
+  'its key': { message: 'in other words', reason: 'token_revoked' },
+  'the sentence of an old server': {
+    message: "the access token was revoked: ask the node's operator"
+  }
+})) {
+  scenario(`the cause of a refusal is recognized by ${how}`, async ({ stage, room, service }) => {
+    refuse(service, ['hello'], { error: 'denied', ...refusal })
+    await stage.setDown(true)
+    await stage.setDown(false)
+
+    await stage.rejects(room.latest('said'), { name: 'AccessError', code: 'token_revoked' })
+  })
+}
