@@ -26,9 +26,9 @@ from srpnode.rooms.values.register import Reading, Register, may_pass_soon
 
 LOST_RESPONSE = ("unavailable", "no_history")
 MERGED_MAX = 256  # calls in one write; further ones take the next
-BACKOFF_ATTEMPTS = 8  # the longest pause after a conflict, in durations of an attempt
-BACKOFF_MAX_S = 1.0
-BACKOFF_HALVED_S = 5.0  # after so much waiting, a change pauses half as long as a new one
+BACKOFF_ATTEMPTS = 6  # the longest pause after a conflict, in durations of an attempt
+BACKOFF_MAX_S = 3.0
+BACKOFF_HALVED_S = 15.0  # after so much waiting, a change pauses half as long as a new one
 
 Merged = dict[Call, bytes]  # the payload after each call
 
