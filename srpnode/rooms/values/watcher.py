@@ -110,4 +110,5 @@ def _is_next_version(page: Page, known: Listed | None) -> bool:
     """The first readable version needs a reading, which plans its renewal."""
     if not known or not known.data or page.has_more or len(page.records) != 1:
         return False
-    return page.records[0].time_ms >= known.time_ms
+    is_later = position(page.cursor) > position(known.cursor)
+    return is_later and page.records[0].time_ms >= known.time_ms

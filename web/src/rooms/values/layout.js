@@ -66,17 +66,27 @@ export class ValuePacker extends Packer {
  */
 const toOrigin = (name, message) => ({ name, author: toHex(message.author), time: timeOf(message) })
 
+/** @param {Uint8Array} payload */
+export const toData = payload => (payload.length ? decode(payload) : null)
+
 /**
  * @param {{name: string, author: string, time: Date}} origin
  * @param {Uint8Array} payload
  * @returns {import('./schema.js').ValueOf | null}
  * @internal
  */
-export function toVersion({ name, author, time }, payload) {
+export function toVersion(
+  { name, author, time },
+  payload,
+  { synced = true, pending = false } = {}
+) {
   if (!payload.length) return null
   const version = { name, data: decode(payload), author, time: new Date(time) }
-  // Not enumerable, so that it changes neither a version's equality nor its JSON.
-  return Object.defineProperty(version, 'synced', { value: true, configurable: true })
+  // Not enumerable, so that they change neither a version's equality nor its JSON.
+  return Object.defineProperties(version, {
+    synced: { value: synced, configurable: true },
+    pending: { value: pending, configurable: true }
+  })
 }
 
 /** @param {unknown} name */

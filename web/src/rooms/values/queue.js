@@ -10,17 +10,16 @@
  */
 
 import { HistoryError, NetworkError } from '../../base/errors.js'
-import { decode } from '../data.js'
 import { DAILY_LIMIT } from '../errors.js'
 import { abortable } from '../waiting.js'
-import { toVersion } from './layout.js'
+import { toData, toVersion } from './layout.js'
 import { mayPassSoon } from './register.js'
 
 const LOST_RESPONSE = ['unavailable', 'no_history']
 const MERGED_MAX = 256 // calls in one write; further ones take the next
-const BACKOFF_ATTEMPTS = 8 // the longest pause after a conflict, in durations of an attempt
-const BACKOFF_MAX_MS = 1000
-const BACKOFF_HALVED_MS = 5000 // after so much waiting, a change pauses half as long as a new one
+const BACKOFF_ATTEMPTS = 6 // the longest pause after a conflict, in durations of an attempt
+const BACKOFF_MAX_MS = 3000
+const BACKOFF_HALVED_MS = 15_000 // after so much waiting, a change pauses half as long as a new one
 
 /** @import { Call, Effect, Outcome } from './change.js' */
 /** @import { Reading } from './register.js' */
@@ -29,6 +28,10 @@ const BACKOFF_HALVED_MS = 5000 // after so much waiting, a change pauses half as
 /** @internal */
 export class CallQueue {
   progressMs = 0 // the last time that a read or write has brought the calls nearer their end
+  /** @type {Set<() => void>} are called when `calls` or `sent` changes */
+  watchers = new Set()
+  /** @type {{merged: Merged, payload: Uint8Array} | null} the current write */
+  #write = null
   /** @type {Set<Call>} */
   #calls = new Set()
   /** @type {AbortController | null} */
@@ -45,9 +48,21 @@ export class CallQueue {
     this.#slots = slots
   }
 
+  /** @returns {Iterable<Call>} */
+  get calls() {
+    return this.#calls
+  }
+
+  /** The write that may be stored, as long as one of its changes waits for it. */
+  get sent() {
+    const calls = [...(this.#write?.merged.keys() ?? [])]
+    return calls.some(call => call.replaces && this.#calls.has(call)) ? this.#write : null
+  }
+
   /** @param {Call} call */
   add(call) {
     this.#calls.add(call)
+    this.#announce()
     if (this.#running) return
     this.#running = new AbortController()
     this.#run(this.#running.signal)
@@ -74,6 +89,11 @@ export class CallQueue {
   #end(call, outcome) {
     this.#calls.delete(call)
     call.end(outcome)
+    this.#announce()
+  }
+
+  #announce() {
+    for (const watcher of this.watchers) watcher()
   }
 
   /** @param {AbortSignal} signal  is aborted when the last call is withdrawn */
@@ -149,8 +169,7 @@ export class CallQueue {
    * @param {Uint8Array | null} payload  of the last change since the reading
    */
   #readData(reading, payload) {
-    if (payload) return payload.length ? decode(payload) : null
-    return this.register.open(reading)?.data ?? null
+    return payload ? toData(payload) : (this.register.open(reading)?.data ?? null)
   }
 
   /**
@@ -174,7 +193,9 @@ export class CallQueue {
   async #store(reading, merged, signal) {
     const { name, packer } = this.register
     const changes = [...merged.keys()].filter(call => call.isChange)
-    const { record, origin } = packer.packValue(name, [...merged.values()].at(-1).payload)
+    const { payload } = [...merged.values()].at(-1)
+    const { record, origin } = packer.packValue(name, payload)
+    this.#write = { merged, payload }
     try {
       if (!(await this.#replace(reading, record, changes, signal))) return false
     } catch (error) {
@@ -182,6 +203,8 @@ export class CallQueue {
       if (error.code === 'conflict' && !changes[0].replaces) return true
       this.#fail(changes, this.#explain(error))
       return false
+    } finally {
+      if (!signal.aborted) this.#write = null
     }
     this.progressMs = this.clock.now()
     for (const [call, effect] of merged) {
@@ -200,17 +223,21 @@ export class CallQueue {
   #replace(reading, record, changes, signal) {
     const { register } = this
     const isWaiting = (/** @type {Call} */ call) => this.#calls.has(call)
+    const markChanges = (/** @type {string | null} */ head) => {
+      for (const call of changes) call.replaces = head
+      this.#announce()
+    }
     let mayBeStored = false
     const attempt = async () => {
       const isWanted = mayBeStored ? changes.some(isWaiting) : changes.every(isWaiting)
       if (!isWanted) return false
-      for (const call of changes) call.replaces = reading.head
+      markChanges(reading.head)
       try {
         await abortable(register.replace(reading, record, mayBeStored), signal)
         return true
       } catch (error) {
         mayBeStored = (mayBeStored || LOST_RESPONSE.includes(error.code)) && !error.isUnstored
-        for (const call of changes) call.replaces = mayBeStored ? reading.head : null
+        markChanges(mayBeStored ? reading.head : null)
         throw error
       }
     }

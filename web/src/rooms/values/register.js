@@ -60,6 +60,8 @@ export class Setbacks {
  * @internal
  */
 export class Register {
+  /** @type {Set<(stored: Reading) => void>} get each of our changes when it is confirmed */
+  watchers = new Set()
   /** @type {{reading: Reading, connection: object, notedMs: number} | null} */
   #known = null
   /** @type {{head: string, refusal: Promise<HistoryError | null>} | null} merged reads share it */
@@ -192,9 +194,12 @@ export class Register {
     const { clock } = this.log
     const startMs = clock.now()
     const { cursor } = (await this.#request(old, bytes, isRepeat)).header
-    if (isRepeat || !isCursor(cursor)) return
+    if (!isCursor(cursor)) return
     const record = { cursor, committedMs: 0, size: bytes.length, bytes }
-    this.note({ ...old, head: cursor, record })
+    const stored = { ...old, head: cursor, record }
+    for (const watcher of this.watchers) watcher(stored)
+    if (isRepeat) return
+    this.note(stored)
     if (++this.#writes % WRITES_BEFORE_REST) return
     this.#restEndsMs = clock.now() + Math.min(REST_WRITES * (clock.now() - startMs), REST_MAX_MS)
   }

@@ -20,6 +20,7 @@
  * @property {string} author  the proven ID of the client that wrote it
  * @property {Date} time  by the author's clock, which nobody verifies
  * @property {boolean} [synced]  false for a version from the local copy of `localFirst`, else true
+ * @property {boolean} [pending]  with `localFirst`: it includes own changes that are not stored yet
  */
 
 export {}

@@ -14,6 +14,7 @@ import { Slots } from '../slots.js'
 import { abortable, onAbort, onExpiry, until } from '../waiting.js'
 import { Call } from './change.js'
 import { checkName } from './layout.js'
+import { PendingView } from './pending.js'
 import { CallQueue } from './queue.js'
 import { Register } from './register.js'
 import { Watcher } from './watcher.js'
@@ -91,8 +92,11 @@ export class Values {
    */
   watch(name, callback) {
     checkFunction(callback, `the callback of onValue('${name}')`)
-    const { register } = this.#use(name)
-    const watcher = new Watcher(register, callback, this.copies?.openValue(register))
+    const queue = this.#use(name)
+    const copy = this.copies?.openValue(queue.register)
+    const { publicKey } = this.server.network.signingKeys
+    const local = copy && { copy, view: new PendingView(queue, publicKey) }
+    const watcher = new Watcher(queue.register, callback, local)
     return () => {
       watcher.stop()
       this.#release(name)

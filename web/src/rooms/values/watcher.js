@@ -21,6 +21,8 @@ const DELAY_PART_MIN = 0.005
 const DELAY_PART_SPREAD = 0.015
 
 /** @import { Listed, Page } from '../../wire/logwire.js' */
+/** @import { ValueCopy } from '../local/value.js' */
+/** @import { PendingView } from './pending.js' */
 /** @import { Reading } from './register.js' */
 
 /** @internal */
@@ -33,14 +35,18 @@ export class Watcher {
   /**
    * @param {import('./register.js').Register} register
    * @param {(value: any) => unknown} callback
-   * @param {import('../local/value.js').ValueCopy} [copy]  with `localFirst`
+   * @param {{copy: ValueCopy, view: PendingView}} [local]  with `localFirst`
    */
-  constructor(register, callback, copy) {
-    this.copy = copy
+  constructor(register, callback, local) {
+    this.local = local
     this.register = register
     this.label = `onValue('${register.name}')`
     this.listener = new Listener(callback, this.label)
     this.archive = new Archive(register.log, register.owner)
+    if (local) {
+      local.view.show = version => this.listener.replace(version)
+      register.watchers.add(this.#showIfNewer)
+    }
     this.#run(this.#stopping.signal)
   }
 
@@ -48,21 +54,22 @@ export class Watcher {
     this.#stopping.abort()
     this.listener.close()
     this.archive.close()
+    this.local?.view.close()
+    this.register.watchers.delete(this.#showIfNewer)
   }
 
   /** @param {AbortSignal} signal */
   async #run(signal) {
-    const kept = this.copy && (await this.copy.load())
-    if (kept) this.listener.replace(kept)
+    const kept = this.local && (await this.local.copy.load())
+    if (kept && !this.#shown) this.#pass(kept)
     const { register } = this
-    const attempt = () => abortable(this.#read(), signal)
+    const attempt = () => abortable(this.#readAndShow(), signal)
     /** @type {import('../../delivery/log/retries.js').RetryOptions} */
     const options = { onOutcome: error => this.#noteOutcome(error), isRepeated: () => true }
     while (!signal.aborted && !register.log.waiters.isClosed) {
       try {
         const reading = await register.repeat(attempt, signal, options)
         options.after = undefined
-        this.#show(reading)
         if (reading.renewalInMs <= 0) await register.renew(reading)
         signal.throwIfAborted()
         await this.#follow(reading, signal)
@@ -81,13 +88,16 @@ export class Watcher {
   }
 
   /** Throws HistoryError for a stale reading. A service of 0.7.0 is certain only of gaps. */
-  async #read() {
+  async #readAndShow() {
     const reading = await this.register.readOnce()
     const after = this.#shown?.head
-    if (positionOf(reading.head) >= positionOf(after)) return reading
-    const { cursor } = await this.archive.page({ op: 'read', after, limit: 1 })
-    if (positionOf(cursor) < positionOf(after)) return reading
-    throw new HistoryError('the server has sent an outdated version', 'busy')
+    if (positionOf(reading.head) < positionOf(after)) {
+      const { cursor } = await this.archive.page({ op: 'read', after, limit: 1 })
+      const isRestored = positionOf(cursor) < positionOf(after) && after === this.#shown.head
+      if (!isRestored) throw new HistoryError('the server has sent an outdated version', 'busy')
+    }
+    if (!this.#stopping.signal.aborted) this.#show(reading)
+    return reading
   }
 
   /**
@@ -107,7 +117,7 @@ export class Watcher {
         if (isNextVersion(page, reading.record)) {
           reading = { ...reading, head: page.cursor, record: page.records[0] }
           this.register.note(reading)
-          this.#show(reading)
+          this.#showIfNewer(reading)
         } else if (page.records.length || page.gap) {
           return
         }
@@ -119,18 +129,29 @@ export class Watcher {
     }
   }
 
+  /** @param {Reading} reading  a page can be older than a confirmation, and the other way round */
+  #showIfNewer = reading => {
+    if (positionOf(reading.head) > positionOf(this.#shown?.head)) this.#show(reading)
+  }
+
+  /** @param {import('./schema.js').ValueOf | null} version */
+  #pass(version) {
+    if (this.local) this.local.view.setBase(version)
+    else this.listener.replace(version)
+  }
+
   /**
    * A renewal has the same bytes, and calls nobody.
    * @param {Reading} reading
    */
   #show(reading) {
-    this.copy?.save(reading)
+    this.local?.copy.save(reading)
     const isKnown = this.#shown && hasSameBytes(this.#shown.record, reading.record)
     this.#shown = reading
     if (isKnown) return
     try {
       const value = this.register.open(reading)
-      if (value || !this.#isNull) this.listener.replace(value)
+      if (value || !this.#isNull) this.#pass(value)
       this.#isNull = !value
     } catch (error) {
       console.error('%s', `srpnode: ${this.label} skips a version: ${error.message}`)
@@ -147,7 +168,8 @@ const hasSameBytes = (a, b) =>
  * @param {Page} page
  * @param {Listed} [known]
  */
-function isNextVersion({ more, records }, known) {
+function isNextVersion({ cursor, more, records }, known) {
   if (!known?.bytes || more || records.length !== 1) return false
-  return records[0].committedMs >= known.committedMs
+  const isLater = positionOf(cursor) > positionOf(known.cursor)
+  return isLater && records[0].committedMs >= known.committedMs
 }
