@@ -1,7 +1,11 @@
-"""Measures whether a value ages: python -m bench.values [ENGINE ...] [--changes N ...]
+"""Measures values from Python: python -m bench.values [PART ...] [--changes N ...]
 
-A Python client changes a to-do list of 50 items. At each age, changes and events of that size take
-turns. CPU time is that of the client and all servers. It needs root, for a network namespace.
+sqlite, nats  Whether a value ages. A client changes a to-do list of 50 items, and at each age,
+              changes and events of that size take turns. CPU time is that of the client and all
+              servers. Then many members change one value at once.
+distant       A slider and a shared board, on a line with delay.
+
+It needs root, for network namespaces.
 """
 
 import argparse
@@ -14,6 +18,7 @@ from statistics import median
 from typing import Any
 
 from bench.join import count_bytes, measure_cpu_s
+from bench.support.distant_values import measure_distant
 from srpnode import Room, create_secret, join
 from tests.support.base.parallel import enter_own_network
 from tests.support.servers.cluster import Cluster
@@ -23,8 +28,8 @@ APPLICATION = '[[application]]\nname = "list"\nhistory = "7d"'
 ITEMS = [{"id": f"{at:032x}", "text": "x" * 40, "done": False} for at in range(50)]
 ROUNDS = 5
 CALLS = 40  # of each kind in a round
-RIVALS = 10
-RIVAL_UPDATES = 30
+CROWDS = (10, 30), (200, 1)  # members, and the updates of each
+PARTS = ["sqlite", "nats", "distant"]
 
 Call = Callable[[], Awaitable[object]]
 
@@ -64,20 +69,23 @@ async def open_list(url: str, secret: str) -> None:
     print(f"  joining, reading and closing: {(count_bytes() - before) / 1000:.1f} kB")
 
 
-async def contend(url: str) -> None:
+async def contend(url: str, members: int, updates: int) -> None:
     secret = create_secret()
     times_s: list[float] = []
 
     async def count(room: Room) -> None:
-        async with room:
-            call = lambda: room.update_value("count", lambda old: (old or 0) + 1)  # noqa: E731
-            await time_calls(call, RIVAL_UPDATES, times_s)
+        call = lambda: room.update_value("count", lambda old: (old or 0) + 1)  # noqa: E731
+        await time_calls(call, updates, times_s)
 
-    rooms = [await join(url, "list", secret) for _ in range(RIVALS)]
+    rooms = [await join(url, "list", secret) for _ in range(members)]
     start_s = time.perf_counter()
-    await asyncio.gather(*map(count, rooms))
+    errors = await asyncio.gather(*map(count, rooms), return_exceptions=True)
     rate = len(times_s) / (time.perf_counter() - start_s)
-    print(f"{RIVALS} members at once: {rate:.0f} updates a second, slowest {max(times_s):.1f} s")
+    print(
+        f"{members} members at once: {rate:.0f} updates a second, slowest {max(times_s):.1f} s, "
+        f"{sum(map(bool, errors))} failed"
+    )
+    await asyncio.gather(*(room.close() for room in rooms))
 
 
 async def measure(engine: str, ages: list[int]) -> None:
@@ -100,19 +108,23 @@ async def measure(engine: str, ages: list[int]) -> None:
                 await open_list(site.url, secret)
             await compare(room, pids)
             done = age + 2 * ROUNDS * CALLS
-        await contend(site.url)
+        for members, updates in CROWDS:
+            await contend(site.url, members, updates)
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("engines", nargs="*", default=["sqlite", "nats"])
+    parser.add_argument("parts", nargs="*", default=PARTS)
     parser.add_argument("--changes", nargs="+", type=int, default=[1000, 10_000])
     arguments = parser.parse_args()
-    if not {*arguments.engines} <= {"sqlite", "nats"}:
-        parser.error("the engines are sqlite and nats")
+    if not {*arguments.parts} <= {*PARTS}:
+        parser.error(f"the parts are {', '.join(PARTS)}")
     enter_own_network()
-    for engine in arguments.engines:
-        asyncio.run(measure(engine, arguments.changes))
+    for part in arguments.parts:
+        if part == "distant":
+            measure_distant()
+        else:
+            asyncio.run(measure(part, arguments.changes))
 
 
 if __name__ == "__main__":
