@@ -143,13 +143,14 @@ def test_a_photo_travels_as_an_attachment(room, sample, language, tmp_path):
 
 
 def test_values_are_set_changed_and_watched(room, sample, language):
-    room.set_value("items", ["tea"])
+    room.set_value("settings", {"language": "de"})
 
     with sample("values", "Set, change and watch", ROOM[language], "await room.close()") as program:
         assert (program.finish(), program.log) == (0, "")
 
-    assert b"tea" in program.output
-    assert (room.get_value("items").data, room.get_value("title")) == (["tea", "milk"], None)
+    assert b"language" in program.output
+    assert room.get_value("settings").data == {"language": "de", "theme": "dark"}
+    assert room.get_value("title") is None
 
 
 def test_a_large_file_goes_from_disk_to_disk(room, sample, language, tmp_path):
