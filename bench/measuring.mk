@@ -69,6 +69,7 @@ ifeq ($(ARGS),)
 	python -m bench.pages messages
 	python -m bench.pages megabyte
 	python -m bench.pages pairings
+	python -m bench.visits
 endif
 
 # The programs that the benchmarks compare with.

@@ -41,11 +41,14 @@ PAGES_PORT = 9000
 PAGES = f"http://{INTRODUCERS[0]}:{PAGES_PORT}"
 SERVER = f"http://{INTRODUCERS[0]}:3516"
 SECRET = create_secret()
+LIST_SECRET = create_secret()
 LINES = 50
 CHANGES = 3000
 ITEMS = 40
-FIRST_VISITS = 3  # after these, Chromium has cached the compiled code
+BATCH = 100
+FIRST_VISITS = 3  # which fill the browser's caches, and are not counted
 REST_S = 1.5  # for the browser to finish its start, and for the page to store its data
+QUIET_BYTES = 1500  # in that time: only keepalives
 
 LOCAL_FIRST = ", { state: location.pathname, localFirst: true })"
 REGISTER = """
@@ -68,6 +71,10 @@ const waitFor = text => new Promise(resolve => {
 })
 window.timesMs = Promise.all(TEXTS.map(waitFor))
 """
+WORKER_READY = """{
+  const workers = navigator.serviceWorker
+  workers.getRegistration().then(registration => registration && workers.ready)
+}"""
 
 
 @dataclass(frozen=True)
@@ -132,15 +139,24 @@ async def write_lines(texts: list[str]) -> None:
 
 
 async def write_items(names: list[str]) -> None:
-    async with await join(SERVER, "hello", SECRET[::-1]) as room:
-        for name in names:
-            await room.send("item", {"name": name, "status": "needed"}, timeout_s=DEADLINE_S)
+    async with await join(SERVER, "hello", LIST_SECRET) as room:
+        for start in range(0, len(names), BATCH):
+            items = [{"name": name, "status": "needed"} for name in names[start : start + BATCH]]
+            await asyncio.gather(*(room.send("item", item, timeout_s=DEADLINE_S) for item in items))
 
 
 def count_bytes() -> int:
     """What has crossed the link of this thread's namespace."""
     counters = re.search(r"lan:(.*)", Path("/proc/thread-self/net/dev").read_text())[1].split()
     return int(counters[0]) + int(counters[8])
+
+
+async def wait_for_quiet() -> None:
+    while True:
+        before = count_bytes()
+        await asyncio.sleep(REST_S)
+        if count_bytes() - before < QUIET_BYTES:
+            return
 
 
 async def time_page(url: str, texts: list[str], slowdown: int) -> Visit:
@@ -154,9 +170,8 @@ async def time_page(url: str, texts: list[str], slowdown: int) -> Visit:
         await tab.ask("Page.navigate", url=url)
         shown_ms, current_ms = await tab.evaluate("timesMs")
         await tab.ask("Emulation.setCPUThrottlingRate", rate=1)
-        if "worker.js" in await tab.evaluate("document.documentElement.outerHTML") or "list" in url:
-            await tab.evaluate("navigator.serviceWorker.ready.then(() => {})")
-        await asyncio.sleep(REST_S)
+        await tab.evaluate(WORKER_READY)
+        await wait_for_quiet()
         return Visit(shown_ms, current_ms, (count_bytes() - before) / 1000)
 
 
@@ -211,7 +226,7 @@ def measure_list(phone: Phone, servers: Namespace, runs: int) -> None:
         servers.call(asyncio.run, write_items(list(names)))
 
     write(*(f"item {number % ITEMS}" for number in range(CHANGES)))
-    url = f"{SERVER}/srp/examples/list/#{SECRET[::-1]}"
+    url = f"{SERVER}/srp/examples/list/#{LIST_SECRET}"
     measure(phone, {f"shopping list after {CHANGES} changes": url}, write, runs)
 
 
