@@ -31,6 +31,14 @@ export function makeActions(findPage) {
       for (const cursor of content.querySelectorAll('.cm-ySelectionCaret')) cursor.remove()
       return { text: content.textContent, names }
     },
+    /** The rows of the shopping list. */
+    items() {
+      const describe = row =>
+        row.querySelector('span').textContent +
+        (row.querySelector('input').checked ? ' (bought)' : '') +
+        (row.querySelector('small').hidden ? '' : ' (not sent)')
+      return { items: [...(findPage()?.querySelectorAll('#items li') ?? [])].map(describe) }
+    },
     store: ({ item, value }) => localStorage.setItem(item, value),
     scrollToTop({ selector }) {
       find(selector).scrollTop = 0

@@ -1,0 +1,304 @@
+"""The shopping list with its real service worker, under a path of a reverse proxy."""
+
+import contextlib
+import json
+import socket
+from types import SimpleNamespace
+
+import pytest
+
+from srpnode.sync import create_secret, join
+from tests.browser.front import PATH, Front
+from tests.support.base.waiting import DEADLINE_S, eventually
+from tests.support.clients.manual import shell
+from tests.support.clients.pages import Browser, WebServer, poll
+from tests.support.clients.visiting import leave, sees, visit
+from tests.support.lab.fixtures import laboratory
+from tests.support.servers.site import Site
+from tools.node import web_dir
+
+__all__ = ["laboratory"]
+
+pytestmark = [pytest.mark.full, pytest.mark.xdist_group("list")]  # they share two browsers
+
+HERE = SimpleNamespace(enter=list, socket=socket.socket)  # the namespace of the test's process
+LIST = f"{PATH}/srp/examples/list/"
+
+
+def start_server(history="7d"):
+    web_dir()
+    return Site("[[application]]", 'name = "hello"', f'history = "{history}"', gateway=False)
+
+
+class Tab:
+    """The list in one tab. An item reads "milk", "milk (bought)" or "milk (not sent)"."""
+
+    def __init__(self, page):
+        self.page = page
+
+    def open(self, secret=""):
+        visit(self.page, f"{LIST}#{secret}" if secret else LIST)
+
+    def install(self, secret):
+        self.open(secret)
+        self.is_current()
+        self.page.request("waitForWorker")
+
+    def add(self, name):
+        self.page.request("type", selector="#line", text=name)
+        sees(self.page, name)
+
+    def buy(self, name):
+        self.page.request("click", selector=f'li:has([aria-label="Remove {name}"]) input')
+
+    def remove(self, name):
+        self.page.request("click", selector=f'[aria-label="Remove {name}"]')
+
+    def read(self):
+        return self.page.request("items")["items"]
+
+    def shows(self, *items):
+        poll(lambda: self.read() == list(items), lambda: f"{items}, but {self.read()}")
+
+    def is_current(self):
+        poll(lambda: self.page.request("has", selector="[data-synced=true]"), "the server's list")
+
+
+class User:
+    """A browser with two tabs."""
+
+    def __init__(self, kind, driver, front):
+        self._names, self._driver = (kind, f"{kind}-tab"), driver
+        self._make_tabs()
+        self.browser = Browser(kind, HERE, f"{front.origin}/tabs?name={kind}")
+        self._await_tabs()
+
+    def _make_tabs(self):
+        for name in self._names:
+            self._driver.pages.pop(name, None)
+        self.tab, self.other_tab = (Tab(self._driver.page(name)) for name in self._names)
+
+    def _await_tabs(self):
+        for page in (self.tab.page, self.other_tab.page):
+            page.wait(lambda at=page: at.events(at.name, "loaded"), lambda: "a tab", DEADLINE_S)
+
+    def reopen(self):
+        """Quits the browser, and starts the list as an installed application does."""
+        self.browser.stop()
+        self._make_tabs()
+        self.browser.start()
+        self._await_tabs()
+        self.tab.open()
+
+
+@pytest.fixture(scope="module")
+def stage(laboratory):
+    with contextlib.ExitStack() as stack:
+        site = stack.enter_context(start_server())
+        driver = stack.enter_context(WebServer(HERE, "127.0.39.1", list, port=0))
+        front = stack.enter_context(contextlib.closing(Front(driver.origin)))
+        users = {}
+
+        def find_user(kind):
+            if kind not in users:
+                users[kind] = User(kind, driver, front)
+                stack.callback(users[kind].browser.close)
+            return users[kind]
+
+        yield SimpleNamespace(site=site, front=front, users=users, find_user=find_user)
+
+
+@pytest.fixture
+def front(stage):
+    front = stage.front
+    front.server, front.drops_reads, front.edits = stage.site.url, False, {}
+    front.set_line("up")
+    yield front
+    for user in stage.users.values():
+        leave(user.tab.page)
+        leave(user.other_tab.page)
+
+
+@pytest.fixture(params=["chromium", pytest.param("firefox", marks=pytest.mark.long)])
+def user(stage, front, request):
+    return stage.find_user(request.param)
+
+
+@pytest.fixture
+def secret():
+    return create_secret()
+
+
+def write(server, secret, *names, status="needed"):
+    """Another member edits the list."""
+    with join(server.url, "hello", secret) as room:
+        for name in names:
+            room.send("item", {"name": name, "status": status})
+
+
+def test_two_users_edit_offline_across_restarts_and_end_with_one_list(stage, front, secret):
+    alice, bob = stage.find_user("chromium"), stage.find_user("firefox")
+    write(stage.site, secret, "milk", "eggs")
+    for user in (alice, bob):
+        user.tab.install(secret)
+
+    front.set_line("down")
+    alice.tab.add("tea")
+    bob.tab.add("bread")
+    for user in (alice, bob):
+        user.reopen()
+    alice.tab.shows("milk", "eggs", "tea (not sent)")
+    bob.tab.shows("milk", "eggs", "bread (not sent)")
+    assert "expires 7 days after its last change" in sees(bob.tab.page, "offline")
+    alice.tab.buy("milk")
+    bob.tab.remove("eggs")
+    alice.tab.shows("milk (bought) (not sent)", "eggs", "tea (not sent)")
+    bob.tab.shows("milk", "bread (not sent)")
+    assert alice.tab.page.request("audit")["found"] == []
+    front.set_line("up")
+
+    poll(lambda: sorted(alice.tab.read()) == ["bread", "milk (bought)", "tea"], alice.tab.read)
+    bob.tab.shows(*alice.tab.read())
+
+
+def test_two_tabs_edit_offline_and_one_closes_for_good(stage, front, user, secret):
+    write(stage.site, secret, "milk")
+    user.tab.install(secret)
+    user.other_tab.install(secret)
+
+    front.set_line("down")
+    user.tab.add("tea")
+    user.other_tab.add("bread")
+    leave(user.other_tab.page)
+    user.tab.open(secret)
+    user.tab.shows("milk", "tea (not sent)", "bread (not sent)")
+    user.other_tab.open(secret)
+    sees(user.other_tab.page, "milk")
+    user.other_tab.buy("milk")
+    front.set_line("up")
+
+    poll(lambda: sorted(user.tab.read()) == ["bread", "milk (bought)", "tea"], user.tab.read)
+    user.other_tab.shows(*user.tab.read())
+
+
+def test_a_reader_that_lags_behind_its_confirmations_skips_no_edit(stage, front, user, secret):
+    user.tab.install(secret)
+    front.drops_reads = True
+    write(stage.site, secret, "bread")
+    user.tab.add("tea")
+    user.tab.shows("tea")
+
+    front.set_line("down")
+    user.tab.open(secret)
+    user.tab.shows("tea")
+    front.drops_reads = False
+    front.set_line("up")
+
+    user.tab.shows("bread", "tea")
+
+
+def test_a_repeated_visit_shows_the_list_before_any_response(stage, front, user, secret):
+    write(stage.site, secret, "milk")
+    user.tab.install(secret)
+    leave(user.tab.page)
+    front.set_line("silent")
+
+    user.tab.open(secret)
+
+    user.tab.shows("milk")
+    assert user.tab.page.request("has", selector="[data-synced=false]")
+
+
+def return_to(front, user, secret, *stale):
+    """Opens the list offline, where it has the stale items, and then lets it reach the server."""
+    front.set_line("down")
+    user.tab.open(secret)
+    user.tab.shows(*stale)
+    front.set_line("up")
+    user.tab.is_current()
+
+
+def test_after_a_purge_the_screen_has_only_the_new_items(stage, front, user, secret):
+    write(stage.site, secret, "milk", "eggs")
+    user.tab.install(secret)
+    leave(user.tab.page)
+
+    shell("srpnode history purge --application hello", stage.site.node)
+    write(stage.site, secret, "tea")
+
+    return_to(front, user, secret, "milk", "eggs")
+    user.tab.shows("tea")
+    return_to(front, user, secret, "tea")
+
+
+def test_after_a_restore_the_screen_has_the_backup_and_the_new_items(
+    stage, front, user, secret, tmp_path
+):
+    write(stage.site, secret, "milk")
+    shell(f"srpnode history export {tmp_path}/backup", stage.site.node)
+    write(stage.site, secret, "eggs")
+    user.tab.install(secret)
+    leave(user.tab.page)
+
+    with start_server() as restored:
+        shell(f"srpnode history import {tmp_path}/backup", restored.node)
+        write(restored, secret, "tea", "bread")
+        front.server = restored.url
+
+        return_to(front, user, secret, "milk", "eggs")
+        user.tab.shows("milk", "tea", "bread")
+        leave(user.tab.page)
+
+
+def test_expired_items_leave_the_screen(front, user, secret):
+    with start_server("2s") as site, join(site.url, "hello", secret) as room:
+        front.server = site.url
+        user.tab.install(secret)
+        user.tab.add("milk")
+        user.tab.shows("milk")
+        leave(user.tab.page)
+
+        eventually(lambda: not room.latest("item"), "the expiry")
+
+        return_to(front, user, secret, "milk")
+        user.tab.shows()
+        leave(user.tab.page)
+
+
+def test_an_upgrade_replaces_the_files_all_together(front, user, secret):
+    asked = []
+
+    def fail(_):
+        asked.append(True)
+        return 502, b""
+
+    def has_new_files():
+        user.tab.open(secret)
+        user.tab.is_current()
+        text = user.tab.page.request("text")
+        assert ("New page" in text) == ("New library" in text)
+        return "New page" in text
+
+    user.tab.install(secret)
+    front.edits = {
+        "/list/": lambda body: (200, body + b"New page"),
+        "/srpnode.js": fail,
+    }
+    assert not has_new_files()
+    eventually(lambda: len(asked) >= 2, "a comparison and a download")
+    assert not has_new_files()
+
+    front.edits["/srpnode.js"] = lambda body: (200, body + b"\ndocument.body.append('New library')")
+    poll(has_new_files, "the new files", nap_s=1)
+
+    front.set_line("down")
+    user.tab.open(secret)
+    sees(user.tab.page, "New library")
+
+
+def test_the_server_has_the_manifest_and_its_icon(stage):
+    folder = LIST.removeprefix(PATH)
+
+    (icon,) = json.loads(stage.site.get(f"{folder}manifest.json").body)["icons"]
+
+    assert stage.site.get(folder + icon["src"]).headers["Content-Type"] == icon["type"]
