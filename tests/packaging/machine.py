@@ -157,3 +157,17 @@ class Machine:
             subprocess.run(["find", group, "-depth", "-type", "d", "-delete"], capture_output=True)
         with contextlib.suppress(OSError):
             os.unlink(f"{self.directory}.log")
+
+
+def connect(machines: dict[str, Machine]) -> None:
+    """Gives each machine its address in a common private network."""
+    hub = next(iter(machines.values())).namespace
+    lines = [f"ip -n {hub} link add hub up type bridge"]
+    for index, (address, machine) in enumerate(machines.items()):
+        own = machine.namespace
+        lines += (
+            f"ip -n {hub} link add port{index} up master hub type veth peer name lan netns {own}",
+            f"ip -n {own} address add {address}/24 dev lan",
+            f"ip -n {own} link set lan up",
+        )
+    subprocess.run(["sh", "-ec", "\n".join(lines)], check=True)

@@ -68,6 +68,13 @@ def configure(machine, text):
     machine.path(f"{CONF}.d/test.toml").write_text(text)
 
 
+def forget_history(machine):
+    """Stops the server, so that the next test on this machine finds no trace of a history."""
+    systemctl(machine, "stop", "srpnode")
+    files = "srpnode-http/* srpnode/histories.json srpnode/stamps.json srpnode/backup.json"
+    machine.run("sh", "-ec", f"cd /var/lib; rm -f {files}")
+
+
 def override(machine, unit, *lines):
     """Does what `systemctl edit` does."""
     folder = machine.path(f"/etc/systemd/system/{unit}.service.d")

@@ -16,6 +16,7 @@ from tests.packaging.server import (
     apt,
     conditions_of,
     configure,
+    forget_history,
     install,
     journal_of,
     override,
@@ -115,6 +116,7 @@ def test_the_manual_restores_the_two_files_of_an_earlier_release(machine):
 
     assert machine.path(CONF).read_text() == conf
     assert '"kept"' in machine.run("srpnode", "listen", "news", "-n1", *LOGGED).stdout
+    forget_history(machine)
 
 
 @pytest.mark.parametrize("command", ["info", "doctor"])

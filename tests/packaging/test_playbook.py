@@ -12,7 +12,7 @@ import pytest
 
 from srpnode import mint
 from tests.packaging import writer
-from tests.packaging.machine import ROOT, Machine, MachineError
+from tests.packaging.machine import ROOT, Machine, MachineError, connect
 from tests.packaging.server import missing, package
 from tests.support.base.waiting import DEADLINE_S, eventually
 from tests.support.clients.release import WITH_FEEDS
@@ -39,15 +39,9 @@ def shell(script, **options):
     return subprocess.run(["sh", "-ec", script], check=True, **options)
 
 
-def connect(machines):
-    hub = machines[0].namespace
-    shell(f"ip -n {hub} link add hub up type bridge")
-    for index, (machine, address) in enumerate(zip(machines, ADDRESSES.values(), strict=True)):
-        own = machine.namespace
-        shell(f"""
-            ip -n {hub} link add port{index} up master hub type veth peer name lan netns {own}
-            ip -n {own} address add {address}/24 dev lan
-            ip -n {own} link set lan up""")
+def introduce(machines):
+    connect(dict(zip(ADDRESSES.values(), machines, strict=True)))
+    for machine in machines:
         with machine.path("/etc/hosts").open("a") as hosts:
             hosts.writelines(f"{at} {name}\n" for name, at in ADDRESSES.items())
 
@@ -70,7 +64,7 @@ def machines(repository):
             made = [stack.enter_context(contextlib.closing(Machine("trixie"))) for _ in ADDRESSES]
         except MachineError as error:
             pytest.skip(f"no machine can be booted here: {error}")
-        connect(made)
+        introduce(made)
         for machine in made:
             machine.path("/etc/apt/sources.list").write_text("")
             shutil.copytree(repository, machine.path("/srv/srpnode"))

@@ -1,0 +1,293 @@
+"""The nightly backup under systemd, and the manual's move to a second machine."""
+
+import contextlib
+import json
+import shutil
+import subprocess
+import sys
+import tempfile
+import textwrap
+from pathlib import Path
+
+import pytest
+
+from tests.packaging.booting import MAIN, OTHER, booted, on_both
+from tests.packaging.machine import ROOT, connect
+from tests.packaging.server import (
+    CONF,
+    HISTORY,
+    NAP_S,
+    apt,
+    conditions_of,
+    configure,
+    exposure,
+    forget_history,
+    install,
+    left_behind,
+    override,
+    process_ids,
+    show,
+    status_of,
+    systemctl,
+)
+from tests.support.base.waiting import eventually
+from tests.support.clients.manual import blocks
+from tests.support.servers.cluster import UNPACKED
+from tools.node import node
+
+pytestmark = pytest.mark.full
+
+FOLDER = "/var/backups/srpnode"
+SERVICE, TIMER = "srpnode-backup", "srpnode-backup.timer"
+STRICT = "import urllib.request as r; r.urlopen('http://127.0.0.1:9511/readyz?strict')"
+SEND = """for i in $(seq {}); do head -c 30000 /dev/urandom | base64 -w0; echo; done |
+SRPNODE_SECRET=room srpnode room send said --text --server http://127.0.0.1:3516 --application kept
+"""
+SOON = f"""mkdir /run/systemd/system/{TIMER}.d; cd /run/systemd/system/{TIMER}.d
+printf '[Timer]\\nOnActiveSec=1\\nRandomizedDelaySec=0\\nAccuracySec=1' >soon.conf
+systemctl daemon-reload; systemctl restart {TIMER}"""
+# The second loop has only built-in commands, so that it is quicker than the backup.
+KILL = f"""systemctl start --no-block {SERVICE}
+until pid=$(systemctl show --value -p MainPID {SERVICE}); [ $pid != 0 ]; do :; done
+until set -- {FOLDER}/.srpnode-partial-*; [ -e "$1" ]; do :; done
+kill -KILL $pid
+until systemctl --quiet is-failed {SERVICE}; do sleep 0.1; done"""
+NATS = """[history]
+engine = "nats://127.0.0.1"
+replicas = 1
+credentials_file = "/etc/srpnode-nats.secret"
+"""
+NATS_SECRET = (
+    "umask 027; cd /etc; echo sesame >srpnode-nats.secret; chgrp srpnode-http *nats.secret"
+)
+CUT = "srpnode-20990101T000000Z.tar"
+OFF = "disabled", "inactive"
+MOVER = "tests/packaging/mover.mjs"
+NAME = "node.example.org"
+PUBLIC = f"""private_network = true
+[http]
+listen = "0.0.0.0:3516"
+[access]
+federation_secret_file = "/etc/shop.secret"
+{HISTORY}"""
+SECRET = """umask 027; cd /etc; head -c 32 /dev/urandom | sha256sum | cut -c -64 >shop.secret
+chgrp srpnode shop.secret"""
+
+
+def follow_manual(machine, heading):
+    script = textwrap.dedent(blocks("docs/server/backup.md", "sh", heading)[0])
+    return machine.run("sh", "-ec", script).stdout
+
+
+def list_backups(machine):
+    return machine.run("ls", "-A", FOLDER).stdout.split()
+
+
+def list_strangers(machine):
+    """The files in the services' directories that do not belong to their user."""
+    script = "for u in srpnode srpnode-web srpnode-http; do find /var/lib/$u ! -user $u; done"
+    return machine.run("sh", "-ec", script).stdout.split()
+
+
+def describe_backup(machine):
+    findings = json.loads(machine.run("srpnode", "doctor", "--json", check=False).stdout)
+    return [(at["state"], at["text"]) for at in findings if at["check"].startswith("backup")]
+
+
+@pytest.fixture
+def server(machine):
+    """It has more than a megabyte of history."""
+    configure(machine, f"private_network = true\n{HISTORY}")
+    systemctl(machine, "restart", "srpnode")
+    machine.run("sh", "-ec", SEND.format(40))
+    yield machine
+    machine.run("sh", "-c", f"systemctl disable --now {TIMER}; umount {FOLDER}; rm -rf {FOLDER}")
+    forget_history(machine)
+
+
+@on_both
+def test_the_timer_makes_backups_and_a_purge_leaves_them(server):
+    assert show(server, "UnitFileState", TIMER) == "disabled"
+    ((state, text),) = describe_backup(server)
+    assert (state, TIMER in text) == ("fine", True)
+    assert exposure(server, SERVICE) <= 2.5
+
+    follow_manual(server, "Back up every night")
+    (first,) = list_backups(server)
+    server.run("sh", "-ec", SOON)
+    eventually(
+        lambda: first not in status_of(server)["backup"]["last"]["file"], "the timer", nap_s=NAP_S
+    )
+
+    newest = status_of(server)["backup"]["last"]["file"]
+    assert "records of history" in server.run("srpnode", "restore", "--check", newest).stdout
+    assert server.run("stat", "-c%a", FOLDER, newest).stdout.split() == ["700", "600"]
+    assert status_of(server)["backup"]["timer"] == "on"
+    server.run("rm", "-r", f"/run/systemd/system/{TIMER}.d")
+    systemctl(server, "stop", "srpnode")
+    server.run("systemctl", "start", SERVICE)  # now it is the one that creates SQLite's log
+    assert list_strangers(server) == []
+
+    kept = list_backups(server)
+    server.path(f"{CONF}.d/test.toml").unlink()
+    apt(server, "purge", "srpnode", "srpnode-web")
+    assert list_backups(server) == kept
+    assert left_behind(server) == []
+    install(server)
+    assert (show(server, "UnitFileState", TIMER), show(server, "ActiveState", TIMER)) == OFF
+
+
+def test_a_full_disk_a_kill_and_a_cut_file_leave_the_last_good_backup(server):
+    server.run("sh", "-ec", f"mkdir {FOLDER}; mount -t tmpfs -o size=32m none {FOLDER}")
+    override(server, SERVICE, "Environment=OPTIONS=--keep=1")
+    follow_manual(server, "Back up every night")
+    (good,) = list_backups(server)
+
+    server.run(
+        "sh",
+        "-c",
+        f"cat /dev/zero >{FOLDER}/filler; truncate -s -100k {FOLDER}/filler",
+        check=False,
+    )
+    assert server.run("systemctl", "start", SERVICE, check=False).returncode
+    assert "make room" in server.run("journalctl", "-u", SERVICE).stdout
+    assert list(conditions_of(server)) == ["backup_failed"]
+    server.run("python3", "-c", STRICT)
+    server.run("rm", f"{FOLDER}/filler")
+    assert list_backups(server) == [good]
+
+    server.run("sh", "-ec", f"cd {FOLDER}; head -c 1000000 {good} >{CUT}")
+    assert "damaged" in server.run("srpnode", "restore", f"{FOLDER}/{CUT}", check=False).stderr
+
+    server.run("sh", "-ec", KILL)
+    assert show(server, "Result", SERVICE) == "signal"
+    assert "backup_failed" in conditions_of(server)
+    assert {good, CUT} < set(list_backups(server))
+    server.run("srpnode", "restore", "--check", f"{FOLDER}/{good}")
+
+    server.run("systemctl", "start", SERVICE)
+    assert conditions_of(server) == {}
+    assert list_backups(server) == [Path(status_of(server)["backup"]["last"]["file"]).name, CUT]
+
+
+@pytest.mark.long
+def test_a_removal_stops_the_timer_and_a_new_installation_resumes_it(server):
+    server.run("systemctl", "enable", "--now", TIMER)
+
+    apt(server, "remove", "srpnode", "srpnode-web")
+    assert show(server, "ActiveState", TIMER) != "active"
+    install(server)
+
+    assert show(server, "ActiveState", TIMER) == "active"
+
+
+@pytest.mark.long
+def test_history_on_another_disk_needs_the_documented_override(server):
+    systemctl(server, "stop", "srpnode")
+    server.run("sh", "-ec", "cp -a /var/lib/srpnode-http /srv/history")
+    configure(server, f'http.state_dir = "/srv/history"\n{HISTORY}')
+
+    assert server.run("systemctl", "start", SERVICE, check=False).returncode
+    assert "ReadWritePaths=/srv/history" in server.run("journalctl", "-u", SERVICE).stdout
+    override(server, SERVICE, "ReadWritePaths=/srv/history")
+    server.run("systemctl", "start", SERVICE)
+
+
+@pytest.mark.long
+def test_the_sandbox_lets_a_backup_reach_nats(machine):
+    program = UNPACKED / "usr/sbin/nats-server"
+    with tempfile.TemporaryDirectory() as store:
+        command = machine.network(program, "-a", "127.0.0.1", "--auth=sesame", "-js", "-sd", store)
+        with subprocess.Popen(command) as nats:
+            try:
+                machine.run("sh", "-ec", NATS_SECRET)
+                configure(machine, NATS + HISTORY)
+                systemctl(machine, "restart", "srpnode")
+                machine.run("sh", "-ec", SEND.format(3))
+                machine.run("systemctl", "start", SERVICE)
+            finally:
+                nats.kill()
+    systemctl(machine, "stop", "srpnode")
+    script = f"rm /etc/srpnode-nats.secret; srpnode restore {FOLDER}/*; rm -r {FOLDER}"
+
+    said = machine.run("sh", "-ec", script).stdout
+
+    assert "3 records of history" in said
+    assert "--with-history" in said
+    assert machine.run("stat", "-c%a %G", "/etc/srpnode-nats.secret").stdout == "640 srpnode-http\n"
+    forget_history(machine)
+
+
+class Client:
+    """Runs in the old machine's network, where a file of the test stands in for DNS."""
+
+    def __init__(self, machine, hosts, *program):
+        self._log = hosts.with_name(program[-1].replace("/", "_"))
+        bind = "unshare", "--mount", "sh", "-ec", f'mount --bind {hosts} /etc/hosts; exec "$@"', ""
+        command = machine.network(*bind, *program, f"http://{NAME}:3516", f"{self._log}.state")
+        with self._log.open("w") as log:
+            self.process = subprocess.Popen(command, cwd=ROOT, stdin=subprocess.PIPE, stdout=log)
+
+    def said(self, word):
+        assert self.process.poll() is None
+        lines = self._log.read_text().split("\n")[:-1]
+        return [line.split()[1] for line in lines if line.startswith(word)]
+
+    def close(self):
+        self.process.kill()
+        self.process.wait()
+
+
+def await_new_events(clients):
+    """Each client has consumed an event that the other one queued from now on."""
+    counts = [len(client.said("queued")) for client in clients]
+    wanted = {f"{name}-{count + 1}" for name, count in zip(("python", "node"), counts, strict=True)}
+    eventually(
+        lambda: all(wanted <= {*each.said("consumed")} for each in clients),
+        str(wanted),
+        nap_s=NAP_S,
+    )
+
+
+@pytest.mark.long
+def test_running_clients_lose_and_repeat_nothing_in_a_move(tmp_path):
+    hosts = tmp_path / "hosts"
+    hosts.write_text(f"10.0.0.1 {NAME}\n")
+    with booted(MAIN) as old, booted(OTHER) as new, contextlib.ExitStack() as stack:
+        connect({"10.0.0.1": old, "10.0.0.2": new})
+        install(old)
+        install(new)
+        old.run("sh", "-ec", SECRET)
+        configure(old, PUBLIC)
+        systemctl(old, "restart", "srpnode")
+        before = json.loads(old.run("srpnode", "info", "--json").stdout)
+        programs = (sys.executable, "-m", "tests.packaging.mover"), (node(), MOVER)
+        clients = [
+            stack.enter_context(contextlib.closing(Client(old, hosts, *at))) for at in programs
+        ]
+        await_new_events(clients)
+
+        follow_manual(old, "Move to a new server")
+        shutil.copy(old.path("/root/srpnode.tar"), new.path("/root"))
+        follow_manual(new, "Restore a server")
+        hosts.write_text(f"10.0.0.2 {NAME}\n")
+
+        await_new_events(clients)
+        for client in clients:
+            client.process.stdin.close()
+        eventually(lambda: all(client.said("ended") for client in clients), "the writers to end")
+        python, javascript = (client.said("queued") for client in clients)
+        readers = [(client, how) for client in clients for how in ("consumed", "heard")]
+        last = {python[-1], javascript[-1]}
+        eventually(
+            lambda: all(last <= {*at.said(how)} for at, how in readers), str(last), nap_s=NAP_S
+        )
+        for client, how in readers:
+            assert sorted(client.said(how), key=lambda at: at[0]) == javascript + python
+        after = json.loads(new.run("srpnode", "info", "--json").stdout)
+        assert [(at["peerId"], at["web"]) for at in after] == [
+            (at["peerId"], at["web"]) for at in before
+        ]
+        assert (conditions_of(new), list_strangers(new)) == ({}, [])
+        assert process_ids(old) == [0, 0, 0]
+        new.run("srpnode", "check")
