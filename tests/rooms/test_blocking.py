@@ -194,7 +194,7 @@ def test_ctrl_c_interrupts_each_call(program):
 
 
 def test_a_signal_handler_can_send_wherever_it_interrupts_a_call(room, program):
-    """A signal can take effect anywhere, so a tracer raises one at each new line."""
+    """A signal can take effect anywhere, so a tracer interrupts each call at a new line."""
     code = """
     import signal
     room = join()
@@ -202,20 +202,18 @@ def test_a_signal_handler_can_send_wherever_it_interrupts_a_call(room, program):
     seen = set()
     def interrupt(frame, *_):
         place = frame.f_code, frame.f_lineno, frame.f_back.f_code, frame.f_back.f_lineno
-        if place not in seen:
-            seen.add(place)
-            signal.raise_signal(signal.SIGUSR1)
-        return interrupt
-    def call():
-        room.send("said", "sent")
-        room.consume("said", lambda event: print(event.data), after="start", until="end")
-    call()
-    sys.settrace(interrupt)
-    call()
-    sys.settrace(None)
+        if place in seen:
+            return interrupt
+        seen.add(place)
+        sys.settrace(None)
+        signal.raise_signal(signal.SIGUSR1)
+    for call in (lambda: room.send("said"), lambda: room.update_value("n", lambda n: (n or 0) + 1)):
+        while not sys.gettrace():
+            sys.settrace(interrupt)
+            call()
+        sys.settrace(None)
     """
     with program(code) as script:
-        assert [script.line() for _ in range(3)] == ["sent"] * 3
         assert script.finish() == 0
 
     assert room.latest("signal")
