@@ -243,11 +243,12 @@ cdef inline void introduce_to_members(State *s, Packet *join, bint joined_before
     cdef srp.Peer *joiner = join.sender
     cdef srp.Peer *other
     start(s, &x, join, False)
-    x.is_whole = whole_room.check_fit(s, join)
+    x.is_whole = whole_room.is_offered(s, join)
     choice.count = 0
     if lookup.is_lookup(join):
         lookup.take_wanted(s, &choice, join)
-    elif x.is_whole and whole_room.is_requested(join):
+    elif x.is_whole and whole_room.is_requested(join) \
+            and whole_room.check_rate(s, join, joiner.introductions):
         whole_room.take_members(s, &choice, join)
     else:
         selection.take_members(s, &choice, join, enough_introductions(s, join), met)
