@@ -84,7 +84,7 @@ cdef inline int stream(State *s, Packet *packet) noexcept nogil:
     cdef int result
     if packet.frame.type != srp.STREAM or packet.frame.field[srp.USR3].len != 32:
         return -srp.EINVAL
-    result = paths.choose(s, name, packet.frame.size, &p)
+    result = paths.choose(s, name, packet.frame.size, paths.is_handshake(packet), &p)
     if result != 0:
         return result
     if not output.send(s, p, packet.data, packet.frame.size, output.COMMON):
@@ -102,7 +102,7 @@ cdef inline int carry(State *s, const srp.Datagram *items, uint32_t count) noexc
         return -srp.EINVAL
     for i in range(count):
         largest = max(largest, items[i].len)
-    result = paths.choose(s, items[0].data + frame.field[srp.USR3].at, largest, &p)
+    result = paths.choose(s, items[0].data + frame.field[srp.USR3].at, largest, False, &p)
     if result != 0:
         return result
     for i in range(count):

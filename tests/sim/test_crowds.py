@@ -4,9 +4,10 @@ import ipaddress
 
 import pytest
 
-from srpnode.core import node
+from srpnode.core import codec, node
 from tests.sim.crowds import count_known, enter, gather, is_sampled
-from tests.sim.rooms import PEERS, PORT_RESTRICTED, SYMMETRIC, Internet
+from tests.sim.rooms import OTHERS, PEERS, PORT_RESTRICTED, SYMMETRIC, Internet
+from tests.support.core.world import CLUSTER, SUB
 
 
 @pytest.mark.parametrize("nat", [PORT_RESTRICTED, pytest.param(SYMMETRIC, marks=pytest.mark.full)])
@@ -55,11 +56,39 @@ def test_other_rooms_and_those_beyond_a_limit_get_a_sample_and_know_it(join, lim
     assert is_sampled(newcomer)
 
 
+def test_a_member_that_joins_too_often_makes_nobody_think_that_the_room_is_too_large():
+    internet = Internet(introductions_per_minute=200)
+    *members, hasty = gather(internet, 40)
+
+    for _ in range(6):
+        hasty.command(node.LEAVE, CLUSTER + SUB)
+        hasty.command(node.JOIN_WHOLE, CLUSTER + SUB)
+        internet.wait(2)
+
+    assert not any(map(is_sampled, [*members, hasty]))
+
+
 def test_a_room_of_exactly_the_limit_is_whole():
     internet = Internet(room_members=40)
     *_, last = gather(internet, 40)
     internet.wait(3)
     assert (count_known(last), is_sampled(last)) == (39, False)
+
+
+def test_relayed_handshakes_cause_no_rapid_probes():
+    """The newcomer is too slow to respond, and probes of a path in use would take 50 datagrams."""
+    internet = Internet()
+    member, newcomer = enter(internet, nat=SYMMETRIC), enter(internet, nat=SYMMETRIC, group=OTHERS)
+    internet.wait(10)
+    internet.restrict(newcomer.host, internet.nodes)
+    before = internet.world.traffic(PEERS)["sent"]
+    ends = {"subcluster_id": SUB[:16], "usr3": newcomer.id, "usr4": member.id}
+
+    for salt in range(5):
+        member.command(node.STREAM, codec.encode(codec.STREAM, message=bytes([1, salt]), **ends))
+        internet.wait(1)
+
+    assert 5 <= internet.world.traffic(PEERS)["sent"] - before < 15
 
 
 # --- confirmations ---

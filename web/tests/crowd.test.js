@@ -83,6 +83,43 @@ test('the first broadcast waits as long as handshakes succeed', async () => {
   assert.equal(await lab.wait(teacher.room.broadcast('news', 'task')), 7)
 })
 
+/** From now on, a host needs so long for each datagram. Its timers stay punctual. */
+function slowDown(lab, host, costMs) {
+  const { link } = host.net
+  const take = link.take.bind(link)
+  host.busyUntilMs = 0
+  link.take = (...what) => {
+    host.busyUntilMs = Math.max(host.busyUntilMs, lab.nowMs) + costMs
+    lab.after(host.busyUntilMs - lab.nowMs, () => take(...what))
+  }
+}
+
+test('a class of slow members meets, and catches up with its datagrams [full]', async () => {
+  const lab = new Lab()
+  const router = lab.router()
+  const pupils = []
+  while (pupils.length < 12) {
+    pupils.push(await enter(lab, { router }))
+    slowDown(lab, pupils.at(-1), 40)
+    await lab.pass(500)
+  }
+
+  await lab.pass(70_000)
+
+  assert.deepEqual(new Set(pupils.map(pupil => pupil.members.length)), new Set([11]))
+  assert.ok(pupils.every(pupil => pupil.busyUntilMs < lab.nowMs + 1000))
+  assert.ok(lab.node.bytes < 5_000_000, `${lab.node.bytes} bytes`)
+})
+
+test('members meet although their direct path carries only pings', async () => {
+  const lab = new Lab()
+  lab.isDropped = (from, to, datagram) =>
+    decode(datagram).type === STREAM && (lab.nowMs < 2000 || ![from, to].includes(lab.node))
+  const members = [await enter(lab), await enter(lab)]
+
+  await lab.expect(() => members.every(each => each.members?.length), 20_000)
+})
+
 test('only the rooms of join() ask for every member', async () => {
   const lab = new Lab()
   const packets = tap(lab)

@@ -22,6 +22,7 @@ candidates, which keeps both NATs open until the path returns. A network change,
 noticed, counts as a miss on every route. parting.pxd ends the routes that have no shared room.
 A direct path that answers pings but carries no streams is left as well (stream_check.pxd).
 Acknowledged traffic of a session puts off the probes of a path in use (confirmation.pxd).
+A relayed handshake in a whole room is no use: all members would probe a slow newcomer at once.
 
 Reference peers and older releases answer no relay probes. For them a relay counts as working while
 it answers pings, and introductions and streams are the signs of life.
@@ -47,6 +48,8 @@ cdef enum:
     LEAST_FAILING_US = 3000000  # of probing before a peer is given up
     UNPROBED_KEEP_ALIVES = 16
     RENEW_KEEP_ALIVES = 5       # three renewals before a membership expires
+    SESSION_LABEL_BYTES = 16    # in place of the subcluster ID of a session's frame
+    HELLO = 1                   # the first byte of its handshake
     ASLEEP_US = 5000000         # a timer this late means that the machine was suspended
 
 cdef inline bint is_in_use(const State *s, const Route *r) noexcept nogil:
@@ -253,15 +256,16 @@ cdef inline int64_t leave_us(State *s, const Route *r) noexcept nogil:
     return max(r.heard_us + s.keep_alive_us * 4 // 3,
                failing_us + max(s.keep_alive_us // 3, <int64_t>LEAST_FAILING_US))
 
-cdef inline bint is_mtu_needed(State *s, const Route *r) noexcept nogil:
-    """The member rooms of join() have many paths, most of which never carry a large datagram."""
+cdef inline bint is_of_whole_rooms(State *s, const Route *r) noexcept nogil:
     cdef state.Rooms rooms = r.shared
-    if r.needs_mtu or not routes.has_any(&rooms):
-        return True
     while routes.has_any(&rooms):
         if not routes.take_next(s, &rooms).wants_all:
-            return True
-    return False
+            return False
+    return routes.has_any(&r.shared)
+
+cdef inline bint is_mtu_needed(State *s, const Route *r) noexcept nogil:
+    """The member rooms of join() have many paths, most of which never carry a large datagram."""
+    return r.needs_mtu or not is_of_whole_rooms(s, r)
 
 cdef inline int64_t tend_direct(State *s, Route *r, srp.Peer *p) noexcept nogil:
     cdef int64_t next_us = probe(s, r, p)
@@ -441,7 +445,14 @@ cdef inline void note_probe(State *s, Route *r) noexcept nogil:
         r.heard_us = s.now.us
         r.is_our_turn = True
 
-cdef inline void note_use(State *s, Route *r) noexcept nogil:
+cdef inline bint is_handshake(const Packet *stream) noexcept nogil:
+    cdef srp.Span body = stream.frame.field[srp.MESSAGE]
+    return stream.frame.field[srp.SUBCLUSTER_ID].len == SESSION_LABEL_BYTES and body.len != 0 \
+        and stream.data[body.at] == HELLO
+
+cdef inline void note_use(State *s, Route *r, bint is_hello) noexcept nogil:
+    if is_hello and r.direct == 0 and is_of_whole_rooms(s, r):
+        return
     if not is_in_use(s, r):
         routes.wake(s, r, s.now.us)
     r.used_us = s.now.us
@@ -452,7 +463,7 @@ cdef inline bint take_stream(State *s, Packet *packet) noexcept nogil:
     cdef Route *r = routes.find(s, packet.data + sender.at) if sender.len == 32 else NULL
     if not relay_probe.has_label(packet):
         if r != NULL and not r.is_parted:
-            note_use(s, r)
+            note_use(s, r, is_handshake(packet))
             if not r.answers_probes:
                 r.heard_us = s.now.us
         return False
@@ -472,7 +483,7 @@ cdef inline bint take_stream(State *s, Packet *packet) noexcept nogil:
         on_answer(s, packet, r)
     return True
 
-cdef inline int choose(State *s, const uint8_t *peer_id, uint32_t size,
+cdef inline int choose(State *s, const uint8_t *peer_id, uint32_t size, bint is_hello,
                        srp.Peer **hop) noexcept nogil:
     """Finds the next hop for a stream of the application. 0, -EHOSTUNREACH or -EMSGSIZE."""
     cdef Route *r = routes.get(s, peer_id, False)
@@ -480,7 +491,7 @@ cdef inline int choose(State *s, const uint8_t *peer_id, uint32_t size,
     if r != NULL:
         if not r.answers_probes and r.opening_us == 0:  # nobody has introduced it
             start_exploring(s, r, 0)
-        note_use(s, r)
+        note_use(s, r, is_hello)
         r.needed_us = s.now.us
         if not r.needs_mtu and size > mtu.size_of(mtu.SIZES - 1):
             r.needs_mtu = True

@@ -37,6 +37,7 @@ import { Punch } from './punch.js'
 import { Rebinding } from './rebinding.js'
 import { Relay } from './relay.js'
 import { Sync } from './sync.js'
+import { Timeouts } from './timeouts.js'
 import { isVerdict } from '../wire/token.js'
 
 const VALID_KEEP_ALIVES = 4
@@ -144,6 +145,7 @@ export class Core {
     this.counters = {}
     this.credential = new Credential(options.token, options.clock)
     this.access = new Access(this)
+    this.timeouts = new Timeouts(this)
     this.contacts = new Contacts(this)
     this.rebinding = new Rebinding(this.clock, this.keepAliveMs)
     this.liveness = new Liveness(this)
@@ -236,6 +238,7 @@ export class Core {
     const packet = /** @type {Received | null} */ (decode(datagram))
     if (packet === null || from.port === 0) return this.count('drop_malformed')
     const sender = this.peers.at(from)
+    this.timeouts.noteDatagram(sender)
     packet.source = from
     packet.sender = sender && this.isValidated(sender) ? sender : undefined
     packet.sender ??= this.paths.findSponsor(packet)

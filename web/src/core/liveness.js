@@ -53,25 +53,27 @@ export class Liveness {
    * @param {boolean} [isAsked]  the caller has sent the first ping, or a short keep-alive
    */
   check(peer, isAsked = false) {
-    const { clock, contacts, nodes, paths, peers } = this.core
+    const { clock, contacts, nodes, paths, peers, timeouts } = this.core
     if (peer.check) return
     const check = (peer.check = { sinceMs: clock.now() })
     let askedMs = check.sinceMs
+    const isAwaited = () => peer.check === check && peers.at(peer) === peer
+    const wait = (/** @type {number} */ ms) =>
+      timeouts.after(Math.max(ms, paths.backoffMs(peer.id, peer.timeouts)), isAwaited, onTimeout)
     const onTimeout = () => {
-      if (peer.check !== check || peers.at(peer) !== peer) return
       const mayBeQueued = peer.isIndexed && clock.now() - askedMs < CONGESTED_TIMEOUT_MS
-      if (mayBeQueued && this.isCongested) return clock.after(TICK_MS, onTimeout)
+      if (mayBeQueued && this.isCongested) return wait(TICK_MS)
       askedMs = clock.now()
       if (++peer.timeouts >= DOWN_TIMEOUTS) peer.missed++
       paths.update(peer.id)
       if (peer.isIndexed ? nodes.onTimeout(peer) : peer.timeouts < GONE_TIMEOUTS) {
         contacts.ask(peer)
-        clock.after(Math.max(timeoutOf(peer), peer.missed ? IN_USE_PROBE_MS : 0), onTimeout)
+        wait(Math.max(timeoutOf(peer), peer.missed ? IN_USE_PROBE_MS : 0))
       } else if (peer.isIndexed) peer.check = null
       else contacts.forget(peer)
     }
     if (!isAsked) contacts.ask(peer)
-    clock.after(timeoutOf(peer), onTimeout)
+    wait(timeoutOf(peer))
   }
 
   /**
@@ -89,6 +91,7 @@ export class Liveness {
       const delayMs = now - peer.check.sinceMs
       if (peer.isIndexed && delayMs >= LATE_MS && this.hasTransfer()) this.#latePongMs = now
       if (peer.isIndexed && delayMs < PROMPT_MS) this.#latePongMs = -Infinity
+      this.core.paths.noteDelay(peer.id, delayMs)
       // A late answer may follow a loss or an outage, so it raises the estimate only gradually.
       const sampleMs = Math.min(delayMs, 2 * timeoutOf(peer))
       peer.rttMs += (sampleMs - peer.rttMs) / 4

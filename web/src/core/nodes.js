@@ -43,6 +43,7 @@ export class Nodes {
     this.isDiscovering = false
     this.hadOneReflector = false // which cannot reveal a symmetric NAT
     this.tickedMs = core.clock.time()
+    this.wasBehind = false // at that tick, so the next may be late without a suspend
     core.clock.every(TICK_MS, () => this.tick())
   }
 
@@ -79,7 +80,8 @@ export class Nodes {
   tick() {
     const { clock, link, mtu } = this.core
     // The monotonic clock stops during suspend on some systems; the wall clock does not.
-    const wasAsleep = clock.time() - this.tickedMs > ASLEEP_MS
+    const wasAsleep = clock.time() - this.tickedMs > ASLEEP_MS && !this.wasBehind
+    this.wasBehind = this.core.timeouts.isBehind
     this.tickedMs = clock.time()
     if (wasAsleep) this.recover()
     this.core.rebinding.expire()

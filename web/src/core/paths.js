@@ -17,6 +17,10 @@
  * Acknowledged traffic of a session puts off the probes of a path in use;
  * srpnode/core/client/confirmation.pxd explains the rule.
  *
+ * A member of a whole room that falls behind must not get the probes of all others at once. So a
+ * relayed handshake is no use of a path, and neither is the traffic of a member that answers late.
+ * In a large room, the probes of an idle path back off. timeouts.js covers our own backlog.
+ *
  * Older and reference peers answer pings but no probes. They get a relay that answers pings.
  */
 
@@ -39,7 +43,8 @@ import {
 import { keyOf } from './peers.js'
 import { PUNCH_MS } from './punch.js'
 import { Route, isAt } from './route.js'
-import { isSessionFrame } from '../wire/session.js'
+import { BEHIND_MS } from './timeouts.js'
+import { HELLO, isSessionFrame } from '../wire/session.js'
 
 const BUSY_TICK_MS = 100
 const IDLE_TICK_MS = 1000
@@ -49,6 +54,9 @@ const CONFIRM_MS = 500
 const JITTER_MS = 100 // so that a message each second arrives before the next probe
 const RETRY_DIRECT_MS = 5000
 const FAST_MISSES = 10 // later probes are a second apart
+const BACKOFF_MAX_MS = 8000
+const SLOW_FACTOR = 4 // a late answer makes a peer count as slow for so many times its delay
+const SLOW_MAX_MS = 60_000
 const FAILING_TIMEOUTS = 2
 const GRACE_MS = 10_000 // of silence beyond one keep-alive
 const SEARCH_MS = 7000 // of unanswered probes before a peer is given up
@@ -78,12 +86,13 @@ export class Paths {
    * Sends a stream packet on the best path that carries its size.
    * @param {string} id
    * @param {Uint8Array} datagram
+   * @param {boolean} [isHandshake]
    * @returns {boolean} false: there is no such path
    */
-  send(id, datagram) {
+  send(id, datagram, isHandshake = false) {
     const route = this.routes.get(id) ?? this.open(id)
     if (!route) return false
-    this.use(id)
+    this.use(id, isHandshake)
     this.core.parting.noteNeed(id)
     const fits = (/** @type {Known} */ hop) => datagram.length <= this.limitOf(route, hop)
     const hop =
@@ -184,18 +193,47 @@ export class Paths {
   /**
    * Notes traffic to or from a peer, so that its path is probed often.
    * @param {string} id
+   * @param {boolean} [isHandshake]
    */
-  use(id) {
+  use(id, isHandshake = false) {
     const route = this.routes.get(id)
-    if (!route) return
+    if (!route || (isHandshake && !route.direct && this.isOfWholeRooms(route))) return
     const wasIdle = !this.isInUse(route)
     route.usedMs = this.core.clock.now()
-    if (wasIdle) this.core.clock.after(0, () => this.maintain(route))
+    if (wasIdle && this.isInUse(route)) this.core.clock.after(0, () => this.maintain(route))
+  }
+
+  /**
+   * @param {string} id  of a peer that has answered a ping, a probe or a handshake
+   * @param {number} delayMs  since the first attempt
+   */
+  noteDelay(id, delayMs) {
+    const route = this.routes.get(id)
+    if (!route || !this.isInLargeRoom(route)) return
+    const slowMs = delayMs < BEHIND_MS ? 0 : Math.min(SLOW_FACTOR * delayMs, SLOW_MAX_MS)
+    route.slowUntilMs = this.core.clock.now() + slowMs
+  }
+
+  /**
+   * The least time to wait for an answer. An idle path is not urgent, and its peer may be slow.
+   * @param {string} id
+   * @param {number} misses
+   */
+  backoffMs(id, misses) {
+    const route = this.routes.get(id)
+    if (!route || this.isInUse(route) || !this.isInLargeRoom(route)) return 0
+    return Math.min(BEHIND_MS * 2 ** misses, BACKOFF_MAX_MS)
+  }
+
+  /** @param {Route} route */
+  isInLargeRoom(route) {
+    return this.core.timeouts.isInCrowd && this.isOfWholeRooms(route)
   }
 
   /** @param {Route} route */
   isInUse(route) {
-    return this.core.clock.now() - route.usedMs < IN_USE_MS
+    const now = this.core.clock.now()
+    return now - route.usedMs < IN_USE_MS && now >= route.slowUntilMs
   }
 
   /** @param {Known | undefined} peer */
@@ -221,7 +259,7 @@ export class Paths {
     }
     const route = this.routes.get(id)
     if (route && !route.answersProbes) route.heardMs = this.core.clock.now()
-    this.use(id)
+    this.use(id, isSessionFrame(packet) && packet.message[0] === HELLO)
     return true
   }
 
@@ -323,7 +361,8 @@ export class Paths {
     const { clock } = this.core
     const isWaiting = () => this.routes.get(route.id) === route && route.isWanted && !route.direct
     route.punchedMs = route.retriedMs = clock.now()
-    clock.after(isHopeless ? 0 : HEAD_START_MS, () => isWaiting() && this.probe(route))
+    if (isHopeless) clock.after(0, () => isWaiting() && this.probe(route))
+    else this.core.timeouts.after(HEAD_START_MS, isWaiting, () => this.probe(route))
     clock.after(isHopeless ? 0 : PUNCH_MS, () => {
       if (isWaiting() && !route.answersProbes) this.announce(route)
     })
@@ -492,6 +531,8 @@ export class Paths {
       route.answersProbes ? route.answeredMs > peer.provenMs : this.relaysOf(route).length > 0
     const isUsable = peer && core.isValidated(peer) && !route.streamCheck.isAbandoned
     route.direct = isUsable && !(peer.missed && hasRelay()) ? peer : undefined
+    const isPunched = route.direct && !route.lastDirect && route.punches > 0
+    if (isPunched) this.noteDelay(route.id, core.clock.now() - route.punchedMs)
     if (route.direct) Object.assign(route, { lastDirect: peer, punches: 0 })
     if (peer) route.heardMs = Math.max(route.heardMs, peer.provenMs, peer.pingedMs)
     route.kind = this.kindOf(route)
@@ -547,6 +588,7 @@ export class Paths {
     if (!route.subclusters.size) this.core.parting.consider(route.id)
     this.choose(route)
     if (this.isGone(route)) return this.depart(route)
+    if (this.core.timeouts.isBehind) return
     const isInUse = this.isInUse(route)
     const [hop] = isInUse ? this.hopsOf(route) : []
     if (hop && this.isMtuNeeded(route)) mtu.measure(hop)
@@ -561,8 +603,8 @@ export class Paths {
 
   /** @param {Route} route */
   isGone({ heardMs, isMonitored, nonce, probingMs }) {
-    const { clock, keepAliveMs } = this.core
-    const silentMs = clock.now() - heardMs
+    const { clock, keepAliveMs, timeouts } = this.core
+    const silentMs = clock.now() - heardMs - timeouts.heldMs
     if (!isMonitored) return silentMs > UNMONITORED_KEEP_ALIVES * keepAliveMs
     return (
       silentMs > keepAliveMs + GRACE_MS && nonce !== null && clock.now() - probingMs > SEARCH_MS
@@ -652,7 +694,7 @@ export class Paths {
    * @param {Route} route
    */
   probe(route) {
-    const { clock, nodes } = this.core
+    const { clock, nodes, timeouts } = this.core
     if (route.nonce) return
     const nonce = randomBytes(32)
     Object.assign(route, { nonce, misses: 0, probingMs: clock.now() })
@@ -662,10 +704,15 @@ export class Paths {
         this.sendProbe(route.id, relay, { kind: PROBE, token: tokenOf(nonce, relay) })
       }
       const leastMs = route.misses < FAST_MISSES ? TIMEOUT_MIN_MS : IN_USE_PROBE_MS
-      clock.after(Math.max(leastMs, 4 * (relays[0]?.rttMs ?? 0)), onTimeout)
+      const backoffMs = this.backoffMs(route.id, route.misses)
+      timeouts.after(
+        Math.max(leastMs, backoffMs, 4 * (relays[0]?.rttMs ?? 0)),
+        isAwaited,
+        onTimeout
+      )
     }
+    const isAwaited = () => route.nonce === nonce && this.routes.get(route.id) === route
     const onTimeout = () => {
-      if (route.nonce !== nonce || this.routes.get(route.id) !== route) return
       const isPointless = !route.isMonitored || route.heardMs > route.probingMs
       if (++route.misses >= FAST_MISSES && isPointless) {
         route.nonce = null
@@ -703,6 +750,7 @@ export class Paths {
     if (relay.isIndexed) route.inboundRelay = relay
     route.probedMs = clock.now()
     if (clock.now() - route.answeredMs < 2 * keepAliveMs) route.heardMs = clock.now()
+    if (clock.now() < route.slowUntilMs) return
     if (route.direct) liveness.checkInUse(route.direct)
     else if (!route.isAnnounced || !route.answersProbes) this.probe(route)
   }
@@ -723,6 +771,7 @@ export class Paths {
       misses: 0
     })
     route.answeredMs = route.heardMs = this.core.clock.now()
+    this.noteDelay(id, route.answeredMs - route.probingMs)
     route.streamCheck.noteWorkingRelay()
     if (relay.isIndexed) this.core.punch.accept(route, candidates)
     this.choose(route)

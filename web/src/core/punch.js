@@ -59,11 +59,14 @@ export class Punch {
    * @param {Endpoint} endpoint  within the budget
    */
   start(route, endpoint) {
-    for (const ms of PINGS_MS) {
-      this.core.clock.after(ms, () => {
-        if (this.isImprovement(route, endpoint)) this.ping(route, endpoint)
-      })
+    const { clock, timeouts } = this.core
+    const isAwaited = () => this.isImprovement(route, endpoint)
+    const ping = (/** @type {number} */ round) => {
+      this.ping(route, endpoint)
+      if (round + 1 === PINGS_MS.length) return
+      timeouts.after(PINGS_MS[round + 1] - PINGS_MS[round], isAwaited, () => ping(round + 1))
     }
+    clock.after(0, () => isAwaited() && ping(0))
   }
 
   /**

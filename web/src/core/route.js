@@ -52,6 +52,7 @@ export class Route {
   punchedMs = -Infinity
   retriedMs = -Infinity
   usedMs = -Infinity
+  slowUntilMs = -Infinity // the peer has answered late, so the path counts as idle
   probingMs = -Infinity // the first of the latest relay probes
   answeredMs = -Infinity // the last answer through a relay
   confirmedMs = -Infinity // by a session, unless it has doubted the path since

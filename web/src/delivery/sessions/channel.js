@@ -49,6 +49,7 @@ export const GOODBYE = 'the peer left' // as Undelivered.reason
  * @property {(frame: import('../../wire/session.js').Frame, isReliable: boolean) => void} send
  * @property {() => object | null} carrier  the reliable, ordered channel that send() uses now
  * @property {() => number} [maxDatagram]  of the path in use
+ * @property {import('../../core/timeouts.js').Timeouts} [timeouts]  for retransmissions
  * @property {() => void} [doubt]  either end has repeated a segment
  * @property {boolean} [batches]  messages of one turn share segments, and short segments in quick
  *   succession share an acknowledgement
@@ -328,6 +329,15 @@ class Sender {
   onTimer() {
     this.timerMs = Infinity
     if (!this.segments.size || !this.channel.isOpen) return
+    const { timeouts } = this.channel.owner
+    if (!timeouts || this.clock.now() < this.recovery.dueMs) return this.retransmit()
+    // An acknowledgement that is read meanwhile starts a new timer.
+    const { lastAck } = this
+    const isAwaited = () => this.lastAck === lastAck && this.channel.isOpen
+    timeouts.expire(isAwaited, () => this.retransmit())
+  }
+
+  retransmit() {
     if (this.clock.now() - this.heardMs <= GIVE_UP_MS) this.fillWindow()
     else this.channel.owner.end('the peer stopped responding', false)
   }

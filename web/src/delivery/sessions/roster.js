@@ -34,6 +34,7 @@ const HELLOS_PER_SECOND = 10 // that we check of one peer
  * @typedef {object} Offer
  * @property {import('../../wire/crypto.js').KeyPair} keys
  * @property {Uint8Array} echo  NO_ECHO if we initiate
+ * @property {number} sinceMs
  * @property {Map<string, true>} sent  packetIds of its HELLOs
  */
 
@@ -206,7 +207,8 @@ export class Roster {
    */
   offer(candidate, echo) {
     if (candidate.offer || this.isLeaving) return
-    candidate.offer = { keys: createEphemeral(), echo, sent: new BoundedMap(RETRY_MS.length) }
+    const sent = new BoundedMap(RETRY_MS.length)
+    candidate.offer = { keys: createEphemeral(), echo, sinceMs: this.core.clock.now(), sent }
     this.repeatOffer(candidate, candidate.offer, 0)
   }
 
@@ -222,12 +224,17 @@ export class Roster {
     const mayBeOlder = claim === UNKNOWN && !this.packer.rules.sessionsOnly
     if (tries >= PATIENCE && mayBeOlder) this.room.meet(id, place)
     if (tries === RETRY_MS.length) {
-      candidate.offer = null
-      if (claim === HAS_SESSIONS && !channel && !hasLeft) this.offer(candidate, NO_ECHO)
+      const isExpected = claim === HAS_SESSIONS && !channel && !hasLeft && !this.isLeaving
+      // The key stays, because a slow member may be about to echo it.
+      offer.echo = NO_ECHO
+      if (isExpected) this.repeatOffer(candidate, offer, tries - 1)
+      else candidate.offer = null
       return
     }
     this.sendHello(candidate, offer.keys.publicKey, offer.echo, false)
-    this.core.clock.after(RETRY_MS[tries], () => this.repeatOffer(candidate, offer, tries + 1))
+    const isAwaited = () => candidate.offer === offer
+    const repeat = () => this.repeatOffer(candidate, offer, tries + 1)
+    this.core.timeouts.after(RETRY_MS[tries], isAwaited, repeat)
   }
 
   /**
@@ -241,7 +248,7 @@ export class Roster {
     const capabilities = this.capabilities() | SESSION_STREAMS | TAKES_PARTS
     const frame = framer.writeHello({ capabilities, ephemeral, echo, isDone })
     offer?.sent.set(toHex(frame.packetId), true)
-    core.relay.stream(id, framer.encode(frame))
+    core.paths.send(id, framer.encode(frame), true)
     return toHex(frame.packetId)
   }
 
@@ -318,6 +325,7 @@ export class Roster {
     }
     if (candidate.channel) this.endSession(candidate, 'the peer started a new session')
     const peer = this.room.meet(id, place, { reliable: true, publicKey, capabilities })
+    core.paths.noteDelay(id, core.clock.now() - offer.sinceMs)
     candidate.offer = null
     candidate.hasLeft = false
     const isSessionRoom = this.packer.rules.publishes === false
@@ -325,6 +333,7 @@ export class Roster {
       send: (frame, isReliable) => traffic.transmit(peer, framer, frame, isReliable),
       carrier: () => traffic.callTo(peer),
       maxDatagram: () => (isSessionRoom ? core.paths.requestMtu(id) : core.paths.maxDatagram(id)),
+      timeouts: core.timeouts,
       doubt: () => core.paths.doubt(id),
       deliver: content => traffic.deliver(peer, content),
       // A closed SessionRoom discards messages, so two members who leave wait for no timeout.
