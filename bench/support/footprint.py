@@ -25,8 +25,8 @@ CACHE_BYTES = 256_000_000
 PACKET_BYTES = 1421
 Bars = Mapping[str, tuple[str, float | None]]
 BARS = {  # figure -> (unit, at most)
-    "start to READY": ("s", 0.3),
-    "idle resident, two identities": ("MB", 40.0),
+    "start to READY": ("s", 0.5),
+    "idle resident, two identities": ("MB", 55.0),
     "idle CPU": ("ms/s", None),
     "memory of a peer": ("bytes", 460.0),
     "cache overhead": ("%", 15.0),

@@ -5,8 +5,7 @@ import fcntl
 import os
 import socket
 import struct
-import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 
 from srpnode.net.routes import Address
 
@@ -16,18 +15,13 @@ NLMSG_ERROR, NLMSG_DONE = 2, 3
 NETLINK_TIMEOUT_S = 10.0
 SIOCGIFFLAGS = 0x8913
 IFF_UP_AND_RUNNING = 0x41
-RTM_NEWROUTE, RTM_GETROUTE = 24, 26
-RTA_DST, RTA_OIF = 1, 4
+RTM_NEWROUTE = 24
 GROUPS = 0x1 | 0x10 | 0x40 | 0x100 | 0x400  # links; addresses and routes of IPv4 and IPv6
 ROUTE_HEAD = struct.Struct("4xH10xBB")  # type of the message, family, length of the prefix
 IFA_ADDRESS, IFA_LOCAL = 1, 2
 ADDRESS_REQUEST = struct.Struct("IHH8xB7x")  # length, type and flags of the message; family
 ADDRESS_HEAD = struct.Struct("16xxB2xI")  # length of the prefix, index of the interface
-ROUTE_MESSAGE = struct.Struct("IHH8xBB10x")  # length, type and flags; family, length of the prefix
 ATTRIBUTE_HEAD = struct.Struct("HH")  # length, type
-
-# Reads a message RTM_NEWADDR: the address, the length of its prefix, the index of its interface.
-Decoder = Callable[[bytes], tuple[str, int, int]]
 
 
 @contextlib.contextmanager
@@ -46,12 +40,12 @@ def read_changes(changes: socket.socket) -> bool:
         return False
 
 
-def decode_address(message: bytes) -> tuple[str, int, int]:
-    """A Decoder. On a point-to-point link, IFA_ADDRESS is that of the other end."""
+def _decode_address(message: bytes) -> Address:
+    """On a point-to-point link, IFA_ADDRESS is that of the other end."""
     prefix_length, index = ADDRESS_HEAD.unpack_from(message)
     attributes = _decode_attributes(message[ADDRESS_HEAD.size :])
     packed = attributes.get(IFA_LOCAL) or attributes[IFA_ADDRESS]
-    return socket.inet_ntoa(packed), prefix_length, index
+    return Address(socket.inet_ntoa(packed), is_up(index), prefix_length, index)
 
 
 def _decode_attributes(rest: bytes) -> dict[int, bytes]:
@@ -63,36 +57,22 @@ def _decode_attributes(rest: bytes) -> dict[int, bytes]:
     return attributes
 
 
-def interface_towards(address: str) -> int:
-    """The index of the interface on the route to an IPv4 address, or 0."""
-    packed = socket.inet_aton(address)
-    destination = ATTRIBUTE_HEAD.pack(ATTRIBUTE_HEAD.size + len(packed), RTA_DST) + packed
-    size = ROUTE_MESSAGE.size + len(destination)
-    head = ROUTE_MESSAGE.pack(size, RTM_GETROUTE, NLM_F_REQUEST, socket.AF_INET, 8 * len(packed))
-    with contextlib.suppress(OSError):
-        route = next(_ask_kernel(head + destination), b"")
-        attributes = _decode_attributes(route[ROUTE_MESSAGE.size :])
-        return int.from_bytes(attributes.get(RTA_OIF, b""), sys.byteorder)
-    return 0
+def is_up(index: int) -> bool:
+    """Whether an interface is up and has a carrier. Raises OSError."""
+    request = struct.pack("16s24x", os.fsencode(socket.if_indextoname(index)))
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
+        (flags,) = struct.unpack_from("H", fcntl.ioctl(probe, SIOCGIFFLAGS, request), 16)
+    return bool(flags & IFF_UP_AND_RUNNING == IFF_UP_AND_RUNNING)
 
 
-def read_addresses(decode: Decoder = decode_address) -> tuple[Address, ...]:
+def read_addresses() -> tuple[Address, ...]:
     """All IPv4 addresses. None without netlink, or if an interface disappears meanwhile."""
-    with contextlib.suppress(OSError), socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
-        return tuple(_read_addresses(probe, decode))
-    return ()
-
-
-def _read_addresses(probe: socket.socket, decode: Decoder) -> Iterator[Address]:
     question = ADDRESS_REQUEST.pack(
         ADDRESS_REQUEST.size, RTM_GETADDR, NLM_F_REQUEST | NLM_F_DUMP, socket.AF_INET
     )
-    for message in _ask_kernel(question):
-        address, prefix_length, index = decode(message)
-        request = struct.pack("16s24x", os.fsencode(socket.if_indextoname(index)))
-        (flags,) = struct.unpack_from("H", fcntl.ioctl(probe, SIOCGIFFLAGS, request), 16)
-        is_up = flags & IFF_UP_AND_RUNNING == IFF_UP_AND_RUNNING
-        yield Address(address, is_up, prefix_length, index)
+    with contextlib.suppress(OSError):
+        return tuple(map(_decode_address, _ask_kernel(question)))
+    return ()
 
 
 def _ask_kernel(question: bytes) -> Iterator[bytes]:

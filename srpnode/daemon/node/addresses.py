@@ -15,7 +15,7 @@ class Addresses:
     def follow(self, identities: Identities) -> None:
         """Gives the identities the present addresses. Raises OperatorError.
 
-        The daemon calls this every second. It takes a quarter of a millisecond.
+        The daemon calls this every second. It takes one or two milliseconds.
         """
         before = self.snapshot
         self.snapshot = interfaces.snapshot()

@@ -1,18 +1,14 @@
 """Addresses of this machine, and which one to advertise."""
 
 import contextlib
-import functools
-import importlib.util
 import ipaddress
 import socket
-import sys
-import types
 from dataclasses import dataclass
 from typing import Any
 
 from srpnode.config.schema import Listen, advertised_port
 from srpnode.daemon.shared import own_names
-from srpnode.net.netlink import interface_towards, read_addresses
+from srpnode.net.netlink import is_up
 from srpnode.net.routes import OUTSIDE6, Address, source_towards
 
 IPV6_ADDR_PREFERENCES = 72
@@ -133,33 +129,20 @@ def is_private(address: str) -> bool:
 
 
 def snapshot() -> Snapshot:
-    """The present addresses of this machine."""
-    addresses = read_addresses(_decode_address)
-    return Snapshot(addresses, source_towards(OUTSIDE), interface_towards(OUTSIDE))
+    """The present addresses of this machine. It has none where netlink is forbidden."""
+    # The gateway, the HTTP service and most commands need this module, but not pyroute2's memory.
+    from pyroute2 import IPRoute, NetlinkError  # type: ignore[import-untyped]
+
+    addresses: tuple[Address, ...] = ()
+    uplink = 0
+    with contextlib.suppress(OSError, NetlinkError), IPRoute() as kernel:
+        addresses = tuple(map(_to_address, kernel.get_addr(family=socket.AF_INET)))
+        for route in kernel.route("get", dst=OUTSIDE):  # it raises without a route
+            uplink = route.get_attr("RTA_OIF") or 0
+    return Snapshot(addresses, source_towards(OUTSIDE), uplink)
 
 
-def _decode_address(data: bytes) -> tuple[str, int, int]:
-    message = _address_message()(data)
-    message.decode()
+def _to_address(message: Any) -> Address:
+    """On a point-to-point link, IFA_ADDRESS is that of the other end. Raises OSError."""
     address = message.get_attr("IFA_LOCAL") or message.get_attr("IFA_ADDRESS")
-    return address, message["prefixlen"], message["index"]
-
-
-@functools.cache
-def _address_message() -> Any:
-    """Imports pyroute2's codec for addresses without the package, which takes 20 MB and 100 ms.
-
-    Only the server's own processes may do this: it would break an import in another thread.
-    """
-    is_loaded = "pyroute2" in sys.modules
-    if not is_loaded:
-        spec = importlib.util.find_spec("pyroute2")
-        package = types.ModuleType("pyroute2")
-        sys.modules["pyroute2"] = package
-        package.__path__ = list(spec.submodule_search_locations or []) if spec else []
-    try:
-        return importlib.import_module("pyroute2.netlink.rtnl.ifaddrmsg").ifaddrmsg
-    finally:
-        for name in tuple(sys.modules):
-            if not is_loaded and name.partition(".")[0] == "pyroute2":
-                del sys.modules[name]
+    return Address(address, is_up(message["index"]), message["prefixlen"], message["index"])
