@@ -230,7 +230,8 @@ def check_http_service(machine):
     script = """import aiohttp, asyncio
 async def main():
     async with aiohttp.ClientSession("http://127.0.0.1:3516", raise_for_status=True) as session:
-        for path in ("", "srpnode.js", "yjs.js", "examples/chat.html", "dist/editor.js"):
+        examples = "examples/chat.html", "examples/list/", "examples/list/icon.svg"
+        for path in ("", "srpnode.js", "yjs.js", "dist/editor.js", *examples):
             await (await session.get("/srp/" + path)).read()
         print(await (await session.get("/srp/peers")).text())
         async with session.ws_connect("/srp/tunnel", protocols=["srp-tunnel-1"]) as tunnel:

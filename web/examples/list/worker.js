@@ -25,7 +25,7 @@ async function hasChanged(request) {
   return (await cached?.text()) !== (await served.text())
 }
 
-/** Unchanged files are not stored again, so the browser keeps their compiled code. */
+/** Most visits find no change, and then write nothing. */
 async function update() {
   const requests = FILES.map(file => new Request(file, { cache: 'no-cache' }))
   const changes = await Promise.all(requests.map(hasChanged))
