@@ -1,7 +1,9 @@
 """local_first in virtual time. web/tests/local-first.test.js has the same for srpnode.js."""
 
 import asyncio
+import base64
 import dataclasses
+import json
 import logging
 import os
 from pathlib import Path
@@ -13,6 +15,8 @@ import srpnode
 from srpnode.peer.delivery.state import copies
 from tests.rooms.virtual import KEY, URL, connect, consume_all, crash, expire, join, outage
 from tests.support.clients.simulated import simulated
+
+VECTORS = json.loads((Path(__file__).parents[1] / "vectors/copies.json").read_bytes())
 
 
 async def boot(world, *names):
@@ -84,6 +88,16 @@ async def test_a_listener_ends_with_what_the_server_has(world, change, last):
 
     assert await run_once(world) == ["yes (copy)", last]
     assert await run_offline(world) == ([f"{last} (copy)"] if last else [])
+
+
+@simulated
+async def test_a_copy_of_release_0_8_still_opens(world):
+    ((name, content),) = VECTORS["python"].items()
+    folder = world.folder / "device" / "state.copies"
+    folder.mkdir(parents=True)
+    (folder / name).write_bytes(base64.b64decode(content))
+
+    assert await run_offline(world) == ["yes (copy)"]
 
 
 @simulated

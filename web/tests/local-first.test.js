@@ -1,11 +1,16 @@
 /** The local copies of `localFirst`, in virtual time. */
 
 import assert from 'node:assert/strict'
+import { readFileSync } from 'node:fs'
 import { mock, test } from 'node:test'
+import { RoomState, openState } from '../src/delivery/state/state.js'
 import { connect } from '../src/node.js'
 import { memoryDisk } from './rooms.js'
 import { countWarnings, dataOf, range, scenario } from './stage.js'
 
+const VECTORS = JSON.parse(
+  readFileSync(new URL('../../tests/vectors/copies.json', import.meta.url))
+)
 const VALUE = Symbol('in place of the options of watch(), selects onValue()')
 const toList = version => Object.assign([version], { synced: version.synced })
 const describe = list => list && `${dataOf(list)}${list.synced ? '' : ' (copy)'}`.trim()
@@ -46,12 +51,13 @@ const revisit = (name, run, options) =>
     await run({ stage, room, service, disk })
   })
 
-/** Keeps the first records. As at a real server, a cursor of the others is then unknown. */
-async function restore(stage, count) {
+/** Keeps the first records, and adds `later`. As at a real server, a lost cursor is unknown. */
+async function restore(stage, count, later = []) {
   const { operations, records } = stage.service
   const { read } = operations
   await stage.setDown(true)
   const lost = new Set(records.splice(count).map(({ cursor }) => cursor))
+  records.push(...later)
   operations.read = ({ after, ...header }) =>
     lost.delete(after) ? { ...read(header), gap: true } : read({ after, ...header })
   await stage.setDown(false)
@@ -202,6 +208,62 @@ revisit('a reader that lags behind its confirmations loses nothing', async conte
   assert.deepEqual(shown(), ['0,1,2,ours (copy)', '0,1,2,theirs,ours'])
 })
 
+for (const [what, others] of [
+  ['at the end of the log', []],
+  ['whose position another name has taken', [3]]
+]) {
+  revisit(`a restore takes our confirmed event ${what}`, async context => {
+    const { stage, room, disk, service } = context
+    const { room: lagging, shown } = await visit(stage, disk)
+    for (const socket of service.sockets) socket.push = () => {}
+    await stage.sendAll(room, 'b', others)
+    const replacements = service.records.splice(3)
+    await stage.sendAll(lagging, 'a', ['lost'])
+    const before = shown().at(-1)
+
+    await restore(stage, 3, replacements)
+
+    assert.deepEqual([before, shown().at(-1)], ['0,1,2,lost', '0,1,2'])
+    assert.deepEqual(await describeOffline(stage, disk), ['0,1,2 (copy)'])
+  })
+}
+
+revisit('our event stays listed when another tab has sent it', async ({ stage, disk, service }) => {
+  const listeners = new Map()
+  const asTab = (id, storage) => {
+    const post = notice => {
+      for (const [to, take] of listeners) if (to !== id) take({ ...notice, from: id })
+    }
+    const tabs = { id, isFirst: true, announce() {}, listen: take => listeners.set(id, take), post }
+    return { ...storage, tabs }
+  }
+  const sender = await stage.enter(asTab('1', disk.copy()))
+  await stage.setDown(true)
+  await sender.queue('a', 'ours')
+  await disk.write([...sender.client.network.state.entries].filter(([key]) => /^outbox/.test(key)))
+  const { room, lists } = await visit(stage, asTab('2', disk))
+  const { isReachable } = service
+  service.isReachable = host => host.disk?.tabs?.id !== '2' && isReachable.call(service, host)
+
+  await stage.setDown(false)
+  await stage.expect(() => !room.queued)
+  await stage.pass(100)
+
+  assert.deepEqual([describe(lists.at(-1)), lists.at(-1)[3].pending], ['0,1,2,ours (copy)', false])
+  assert.deepEqual(await describeOffline(stage, disk), ['0,1,2,ours (copy)'])
+})
+
+revisit('text of three bytes a character is appended too', async ({ stage, room, disk }) => {
+  await stage.sendAll(room, 'a', ['語'.repeat(20_000)])
+  await visit(stage, disk)
+  const written = countWrites(disk)
+
+  await stage.sendAll(room, 'a', [3])
+  await stage.pass(1000)
+
+  assert.ok(written() > 0 && written() < 500, `${written()} bytes`)
+})
+
 revisit('our event stays listed if it is confirmed during close()', async ({ stage, disk }) => {
   const { room } = await visit(stage, disk)
 
@@ -299,7 +361,27 @@ for (const [what, change, last] of [
   })
 }
 
-// --- damage and limits ---
+// --- format, damage and limits ---
+
+scenario('the copies of 0.8.0 still open', async ({ stage }) => {
+  const files = Object.entries(VECTORS.javascript).map(([name, text]) => [
+    name,
+    new Uint8Array(Buffer.from(text, 'base64'))
+  ])
+  const disk = memoryDisk(new Map(), new Map([['copies', new Map(files)]]))
+
+  const [list] = await showOffline(stage, disk)
+
+  assert.deepEqual(
+    list.map(({ data, cursor, pending, time }) => [data, cursor, pending, time.toISOString()]),
+    [
+      ['first', '1-0', false, '2023-11-14T22:13:20.065Z'],
+      [Uint8Array.of(251, 255), '2-0', false, '2023-11-14T22:13:21.170Z'],
+      ['ours', null, true, '2023-11-14T22:13:22.315Z']
+    ]
+  )
+  assert.deepEqual(await describeOffline(stage, disk, VALUE), ['kept (copy)'])
+})
 
 for (const [what, damage, first] of [
   ['a changed byte', bytes => bytes.with(40, bytes[40] ^ 1), 'queued (copy)'],
@@ -396,14 +478,26 @@ revisit('a start reads only the copy that it shows', async ({ stage, disk }) => 
   )
 })
 
-revisit('a copy ends with its room', async ({ stage, disk }) => {
-  const { state } = (await stage.enter(disk)).client.network
-  const [[, { room }]] = state.list('copy/')
+for (const [how, files] of [
+  ['is joined', 1],
+  ['is no longer joined', 0]
+]) {
+  revisit(`after 14 months, a room that ${how} has ${files} copies`, async ({ disk }) => {
+    const [[, { room }]] = [...disk.read()].filter(([key]) => key.startsWith('copy/'))
+    const { atMs } = disk.read().get('age')
 
-  await state.forgetRoom(room)
+    for (const month of range(15)) {
+      const state = await openState('disk', async () => disk)
+      const timeMs = atMs + month * 30 * 86_400_000
+      if (files) new RoomState(state, room).touch(timeMs)
+      state.forgetUnused(timeMs)
+      await state.close()
+    }
 
-  assert.deepEqual([filesOf(disk).size, state.list('copy/')], [0, []])
-})
+    const listings = [...disk.read().keys()].filter(key => key.startsWith('copy/'))
+    assert.deepEqual([filesOf(disk).size, listings.length], [files, files])
+  })
+}
 
 test('a wrong option names its remedy', async () => {
   const start = options => connect('http://127.0.0.1:9', 'app', options)

@@ -137,7 +137,7 @@ export class Watch {
       if (event) this.#stored.push(...this.#admit([event]))
       if (isAtEnd) isLoading = false
       const isFloorKnown = !this.#copy || this.#floorConnection === this.reader.log.connection
-      if (isAtEnd && !isFloorKnown) await this.#dropRemoved()
+      if (isAtEnd && !isFloorKnown) await Promise.all([this.#dropRemoved(), this.#dropLost(cursor)])
       if (isAtEnd) this.#held = null
       if (endsPage && !this.#held) this.#finishPage(cursor, isAtEnd)
     }
@@ -176,6 +176,18 @@ export class Watch {
     for (const { id } of removed) this.#ids.delete(id)
     this.#stored = this.#stored.slice(removed.length)
     this.#hasNews = true
+  }
+
+  /**
+   * A restore can take our confirmed events before the reader has them, which causes no gap either.
+   * @param {string} end  of the log
+   */
+  async #dropLost(end) {
+    for (const entry of this.#own.keys()) {
+      if (!entry.cursor || positionOf(entry.cursor) <= positionOf(end)) continue
+      if (!(await this.reader.findGapAfter(entry.cursor))) return
+      this.#dropOwn(entry)
+    }
   }
 
   /** Our confirmed events may be gone too, so they are only held. */
@@ -287,8 +299,14 @@ export class Watch {
   #dropOwnThrough(cursor) {
     this.#cursor = cursor
     for (const entry of this.#own.keys()) {
-      if (entry.cursor && positionOf(entry.cursor) <= positionOf(cursor)) this.#own.delete(entry)
+      if (entry.cursor && positionOf(entry.cursor) <= positionOf(cursor)) this.#dropOwn(entry)
     }
+  }
+
+  /** @param {Entry} entry */
+  #dropOwn(entry) {
+    if (!this.#ids.has(this.#own.get(entry)?.id)) this.#hasNews = true
+    this.#own.delete(entry)
   }
 
   /** @param {boolean} isSynced */

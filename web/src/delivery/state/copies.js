@@ -45,6 +45,11 @@ export class Copies {
     return this.#listings.size > 0 || this.#rank > 0
   }
 
+  /** The IDs of the rooms that have a copy. */
+  get rooms() {
+    return [...this.#listings.values()].map(({ room }) => room)
+  }
+
   /** @param {string} name */
   has(name) {
     return this.#listings.has(name)

@@ -296,12 +296,13 @@ export class State {
   }
 
   /**
-   * Forgets the rooms that were not used for long. Those of earlier versions start to age now.
+   * Forgets the rooms that were not used for long. Those without an age start to age now.
    * @param {number} timeMs  since 1970
    */
   forgetUnused(timeMs) {
     const ageMs = this.advanceAge(timeMs)
-    for (const id of new Set(this.list('room/').map(([key]) => key.split('/')[0]))) {
+    const ids = this.list('room/').map(([key]) => key.split('/')[0])
+    for (const id of new Set(ids.concat(this.copies.rooms))) {
       const usedMs = this.entries.get(`room/${id}/used`)
       if (usedMs === undefined) this.note(`room/${id}/used`, ageMs)
       else if (ageMs - usedMs > UNUSED_MS) this.forgetRoom(id).catch(() => {}) // next time, then

@@ -10,10 +10,11 @@
  */
 
 import sodium from 'libsodium-wrappers'
+import { toBytes } from '../../base/bytes.js'
 import { warnOnce } from '../../base/warn.js'
 import { positionOf } from '../../wire/logwire.js'
 
-const LENGTH_MAX = 4 << 20 // of all lines
+const BYTES_MAX = 4 << 20 // of all lines
 const SLACK_BYTES = 16_384
 const UNSAVED_RECORDS_MAX = 256 // of other names, before the cursor alone is worth a write
 
@@ -46,7 +47,7 @@ export class ListCopy {
   #own = new Map() // as in the file, by ID
   /** @type {Set<string>} */
   #withdrawn = new Set() // IDs that the next change drops from `own`
-  /** @type {WeakMap<Watched, string>} */
+  /** @type {WeakMap<Watched, {text: string, size?: number}>} */
   #lines = new WeakMap()
   #isTooLarge = false
   #copy
@@ -88,10 +89,10 @@ export class ListCopy {
     Object.assign(list, { cursor, expired })
   }
 
-  /** @param {string} line */
-  #parse(line) {
-    const event = fromLine(line)
-    this.#lines.set(event, line)
+  /** @param {string} text */
+  #parse(text) {
+    const event = fromLine(text)
+    this.#lines.set(event, { text })
     return event
   }
 
@@ -105,7 +106,7 @@ export class ListCopy {
 
   /** @param {Watched} event */
   #lineOf(event) {
-    if (!this.#lines.has(event)) this.#lines.set(event, toLine(event))
+    if (!this.#lines.has(event)) this.#lines.set(event, { text: toLine(event) })
     return this.#lines.get(event)
   }
 
@@ -126,10 +127,10 @@ export class ListCopy {
     for (const event of ours) own.set(event.id, event)
     this.#withdrawn.clear()
     const list = current ? this.#cut(current) : this.#list
-    const length = this.#measure(list.events) + this.#measure([...own.values()])
-    if (length > LENGTH_MAX) return this.#giveUp()
+    const bytes = this.#measure(list.events) + this.#measure([...own.values()])
+    if (bytes > BYTES_MAX) return this.#giveUp()
     const { exists, size } = this.#copy
-    const isCompact = exists && size > 0 && size <= 2 * length + SLACK_BYTES
+    const isCompact = exists && size > 0 && size <= 2 * bytes + SLACK_BYTES
     if (isCompact && this.#isContinuedBy(list)) this.#append(list, own)
     else this.#replace(list, own)
   }
@@ -145,14 +146,20 @@ export class ListCopy {
 
   /** @param {Watched[]} events */
   #measure(events) {
-    return events.reduce((sum, event) => sum + this.#lineOf(event).length, 0)
+    let bytes = 0
+    for (const event of events) {
+      const line = this.#lineOf(event)
+      line.size ??= toBytes(line.text).length
+      bytes += line.size
+    }
+    return bytes
   }
 
   #giveUp() {
     this.#isTooLarge = true
     this.#lines = new WeakMap()
     this.#copy.remove()
-    const problem = `holds more than ${LENGTH_MAX >> 20} MiB, so it gets no local copy`
+    const problem = `holds more than ${BYTES_MAX >> 20} MiB, so it gets no local copy`
     warnOnce(`${this.#label} ${problem}: pass the option \`latest\`, or a smaller one`)
   }
 
@@ -199,7 +206,7 @@ export class ListCopy {
    * @param {Watched[]} events
    */
   #toText(header, own, events) {
-    const lines = own.concat(events).map(event => this.#lineOf(event))
+    const lines = own.concat(events).map(event => this.#lineOf(event).text)
     return [JSON.stringify({ ...header, own: own.length }), ...lines].join('\n')
   }
 }
