@@ -101,6 +101,7 @@ class Servers(ExitStack):
 
     def start(self, engine):
         self.nats = Cluster() if engine == "jetstream" else None
+        self.first_nats = 0  # the server of the first site; the second has the next one
         self.gossip = dice.choice(["true", "false"])
         self.sites = [Site() for _ in range(2 if self.nats else 1)]
         self.configure("chat")
@@ -126,8 +127,8 @@ class Servers(ExitStack):
 
     def configure(self, name):
         application = f'name = "{name}"', 'history = "7d"', f"gossip = {self.gossip}"
-        for index, site in enumerate(self.sites):
-            urls = self.nats and ",".join(self.nats.urls[index:] + self.nats.urls[:index])
+        for index, site in enumerate(self.sites, self.first_nats):
+            urls = self.nats and ",".join((2 * self.nats.urls)[index : index + 3])
             engine = ["[history]", f'engine = "{urls}"'] if urls else []
             site.configure(*engine, *(["[[application]]", *application] if name else []))
 
@@ -467,14 +468,18 @@ def stall_commits(servers, clients):
 
 
 def cut_off_leader(servers, clients):
-    """The first service stays with the deposed leader, while the other one's clients go on."""
-    with servers.stopped():  # each service returns to its own NATS server
+    """The first service stays with the deposed leader, while the other one's clients go on.
+
+    That server must lead the cluster too. Any other notices the partition before the elections end.
+    """
+    with servers.stopped():
         servers.nats.wait_ready()
+        leader = servers.first_nats = servers.nats.find_meta_leader()
+        servers.configure("chat")
     wait_for_commits(clients)
-    asyncio.run(servers.nats.lead(0))
-    wait_for_commits(clients)
+    asyncio.run(servers.nats.lead(leader))
     print(f"{time.strftime('%X')} leader cut off")
-    with servers.nats.cut_off(0):
+    with servers.nats.cut_off(leader):
         time.sleep(PARTITION_S)
 
 

@@ -16,7 +16,7 @@ import nats
 import pytest
 
 from tests.support.base.ports import free_ports
-from tests.support.base.waiting import DEADLINE_S
+from tests.support.base.waiting import DEADLINE_S, eventually
 
 UNPACKED = Path(__file__).parents[3] / "build/nats"
 
@@ -108,6 +108,11 @@ class Cluster:
             yield
         finally:
             subprocess.run(["nft", "delete table ip cut"], check=True)
+
+    def find_meta_leader(self):
+        """The index of the server that leads the cluster itself."""
+        name = eventually(lambda: self.report(0, "jsz")["meta_cluster"].get("leader"), "a leader")
+        return int(name.removeprefix("n"))
 
     async def lead(self, index):
         """Makes one server the leader of all streams."""
