@@ -65,10 +65,9 @@ async def _join(options: argparse.Namespace, secret: str) -> Room:
             identity_secret=options.identity_secret,
             timeout_s=options.timeout,
         )
-    except UnreachableError as error:
-        if options.action == "send":
-            raise OperatorError(f"{error}\nnothing was sent") from None
-        raise
+    except UnreachableError as error:  # the command has no start_offline
+        outcome = "\nnothing was sent" if options.action == "send" else ""
+        raise OperatorError(f"{error.problem or error}{outcome}") from None
 
 
 class Actions:

@@ -26,6 +26,8 @@ class NotReadyError(NetworkError, TimeoutError):
 class UnreachableError(NetworkError):
     """No path to this peer is known, or it does not respond."""
 
+    problem = ""  # from connect(): the text without its advice to programmers
+
 
 class ServiceError(UnreachableError):
     """A URL in `peers` does not lead to the HTTP service of a node.

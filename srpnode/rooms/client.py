@@ -32,7 +32,7 @@ from srpnode.rooms.shared import SharedRoom
 from srpnode.rooms.values.register import Setbacks
 
 EXPLAIN_S = 0.5  # beyond the timeout, for a step to raise its own, more exact error
-OFFLINE_REMEDY = "To start while the server is away, pass start_offline=True"
+OFFLINE_REMEDY = " (to start while the server is away, pass start_offline=True)"
 
 
 class Client:
@@ -175,7 +175,8 @@ async def connect(
             try:
                 await _reach_server(net, contact, timeout_s, deadline)
             except UnreachableError as error:
-                error.add_note(OFFLINE_REMEDY)
+                error.problem = str(error)
+                error.args = (f"{error}{OFFLINE_REMEDY}",)
                 raise
         return Client(net, application, contact, options.get("local_first", False))
 

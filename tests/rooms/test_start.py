@@ -12,8 +12,12 @@ NOWHERE = "http://127.0.0.1:9"
 
 
 def test_timeout_s_ends_the_wait_for_the_server():
-    with pytest.raises(UnreachableError, match="pass start_offline=True"):
+    with pytest.raises(UnreachableError) as raised:
         sync.join(NOWHERE, "chat", create_secret(), timeout_s="50ms", network={"timeout_s": "1d"})
+
+    assert str(raised.value).endswith(
+        " (to start while the server is away, pass start_offline=True)"
+    )
 
 
 @pytest.mark.parametrize("wrong", [{"timeout_s": "soon"}, {"start_offline": "no"}], ids=str)
