@@ -83,9 +83,11 @@ def test_the_node_does_not_load_rich(make_node: Callable[[], Node]) -> None:
     loaded = {line.rpartition("|")[2].strip() for line in node.lines if "import time:" in line}
     assert "srpnode.daemon.node.process" in loaded
     assert "rich" not in loaded
+    assert "pyroute2" not in loaded  # because it is bound to loopback
 
 
 def test_only_a_snapshot_of_the_addresses_loads_pyroute2() -> None:
     modules = "srpnode.gateway.service, srpnode.service.process, srpnode.cli.status"
-    program = f"import sys, {modules}; sys.exit('pyroute2' in sys.modules)"
+    check = "from srpnode.cli.main import main; main(['check', '-c', '/dev/null'])"
+    program = f"import sys, {modules}; {check}; sys.exit('pyroute2' in sys.modules)"
     subprocess.run([sys.executable, "-c", program], check=True, timeout=DEADLINE_S)

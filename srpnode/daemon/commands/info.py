@@ -63,7 +63,7 @@ def collect(config: Config) -> list[dict[str, Any]]:
         raise OperatorError(f"advertise: {problems[0]}")
     state_dir.prepare(config.state_dir)
     keys = [identity.load_or_make(config.state_dir, listen.name) for listen in config.listen]
-    snapshot = interfaces.snapshot()
+    snapshot = interfaces.snapshot_for(config)
     return [
         entry(listen, snapshot.advertised(listen), key.peer_id)
         for listen, key in zip(config.listen, keys, strict=True)

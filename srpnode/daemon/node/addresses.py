@@ -1,5 +1,6 @@
 """Watches the addresses of this machine, so that each identity advertises the right one."""
 
+from srpnode.config.schema import Config
 from srpnode.daemon.node.identities import Identities
 from srpnode.daemon.shared import interfaces, journal
 from srpnode.daemon.shared.journal import Journal, Level
@@ -8,9 +9,9 @@ from srpnode.daemon.shared.journal import Journal, Level
 class Addresses:
     """The addresses that the machine knows. Workers also learn from peers how they see it."""
 
-    def __init__(self, log: Journal) -> None:
+    def __init__(self, config: Config, log: Journal) -> None:
         self._log = log
-        self.snapshot = interfaces.snapshot()
+        self.snapshot = interfaces.snapshot_for(config)
 
     def follow(self, identities: Identities) -> None:
         """Gives the identities the present addresses. Raises OperatorError.
@@ -18,12 +19,12 @@ class Addresses:
         The daemon calls this every second. It takes one or two milliseconds.
         """
         before = self.snapshot
-        self.snapshot = interfaces.snapshot()
+        self.snapshot = interfaces.snapshot_for(identities.config)
         if before != self.snapshot:
             old, new = ({item.address for item in s.addresses} for s in (before, self.snapshot))
             parts = [f"{address} gone" for address in sorted(old - new)]
             parts += [f"{address} new" for address in sorted(new - old)]
-            if parts:
+            if parts and old and new:  # an empty snapshot has not looked
                 text = f"addresses of this machine: {', '.join(parts)}"
                 self._log.write(journal.ADDRESS, text, level=Level.NOTICE)
             for worker in identities.workers:

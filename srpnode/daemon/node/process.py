@@ -89,7 +89,7 @@ class Daemon:
         self._policy = Policy(config.state_dir, log)
         stack.callback(self._policy.volume.save)
         self._identities = Identities(config, self._policy, log)
-        self._addresses = Addresses(log)
+        self._addresses = Addresses(config, log)
         if loaded.files:  # once the default file is deleted, None would mean "open to everybody"
             path = loaded.files[0]
         self._commands = Commands(path, self._identities, self._addresses, self._policy, log)

@@ -6,7 +6,8 @@ import socket
 from dataclasses import dataclass
 from typing import Any
 
-from srpnode.config.schema import Listen, advertised_port
+from srpnode.config import issuers
+from srpnode.config.schema import Config, Listen, advertised_port
 from srpnode.daemon.shared import own_names
 from srpnode.net.netlink import is_up
 from srpnode.net.routes import OUTSIDE6, Address, source_towards
@@ -126,6 +127,16 @@ def all_ipv6() -> list[str]:
 def is_private(address: str) -> bool:
     """Whether the Internet has no route to that address."""
     return any(ipaddress.ip_address(address) in network for network in PRIVATE)
+
+
+def snapshot_for(config: Config) -> Snapshot:
+    """Like snapshot(), but without addresses for a node that has no use for them.
+
+    A node that is bound to loopback needs them only to check the proofs of tokens and secrets.
+    """
+    is_local = all(ipaddress.ip_address(listen.address).is_loopback for listen in config.listen)
+    checks_proofs = issuers.effective(config) or config.access.federation_secret_file
+    return Snapshot((), "") if is_local and not checks_proofs else snapshot()
 
 
 def snapshot() -> Snapshot:
