@@ -223,9 +223,20 @@ async def _list_applications(engine: Engine, config: Config, usage: dict[bytes, 
         table("application", "cluster", "history", ">stored", ">limit", ">tombstones", rows=rows)
     ]
     if room_rows:
-        heads = "largest rooms", ">stored", ">limit", "application", "kind"
-        text += "", table(*heads, rows=room_rows)
+        text += "", _show_rooms(room_rows)
     return figures, Group(*text)
+
+
+def _show_rooms(rows: list[tuple[str, str, str, str, str]]) -> RenderableType:
+    """A purge needs the whole ID, so a narrow terminal gets a second line for each room."""
+    grid = table("largest rooms", ">stored", ">limit", "application", "kind", rows=rows)
+    if len(grid.columns) == len(rows[0]):
+        return grid
+    lines = [Text("largest rooms", "bold")]
+    for room, stored, limit, application, kind in rows:
+        usage = f"{stored} of {limit}" if limit else stored
+        lines += Text(room), Text(f"  {usage}  {application}  {kind}")
+    return Group(*lines)
 
 
 async def _find_largest(engine: Engine, cluster: bytes, most: int) -> list[dict[str, Any]]:

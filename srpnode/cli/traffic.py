@@ -25,7 +25,8 @@ def by_process(status: dict[str, Any]) -> dict[str, Traffic]:
     for identity in status["identities"]:
         node.update({**identity["counters"], **identity["udp"]})
     inner = node["sibling_bytes"]
-    found = {"node": Traffic(status["uptime"], node["in_bytes"] - inner, node["out_bytes"] - inner)}
+    sent = max(node["out_bytes"] - inner, 0)  # a sibling may belong to another process
+    found = {"node": Traffic(status["uptime"], node["in_bytes"] - inner, sent)}
     if web := status["web"]:
         counts = Counter(web["counters"])
         own = counts["bypass_in_bytes"], counts["bypass_out_bytes"]

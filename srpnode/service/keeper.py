@@ -26,8 +26,8 @@ class ServiceKeeper(Keeper):
     def log_removal(self, text: str) -> None:
         self._log.write(journal.REMOVED, text)
 
-    def log_no_history(self, address: str, cluster: bytes, name: str | None) -> None:
-        where = self.show_address(address)
+    def log_no_history(self, cluster: bytes, name: str | None) -> None:
+        """It names no address, because ordinary clients of network() ask too."""
         if name:
             text = f"{name}, which has none: join() needs `history` in its [[application]]"
         else:
@@ -37,9 +37,8 @@ class ServiceKeeper(Keeper):
             )
         self._log.write(
             journal.NO_HISTORY,
-            f"a client at {where} asked for the history of {text}",
+            f"a client asked for the history of {text}",
             source=name or str(hash(cluster) % UNKNOWN_LINES),
-            fields={"address": where},
         )
 
     def show_address(self, address: str) -> str:

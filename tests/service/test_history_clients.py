@@ -85,11 +85,29 @@ def test_the_operator_sees_what_a_client_has_stored(site):
     assert 300 < float(received_kb) < 600
 
 
+def test_events_named_part_are_no_attachment_and_80_columns_show_the_kind(site, monkeypatch):
+    with join(site, mint(site).text) as room:
+        room.send("part", bytes(60_000))
+        for _ in range(20):
+            room.send("photo", bytes(50_000))
+    with join(site, mint(site).text) as room:
+        for _ in range(20):
+            room.send("part", bytes(50_000))
+    monkeypatch.setenv("COLUMNS", "80")
+
+    lines = output_of(site, "history").partition("largest rooms\n")[2].splitlines()
+
+    assert re.fullmatch(
+        r"([0-9a-f]{64}  [\d.]+ MB of [\d.]+ [MG]B  chat  events){2}", "".join(lines[:4])
+    )
+
+
 def test_a_client_of_an_application_without_history_is_in_the_journal(site):
     with sync.join(site.url, "caht", create_secret(), token=mint(site).text):
         line = site.service.wait_for("no-history")
 
-    assert "127.0.0.1 asked for the history of an unknown application" in line
+    assert "a client asked for the history of an unknown application" in line
+    assert "127.0.0.1" not in line
 
 
 def test_only_the_user_of_the_node_gets_the_list(site):

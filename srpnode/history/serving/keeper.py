@@ -15,7 +15,7 @@ class Keeper:
     def log_removal(self, text: str) -> None:
         """Records that much history was removed."""
 
-    def log_no_history(self, address: str, cluster: bytes, name: str | None) -> None:
+    def log_no_history(self, cluster: bytes, name: str | None) -> None:
         """Records a client of an application without history. `name` is known if configured."""
 
     def show_address(self, address: str) -> str:

@@ -5,7 +5,6 @@ import random
 import time
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import suppress
-from functools import partial
 from typing import Any
 
 from aiohttp import WSMsgType
@@ -168,7 +167,7 @@ class History:
         """Serves a prepared WebSocket. The caller closes it afterwards."""
         connection = Connection(self._store, self._groups, self._admission, address, socket)
         connection.is_receiving = is_receiving
-        connection.on_no_history = partial(self._report_no_history, address)
+        connection.on_no_history = self._report_no_history
         try:
             async with asyncio.timeout(None) as self._connections[connection]:
                 await connection.greet()
@@ -195,8 +194,8 @@ class History:
         except EngineError as error:
             self._trim_error = f"expired history cannot be removed: {error}"
 
-    def _report_no_history(self, address: str, cluster: bytes) -> None:
-        self._keeper.log_no_history(address, cluster, self._names.get(cluster))
+    def _report_no_history(self, cluster: bytes) -> None:
+        self._keeper.log_no_history(cluster, self._names.get(cluster))
 
     def _describe_source(self, source: bytes) -> str:
         return f"address {self._keeper.show_address(address_of(source))}"
