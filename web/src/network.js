@@ -492,7 +492,6 @@ function checkPeers(peers) {
  * @param {number} [contactMs]  for a client of join(); see Wiring
  */
 export async function startNetwork(options, openLink, openStorage, contactMs) {
-  await sodiumReady
   checkLength(options?.clusterId, 32, 'clusterId')
   checkPeers(options.peers)
   if (options.signingKeys && !options.signingKeys.privateKey?.subarray) {
@@ -504,6 +503,7 @@ export async function startNetwork(options, openLink, openStorage, contactMs) {
   if (options.state || 'port' in options) await waitForClosing()
   const state = await openState(options.state, openStorage)
   try {
+    await sodiumReady // it has started while the state was opening
     const identity = await state.identify(parsed)
     await migrate(state, store => new Ledger(store), Date.now())
     const nodes = Math.min(bootstrap(options.peers).length || SERVER_NODES, SERVER_NODES)

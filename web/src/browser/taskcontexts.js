@@ -14,6 +14,7 @@
 import { useTaskContexts } from '../base/context.js'
 
 const UNUSED = 256 // as many as there are running calls of one callback
+const BATCH = 16
 
 /** @typedef {import('../base/context.js').TaskContext} Context */
 /** @typedef {(work: () => void) => void} Wake  runs the work in a waiting context */
@@ -126,8 +127,12 @@ async function start() {
   if (!scheduler?.yield || !TaskController) return
   const contexts = new TaskContexts()
   if (!(await isFollowed(contexts))) return
-  for (let count = 1; count < UNUSED; count++) contexts.open()
   useTaskContexts(contexts)
+  // All at once would delay the page's first data, so further batches wait until it is idle.
+  for (let count = 1; count < UNUSED; count++) {
+    contexts.open()
+    if (count % BATCH === 0) await scheduler.postTask(() => {}, { priority: 'background' })
+  }
 }
 
 /** @type {Promise<void> | undefined} */
