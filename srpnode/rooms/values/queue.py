@@ -26,7 +26,9 @@ from srpnode.rooms.values.register import Reading, Register, may_pass_soon
 
 LOST_RESPONSE = ("unavailable", "no_history")
 MERGED_MAX = 256  # calls in one write; further ones take the next
-BACKOFF_ATTEMPTS = 6  # the longest pause after a conflict, in durations of an attempt
+LINE_ROUND_TRIPS = 4  # that an attempt may need on its line; the rest counts as the server's queue
+QUEUED_FACTOR = 12  # the pause after a conflict, for each second in that queue
+SPREAD_ATTEMPTS = 3  # is added after a read, or rivals would go on reading in step
 BACKOFF_MAX_S = 3.0
 BACKOFF_HALVED_S = 15.0  # after so much waiting, a change pauses half as long as a new one
 
@@ -89,7 +91,8 @@ class CallQueue:
         start_s = monotonic()
         reading = self.register.recall()
         merged = await self._merge(reading, set()) if reading else {}
-        if not reading or not merged:
+        must_read = not merged
+        if not reading or must_read:
             earlier = set(self._calls)
             try:
                 reading = await self.register.read_settled()
@@ -103,7 +106,7 @@ class CallQueue:
             return 0
         for call in merged:
             call.conflicts += 1
-        return _find_backoff_s(next(iter(merged)), monotonic() - start_s)
+        return self._find_backoff_s(next(iter(merged)), monotonic() - start_s, must_read)
 
     async def _merge(self, reading: Reading, earlier: set[Call]) -> Merged:
         """Ends the calls before the first change, as far as they are earlier than the reading."""
@@ -193,11 +196,13 @@ class CallQueue:
         for call in calls:
             self.withdraw(call, copy.copy(error))  # each gets its own traceback
 
-
-def _find_backoff_s(oldest: Call, attempt_s: float) -> float:
-    """A first conflict is mostly due to an outdated version, and only further ones to a crowd."""
-    if oldest.conflicts == 1:
-        return 0
-    longest_s = min(BACKOFF_ATTEMPTS * attempt_s, BACKOFF_MAX_S)
-    waited_s = monotonic() - oldest.started_s
-    return random.uniform(0, longest_s / (1 + waited_s / BACKOFF_HALVED_S))
+    def _find_backoff_s(self, oldest: Call, attempt_s: float, has_read: bool) -> float:
+        """A pause relieves a server that a crowd keeps busy, but only costs a slow line chances."""
+        connection = self.register.log.connection
+        if oldest.conflicts == 1 or not connection:  # mostly, our version was merely outdated
+            return 0
+        queued_s = max(0, attempt_s - LINE_ROUND_TRIPS * connection.round_trip_s)
+        spread_s = SPREAD_ATTEMPTS * attempt_s if has_read else 0
+        longest_s = min(spread_s + QUEUED_FACTOR * queued_s, BACKOFF_MAX_S)
+        waited_s = monotonic() - oldest.started_s
+        return random.uniform(0, longest_s / (1 + waited_s / BACKOFF_HALVED_S))

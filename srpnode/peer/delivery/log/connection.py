@@ -161,7 +161,7 @@ class Connection:
         self._idle_ticks = 0  # since the last pushed page or regular ping
         self._received_bytes = 0
         self._accepted_s = math.inf
-        self._round_trip_s = 0.0  # of `hello`
+        self.round_trip_s = 0.0  # of `hello`
         self._alarm = Alarm()
         self._needs_probe = asyncio.Event()
         self._is_closed = False
@@ -185,7 +185,7 @@ class Connection:
         sent_s = monotonic()
         terms = (await self._enqueue(Request(hello))).header
         self._accepted_s = monotonic()
-        self._round_trip_s = self._accepted_s - sent_s
+        self.round_trip_s = self._accepted_s - sent_s
         self.has_owners = terms.get("owners") is True
         self.can_follow = terms.get("follow") is True
         return terms
@@ -270,7 +270,7 @@ class Connection:
             await self._needs_probe.wait()
             self._needs_probe.clear()
             pong = self.ping()
-            shortest_s = PROBE_ROUND_TRIPS * self._round_trip_s
+            shortest_s = PROBE_ROUND_TRIPS * self.round_trip_s
             silent_s = 0.0
             while not pong.done():
                 if silent_s >= max(PROBE_S[self.failed_probes], shortest_s):

@@ -17,7 +17,9 @@ import { mayPassSoon } from './register.js'
 
 const LOST_RESPONSE = ['unavailable', 'no_history']
 const MERGED_MAX = 256 // calls in one write; further ones take the next
-const BACKOFF_ATTEMPTS = 6 // the longest pause after a conflict, in durations of an attempt
+const LINE_ROUND_TRIPS = 4 // that an attempt may need on its line; the rest is the server's queue
+const QUEUED_FACTOR = 12 // the pause after a conflict, for each second in that queue
+const SPREAD_ATTEMPTS = 3 // is added after a read, or rivals would go on reading in step
 const BACKOFF_MAX_MS = 3000
 const BACKOFF_HALVED_MS = 15_000 // after so much waiting, a change pauses half as long as a new one
 
@@ -122,7 +124,8 @@ export class CallQueue {
     const startMs = this.clock.now()
     let reading = this.register.recall()
     let merged = reading && (await this.#merge(reading, new Set(), signal))
-    if (!merged?.size) {
+    const mustRead = !merged?.size
+    if (mustRead) {
       const earlier = [...this.#calls]
       try {
         reading = await this.register.readSettled(signal)
@@ -137,7 +140,7 @@ export class CallQueue {
     if (!merged.size || !(await this.#store(reading, merged, signal))) return 0
     for (const call of merged.keys()) call.conflicts++
     const [oldest] = merged.keys()
-    return this.#findBackoffMs(oldest, this.clock.now() - startMs)
+    return this.#findBackoffMs(oldest, this.clock.now() - startMs, mustRead)
   }
 
   /**
@@ -262,13 +265,17 @@ export class CallQueue {
   }
 
   /**
-   * A first conflict is mostly due to an outdated version, and only further ones to a crowd.
+   * A pause relieves a server that a crowd keeps busy, but only costs a slow line chances.
    * @param {Call} oldest
    * @param {number} attemptMs
+   * @param {boolean} hasRead
    */
-  #findBackoffMs(oldest, attemptMs) {
-    if (oldest.conflicts === 1) return 0
-    const longestMs = Math.min(BACKOFF_ATTEMPTS * attemptMs, BACKOFF_MAX_MS)
+  #findBackoffMs(oldest, attemptMs, hasRead) {
+    const { connection } = this.register.log
+    if (oldest.conflicts === 1 || !connection) return 0 // mostly, our version was merely outdated
+    const queuedMs = Math.max(0, attemptMs - LINE_ROUND_TRIPS * connection.roundTripMs)
+    const spreadMs = hasRead ? SPREAD_ATTEMPTS * attemptMs : 0
+    const longestMs = Math.min(spreadMs + QUEUED_FACTOR * queuedMs, BACKOFF_MAX_MS)
     const waitedMs = this.clock.now() - oldest.startedMs
     return (Math.random() * longestMs) / (1 + waitedMs / BACKOFF_HALVED_MS)
   }
