@@ -24,7 +24,7 @@ BOARD_LINE = Link(delay_ms=75, mbit=1.6, queue_ms=500)
 CARDS = [{"id": at, "text": "x" * 138, "column": 0} for at in range(100)]  # 17 kB
 MOVE_PAUSE_S = 2.0  # the mean, for each member
 BOARD_S = 60
-NEAR_MEMBERS = 4, 12
+NEAR_MEMBERS = 4, 8, 12
 
 T = TypeVar("T")
 
