@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import re
 import shutil
 import subprocess
 import sys
@@ -11,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.packaging.booting import MAIN, OTHER, booted, on_both
+from tests.packaging.booting import MAIN, OTHER, booted
 from tests.packaging.machine import ROOT, connect
 from tests.packaging.server import (
     CONF,
@@ -105,8 +106,8 @@ def server(machine):
     forget_history(machine)
 
 
-@on_both
-def test_the_timer_makes_backups_and_a_purge_leaves_them(server):
+def test_a_backup_of_the_timer_survives_a_purge_and_restores_the_server(server):
+    info = server.run("srpnode", "info").stdout
     assert show(server, "UnitFileState", TIMER) == "disabled"
     ((state, text),) = describe_backup(server)
     assert (state, TIMER in text) == ("fine", True)
@@ -120,7 +121,6 @@ def test_the_timer_makes_backups_and_a_purge_leaves_them(server):
     )
 
     newest = status_of(server)["backup"]["last"]["file"]
-    assert "records of history" in server.run("srpnode", "restore", "--check", newest).stdout
     assert server.run("stat", "-c%a", FOLDER, newest).stdout.split() == ["700", "600"]
     assert status_of(server)["backup"]["timer"] == "on"
     server.run("rm", "-r", f"/run/systemd/system/{TIMER}.d")
@@ -136,7 +136,15 @@ def test_the_timer_makes_backups_and_a_purge_leaves_them(server):
     install(server)
     assert (show(server, "UnitFileState", TIMER), show(server, "ActiveState", TIMER)) == OFF
 
+    server.run("cp", f"{FOLDER}/{kept[-1]}", "/root/srpnode.tar")
+    said = follow_manual(server, "Restore a server")
+    assert re.search(r"imported [1-9]\d* records", said)
+    assert said.endswith(info)
+    assert list_strangers(server) == []
+    server.run("sh", "-ec", "rm /var/lib/srpnode*/*.before-restore-* /root/srpnode.tar")
 
+
+@pytest.mark.long
 def test_a_full_disk_a_kill_and_a_cut_file_leave_the_last_good_backup(server):
     server.run("sh", "-ec", f"mkdir {FOLDER}; mount -t tmpfs -o size=32m none {FOLDER}")
     override(server, SERVICE, "Environment=OPTIONS=--keep=1")
