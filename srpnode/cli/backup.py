@@ -27,7 +27,7 @@ from srpnode.config.load import Loaded
 from srpnode.config.schema import DEFAULT_FILE, Config
 from srpnode.daemon.health.backup import Note, write_note
 from srpnode.daemon.shared.units import amount, count
-from srpnode.daemon.state import server_files, state_dir
+from srpnode.daemon.state import issuers, server_files, state_dir
 from srpnode.daemon.state.owners import acting_as_owner
 from srpnode.errors import OperatorError
 from srpnode.history.backup import backups, tarball
@@ -37,6 +37,10 @@ from srpnode.history.engines import create_engine, database_path, engine_name
 from srpnode.history.engines.sqlite import LOW_BYTES
 
 PARTIAL = ".srpnode-partial-"
+NO_CONFIGURATION = (
+    "warning: the backup has no configuration, and none of the secrets that one would name; "
+    "if the server has such a file, name it with -c"
+)
 
 
 def backup(options: argparse.Namespace) -> int:
@@ -52,6 +56,8 @@ def backup(options: argparse.Namespace) -> int:
         size = path.stat().st_size
     if made.about.problem:
         raise OperatorError(f"wrote {path}, but it is incomplete: {made.about.problem}")
+    if not loaded.files:
+        print(NO_CONFIGURATION, file=sys.stderr)
     _tell_node(
         loaded.config, Note(time=time.time(), file=str(path), has_history=bool(made.history))
     )
@@ -81,8 +87,9 @@ def _choose_path(given: Path, is_folder: bool) -> Path:
     if given == history.STDIO:
         raise OperatorError("a backup is read back, so it needs a file or a folder, not a pipe")
     if not is_folder:
-        if given.exists() and not backups.is_backup(given):
-            raise OperatorError(f"{given} exists and is not a backup; choose another name")
+        is_free = not given.exists() or (given.is_file() and not given.stat().st_size)
+        if not is_free and not backups.read_backup(given):
+            raise OperatorError(f"{given} exists and is no readable backup; choose another name")
         return given.resolve()
     while (path := given.resolve() / time.strftime(backups.DATED_NAME, time.gmtime())).exists():
         time.sleep(0.1)
@@ -117,6 +124,8 @@ def _write(loaded: Loaded, writer: tarball.Writer, has_history: bool) -> None:
         if (content := server_files.read(place.path)) is not None:
             files[name] = content
             writer.add(name, content)
+            if issuers.is_damaged(config, place.path, content):
+                problems.append(f"{place.path} holds no valid secret; bring the right file back")
         elif name not in (server_files.CERTIFICATE, *server_files.MEMORY):
             problems.append(f"{place.path} is missing; bring it back, or restart if it is new")
     if not (peer_ids := server_files.find_peer_ids(config, files)):

@@ -87,7 +87,7 @@ def http(options: argparse.Namespace) -> int:
             raise  # main() names the missing package
         remedy = "install the Debian package srpnode-web"
         raise OperatorError(f"the HTTP service is not installed ({error}): {remedy}") from error
-    from srpnode.daemon.health.sandbox import nats_files
+    from srpnode.daemon.state.server_files import nats_files
 
     _sync(loaded, *nats_files(loaded.config).values())
     gc.freeze()

@@ -256,7 +256,7 @@ def _stage(change: Change, is_packaged: bool, cleanup: contextlib.ExitStack) -> 
         _make_directory(Path(directory), 0o755 if is_configuration or change.place.group else 0o700)
         temporary = state_dir.write_temporary(path, change.new)
         cleanup.callback(Path(temporary).unlink, missing_ok=True)
-        if is_packaged and is_configuration:
+        if is_packaged and (is_configuration or change.name == server_files.AUTHORITIES):
             os.chmod(temporary, 0o644)
         elif is_packaged and change.place.group and os.geteuid() == 0:
             with contextlib.suppress(LookupError):  # that service is not installed

@@ -45,6 +45,7 @@ class Folder:
 
     def __init__(self, path):
         self.path = path
+        self.options = "-c", "node.toml"
         path.mkdir()
 
     def run(self, *words):
@@ -56,7 +57,7 @@ class Folder:
             mock.patch("signal.signal"),
             mock.patch.dict(os.environ),  # --set changes it
         ):
-            status = main([*map(str, words), "-c", "node.toml"])
+            status = main([*map(str, words), *self.options])
         return status, output.getvalue() + errors.getvalue()
 
     def succeed(self, *words):
@@ -266,6 +267,18 @@ def test_a_server_gets_its_lost_history_back_and_keeps_its_newer_blocks(old, fil
     old.succeed("backup", file)
 
 
+def test_other_programs_can_read_restored_authorities_but_no_secret(old, new, file, monkeypatch):
+    old.set_up('[history]\nengine = "tls://127.0.0.1"\nca_file = "keys/ca.pem"')
+    old.write("keys/ca.pem", "public")
+    old.succeed("backup", file, "--no-history")
+    monkeypatch.setattr("srpnode.config.schema.DEFAULT_FILE", str(new.path / "node.toml"))
+
+    new.succeed("restore", file)
+
+    public = {name for name in new.files() if (new.path / name).stat().st_mode & 0o004}
+    assert public == {"node.toml", "node.toml.d/more.toml", "keys/ca.pem"}
+
+
 def test_a_restore_waits_for_the_server_to_stop(old, file):
     old.succeed("backup", file)
     (old.path / ".srpnode/a.key").unlink()
@@ -336,8 +349,9 @@ def test_other_files_are_told_from_a_backup(old, file, tmp_path):
 
     assert "upgrade srpnode" in old.fail("restore", file)
     assert "srpnode history import" in old.fail("restore", tmp_path / "export")
-    assert "is not a backup" in old.fail("backup", tmp_path / "export")
-    assert "is not a backup" in old.fail("backup", "node.toml")
+    assert "choose another name" in old.fail("backup", file)
+    assert "choose another name" in old.fail("backup", tmp_path / "export")
+    assert "choose another name" in old.fail("backup", "node.toml")
     assert "not a regular file" in old.fail("restore", tmp_path)
 
 
@@ -438,6 +452,10 @@ def lose_a_secret(server):
     (server.path / "keys/federation").unlink()
 
 
+def truncate_a_secret(server):
+    server.write(".srpnode/node.secret", "")
+
+
 def get_other_keys(server):
     (server.path / ".srpnode/b.key").unlink()
     server.set_up()
@@ -454,6 +472,7 @@ def damage_history(server):
         (lose_history, 1),
         (damage_history, 1),
         (lose_a_secret, 1),
+        (truncate_a_secret, 1),
         (start_another_history, 0),
         (get_other_keys, 0),
     ],
@@ -479,6 +498,23 @@ def test_a_backup_without_history_displaces_none_with_it(old, file):
     old.succeed("backup", file)
 
     assert "it has history" in old.fail("backup", file, "--no-history")
+
+
+def test_a_backup_that_forgets_the_configuration_says_so_and_displaces_none(
+    old, file, nights, monkeypatch
+):
+    """The example's node.toml has the same state_dir as a server without a configuration."""
+    monkeypatch.setattr("srpnode.config.schema.DEFAULT_FILE", str(old.path / "absent.toml"))
+    old.set_up('state_dir = ".srpnode/state"')
+    for name in "ab":
+        identity.load_or_make(str(old.path / ".srpnode/state"), name)
+    old.succeed("backup", file)
+    old.succeed("backup", nights)
+    old.options = ()
+
+    assert "it has a configuration" in old.fail("backup", file)
+    assert "name it with -c" in old.succeed("backup", nights, "--keep=1")
+    assert len(list(nights.iterdir())) == 2
 
 
 def test_a_damaged_key_is_not_backed_up(old, file):

@@ -17,7 +17,7 @@ from srpnode.config.load import Loaded
 from srpnode.config.schema import Config
 from srpnode.daemon.health import sandbox
 from srpnode.daemon.shared import gateway, own_names, service
-from srpnode.daemon.state import blocks, identity, issuers, state_dir
+from srpnode.daemon.state import blocks, identity, issuers, server_files, state_dir
 from srpnode.errors import OperatorError
 
 TCP_LISTEN = "0A"  # in /proc/net/tcp
@@ -127,7 +127,7 @@ def _saved_blocks(directory: str) -> list[str]:
 
 
 def _missing_nats_files(config: Config) -> Iterator[str]:
-    for key, path in sandbox.nats_files(config).items():
+    for key, path in server_files.nats_files(config).items():
         with contextlib.suppress(PermissionError):  # only this user cannot see it
             if not Path(path).is_file():
                 yield f"{key}: there is no file {path}; create it, or correct the key"

@@ -13,7 +13,7 @@ from srpnode.config import secret_files
 from srpnode.config.load import Loaded
 from srpnode.config.schema import DEFAULT_FILE, Config
 from srpnode.daemon.health.conditions import UNSERVED_REMEDY
-from srpnode.daemon.state import issuers
+from srpnode.daemon.state import issuers, server_files
 
 HIDDEN = {"ProtectHome": ("/home", "/root", "/run/user"), "PrivateTmp": ("/tmp", "/var/tmp")}
 TIMEOUT_S = 10.0
@@ -95,13 +95,6 @@ def _is_missing(path: str) -> bool:
     return False
 
 
-def nats_files(config: Config) -> dict[str, str]:
-    """The files that the HTTP service needs to connect to NATS, by key."""
-    names = ("credentials_file", "ca_file", "certificate_file")
-    files = {f"history.{name}": getattr(config.history, name) for name in names}
-    return {key: at for key, at in files.items() if at and config.history.engine != "sqlite"}
-
-
 def _needs(config: Config, owns_state: bool) -> Iterator[Needs]:
     web = config.web
     http = config.http
@@ -119,7 +112,7 @@ def _needs(config: Config, owns_state: bool) -> Iterator[Needs]:
     if http.listen:
         paths = {"http.state_dir": http.state_dir, "http.status_file": _parent(http.status_file)}
         ports = {"http.listen": _port_of(http.listen)}
-        files = nats_files(config).values()
+        files = server_files.nats_files(config).values()
         secrets = {at: secret_files.hand_over(at, "srpnode-http") for at in files}
         yield Needs("srpnode-http", paths, ports, secrets)
 

@@ -100,6 +100,15 @@ def find_changed(config: Config, running: access_settings.AccessSettings) -> Ite
             yield path
 
 
+def is_damaged(config: Config, path: str, data: bytes) -> bool:
+    """Whether this is a secret file, and the node could not start with this content."""
+    try:
+        _parse(path, data, named_files(config).get(path, 1))
+    except OperatorError:
+        return path in all_files(config)
+    return False
+
+
 def _default_path(config: Config, issuer: Issuer) -> str:
     return os.path.join(config.state_dir, f"{issuer.name}.secret")
 

@@ -14,9 +14,9 @@ from srpnode.errors import OperatorError
 CONFIGURATION = "config/srpnode.toml"
 DROP_IN = re.compile(r"config/srpnode\.toml\.d/([^/\0]*\.toml)")
 CERTIFICATE = "web/gateway.pem"
+AUTHORITIES = "named/history.ca_file"  # it is public, and other programs may read it too
 # The node writes these as it runs, and only when it has something to remember.
 MEMORY = ("state/blocks.json", "state/volume.json", "state/histories.json", "state/stamps.json")
-NATS_KEYS = ("credentials_file", "ca_file", "certificate_file")
 
 
 class Place(NamedTuple):
@@ -36,11 +36,18 @@ def locate(config: Config) -> dict[str, Place]:
         places[f"named/issuer.{issuer.name}.secret_file"] = Place(issuer.secret_file, "srpnode")
     federation = config.access.federation_secret_file
     places["named/access.federation_secret_file"] = Place(federation, "srpnode")
-    for key in NATS_KEYS if config.history.engine != "sqlite" else ():
-        places[f"named/history.{key}"] = Place(getattr(config.history, key), "srpnode-http")
+    for key, path in nats_files(config).items():
+        places[f"named/{key}"] = Place(path, "srpnode-http")
     for name in MEMORY:
         places[name] = Place(os.path.join(config.state_dir, os.path.basename(name)))
     return {name: place for name, place in places.items() if place.path}
+
+
+def nats_files(config: Config) -> dict[str, str]:
+    """The files that the HTTP service needs to connect to NATS, by key."""
+    names = ("credentials_file", "ca_file", "certificate_file")
+    files = {f"history.{name}": getattr(config.history, name) for name in names}
+    return {key: at for key, at in files.items() if at and config.history.engine != "sqlite"}
 
 
 def locate_configuration(files: list[str]) -> dict[str, Place]:

@@ -98,14 +98,6 @@ def _is_good(summary: Summary) -> bool:
     return is_complete and summary.records > 0
 
 
-def is_backup(path: Path) -> bool:
-    """Also true for an empty file, which may be replaced."""
-    if not path.is_file():
-        return False
-    with path.open("rb") as file:
-        return tarball.is_backup(file) or not file.read(1)
-
-
 def read_backup(path: Path) -> Backup | None:
     """Reads only the end of its history. None if there is no backup that could be restored."""
     if path.is_file():
@@ -118,6 +110,8 @@ def find_loss(newer: Backup, older: Backup) -> str:
     """Why one backup cannot take the place of another. Empty if it can."""
     if newer.about.problem and not older.about.problem:
         return f"the new backup is incomplete: {newer.about.problem}"
+    if older.about.configuration and not newer.about.configuration:
+        return "it has a configuration, and the command has found none (see -c)"
     if not set(older.about.peer_ids) <= set(newer.about.peer_ids):
         return "it has keys that this server lacks"
     if not supersedes(newer.history, older.history):
