@@ -39,6 +39,7 @@ async def test_nothing_is_stored_until_an_application_asks(sqlite):
         "follow": True,
         "names": True,
         "replace": True,
+        "probe": True,
     }
 
 

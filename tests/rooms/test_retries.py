@@ -10,6 +10,7 @@ from srpnode import AccessError, HistoryError
 from srpnode.core.logwire import LogError
 from srpnode.core.tokens import EXPLANATIONS
 from srpnode.history.engine import EngineError
+from srpnode.history.serving.quota import Quota
 from srpnode.history.serving.store import Store
 from srpnode.peer.delivery.log.retries import Retries
 from srpnode.service.admission import NodeAdmission
@@ -126,8 +127,11 @@ async def test_all_listeners_are_back_within_a_second_of_the_storage(world, open
 
 @pytest.mark.parametrize(("rooms", "size"), [(10, 10), (1, 50_000)])
 @simulated
-async def test_refused_events_cost_little_and_are_stored_in_the_end(world, traffic, rooms, size):
-    client = await connect(world, "sensor")
+async def test_events_that_an_old_server_refuses_cost_little(world, traffic, rooms, size):
+    terms = Quota.terms
+    with mock.patch.object(Quota, "terms", lambda quota: terms(quota) | {"probe": None}):
+        client = await connect(world, "sensor")
+        await asyncio.sleep(1)
     handles = [
         client.open(f"the secret of room {number}", owns_client=False) for number in range(rooms)
     ]
@@ -142,13 +146,37 @@ async def test_refused_events_cost_little_and_are_stored_in_the_end(world, traff
     await asyncio.gather(*(room.flush(400) for room in handles))
 
 
+@pytest.mark.parametrize(
+    ("limit", "size"),
+    [("history_room_bytes", 300_000), ("history_bytes", 50_000), ("history_source_bytes", 50_000)],
+)
+@simulated
+async def test_a_refused_event_costs_little_and_goes_when_it_fits(world, traffic, limit, size):
+    await world.configure(**{limit: 2 * size})
+    room = await join(world, "camera")
+    await room.send("photo", bytes(size))
+    await room.queue("photo", bytes(size))
+    await room.queue("caption")
+    await asyncio.sleep(60)
+
+    world.cut()
+    assert await measure_daily_bytes(traffic, 120) < DAILY_BYTES_MAX
+    assert room.status.code == "quota"
+    await world.configure()
+
+    await room.flush(6)
+    events = await room.latest(["photo", "caption"], 5)
+    assert [event.name for event in events] == ["photo", "photo", "caption"]
+
+
 @simulated
 async def test_a_discarded_event_takes_its_pause_along(world):
+    await world.configure(history_room_bytes=20_000)
     room = await join(world, "camera")
-    with mock.patch.object(Store, "append", side_effect=LogError("quota", "it is full")):
-        await room.queue("photo", bytes(50_000))
-        await asyncio.sleep(600)
-        await room.discard()
+    await room.queue("photo", bytes(50_000))
+    await asyncio.sleep(61)
+
+    await room.discard()
 
     assert await room.send("said", timeout_s=0.2)
 
@@ -166,6 +194,19 @@ async def test_a_request_that_always_fails_blocks_neither_its_line_nor_another(w
     async with asyncio.timeout(11):
         assert await retries.run(mock.AsyncMock(side_effect=[busy, 2])) == 2
     hopeless.cancel()
+
+
+@simulated
+async def test_a_pause_that_ends_early_reminds_the_line_too(world):
+    """The loop alone: a status forgets a refusal that it has not heard of for 10 s."""
+    retries = Retries(lambda: True, mock.AsyncMock())
+    busy, remind = HistoryError("full", "busy"), mock.Mock()
+    retries.defer(busy, mock.Mock(), 0, None)
+    retries.defer(busy, mock.Mock(), 0, None, remind)
+
+    retries.hurry()
+
+    remind.assert_called_once_with(busy)
 
 
 @simulated

@@ -112,18 +112,45 @@ for (const refusal of [FULL, BUSY]) {
   })
 }
 
-scenario('a large event is offered less and less, and takes its pause along [full]', async at => {
+scenario('a refused event costs little, and goes when it fits', async at => {
   const { stage, room, service } = at
-  const gate = refuse(service, ['append'], FULL)
-  await stage.wait(room.queue('photo', new Uint8Array(30_000)))
-  await stage.pass(1_500_000)
-  assert.ok((await measureDailyBytes(stage, gate, 400_000)) < DAILY_BYTES_MAX)
+  const { hello } = service.operations
+  service.operations.hello = () => ({ ...hello(), probe: true })
+  service.operations.probe = () => ({})
+  const gate = refuse(service, ['append', 'probe'], FULL)
+  await stage.setDown(true)
+  await stage.setDown(false)
+  await stage.wait(room.queue('photo', new Uint8Array(50_000)))
+  await stage.wait(room.queue('caption', 1))
+  await stage.pass(20_000)
 
-  await stage.wait(room.discard())
+  await stage.setDown(true)
+  await stage.pass(6000)
+  await stage.setDown(false)
+  assert.ok((await measureDailyBytes(stage, gate, 60_000)) < DAILY_BYTES_MAX)
+  assert.equal(room.status.code, 'quota')
   gate.left = Infinity
+  await stage.pass(5500)
 
-  await stage.wait(room.send('said', 1, { timeoutMs: 200 }))
+  const isLarge = service.records.map(({ bytes }) => bytes.length > 50_000)
+  assert.deepEqual(isLarge, [true, false])
 })
+
+scenario(
+  'an old server is offered a large event less and less, until discard() [full]',
+  async at => {
+    const { stage, room, service } = at
+    const gate = refuse(service, ['append'], FULL)
+    await stage.wait(room.queue('photo', new Uint8Array(30_000)))
+    await stage.pass(1_500_000)
+    assert.ok((await measureDailyBytes(stage, gate, 400_000)) < DAILY_BYTES_MAX)
+
+    await stage.wait(room.discard())
+    gate.left = Infinity
+
+    await stage.wait(room.send('said', 1, { timeoutMs: 200 }))
+  }
+)
 
 scenario(
   'a client that is not admitted dials less and less [full]',

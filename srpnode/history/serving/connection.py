@@ -258,8 +258,8 @@ class Connection:
     def _start(self, request: Request, log: RoomLog) -> None:
         self._check_tasks()
         self._store.buffers.take(self._source, len(request.body) + REQUEST_OVERHEAD_BYTES)
+        request.is_letter = self._rights[request.room].writes_letters
         if request.op == "append":
-            request.is_letter = self._rights[request.room].writes_letters
             turn = self._turns.start(request.id, request.follows)
             self._outlet.start(self._append(request, log, turn))
         else:
@@ -318,6 +318,9 @@ class Connection:
             case "back":
                 page = await log.back(request.before, request.limit, certain=request.is_value)
                 return self._add_time(page)
+            case "probe":
+                await self._store.probe(log, self._source, request)
+                return EMPTY
             case "erase":
                 await self._store.erase(log, request.cursor)
                 return EMPTY

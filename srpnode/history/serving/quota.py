@@ -81,6 +81,7 @@ class Quota:
             "follow": True,
             "names": True,
             "replace": True,
+            "probe": True,
         }
 
     def find_exceeded(

@@ -14,6 +14,7 @@ REQUIRED = {
     "append": ("room",),
     "snapshot": ("room", "replaces"),
     "replace": ("room", "replaces"),
+    "probe": ("room", "size"),
     "erase": ("room", "cursor"),
     "read": ("room",),
     "follow": ("room", "credit"),

@@ -30,7 +30,7 @@ class Rights(NamedTuple):
     def check(self, request: Request) -> None:
         """Raises LogError."""
         allowed, reason = OPEN_TO_ALL[self.role]
-        op = request.op
+        op = "append" if request.op == "probe" else request.op
         if request.replaces:
             op = "replace" if request.expected else "snapshot"
         if not self.is_owner and op not in allowed:

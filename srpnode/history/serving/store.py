@@ -133,6 +133,15 @@ class Budget:
             self._by_source[source] = share
 
 
+def _find_exceeded(
+    quota: Quota, source: bytes, size: int, share: Share | None, frees_space: bool = False
+) -> str:
+    exceeded = quota.find_exceeded(source, size, time.monotonic(), frees_space)
+    is_share_full = share and share.used_bytes + size > quota.share_bytes
+    # Waiting for the daily limit would not help a full share.
+    return "share" if is_share_full and exceeded != "application" else exceeded
+
+
 class Store:
     """The service sets `engine` once it is prepared, and keeps its configuration current."""
 
@@ -260,10 +269,7 @@ class Store:
         replaced = None if request.partial else request.replaces
         is_dropped = replaced and await self._is_dropped(log, replaced, request.expected)
 
-        exceeded = quota.find_exceeded(source, record.size, time.monotonic(), frees_space)
-        is_share_full = share and share.used_bytes + record.size > quota.share_bytes
-        if is_share_full and exceeded != "application":
-            exceeded = "share"  # waiting for the daily limit would not help
+        exceeded = _find_exceeded(quota, source, record.size, share, frees_space)
         room_limit = quota.application.history_room_bytes or UNLIMITED
         append = Append(
             record, room_limit, request.replaces, request.partial, expected=request.expected
@@ -285,11 +291,22 @@ class Store:
         if stored is CONFLICT:
             raise LogError("conflict", "the room has changed; read it again")
         if not stored:
-            raise self._refuse(log.room, source, append, exceeded or "room")
+            raise self._refuse(log.room, source, record.size, exceeded or "room")
         self._count_commit(log.room, source, append, stored)
         if replaced and is_dropped:
             await self._erase_purged(log, replaced)
         return stored.cursor
+
+    async def probe(self, log: RoomLog, source: bytes, request: Request) -> None:
+        """Raises the LogError with which a limit would refuse a new record of this size."""
+        assert self.engine is not None  # the room is open
+        quota = self.quota_of(log.room.cluster)
+        size = request.size
+        share = await self._find_share(log, source, size) if request.is_letter else None
+        room_bytes = (await self.engine.bounds(log.room)).size + size
+        exceeded = _find_exceeded(quota, source, size, share)
+        if exceeded or room_bytes > (quota.application.history_room_bytes or UNLIMITED):
+            raise self._refuse(log.room, source, size, exceeded or "room")
 
     async def _is_dropped(self, log: RoomLog, cursor: str, expected: Expected | None) -> bool:
         """The commit checks an expectation, which saves a query."""
@@ -338,15 +355,14 @@ class Store:
                 share.add(logwire.position(stored.cursor), size, quota.share_bytes)
         return stored
 
-    def _refuse(self, room: Room, source: bytes, append: Append, limit: str) -> LogError:
+    def _refuse(self, room: Room, source: bytes, size: int, limit: str) -> LogError:
         """Notes the refusal for the operator, and returns the error for the client."""
         self.events[f"{limit}_full"] += 1
-        size = append.record.size
         now_s = time.monotonic()
         if quota := self.quotas.get(room.cluster):  # a reload may have removed it
             quota.note_source(source, size if limit == "source" else 0, now_s)
             if limit == "room":
-                quota.note_room(room.id, append.room_bytes_max, size, now_s)
+                quota.note_room(room.id, quota.application.history_room_bytes, size, now_s)
             if limit == "source" and size <= (quota.application.history_source_bytes or UNLIMITED):
                 return DailyLimitError(quota.refill_s(source, size, now_s))
         return LogError("quota", FULL[limit])

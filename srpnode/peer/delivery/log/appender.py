@@ -11,7 +11,6 @@ import math
 from collections import deque
 from collections.abc import Callable
 from functools import partial
-from weakref import WeakKeyDictionary
 
 from srpnode.core.logwire import PART_BYTES, Frame, join_record
 from srpnode.peer.clock import monotonic
@@ -23,7 +22,6 @@ from srpnode.peer.delivery.log.connection import (
     LimitError,
     unavailable,
 )
-from srpnode.peer.delivery.log.retries import Line
 from srpnode.peer.delivery.publishing.outbox import Entry, Outbox
 from srpnode.peer.errors import HistoryError
 from srpnode.peer.waiting import Alarm, Waiters
@@ -31,6 +29,7 @@ from srpnode.peer.waiting import Alarm, Waiters
 RECORDS_IN_FLIGHT = 128
 PARTS_IN_FLIGHT = 4
 BYTES_IN_FLIGHT = PARTS_IN_FLIGHT * PART_BYTES  # of small records
+UNPROBED_BYTES_MAX = 1000  # such a record costs hardly more than its probe
 NO_SNAPSHOTS = (
     "this server allows no snapshots: the operator can set `history_snapshots = true` on "
     "srpnode 0.4.0 or later"
@@ -70,8 +69,7 @@ class Appender:
         self._in_flight: set[Entry] = set()
         self._last: dict[bytes, tuple[Entry, int]] = {}  # by room: in flight, with its request ID
         self._barriers: dict[bytes, Entry] = {}  # by room: a large record that none may pass
-        self._waits: dict[bytes, tuple[Entry, Callable[[], None]]] = {}  # by room, with its wake
-        self._lines: WeakKeyDictionary[Entry, Line] = WeakKeyDictionary()  # where each has waited
+        self._waits: dict[bytes, Entry] = {}  # by room: the event that waits in line or is probed
         self._bytes = 0
         self._alarm = Alarm()
 
@@ -89,11 +87,10 @@ class Appender:
         """For an event that has failed and stays in the outbox. The room's later events wait."""
         room_id = entry.subcluster_id
         if room_id not in self.paused and self._history.connection:
-            if entry in self._lines or isinstance(error, LimitError):
+            if entry.place or isinstance(error, LimitError):
                 self._window = 1
-            wake = partial(self._wake, room_id)
-            self._waits[room_id] = entry, wake
-            self._lines[entry] = self._history.retries.defer(error, wake, entry.size)
+            self._waits[room_id] = entry
+            self._defer(entry, error)
         self.paused.add(room_id)
 
     async def upload(self) -> None:
@@ -199,8 +196,8 @@ class Appender:
             self.offer_later(entry, error)
         else:
             self._window = min(self._window + 1, RECORDS_IN_FLIGHT)
-            if not error and entry in self._lines:
-                self._lines[entry].note_success()
+            if not error:
+                self._history.retries.note_success(entry.place)
             if entry in self._outbox.entries:
                 self._on_end(entry, error)
             self._lift_barrier(entry)
@@ -213,13 +210,45 @@ class Appender:
         if self._barriers.get(entry.subcluster_id) is entry:
             self._refill()
 
+    def _defer(self, entry: Entry, error: HistoryError) -> None:
+        """The service refuses a record only when all of it has arrived, so a probe goes first."""
+        room_id = entry.subcluster_id
+        wake, size = partial(self._wake, room_id), entry.size
+        is_full = error.code == "quota" or isinstance(error, LimitError)
+        if is_full and self._history.can_probe and size > UNPROBED_BYTES_MAX and not entry.replaces:
+            wake, size = partial(self._probe, room_id, error), 0
+        entry.place = self._history.retries.defer(error, wake, size, entry.place)
+
+    def _probe(self, room_id: bytes, refusal: HistoryError) -> None:
+        if room_id not in self._waits or self._is_needless(room_id):
+            self.resume()
+        elif connection := self._history.connection:
+            entry = self._waits[room_id]
+            response = connection.request(entry, {"op": "probe", "size": entry.size})
+            response.add_done_callback(partial(self._end_probe, entry, refusal))
+        else:
+            self._defer(self._waits[room_id], refusal)
+
+    def _end_probe(
+        self, entry: Entry, refusal: HistoryError, response: asyncio.Future[Frame]
+    ) -> None:
+        if self._waits.get(entry.subcluster_id) is not entry:  # it was discarded meanwhile
+            return
+        error = response.exception()
+        if isinstance(error, HistoryError) and str(error) == str(refusal):
+            self._defer(entry, error)
+        elif not self._history.connection:
+            self._defer(entry, refusal)
+        else:
+            self._wake(entry.subcluster_id)
+
     def _wake(self, room_id: bytes) -> None:
         self._waits.pop(room_id, None)
         self.resume()
 
     def _is_needless(self, room_id: bytes) -> bool:
         """Whether the room waits for an event that has expired or was discarded."""
-        return self._waits[room_id][0] not in self._outbox.entries
+        return self._waits[room_id] not in self._outbox.entries
 
     @property
     def _busy(self) -> set[bytes]:
@@ -231,8 +260,7 @@ class Appender:
         A room stays paused until all its appends have a response, or they could swap places.
         """
         for room_id in list(filter(self._is_needless, self._waits)):
-            entry, wake = self._waits.pop(room_id)
-            self._lines[entry].leave(wake)
+            self._history.retries.leave(self._waits.pop(room_id).place)
         self.paused &= self._busy | self._waits.keys()
         self._refill()
 

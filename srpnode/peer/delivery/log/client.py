@@ -87,6 +87,7 @@ class LogClient:
         self.has_history: bool | None = None if urls else False
         self.wants_gossip = False
         self.allows_snapshots = False
+        self.can_probe = False
         self.retention_s = math.inf
         self.refuses_gossip: bool | None = state.get(NO_GOSSIP, None) if state else None
         self.connection: Connection | None = None
@@ -249,6 +250,7 @@ class LogClient:
         self.wants_gossip = terms.get("gossip") is not False
         self.refuses_gossip = not self.wants_gossip
         self.allows_snapshots = terms.get("snapshots") is True
+        self.can_probe = terms.get("probe") is True
         if isinstance(retention_s := terms.get("retention_s"), int | float):
             self.retention_s = retention_s or math.inf
         self._without_history.clear()

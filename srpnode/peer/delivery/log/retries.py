@@ -13,10 +13,8 @@ Invariants:
 from __future__ import annotations
 
 import asyncio
-import math
 from collections.abc import Awaitable, Callable
-from itertools import islice
-from typing import TypeVar
+from typing import NamedTuple, TypeVar
 
 from srpnode.core.logwire import PART_BYTES
 from srpnode.peer.clock import monotonic
@@ -24,17 +22,16 @@ from srpnode.peer.delivery.log.connection import TRANSIENT, LimitError
 from srpnode.peer.errors import HistoryError
 
 PAUSE_S = 0.5
-PAUSE_MAX_S = 5.0  # the pause doubles up to this; only that of an append grows further
+PAUSE_MAX_S = 5.0  # the pause doubles up to this; only that of a record grows further
 AGE_PART = 0.1  # of the time that a refusal has lasted: the further growth
-AGE_BYTES = 2_000_000  # a large record grows it faster: by the whole age for this size
 OUTAGE_AGE_PART = 0.01  # of the time that the server's storage has failed: the pause
 LASTING_BYTES_PER_S = 200  # of refused records: 17 MB a day, like a read every PAUSE_MAX_S
 REFUSED_BYTES_PER_S = 50_000  # the same, while the refusal is new
 WAKES = 8  # by one success; the server may have had room for that request alone
-FORGET_S = 120.0  # after which a cause without a line counts as new
 
 T = TypeVar("T")
 OnOutcome = Callable[[HistoryError | None], None]
+Cause = tuple[str, str, int]
 
 
 def is_transient(error: HistoryError) -> bool:
@@ -50,73 +47,27 @@ def _ignore(_: object) -> None:
     pass
 
 
-def _find_pause_s(error: HistoryError, age_s: float, size: int) -> float:
+class Place(NamedTuple):
+    """Of one request in its line."""
+
+    wake: Callable[[], None]
+    remind: OnOutcome
+    error: HistoryError
+    cause: Cause
+    size: int
+    since_s: float  # when the request was first refused for this cause
+
+
+def _find_pause_s(place: Place) -> float:
+    error, size = place.error, place.size
+    age_s = monotonic() - place.since_s
     longest_s = PAUSE_MAX_S + size / LASTING_BYTES_PER_S
     if error.code == "unavailable":
         return min(max(PAUSE_S, OUTAGE_AGE_PART * age_s), longest_s)
-    grown_s = max(AGE_PART, size / AGE_BYTES) * age_s
-    pause_s = max(PAUSE_S, min(age_s, PAUSE_MAX_S), min(grown_s, longest_s))
+    pause_s = max(PAUSE_S, min(age_s, PAUSE_MAX_S), min(AGE_PART * age_s, longest_s))
     if isinstance(error, LimitError):  # an earlier attempt only helps if the operator raises it
-        pause_s = max(pause_s, PAUSE_MAX_S + size / REFUSED_BYTES_PER_S)
-        return min(pause_s, max(error.retry_s, PAUSE_S))
+        return min(max(pause_s, PAUSE_MAX_S), max(error.retry_s, PAUSE_S))
     return pause_s if is_transient(error) else max(pause_s, size / REFUSED_BYTES_PER_S)
-
-
-class Line:
-    """The requests that were refused for one cause."""
-
-    def __init__(self, error: HistoryError) -> None:
-        self._error = error
-        self._waiting: dict[Callable[[], None], tuple[int, OnOutcome]] = {}  # by their wake
-        self._since_s = monotonic()
-        self._active_s = self._since_s  # when the last request came or went
-        self._timer: asyncio.TimerHandle | None = None
-
-    @property
-    def is_stale(self) -> bool:
-        return not self._waiting and monotonic() > self._active_s + FORGET_S
-
-    def join(
-        self, error: HistoryError, wake: Callable[[], None], size: int, remind: OnOutcome
-    ) -> None:
-        self._error = error
-        self._active_s = monotonic()
-        self._since_s = min(self._since_s, self._active_s)
-        self._waiting[wake] = size, remind
-        self._start_pause()
-
-    def leave(self, wake: Callable[[], None]) -> None:
-        self._waiting.pop(wake, None)
-        if not self._waiting:
-            self.wake(0)
-
-    def note_success(self) -> None:
-        self._since_s = math.inf
-        self.wake(len(self._waiting) if self._error.code == "unavailable" else WAKES)
-
-    def wake(self, count: int) -> None:
-        """Ends the pause for the first requests, and starts another for the rest."""
-        if self._timer:
-            self._timer.cancel()
-            self._timer = None
-        woken = list(islice(self._waiting, count))
-        for wake in woken:
-            del self._waiting[wake]
-            self._active_s = monotonic()
-        self._start_pause()
-        for wake in woken:
-            wake()
-
-    def _start_pause(self) -> None:
-        if self._waiting and not self._timer:
-            size, _ = next(iter(self._waiting.values()))
-            pause_s = _find_pause_s(self._error, max(0, monotonic() - self._since_s), size)
-            self._timer = asyncio.get_running_loop().call_later(pause_s, self._end_pause)
-
-    def _end_pause(self) -> None:
-        self.wake(1)
-        for _, remind in tuple(self._waiting.values()):
-            remind(self._error)
 
 
 class Retries:
@@ -125,7 +76,8 @@ class Retries:
     ) -> None:
         self._is_connected = is_connected
         self._connected = connected
-        self._lines: dict[tuple[str, str, int], Line] = {}
+        self._lines: dict[Cause, list[Place]] = {}  # none is empty, and each has a pause
+        self._pauses: dict[Cause, asyncio.TimerHandle] = {}
 
     async def run(
         self,
@@ -142,12 +94,17 @@ class Retries:
         size           of the record that the attempt sends
         after          an error that the caller has met itself: the loop starts with its pause
         """
-        line = None
+        place = None
         while True:
             if after:
                 on_outcome(after)
                 if self._is_connected():
-                    line = await self._wait_in_line(after, size, on_outcome)
+                    turn = asyncio.Event()
+                    place = self.defer(after, turn.set, size, place, on_outcome)
+                    try:
+                        await turn.wait()
+                    finally:
+                        self.leave(place)
                 await self._connected()
             try:
                 result = await attempt()
@@ -156,34 +113,56 @@ class Retries:
                     raise
                 after = error
                 continue
-            if line:
-                line.note_success()
+            self.note_success(place)
             on_outcome(None)
             return result
 
     def defer(
-        self, error: HistoryError, wake: Callable[[], None], size: int, remind: OnOutcome = _ignore
-    ) -> Line:
-        """For a queue that sends by itself. It calls note_success() of the result in the end.
-
-        Reads, small records and large ones wait apart, because their pauses differ.
-        """
-        self._lines = {cause: line for cause, line in self._lines.items() if not line.is_stale}
+        self,
+        error: HistoryError,
+        wake: Callable[[], None],
+        size: int,
+        last: Place | None,
+        remind: OnOutcome = _ignore,
+    ) -> Place:
+        """For a queue that sends by itself. `last` is the request's previous place."""
+        # Reads, small records and large ones wait apart, because their pauses differ.
         cause = error.code, str(error), (size > 0) + (size > PART_BYTES)
-        line = self._lines.setdefault(cause, Line(error))
-        line.join(error, wake, size, remind)
-        return line
+        since_s = last.since_s if last and last.cause == cause else monotonic()
+        place = Place(wake, remind, error, cause, size, since_s)
+        self._lines.setdefault(cause, []).append(place)
+        if cause not in self._pauses:
+            self._start_pause(cause)
+        return place
+
+    def leave(self, place: Place | None) -> None:
+        if place and place in (line := self._lines.get(place.cause, [])):
+            line.remove(place)
+            if not line:
+                self._wake(place.cause, 0)
+
+    def note_success(self, place: Place | None) -> None:
+        if place and (line := self._lines.get(place.cause)):
+            self._wake(place.cause, len(line) if place.error.code == "unavailable" else WAKES)
 
     def hurry(self) -> None:
         """There is a new connection, whose service may not refuse."""
-        for line in tuple(self._lines.values()):
-            line.wake(1)
+        for cause in tuple(self._lines):
+            self._wake(cause, 1)
 
-    async def _wait_in_line(self, error: HistoryError, size: int, remind: OnOutcome) -> Line:
-        turn = asyncio.Event()
-        line = self.defer(error, turn.set, size, remind)
-        try:
-            await turn.wait()
-        finally:
-            line.leave(turn.set)
-        return line
+    def _wake(self, cause: Cause, count: int) -> None:
+        """Ends the pause for the first requests, and starts another for the rest."""
+        if pause := self._pauses.pop(cause, None):
+            pause.cancel()
+        line = self._lines.pop(cause, [])
+        if rest := line[count:]:
+            self._lines[cause] = rest
+            self._start_pause(cause)
+        for place in line[:count]:
+            place.wake()
+        for place in rest:
+            place.remind(line[0].error)
+
+    def _start_pause(self, cause: Cause) -> None:
+        pause_s = _find_pause_s(self._lines[cause][0])
+        self._pauses[cause] = asyncio.get_running_loop().call_later(pause_s, self._wake, cause, 1)

@@ -11,6 +11,7 @@ from srpnode.core import codec
 from srpnode.peer.wire.ownership import Rule
 
 if TYPE_CHECKING:
+    from srpnode.peer.delivery.log.retries import Place
     from srpnode.peer.delivery.room import Room
 
 EVENTS_MAX = 4096
@@ -50,6 +51,7 @@ class Entry:
     value: bytes | None = None  # of a letter, which its author cannot open
     cursor: str = ""  # once it is committed
     may_be_stored: bool = False  # an append has ended without a verdict
+    place: Place | None = None  # where it last waited after a refusal
 
     def __post_init__(self) -> None:
         self.ids = [codec.decode(datagram)["packet_id"] for datagram in self.datagrams]

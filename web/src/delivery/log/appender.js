@@ -17,6 +17,7 @@ import { isTransient } from './connection.js'
 
 const RECORDS_IN_FLIGHT = 128
 const BYTES_IN_FLIGHT = PARTS_IN_FLIGHT * PART_BYTES
+const UNPROBED_BYTES_MAX = 1000 // such a record costs hardly more than its probe
 
 /** @typedef {import('../publishing/publisher.js').Entry} Entry */
 
@@ -48,8 +49,8 @@ export class Appender {
   paused = new Set() // IDs of rooms whose last append failed
   /** @type {Map<string, {entry: Entry, leave: () => void}>} */
   waits = new Map() // the paused rooms that wait in a line
-  /** @type {WeakMap<Entry, import('./retries.js').Line>} */
-  lines = new WeakMap() // where each has waited
+  /** @type {WeakMap<Entry, import('./retries.js').Place>} */
+  places = new WeakMap() // the last of each that has waited in line
   /** @type {Map<string, number>} */
   holds = new Map() // by room ID: the ticket of the last event that may leave
   /** @type {HistoryError | null} */
@@ -153,7 +154,7 @@ export class Appender {
       free(record)
       this.noteResult(packer.roomId, null)
       this.window = Math.min(this.window + 1, RECORDS_IN_FLIGHT)
-      this.lines.get(entry)?.noteSuccess()
+      this.log.retries.noteSuccess(this.places.get(entry))
       this.outcomes.committed(entry, header.cursor)
     } catch (error) {
       this.noteFailure(entry, error)
@@ -220,7 +221,7 @@ export class Appender {
     const { roomId } = entry.packer
     const isQueued = this.small.has(entry) || this.large.has(entry)
     if (isQueued && !this.paused.has(roomId) && this.log.connection) {
-      if (this.lines.has(entry) || error.retryMs !== undefined) this.window = 1
+      if (this.places.has(entry) || error.retryMs !== undefined) this.window = 1
       const leave = this.defer(entry, error, () => {
         this.waits.delete(roomId)
         this.resume(roomId)
@@ -232,14 +233,33 @@ export class Appender {
 
   /**
    * Calls back when a failed event may be sent again. Returns the function that cancels.
+   * The service refuses a record only when all of it has arrived, so a probe goes first.
    * @param {Entry} entry
    * @param {HistoryError} error
    * @param {() => void} wake
    */
   defer(entry, error, wake) {
-    const line = this.log.retries.defer(error, wake, sizeOf(entry))
-    this.lines.set(entry, line)
-    return () => line.leave(wake)
+    const { log, places } = this
+    const size = sizeOf(entry)
+    const isFull = error.code === 'quota' || error.retryMs !== undefined
+    const isProbed = isFull && log.canProbe && size > UNPROBED_BYTES_MAX && !entry.snapshot
+    let hasLeft = false
+    const wait = (/** @type {HistoryError} */ refusal) => {
+      const next = isProbed ? probe : wake
+      places.set(entry, log.retries.defer(refusal, next, isProbed ? 0 : size, places.get(entry)))
+    }
+    const probe = async () => {
+      const answer = await log.request(entry.packer, { op: 'probe', size }).catch(each => each)
+      if (hasLeft) return
+      if (answer.message === error.message) wait(answer)
+      else if (!log.connection) wait(error)
+      else wake()
+    }
+    wait(error)
+    return () => {
+      hasLeft = true
+      log.retries.leave(places.get(entry))
+    }
   }
 
   /**

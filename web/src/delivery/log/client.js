@@ -35,6 +35,7 @@ export class LogClient {
   allowsSnapshots = false
   knowsOwners = false
   canFollow = false
+  canProbe = false
   retentionMs = Infinity
   /** @type {Connection | null} */
   connection = null // once the service has accepted it
@@ -158,6 +159,7 @@ export class LogClient {
     this.wantedGossip = this.wantsGossip
     this.knowsOwners = terms.owners === true
     this.canFollow = terms.follow === true
+    this.canProbe = terms.probe === true
     this.allowsSnapshots = terms.snapshots === true
     this.retentionMs = 1000 * terms.retention_s || Infinity
     this.offSinceMs = undefined

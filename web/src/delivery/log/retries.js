@@ -15,17 +15,14 @@ import { PART_BYTES } from '../../wire/logwire.js'
 import { isTransient } from './connection.js'
 
 const PAUSE_MS = 500
-const PAUSE_MAX_MS = 5000 // the pause doubles up to this; only that of an append grows further
+const PAUSE_MAX_MS = 5000 // the pause doubles up to this; only that of a record grows further
 const AGE_PART = 0.1 // of the time that a refusal has lasted: the further growth
-const AGE_BYTES = 2_000_000 // a large record grows it faster: by the whole age for this size
 const OUTAGE_AGE_PART = 0.01 // of the time that the server's storage has failed: the pause
 const LASTING_BYTES_PER_MS = 0.2 // of refused records: 17 MB a day, like a read every PAUSE_MAX_MS
 const REFUSED_BYTES_PER_MS = 50 // the same, while the refusal is new
 const WAKES = 8 // by one success; the server may have had room for that request alone
-const FORGET_MS = 120_000 // after which a cause without a line counts as new
 
 /** @import { HistoryError } from '../../base/errors.js' */
-/** @import { Clock } from '../../base/clock.js' */
 /** @typedef {(error: HistoryError | null) => void} OnOutcome */
 
 /**
@@ -39,92 +36,34 @@ const FORGET_MS = 120_000 // after which a cause without a line counts as new
  *   its pause
  */
 
-/** @type {(error: HistoryError, ageMs: number, size: number) => number} */
-function findPauseMs(error, ageMs, size) {
+/**
+ * @typedef {object} Place  of one request in its line
+ * @property {() => void} wake
+ * @property {OnOutcome} [remind]
+ * @property {HistoryError} error
+ * @property {string} cause
+ * @property {number} size
+ * @property {number} sinceMs  when the request was first refused for this cause
+ */
+
+/** @type {(place: Place, nowMs: number) => number} */
+function findPauseMs({ error, size, sinceMs }, nowMs) {
+  const ageMs = nowMs - sinceMs
   const longestMs = PAUSE_MAX_MS + size / LASTING_BYTES_PER_MS
   if (error.code === 'unavailable') {
     return Math.min(Math.max(PAUSE_MS, OUTAGE_AGE_PART * ageMs), longestMs)
   }
-  const grownMs = Math.max(AGE_PART, size / AGE_BYTES) * ageMs
-  const pauseMs = Math.max(PAUSE_MS, Math.min(ageMs, PAUSE_MAX_MS), Math.min(grownMs, longestMs))
-  const sendingMs = size / REFUSED_BYTES_PER_MS
+  const grownMs = Math.min(AGE_PART * ageMs, longestMs)
+  const pauseMs = Math.max(PAUSE_MS, Math.min(ageMs, PAUSE_MAX_MS), grownMs)
   if (error.retryMs !== undefined) {
     // An earlier attempt only helps if the operator raises the limit.
-    return Math.min(Math.max(pauseMs, PAUSE_MAX_MS + sendingMs), Math.max(error.retryMs, PAUSE_MS))
+    return Math.min(Math.max(pauseMs, PAUSE_MAX_MS), Math.max(error.retryMs, PAUSE_MS))
   }
-  return isTransient(error) ? pauseMs : Math.max(pauseMs, sendingMs)
-}
-
-/** The requests that were refused for one cause. */
-export class Line {
-  /** @type {Map<() => void, {size: number, remind?: OnOutcome}>} by their wake */
-  #waiting = new Map()
-  /** @type {HistoryError} */
-  #error
-  #sinceMs = Infinity
-  #activeMs = 0 // when the last request came or went
-  /** @type {object | null} */
-  #pause = null // a simulated clock cannot cancel, so a timer checks that it is the current one
-  #clock
-
-  /** @param {Clock} clock */
-  constructor(clock) {
-    this.#clock = clock
-  }
-
-  get isStale() {
-    return !this.#waiting.size && this.#clock.now() > this.#activeMs + FORGET_MS
-  }
-
-  /** @type {(error: HistoryError, wake: () => void, size: number, remind?: OnOutcome) => void} */
-  join(error, wake, size, remind) {
-    this.#error = error
-    this.#activeMs = this.#clock.now()
-    this.#sinceMs = Math.min(this.#sinceMs, this.#activeMs)
-    this.#waiting.set(wake, { size, remind })
-    this.#startPause()
-  }
-
-  /** @param {() => void} wake */
-  leave(wake) {
-    this.#waiting.delete(wake)
-    if (!this.#waiting.size) this.#pause = null
-  }
-
-  noteSuccess() {
-    this.#sinceMs = Infinity
-    this.wake(this.#error.code === 'unavailable' ? Infinity : WAKES)
-  }
-
-  /**
-   * Ends the pause for the first requests, and starts another for the rest.
-   * @param {number} count
-   */
-  wake(count) {
-    const woken = [...this.#waiting.keys()].slice(0, count)
-    for (const wake of woken) this.#waiting.delete(wake)
-    if (woken.length) this.#activeMs = this.#clock.now()
-    this.#pause = null
-    this.#startPause()
-    for (const wake of woken) wake()
-  }
-
-  #startPause() {
-    const [first] = this.#waiting.values()
-    if (!first || this.#pause) return
-    const pause = {}
-    const ageMs = Math.max(0, this.#clock.now() - this.#sinceMs)
-    this.#pause = pause
-    this.#clock.after(findPauseMs(this.#error, ageMs, first.size), () => {
-      if (this.#pause !== pause) return
-      this.wake(1)
-      for (const { remind } of this.#waiting.values()) remind?.(this.#error)
-    })
-  }
+  return isTransient(error) ? pauseMs : Math.max(pauseMs, size / REFUSED_BYTES_PER_MS)
 }
 
 export class Retries {
-  /** @type {Map<string, Line>} by cause */
+  /** @type {Map<string, Place[]>} by cause; none is empty, and each has a pause */
   #lines = new Map()
   #waiters
   #isConnected
@@ -147,16 +86,24 @@ export class Retries {
    * @param {RetryOptions} options
    */
   async run(attempt, until, { onOutcome, isRepeated = isTransient, size = 0, after } = {}) {
-    let line
+    let place
     for (;;) {
       if (after) {
         onOutcome?.(after)
-        if (this.#isConnected()) line = await this.#waitInLine(after, size, until, onOutcome)
+        if (this.#isConnected()) {
+          let isWoken = false
+          const wake = () => {
+            isWoken = true
+            this.#waiters.notifySoon()
+          }
+          place = this.defer(after, wake, size, place, onOutcome)
+          await until(() => isWoken).finally(() => this.leave(place))
+        }
         await until(this.#isConnected)
       }
       try {
         const result = await attempt()
-        line?.noteSuccess()
+        this.noteSuccess(place)
         onOutcome?.(null)
         return result
       } catch (error) {
@@ -167,38 +114,56 @@ export class Retries {
   }
 
   /**
-   * For a queue that sends by itself. It calls noteSuccess() of the result in the end.
-   * Reads, small records and large ones wait apart, because their pauses differ.
-   * @type {(error: HistoryError, wake: () => void, size: number, remind?: OnOutcome) => Line}
+   * For a queue that sends by itself. `last` is the request's previous place.
+   * @type {(error: HistoryError, wake: () => void, size: number, last?: Place,
+   *   remind?: OnOutcome) => Place}
    */
-  defer(error, wake, size, remind) {
-    for (const [cause, line] of this.#lines) if (line.isStale) this.#lines.delete(cause)
+  defer(error, wake, size, last, remind) {
+    // Reads, small records and large ones wait apart, because their pauses differ.
     const cause = [error.code, error.message, size > 0, size > PART_BYTES].join()
-    const line = this.#lines.get(cause) ?? new Line(this.#waiters.clock)
-    this.#lines.set(cause, line)
-    line.join(error, wake, size, remind)
-    return line
+    const sinceMs = last?.cause === cause ? last.sinceMs : this.#waiters.clock.now()
+    const place = { wake, remind, error, cause, size, sinceMs }
+    if (this.#lines.has(cause)) this.#lines.get(cause).push(place)
+    else this.#startPause(cause, [place])
+    return place
+  }
+
+  /** @param {Place} place */
+  leave(place) {
+    const line = this.#lines.get(place.cause)
+    if (line?.includes(place)) line.splice(line.indexOf(place), 1)
+    if (!line?.length) this.#lines.delete(place.cause)
+  }
+
+  /** @param {Place} [place] */
+  noteSuccess(place) {
+    if (place) this.#wake(place.cause, place.error.code === 'unavailable' ? Infinity : WAKES)
   }
 
   /** There is a new connection, whose service may not refuse. */
   hurry() {
-    for (const line of this.#lines.values()) line.wake(1)
+    for (const cause of [...this.#lines.keys()]) this.#wake(cause, 1)
   }
 
   /**
-   * @param {HistoryError} error
-   * @param {number} size
-   * @param {(isMet: () => unknown) => Promise<unknown>} until
-   * @param {OnOutcome} [remind]
+   * Ends the pause for the first requests, and starts another for the rest.
+   * @type {(cause: string, count: number) => void}
    */
-  async #waitInLine(error, size, until, remind) {
-    let isWoken = false
-    const wake = () => {
-      isWoken = true
-      this.#waiters.notifySoon()
-    }
-    const line = this.defer(error, wake, size, remind)
-    await until(() => isWoken).finally(() => line.leave(wake))
-    return line
+  #wake(cause, count) {
+    const line = this.#lines.get(cause) ?? []
+    this.#lines.delete(cause)
+    if (line.length > count) this.#startPause(cause, line.slice(count))
+    for (const { wake } of line.slice(0, count)) wake()
+    for (const { remind, error } of line.slice(count)) remind?.(error)
+  }
+
+  /** @type {(cause: string, line: Place[]) => void} */
+  #startPause(cause, line) {
+    const { clock } = this.#waiters
+    this.#lines.set(cause, line)
+    clock.after(findPauseMs(line[0], clock.now()), () => {
+      // A simulated clock cannot cancel the timer of a pause that has ended early.
+      if (this.#lines.get(cause) === line) this.#wake(cause, 1)
+    })
   }
 }
