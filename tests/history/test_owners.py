@@ -138,6 +138,23 @@ async def test_an_address_fills_only_its_share_until_the_owner_erases(stage):
 
 
 @staged
+async def test_a_probe_agrees_with_an_append_to_the_byte(stage):
+    stage.configure(history_room_bytes=16 * 7_000)
+    await stage.serve()
+    feed, follower = await enter(stage, "writer", OWNER), await enter(stage, "writer")
+    stranger = await enter(stage, "reader")
+    await feed.append(post := feed.make())
+    free_bytes = 16 * 7_000 - len(post)
+
+    await feed.ask("probe", size=free_bytes)
+    await stranger.ask("probe", size=7_000)
+
+    assert await refusal(feed.ask("probe", size=free_bytes + 1)) == "quota"
+    assert await refusal(stranger.ask("probe", size=7_001)) == "quota"
+    assert await refusal(follower.ask("probe", size=1)) == "denied"
+
+
+@staged
 async def test_retention_gives_a_share_back(sqlite):
     sqlite.configure(history_room_bytes=0, history_bytes=16 * 7_000)
     await sqlite.serve()
