@@ -6,10 +6,10 @@ import pytest
 from nats.aio.client import Client as NatsClient
 from nats.errors import TimeoutError as NatsTimeoutError
 
-from srpnode.core.logwire import LogError
+from srpnode.core.logwire import LogError, check_record
 from srpnode.history.engine import START
 from srpnode.history.tombstones import CHUNK_BYTES, TOMBSTONE
-from tests.history.replacing import enter, interrupt, replace
+from tests.history.replacing import enter, interrupt, make_version, replace
 from tests.support.servers.stage import Stage, next_ms, refusal, staged
 
 CHUNK = CHUNK_BYTES // TOMBSTONE.size
@@ -96,7 +96,47 @@ async def test_a_repeat_sees_through_renewals_and_a_purge(stage):
     await change(room)
 
     assert await repeat(room, record, old) == cursor
-    assert await repeat(room, first, old) == "unstored"
+    assert await repeat(room, first, old) == "conflict"  # its earlier copy proves nothing
+
+
+@staged
+async def test_a_repeat_is_confirmed_after_a_move(stage, tmp_path):
+    """An export sorts tombstones by name, which here reverses the order of the versions."""
+    async with Stage(tmp_path / "source") as source:
+        source.room_name = stage.room_name
+        room = await enter(source)
+        records = [room.make() for _ in range(4)]
+        records.sort(
+            key=lambda each: check_record(each, room.client.cluster, room.id), reverse=True
+        )
+        cursors = [START]
+        for record in records:
+            await next_ms()
+            cursors.append(await replace(room, record, cursors[-1], empty=cursors[-1] == START))
+        await source.command("export", tmp_path / "export")
+    room = await enter(stage)
+    await stage.command("import", tmp_path / "export")
+
+    assert await repeat(room, records[2], cursors[2]) == cursors[3]
+    assert await repeat(room, room.make(), cursors[2]) == "unstored"
+
+
+@staged
+async def test_a_repeat_finds_its_record_before_an_imported_one(stage, tmp_path, monkeypatch):
+    """The engine for NATS recognises only the repeats of the last minutes by itself."""
+    monkeypatch.setattr("srpnode.history.engines.nats.jetstream.REPEAT_MS", 0)
+    room = await enter(stage)
+    cursor = await replace(room, record := make_version(room), START, empty=True)
+    async with Stage(tmp_path / "source") as source:
+        source.room_name = stage.room_name
+        there = await enter(source)
+        await next_ms()
+        replaced = await replace(there, make_version(there), START, empty=True)
+        await replace(there, make_version(there), replaced)
+        await source.command("export", tmp_path / "export")
+    assert (await stage.command("import", tmp_path / "export"))["diverged"] == 1
+
+    assert await repeat(await enter(stage), record, START) == cursor
 
 
 @staged
