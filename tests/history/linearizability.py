@@ -9,7 +9,7 @@ form chains, each of which starts with a `set` or with the missing value:
 3. No two chains must each come before the other.
 4. A member's calls follow its earlier changes, and a listener never goes back.
 
-A change with an unknown outcome may take effect until its member's next call has succeeded.
+A change with an unknown outcome may take effect late, but before its member's next successful call.
 """
 
 import itertools
@@ -55,7 +55,7 @@ class History:
         self._chains = defaultdict(list)
         for call, (chain, _) in sorted(self._ranks.items(), key=lambda item: item[1][1]):
             self._chains[chain].append(call)
-        self._deadlines_s = {call: self._find_deadline_s(call, confirmed) for call in self._ranks}
+        self._deadlines_s = {call: self._find_deadline_s(call) for call in self._ranks}
 
     def check(self):
         """Raises AssertionError."""
@@ -66,6 +66,7 @@ class History:
             is_cycle = self._must_precede(one, other) and self._must_precede(other, one)
             assert not is_cycle, f"stale or lost: the versions from {one} and {other} overlap"
         self._check_members()
+        self._check_unknown()
         for versions in self._listeners:
             for old, new in itertools.pairwise(versions):
                 is_back = self._is_before(self._places[new], self._places[old])
@@ -103,12 +104,16 @@ class History:
         for distance, each in enumerate(reversed(unplaced), 1):
             self._places[each] = chain, depth + distance
 
-    def _find_deadline_s(self, call, confirmed):
+    def _find_deadline_s(self, call):
         """By when the call has taken effect."""
         if call.outcome != "unknown":
             return call.end_s
-        own = (each for each in confirmed if each.member == call.member)
-        return min((each.end_s for each in own if each.start_s > call.end_s), default=math.inf)
+        return min((each.end_s for each in self._find_later(call)), default=math.inf)
+
+    def _find_later(self, call):
+        """The successful calls that its member has started after its end."""
+        own = (each for each in self.calls.values() if each.member == call.member)
+        return [each for each in own if each.outcome == "confirmed" and each.start_s > call.end_s]
 
     def _check_effects(self):
         versions = defaultdict(list)
@@ -155,3 +160,9 @@ class History:
                     assert not has_overtaken, f"{call} has overtaken {change}"
                 if self._makers.get(call.result) is call:
                     last_changes[call.member] = call
+
+    def _check_unknown(self):
+        for change in (each for each in self._ranks if each.outcome == "unknown"):
+            for call in self._find_later(change):
+                has_overtaken = self._is_before(self._ranks[call], self._ranks[change])
+                assert not has_overtaken, f"{call} has overtaken the unknown {change}"
