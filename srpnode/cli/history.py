@@ -137,6 +137,7 @@ async def _run(config: Config, options: argparse.Namespace) -> Result:
         if options.action == "purge":
             return await _purge(engine, config, cluster, options)
         rooms = await _find_largest(engine, cluster, LARGEST_ROOMS)
+        await _add_kinds(engine, cluster, rooms)
         lines = [f"{each['room']}  {amount(each['bytes'], 'B')}  {each['kind']}" for each in rooms]
         return rooms, Text("\n".join(lines) or "no room has records", overflow="ignore")
     finally:
@@ -204,12 +205,15 @@ async def _list_applications(engine: Engine, config: Config, usage: dict[bytes, 
     figures = []
     rows = []
     room_rows = []
+    measured = []  # before any record is read, because SQLite answers nothing after a damaged one
     for cluster, size in sorted(usage.items()):
+        rooms = await _find_largest(engine, cluster, OVERVIEW_ROOMS) if size else []
+        measured.append((cluster, size, rooms, await engine.tombstone_bytes(cluster)))
+    for cluster, size, rooms, buried in measured:
+        await _add_kinds(engine, cluster, rooms)
         entry = configured.get(cluster.hex())
         name, kept = (entry.name, entry.history) if entry else (None, "off")
-        rooms = await _find_largest(engine, cluster, OVERVIEW_ROOMS) if size else []
         row = {"name": name, "cluster": cluster.hex(), "history": kept, "bytes": size}
-        buried = await engine.tombstone_bytes(cluster)
         figures.append({**row, "tombstone_bytes": buried, "largest_rooms": rooms})
         limits = (entry.history_bytes, entry.history_room_bytes) if entry else (0, 0)
         limit, room_limit = (amount(each, "B") if each else "" for each in limits)
@@ -247,11 +251,16 @@ async def _find_largest(engine: Engine, cluster: bytes, most: int) -> list[dict[
             push = heapq.heappush if len(largest) < most else heapq.heappushpop
             push(largest, (bounds.size, count, room.id.hex()))
     largest.sort(reverse=True)
-    rooms = []
-    for size, count, name in largest:
-        kind = await find_kind(engine, Room(cluster, bytes.fromhex(name)))
-        rooms.append({"room": name, "records": count, "bytes": size, "kind": kind})
-    return rooms
+    return [{"room": name, "records": count, "bytes": size} for size, count, name in largest]
+
+
+async def _add_kinds(engine: Engine, cluster: bytes, rooms: list[dict[str, Any]]) -> None:
+    for each in rooms:
+        try:
+            each["kind"] = await find_kind(engine, Room(cluster, bytes.fromhex(each["room"])))
+        except LogError as error:
+            print(f"warning: {error}", file=sys.stderr)
+            each["kind"] = "unknown"
 
 
 # --- purge ---

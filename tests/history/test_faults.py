@@ -186,6 +186,27 @@ async def test_a_damaged_or_newer_database_is_left_untouched(sqlite, harm, text)
     assert path.read_bytes() == before
 
 
+@staged
+async def test_a_room_with_unreadable_records_is_still_listed(sqlite, monkeypatch):
+    """A large file is opened without a complete check."""
+    monkeypatch.setattr("srpnode.history.engines.database.Database._check_file", lambda *_: None)
+    await (await sqlite.room()).fill(1)
+    await sqlite.aclose()
+    path = sqlite.directory / "history.sqlite"
+    with closing(sqlite3.connect(path)) as database:
+        query = "SELECT (rootpage - 1) * page_size FROM sqlite_master, pragma_page_size"
+        (offset,) = database.execute(f"{query} WHERE name = 'records'").fetchone()
+    with path.open("r+b") as file:
+        file.seek(offset)
+        file.write(b"x" * 100)
+
+    (application,) = await sqlite.command()
+
+    (room,) = application["largest_rooms"]
+    assert (room["records"], room["kind"]) == (1, "unknown")
+    assert "damaged" in sqlite.warnings
+
+
 @pytest.mark.parametrize(
     ("harm", "text"),
     [
