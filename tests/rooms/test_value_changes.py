@@ -120,6 +120,17 @@ async def test_a_merged_function_sees_the_context_of_its_own_caller(world):
 
 
 @simulated
+async def test_a_function_may_raise_an_exception_that_is_false(world):
+    class EmptyError(Exception):
+        def __len__(self):
+            return 0
+
+    room = await join(world)
+    with pytest.raises(EmptyError):
+        await room.update_value("list", mock.Mock(side_effect=EmptyError))
+
+
+@simulated
 async def test_a_change_that_times_out_between_attempts_is_left_out(world):
     room = await join(world)
     full = logwire.LogError("busy", "try again")
@@ -164,6 +175,31 @@ async def test_the_changes_of_200_writers_at_once_all_finish(world):
     rooms = [await join(world) for _ in range(200)]
     counts = await outcomes(room.update_value("count", count_up) for room in rooms)
     assert sorted(counts, key=str) == sorted(range(1, 201), key=str)
+
+
+@simulated
+async def test_a_slow_upload_of_a_large_value_causes_no_pause_after_a_conflict(world):
+    bob = await join(world)
+    await bob.set_value("board", 0)
+    alice, wire = await join_on_wire(world)
+    watch(alice, "board")
+    upload_s = 7 * ROUND_TRIP_S
+    wire.holds_next = True
+    calls = start(alice.set_value("board", bytes(20_000)))
+    gaps_s = []
+
+    for count in range(1, 6):
+        request = await wire.held
+        wire.held, wire.holds_next = asyncio.Future(), True
+        await asyncio.gather(bob.set_value("board", count), asyncio.sleep(upload_s))
+        wire.socket.send_now(request)
+        sent_s = monotonic()
+        await asyncio.shield(wire.held)
+        gaps_s.append(monotonic() - sent_s)
+    await wire.release()
+
+    assert gaps_s == pytest.approx([ROUND_TRIP_S] * 5, abs=DELAY_S / 10)
+    assert await outcomes(calls) == [bytes(20_000)]
 
 
 # --- skipping the read ---
@@ -342,6 +378,24 @@ async def test_an_unchanged_result_also_ends_the_doubt(world):
     await wire.release()
 
     assert (await room.get_value("list")).data == []
+
+
+@simulated
+async def test_a_later_version_at_a_listener_ends_the_doubt_without_a_read(world):
+    bob = await join(world)
+    await bob.set_value("list", [])
+    alice, wire = await join_on_wire(world)
+    watch(alice, "list")
+    await leave_in_doubt(alice, wire)
+    await bob.set_value("list", ["tea"])
+    await asyncio.sleep(ROUND_TRIP_S)
+    wire.ops.clear()
+
+    await alice.update_value("list", add("milk"))
+    assert wire.ops == ["replace"]
+
+    await wire.release()
+    assert (await bob.get_value("list")).data == ["tea", "milk"]
 
 
 @pytest.mark.parametrize("refusal", [logwire.LogError("quota", "full"), EngineError("disk full")])

@@ -182,6 +182,21 @@ for (const before of [null, ['tea']]) {
   })
 }
 
+scenario('a later version at a listener ends the doubt without a read', async scene => {
+  const { stage, room, service } = scene
+  await stage.wait(room.setValue('a', []))
+  watch(room)
+  const sendLate = holdNextWrite(service)
+  const call = room.updateValue('a', add('milk'), { timeoutMs: 1000 })
+  await stage.rejects(call, { name: 'UnknownOutcomeError' })
+  sendLate()
+  await stage.pass(500)
+  const ops = listOperations(service)
+
+  assert.deepEqual(await outcomes(stage, [room.updateValue('a', add('tea'))]), [['milk', 'tea']])
+  assert.deepEqual(ops, ['replace'])
+})
+
 for (const error of ['quota', 'unavailable']) {
   scenario(`a read answers if ${error} keeps a request in doubt`, async scene => {
     const { stage, room, service } = scene

@@ -27,6 +27,7 @@ from srpnode.rooms.values.register import Reading, Register, may_pass_soon
 LOST_RESPONSE = ("unavailable", "no_history")
 MERGED_MAX = 256  # calls in one write; further ones take the next
 LINE_ROUND_TRIPS = 4  # that an attempt may need on its line; the rest counts as the server's queue
+ROUND_TRIP_BYTES = 4000  # of the value, for which the line may need one more round trip
 QUEUED_FACTOR = 12  # the pause after a conflict, for each second in that queue
 SPREAD_ATTEMPTS = 3  # is added after a read, or rivals would go on reading in step
 BACKOFF_MAX_S = 3.0
@@ -106,7 +107,7 @@ class CallQueue:
             return 0
         for call in merged:
             call.conflicts += 1
-        return self._find_backoff_s(next(iter(merged)), monotonic() - start_s, must_read)
+        return self._find_backoff_s(merged, monotonic() - start_s, must_read)
 
     async def _merge(self, reading: Reading, earlier: set[Call]) -> Merged:
         """Ends the calls before the first change, as far as they are earlier than the reading."""
@@ -136,7 +137,7 @@ class CallQueue:
     def _keep(self, call: Call, reading: Reading) -> None:
         call.kept = reading
         try:
-            call.value = None if call.error else self.register.open(reading)
+            call.value = self.register.open(reading) if call.error is None else None
         except UnreadableValueError as error:
             call.error = error
         self._end(call)
@@ -196,13 +197,14 @@ class CallQueue:
         for call in calls:
             self.withdraw(call, copy.copy(error))  # each gets its own traceback
 
-    def _find_backoff_s(self, oldest: Call, attempt_s: float, has_read: bool) -> float:
+    def _find_backoff_s(self, merged: Merged, attempt_s: float, has_read: bool) -> float:
         """A pause relieves a server that a crowd keeps busy, but only costs a slow line chances."""
         connection = self.register.log.connection
+        oldest, payload = next(iter(merged.items()))
         if oldest.conflicts == 1 or not connection:  # mostly, our version was merely outdated
             return 0
-        queued_s = max(0, attempt_s - LINE_ROUND_TRIPS * connection.round_trip_s)
+        line_s = (LINE_ROUND_TRIPS + len(payload) / ROUND_TRIP_BYTES) * connection.round_trip_s
         spread_s = SPREAD_ATTEMPTS * attempt_s if has_read else 0
-        longest_s = min(spread_s + QUEUED_FACTOR * queued_s, BACKOFF_MAX_S)
+        longest_s = min(spread_s + QUEUED_FACTOR * max(0, attempt_s - line_s), BACKOFF_MAX_S)
         waited_s = monotonic() - oldest.started_s
         return random.uniform(0, longest_s / (1 + waited_s / BACKOFF_HALVED_S))

@@ -118,7 +118,7 @@ class Register:
 
     def recall(self) -> Reading | None:
         """A version that is recent enough for a change to start from."""
-        if not self._known or self._room.subcluster_id in self._setbacks.doubts:
+        if not self._known or self._is_in_doubt(self._known[0]):
             return None
         reading, connection, noted_s = self._known
         is_recent = monotonic() - noted_s <= RECALL_S
@@ -150,7 +150,7 @@ class Register:
             nonlocal failures
             while True:
                 reading = await self.read()
-                if room_id not in doubts or position(reading.head) > position(doubts[room_id]):
+                if not self._is_in_doubt(reading):
                     doubts.pop(room_id, None)
                     return reading
                 connection = self.log.connection
@@ -215,6 +215,11 @@ class Register:
             return NotAcceptedError(OLD_SERVER, "unsupported")
         text = f"the server refuses the value {self.name!r}: {refusal}"
         return NotAcceptedError(text, refusal.code)
+
+    def _is_in_doubt(self, reading: Reading) -> bool:
+        """Whether a request of unknown outcome can still be stored after this reading."""
+        head = self._setbacks.doubts.get(self._room.subcluster_id)
+        return head is not None and position(reading.head) <= position(head)
 
     async def _rewrite(self, reading: Reading) -> HistoryError | None:
         """Moves the head, and leaves the value as it is. Returns why that has failed."""

@@ -114,7 +114,7 @@ class Values:
         queue = self._queues.setdefault(name, CallQueue(register, self._slots))
         call = Call(edit, caller.waits)
         await self._wait_for(call, queue, caller)
-        if call.error:
+        if call.error is not None:
             raise call.error
         if call.kept and call.kept.renewal_in_s <= 0:
             timeout_s = min(caller.timeout_s or RENEWAL_S, RENEWAL_S)

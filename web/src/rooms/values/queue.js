@@ -18,6 +18,7 @@ import { mayPassSoon } from './register.js'
 const LOST_RESPONSE = ['unavailable', 'no_history']
 const MERGED_MAX = 256 // calls in one write; further ones take the next
 const LINE_ROUND_TRIPS = 4 // that an attempt may need on its line; the rest is the server's queue
+const ROUND_TRIP_BYTES = 4000 // of the value, for which the line may need one more round trip
 const QUEUED_FACTOR = 12 // the pause after a conflict, for each second in that queue
 const SPREAD_ATTEMPTS = 3 // is added after a read, or rivals would go on reading in step
 const BACKOFF_MAX_MS = 3000
@@ -139,8 +140,7 @@ export class CallQueue {
     }
     if (!merged.size || !(await this.#store(reading, merged, signal))) return 0
     for (const call of merged.keys()) call.conflicts++
-    const [oldest] = merged.keys()
-    return this.#findBackoffMs(oldest, this.clock.now() - startMs, mustRead)
+    return this.#findBackoffMs(merged, this.clock.now() - startMs, mustRead)
   }
 
   /**
@@ -266,14 +266,16 @@ export class CallQueue {
 
   /**
    * A pause relieves a server that a crowd keeps busy, but only costs a slow line chances.
-   * @param {Call} oldest
+   * @param {Merged} merged
    * @param {number} attemptMs
    * @param {boolean} hasRead
    */
-  #findBackoffMs(oldest, attemptMs, hasRead) {
+  #findBackoffMs(merged, attemptMs, hasRead) {
     const { connection } = this.register.log
+    const [[oldest, { payload }]] = merged
     if (oldest.conflicts === 1 || !connection) return 0 // mostly, our version was merely outdated
-    const queuedMs = Math.max(0, attemptMs - LINE_ROUND_TRIPS * connection.roundTripMs)
+    const lineMs = (LINE_ROUND_TRIPS + payload.length / ROUND_TRIP_BYTES) * connection.roundTripMs
+    const queuedMs = Math.max(0, attemptMs - lineMs)
     const spreadMs = hasRead ? SPREAD_ATTEMPTS * attemptMs : 0
     const longestMs = Math.min(spreadMs + QUEUED_FACTOR * queuedMs, BACKOFF_MAX_MS)
     const waitedMs = this.clock.now() - oldest.startedMs

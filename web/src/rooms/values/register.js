@@ -103,7 +103,7 @@ export class Register {
 
   /** A version that is recent enough for a change to start from. */
   recall() {
-    if (!this.#known || this.#setbacks.doubts.has(this.packer.roomId)) return null
+    if (!this.#known || this.#isInDoubt(this.#known.reading)) return null
     const { reading, connection, notedMs } = this.#known
     const isRecent = this.log.clock.now() - notedMs <= RECALL_MS
     return isRecent && connection && connection === this.log.connection ? reading : null
@@ -143,7 +143,7 @@ export class Register {
     const attempt = async () => {
       for (;;) {
         const reading = await this.read(signal)
-        if (!doubts.has(roomId) || positionOf(reading.head) > positionOf(doubts.get(roomId))) {
+        if (!this.#isInDoubt(reading)) {
           doubts.delete(roomId)
           return reading
         }
@@ -243,6 +243,12 @@ export class Register {
   async pause(timeoutMs, signal, isOver = () => false) {
     await until(this.log.waiters, isOver, { timeoutMs, signal })
     if (this.log.waiters.isClosed) throw new ClosedError('this client is closed: connect again')
+  }
+
+  /** @param {Reading} reading  after which a request of unknown outcome may still be stored */
+  #isInDoubt(reading) {
+    const head = this.#setbacks.doubts.get(this.packer.roomId)
+    return head !== undefined && positionOf(reading.head) <= positionOf(head)
   }
 
   /**
