@@ -198,7 +198,9 @@ def test_a_signal_handler_can_send_wherever_it_interrupts_a_call(room, program):
     code = """
     import signal
     room = join()
-    signal.signal(signal.SIGUSR1, lambda *_: room.send("signal", timeout_s=None))
+    heard = queue.SimpleQueue()
+    room.on("signal", heard.put)
+    signal.signal(signal.SIGUSR1, lambda *_: (room.send("signal", timeout_s=None), heard.get()))
     seen = set()
     def interrupt(frame, *_):
         place = frame.f_code, frame.f_lineno, frame.f_back.f_code, frame.f_back.f_lineno
@@ -214,6 +216,23 @@ def test_a_signal_handler_can_send_wherever_it_interrupts_a_call(room, program):
         sys.settrace(None)
     """
     with program(code) as script:
+        assert script.finish() == 0
+
+    assert room.latest("signal")
+
+
+def test_a_signal_handler_can_send_while_a_fork_pauses_the_loop(room, program):
+    first = """
+import os, signal
+os.register_at_fork(after_in_parent=lambda: signal.raise_signal(signal.SIGUSR1))
+"""
+    code = """
+    room = join()
+    signal.signal(signal.SIGUSR1, lambda *_: room.send("signal"))
+    if not os.fork():
+        os._exit(0)
+    """
+    with program(code, first=first) as script:
         assert script.finish() == 0
 
     assert room.latest("signal")
@@ -267,12 +286,12 @@ def test_a_child_that_c_has_forked_joins_at_its_first_call(room, program):
     code = """
     room = join()
     for work in (lambda: room.send("said", [room.client.id, room.status.code]), lambda: None):
-        resumed = srpnode.rooms.blocking.background.current().pause()
+        srpnode.rooms.blocking.background.current().pause(resumed := queue.SimpleQueue())
         time.sleep(0.1)
         if not ctypes.PyDLL(None).fork():
             work()
             sys.exit()
-        resumed.set()
+        resumed.put(None)
         assert os.wait()[1] == 0
     room.send("said")
     """

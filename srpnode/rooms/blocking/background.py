@@ -81,6 +81,7 @@ class Background:
         self.check()
         if threading.current_thread() is self._thread:
             raise RuntimeError(ON_LOOP)
+        _end_pause()  # a signal handler may have interrupted a fork
         return Job(self.loop, work(), on_done)
 
     def take(self, items: queue.SimpleQueue[T]) -> T:
@@ -98,19 +99,18 @@ class Background:
                 future.exception(POLL_S)
         return future.result()
 
-    def pause(self) -> threading.Event:
-        """Returns the event that ends the pause."""
-        paused = threading.Event()
-        resumed = threading.Event()
+    def pause(self, resumed: queue.SimpleQueue[None]) -> None:
+        """Stops the loop until `resumed` has an item."""
+        paused: queue.SimpleQueue[None] = queue.SimpleQueue()
 
         def wait() -> None:
-            paused.set()
-            resumed.wait()
+            paused.put(None)
+            resumed.get()
 
         self.loop.call_soon_threadsafe(wait)
-        paused.wait(PAUSE_MAX_S)
+        with contextlib.suppress(queue.Empty):
+            paused.get(timeout=PAUSE_MAX_S)
         self.logs.wait(CALL_S)
-        return resumed
 
     def _serve(self) -> None:
         self.logs.divert_this_thread()  # even making a loop logs
@@ -122,13 +122,15 @@ fork_watchers: list[Callable[[], None]] = []  # a child calls them before it use
 
 _background: Background | None = None
 _starting = threading.RLock()  # a signal handler may interrupt its holder
-_pauses: dict[int, threading.Event] = {}  # by the thread that forks
+_pauses: dict[int, queue.SimpleQueue[None]] = {}  # by the thread that forks
 
 
 def current() -> Background:
     """Starts the loop at the first call in each process. Raises RuntimeError."""
     global _background
     _check_threads()
+    if running := started():  # the loop calls this too, and must not wait for the lock
+        return running
     with _starting:
         _follow_fork()
         if _background:
@@ -181,12 +183,12 @@ def _check_threads() -> None:
 
 def _before_fork() -> None:
     if _background and _background.is_alive:
-        _pauses[threading.get_ident()] = _background.pause()
+        _background.pause(_pauses.setdefault(threading.get_ident(), queue.SimpleQueue()))
 
 
-def _after_fork_in_parent() -> None:
+def _end_pause() -> None:
     if resumed := _pauses.pop(threading.get_ident(), None):
-        resumed.set()
+        resumed.put(None)
 
 
 def _after_fork_in_child() -> None:
@@ -208,6 +210,6 @@ def _follow_fork() -> None:
 if hasattr(os, "register_at_fork"):
     os.register_at_fork(
         before=_before_fork,
-        after_in_parent=_after_fork_in_parent,
+        after_in_parent=_end_pause,
         after_in_child=_after_fork_in_child,
     )
