@@ -83,14 +83,27 @@ test('the first broadcast waits as long as handshakes succeed', async () => {
   assert.equal(await lab.wait(teacher.room.broadcast('news', 'task')), 7)
 })
 
-/** From now on, a host needs so long for each datagram. Its timers stay punctual. */
+/** From now on, a host needs so long for each datagram. As in Node.js, 32 precede the timers. */
 function slowDown(lab, host, costMs) {
-  const { link } = host.net
-  const take = link.take.bind(link)
-  host.busyUntilMs = 0
+  const { clock, link } = host.net
+  const [after, take] = [clock.after.bind(clock), link.take.bind(link)]
+  const timers = []
+  let isBusy = false
+  function turn() {
+    const batch = host.unread.splice(0, 32)
+    isBusy = batch.length > 0
+    if (!isBusy) return
+    lab.after(batch.length * costMs, () => {
+      for (const what of batch) take(...what)
+      for (const callback of timers.splice(0)) callback()
+      turn()
+    })
+  }
+  host.unread = []
+  clock.after = (ms, callback) => after(ms, () => (isBusy ? timers.push(callback) : callback()))
   link.take = (...what) => {
-    host.busyUntilMs = Math.max(host.busyUntilMs, lab.nowMs) + costMs
-    lab.after(host.busyUntilMs - lab.nowMs, () => take(...what))
+    host.unread.push(what)
+    if (!isBusy) turn()
   }
 }
 
@@ -107,8 +120,70 @@ test('a class of slow members meets, and catches up with its datagrams [full]', 
   await lab.pass(70_000)
 
   assert.deepEqual(new Set(pupils.map(pupil => pupil.members.length)), new Set([11]))
-  assert.ok(pupils.every(pupil => pupil.busyUntilMs < lab.nowMs + 1000))
+  assert.ok(pupils.every(pupil => pupil.unread.length < 25))
   assert.ok(lab.node.bytes < 5_000_000, `${lab.node.bytes} bytes`)
+})
+
+/** Two members who take themselves for a crowd, which saves the handshakes of seven more. */
+async function talkInCrowd(pauseMs) {
+  const lab = new Lab()
+  const [a, b] = [await enter(lab), await enter(lab)]
+  for (const { net } of [a, b])
+    Object.defineProperty(net.core.timeouts, 'isInCrowd', { value: true })
+  await lab.pass(5000)
+  a.net.clock.every(500, () => a.room.broadcast('news', 'word'))
+  b.net.clock.every(pauseMs, () => b.net.core.contacts.ask(b.net.core.peers.byId.get(a.net.peerId)))
+  await lab.pass(2000)
+  return { lab, a, b }
+}
+
+test('a busy crowd repeats its lost messages while the server is down [full]', async () => {
+  const { lab, a, b } = await talkInCrowd(6)
+  lab.node.crash()
+  lab.isDropped = (_from, _to, datagram) => decode(datagram).type === STREAM
+  await lab.pass(10_000)
+  b.heard.length = 0
+
+  lab.mend()
+
+  await lab.expect(() => b.heard.length && a.events.includes('#offline'), 5000)
+})
+
+test('a member of a crowd notices that it can receive but not send', async () => {
+  const { lab, a } = await talkInCrowd(100)
+
+  lab.isDropped = from => from === a
+
+  await lab.expect(() => a.events.includes('#offline'), 12_000)
+})
+
+test('a crowd leaves a dead path quickly, also soon after an outage', async () => {
+  const { lab, a, b } = await talkInCrowd(60_000)
+  lab.isolate(b)
+  await lab.pass(8000)
+  lab.mend()
+  await lab.pass(6000)
+
+  lab.part(a, b)
+
+  const kindAt = (host, other) => host.net.core.paths.routes.get(other.net.peerId).kind
+  await lab.expect(() => kindAt(a, b) === 'relay' && kindAt(b, a) === 'relay', 3000)
+})
+
+// It holds the timeout by hand, because a real backlog of this length takes many members.
+test('a timeout that was held for long ends no session', async () => {
+  const { lab, a } = await talkInCrowd(60_000)
+  const { timeouts } = a.net.core
+  let expire
+  timeouts.expire = (_, callback) => (expire ??= callback)
+  lab.isDropped = (_from, _to, datagram) => isSessionFrame(decode(datagram))
+  await lab.pass(50_000)
+  delete timeouts.expire
+
+  expire()
+
+  await lab.pass(100)
+  assert.equal(a.members.length, 1)
 })
 
 test('members meet although their direct path carries only pings', async () => {

@@ -304,7 +304,7 @@ export class Contacts {
       core.clock.after(PINGED_MS, () => core.sync.offer(peer, json.cacheSummaryHash))
     }
     this.unpark(peer)
-    if (peer.isIndexed) core.timeouts.noteNodePong(json.reflectionId)
+    core.timeouts.notePong(json.reflectionId)
   }
 
   /**

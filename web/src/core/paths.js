@@ -215,6 +215,16 @@ export class Paths {
   }
 
   /**
+   * An answer after an outage looks late too. Prompt acknowledgements show the difference.
+   * @param {string} id
+   * @param {number} timeoutMs  of a session's retransmissions
+   */
+  noteAck(id, timeoutMs) {
+    const route = this.routes.get(id)
+    if (route && timeoutMs < BEHIND_MS) route.slowUntilMs = -Infinity
+  }
+
+  /**
    * The least time to wait for an answer. An idle path is not urgent, and its peer may be slow.
    * @param {string} id
    * @param {number} misses
@@ -741,7 +751,7 @@ export class Paths {
    * @param {Known} relay
    */
   onProbe(id, { token }, relay) {
-    const { clock, keepAliveMs, liveness, mtu, punch } = this.core
+    const { clock, keepAliveMs, liveness, mtu, punch, timeouts } = this.core
     const route = this.departed.has(id) ? this.open(id, relay.isIndexed) : this.routes.get(id)
     const candidates = route && relay.isIndexed ? punch.offer(route) : []
     this.sendProbe(id, relay, { kind: ANSWER, token, maxDatagram: mtu.limitOf(relay), candidates })
@@ -750,6 +760,9 @@ export class Paths {
     if (relay.isIndexed) route.inboundRelay = relay
     route.probedMs = clock.now()
     if (clock.now() - route.answeredMs < 2 * keepAliveMs) route.heardMs = clock.now()
+    // The peer doubts our direct path. Unless our backlog explains that, the path may have failed.
+    const isDoubted = route.direct && relay !== route.direct && !timeouts.isBehind
+    if (isDoubted) route.slowUntilMs = -Infinity
     if (clock.now() < route.slowUntilMs) return
     if (route.direct) liveness.checkInUse(route.direct)
     else if (!route.isAnnounced || !route.answersProbes) this.probe(route)

@@ -10,13 +10,14 @@
  *
  * If the mark was slow, the timeout is held as long again, because the other end may be as busy.
  * A timeout whose response is read meanwhile just ends. Nothing is held in a small room, while we
- * are idle, or after the nodes have been silent for UNANSWERED_MS in spite of our marks.
+ * keep up with our datagrams, or after the nodes have been silent for UNANSWERED_MS.
  */
 
 import { BoundedMap } from '../base/limits.js'
 
 const CROWD = 8 // routes; fewer peers cannot keep us busy with their probes and handshakes
-const IDLE_REVIEWS = 3 // that are punctual, with no datagram between them, show an empty queue
+const BATCH = 32 // datagrams that Node.js reads from a backlog before it runs the next timer
+const IDLE_REVIEWS = 3 // that are punctual, with no BATCH between two of them, show an empty queue
 const REVIEW_MS = 250
 const MARK_MAX_MS = 4000 // between two marks
 export const BEHIND_MS = 1000 // a longer round trip means that one end is behind
@@ -28,12 +29,15 @@ const MARK_DIGITS = 12
 
 export class Timeouts {
   /** @type {Held[]} */
-  #held = [] // the oldest first; each exchange has at most one
+  #held = [] // the oldest first; a review drops those that are no longer awaited
   /** @type {Map<string, number>} */
   #marks = new BoundedMap(MARKS_MAX) // when each was sent, by reflectionId
   #sentMarks = 0
   #markedMs = -Infinity
   #unansweredSinceMs = Infinity
+  /** @type {import('./peers.js').Known | undefined} */
+  #lastSender
+  #datagrams = 0 // since the last review
   #idleReviews = 0
   #isReviewDue = false
   #core
@@ -87,12 +91,13 @@ export class Timeouts {
 
   /** @param {import('./peers.js').Known} [sender] */
   noteDatagram(sender) {
-    this.#idleReviews = 0
+    if (++this.#datagrams >= BATCH) this.#idleReviews = 0
+    this.#lastSender = sender
     if (sender?.isIndexed) this.#unansweredSinceMs = Infinity
   }
 
-  /** @param {string} [reflectionId]  of a node's pong */
-  noteNodePong(reflectionId) {
+  /** @param {string} [reflectionId] */
+  notePong(reflectionId) {
     if (!this.#marks.has(reflectionId)) return
     const { clock } = this.#core
     const markedMs = this.#marks.get(reflectionId)
@@ -103,6 +108,7 @@ export class Timeouts {
 
   #review() {
     const { clock } = this.#core
+    this.#datagrams = 0
     this.#held = this.#held.filter(each => each.isAwaited())
     if (!this.#mayBeBehind) this.#release(Infinity)
     this.#isReviewDue = this.#held.length > 0
@@ -115,18 +121,20 @@ export class Timeouts {
     })
   }
 
-  /** The nodes take turns, because one may have failed. */
+  /** The nodes take turns, because one may have failed. While all are silent, a peer serves. */
   #mark() {
-    const { clock, contacts, nodes } = this.#core
+    const { clock, contacts, nodes, paths } = this.#core
     const candidates = nodes.answering
     const node = candidates[this.#sentMarks++ % candidates.length]
     if (!node) return this.#release(Infinity)
+    const areNodesSilent = clock.now() - this.#unansweredSinceMs >= REVIEW_MS
+    const to = areNodesSilent && paths.isUp(this.#lastSender) ? this.#lastSender : node
     const reflectionId = this.#sentMarks.toString(16).padStart(MARK_DIGITS, '0')
-    const ping = contacts.question(node)
+    const ping = contacts.question(to)
     this.#markedMs = clock.now()
     this.#marks.set(reflectionId, this.#markedMs)
     this.#unansweredSinceMs = Math.min(this.#unansweredSinceMs, this.#markedMs)
-    this.#core.send(node, { ...ping, json: { ...ping.json, reflectionId } })
+    this.#core.send(to, { ...ping, json: { ...ping.json, reflectionId } })
   }
 
   /** @param {number} readMs  we have read all that had arrived by then */

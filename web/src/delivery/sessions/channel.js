@@ -50,6 +50,7 @@ export const GOODBYE = 'the peer left' // as Undelivered.reason
  * @property {() => object | null} carrier  the reliable, ordered channel that send() uses now
  * @property {() => number} [maxDatagram]  of the path in use
  * @property {import('../../core/timeouts.js').Timeouts} [timeouts]  for retransmissions
+ * @property {(timeoutMs: number) => void} [acknowledged]  with the new timeout of retransmissions
  * @property {() => void} [doubt]  either end has repeated a segment
  * @property {boolean} [batches]  messages of one turn share segments, and short segments in quick
  *   succession share an acknowledgement
@@ -304,6 +305,7 @@ class Sender {
     recovery.acknowledge(ack, this.uncut !== null, this.heardMs)
     for (let index = oldest; index < recovery.oldest; index++) this.segments.delete(index)
     this.confirm(recovery.oldest)
+    this.channel.owner.acknowledged?.(recovery.congestion.timeoutMs)
     this.fillWindow()
     this.channel.owner.refill?.()
     if (recovery.oldest > oldest) this.channel.owner.progress()
@@ -329,17 +331,15 @@ class Sender {
   onTimer() {
     this.timerMs = Infinity
     if (!this.segments.size || !this.channel.isOpen) return
-    const { timeouts } = this.channel.owner
-    if (!timeouts || this.clock.now() < this.recovery.dueMs) return this.retransmit()
+    const { owner } = this.channel
+    // The time for which a timeout is held is our own backlog, and no silence of the peer.
+    const isGone = this.clock.now() - this.heardMs > GIVE_UP_MS
+    const act = () => (isGone ? owner.end('the peer stopped responding', false) : this.fillWindow())
+    if (!owner.timeouts || this.clock.now() < this.recovery.dueMs) return act()
     // An acknowledgement that is read meanwhile starts a new timer.
     const { lastAck } = this
     const isAwaited = () => this.lastAck === lastAck && this.channel.isOpen
-    timeouts.expire(isAwaited, () => this.retransmit())
-  }
-
-  retransmit() {
-    if (this.clock.now() - this.heardMs <= GIVE_UP_MS) this.fillWindow()
-    else this.channel.owner.end('the peer stopped responding', false)
+    owner.timeouts.expire(isAwaited, act)
   }
 }
 

@@ -334,6 +334,7 @@ export class Roster {
       carrier: () => traffic.callTo(peer),
       maxDatagram: () => (isSessionRoom ? core.paths.requestMtu(id) : core.paths.maxDatagram(id)),
       timeouts: core.timeouts,
+      acknowledged: timeoutMs => core.paths.noteAck(id, timeoutMs),
       doubt: () => core.paths.doubt(id),
       deliver: content => traffic.deliver(peer, content),
       // A closed SessionRoom discards messages, so two members who leave wait for no timeout.
