@@ -284,3 +284,16 @@ async def test_a_listener_beyond_the_limit_of_rooms_shows_in_the_status(world, m
     await asyncio.sleep(10)
 
     assert (room.status.code, seen) == ("online", [None])
+
+
+@pytest.mark.parametrize("outcome", [1, ValueError("sold out")], ids=["keeps", "raises"])
+@simulated
+async def test_without_a_rival_a_function_that_stores_nothing_runs_once(world, outcome):
+    room = await join(world)
+    first = await room.set_value("a", 1)
+    function = mock.Mock(side_effect=[outcome])
+
+    (result,) = await asyncio.gather(room.update_value("a", function), return_exceptions=True)
+
+    assert result == (first if outcome == 1 else outcome)
+    function.assert_called_once_with(1)

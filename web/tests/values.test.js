@@ -163,3 +163,22 @@ scenario('a listener at an older server shows in the status', async ({ stage, ro
 
   await stage.expect(() => room.status.ok && seen.length)
 })
+
+scenario('without a rival, a function that stores nothing runs once', async ({ stage, room }) => {
+  const first = await stage.wait(room.setValue('a', 1))
+  const keep = mock.fn(data => data)
+  const refuse = mock.fn(() => assert.fail('sold out'))
+
+  assert.deepEqual(await stage.wait(room.updateValue('a', keep)), first)
+  await stage.rejects(room.updateValue('a', refuse), /sold out/)
+
+  assert.deepEqual([keep.mock.callCount(), refuse.mock.callCount()], [1, 1])
+})
+
+scenario('a program can keep its own fields in a version', async ({ stage, room }) => {
+  const version = await stage.wait(room.setValue('a', 1))
+
+  Object.assign(version, { pending: 'ours', synced: 'at noon' })
+
+  assert.deepEqual([version.pending, version.synced], ['ours', 'at noon'])
+})

@@ -46,6 +46,7 @@ class Call:
         self.replaces: str | None = None
         self.conflicts = 0
         self._edit = edit
+        self._declined: tuple[str, Exception | None] | None = None  # the data, and the exception
         self._context = contextvars.copy_context()  # the function runs in another task
 
     async def apply(self, read_data: Callable[[], object]) -> bytes | None:
@@ -54,7 +55,7 @@ class Call:
         if not callable(self._edit):
             return self._edit
         try:
-            return await self._update(self._edit, read_data())
+            return await self._ask(self._edit, read_data())
         except Exception as error:
             self.error = error
             return None
@@ -70,8 +71,21 @@ class Call:
             return StalledError(f"{text}: raise timeout_s, or use events for so many changes")
         return error
 
-    async def _update(self, function: Callback, data: object) -> bytes | None:
+    async def _ask(self, function: Callback, data: object) -> bytes | None:
+        """A function that has stored nothing runs again only for other data."""
         before = repr(data)  # the function may change it in place, and == takes True for 1
+        if not self._declined or self._declined[0] != before:
+            try:
+                if payload := await self._update(function, data, before):
+                    return payload
+                self._declined = before, None
+            except Exception as error:
+                self._declined = before, error
+        if self._declined[1] is not None:
+            raise self._declined[1]
+        return None
+
+    async def _update(self, function: Callback, data: object, before: str) -> bytes | None:
         result = self._context.run(function, data)
         if isinstance(result, concurrent.futures.Future):  # srpnode.sync uses the caller's thread
             running = asyncio.wrap_future(result)

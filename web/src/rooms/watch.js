@@ -340,7 +340,10 @@ export class Watch {
     return Object.defineProperties(events.concat(own), {
       synced: { value: this.#isSynced },
       expired: { value: expired },
-      retentionMs: { value: this.#isSynced ? this.reader.log.retentionMs : undefined }
+      retentionMs: {
+        value: this.#isSynced ? this.reader.log.retentionMs : undefined,
+        writable: true
+      }
     })
   }
 }

@@ -36,6 +36,8 @@ export class Call {
   end
   /** @type {(job: () => void) => void} */
   #post
+  /** @type {{before: Uint8Array, effect: Effect} | null} the last run that stored nothing */
+  #declined = null
   #edit
 
   /**
@@ -72,7 +74,7 @@ export class Call {
    * @returns {Promise<Effect>}
    */
   applyAsCaller(readData) {
-    return new Promise(resolve => this.#post(() => resolve(this.apply(readData))))
+    return new Promise(resolve => this.#post(() => resolve(this.#applyUnlessDeclined(readData))))
   }
 
   /**
@@ -91,6 +93,25 @@ export class Call {
       return new StalledError(`${problem}: raise timeoutMs, or use events for so many changes`)
     }
     return error
+  }
+
+  /**
+   * A function that has stored nothing runs again only for other data.
+   * @param {() => any} readData
+   * @returns {Effect}
+   */
+  #applyUnlessDeclined(readData) {
+    if (typeof this.#edit !== 'function') return this.apply(readData)
+    try {
+      const data = readData()
+      const before = encode(data)
+      if (this.#declined && isEqual(this.#declined.before, before)) return this.#declined.effect
+      const effect = this.apply(() => data)
+      if (!effect.payload) this.#declined = { before, effect }
+      return effect
+    } catch (error) {
+      return { error }
+    }
   }
 
   async #runJobs() {

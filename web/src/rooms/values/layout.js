@@ -83,9 +83,10 @@ export function toVersion(
   if (!payload.length) return null
   const version = { name, data: decode(payload), author, time: new Date(time) }
   // Not enumerable, so that they change neither a version's equality nor its JSON.
+  // Writable, because a program may keep its own fields of these names there.
   return Object.defineProperties(version, {
-    synced: { value: synced, configurable: true },
-    pending: { value: pending, configurable: true }
+    synced: { value: synced, configurable: true, writable: true },
+    pending: { value: pending, configurable: true, writable: true }
   })
 }
 
