@@ -29,7 +29,7 @@
  *   --count N           send exactly N datagrams instead, without a warm-up, and await the answers
  *   --gso-run N         datagrams in a GSO run (stream)
  *   --pairs             each endpoint streams to the next one, not to the last
- *   --channel N         streams travel singly in ChannelData of this TURN channel (bench/support/turn.py)
+ *   --channel N         streams travel singly in ChannelData of this TURN channel (turn.py)
  *   --server-pid PID    read the CPU time of this process where the measured time begins and ends
  *
  * p99_us is the median of the 99th percentiles of slices of 20 ms, whole_p99_us that of all.
