@@ -6,7 +6,6 @@ import contextvars
 import inspect
 from collections.abc import Callable
 
-from srpnode.peer.clock import monotonic
 from srpnode.peer.errors import NetworkError, StalledError
 from srpnode.rooms.data import decode
 from srpnode.rooms.listener import Callback
@@ -38,7 +37,6 @@ class Call:
     def __init__(self, edit: bytes | Callback | None, handle: object) -> None:
         self.handle = handle
         self.is_change = edit is not None
-        self.started_s = monotonic()
         self.ended: asyncio.Future[None] = asyncio.Future()
         self.value: Value | None = None
         self.error: BaseException | None = None

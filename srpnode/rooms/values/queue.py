@@ -31,7 +31,6 @@ ROUND_TRIP_BYTES = 4000  # of the value, for which the line may need one more ro
 QUEUED_FACTOR = 12  # the pause after a conflict, for each second in that queue
 SPREAD_ATTEMPTS = 3  # is added after a read, or rivals would go on reading in step
 BACKOFF_MAX_S = 3.0
-BACKOFF_HALVED_S = 15.0  # after so much waiting, a change pauses half as long as a new one
 
 Merged = dict[Call, bytes]  # the payload after each call
 
@@ -205,6 +204,5 @@ class CallQueue:
             return 0
         line_s = (LINE_ROUND_TRIPS + len(payload) / ROUND_TRIP_BYTES) * connection.round_trip_s
         spread_s = SPREAD_ATTEMPTS * attempt_s if has_read else 0
-        longest_s = min(spread_s + QUEUED_FACTOR * max(0, attempt_s - line_s), BACKOFF_MAX_S)
-        waited_s = monotonic() - oldest.started_s
-        return random.uniform(0, longest_s / (1 + waited_s / BACKOFF_HALVED_S))
+        queued_s = max(0, attempt_s - line_s)
+        return random.uniform(0, min(spread_s + QUEUED_FACTOR * queued_s, BACKOFF_MAX_S))

@@ -42,13 +42,11 @@ export class Call {
 
   /**
    * @param {Edit} edit
-   * @param {number} startedMs
    * @param {object} [handle]
    */
-  constructor(edit, startedMs, handle) {
+  constructor(edit, handle) {
     this.#edit = edit
     this.isChange = edit !== null
-    this.startedMs = startedMs
     this.handle = handle
     /** @type {Promise<Outcome>} */
     this.ended = new Promise(resolve => (this.end = resolve))

@@ -22,7 +22,6 @@ const ROUND_TRIP_BYTES = 4000 // of the value, for which the line may need one m
 const QUEUED_FACTOR = 12 // the pause after a conflict, for each second in that queue
 const SPREAD_ATTEMPTS = 3 // is added after a read, or rivals would go on reading in step
 const BACKOFF_MAX_MS = 3000
-const BACKOFF_HALVED_MS = 15_000 // after so much waiting, a change pauses half as long as a new one
 
 /** @import { Call, Effect, Outcome } from './change.js' */
 /** @import { Reading } from './register.js' */
@@ -277,8 +276,6 @@ export class CallQueue {
     const lineMs = (LINE_ROUND_TRIPS + payload.length / ROUND_TRIP_BYTES) * connection.roundTripMs
     const queuedMs = Math.max(0, attemptMs - lineMs)
     const spreadMs = hasRead ? SPREAD_ATTEMPTS * attemptMs : 0
-    const longestMs = Math.min(spreadMs + QUEUED_FACTOR * queuedMs, BACKOFF_MAX_MS)
-    const waitedMs = this.clock.now() - oldest.startedMs
-    return (Math.random() * longestMs) / (1 + waitedMs / BACKOFF_HALVED_MS)
+    return Math.random() * Math.min(spreadMs + QUEUED_FACTOR * queuedMs, BACKOFF_MAX_MS)
   }
 }

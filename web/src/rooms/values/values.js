@@ -158,9 +158,9 @@ export class Values {
    * @param {object} [handle]
    */
   async #run(name, edit, wait, handle) {
-    const { clock, log } = this.server.network
+    const { log } = this.server.network
     const queue = this.#use(name)
-    const call = new Call(edit, clock.now(), handle)
+    const call = new Call(edit, handle)
     if (call.isChange) this.#changes.set(call, queue)
     queue.add(call)
     const outcome = await this.#within(wait, signal => {
