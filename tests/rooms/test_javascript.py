@@ -1,6 +1,7 @@
 """join() in Node.js and pages, against a real server. web/tests/join.test.js has the details."""
 
 import contextlib
+import queue
 import signal
 import subprocess
 
@@ -30,6 +31,13 @@ const describe = ({ data, pending }) => data + (pending ? '?' : '')
 my.room.watch('said', events => (my.lines = events.map(describe).join(' ')))
 """
 SHOWS = "await until(() => my.lines === lines)"
+LISTEN_SEND_EXIT = """
+import { join } from './src/node.js'
+const room = await join(...process.argv.slice(1))
+room.onBroadcast('piece', () => {})
+room.send('said', 'bye')
+setTimeout(process.exit, 200)
+"""
 
 
 @pytest.fixture(scope="module")
@@ -159,6 +167,18 @@ def test_a_worker_loses_no_job_and_no_reply(where, mishap, status, again):
         assert work(mishap) == (status, ["0", "1", "2"])
         assert work("none") == (0, again)
         assert [event.data for event in room.latest("reply", 10)] == [0, 1, 2, 3]
+
+
+def test_a_script_that_exits_sends_the_event_that_its_listener_holds_back(where):
+    url, secret = where["url"], where["secret"]
+    command = [node(), "--input-type=module", "-e", LISTEN_SEND_EXIT, url, "chat", secret]
+
+    subprocess.run(command, cwd=web_dir(), timeout=DEADLINE_S, check=True)
+
+    with join(url, "chat", secret) as room:
+        heard = queue.Queue()
+        room.on("said", heard.put, after="start")
+        assert heard.get(timeout=DEADLINE_S).data == "bye"
 
 
 @pytest.mark.parametrize(

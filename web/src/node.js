@@ -51,7 +51,8 @@ process.on('uncaughtExceptionMonitor', () => {
 })
 
 process.on('exit', code => {
-  for (const { jobs, state } of running) {
+  for (const { jobs, publisher, state } of running) {
+    publisher.appender.endHolds()
     jobs.noteExit(Number(code))
     state.saveNotes()
   }
