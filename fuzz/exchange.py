@@ -87,7 +87,7 @@ def read_status(name: str, data: bytes) -> None:
         *Edits(None, config).conditions(parts, was_refused=False),
         *Ceilings().observe(status),
     ]
-    for _, text in texts:
+    for _, text, *_ in texts:
         assert printable(text).splitlines() == [text] or not text
     assert all(line.isprintable() for line in metrics.of_other_processes(status))
     Console(file=io.StringIO()).print(answers.status(status))

@@ -39,13 +39,13 @@ def test_the_bundle_has_the_licences_of_its_libraries():
 
 
 def test_the_bundle_is_as_small_as_the_manual_says():
-    manual = (WEB.parent / "docs/internals/performance.md").read_text()
+    manual = (WEB.parent / "docs/internals/performance-clients.md").read_text()
     stated_kb = int(re.search(r"srpnode\.js has (\d+) kB with Brotli", manual)[1])
 
     size_kb = (web_dir() / "dist/srpnode.js.br").stat().st_size / 1000
 
     assert size_kb <= stated_kb + 1, (
-        "make it smaller, or announce the size in docs/internals/performance.md"
+        "make it smaller, or announce the size in docs/internals/performance-clients.md"
     )
 
 

@@ -34,7 +34,7 @@ def test_ids_and_proofs(role):
     nonce = bytes.fromhex(VECTORS["nonce"])
     challenge = logwire.room_challenge(nonce, CLUSTER, room_id, VECTORS["host"])
     request = requests.parse(logwire.Frame(1, header, b""))
-    assert rights.prove(request, challenge) == (role, True)
+    assert rights.prove(request, challenge) == (role, True, False)
 
 
 @pytest.mark.parametrize("case", VECTORS["records"], ids=lambda case: case["name"])

@@ -250,11 +250,13 @@ property('a reference or a part is usable, or refused', PAYLOADS.slice(0, 2), as
 })
 
 const valuePacker = new ValuePacker(CLUSTER_ID, roomKeys, owner, clock, RULES[1])
-const VERSIONS = ['a', 'b'.repeat(1200)].map(text => valuePacker.packValue('a', data.encode(text)))
+const TEXTS = ['a', 'b'.repeat(1200)]
+const VERSIONS = TEXTS.map(text => valuePacker.packValue('a', data.encode(text)))
 const VERSION_RECORDS = VERSIONS.map(({ record }) => record)
 
 property('an altered version is the same, or unreadable', VERSION_RECORDS, async (bytes, which) => {
   const value = await unless(UnreadableValueError, () => valuePacker.unpackValue('a', bytes))
-  if (value !== undefined) assert.deepEqual(value, VERSIONS[which].value)
+  if (value !== undefined)
+    assert.deepEqual(value, { ...VERSIONS[which].origin, data: TEXTS[which] })
   return value
 })
