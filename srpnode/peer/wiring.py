@@ -145,7 +145,7 @@ class Wiring:
         self.access.watchers.append(self._follow_status)
         channels = Channels(self.log, self.gossip, self.connectivity, self.fallback)
         self.publisher = Publisher(context, self.outbox, channels)
-        self.flusher = Flusher(context, self.publisher, self.access)
+        self.flusher = Flusher(context, self.publisher, self.access, self.log)
         self.repair = Repair(core, me.cluster_id, self.gossip.pace, rooms.present)
         self.streams = Streams(me, core, rooms.present)
         self.closing = Closing(context, rooms, self.publisher, self.streams)

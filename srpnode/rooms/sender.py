@@ -106,6 +106,7 @@ class Sender:
 
     async def send(self, name: str, data: object, timeout_s: float | None) -> Event:
         entry, message = self._records.pack(name, data)
+        self._server.log.note_call()
         if refusal := self._find_refusal():
             raise refusal
         loop = asyncio.get_running_loop()
@@ -146,6 +147,7 @@ class Sender:
     async def flush(self, timeout_s: float | None) -> None:
         """Waits for the events so far."""
         self.hold.end()
+        self._server.log.note_call()
         backlog = self._backlog
         newest = backlog.newest
         await self._waiters.wait(lambda: backlog.has_passed(newest) or self._is_closed, timeout_s)

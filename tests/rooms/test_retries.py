@@ -223,6 +223,19 @@ async def test_a_client_that_is_not_admitted_dials_less_and_less(world):
     assert room.status.ok
 
 
+@pytest.mark.parametrize("call", ["flush", "latest", "get_value"])
+@simulated
+async def test_a_call_after_a_long_refusal_waits_for_no_slow_attempt(world, call):
+    with mock.patch.object(world.service._admission, "admit", side_effect=LogError("denied", "no")):
+        room = await join(world)
+        await asyncio.sleep(2000)
+
+    await getattr(room, call)(*["name"] * (call != "flush"), timeout_s=1)
+    await asyncio.sleep(1)
+
+    assert room.status.ok
+
+
 @pytest.mark.parametrize(
     "refusal",
     [

@@ -452,6 +452,7 @@ export class Network extends Emitter {
    * @internal
    */
   unlessRefused(waiting) {
+    this.log.noteCall()
     return this.parts.unlessRefused(waiting)
   }
 

@@ -170,6 +170,22 @@ scenario(
   }
 )
 
+scenario(
+  'a call after a long refusal waits for no slow attempt [full]',
+  async ({ stage, room, service }) => {
+    const gate = refuse(service, ['hello'], { error: 'denied', message: 'no' })
+    await stage.setDown(true)
+    await stage.setDown(false)
+    await stage.pass(1_400_000)
+    gate.left = Infinity
+
+    await stage.wait(room.flush())
+    await stage.pass(500)
+
+    assert.ok(room.status.ok)
+  }
+)
+
 for (const [how, refusal] of Object.entries({
   'its key': { message: 'in other words', reason: 'token_revoked' },
   'the sentence of an old server': {

@@ -21,7 +21,7 @@ from srpnode.peer.waiting import Alarm, Waiters
 RETRY_S = 1.0
 RETRY_MAX_S = 30.0
 CALLBACK_S = 30.0
-AWAY_S = 8.0  # without a refusal; history repeats one about every five seconds
+AWAY_S = 8.0  # without a refusal; history repeats one every five seconds, unless we are idle
 RENEW_AT = 0.8  # of the time that a token has left
 JOIN_NODES = 3  # get each join (core/client/subscriptions.pxd)
 JOIN_S = 1.0  # for a refusal to arrive, from a node that does not confirm

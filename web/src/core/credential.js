@@ -7,7 +7,7 @@ const TICK_MS = 1000
 const RETRY_MS = 1000
 const RETRY_MAX_MS = 30_000
 const CALLBACK_MS = 30_000
-const AWAY_MS = 8000 // without a refusal; history repeats one every five seconds
+const AWAY_MS = 8000 // without a refusal; history repeats one every five seconds, unless we are idle
 const RENEW_AT = 0.8 // of the time that a token has left
 
 /** @typedef {string | (() => string | Promise<string>)} TokenOption */

@@ -136,7 +136,7 @@ export class Room {
    * @returns {Promise<EventOf<S, Name>>}
    */
   async send(name, ...rest) {
-    this.#checkOpen()
+    this.#useServer()
     return this.#shared.sender.send(name, readData(rest), readWaitOptions(rest[1], 'send'))
   }
 
@@ -167,7 +167,7 @@ export class Room {
    * @returns {Promise<void>}
    */
   async flush(options) {
-    this.#checkOpen()
+    this.#useServer()
     await this.#shared.sender.flush(readWaitOptions(options, 'flush'))
   }
 
@@ -489,7 +489,7 @@ export class Room {
    * @param {(caller: Caller) => Promise<any>} work
    */
   async #transfer(options, work) {
-    this.#checkOpen()
+    this.#useServer()
     const { signal } = options
     const { timeoutMs } = readWait({ signal, timeoutMs: options.timeoutMs ?? TRANSFER_TIMEOUT_MS })
     const ending = new AbortController()
@@ -526,8 +526,13 @@ export class Room {
     for (const remove of this.#removers) remove()
   }
 
-  #useValues() {
+  #useServer() {
     this.#checkOpen()
+    this.#shared.network.log.noteCall()
+  }
+
+  #useValues() {
+    this.#useServer()
     this.#shared.status.usesEvents = true
     return this.#shared.values
   }
@@ -555,7 +560,7 @@ export class Room {
 
   /** @param {import('./arguments.js').Names} names */
   #createReader(names) {
-    this.#checkOpen()
+    this.#useServer()
     const { network, server } = this.#shared
     if (!network.log.isUsed || network.log.isAbsent) throw server.findObstacle()
     return this.#shared.createReader(names)

@@ -108,6 +108,7 @@ class LogClient:
         self._absent_s = math.inf  # since when no service has history
         self._recheck_max_s = RECHECK_MAX_S
         self._failures = 0  # since the last connection that lasted
+        self._busy_until_s = -math.inf  # the application has recently waited for the service
         self._failed_probes = 0
         self._patience_ticks = PATIENCE_TICKS
         self._warnings: set[str] = set()
@@ -166,6 +167,15 @@ class LogClient:
         if not self.connection and self.has_history is not False:
             self._alarm.ring()
 
+    def note_call(self) -> None:
+        """A call needs the service. Only an idle client may dial slowly while it is refused."""
+        if self._may_dial_slowly():
+            self.hurry()
+        self._busy_until_s = monotonic() + REFUSED_MAX_S
+
+    def _may_dial_slowly(self) -> bool:
+        return self.refusal is not None and monotonic() > self._busy_until_s
+
     def expect_history(self) -> None:
         """The application cannot do without history, so it must notice soon when that is on."""
         self._recheck_max_s = AWAITED_RECHECK_S
@@ -195,6 +205,7 @@ class LogClient:
 
     async def connected(self) -> Connection:
         while not self.connection:
+            self.note_call()
             await self.waiters.wait(lambda: self.connection, None)
         return self.connection
 
@@ -206,7 +217,8 @@ class LogClient:
                 self._lose(url, error)
             except (NetworkError, OSError) as error:
                 self._lose(url, unavailable(str(error)))
-            pause_s = min(RETRY_S * self._failures, REFUSED_MAX_S if self.refusal else RETRY_MAX_S)
+            longest_s = REFUSED_MAX_S if self._may_dial_slowly() else RETRY_MAX_S
+            pause_s = min(RETRY_S * self._failures, longest_s)
             if self._without_history.issuperset(self.urls):
                 self._absent_s = min(self._absent_s, monotonic())
                 pause_s = min(RECHECK_S + (monotonic() - self._absent_s) / 10, self._recheck_max_s)

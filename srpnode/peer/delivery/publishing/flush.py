@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterable
 
 from srpnode import parse
 from srpnode.peer.delivery.context import Context
+from srpnode.peer.delivery.log.client import LogClient
 from srpnode.peer.delivery.publishing.census import Need
 from srpnode.peer.delivery.publishing.outbox import Entry
 from srpnode.peer.delivery.publishing.publisher import Publisher
@@ -21,10 +22,13 @@ REFUSED_S = 1.0  # without a confirmation; members may confirm what the nodes re
 
 
 class Flusher:
-    def __init__(self, context: Context, publisher: Publisher, access: Access) -> None:
+    def __init__(
+        self, context: Context, publisher: Publisher, access: Access, log: LogClient
+    ) -> None:
         self._context = context
         self._publisher = publisher
         self._access = access
+        self._log = log
         access.watchers.append(context.waiters.check)
 
     async def flush(
@@ -37,6 +41,7 @@ class Flusher:
         """Waits for these publishes and the present queues of these peers."""
         context = self._context
         timeout_s = parse.seconds(timeout_s, "timeout_s")
+        self._log.note_call()
         marks = {peer: peer.session.sender.written for peer in peers if peer.session}
 
         def is_settled(need: Need = Need.UNKNOWN) -> bool:

@@ -63,6 +63,7 @@ export class LogClient {
   turn = 0
   retryMs = RETRY_MS
   connectedMs = Infinity
+  busyUntilMs = -Infinity // the application has recently waited for the service
 
   /**
    * @param {Pick<import('../../core/core.js').Core,
@@ -128,6 +129,16 @@ export class LogClient {
   /** Ends the pause between two attempts. */
   hurry() {
     if (this.hasHistory !== false) this.connect()
+  }
+
+  /** A call needs the service. Only an idle client may dial slowly while it is refused. */
+  noteCall() {
+    if (this.mayDialSlowly) this.hurry()
+    this.busyUntilMs = this.clock.now() + REFUSED_MAX_MS
+  }
+
+  get mayDialSlowly() {
+    return Boolean(this.refusal || this.isMissing) && this.clock.now() > this.busyUntilMs
   }
 
   async connect() {
@@ -196,7 +207,7 @@ export class LogClient {
     if (this.isMissing) this.hasHistory = true
     const isOff = isAbsent || isUnlikely || state.entries.has(NO_HISTORY_KEY)
     if (isOff && !this.isExpected) this.hasHistory = false
-    const longestMs = this.refusal || this.isMissing ? REFUSED_MAX_MS : RETRY_MAX_MS
+    const longestMs = this.mayDialSlowly ? REFUSED_MAX_MS : RETRY_MAX_MS
     const pauseMs = Math.min(this.retryMs, longestMs)
     const waitMs = (isAbsent ? this.recheckMs : pauseMs) * (0.5 + Math.random() / 2)
     this.retryMs = Math.max(Math.min(2 * pauseMs, RETRY_MAX_MS), pauseMs + RETRY_MS)
