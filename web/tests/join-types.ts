@@ -33,7 +33,10 @@ await untyped.send('anything', { isComplete }).catch((error: unknown) => {
 const title: RoomValue<Chat, 'title'> = await room.setValue('title', 'Groceries')
 const list = await room.updateValue('items', items => [...(items ?? []), title.data])
 room.onValue('items', value => value?.data.concat(list.data))
-const local = await join<Chat>('https://a.example.org', 'chat', 's', { state: 'a', localFirst: true })
+const local = await join<Chat>('https://a.example.org', 'chat', 's', {
+    state: 'a',
+    localFirst: true
+})
 local.onValue('title', value => value?.synced === false)
 await untyped.setValue('anything', (await untyped.updateValue('count', count => count + 1)).data)
 
