@@ -221,7 +221,8 @@ def test_status_and_a_metric_show_the_age_of_the_last_backup(site, tmp_path):
 
     assert run(site, "backup", str(tmp_path / "srpnode.tar")).returncode == 0
 
-    assert re.search(r"(?m)^backup .* s ago, in .*srpnode.tar$", run(site, "status").stdout)
+    shown = "".join(run(site, "status").stdout.split())  # a long path is wrapped
+    assert re.search(rf"backup\w+ago,in{re.escape(str(tmp_path))}/srpnode\.tar", shown)
     assert re.search(r"(?m)^srpnode_backup_age_seconds \d+$", site.node.http("/metrics")[1])
 
 
