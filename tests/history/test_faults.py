@@ -246,7 +246,7 @@ async def test_an_export_replaces_no_other_file_and_restores_a_purge(sqlite, tmp
     await sqlite.command("import", file)
     assert await room.read_all() == records
     row = {"room": room.id.hex(), "records": 3, "bytes": sum(map(len, records))}
-    assert await sqlite.command("--application=chat") == [row]
+    assert await sqlite.command("--application=chat") == [row | {"kind": "events"}]
 
 
 def test_a_password_in_the_url_is_refused_without_being_shown(tmp_path):
