@@ -98,6 +98,7 @@ def describe_backup(machine):
 @pytest.fixture
 def server(machine):
     """It has more than a megabyte of history."""
+    forget_history(machine)
     configure(machine, f"private_network = true\n{HISTORY}")
     systemctl(machine, "restart", "srpnode")
     machine.run("sh", "-ec", SEND.format(40))
