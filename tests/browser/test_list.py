@@ -47,6 +47,7 @@ class Tab:
     def add(self, name):
         self.page.request("type", selector="#line", text=name)
         sees(self.page, name)
+        poll(lambda: not self.page.request("has", selector="[aria-busy=true]"), "a saved edit")
 
     def buy(self, name):
         self.page.request("click", selector=f'li:has([aria-label="Remove {name}"]) input')
@@ -171,7 +172,8 @@ def test_two_tabs_edit_offline_and_one_closes_for_good(stage, front, user, secre
     user.other_tab.add("bread")
     leave(user.other_tab.page)
     user.tab.open(secret)
-    user.tab.shows("milk", "tea (not sent)", "bread (not sent)")
+    unsent = ["bread (not sent)", "milk", "tea (not sent)"]  # the copy has the order of its writes
+    poll(lambda: sorted(user.tab.read()) == unsent, "the edits of both tabs")
     user.other_tab.open(secret)
     sees(user.other_tab.page, "milk")
     user.other_tab.buy("milk")
@@ -179,6 +181,22 @@ def test_two_tabs_edit_offline_and_one_closes_for_good(stage, front, user, secre
 
     poll(lambda: sorted(user.tab.read()) == ["bread", "milk (bought)", "tea"], user.tab.read)
     user.other_tab.shows(*user.tab.read())
+
+
+def test_offline_edits_of_two_tabs_keep_their_order_after_a_reload(stage, front, user, secret):
+    user.tab.install(secret)
+    user.other_tab.install(secret)
+    front.set_line("down")
+    for name in ("bread", "eggs", "tea"):
+        user.tab.add(name)
+    user.other_tab.add("last")
+    leave(user.other_tab.page)
+    user.tab.open(secret)
+    sees(user.tab.page, "last")
+
+    front.set_line("up")
+
+    user.tab.shows("bread", "eggs", "tea", "last")
 
 
 def test_a_reader_that_lags_behind_its_confirmations_skips_no_edit(stage, front, user, secret):

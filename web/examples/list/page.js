@@ -97,7 +97,9 @@ async function addItem(event) {
   const name = $('line').value.trim()
   $('add').reset()
   if (!name) return
+  $('add').ariaBusy = true
   const isSaved = await edit(name, 'needed')
+  $('add').ariaBusy = false
   if (isSaved) rows.get(name)?.scrollIntoView({ block: 'nearest' })
   else $('line').value ||= name
 }

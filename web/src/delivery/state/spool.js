@@ -107,7 +107,6 @@ export class Spool {
   /** The events of earlier runs, oldest first. Throws StateError. */
   load() {
     const stored = this.state.list(PREFIX).sort(([a], [b]) => Number(a) - Number(b))
-    this.number = Math.floor(Number(stored.at(-1)?.[0] ?? 0))
     for (const [number, value] of stored)
       if (value?.restricted) this.restricted.add(PREFIX + number)
     const packers = new Map()
@@ -115,12 +114,14 @@ export class Spool {
   }
 
   /**
+   * Our next event gets a higher number, so that a later start keeps the order of all tabs.
    * @param {string} key
    * @param {any} stored
    * @param {Map<string, Packer>} packers  which the events of a room share
    * @returns {Spooled}
    */
   read(key, stored, packers = new Map()) {
+    this.number = Math.max(this.number, parseInt(key.slice(PREFIX.length)))
     try {
       const { event, expiresMs, mark, snapshot, sharedKey, restricted, datagrams } = stored
       const packer = restricted
