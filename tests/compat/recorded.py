@@ -1,15 +1,23 @@
-"""Copies of the history that each release recorded."""
+"""The releases that have recorded some data, and copies of the history that each recorded."""
 
 import shutil
 
 import pytest
 
 from tests.compat.stored import stage
+from tests.support.clients.release import RELEASES
 
 RECORDED = sorted(path.parent.name for path in stage.HERE.glob("*/history"))
 
 
-@pytest.fixture(params=RECORDED)
+def releases_with(entry):
+    """The gate opens the oldest and the newest recording, and the long tier those in between."""
+    commits = [each.commit for each in RELEASES if (stage.HERE / each.commit / entry).exists()]
+    between = commits[1:-1]
+    return [pytest.param(each, marks=[pytest.mark.long] * (each in between)) for each in commits]
+
+
+@pytest.fixture(params=releases_with("history"))
 def stored(request, tmp_path):
     folder = shutil.copytree(stage.HERE / request.param, tmp_path / "stored")
     for secret in ("key", "history/node.secret"):

@@ -8,6 +8,7 @@ import pytest
 
 from srpnode.core import codec
 from srpnode.daemon.state.handover import read_cache
+from tests.compat.recorded import releases_with
 from tests.compat.stored import stage
 from tests.support.clients.internet import Internet
 from tests.support.clients.release import TODAY
@@ -19,7 +20,7 @@ LANGUAGES = ["python", "nodejs"]
 LATER_S, EARLIER_S = stage.TIME_S + 3600, stage.TIME_S - 3600
 
 
-@pytest.fixture(params=sorted(path.parent.name for path in stage.HERE.glob("*/key")))
+@pytest.fixture(params=releases_with("key"))
 def stored(request, tmp_path):
     folder = shutil.copytree(stage.HERE / request.param, tmp_path / "stored")
     (folder / "key").chmod(0o600)  # git does not keep the mode

@@ -7,6 +7,7 @@ from contextlib import ExitStack, contextmanager
 
 import pytest
 
+from tests.compat.recorded import releases_with
 from tests.compat.stored import stage
 from tests.support.base.waiting import eventually
 from tests.support.clients.release import TODAY
@@ -17,10 +18,6 @@ pytestmark = pytest.mark.full
 ROOMS = ["feed", "photo", "inbox", "board", "tally"]
 POSTS = ["post by python", "post by nodejs", "large"]
 LETTERS = ["letter by python", "letter by nodejs"]
-
-
-def releases_with(folder):
-    return sorted(path.parent.name for path in stage.HERE.glob(f"*/{folder}"))
 
 
 @pytest.fixture(params=releases_with("rooms"))
