@@ -83,13 +83,13 @@ class User:
         for page in (self.tab.page, self.other_tab.page):
             page.wait(lambda at=page: at.events(at.name, "loaded"), lambda: "a tab", DEADLINE_S)
 
-    def reopen(self):
-        """Quits the browser, and starts the list as an installed application does."""
+    def reopen(self, secret):
+        """Ends the browser abruptly. The link is needed, because localStorage is saved late."""
         self.browser.stop()
         self._make_tabs()
         self.browser.start()
         self._await_tabs()
-        self.tab.open()
+        self.tab.open(secret)
 
 
 @pytest.fixture(scope="module")
@@ -146,11 +146,15 @@ def test_two_users_edit_offline_across_restarts_and_end_with_one_list(stage, fro
     front.set_line("down")
     alice.tab.add("tea")
     bob.tab.add("bread")
+    bob.tab.open(secret)
+    sees(bob.tab.page, "bread")
+    assert "expires 7 days after its last change" in sees(bob.tab.page, "offline")
     for user in (alice, bob):
-        user.reopen()
+        user.reopen(secret)
+    alice.tab.shows("milk", "eggs", "tea (not sent)")
+    alice.tab.open()  # as an installed application does
     alice.tab.shows("milk", "eggs", "tea (not sent)")
     bob.tab.shows("milk", "eggs", "bread (not sent)")
-    assert "expires 7 days after its last change" in sees(bob.tab.page, "offline")
     alice.tab.buy("milk")
     bob.tab.remove("eggs")
     alice.tab.shows("milk (bought) (not sent)", "eggs", "tea (not sent)")
