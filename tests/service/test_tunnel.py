@@ -3,12 +3,14 @@
 import asyncio
 import contextlib
 import os
+import socket
+import threading
 
 import pytest
 
 from srpnode import ServiceError
 from srpnode.peer.transport import pump, web
-from tests.support.base.waiting import eventually
+from tests.support.base.waiting import DEADLINE_S, eventually
 from tests.support.servers import proxies
 from tests.support.servers.command import srpnode
 from tests.support.servers.gateway import Outside
@@ -104,6 +106,21 @@ def test_an_endless_frame_is_not_buffered(site):
     with Client(site, "127.0.5.1") as client, pytest.raises(ConnectionError):
         client.socket.tcp.sendall(header(BINARY, 1 << 40) + bytes(30_000_000))
     assert site.count("in_bytes") - before < 500_000
+
+
+def test_a_pump_starts_no_thread_at_its_end(site, monkeypatch):
+    """The process may be exiting by then, and Debian 12's Python would crash."""
+    dial = socket.inet_aton(GATEWAY[0]) + GATEWAY[1].to_bytes(2) + b"+"
+    others = set(threading.enumerate())
+    tunnel = pump.Pump(site.url, "127.0.6.1")
+    with tunnel.socket:
+        tunnel.socket.settimeout(DEADLINE_S)
+        tunnel.socket.sendall(len(dial).to_bytes(2) + dial)
+        assert tunnel.socket.recv(1), "the gateway greets"
+        started = []
+        monkeypatch.setattr(threading.Thread, "start", lambda thread: started.append(thread.name))
+    eventually(lambda: started or set(threading.enumerate()) <= others, "the end of its threads")
+    assert not started
 
 
 async def open_tunnel(url, source):

@@ -33,12 +33,24 @@ class Pump:
         self.error: ServiceError | None = None
         self.socket, self._inner = system.make_socket_pair()
         self._thread = threading.Thread(
-            target=lambda: asyncio.run(self._run(url, local)), name="srp-websocket", daemon=True
+            target=self._serve, args=(url, local), name="srp-websocket", daemon=True
         )
         self._thread.start()
 
-    async def _run(self, url: str, local: str) -> None:
+    def _serve(self, url: str, local: str) -> None:
+        """asyncio.run() would start a thread at its end, which is often the end of the process.
+
+        A thread that starts while Python exits crashes versions before 3.11.6.
+        """
         atexit.register(self._thread.join, EXIT_S)
+        try:
+            with contextlib.closing(asyncio.new_event_loop()) as loop:
+                loop.run_until_complete(self._run(url, local))
+                loop.run_until_complete(loop.shutdown_asyncgens())
+        finally:
+            atexit.unregister(self._thread.join)
+
+    async def _run(self, url: str, local: str) -> None:
         try:
             async with web.websocket(url, PATH, PROTOCOL, MESSAGE_BYTES, local) as remote:
                 await self._copy(remote)
@@ -46,7 +58,6 @@ class Pump:
             self.error = error
         finally:
             self._inner.close()
-            atexit.unregister(self._thread.join)
 
     async def _copy(self, remote: ClientWebSocketResponse) -> None:
         if connection := remote.get_extra_info("socket"):
