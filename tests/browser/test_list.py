@@ -58,8 +58,12 @@ class Tab:
     def read(self):
         return self.page.request("items")["items"]
 
-    def shows(self, *items):
-        poll(lambda: self.read() == list(items), lambda: f"{items}, but {self.read()}")
+    def shows(self, *items, arrange=list):
+        try:
+            poll(lambda: arrange(self.read()) == arrange(items), f"the items {items}")
+        except AssertionError as error:
+            error.add_note(f"the tab shows {self.read()}")
+            raise
 
     def is_current(self):
         poll(lambda: self.page.request("has", selector="[data-synced=true]"), "the server's list")
@@ -162,7 +166,7 @@ def test_two_users_edit_offline_across_restarts_and_end_with_one_list(stage, fro
     assert alice.tab.page.request("audit")["found"] == []
     front.set_line("up")
 
-    poll(lambda: sorted(alice.tab.read()) == ["bread", "milk (bought)", "tea"], alice.tab.read)
+    alice.tab.shows("bread", "milk (bought)", "tea", arrange=sorted)
     bob.tab.shows(*alice.tab.read())
 
 
@@ -176,14 +180,13 @@ def test_two_tabs_edit_offline_and_one_closes_for_good(stage, front, user, secre
     user.other_tab.add("bread")
     leave(user.other_tab.page)
     user.tab.open(secret)
-    unsent = ["bread (not sent)", "milk", "tea (not sent)"]  # the copy has the order of its writes
-    poll(lambda: sorted(user.tab.read()) == unsent, "the edits of both tabs")
+    user.tab.shows("milk", "tea (not sent)", "bread (not sent)")
     user.other_tab.open(secret)
     sees(user.other_tab.page, "milk")
     user.other_tab.buy("milk")
     front.set_line("up")
 
-    poll(lambda: sorted(user.tab.read()) == ["bread", "milk (bought)", "tea"], user.tab.read)
+    user.tab.shows("bread", "milk (bought)", "tea", arrange=sorted)
     user.other_tab.shows(*user.tab.read())
 
 
@@ -316,6 +319,23 @@ def test_an_upgrade_replaces_the_files_all_together(front, user, secret):
     front.set_line("down")
     user.tab.open(secret)
     sees(user.tab.page, "New library")
+
+
+def test_an_upgrade_repairs_a_list_that_cannot_open(front, user, secret):
+    def reloads_with(text):
+        user.tab.open(secret)
+        poll(lambda: user.tab.page.request("has", selector=ended), "a list or an error")
+        return text in user.tab.page.request("text")
+
+    ended = "[data-synced=true], #problem:not([hidden])"
+    broken = b"export async function openList() { throw new Error('a bad release') }"
+    user.tab.install(secret)
+    front.edits = {"/list.js": lambda _: (200, broken)}
+    poll(lambda: reloads_with("a bad release"), "the broken files", nap_s=1)
+
+    front.edits = {}
+
+    poll(lambda: reloads_with("The list is empty"), "the repaired files", nap_s=1)
 
 
 def test_the_server_has_the_manifest_and_its_icon(stage):

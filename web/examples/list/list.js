@@ -3,7 +3,8 @@
 import { join } from '../../dist/srpnode.js'
 
 export async function openList(server, secret, show) {
-  const room = await join(server, 'hello', secret, { state: 'shopping list', localFirst: true })
+  const state = `shopping list of ${server}` // servers on one origin must not share an outbox
+  const room = await join(server, 'hello', secret, { state, localFirst: true })
   room.watch('item', events => {
     const items = new Map()
     for (const { data, pending } of events) {

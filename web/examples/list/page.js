@@ -35,8 +35,9 @@ function createRow(name) {
   const [box, remover] = row.querySelectorAll('input, button')
   row.querySelector('span').textContent = name
   box.onclick = async () => {
-    const isSaved = await edit(name, box.checked ? 'bought' : 'needed')
-    if (!isSaved) box.checked = !box.checked
+    const isBought = box.checked
+    const isSaved = await edit(name, isBought ? 'bought' : 'needed')
+    if (!isSaved) box.checked = !isBought
   }
   remover.ariaLabel = `Remove ${name}`
   remover.onclick = () => edit(name, 'removed')
@@ -113,7 +114,10 @@ async function keepFiles() {
 addEventListener('error', ({ error }) => error && showProblem(error))
 
 const secret = chooseSecret()
-const { room, set } = await openList(SERVER, secret, show)
+const { room, set } = await openList(SERVER, secret, show).finally(() => {
+  // Also after a failure, or the page would never get the files that repair it.
+  keepFiles().catch(error => showProblem({ message: `Cannot open offline: ${error.message}` }))
+})
 localStorage[LAST_LIST] = secret
 
 room.onStatus(({ ok, code, message }) => {
@@ -124,4 +128,3 @@ $('add').onsubmit = addItem
 if ($('add').isEarly) $('add').requestSubmit() // the user pressed Enter before the list was open
 offerCopy($('invite'), () => location.href)
 keepAboveKeyboard($('scroller'))
-keepFiles().catch(error => showProblem({ message: `Cannot open offline: ${error.message}` }))
