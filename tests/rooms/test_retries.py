@@ -6,7 +6,7 @@ from unittest import mock
 
 import pytest
 
-from srpnode import AccessError, HistoryError
+from srpnode import AccessError, HistoryError, NotAcceptedError
 from srpnode.core.logwire import LogError
 from srpnode.core.tokens import EXPLANATIONS
 from srpnode.history.engine import EngineError
@@ -223,14 +223,28 @@ async def test_a_client_that_is_not_admitted_dials_less_and_less(world):
     assert room.status.ok
 
 
-@pytest.mark.parametrize("call", ["flush", "latest", "get_value"])
+@simulated
+async def test_a_send_during_a_long_refusal_is_not_accepted(world):
+    with mock.patch.object(world.service._admission, "admit", side_effect=LogError("denied", "no")):
+        room = await join(world)
+        await asyncio.sleep(2000)
+
+        with pytest.raises(NotAcceptedError, match="no"):
+            await room.send("said", 1, timeout_s=1)
+
+        assert room.status.code == "denied"
+        assert room.queued == 0
+
+
+@pytest.mark.parametrize("call", ["flush", "latest", "get_value", "send"])
 @simulated
 async def test_a_call_after_a_long_refusal_waits_for_no_slow_attempt(world, call):
     with mock.patch.object(world.service._admission, "admit", side_effect=LogError("denied", "no")):
         room = await join(world)
         await asyncio.sleep(2000)
 
-    await getattr(room, call)(*["name"] * (call != "flush"), timeout_s=1)
+    arguments = {"flush": [], "send": ["name", 1]}.get(call, ["name"])
+    await getattr(room, call)(*arguments, timeout_s=1)
     await asyncio.sleep(1)
 
     assert room.status.ok

@@ -170,21 +170,29 @@ scenario(
   }
 )
 
-scenario(
-  'a call after a long refusal waits for no slow attempt [full]',
-  async ({ stage, room, service }) => {
+for (const [name, call] of Object.entries({
+  send: room => room.send('said', 1, { timeoutMs: 1000 }),
+  latest: room => room.latest('said', 1, { timeoutMs: 1000 }),
+  setValue: room => room.setValue('title', 1, { timeoutMs: 1000 })
+})) {
+  scenario(`${name}() after a long refusal asks the server again [full]`, async at => {
+    const { stage, room, service } = at
     const gate = refuse(service, ['hello'], { error: 'denied', message: 'no' })
     await stage.setDown(true)
     await stage.setDown(false)
-    await stage.pass(1_400_000)
+    await stage.pass(600_000)
+    const refused = call(room)
+    assert.equal(room.status.code, 'denied')
+    await assert.rejects(stage.wait(refused), { name: /NotAcceptedError|AccessError/ })
+    await stage.pass(600_000)
     gate.left = Infinity
 
-    await stage.wait(room.flush())
-    await stage.pass(500)
+    await stage.wait(call(room))
 
     assert.ok(room.status.ok)
-  }
-)
+    assert.equal(room.queued, 0)
+  })
+}
 
 for (const [how, refusal] of Object.entries({
   'its key': { message: 'in other words', reason: 'token_revoked' },

@@ -27,6 +27,7 @@ class Upload:
         self._waiters = Waiters()
         self._appender = Appender(server.log, self._outbox, self._on_response, self._on_limit)
         server.log.watchers.append(self._follow_log)
+        server.log.note_call()
 
     @property
     def is_full(self) -> bool:

@@ -79,6 +79,7 @@ class LogClient:
     refuses_gossip  the opposite, but remembered from earlier runs; None until it is known
     connection      once the service has accepted it
     problem         why there is no connection
+    is_rechecking   the refusal is old, so calls wait for the attempt that is running
     """
 
     def __init__(
@@ -92,6 +93,7 @@ class LogClient:
         self.refuses_gossip: bool | None = state.get(NO_GOSSIP, None) if state else None
         self.connection: Connection | None = None
         self.problem: HistoryError | None = None
+        self.is_rechecking = False
         self.url = ""  # of the last service
         self.endpoint = ("", 0)  # of that URL
         self.watchers: list[Callable[[], None]] = []
@@ -171,6 +173,7 @@ class LogClient:
         """A call needs the service. Only an idle client may dial slowly while it is refused."""
         if self._may_dial_slowly():
             self.hurry()
+            self.is_rechecking = self.is_used
         self._busy_until_s = monotonic() + REFUSED_MAX_S
 
     def _may_dial_slowly(self) -> bool:
@@ -258,6 +261,7 @@ class LogClient:
         terms = await connection.greet(token)
         self.connection = connection
         self.problem = None
+        self.is_rechecking = False
         self.has_history = True
         self.wants_gossip = terms.get("gossip") is not False
         self.refuses_gossip = not self.wants_gossip
@@ -287,6 +291,7 @@ class LogClient:
 
     def _lose(self, url: str, error: HistoryError) -> None:
         self.problem = error
+        self.is_rechecking = False
         self._failures += 1
         if error.code == "no_history" and self._has_seen and not isinstance(error, HistoryOffError):
             self.problem = HistoryError(MISSING, error.code)

@@ -64,6 +64,7 @@ export class LogClient {
   retryMs = RETRY_MS
   connectedMs = Infinity
   busyUntilMs = -Infinity // the application has recently waited for the service
+  isRechecking = false // an old refusal, so calls wait for the attempt that is running
 
   /**
    * @param {Pick<import('../../core/core.js').Core,
@@ -133,7 +134,10 @@ export class LogClient {
 
   /** A call needs the service. Only an idle client may dial slowly while it is refused. */
   noteCall() {
-    if (this.mayDialSlowly) this.hurry()
+    if (this.mayDialSlowly) {
+      this.hurry()
+      this.isRechecking = Boolean(this.attempt)
+    }
     this.busyUntilMs = this.clock.now() + REFUSED_MAX_MS
   }
 
@@ -162,6 +166,7 @@ export class LogClient {
     if (!terms || attempt.error) return
     this.connection = attempt
     this.connectedMs = this.clock.now()
+    this.isRechecking = false
     this.lacking.clear()
     this.problem = null
     this.hasHistory = true
@@ -195,6 +200,7 @@ export class LogClient {
     this.mayBeSlow = Boolean(this.connection?.mayBeSlow)
     this.connection = null
     this.attempt = null
+    this.isRechecking = false
     // An expired token must not fail the waiting events while its successor is on the way.
     const mayRenew = error.reason === 'token_expired' && this.core.credential.reject()
     this.problem = mayRenew ? unavailable(error.message) : error
