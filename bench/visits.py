@@ -92,7 +92,7 @@ def write_chats(folder: Path) -> dict[str, str]:
         "join('\\n')))": f"join('\\n')), {{ latest: {LINES} }})",
     }
     plain = substitute((WEB / "examples/first.html").read_text(), own)
-    local = plain.replace("slice(1))", f"slice(1){LOCAL_FIRST}")
+    local = substitute(plain, {"slice(1))": f"slice(1){LOCAL_FIRST}"})
     socket_io = plain.partition("<script")[0] + SOCKET_IO
     tuned = socket_io.replace("OPTIONS", "{ transports: ['websocket'] }")
     chats = {  # the page, and the library for its service worker

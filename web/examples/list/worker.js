@@ -25,9 +25,9 @@ async function hasChanged(request) {
   return (await cached?.text()) !== (await served.text())
 }
 
-/** Most visits find no change, and then write nothing. */
+/** Most visits find no change, and then write nothing. A redirect may lead to a login page. */
 async function update() {
-  const requests = FILES.map(file => new Request(file, { cache: 'no-cache' }))
+  const requests = FILES.map(file => new Request(file, { cache: 'no-cache', redirect: 'error' }))
   const changes = await Promise.all(requests.map(hasChanged))
   if (!changes.includes(true)) return
   const cache = await caches.open(CACHE)

@@ -324,7 +324,7 @@ export class Watch {
     if (!this.#hasNews) return
     this.#hasNews = false
     this.listener.replace(null)
-    if (this.#stored.length <= EVENTS_MANY) return
+    if (this.#stored.length <= EVENTS_MANY || this.#copy) return // a copy has its own warning
     const remedy = 'start it with the option `latest`, and load more with older()'
     warnOnce(`${this.label} holds more than ${EVENTS_MANY} events in memory: ${remedy}`)
   }
