@@ -99,11 +99,15 @@ const unlessBlocked = (request, name) =>
   })
 
 /**
+ * Without commit(), the transaction would end only after a further turn of the busy page.
  * @param {IDBObjectStore} store
  * @param {IDBKeyRange} range
  */
-const readRange = (store, range) =>
-  Promise.all([settle(store.getAllKeys(range)), settle(store.getAll(range))])
+function readRange(store, range) {
+  const requests = [store.getAllKeys(range), store.getAll(range)]
+  store.transaction.commit()
+  return Promise.all(requests.map(settle))
+}
 
 /** @implements {Storage} */
 class Database {
