@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from srpnode.net.system import system
 from srpnode.peer.errors import ServiceError
+from srpnode.peer.tasks import cancel
 from srpnode.peer.transport import web
 
 if TYPE_CHECKING:
@@ -58,6 +59,7 @@ class Pump:
             self.error = error
         finally:
             self._inner.close()
+            await cancel(asyncio.all_tasks())  # aiohttp leaves a slow lookup running
 
     async def _copy(self, remote: ClientWebSocketResponse) -> None:
         if connection := remote.get_extra_info("socket"):
