@@ -107,7 +107,7 @@ class Sender:
     async def send(self, name: str, data: object, timeout_s: float | None) -> Event:
         entry, message = self._records.pack(name, data)
         self._server.log.note_call()
-        if refusal := self._find_refusal():
+        if (refusal := self._find_refusal()) and not self._server.log.is_rechecking:
             raise refusal
         loop = asyncio.get_running_loop()
         awaited = Awaited(entry, message, loop.create_future())
@@ -118,7 +118,7 @@ class Sender:
             if timeout_s:
                 await self.hold.wait()
             if timeout_s is not None:
-                timer = loop.call_later(timeout_s, self._time_out, awaited)
+                timer = loop.call_later(timeout_s, self._time_out, number, awaited)
             error = await awaited.outcome
         finally:
             del self._awaited[number]
@@ -258,7 +258,10 @@ class Sender:
         problem = self._find_refusal() or self._server.log.problem or self.problem
         return str(problem or "the server has not responded in time")
 
-    def _time_out(self, awaited: Awaited) -> None:
+    def _time_out(self, number: int, awaited: Awaited) -> None:
+        if self._server.log.is_rechecking and (refusal := self._find_refusal()):
+            self._refuse(number, awaited, refusal)
+            self._announce()
         awaited.end(awaited.still_queued(self._explain()))
 
     def _on_response(self, entry: Entry, error: HistoryError | None) -> None:

@@ -69,9 +69,6 @@ class Server:
 
     def refusal(self) -> NotAcceptedError | None:
         """Why the server takes no event now. An outage is no such reason."""
-        return None if self.log.is_rechecking else self._last_refusal()
-
-    def _last_refusal(self) -> NotAcceptedError | None:
         refusal = self.log.refusal
         if self.lacks_history or (refusal and refusal.code == "no_history"):
             return self.explain_no_history()
@@ -86,7 +83,7 @@ class Server:
             return ONLINE
         if self.log.has_history is False and not needs_history:
             return self._status_of_nodes()
-        if problem := self._last_refusal() or self.log.problem:
+        if problem := self.refusal() or self.log.problem:
             return Status.of(problem)
         return CONNECTING
 

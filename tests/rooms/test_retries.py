@@ -223,14 +223,15 @@ async def test_a_client_that_is_not_admitted_dials_less_and_less(world):
     assert room.status.ok
 
 
+@pytest.mark.parametrize("timeout_s", [0, 1])
 @simulated
-async def test_a_send_during_a_long_refusal_is_not_accepted(world):
+async def test_a_send_during_a_long_refusal_is_not_accepted(world, timeout_s):
     with mock.patch.object(world.service._admission, "admit", side_effect=LogError("denied", "no")):
         room = await join(world)
         await asyncio.sleep(2000)
 
         with pytest.raises(NotAcceptedError, match="no"):
-            await room.send("said", 1, timeout_s=1)
+            await room.send("said", 1, timeout_s=timeout_s)
 
         assert room.status.code == "denied"
         assert room.queued == 0

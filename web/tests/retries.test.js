@@ -194,6 +194,20 @@ for (const [name, call] of Object.entries({
   })
 }
 
+scenario('a long refusal still holds for a send() that cannot wait [full]', async at => {
+  const { stage, room, service } = at
+  refuse(service, ['hello'], { error: 'denied', message: 'no' })
+  await stage.setDown(true)
+  await stage.setDown(false)
+  await stage.wait(room.queue('said', 1))
+  await stage.pass(600_000)
+
+  const sending = room.send('said', 2, { timeoutMs: 0 })
+
+  await assert.rejects(stage.wait(sending), { name: 'NotAcceptedError' })
+  assert.equal((await stage.wait(room.discard())).length, 1)
+})
+
 for (const [how, refusal] of Object.entries({
   'its key': { message: 'in other words', reason: 'token_revoked' },
   'the sentence of an old server': {

@@ -250,6 +250,9 @@ export class Sender {
   async #stopWaiting(call) {
     if (this.#blocked.has(call)) return this.#fail(call, this.#noteFull())
     await call.storing
+    const refusal = this.network.log.isRechecking && this.server.findLastObstacle()
+    const isUnsent = call.awaitsCommit && this.#accepted.has(call) && !call.entry.appends
+    if (refusal && isUnsent) return this.#refuse(call, refusal)
     const problem = `the server has not confirmed '${call.name}' yet (${this.explainDelay()})`
     const text = `${problem}. It stays queued: do not send it again, but await flush()`
     this.#fail(call, new StillQueuedError(text, call.event))
@@ -329,7 +332,8 @@ export class Sender {
 
   /** @param {Wait} wait */
   async discard(wait) {
-    const isRefused = () => this.findRefusal() ?? this.#queue?.limit
+    const isRefused = () =>
+      this.server.findLastObstacle() ?? this.#queue?.refusal ?? this.#queue?.limit
     // The server may yet store an event that is on its way.
     const isSettled = () => !this.isStoring && ![...this.entries].some(at => this.#isInFlight(at))
     while (isRefused() && !isSettled()) {

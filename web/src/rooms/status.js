@@ -41,10 +41,11 @@ export class Server {
   /** Why the server takes no events, unless waiting is likely to help. */
   findObstacle() {
     const { isAbsent, isRechecking } = this.network.log
-    return isRechecking && !isAbsent ? null : this.#findLastObstacle()
+    return isRechecking && !isAbsent ? null : this.findLastObstacle()
   }
 
-  #findLastObstacle() {
+  /** The same, even while the client is asking whether that still holds. */
+  findLastObstacle() {
     const { core, log } = this.network
     if (log.connection) return null
     if (log.isUsed && core.access.refusal) return core.credential.addCause(core.access.refusal)
@@ -80,7 +81,7 @@ export class Server {
   get status() {
     const { log, problem } = this.network
     if (log.connection) return ONLINE
-    const obstacle = this.#findLastObstacle()
+    const obstacle = this.findLastObstacle()
     const refusal = [obstacle, problem].find(each => each instanceof AccessError)
     if (refusal) return toStatus('denied', refusal.message)
     if (obstacle && !problem) return toStatus('no_history', obstacle.message)
