@@ -257,7 +257,7 @@ def test_a_wrong_server_says_that_no_line_is_stored(site, fail):
 
 
 def test_an_outage_says_which_lines_are_stored_and_promises_no_queue(site):
-    command = [EXECUTABLE, "room", "send", "n", "--timeout=3"]
+    command = [EXECUTABLE, "room", "send", "n", "--timeout=15"]  # also for the first contact
     pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
     with subprocess.Popen(command, bufsize=0, **pipes) as process:
         process.stdin.write(b"1\n")
