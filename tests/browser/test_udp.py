@@ -41,7 +41,7 @@ async def test_two_peers_exchange_events(new_world: NewWorld, scripts: Scripts) 
     async with AsyncExitStack() as stack:
         world = new_world(stack)
         alice, bob = await asyncio.gather(*(member(scripts, world) for _ in range(2)))
-        assert alice.info()["natType"] == 31
+        assert alice.info()["natType"] in (7, 15, 31)  # each lost knock looks like a firewall
         await asyncio.gather(aside(exchange, alice, bob), aside(exchange, bob, alice))
         for each in (alice, bob):
             assert all(event["isTagged"] for event in each.events("message"))
@@ -57,6 +57,7 @@ async def test_exchanges_events_with_a_reference_peer(
     async with AsyncExitStack() as stack:
         world = new_world(stack)
         ours = await member(scripts, world)
+        assert ours.info()["natType"] == 31
         theirs = await settled(await world.reference())
         await aside(exchange, ours, theirs)
         await aside(exchange, theirs, ours)
