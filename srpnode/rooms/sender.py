@@ -262,7 +262,8 @@ class Sender:
         if self._server.log.is_rechecking and (refusal := self._find_refusal()):
             self._refuse(number, awaited, refusal)
             self._announce()
-        awaited.end(awaited.still_queued(self._explain()))
+        else:
+            awaited.end(awaited.still_queued(self._explain()))
 
     def _on_response(self, entry: Entry, error: HistoryError | None) -> None:
         number = self._backlog.numbers[entry]

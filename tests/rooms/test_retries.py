@@ -237,14 +237,14 @@ async def test_a_send_during_a_long_refusal_is_not_accepted(world, timeout_s):
         assert room.queued == 0
 
 
-@pytest.mark.parametrize("call", ["flush", "latest", "get_value", "send"])
+@pytest.mark.parametrize("call", ["flush", "latest", "get_value", "send", "upload"])
 @simulated
 async def test_a_call_after_a_long_refusal_waits_for_no_slow_attempt(world, call):
     with mock.patch.object(world.service._admission, "admit", side_effect=LogError("denied", "no")):
         room = await join(world)
         await asyncio.sleep(2000)
 
-    arguments = {"flush": [], "send": ["name", 1]}.get(call, ["name"])
+    arguments = {"flush": [], "send": ["name", 1], "upload": [b"file"]}.get(call, ["name"])
     await getattr(room, call)(*arguments, timeout_s=1)
     await asyncio.sleep(1)
 

@@ -79,7 +79,6 @@ class LogClient:
     refuses_gossip  the opposite, but remembered from earlier runs; None until it is known
     connection      once the service has accepted it
     problem         why there is no connection
-    is_rechecking   the refusal is old, so calls wait for the attempt that is running
     """
 
     def __init__(
@@ -93,7 +92,7 @@ class LogClient:
         self.refuses_gossip: bool | None = state.get(NO_GOSSIP, None) if state else None
         self.connection: Connection | None = None
         self.problem: HistoryError | None = None
-        self.is_rechecking = False
+        self.is_rechecking = False  # the refusal is old, so calls wait for the running attempt
         self.url = ""  # of the last service
         self.endpoint = ("", 0)  # of that URL
         self.watchers: list[Callable[[], None]] = []
