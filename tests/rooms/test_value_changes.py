@@ -17,20 +17,10 @@ from srpnode.core import logwire
 from srpnode.history.engine import EngineError
 from srpnode.peer.clock import monotonic
 from srpnode.rooms.values.register import Register
-from tests.rooms.virtual import SECRET, connect, join, outage
+from tests.rooms.virtual import SECRET, connect, count_up, join, outage, watch
 from tests.support.clients.simulated import DELAY_S, simulated
 
 ROUND_TRIP_S = 2 * DELAY_S
-
-
-def watch(room, name):
-    seen = []
-    room.on_value(name, lambda value: seen.append(value and value.data))
-    return seen
-
-
-def count_up(count):
-    return (count or 0) + 1
 
 
 def add(item):

@@ -21,7 +21,7 @@ from srpnode.peer.errors import HistoryError
 from srpnode.peer.wire.packing import Packer
 from srpnode.rooms.values import layout
 from srpnode.rooms.values.register import Register
-from tests.rooms.virtual import KEY, expire, join, outage
+from tests.rooms.virtual import KEY, count_up, expire, join, outage, watch
 from tests.support.clients.simulated import simulated
 
 VECTORS = json.loads((Path(__file__).parents[1] / "vectors/values.json").read_bytes())
@@ -31,16 +31,6 @@ CLUSTER = Encryption.create_cluster_id("chat")
 def packer_of(name):
     key = layout.value_key(KEY, name)
     return Packer(CLUSTER, key, Encryption.create_key_pair("reader"), layout.rule_of(key))
-
-
-def watch(room, name):
-    seen = []
-    room.on_value(name, lambda value: seen.append(value and value.data))
-    return seen
-
-
-def count_up(count):
-    return (count or 0) + 1
 
 
 def changes(world):

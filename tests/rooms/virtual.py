@@ -61,6 +61,16 @@ def collect(room, name, **how):
     return found
 
 
+def watch(room, name):
+    seen = []
+    room.on_value(name, lambda value: seen.append(value and value.data))
+    return seen
+
+
+def count_up(count):
+    return (count or 0) + 1
+
+
 async def expire(world):
     """Removes all events so far, as the retention does."""
     await asyncio.sleep(1)
