@@ -14,7 +14,7 @@ from srpnode.history.serving.quota import Quota
 from srpnode.history.serving.store import Store
 from srpnode.peer.delivery.log.retries import Retries
 from srpnode.service.admission import NodeAdmission
-from tests.rooms.virtual import collect, connect, join
+from tests.rooms.virtual import KEY, collect, connect, join
 from tests.support.clients.simulated import Socket, simulated
 
 DAY_S = 86_400
@@ -249,6 +249,22 @@ async def test_a_call_after_a_long_refusal_waits_for_no_slow_attempt(world, call
     await asyncio.sleep(1)
 
     assert room.status.ok
+
+
+@pytest.mark.parametrize("has_read", [False, True])
+@simulated
+async def test_older_after_a_long_refusal_asks_the_server_again(world, has_read):
+    network = (await connect(world)).network
+    room = await network.subcluster(KEY, presence=False)
+    await asyncio.sleep(has_read)
+    with mock.patch.object(world.service._admission, "admit", side_effect=LogError("denied", "no")):
+        world.cut()
+        await asyncio.sleep(2000)
+        with pytest.raises(HistoryError, match="no"):
+            await room.older(timeout_s=1)
+        await asyncio.sleep(2000)
+
+    assert await room.older(timeout_s=1) == []
 
 
 @pytest.mark.parametrize(

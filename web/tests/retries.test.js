@@ -194,6 +194,31 @@ for (const [name, call] of Object.entries({
   })
 }
 
+for (const [call, presence] of [
+  ['older', true],
+  ['older', false],
+  ['erase', false]
+]) {
+  const title = `${call}() ${presence ? 'with' : 'without'} presence`
+  scenario(`${title} asks the server again after a long refusal [full]`, async at => {
+    const { stage, room, service } = at
+    const { network } = room.client
+    const writer = presence ? undefined : network.signingKeys
+    const lower = await network.subcluster({ key: new Uint8Array(32), writer })
+    const gate = refuse(service, ['hello'], { error: 'denied', message: 'no' })
+    await stage.setDown(true)
+    await stage.setDown(false)
+    await stage.pass(600_000)
+    await assert.rejects(stage.wait(lower[call]()), { code: 'denied' })
+    await stage.pass(600_000)
+    gate.left = Infinity
+
+    await stage.wait(lower[call]())
+
+    assert.ok(room.status.ok)
+  })
+}
+
 scenario('a long refusal still holds for a send() that cannot wait [full]', async at => {
   const { stage, room, service } = at
   refuse(service, ['hello'], { error: 'denied', message: 'no' })

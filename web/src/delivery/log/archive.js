@@ -90,6 +90,17 @@ export class Archive {
     if (!isDone) throw new StalledError('history did not respond in time: check the connection')
   }
 
+  /**
+   * The same for a call that a refusal fails. It has an old refusal checked again.
+   * @param {() => unknown} isMet
+   * @param {number} endMs
+   */
+  untilOrRefused(isMet, endMs) {
+    const { log } = this
+    log.noteCall()
+    return this.until(() => !log.isRechecking && (isMet() || log.refusal), endMs)
+  }
+
   /** @param {Header} header */
   async request(header, endMs = Infinity) {
     const { log, onOutcome } = this

@@ -222,7 +222,7 @@ export class Reader {
    */
   async pageBack(count, endMs, isNew) {
     const { archive, log } = this
-    await archive.until(() => this.edge || log.hasHistory === false || log.refusal, endMs)
+    await archive.untilOrRefused(() => this.edge || log.hasHistory === false, endMs)
     if (log.hasHistory === false) return []
     if (log.refusal) throw log.refusal
     /** @type {Map<bigint, Message>} */

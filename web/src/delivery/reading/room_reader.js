@@ -259,7 +259,7 @@ export class RoomReader {
    */
   async reachLog(endMs) {
     const { log, packer } = this
-    await this.archive.until(() => log.connection || log.isAbsent || log.refusal, endMs)
+    await this.archive.untilOrRefused(() => log.connection || log.isAbsent, endMs)
     const error = log.findObstacle(packer) ?? log.refusal
     if (error) throw error
   }
