@@ -36,7 +36,6 @@ from tools.node import WEB, installed, node, web_dir
 
 CALLERS = Path(__file__).parent / "support/callers"
 LINK = Link(delay_ms=75, mbit=1.6, queue_ms=500)
-SLOWDOWN = 4
 PAGES_PORT = 9000
 PAGES = f"http://{INTRODUCERS[0]}:{PAGES_PORT}"
 SERVER = f"http://{INTRODUCERS[0]}:3516"
@@ -178,12 +177,14 @@ async def time_page(url: str, texts: list[str], slowdown: int) -> Visit:
 class Phone:
     """A browser profile behind the slow link."""
 
-    def __init__(self, home: Namespace) -> None:
+    def __init__(self, home: Namespace, slowdown: int) -> None:
         secure = f"--unsafely-treat-insecure-origin-as-secure={PAGES},{SERVER}"
         self._home = home
+        self._slowdown = slowdown
         self._browser = Browser("chromium", home, "about:blank", flags=[devtools.FLAG, secure])
 
-    def visit(self, url: str, texts: list[str], slowdown: int) -> Visit:
+    def visit(self, url: str, texts: list[str], is_timed: bool) -> Visit:
+        slowdown = self._slowdown if is_timed else 1
         self._browser.stop()
         self._browser.start()
         return self._home.call(asyncio.run, time_page(url, texts, slowdown))
@@ -199,7 +200,7 @@ def measure(phone: Phone, urls: dict[str, str], write: Callable[[str], None], ru
         texts = [f"news {max(0, number - 1)}.", f"news {number}."]
         write(texts[1])
         for title, url in urls.items():
-            visits[title].append(phone.visit(url, texts, 1 if number < FIRST_VISITS else SLOWDOWN))
+            visits[title].append(phone.visit(url, texts, is_timed=number >= FIRST_VISITS))
     for title, all_visits in visits.items():
         repeated = all_visits[FIRST_VISITS:]
         shown_ms = [each.shown_ms for each in repeated]
@@ -233,12 +234,14 @@ def measure_list(phone: Phone, servers: Namespace, runs: int) -> None:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--runs", type=int, default=7)
+    parser.add_argument("--slowdown", type=int, default=4, help="of the page's main thread")
     parser.add_argument("--only", choices=["chats", "list"])
     options = parser.parse_args()
     web_dir()
     with Internet(LINK) as internet:
         internet.server.keep_history("hello")
-        with contextlib.closing(Phone(internet.home("phone").namespace)) as phone:
+        home = internet.home("phone").namespace
+        with contextlib.closing(Phone(home, options.slowdown)) as phone:
             if options.only != "list":
                 measure_chats(phone, internet.server.namespace, options.runs)
             if options.only != "chats":
