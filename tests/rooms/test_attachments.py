@@ -17,16 +17,6 @@ from tests.support.clients.simulated import simulated
 PHOTO = random.Random(1).randbytes(12 * PART_BYTES + 1)
 
 
-@pytest.fixture(autouse=True)
-def files_without_threads(monkeypatch):
-    """Virtual time would run on while a thread reads."""
-
-    async def call(function, *arguments):
-        return function(*arguments)
-
-    monkeypatch.setattr(asyncio, "to_thread", call)
-
-
 async def stored_bytes(world):
     """Of the feeds, which the service keeps open for some seconds."""
     store = world.service._store

@@ -50,6 +50,9 @@ class Loop(asyncio.SelectorEventLoop):
     def time(self):
         return self.selector.now_s
 
+    def run_in_executor(self, executor, function, *arguments):
+        return super().run_in_executor(executor or Inline(), function, *arguments)
+
 
 class Clock(clock.Clock):
     """All clocks start with the loop. Otherwise a slow machine would set them apart."""
@@ -69,7 +72,7 @@ class Clock(clock.Clock):
 
 
 class Inline(concurrent.futures.Executor):
-    """Virtual time would run on while a thread commits."""
+    """Virtual time would run on while a thread reads or commits."""
 
     def __init__(self, *_):
         pass
