@@ -267,6 +267,16 @@ async def test_older_after_a_long_refusal_asks_the_server_again(world, has_read)
     assert await room.older(timeout_s=1) == []
 
 
+@simulated
+async def test_erase_after_a_long_refusal_waits_for_no_slow_attempt(world):
+    with mock.patch.object(world.service._admission, "admit", side_effect=LogError("denied", "no")):
+        network = (await connect(world)).network
+        inbox = await network.inbox(network.public_key)
+        await asyncio.sleep(2000)
+
+    assert await inbox.erase(timeout_s=1) is None
+
+
 @pytest.mark.parametrize(
     "refusal",
     [

@@ -59,7 +59,6 @@ class Pager:
         """Concurrent calls get consecutive pages. Raises HistoryError."""
         log = self._log
         async with self._turn:
-            log.note_call()
             await log.waiters.wait(self._is_decided, None)
             if refusal := log.refusal:
                 raise HistoryError(str(refusal), refusal.code)

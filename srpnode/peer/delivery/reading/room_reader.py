@@ -183,6 +183,7 @@ class RoomReader:
 
     async def _run(self, work: Coroutine[Any, Any, T], timeout_s: float | None, failure: str) -> T:
         """Gives up when the room is left, or the server turns out not to carry it."""
+        self._log.note_call()
         working = asyncio.create_task(work)
         failing = asyncio.create_task(self._log.waiters.wait(self._find_obstacle, None))
         try:  # our tasks end when the room is left
