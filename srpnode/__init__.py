@@ -24,7 +24,7 @@ from typing import Any
 
 from srpnode.compat import MovedModules
 
-__version__ = "0.8.0"
+__version__ = "0.9.0"
 
 sys.meta_path.insert(0, MovedModules())
 

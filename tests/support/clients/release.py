@@ -71,6 +71,7 @@ WITH_FEEDS = Release("d6ba1205")  # 0.4.0
 WITH_PUSH = Release("1b3b3803")  # 0.5.0
 WITH_JOIN = Release("39a8fc41")  # 0.6.0
 WITH_VALUES = Release("60119392")  # 0.7.0
+WITH_COPIES = Release("872731ae")  # 0.8.0
 RELEASES = [
     BEST_EFFORT,
     WITHOUT_HISTORY,
@@ -79,6 +80,7 @@ RELEASES = [
     WITH_PUSH,
     WITH_JOIN,
     WITH_VALUES,
+    WITH_COPIES,
 ]
 OLDEST = RELEASES[0]
 NEWEST = RELEASES[-1]
