@@ -20,7 +20,7 @@ import aiohttp
 
 from bench.support import programs, servers
 from srpnode.core import logwire
-from srpnode.daemon.shared import machine
+from srpnode.process import machine
 from tests.support.servers.gateway import Page
 from tests.support.servers.site import Site
 from tests.support.servers.tunnel import BINARY, HANDSHAKE, header

@@ -15,9 +15,9 @@ from srpnode.daemon.health import history, metrics, processes
 from srpnode.daemon.health.pending_config import Edits
 from srpnode.daemon.health.reached_limits import Ceilings
 from srpnode.daemon.node.web_traffic import GatewayUsage, read_volumes
-from srpnode.daemon.shared import gateway, service
-from srpnode.daemon.shared.journal import Journal
 from srpnode.daemon.state.histories import KnownHistories
+from srpnode.process import gateway, service
+from srpnode.process.journal import Journal
 from srpnode.terminal import printable
 
 COMMON = {

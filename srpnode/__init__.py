@@ -11,8 +11,9 @@ create_secret() makes a secret. network() and the other names below are the lowe
 
 The folders, by their role:
 
-    Node                 daemon, config
+    Node                 daemon
     Rest of the server   gateway, service, history
+    Whole server         process, config
     Clients              rooms, peer, quic, transfer
     Protocol             core, net
     Tools                cli, sim

@@ -101,6 +101,9 @@ def test_the_picture_shows_the_imports() -> None:
         ("core/planted.py", "def f():\n    from srpnode.daemon import worker\n"),
         ("core/planted.pyx", "from srpnode.net.loop cimport (\n    Loop,\n)\n"),
         ("peer/planted.py", "import srpnode.cli.main\n"),
+        ("gateway/planted.py", "from srpnode.daemon.node import policy\n"),
+        ("service/planted.py", "from srpnode.daemon.health import preflight\n"),
+        ("process/planted.py", "from srpnode.daemon.state import blocks\n"),
         ("daemon/planted.pxd", "from srpnode.peer cimport probe, find  # a comment\n"),
     ],
 )

@@ -19,8 +19,8 @@ from srpnode.config.schema import Config
 from srpnode.daemon.commands import control
 from srpnode.daemon.commands.info import NAT_NAMES, endpoints
 from srpnode.daemon.health.conditions import CRITICAL
-from srpnode.daemon.shared.units import amount, duration
 from srpnode.errors import OperatorError
+from srpnode.process.units import amount, duration
 from srpnode.terminal import printable
 
 TYPES = ("ping", "pong", "intro", "join", "publish", "stream", "sync", "query")

@@ -26,8 +26,7 @@ from srpnode.config import locations
 from srpnode.config.load import Loaded
 from srpnode.config.schema import DEFAULT_FILE, Config
 from srpnode.daemon.health.backup import Note, write_note
-from srpnode.daemon.shared.units import amount, count
-from srpnode.daemon.state import issuers, server_files, state_dir
+from srpnode.daemon.state import issuers, server_files
 from srpnode.daemon.state.owners import acting_as_owner
 from srpnode.errors import OperatorError
 from srpnode.history.backup import backups, tarball
@@ -35,6 +34,8 @@ from srpnode.history.backup.export import Export
 from srpnode.history.backup.tarball import CHUNK_BYTES, About, Backup
 from srpnode.history.engines import create_engine, database_path, engine_name
 from srpnode.history.engines.sqlite import LOW_BYTES
+from srpnode.process import state_dir
+from srpnode.process.units import amount, count
 
 PARTIAL = ".srpnode-partial-"
 NO_CONFIGURATION = (

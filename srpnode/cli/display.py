@@ -9,7 +9,7 @@ import time
 from collections import deque
 from typing import Self
 
-from srpnode.daemon.shared.units import duration
+from srpnode.process.units import duration
 from srpnode.terminal import amount, printable
 from srpnode.transfer.progress import Observer, Progress
 from srpnode.transfer.ticket import Ticket

@@ -27,13 +27,13 @@ from srpnode.config.schema import Application, Config, Listen
 from srpnode.daemon.commands import control
 from srpnode.daemon.health import assessment, backup, conntrack, preflight
 from srpnode.daemon.health.conditions import CRITICAL
-from srpnode.daemon.shared import interfaces
-from srpnode.daemon.shared.units import amount
 from srpnode.errors import OperatorError
 from srpnode.parse import format_endpoint
 from srpnode.peer.errors import NetworkError, UnreachableError
 from srpnode.peer.transport import netcheck, probe
 from srpnode.peer.transport.service import Service
+from srpnode.process import interfaces
+from srpnode.process.units import amount
 
 FINE, WARNING, BAD = "fine", "warning", "bad"
 KNOCKS = 3  # unasked datagrams that another peer sends to test a port

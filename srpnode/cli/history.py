@@ -28,9 +28,7 @@ from srpnode.core import stamps
 from srpnode.core.logwire import LogError, position
 from srpnode.core.stamps import Stamps
 from srpnode.daemon.commands import control
-from srpnode.daemon.shared.journal import Journal
-from srpnode.daemon.shared.units import amount
-from srpnode.daemon.state import histories, state_dir
+from srpnode.daemon.state import histories
 from srpnode.daemon.state.owners import acting_as_owner
 from srpnode.errors import OperatorError
 from srpnode.history import identity
@@ -43,6 +41,9 @@ from srpnode.history.engines import create_engine, database_path, engine_name, l
 from srpnode.history.engines.database import DamageError
 from srpnode.history.kinds import find_kind
 from srpnode.history.purge import Purge
+from srpnode.process import state_dir
+from srpnode.process.journal import Journal
+from srpnode.process.units import amount
 
 LARGEST_ROOMS = 20  # of an application
 OVERVIEW_ROOMS = 3

@@ -53,7 +53,7 @@ def main(arguments: list[str] | None = None) -> int:
         if arguments is None:
             gc.freeze()  # collecting the modules at exit would add a fifth to a short command
         if options.command in ("run", "web", "http"):
-            from srpnode.daemon.shared.failure import reporting_failure
+            from srpnode.process.failure import reporting_failure
 
             command = reporting_failure(command)
         status: int = command(options)

@@ -14,6 +14,7 @@ from srpnode.config.locations import SUPERVISED, find_demo_file
 from srpnode.config.schema import DEFAULT_FILE, Config, Peer
 from srpnode.daemon.state import accepted
 from srpnode.errors import OperatorError
+from srpnode.process import tcp_ports
 from srpnode.terminal import printable
 
 
@@ -40,15 +41,14 @@ def run(options: argparse.Namespace) -> int:
 
 def _avoid_taken_http_port(loaded: configuration.Loaded, path: str | None) -> configuration.Loaded:
     """Turns the HTTP service off if nobody asked for it and another program has its port."""
-    from srpnode.daemon.health import http_server
-    from srpnode.daemon.shared import service
+    from srpnode.process import service
 
     http = loaded.config.http
     # The service of a node that was just killed may still have the port.
     if not (loaded.is_http_optional and http.listen) or service.read_status(http):
         return loaded
     with contextlib.suppress(OperatorError):
-        http_server.listen(http.listen).close()
+        tcp_ports.listen(http.listen, "http.listen").close()
         return loaded
     configuration.override(['http.listen=""'])
     warnings = (*loaded.warnings, configuration.HTTP_IS_OFF)

@@ -12,13 +12,13 @@ from typing import Any
 from srpnode.cli import pipe
 from srpnode.cli.client import Clock, command, hide_warnings, member, show_room, tell_terminal
 from srpnode.cli.formatting import progress, show
-from srpnode.daemon.shared.units import amount
 from srpnode.errors import OperatorError
 from srpnode.peer.delivery.publishing.publisher import pace_log
 from srpnode.peer.errors import DeliveryError, StalledError, Undelivered
 from srpnode.peer.network import Network
 from srpnode.peer.subcluster import Subcluster
 from srpnode.peer.wire.packing import PACKET_BYTES
+from srpnode.process.units import amount
 
 PROGRESS_S = 0.2
 DATAGRAM_BYTES = 1_360  # roughly, of a full packet

@@ -9,8 +9,8 @@ from srpnode.cli.formatting import fields, show
 from srpnode.config.schema import Config
 from srpnode.daemon.commands import control
 from srpnode.daemon.health.processes import Part
-from srpnode.daemon.shared.follower import TITLES
 from srpnode.errors import OperatorError
+from srpnode.process.follower import TITLES
 from srpnode.terminal import printable
 
 PATIENCE_S = 15.0  # systemd allows a reload 30 s

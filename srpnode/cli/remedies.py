@@ -5,7 +5,8 @@ import shlex
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from srpnode.daemon.health import conntrack, preflight
+from srpnode.daemon.health import conntrack
+from srpnode.process import tcp_ports
 
 PACKAGED_CADDYFILE = Path("/usr/share/srpnode/Caddyfile")
 SOURCE_CADDYFILE = Path(__file__).parents[2] / "conf/Caddyfile"
@@ -33,7 +34,7 @@ def for_unreachable(url: str, own_url: str) -> str:
     port = public.port or HTTPS_PORT
     if public.scheme == "http":
         return f"open its TCP port in the firewalls; {FROM_OUTSIDE.format(url)}"
-    if preflight.has_tcp_listener(port):
+    if tcp_ports.has_tcp_listener(port):
         return (
             f"check that {public.hostname} points here, that TCP ports 80 and {port} are open, and "
             f"that the reverse proxy has a certificate for it; {FROM_OUTSIDE.format(url)}"

@@ -23,14 +23,14 @@ from srpnode.cli.formatting import show
 from srpnode.config import installation, locations
 from srpnode.config import load as configuration
 from srpnode.config.schema import DEFAULT_FILE, Config
-from srpnode.daemon.shared import gateway, service
-from srpnode.daemon.state import own_places, server_files, state_dir
+from srpnode.daemon.state import own_places, server_files
 from srpnode.daemon.state.owners import acting_as_owner
 from srpnode.daemon.state.server_files import CONFIGURATION, MEMORY, Place
 from srpnode.errors import OperatorError
 from srpnode.history.backup import tarball
 from srpnode.history.backup.tarball import Backup
 from srpnode.history.engines import create_engine, database_path, engine_name
+from srpnode.process import gateway, service, state_dir
 
 RUNNING = "the server is running; stop it first, with the packages by `systemctl stop srpnode`"
 NOT_IMPORTED = (

@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING
 from rich.console import Group
 
 from srpnode.cli.formatting import fields, progress, table, write
-from srpnode.daemon.shared.units import amount
 from srpnode.errors import OperatorError
+from srpnode.process.units import amount
 from srpnode.sim import chart, compat, report, scenario
 from srpnode.sim.parallel import Result, run_all
 from srpnode.terminal import printable

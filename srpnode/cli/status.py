@@ -10,7 +10,7 @@ from srpnode.cli import answers, traffic
 from srpnode.cli.formatting import fields, show
 from srpnode.daemon.commands.info import endpoints
 from srpnode.daemon.health import assessment, backup
-from srpnode.daemon.shared.units import amount, count
+from srpnode.process.units import amount, count
 
 Figures = dict[str, Any]
 

@@ -12,8 +12,8 @@ from collections.abc import Callable, Iterator
 
 from srpnode.config.locations import SUPERVISED
 from srpnode.config.schema import Config
-from srpnode.daemon.shared import exchange, gateway, journal, service
-from srpnode.daemon.shared.journal import Journal
+from srpnode.process import exchange, gateway, journal, service
+from srpnode.process.journal import Journal
 
 START_S = 10.0
 STOP_S = 5.0

@@ -12,8 +12,8 @@ from srpnode.config.load import load
 from srpnode.config.schema import Config, Issuer
 from srpnode.core import tokens
 from srpnode.daemon.state.issuers import generated_files, load_secret
-from srpnode.daemon.state.state_dir import running_control_socket
 from srpnode.errors import OperatorError
+from srpnode.process.state_dir import running_control_socket
 
 
 def token(options: argparse.Namespace) -> int:

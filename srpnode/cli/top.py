@@ -25,7 +25,7 @@ from srpnode.config import load as configuration
 from srpnode.daemon.commands import control
 from srpnode.daemon.commands.info import NAT_NAMES
 from srpnode.daemon.health.assessment import history_clients
-from srpnode.daemon.shared.units import amount
+from srpnode.process.units import amount
 
 INTERVAL_S = 1.0
 HISTORY = 240  # seconds

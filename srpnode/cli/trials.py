@@ -10,13 +10,13 @@ from srpnode.config.applications import cluster_id
 from srpnode.config.schema import Application, Config, Control, Issuer
 from srpnode.core import logwire, tokens
 from srpnode.daemon.commands import control
-from srpnode.daemon.shared import gateway
 from srpnode.daemon.state.issuers import load_secret
 from srpnode.peer.crypto import Encryption
 from srpnode.peer.delivery.log.connection import Connection
 from srpnode.peer.tasks import cancel
 from srpnode.peer.transport import web
 from srpnode.peer.wire.ownership import Rule
+from srpnode.process import gateway
 
 SUBJECT = "doctor"
 TOKEN_S = 300

@@ -1,1 +1,1 @@
-"""Node: the keys of the configuration file, which the rest of the server also reads."""
+"""Whole server: the keys of the configuration file."""

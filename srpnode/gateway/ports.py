@@ -11,9 +11,8 @@ import socket
 
 from srpnode.config.load import load
 from srpnode.config.schema import Web
-from srpnode.daemon.health import preflight
-from srpnode.daemon.shared import gateway, systemd
 from srpnode.errors import OperatorError
+from srpnode.process import gateway, systemd, tcp_ports
 
 PRIVILEGED_PORTS = 1024
 
@@ -37,7 +36,7 @@ def open_tcp(web: Web) -> socket.socket | None:
     try:
         return _bind(socket.SOCK_STREAM, port) if web.tcp else None
     except OSError as error:
-        if preflight.has_tcp_listener(port):  # the kernel checks privileges first
+        if tcp_ports.has_tcp_listener(port):  # the kernel checks privileges first
             error.errno = errno.EADDRINUSE
         raise OperatorError(f"web.tcp_port: TCP port {port} {_explain(error, 'tlpn')}") from None
 

@@ -4,12 +4,11 @@ from collections import Counter
 
 from srpnode.config.applications import OTHER
 from srpnode.config.schema import Access, Config
-from srpnode.daemon.node import policy
-from srpnode.daemon.shared import journal
-from srpnode.daemon.shared.access_rules import Terms, configured_terms, read_terms
-from srpnode.daemon.shared.gateway import IPV4_MAPPED, access_path, read_access
-from srpnode.daemon.shared.journal import Journal
 from srpnode.gateway import gateway
+from srpnode.process import journal
+from srpnode.process.access_rules import Terms, configured_terms, prefix_rules, read_terms
+from srpnode.process.gateway import IPV4_MAPPED, access_path, read_access
+from srpnode.process.journal import Journal
 
 # A client pings at its own keep-alive interval, and a hidden page only once a minute.
 MARK_KEEP_ALIVES, MARK_MIN_S = 4, 120
@@ -60,7 +59,7 @@ class Rules:
 
     def _apply(self, access: Access) -> None:
         rules = []
-        for network, allow in policy.prefix_rules(access):
+        for network, allow in prefix_rules(access):
             padding = IPV4_MAPPED if network.version == 4 else b""
             bits = 8 * len(padding) + network.prefixlen
             rules.append((padding + network.network_address.packed, bits, allow))

@@ -13,15 +13,23 @@ from collections.abc import Callable
 from srpnode import __version__
 from srpnode.config.load import Loaded
 from srpnode.config.schema import Config, Web
-from srpnode.daemon.shared import failure, follower, interfaces, journal, machine, signals, systemd
-from srpnode.daemon.shared.exchange import report
-from srpnode.daemon.shared.journal import Journal
-from srpnode.daemon.shared.service import read_listing
-from srpnode.daemon.state import state_dir
 from srpnode.errors import OperatorError
 from srpnode.gateway import gateway, ports
 from srpnode.gateway.nodes import Nodes
 from srpnode.gateway.rules import Rules
+from srpnode.process import (
+    failure,
+    follower,
+    interfaces,
+    journal,
+    machine,
+    signals,
+    state_dir,
+    systemd,
+)
+from srpnode.process.exchange import report
+from srpnode.process.journal import Journal
+from srpnode.process.service import read_listing
 
 TURN_MS = 500  # between two status files
 ASK_S = 10.0  # between two questions to the nodes

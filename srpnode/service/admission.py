@@ -14,11 +14,11 @@ from aiohttp import web
 from srpnode.config.schema import Config
 from srpnode.core.logwire import LogError
 from srpnode.core.tokens import EXPLANATIONS, read_claims
-from srpnode.daemon.shared.access_rules import configured_terms, read_terms
-from srpnode.daemon.shared.gateway import check_path
-from srpnode.daemon.shared.history_clients import HistoryClient
 from srpnode.history.serving.admission import Admission, Applicant, Grant
 from srpnode.history.serving.quota import Quota, source_of
+from srpnode.process.access_rules import configured_terms, read_terms
+from srpnode.process.gateway import check_path
+from srpnode.process.history_clients import HistoryClient
 from srpnode.service.allowance import Allowance
 from srpnode.service.clients import networks_of
 from srpnode.service.connections import client_of, connection_of

@@ -9,7 +9,7 @@ from aiohttp import web
 
 from srpnode import parse
 from srpnode.config.schema import Access, Http
-from srpnode.daemon.node import policy
+from srpnode.process.access_rules import prefix_rules
 from srpnode.service.counts import RefusedError
 
 Address = IPv4Address | IPv6Address
@@ -51,7 +51,7 @@ class Clients:
         """Replaces limits and rules."""
         self._http = http
         self._proxies = [ip_network(text) for text in http.trusted_proxies]
-        self._rules = policy.prefix_rules(access)
+        self._rules = prefix_rules(access)
         self._allow_others = not access.allow_prefixes
 
     def is_proxy(self, address: Address) -> bool:

@@ -4,10 +4,10 @@ import os
 from typing import Any
 
 from srpnode.config.schema import Http
-from srpnode.daemon.shared import journal
-from srpnode.daemon.shared.journal import Journal
-from srpnode.daemon.state.state_files import StateFile
 from srpnode.history.serving.keeper import Keeper
+from srpnode.process import journal
+from srpnode.process.journal import Journal
+from srpnode.process.state_files import StateFile
 
 UNKNOWN_LINES = 16  # a minute, because anybody can invent clusters
 

@@ -3,8 +3,8 @@
 import hashlib
 from ipaddress import ip_address
 
-from srpnode.daemon.shared.exchange import Figures
-from srpnode.daemon.shared.service import Listing
+from srpnode.process.exchange import Figures
+from srpnode.process.service import Listing
 from srpnode.service.clients import Address, networks_of
 
 VERSION = 1

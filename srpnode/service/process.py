@@ -16,11 +16,18 @@ from aiohttp.http import HttpProcessingError
 
 from srpnode import __version__, parse
 from srpnode.config.schema import Config
-from srpnode.daemon.health import http_server
-from srpnode.daemon.shared import exchange, failure, follower, history_clients, journal, systemd
-from srpnode.daemon.shared.journal import Journal
-from srpnode.daemon.state import state_dir
 from srpnode.errors import OperatorError
+from srpnode.process import (
+    exchange,
+    failure,
+    follower,
+    history_clients,
+    journal,
+    state_dir,
+    systemd,
+    tcp_ports,
+)
+from srpnode.process.journal import Journal
 from srpnode.service.admission import describe
 from srpnode.service.connections import REQUEST_BYTES
 from srpnode.service.files import MISSING
@@ -43,7 +50,7 @@ def run(config: Config, path: str | None) -> int:
     gc.freeze()
     try:
         state_dir.prepare(config.http.state_dir)
-        with http_server.listen(config.http.listen, "http.listen") as listener:
+        with tcp_ports.listen(config.http.listen, "http.listen") as listener:
             asyncio.run(Process(config, path, log).serve(listener))
     except OperatorError as error:
         return failure.fail(error, log)

@@ -8,9 +8,9 @@ from collections.abc import Awaitable, Callable
 from aiohttp import web
 
 from srpnode.config.schema import Config
-from srpnode.daemon.shared import exchange, gateway, journal, machine, service
-from srpnode.daemon.shared.journal import Journal
 from srpnode.history.serving.service import History
+from srpnode.process import exchange, gateway, journal, machine, service
+from srpnode.process.journal import Journal
 from srpnode.service import peers
 from srpnode.service.admission import NodeAdmission
 from srpnode.service.clients import Clients

@@ -8,7 +8,7 @@ import contextlib
 
 from aiohttp import WSCloseCode, WSMsgType, web
 
-from srpnode.daemon.shared.gateway import IPV4_MAPPED
+from srpnode.process.gateway import IPV4_MAPPED
 from srpnode.service.connections import client_of, connection_of
 from srpnode.service.counts import RefusedError
 from srpnode.service.websocket import WebSocket

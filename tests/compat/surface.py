@@ -269,7 +269,10 @@ def import_first(*names):
 
 def journal_ids():
     journal = import_first(
-        "srpnode.daemon.shared.journal", "srpnode.daemon.journal", "srpnode.journal"
+        "srpnode.process.journal",
+        "srpnode.daemon.shared.journal",
+        "srpnode.daemon.journal",
+        "srpnode.journal",
     )
     kinds = (kind for kind in vars(journal).values() if isinstance(kind, journal.Kind))
     return [f"journal {kind.name} {kind.message_id}" for kind in kinds]

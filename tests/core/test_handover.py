@@ -8,8 +8,8 @@ import zlib
 import pytest
 
 from srpnode.core import codec
-from srpnode.daemon.shared.journal import Journal
 from srpnode.daemon.state.handover import Handover, read_cache, write_cache
+from srpnode.process.journal import Journal
 from tests.support.core.applications import CHAT, Host
 from tests.support.core.world import START_US, Peer, named, only
 

@@ -17,9 +17,9 @@ from srpnode.config.load import load
 from srpnode.config.schema import Config, Issuer
 from srpnode.core import tokens
 from srpnode.daemon.commands import control
-from srpnode.daemon.shared import gateway
 from srpnode.daemon.state.issuers import load_secret
 from srpnode.errors import OperatorError
+from srpnode.process import gateway
 from srpnode.transfer import offer, receive
 from tests.daemon.private import CLUSTER, KEY, PRIVATE, connect, first, refusal, secret_of, start
 from tests.support.base.coroutines import asynchronous

@@ -9,8 +9,8 @@ import pytest
 
 from fuzz import exchange as seeds
 from fuzz.inputs import ODD_VALUES, VALUE
-from srpnode.daemon.shared import exchange
-from srpnode.daemon.shared.status_files import GatewayStatus, HttpStatus
+from srpnode.process import exchange
+from srpnode.process.status_files import GatewayStatus, HttpStatus
 from tests.support.base.waiting import eventually
 from tests.support.servers.site import Site
 

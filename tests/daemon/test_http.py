@@ -10,8 +10,9 @@ from pathlib import Path
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from srpnode.daemon.health import http_server, metrics
+from srpnode.daemon.health import metrics
 from srpnode.errors import OperatorError
+from srpnode.process import tcp_ports
 from tests.support.base import needs
 from tests.support.servers.node import DEADLINE_S, Node
 from tests.support.servers.site import Site
@@ -94,7 +95,7 @@ def test_a_taken_port_is_named() -> None:
         sock.listen()
         number = sock.getsockname()[1]
         with pytest.raises(OperatorError, match=rf"metrics.listen: TCP port {number} of 127.0.0.1"):
-            http_server.listen(f"127.0.0.1:{number}")
+            tcp_ports.listen(f"127.0.0.1:{number}", "metrics.listen")
 
 
 def test_the_start_time_is_the_same_in_each_scrape(node):

@@ -8,8 +8,9 @@ from pathlib import Path
 import pytest
 from nacl.signing import SigningKey
 
-from srpnode.daemon.state import identity, state_dir
+from srpnode.daemon.state import identity
 from srpnode.errors import OperatorError
+from srpnode.process import state_dir
 from tests.support.base import needs
 from tests.support.base.waiting import DEADLINE_S
 from tests.support.servers.command import srpnode

@@ -7,7 +7,7 @@ import pytest
 
 from srpnode import parse
 from srpnode.core import codec
-from srpnode.daemon.shared.journal import AddressFormat
+from srpnode.process.journal import AddressFormat
 from tests.support.base.waiting import eventually
 from tests.support.core.world import Peer, Sent
 from tests.support.lab.fixtures import laboratory  # noqa: F401

@@ -9,8 +9,8 @@ from unittest import mock
 import pytest
 
 from srpnode.cli.main import main
-from srpnode.daemon.shared import journal
-from srpnode.daemon.shared.journal import AddressFormat, Journal, Kind, Level
+from srpnode.process import journal
+from srpnode.process.journal import AddressFormat, Journal, Kind, Level
 
 
 def test_the_level_hides_less_important_events() -> None:

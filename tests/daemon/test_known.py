@@ -13,9 +13,9 @@ from typing import Any
 
 import pytest
 
-from srpnode.daemon.shared.journal import Journal
 from srpnode.daemon.state import known_peers as known
 from srpnode.daemon.state.known_peers import KnownPeers
+from srpnode.process.journal import Journal
 from tests.support.base import needs
 from tests.support.servers.node import DEADLINE_S, Node
 from tests.support.wire import datagram

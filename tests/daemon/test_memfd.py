@@ -6,11 +6,11 @@ from itertools import repeat
 
 import pytest
 
-from srpnode.daemon.shared import systemd
-from srpnode.daemon.shared.journal import Journal
 from srpnode.daemon.state import cache_records
 from srpnode.daemon.state.cache_records import CacheRecord
 from srpnode.daemon.state.handover import MAGIC, Handover
+from srpnode.process import systemd
+from srpnode.process.journal import Journal
 from tests.support.core.applications import Host
 
 pytestmark = pytest.mark.full  # needs systemd-python

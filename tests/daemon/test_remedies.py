@@ -7,7 +7,7 @@ import pytest
 from srpnode.cli.main import parse_words
 from srpnode.config.schema import Config
 from srpnode.daemon.health.conditions import Health
-from srpnode.daemon.shared.journal import Journal
+from srpnode.process.journal import Journal
 
 PART = {"state": "running", "refusal": "", "reloading": False}
 

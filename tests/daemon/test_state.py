@@ -11,11 +11,11 @@ import pytest
 
 from srpnode.config.schema import Access, Config, Limits, default_listen
 from srpnode.daemon.node.policy import Policy
-from srpnode.daemon.shared.journal import Journal
 from srpnode.daemon.state.blocks import Blocks
-from srpnode.daemon.state.state_files import StateFile
 from srpnode.daemon.state.volume import THROTTLED_BYTES_PER_SECOND, Volume
 from srpnode.errors import OperatorError
+from srpnode.process.journal import Journal
+from srpnode.process.state_files import StateFile
 
 JANUARY_S = 1_767_225_600.0  # 2026-01-01, UTC
 MONTH_S = 31 * 86_400.0

@@ -8,7 +8,7 @@ import pytest
 from srpnode.config.load import load
 from srpnode.config.schema import Listen
 from srpnode.daemon.health.conditions import PROXIED_CLIENTS, Health
-from srpnode.daemon.shared import interfaces, machine, own_names
+from srpnode.process import interfaces, machine, own_names
 from tests.daemon.surroundings import active, with_mounts
 from tests.support.base import needs
 from tests.support.base.parallel import has_own_network

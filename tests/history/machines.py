@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from srpnode.daemon.health import history
-from srpnode.daemon.shared.journal import Journal
 from srpnode.daemon.state.histories import KnownHistories
+from srpnode.process.journal import Journal
 from srpnode.service.keeper import ServiceKeeper
 from tests.support.servers.cluster import Cluster
 from tests.support.servers.stage import Stage

@@ -20,8 +20,9 @@ import pytest
 from srpnode.cli.main import main
 from srpnode.config.load import load
 from srpnode.daemon.health import backup as health
-from srpnode.daemon.state import identity, issuers, state_dir
+from srpnode.daemon.state import identity, issuers
 from srpnode.history.engines.sqlite import LOW_BYTES
+from srpnode.process import state_dir
 from tests.history.machines import Machine
 from tests.support.base import needs
 from tests.support.servers.cluster import Cluster

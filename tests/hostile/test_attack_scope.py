@@ -11,7 +11,7 @@ from dataclasses import replace
 
 import pytest
 
-from srpnode.daemon.shared.interfaces import snapshot
+from srpnode.process.interfaces import snapshot
 from tests.hostile.stage import Member, Subcluster, ping_of
 from tests.support.base import needs
 from tests.support.base.waiting import DEADLINE_S

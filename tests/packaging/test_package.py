@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from srpnode.daemon.shared import journal
+from srpnode.process import journal
 from tests.packaging.booting import on_both
 from tests.packaging.machine import ROOT, Machine
 from tests.packaging.server import (

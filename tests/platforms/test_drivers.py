@@ -174,7 +174,7 @@ def test_each_pool_leaves_half_of_the_free_descriptors(monkeypatch):
 
 
 def test_netlink_pyroute2_and_ifaddr_find_the_same_addresses():
-    from srpnode.daemon.shared.interfaces import snapshot
+    from srpnode.process.interfaces import snapshot
 
     found = netlink.read_addresses()
     assert LOOPBACK in [each.address for each in found]

@@ -14,10 +14,10 @@ import srpnode
 from srpnode import AccessError, ServiceError, create_secret, sync
 from srpnode.config.load import load
 from srpnode.daemon.commands import control
-from srpnode.daemon.shared import history_clients
-from srpnode.daemon.shared.service import listing_path
 from srpnode.peer import standby
 from srpnode.peer.transport import web
+from srpnode.process import history_clients
+from srpnode.process.service import listing_path
 from tests.service.private import mint, settings
 from tests.support.base import needs
 from tests.support.base.coroutines import asynchronous

@@ -11,8 +11,8 @@ import pytest
 
 from srpnode.config.load import load
 from srpnode.core.logwire import LogError
-from srpnode.daemon.shared import machine
 from srpnode.history.engines import database_path
+from srpnode.process import machine
 from srpnode.service.framing import QUEUED_BYTES, Framing, OversizedError
 from srpnode.service.memory import Memory
 from tests.support.base.coroutines import asynchronous

@@ -16,7 +16,7 @@ from srpnode.cli.main import main
 from srpnode.config.load import embedded, load
 from srpnode.config.locations import find_demo_file
 from srpnode.config.values import HTTP_PORT
-from srpnode.daemon.health.preflight import has_tcp_listener
+from srpnode.process.tcp_ports import has_tcp_listener
 from tests.support.base import needs
 from tests.support.base.ports import free_port
 from tests.support.base.waiting import DEADLINE_S, eventually

@@ -15,8 +15,8 @@ from typing import Any
 
 from srpnode.config.schema import Config
 from srpnode.daemon.commands.stream_server import Handler
-from srpnode.daemon.state import state_dir
 from srpnode.errors import OperatorError
+from srpnode.process import state_dir
 
 ANSWER_MAX = 256_000_000  # bytes; 100 000 peers take about 30 MB
 TIMEOUT_S = 30.0

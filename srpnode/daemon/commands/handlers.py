@@ -27,14 +27,14 @@ from srpnode.daemon.node.listing_file import ListingFile
 from srpnode.daemon.node.policy import Policy
 from srpnode.daemon.node.purges import Purges
 from srpnode.daemon.node.web_traffic import GatewayUsage
-from srpnode.daemon.shared import gateway, history_clients, journal, systemd
-from srpnode.daemon.shared.access_rules import configured_terms
-from srpnode.daemon.shared.journal import Journal
-from srpnode.daemon.shared.service import read_status as read_http_status
 from srpnode.daemon.state import accepted, issuers
 from srpnode.daemon.state.blocks import find_target, is_subject
 from srpnode.daemon.state.histories import KnownHistories
 from srpnode.errors import OperatorError
+from srpnode.process import gateway, history_clients, journal, systemd
+from srpnode.process.access_rules import configured_terms
+from srpnode.process.journal import Journal
+from srpnode.process.service import read_status as read_http_status
 
 OVERVIEW_S = 5.0  # for this time an overview of the peers is not counted again
 OVERVIEW_CLUSTERS = 10

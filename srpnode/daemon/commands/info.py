@@ -6,10 +6,10 @@ from typing import Any
 
 from srpnode.config.schema import Config, Listen, advertised_port
 from srpnode.daemon.commands import control
-from srpnode.daemon.shared import interfaces, own_names
-from srpnode.daemon.state import identity, state_dir
+from srpnode.daemon.state import identity
 from srpnode.errors import OperatorError
 from srpnode.parse import format_endpoint
+from srpnode.process import interfaces, own_names, state_dir
 
 ANSWER_S = 2.0
 NAT_UNRESTRICTED = 31

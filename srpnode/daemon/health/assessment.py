@@ -5,8 +5,8 @@ from typing import Literal, NamedTuple
 
 from srpnode import parse
 from srpnode.daemon.health.conditions import CRITICAL, Status
-from srpnode.daemon.shared.follower import TITLES
-from srpnode.daemon.shared.units import count
+from srpnode.process.follower import TITLES
+from srpnode.process.units import count
 
 
 class Assessment(NamedTuple):

@@ -6,10 +6,9 @@ import time
 from collections.abc import Iterator
 from typing import Any, Literal, TypedDict
 
-from srpnode.daemon.shared import exchange
-from srpnode.daemon.shared.exchange import Text
-from srpnode.daemon.shared.units import duration
-from srpnode.daemon.state import state_dir
+from srpnode.process import exchange, state_dir
+from srpnode.process.exchange import Text
+from srpnode.process.units import duration
 
 ENABLED = "/etc/systemd/system/timers.target.wants/srpnode-backup.timer"
 FAILED = "/run/srpnode-backup/failed"  # systemd writes it, because a killed backup could not

@@ -13,11 +13,11 @@ from srpnode.config.schema import Config
 from srpnode.daemon.health import backup, history, processes
 from srpnode.daemon.health.history import Found
 from srpnode.daemon.health.reached_limits import Ceilings
-from srpnode.daemon.shared import interfaces, journal, machine, own_names
-from srpnode.daemon.shared.journal import Journal, Level
-from srpnode.daemon.shared.units import amount
 from srpnode.daemon.state import identity
 from srpnode.daemon.state.histories import MISSING_REMEDY
+from srpnode.process import interfaces, journal, machine, own_names
+from srpnode.process.journal import Journal, Level
+from srpnode.process.units import amount
 
 CRITICAL = "critical"  # clients are not being served
 WARNING = "warning"

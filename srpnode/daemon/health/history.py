@@ -5,7 +5,7 @@ import time
 from collections.abc import Iterator
 from typing import Any
 
-from srpnode.daemon.shared.units import amount, duration
+from srpnode.process.units import amount, duration
 
 LOW_PERCENT = 80
 FULL_MARGIN_BYTES = 2_000  # too little for another event

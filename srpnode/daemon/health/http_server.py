@@ -1,39 +1,18 @@
 """HTTP for operators: /metrics for Prometheus, /healthz and /readyz, / for people."""
 
-import errno
-import os
 import re
-import socket
 from collections.abc import Callable
 
-from srpnode import parse
 from srpnode.daemon.commands.control import Command
 from srpnode.daemon.commands.stream_server import Handler
 from srpnode.daemon.health import metrics, welcome
 from srpnode.daemon.health.conditions import describe, fails_readiness
-from srpnode.errors import OperatorError
 
 TEXT = "text/plain; charset=utf-8"
 HTML = "text/html; charset=utf-8"
 METRICS = "text/plain; version=0.0.4"
 # Pages may not load or run anything. Their style stands in the page itself.
 POLICY = "default-src 'none'; style-src 'unsafe-inline'; frame-ancestors 'none'"
-
-
-def listen(address: str, key: str = "metrics.listen") -> socket.socket:
-    """A listening TCP socket at ADDRESS:PORT. Raises OperatorError."""
-    host, port = parse.endpoint(address)
-    family = socket.AF_INET6 if ":" in host else socket.AF_INET
-    try:
-        return socket.create_server((host, port), family=family, backlog=16)
-    except OSError as error:
-        problem = f"TCP port {port} of {host} cannot be bound ({os.strerror(error.errno or 0)})"
-        hints = {
-            errno.EADDRINUSE: f"`ss -tlpn 'sport = :{port}'` shows its owner",
-            errno.EADDRNOTAVAIL: "no interface has this address",
-        }
-        hint = hints.get(error.errno or 0, 'set another one, or "" for none')
-        raise OperatorError(f"{key}: {problem}; {hint}") from None
 
 
 def handler(commands: dict[str, Command], find_problem: Callable[[], str]) -> Handler:

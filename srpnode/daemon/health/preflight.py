@@ -16,11 +16,10 @@ from srpnode.config.applications import effective_access
 from srpnode.config.load import Loaded
 from srpnode.config.schema import Config
 from srpnode.daemon.health import sandbox
-from srpnode.daemon.shared import gateway, own_names, service
-from srpnode.daemon.state import blocks, identity, issuers, server_files, state_dir
+from srpnode.daemon.state import blocks, identity, issuers, server_files
 from srpnode.errors import OperatorError
-
-TCP_LISTEN = "0A"  # in /proc/net/tcp
+from srpnode.process import gateway, own_names, service, state_dir
+from srpnode.process.tcp_ports import has_tcp_listener
 
 
 def find_problems(loaded: Loaded) -> list[str]:
@@ -72,16 +71,6 @@ def _taken_ports(loaded: Loaded) -> Iterator[str]:
         status = service.read_status(config.http)
         if not (status and status["url"].endswith(f":{port}")) and has_tcp_listener(port):
             yield f"http.listen: TCP port {port} is taken; `ss -tlpn` names the process"
-
-
-def has_tcp_listener(port: int) -> bool:
-    """Whether any program listens on this port. Unlike bind(), this needs no privileges."""
-    for table in ("tcp", "tcp6"):
-        with contextlib.suppress(OSError), open(f"/proc/self/net/{table}") as file:
-            for _, local, _, state, *_ in map(str.split, file):
-                if state == TCP_LISTEN and local.endswith(f":{port:04X}"):
-                    return True
-    return False
 
 
 def _foreign_addresses(config: Config) -> Iterator[str]:

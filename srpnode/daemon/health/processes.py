@@ -11,11 +11,11 @@ from typing import Literal, NotRequired, TypedDict
 from srpnode.config.locations import SUPERVISED
 from srpnode.config.schema import Config
 from srpnode.config.settings import Settings, fixed_at_start
-from srpnode.daemon.shared import exchange, journal
-from srpnode.daemon.shared.exchange import Figures
-from srpnode.daemon.shared.follower import TITLES
-from srpnode.daemon.shared.journal import Journal
-from srpnode.daemon.shared.status_files import Configuration, Status
+from srpnode.process import exchange, journal
+from srpnode.process.exchange import Figures
+from srpnode.process.follower import TITLES
+from srpnode.process.journal import Journal
+from srpnode.process.status_files import Configuration, Status
 
 ENABLED = "/etc/systemd/system/srpnode.service.wants/srpnode-{}.service"
 FAILURE = "/run/srpnode-retry/srpnode-{}"  # written by systemd/retry

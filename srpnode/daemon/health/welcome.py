@@ -7,7 +7,7 @@ from typing import Any
 
 from srpnode.daemon.commands import info
 from srpnode.daemon.health.conditions import describe
-from srpnode.daemon.shared.units import amount, duration
+from srpnode.process.units import amount, duration
 
 
 def page(status: dict[str, Any], entries: list[dict[str, Any]]) -> str:

@@ -2,8 +2,8 @@
 
 from srpnode.config.schema import Config
 from srpnode.daemon.node.identities import Identities
-from srpnode.daemon.shared import interfaces, journal
-from srpnode.daemon.shared.journal import Journal, Level
+from srpnode.process import interfaces, journal
+from srpnode.process.journal import Journal, Level
 
 
 class Addresses:

@@ -14,14 +14,14 @@ from srpnode.daemon.node.policy import Policy
 from srpnode.daemon.node.refill import Refill
 from srpnode.daemon.node.refusals import log_refusal
 from srpnode.daemon.node.worker import Start, Worker
-from srpnode.daemon.shared import gateway, journal
-from srpnode.daemon.shared.interfaces import Snapshot
-from srpnode.daemon.shared.journal import Journal
 from srpnode.daemon.state import issuers
 from srpnode.daemon.state.handover import Handover
 from srpnode.daemon.state.identity import Identity
 from srpnode.daemon.state.volume import volume_of
 from srpnode.net.sockets import Inherited
+from srpnode.process import gateway, journal
+from srpnode.process.interfaces import Snapshot
+from srpnode.process.journal import Journal
 
 CHECK_TIMEOUT_S = 2.0
 OWN_HOSTNAME = "127.0.1.1"  # Debian's /etc/hosts gives the machine's own name this address

@@ -4,10 +4,10 @@ import time
 
 from srpnode.daemon.commands import info
 from srpnode.daemon.node.identities import Identities
-from srpnode.daemon.shared import exchange
-from srpnode.daemon.shared.exchange import Figures
-from srpnode.daemon.shared.journal import Journal
-from srpnode.daemon.shared.service import Listing, listing_path
+from srpnode.process import exchange
+from srpnode.process.exchange import Figures
+from srpnode.process.journal import Journal
+from srpnode.process.service import Listing, listing_path
 
 
 class ListingFile:

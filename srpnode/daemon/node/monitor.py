@@ -7,10 +7,10 @@ from typing import Any
 from srpnode.daemon.commands import info
 from srpnode.daemon.node.refusals import MissingTokens, log_refusal
 from srpnode.daemon.node.worker import Worker
-from srpnode.daemon.shared import journal
-from srpnode.daemon.shared.journal import Journal, Kind, Level
 from srpnode.errors import OperatorError
 from srpnode.net import filter as net_filter
+from srpnode.process import journal
+from srpnode.process.journal import Journal, Kind, Level
 
 DROPS_S = 60.0  # between two summaries of drops
 REASONS = 6  # in one summary

@@ -1,24 +1,16 @@
 """Computes the present limits and access rules from configuration, blocks and monthly volume."""
 
 import copy
-from ipaddress import IPv4Network, IPv6Network, ip_network
 
 from srpnode.config.applications import effective_access
 from srpnode.config.schema import Access, Config, Limits
 from srpnode.daemon.node.web_traffic import read_volumes
-from srpnode.daemon.shared.access_rules import Terms, configured_terms
-from srpnode.daemon.shared.journal import Journal
 from srpnode.daemon.state.blocks import Blocks
 from srpnode.daemon.state.volume import THROTTLED_BYTES_PER_SECOND, Volume
+from srpnode.process.access_rules import Terms, configured_terms
+from srpnode.process.journal import Journal
 
 EVERYBODY = ("0.0.0.0/0", "::/0")
-
-
-def prefix_rules(access: Access) -> list[tuple[IPv4Network | IPv6Network, bool]]:
-    """Networks, and whether each is allowed. The first match decides, so denied ones come first."""
-    rules = [(text, False) for text in access.deny_prefixes]
-    rules += [(text, True) for text in access.allow_prefixes]
-    return [(ip_network(text), allow) for text, allow in rules]
 
 
 class Policy:

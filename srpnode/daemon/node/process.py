@@ -23,15 +23,15 @@ from srpnode.daemon.node.identities import Identities
 from srpnode.daemon.node.monitor import Monitor
 from srpnode.daemon.node.policy import Policy
 from srpnode.daemon.node.watchdog import Watchdog
-from srpnode.daemon.shared import gateway, journal, signals, systemd
-from srpnode.daemon.shared.failure import fail
-from srpnode.daemon.shared.interfaces import bound_ipv6
-from srpnode.daemon.shared.journal import Journal, Level
-from srpnode.daemon.shared.service import read_status
-from srpnode.daemon.state import accepted, identity, issuers, state_dir
+from srpnode.daemon.state import accepted, identity, issuers
 from srpnode.daemon.state.known_peers import KnownPeers
 from srpnode.errors import OperatorError
 from srpnode.net.sockets import Inherited
+from srpnode.process import gateway, journal, signals, state_dir, systemd, tcp_ports
+from srpnode.process.failure import fail
+from srpnode.process.interfaces import bound_ipv6
+from srpnode.process.journal import Journal, Level
+from srpnode.process.service import read_status
 
 TURN_S = 1.0  # longest sleep
 UPKEEP_S = 1.0
@@ -138,7 +138,7 @@ class Daemon:
         """The node serves without them. Their address may appear later, as that of a VPN does."""
         health = self._commands.health
         try:
-            listener = http_server.listen(address)
+            listener = tcp_ports.listen(address, "metrics.listen")
         except OperatorError as error:
             health.metrics_problem = str(error)
             return

@@ -9,12 +9,12 @@ from srpnode.config.applications import cluster_id, retention_s
 from srpnode.core import codec
 from srpnode.daemon.node.identities import Identities
 from srpnode.daemon.node.worker import Worker
-from srpnode.daemon.shared import journal
-from srpnode.daemon.shared.journal import Journal
-from srpnode.daemon.shared.units import amount
 from srpnode.daemon.state import cache_records
 from srpnode.daemon.state.cache_records import CacheRecord
 from srpnode.errors import OperatorError
+from srpnode.process import journal
+from srpnode.process.journal import Journal
+from srpnode.process.units import amount
 
 SWEEP_MAX_S = 60  # as often as history expires
 WALK_S = 5.0  # for the caches of all identities, because other commands wait

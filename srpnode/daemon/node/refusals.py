@@ -4,8 +4,8 @@ import math
 import time
 
 from srpnode.core import tokens
-from srpnode.daemon.shared import journal
-from srpnode.daemon.shared.journal import Journal
+from srpnode.process import journal
+from srpnode.process.journal import Journal
 
 REASONS = {
     "token_missing": "it has no access token",

@@ -7,8 +7,8 @@ import threading
 from collections.abc import Iterator
 
 from srpnode.daemon.node.worker import Worker
-from srpnode.daemon.shared import systemd
 from srpnode.errors import OperatorError
+from srpnode.process import systemd
 
 INTERVAL_S = 5.0
 CHECK_TIMEOUT_S = 2.0

@@ -3,8 +3,8 @@
 from typing import NamedTuple
 
 from srpnode.config.schema import Config
-from srpnode.daemon.shared import exchange
-from srpnode.daemon.shared.status_files import GatewayStatus, Status
+from srpnode.process import exchange
+from srpnode.process.status_files import GatewayStatus, Status
 
 USAGE_KEYS = ("in_bytes", "out_bytes", "dropped")
 

@@ -19,15 +19,6 @@ from srpnode.daemon.commands import info
 from srpnode.daemon.node import federation
 from srpnode.daemon.node.applications import pack_settings, unpack_usage, usage_bytes
 from srpnode.daemon.node.kernel_filter import Counts, KernelFilter
-from srpnode.daemon.node.policy import prefix_rules
-from srpnode.daemon.shared import systemd
-from srpnode.daemon.shared.interfaces import (
-    Snapshot,
-    advertised_ipv6,
-    all_ipv6,
-    bound_ipv6,
-    is_private,
-)
 from srpnode.daemon.state import cache_records
 from srpnode.daemon.state.cache_records import CacheRecord
 from srpnode.daemon.state.identity import Identity
@@ -36,6 +27,15 @@ from srpnode.net.binding import open_twins
 from srpnode.net.clock import now_ns
 from srpnode.net.driver import Driver
 from srpnode.net.sockets import Inherited
+from srpnode.process import systemd
+from srpnode.process.access_rules import prefix_rules
+from srpnode.process.interfaces import (
+    Snapshot,
+    advertised_ipv6,
+    all_ipv6,
+    bound_ipv6,
+    is_private,
+)
 
 COMMAND_TIMEOUT_S = 1.0
 CACHE_WALK_S = 10.0

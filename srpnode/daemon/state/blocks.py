@@ -12,9 +12,9 @@ from srpnode.config.schema import RULES_MAX, Access
 from srpnode.config.values import ID_PATTERN
 from srpnode.core import tokens
 from srpnode.core.access_settings import Issuer
-from srpnode.daemon.shared.journal import Journal
-from srpnode.daemon.state.state_files import StateFile
 from srpnode.errors import OperatorError
+from srpnode.process.journal import Journal
+from srpnode.process.state_files import StateFile
 
 DURATION_MAX_S = 366 * 86_400.0
 

@@ -19,10 +19,10 @@ from typing import BinaryIO
 from srpnode.core import codec
 from srpnode.core.node import EXPORT_CACHE, FORGET, IMPORT_CACHE, Node
 from srpnode.daemon.node.worker import FORGETTING
-from srpnode.daemon.shared import journal, systemd
-from srpnode.daemon.shared.journal import Journal, Level
 from srpnode.daemon.state import cache_records
 from srpnode.daemon.state.cache_records import CacheRecord
+from srpnode.process import journal, systemd
+from srpnode.process.journal import Journal, Level
 
 MAGIC = b"srpnode-cache"
 VERSION = b"\x01"

@@ -11,8 +11,8 @@ from typing import Any, NamedTuple
 
 from srpnode.core import stamps
 from srpnode.core.stamps import Stamps
-from srpnode.daemon.shared.journal import Journal
-from srpnode.daemon.state.state_files import StateFile
+from srpnode.process.journal import Journal
+from srpnode.process.state_files import StateFile
 
 KNOWN_MAX = 16  # beyond these, the first and the newest stay
 MISSING_REMEDY = "bring it back, import its export, or give it up with `srpnode history accept`"

@@ -12,8 +12,8 @@ from dataclasses import dataclass
 from nacl.bindings import crypto_sign_seed_keypair
 
 from srpnode.config import secret_files
-from srpnode.daemon.state import state_dir
 from srpnode.errors import OperatorError
+from srpnode.process import state_dir
 
 VERSION_LINE = "srpnode identity 1\n"
 

@@ -10,8 +10,8 @@ from srpnode.config import issuers, secret_files
 from srpnode.config.applications import cluster_id
 from srpnode.config.schema import Config, Issuer
 from srpnode.core import access_settings, tokens
-from srpnode.daemon.state import state_dir
 from srpnode.errors import OperatorError
+from srpnode.process import state_dir
 
 FEDERATION_SECRETS = 2  # the old one and the new one
 GROUP = "srpnode"

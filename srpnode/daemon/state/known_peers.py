@@ -16,8 +16,8 @@ from dataclasses import asdict, dataclass
 from ipaddress import ip_address
 from typing import Any
 
-from srpnode.daemon.shared.journal import Journal
-from srpnode.daemon.state.state_files import StateFile
+from srpnode.process.journal import Journal
+from srpnode.process.state_files import StateFile
 
 KEPT_S = 86_400
 LEAST_PER_SECOND = 200  # pings; a peer cannot be found until it has had its own

@@ -6,9 +6,9 @@ import time
 
 from srpnode.config.schema import Limits
 from srpnode.daemon.node.web_traffic import Reading
-from srpnode.daemon.shared import journal
-from srpnode.daemon.shared.journal import Journal
-from srpnode.daemon.state.state_files import StateFile
+from srpnode.process import journal
+from srpnode.process.journal import Journal
+from srpnode.process.state_files import StateFile
 
 # For each identity. This is enough to answer pings, so that peers find other nodes.
 THROTTLED_BYTES_PER_SECOND = 16_384

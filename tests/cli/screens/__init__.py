@@ -12,7 +12,7 @@ from rich.console import RenderableType
 
 from srpnode.cli import answers, doctor, nat, top, trace
 from srpnode.cli.formatting import console
-from srpnode.daemon.shared import history_clients
+from srpnode.process import history_clients
 
 FOLDER = Path(__file__).parent
 WIDTHS = (80, 200)

@@ -17,9 +17,8 @@ import typing
 from collections.abc import Callable
 from typing import Annotated, Any, TypeVar
 
-from srpnode.daemon.shared import journal
-from srpnode.daemon.shared.journal import Journal
-from srpnode.daemon.state import state_dir
+from srpnode.process import journal, state_dir
+from srpnode.process.journal import Journal
 from srpnode.terminal import printable
 
 OLDEST_S = 5.0  # gateway and HTTP service write their status twice a second

@@ -16,9 +16,9 @@ from collections.abc import Callable
 from typing import Annotated, NotRequired, TypedDict
 
 from srpnode.config.schema import Config
-from srpnode.daemon.shared import exchange
-from srpnode.daemon.shared.exchange import Figures, Text, matching
-from srpnode.daemon.shared.service import listing_path
+from srpnode.process import exchange
+from srpnode.process.exchange import Figures, Text, matching
+from srpnode.process.service import listing_path
 
 TIMEOUT_S = 2.0
 LIST_BYTES_MAX = 32_000_000  # 100 000 clients take about 15 MB

@@ -1,11 +1,12 @@
 """What gateway and HTTP service enforce for the node. The access file (gateway.py) carries it."""
 
+from ipaddress import IPv4Network, IPv6Network, ip_network
 from typing import NamedTuple, TypedDict
 
 from srpnode.config.applications import cluster_id, effective_access
-from srpnode.config.schema import Config
-from srpnode.daemon.shared import exchange
-from srpnode.daemon.shared.gateway import access_path
+from srpnode.config.schema import Access, Config
+from srpnode.process import exchange
+from srpnode.process.gateway import access_path
 
 
 class Terms(NamedTuple):
@@ -51,3 +52,10 @@ def read_terms(config: Config) -> Terms:
     """
     published = exchange.load(access_path(config), _Published)
     return configured_terms(config)._replace(**published)
+
+
+def prefix_rules(access: Access) -> list[tuple[IPv4Network | IPv6Network, bool]]:
+    """Networks, and whether each is allowed. The first match decides, so denied ones come first."""
+    rules = [(text, False) for text in access.deny_prefixes]
+    rules += [(text, True) for text in access.allow_prefixes]
+    return [(ip_network(text), allow) for text, allow in rules]

@@ -3,9 +3,9 @@
 from typing import NamedTuple, TypedDict
 
 from srpnode.config.schema import Config, Http
-from srpnode.daemon.shared import exchange
-from srpnode.daemon.shared.exchange import Figures
-from srpnode.daemon.shared.status_files import HttpStatus, uptime_s
+from srpnode.process import exchange
+from srpnode.process.exchange import Figures
+from srpnode.process.status_files import HttpStatus, uptime_s
 
 
 class Listing(NamedTuple):

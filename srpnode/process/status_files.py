@@ -7,7 +7,7 @@ release lacks, because its process may still run during an upgrade.
 import ipaddress
 from typing import Annotated, NotRequired, TypedDict
 
-from srpnode.daemon.shared.exchange import Counters, Name, Text, first, matching
+from srpnode.process.exchange import Counters, Name, Text, first, matching
 
 Texts = Annotated[list[Text], first(128)]
 

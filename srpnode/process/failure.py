@@ -4,9 +4,9 @@ import sys
 from collections.abc import Callable
 from typing import TypeVar
 
-from srpnode.daemon.shared import exchange, journal, systemd
-from srpnode.daemon.shared.journal import Journal
 from srpnode.errors import OperatorError
+from srpnode.process import exchange, journal, systemd
+from srpnode.process.journal import Journal
 
 Options = TypeVar("Options")
 

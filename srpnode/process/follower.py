@@ -8,11 +8,11 @@ import copy
 from srpnode.config import load as configuration
 from srpnode.config.schema import Config
 from srpnode.config.settings import differences, fixed_at_start
-from srpnode.daemon.shared import journal
-from srpnode.daemon.shared.exchange import Figures
-from srpnode.daemon.shared.journal import Journal
-from srpnode.daemon.shared.service import Listing
 from srpnode.errors import OperatorError
+from srpnode.process import journal
+from srpnode.process.exchange import Figures
+from srpnode.process.journal import Journal
+from srpnode.process.service import Listing
 
 TITLES = {"web": "the browser gateway", "http": "the HTTP service"}
 

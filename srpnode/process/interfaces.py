@@ -8,9 +8,9 @@ from typing import Any
 
 from srpnode.config import issuers
 from srpnode.config.schema import Config, Listen, advertised_port
-from srpnode.daemon.shared import own_names
 from srpnode.net.netlink import is_up
 from srpnode.net.routes import OUTSIDE6, Address, source_towards
+from srpnode.process import own_names
 
 IPV6_ADDR_PREFERENCES = 72
 IPV6_PREFER_SRC_PUBLIC = 2  # a stable address, not a temporary one

@@ -9,9 +9,8 @@ import os
 import time
 from typing import Any
 
-from srpnode.daemon.shared import journal
-from srpnode.daemon.shared.journal import Journal
-from srpnode.daemon.state import state_dir
+from srpnode.process import journal, state_dir
+from srpnode.process.journal import Journal
 
 FILE_MAX = 4_000_000  # bytes
 VERSION = 1

@@ -4,9 +4,9 @@ import time
 from typing import TypedDict
 
 from srpnode.config.schema import Access, Config, Web
-from srpnode.daemon.shared import exchange
-from srpnode.daemon.shared.exchange import Figures
-from srpnode.daemon.shared.status_files import GatewayStatus, uptime_s
+from srpnode.process import exchange
+from srpnode.process.exchange import Figures
+from srpnode.process.status_files import GatewayStatus, uptime_s
 
 ACCESS_VERSION = 1
 IPV4_MAPPED = bytes(10) + b"\xff\xff"  # the gateway takes every address as 16 bytes

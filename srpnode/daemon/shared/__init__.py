@@ -1,1 +1,0 @@
-"""What node, gateway and HTTP service all use, and the files that they exchange."""
