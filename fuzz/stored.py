@@ -19,8 +19,8 @@ from srpnode.core import logwire
 from srpnode.core.logwire import START, LogError
 from srpnode.history.backup import archive
 from srpnode.history.backup.export import Export
+from srpnode.history.backup.merge import import_file
 from srpnode.history.backup.rescue import PAGE_BYTES, Wreck
-from srpnode.history.backup.restore import import_file
 from srpnode.history.engines.sqlite import SqliteEngine
 from srpnode.history.serving.pace import Pace
 from srpnode.history.serving.quota import Quota

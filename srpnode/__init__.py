@@ -13,7 +13,7 @@ The folders, by their role:
 
     Node                 daemon
     Rest of the server   gateway, service, history
-    Whole server         process, config
+    Whole server         recovery, process, config
     Clients              rooms, peer, quic, transfer
     Protocol             core, net
     Tools                cli, sim

@@ -16,13 +16,14 @@ SUFFIXES = {".py", ".pyi", ".pyx", ".pxd"}  # one module may have several
 ROLES = {
     "Node": (("daemon",), "#fbe3c0"),
     "Rest of the server": (("gateway", "service", "history"), "#fdf3cf"),
-    "Whole server": (("process", "config"), "#f6e0e0"),
+    "Whole server": (("recovery", "process", "config"), "#f6e0e0"),
     "Clients": (("rooms", "peer", "quic", "transfer"), "#d9efd9"),
     "Protocol": (("core", "net"), "#dce9f5"),
     "Tools": (("cli", "sim"), "#e8e8e8"),
 }
 BELOW = {
     "cli": {
+        "recovery",
         "service",
         "history",
         "transfer",
@@ -35,6 +36,7 @@ BELOW = {
         "sim",
         "core",
     },
+    "recovery": {"daemon", "history", "process", "config", "core"},
     "service": {"history", "gateway", "process", "config", "net", "core"},
     "history": {"config", "core"},
     "rooms": {"peer", "net", "core"},

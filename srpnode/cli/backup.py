@@ -1,43 +1,26 @@
-"""srpnode backup: writes the server into one file, and never at the cost of a good backup."""
+"""srpnode backup: writes the server into one file."""
 
 import argparse
-import asyncio
-import contextlib
-import errno
-import fcntl
-import io
-import os
 import signal
-import socket
 import sys
-import tempfile
 import time
-from collections.abc import Iterator
-from pathlib import Path
-from typing import Any, BinaryIO
+from typing import Any
 
 from rich.text import Text
 
-from srpnode import __version__, disk
-from srpnode.cli import history
 from srpnode.cli.formatting import show
 from srpnode.config import load as configuration
 from srpnode.config import locations
-from srpnode.config.load import Loaded
-from srpnode.config.schema import DEFAULT_FILE, Config
+from srpnode.config.schema import Config
 from srpnode.daemon.health.backup import Note, write_note
-from srpnode.daemon.state import issuers, server_files
 from srpnode.daemon.state.owners import acting_as_owner
 from srpnode.errors import OperatorError
-from srpnode.history.backup import backups, tarball
-from srpnode.history.backup.export import Export
-from srpnode.history.backup.tarball import CHUNK_BYTES, About, Backup
-from srpnode.history.engines import create_engine, database_path, engine_name
-from srpnode.history.engines.sqlite import LOW_BYTES
+from srpnode.history.backup.tarball import Backup
 from srpnode.process import state_dir
 from srpnode.process.units import amount, count
+from srpnode.recovery import store
+from srpnode.recovery.backup import back_up
 
-PARTIAL = ".srpnode-partial-"
 NO_CONFIGURATION = (
     "warning: the backup has no configuration, and none of the secrets that one would name; "
     "if the server has such a file, name it with -c"
@@ -47,13 +30,10 @@ NO_CONFIGURATION = (
 def backup(options: argparse.Namespace) -> int:
     """Fails if the backup is incomplete, but still writes what there is."""
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that the partial file goes
-    with history.explaining_errors(options.file):
+    with store.explaining_errors(options.file):
         loaded = configuration.load(options.config)
         locations.follow_with_gateway(loaded.config)
-        is_folder = os.path.isdir(options.file) or options.file.endswith("/")
-        path = _choose_path(Path(options.file), is_folder)
-        made = _make(loaded, path, has_history=not options.no_history)
-        removed = backups.prune(path, made, options.keep) if is_folder else []
+        path, made, removed = back_up(loaded, options.file, not options.no_history, options.keep)
         size = path.stat().st_size
     if made.about.problem:
         raise OperatorError(f"wrote {path}, but it is incomplete: {made.about.problem}")
@@ -84,100 +64,6 @@ def to_figures(made: Backup) -> dict[str, Any]:
     return {**made.about._asdict(), "files": list(made.files), "records": records}
 
 
-def _choose_path(given: Path, is_folder: bool) -> Path:
-    if given == history.STDIO:
-        raise OperatorError("a backup is read back, so it needs a file or a folder, not a pipe")
-    if not is_folder:
-        is_free = not given.exists() or (given.is_file() and not given.stat().st_size)
-        if not is_free and not backups.read_backup(given):
-            raise OperatorError(f"{given} exists and is no readable backup; choose another name")
-        return given.resolve()
-    while (path := given.resolve() / time.strftime(backups.DATED_NAME, time.gmtime())).exists():
-        time.sleep(0.1)
-    return path
-
-
-def _make(loaded: Loaded, path: Path, has_history: bool) -> Backup:
-    """Raises OperatorError or OSError, and then leaves `path` as it was."""
-    with _open_partial(path.parent, loaded.config) as (file, partial):
-        _write(loaded, tarball.Writer(file), has_history)
-        os.fsync(file.fileno())
-        os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)  # read from the disk
-        try:
-            made = tarball.read(file)
-        except OperatorError:
-            raise OperatorError(
-                f"the backup cannot be read back; check the disk of {path}"
-            ) from None
-        if (previous := backups.read_backup(path)) and (loss := backups.find_loss(made, previous)):
-            raise OperatorError(f"{path} stays as it is, because {loss}; choose another name")
-        partial.replace(path)
-    disk.sync_name(path)
-    return made
-
-
-def _write(loaded: Loaded, writer: tarball.Writer, has_history: bool) -> None:
-    config = loaded.config
-    places = server_files.locate_configuration([*loaded.files]) | server_files.locate(config)
-    files = {}
-    problems = []
-    for name, place in places.items():
-        if (content := server_files.read(place.path)) is not None:
-            files[name] = content
-            writer.add(name, content)
-            if issuers.is_damaged(config, place.path, content):
-                problems.append(f"{place.path} holds no valid secret; bring the right file back")
-        elif name not in (server_files.CERTIFICATE, *server_files.MEMORY):
-            problems.append(f"{place.path} is missing; bring it back, or restart if it is new")
-    if not (peer_ids := server_files.find_peer_ids(config, files)):
-        remedy = "start the server once, or name its configuration with -c in its folder"
-        raise OperatorError(f"{config.state_dir} has no key of a server; {remedy}")
-    if has_history and (problem := _add_history(config, writer)):
-        problems.append(problem)
-    path = loaded.files[0] if loaded.files else ""
-    about = About(
-        time=int(time.time()),
-        host=socket.gethostname(),
-        release=__version__,
-        configuration=DEFAULT_FILE if locations.is_default(path) else path,
-        settings=configuration.list_settings(),
-        peer_ids=peer_ids,
-        problem="; ".join(problems),
-    )
-    writer.finish(about)
-
-
-def _add_history(config: Config, writer: tarball.Writer) -> str:
-    """Returns what the export lacks. A relay has nothing to export."""
-    known = history.read_known(config)
-    directory = config.http.state_dir
-    engine = create_engine(config)
-
-    async def export(file: BinaryIO) -> str:
-        try:
-            _, harm, missing = await history.fill_export(engine, config, known, Export(file))
-            return harm or missing
-        finally:
-            await engine.close()
-
-    with acting_as_owner(directory):
-        if engine_name(config) == "nats":
-            has_store = bool(known.locations) or configuration.has_history(config)
-        elif has_store := database_path(config).exists():
-            _require_writable(directory)
-        if not has_store:
-            return history.describe_missing(config, known, [])
-        with writer.add_history() as file:
-            return asyncio.run(export(file))
-
-
-def _require_writable(directory: str) -> None:
-    """SQLite writes beside its file even for a reader, and would not say why it cannot."""
-    if os.statvfs(directory).f_flag & os.ST_RDONLY:
-        remedy = f"add ReadWritePaths={directory} with `systemctl edit srpnode-backup`"
-        raise OperatorError(f"{directory} is read-only; {remedy}")
-
-
 def _tell_node(config: Config, note: Note) -> None:
     try:
         with acting_as_owner(config.state_dir):
@@ -185,49 +71,3 @@ def _tell_node(config: Config, note: Note) -> None:
     except OSError as error:
         remedy = state_dir.remedy_for(error, config.state_dir)
         print(f"warning: `srpnode status` will not show this backup; {remedy}", file=sys.stderr)
-
-
-class _SparingFile(io.FileIO):
-    """Stops before history would lack space.
-
-    Subvolumes share space without sharing a device number. So it does not ask whether the two
-    disks are one, but whether both are nearly full.
-    """
-
-    def __init__(self, descriptor: int, config: Config) -> None:
-        super().__init__(descriptor, "r+")
-        # Where NATS keeps its files is unknown, so any disk may be that of history.
-        self._database = database_path(config) if engine_name(config) == "sqlite" else None
-
-    def write(self, data: Any) -> int:
-        is_small = self.tell() + len(data) <= CHUNK_BYTES  # keys and configuration may always go
-        if not is_small and self._find_free_bytes() - len(data) < LOW_BYTES:
-            reason = f"the backup would leave less than {amount(LOW_BYTES, 'B')} for history"
-            raise OSError(errno.ENOSPC, reason)
-        return super().write(data)
-
-    def _find_free_bytes(self) -> int:
-        disks = [os.fstatvfs(self.fileno())]
-        if self._database and os.path.exists(self._database):
-            disks.append(os.statvfs(self._database))
-        return max(each.f_bavail * each.f_frsize for each in disks)
-
-
-@contextlib.contextmanager
-def _open_partial(folder: Path, config: Config) -> Iterator[tuple[BinaryIO, Path]]:
-    """A private file, which is removed unless the caller has renamed it. Its writer locks it."""
-    for stale in folder.glob(f"{PARTIAL}*"):  # of a backup that was killed
-        with contextlib.suppress(OSError), open(os.open(stale, state_dir.READ), "rb") as file:
-            fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            stale.unlink()
-    try:
-        descriptor, name = tempfile.mkstemp(prefix=PARTIAL, dir=folder)
-    except OSError as error:
-        raise OSError(error.errno, error.strerror, str(folder)) from None
-    try:
-        with io.BufferedRandom(_SparingFile(descriptor, config), CHUNK_BYTES) as file:
-            with contextlib.suppress(OSError):  # the file system has no locks
-                fcntl.flock(file, fcntl.LOCK_EX)
-            yield file, Path(name)
-    finally:
-        Path(name).unlink(missing_ok=True)

@@ -1,78 +1,30 @@
-"""srpnode restore: puts back the files and the history of a backup.
-
-It checks the whole backup, plans every change, and only then writes. It can be repeated after an
-interruption. A backup may be forged, so own_places.py limits where it writes.
-"""
+"""srpnode restore: puts back the files and the history of a backup."""
 
 import argparse
-import asyncio
-import contextlib
-import os
 import shlex
-import shutil
 import time
-from pathlib import Path
-from typing import Any, BinaryIO, NamedTuple
 
 from rich.text import Text
 
-from srpnode import disk
-from srpnode.cli import history
 from srpnode.cli.backup import describe_content, to_figures
 from srpnode.cli.formatting import show
-from srpnode.config import installation, locations
-from srpnode.config import load as configuration
-from srpnode.config.schema import DEFAULT_FILE, Config
-from srpnode.daemon.state import own_places, server_files
-from srpnode.daemon.state.owners import acting_as_owner
-from srpnode.daemon.state.server_files import CONFIGURATION, MEMORY, Place
-from srpnode.errors import OperatorError
-from srpnode.history.backup import tarball
 from srpnode.history.backup.tarball import Backup
-from srpnode.history.engines import create_engine, database_path, engine_name
-from srpnode.process import gateway, service, state_dir
-
-RUNNING = "the server is running; stop it first, with the packages by `systemctl stop srpnode`"
-NOT_IMPORTED = (
-    "the history was not imported, because the NATS servers may still have it; "
-    "if they have lost it, run this again with --with-history"
-)
-ADDRESS_NOTE = "the configuration names an address; change it if this machine has another"
-
-
-class Change(NamedTuple):
-    """A file whose content on this machine is not that in the backup."""
-
-    name: str  # in the backup
-    place: Place
-    old: bytes | None
-    new: bytes | None  # None for a drop-in that the backup lacks
-
-    @property
-    def is_configuration(self) -> bool:
-        return self.name.startswith(CONFIGURATION)
+from srpnode.recovery import store
+from srpnode.recovery.restore import Choices, open_checked, put_back
 
 
 def restore(options: argparse.Namespace) -> int:
     """Raises OperatorError."""
-    with history.explaining_errors(options.file):
-        if options.file.exists() and not options.file.is_file():
-            raise OperatorError(f"{options.file} is not a regular file; name the backup itself")
-        with options.file.open("rb") as file:
-            try:
-                made = tarball.read(file)
-                path = options.config or made.about.configuration or None  # for --check
-                config, places = _interpret(made, path)
-            except (OperatorError, ValueError) as error:
-                raise OperatorError(f"{options.file}: {error}") from None
-            figures = to_figures(made)
-            lines = _describe(made)
-            if options.check:
-                lines += ["the file is intact, and has:", *(f"  {name}" for name in made.files)]
-            else:
-                done, report = _restore(options, file, made, config, places)
-                figures |= done
-                lines += report
+    choices = Choices(options.config, options.replace, options.with_history, options.allow)
+    with store.explaining_errors(options.file), open_checked(options.file, options.config) as found:
+        figures = to_figures(found.made)
+        lines = _describe(found.made)
+        if options.check:
+            lines += ["the file is intact, and has:", *(f"  {name}" for name in found.made.files)]
+        else:
+            done, report = put_back(found, choices)
+            figures |= done
+            lines += report
     show(options, figures, Text("\n".join(lines)))
     return 0
 
@@ -84,228 +36,3 @@ def _describe(made: Backup) -> list[str]:
     lines += (f"peer ID {peer_id}" for peer_id in about.peer_ids)
     lines += (f"the server needs --set {shlex.quote(each)}" for each in about.settings)
     return lines + [f"warning: it is incomplete: {about.problem}"] * bool(about.problem)
-
-
-def _interpret(made: Backup, path: str | None) -> tuple[Config, dict[str, Place]]:
-    """The configuration after a restore to `path`, and the place of each file.
-
-    Raises OperatorError, or ValueError for a path that no file can have.
-    """
-    if bool(made.about.configuration) != (CONFIGURATION in made.files):
-        raise OperatorError(tarball.DAMAGED)
-    places = {}
-    if made.about.configuration and path:
-        found = filter(None, map(server_files.DROP_IN.fullmatch, made.files))
-        places = server_files.locate_configuration([path, *(f"{path}.d/{at[1]}" for at in found)])
-        contents = {place.path: made.files[name] for name, place in places.items()}
-        config = configuration.preview(path, contents, made.about.settings).config
-    else:
-        config = configuration.load(path, made.about.settings).config
-    locations.follow_with_gateway(config)
-    places |= server_files.locate(config)
-    if any("\0" in place.path for place in places.values()):
-        raise ValueError("a path in its configuration has a NUL character")
-    if strays := made.files.keys() - places.keys():
-        raise OperatorError(f"{min(strays)} is no file of a server with this configuration")
-    peer_ids = server_files.find_peer_ids(config, made.files)
-    if not peer_ids or peer_ids != made.about.peer_ids:
-        raise OperatorError(tarball.DAMAGED)
-    return config, {name: place for name, place in places.items() if name in made.files}
-
-
-def _restore(
-    options: argparse.Namespace,
-    file: BinaryIO,
-    made: Backup,
-    config: Config,
-    places: dict[str, Place],
-) -> tuple[dict[str, Any], list[str]]:
-    """Returns what it has done, for --json and for people."""
-    if not options.config and made.about.configuration not in ("", DEFAULT_FILE):
-        name = shlex.quote(os.path.basename(made.about.configuration))
-        raise OperatorError(f"this server ran from a folder; restore it in one, with -c {name}")
-    path = options.config or DEFAULT_FILE
-    present = _load_present(options.config)
-    imports = bool(made.history) and (engine_name(config) == "sqlite" or options.with_history)
-    with contextlib.ExitStack() as locks:
-        if present:
-            if service.read_status(present.http) or gateway.read_status(present.web):
-                raise OperatorError(RUNNING)
-            _lock(locks, present.state_dir)
-        changes = _plan(made, places)
-        targets = [change.place.path for change in changes if not change.is_configuration]
-        targets.append(os.path.join(config.state_dir, "lock"))
-        if imports and engine_name(config) == "sqlite":
-            targets.append(str(database_path(config)))
-        _refuse_foreign(targets, path, present, options.allow)
-        if not options.replace:
-            _refuse_used(changes, config)
-        if not present or os.path.realpath(present.state_dir) != os.path.realpath(config.state_dir):
-            _lock(locks, config.state_dir)
-        kept = _apply(changes, is_packaged=locations.is_default(path))
-        lines = [_describe_change(change, kept) for change in changes] or ["no file differs"]
-        written = [change.place.path for change in changes if change.new is not None]
-        figures: dict[str, Any] = {"written": written, "kept": kept}
-        if imports:
-            imported, text = _import(config, file, made, lines)
-            figures |= imported
-            lines.append(text)
-        elif made.history:
-            lines.append(NOT_IMPORTED)
-    if any(at.advertise != "auto" or at.address != "0.0.0.0" for at in config.listen):
-        lines.append(ADDRESS_NOTE)
-    return figures, lines
-
-
-def _load_present(path: str | None) -> Config | None:
-    """None if this machine's configuration is missing or broken, which a restore repairs."""
-    try:
-        config = configuration.load(path).config
-    except OperatorError:
-        return None
-    locations.follow_with_gateway(config)
-    return config
-
-
-def _lock(locks: contextlib.ExitStack, directory: str) -> None:
-    """Also keeps the node from starting meanwhile."""
-    if os.path.isdir(directory):
-        with acting_as_owner(directory):
-            try:
-                locks.enter_context(state_dir.lock(directory, ""))
-            except state_dir.InUseError:
-                raise OperatorError(RUNNING) from None
-
-
-# --- planning ---
-
-
-def _plan(made: Backup, places: dict[str, Place]) -> list[Change]:
-    changes = {
-        os.path.abspath(at.path): Change(name, at, server_files.read(at.path), made.files[name])
-        for name, at in places.items()
-    }
-    if CONFIGURATION in places:
-        for path in configuration.list_drop_ins(places[CONFIGURATION].path)[0]:
-            extra = Change(CONFIGURATION, Place(path), server_files.read(path), None)
-            changes.setdefault(os.path.abspath(path), extra)
-    differing = [change for change in changes.values() if change.old != change.new]
-    if any(change.name.endswith(".key") and change.old for change in differing):
-        return differing
-    # It is the same server, which knows its blocks and its traffic better than the backup does.
-    return [change for change in differing if change.name not in MEMORY or change.old is None]
-
-
-def _refuse_foreign(
-    targets: list[str], path: str, present: Config | None, allowed: list[str]
-) -> None:
-    if foreign := own_places.find_foreign(targets, path, present, allowed):
-        lines = (
-            "nothing was restored, because the backup names files outside the server's own places:",
-            *(f"  {each}" for each in foreign),
-            "if you expect them there, name each file or its folder with --allow",
-        )
-        raise OperatorError("\n".join(lines))
-
-
-def _refuse_used(changes: list[Change], config: Config) -> None:
-    """An installation is new while nobody has configured it or stored history in it."""
-    template = server_files.read(installation.TEMPLATE)
-    replaced = [change for change in changes if change.old is not None]
-    is_configured = any(each.is_configuration and each.old != template for each in replaced)
-    if is_configured or (replaced and history.read_known(config).locations):
-        lines = (
-            "nothing was restored, because this server is in use, and these files differ:",
-            *(f"  {change.place.path}" for change in replaced),
-            "--replace restores them, and keeps the present ones under another name",
-        )
-        raise OperatorError("\n".join(lines))
-
-
-# --- writing ---
-
-
-def _apply(changes: list[Change], is_packaged: bool) -> dict[str, str]:
-    """Returns the new names of the replaced files. On a full disk, it replaces none."""
-    suffix = time.strftime(".before-restore-%Y%m%dT%H%M%SZ", time.gmtime())
-    kept = {}
-    with contextlib.ExitStack() as cleanup:
-        staged = [_stage(change, is_packaged, cleanup) for change in changes]
-        for change, temporary in zip(changes, staged, strict=True):
-            path = change.place.path
-            with acting_as_owner(os.path.dirname(path)):
-                if os.path.lexists(path):
-                    kept[path] = path + suffix
-                    while os.path.lexists(kept[path]):
-                        kept[path] += "-2"
-                    os.rename(path, kept[path])
-                if temporary:
-                    os.rename(temporary, path)
-                disk.sync_name(path)
-    return kept
-
-
-def _stage(change: Change, is_packaged: bool, cleanup: contextlib.ExitStack) -> str | None:
-    """Writes the new content beside its place, for the services that read it."""
-    if change.new is None:
-        return None
-    path = os.path.abspath(change.place.path)
-    directory = os.path.dirname(path)
-    is_configuration = change.is_configuration
-    with acting_as_owner(directory):
-        _make_directory(Path(directory), 0o755 if is_configuration or change.place.group else 0o700)
-        temporary = state_dir.write_temporary(path, change.new)
-        cleanup.callback(Path(temporary).unlink, missing_ok=True)
-        if is_packaged and (is_configuration or change.name == server_files.AUTHORITIES):
-            os.chmod(temporary, 0o644)
-        elif is_packaged and change.place.group and os.geteuid() == 0:
-            with contextlib.suppress(LookupError):  # that service is not installed
-                shutil.chown(temporary, group=change.place.group)
-                os.chmod(temporary, 0o640)
-    return temporary
-
-
-def _make_directory(path: Path, mode: int) -> None:
-    """Whatever the umask is, and so that it survives a power failure."""
-    if not path.is_dir():
-        _make_directory(path.parent, 0o755)
-        path.mkdir(mode)
-        path.chmod(mode)
-        disk.sync_name(path)
-
-
-def _describe_change(change: Change, kept: dict[str, str]) -> str:
-    path = change.place.path
-    if path not in kept:
-        return f"wrote {path}"
-    done = (
-        f"replaced {path}" if change.new is not None else f"removed {path}, which the backup lacks"
-    )
-    return f"{done}; the previous file is now {os.path.basename(kept[path])}"
-
-
-def _import(
-    config: Config, file: BinaryIO, made: Backup, lines: list[str]
-) -> tuple[dict[str, Any], str]:
-    """`lines` say what has been restored so far."""
-    known = history.read_known(config)
-    directory = config.http.state_dir
-
-    async def run() -> tuple[dict[str, Any], str]:
-        try:
-            await engine.prepare([])
-            return await history.import_export(engine, config, known, file, made.history_offset)
-        finally:
-            await engine.close()
-
-    try:
-        with history.explaining_errors(directory):
-            engine = create_engine(config)
-            with acting_as_owner(directory):
-                if engine_name(config) == "sqlite":
-                    _make_directory(Path(directory).absolute(), 0o700)
-                return asyncio.run(run())
-    except OperatorError as error:
-        remedy = "run this again once that is solved"
-        failure = f"the files are restored, but not the history: {error}; {remedy}"
-        raise OperatorError("\n".join([*lines, failure])) from None

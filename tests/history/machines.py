@@ -16,7 +16,12 @@ from tests.support.servers.cluster import Cluster
 from tests.support.servers.stage import Stage
 
 DAY_S = 86_400
-CLOCK_USERS = "srpnode.history.serving.retention", "srpnode.history.scan", "srpnode.cli.history"
+CLOCK_USERS = (
+    "srpnode.history.serving.retention",
+    "srpnode.history.scan",
+    "srpnode.cli.history",
+    "srpnode.recovery.store",
+)
 
 
 class Clock:

@@ -143,7 +143,7 @@ def nights(tmp_path, monkeypatch):
     """A folder in which each backup gets the next day's date."""
     days = iter(range(10**9, 2 * 10**9, 86_400))
     clock = SimpleNamespace(**vars(time) | {"gmtime": lambda: time.gmtime(next(days))})
-    monkeypatch.setattr("srpnode.cli.backup.time", clock)
+    monkeypatch.setattr("srpnode.recovery.backup.time", clock)
     (tmp_path / "nights").mkdir()
     return tmp_path / "nights"
 

@@ -7,7 +7,7 @@ import pytest
 
 from srpnode.core.logwire import VALUE_EVENT
 from srpnode.history.backup import renewals
-from srpnode.history.backup.restore import RoomImport
+from srpnode.history.backup.merge import RoomImport
 from srpnode.history.engine import EngineError
 from srpnode.peer.wire.packing import hash_name
 from tests.history.replacing import enter, interrupt, replace
@@ -199,8 +199,8 @@ async def test_an_expired_change_erases_nothing(sqlite, file):
     live = await renew(here)
 
     with (
-        mock.patch("srpnode.cli.history.retention_s", return_value=1),
-        mock.patch("srpnode.cli.history.time", time=lambda: cutoff_ms / 1000 + 1),
+        mock.patch("srpnode.recovery.store.retention_s", return_value=1),
+        mock.patch("srpnode.recovery.store.time", time=lambda: cutoff_ms / 1000 + 1),
     ):
         assert await sqlite.command("import", file) == {"imported": 0, "expired": 1}
     assert await here.read_all() == [live]

@@ -11,8 +11,8 @@ import pytest
 from srpnode.cli.main import main
 from srpnode.core.logwire import PART_BYTES
 from srpnode.history.backup.export import Export
+from srpnode.history.backup.merge import RoomImport
 from srpnode.history.backup.rescue import Wreck
-from srpnode.history.backup.restore import RoomImport
 from srpnode.history.engine import EngineError, Room
 from srpnode.history.engines import create_engine
 from srpnode.history.engines.nats.broker import Broker
