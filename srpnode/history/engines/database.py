@@ -15,9 +15,10 @@ import fcntl
 import math
 import os
 import sqlite3
+import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Executor, ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager, suppress
 from itertools import groupby
 from operator import itemgetter
@@ -90,12 +91,13 @@ class Database:
         """`on_leave` is called when a moved file is given up."""
         self.path = path
         self._on_leave = on_leave
-        self._connections: list[sqlite3.Connection] = []  # the reader and the writer
+        self._connections: list[sqlite3.Connection] = []  # the reader, writer and searcher
         self._real_path = path  # without links, as of the last open()
         self._inodes: object = None  # of the open file and its write-ahead log
         self._found: object = None  # what was last seen at the path of a moved file
         self._found_s = math.inf  # and since when
         self._thread = ThreadPoolExecutor(1, "history")
+        self._search_thread = ThreadPoolExecutor(1, "history search")
         self._queue: list[Write] = []
         self._flusher: asyncio.Task[None] | None = None
         self._damage = ""
@@ -122,6 +124,9 @@ class Database:
         if self._flusher:
             await self._flusher
         self._thread.shutdown()
+        if self._connections:
+            self._connections[2].interrupt()  # its caller was cancelled
+        self._search_thread.shutdown()
         while self._connections:
             self._connections.pop().close()
 
@@ -131,6 +136,12 @@ class Database:
             yield from self._connections[0].execute(query, values)
         except sqlite3.Error as error:
             raise self._explain(error) from None
+
+    async def search(self, query: str, *values: object) -> list[Any]:
+        """For a query that grows with the history. It holds up neither the caller nor commits."""
+        self._check_usable()
+        db = self._connections[2]
+        return await self._run(lambda: db.execute(query, values).fetchall(), self._search_thread)
 
     async def write(self, change: Callable[[sqlite3.Connection], Result]) -> Result:
         """Runs `change` in a transaction, and returns when that is on disk."""
@@ -168,9 +179,9 @@ class Database:
         if not await self._run(is_sound):
             raise self._mark_damaged()
 
-    async def _run(self, job: Callable[[], Result]) -> Result:
+    async def _run(self, job: Callable[[], Result], thread: Executor | None = None) -> Result:
         try:
-            return await asyncio.wrap_future(self._thread.submit(job))
+            return await asyncio.wrap_future((thread or self._thread).submit(job))
         except (sqlite3.Error, OSError, UnicodeError) as error:
             raise self._explain(error) from None
 
@@ -185,11 +196,13 @@ class Database:
             self._found_s = time.monotonic()
         if time.monotonic() - self._found_s < SETTLE_S:
             raise self._moved_error()
-        reader, writer = self._connections
+        reader, writer, searcher = self._connections
         self._connections = []
         self._on_leave()
+        search_ended = self._search_thread.submit(searcher.close)
 
         def close() -> None:
+            search_ended.result()  # a reader would prevent the truncation
             # The write-ahead log may have stayed behind. It belongs into the file that has left.
             with closing(reader), closing(writer), suppress(sqlite3.Error, EngineError):
                 self._truncate_wal(writer)
@@ -273,7 +286,9 @@ class Database:
         )
         self._real_path = self.path.resolve()
         self._inodes = self._find_inodes()
-        self._connections = [self._connect("rw"), writer]
+        searcher = self._connect("rw")
+        searcher.execute("PRAGMA temp_store = MEMORY")
+        self._connections = [self._connect("rw"), writer, searcher]
 
     def _connect(self, mode: str) -> sqlite3.Connection:
         uri = f"{self.path.absolute().as_uri()}?mode={mode}"
@@ -286,14 +301,18 @@ class Database:
             raise EngineError(f"{self.path} belongs to another program; move it away")
         if reader.execute("PRAGMA user_version").fetchone()[0] != VERSION:
             raise EngineError(f"{self.path} has a newer format; upgrade srpnode")
-        deadline_s = time.monotonic() + CHECK_S
-        reader.set_progress_handler(lambda: time.monotonic() > deadline_s, 10_000)
+        # Before 3.41, SQLite calls no progress handler until it has read every page.
+        timer = threading.Timer(CHECK_S, reader.interrupt)
+        timer.start()
         try:
             if reader.execute("PRAGMA quick_check(1)").fetchone()[0] != "ok":
                 raise self._mark_damaged()
         except sqlite3.OperationalError as error:
             if error.sqlite_errorcode != sqlite3.SQLITE_INTERRUPT:
                 raise
+        finally:
+            timer.cancel()
+            timer.join()
 
     def _check_usable(self) -> None:
         if self._damage:

@@ -8,7 +8,6 @@ from collections.abc import AsyncIterator, Iterable, Sequence
 from contextlib import suppress
 from pathlib import Path
 from sqlite3 import Connection
-from typing import Any
 
 from srpnode.core import stamps
 from srpnode.core.logwire import PAGE_BYTES, LogError, position
@@ -70,6 +69,7 @@ class SqliteEngine:
         self.defect = ""
         self._database = Database(path, self._notify_all)
         self._select = self._database.select
+        self._search = self._database.search
         self._watchers: dict[Room, Notify] = {}
         self._sweep_due_s = 0.0
         self._scrub_due_s = time.monotonic() + SCRUB_S  # a crash may have prevented the last one
@@ -255,12 +255,8 @@ class SqliteEngine:
             return [None] * len(jobs)
         return append_all(db, jobs)
 
-    async def _search(self, query: str, *values: object) -> list[Any]:
-        """Runs a query that may take too long for the event loop."""
-        return await self._database.write(lambda db: db.execute(query, values).fetchall())
-
     async def _sweep_all(self) -> None:
-        """Finishes the drops that a crash has interrupted. Commits pass between its steps."""
+        """Finishes the drops that a crash has interrupted."""
         has_rows = f"EXISTS (SELECT 1 FROM records WHERE {IS_DROPPED})"
         query = f"SELECT key, {has_rows} FROM rooms WHERE key > ? ORDER BY key LIMIT ?"
         key = 0
