@@ -17,6 +17,7 @@ Invariants:
 import asyncio
 import contextlib
 import logging
+import math
 from collections.abc import Callable
 from dataclasses import dataclass
 
@@ -74,13 +75,14 @@ class Sender:
         """Raises StateError."""
         self.appender = Appender(server.log, backlog.outbox, self._on_response, self._on_limit)
         self.hold = Hold(backlog, self.appender.resume)
-        self.appender.is_held = self.hold.is_held
+        self.appender.is_held = self._is_held
         self._server = server
         self._records = records
         self._backlog = backlog
         self._on_change = on_change
         self._awaited: dict[int, Awaited] = {}  # by number
         self._refused: dict[Entry, HistoryError] = {}  # QUEUED events
+        self._last_refused = math.inf  # the highest number among them
         self._damage: StateError | None = None  # why the next stored event cannot be read
         self._waiters = self.appender.waiters
         self._is_closed = False
@@ -106,7 +108,7 @@ class Sender:
 
     async def send(self, name: str, data: object, timeout_s: float | None) -> Event:
         entry, message = self._records.pack(name, data)
-        self._server.log.note_call()
+        self._note_call()
         if (refusal := self._find_refusal()) and not self._server.log.is_rechecking:
             raise refusal
         loop = asyncio.get_running_loop()
@@ -147,7 +149,7 @@ class Sender:
     async def flush(self, timeout_s: float | None) -> None:
         """Waits for the events so far."""
         self.hold.end()
-        self._server.log.note_call()
+        self._note_call()
         backlog = self._backlog
         newest = backlog.newest
         await self._waiters.wait(lambda: backlog.has_passed(newest) or self._is_closed, timeout_s)
@@ -176,6 +178,7 @@ class Sender:
         events = [to_event(each.event, self._records.open_own(each)) for each in entries]
         self._backlog.clear()
         self._refused.clear()
+        self._last_refused = math.inf
         self.appender.problem = None
         self.appender.resume()
         self._announce()
@@ -217,6 +220,15 @@ class Sender:
             if number in self._awaited:
                 self._awaited[number].end(DeliveryError(lost[-1:]))
         return lost
+
+    def _note_call(self) -> None:
+        self._server.log.note_call()
+        if oldest := next(iter(self._backlog.numbers), None):
+            self._server.log.retries.hasten(oldest.place)
+
+    def _is_held(self, entry: Entry) -> bool:
+        """The server would store a later event that fits, although it refuses an earlier one."""
+        return self._backlog.numbers[entry] > self._last_refused or self.hold.is_held(entry)
 
     def _accept(self, entry: Entry) -> int:
         backlog = self._backlog
@@ -270,7 +282,9 @@ class Sender:
         awaited = self._awaited.get(number)
         if error is None:
             self._backlog.confirm(entry)
-            self._refused.pop(entry, None)
+            if self._refused.pop(entry, None) and not self._refused:
+                self._last_refused = math.inf
+                self.appender.resume()
             if awaited:
                 awaited.message.cursor = entry.cursor
                 awaited.end(None)
@@ -279,6 +293,7 @@ class Sender:
                 self._refuse(number, awaited, NotAcceptedError(str(error), error.code))
             if entry in self._backlog.numbers:
                 self._refused[entry] = error
+                self._last_refused = max(map(self._backlog.numbers.__getitem__, self._refused))
                 self.appender.offer_later(entry, error)
                 self._refuse_waiting()
         self._announce()

@@ -169,6 +169,60 @@ async def test_a_refused_event_costs_little_and_goes_when_it_fits(world, traffic
     assert [event.name for event in events] == ["photo", "photo", "caption"]
 
 
+@pytest.mark.parametrize("sizes", [[30_000], [100_000], [30_000, 30_000]])
+@simulated
+async def test_an_event_that_is_queued_after_a_refusal_stays_behind(world, sizes):
+    await world.configure(history_room_bytes=10_000)
+    room = await join(world, "camera")
+    await asyncio.gather(*(room.queue("photo", bytes(size)) for size in sizes))
+    while room.status.code != "quota":
+        await asyncio.sleep(0.01)
+
+    await room.queue("caption")
+    await asyncio.sleep(20)
+    await world.configure(history_room_bytes=70_000)  # fits one of two photos
+    await asyncio.sleep(20)
+    await world.configure()
+    await room.flush(10)
+
+    events = await room.latest(["photo", "caption"], 5)
+    assert [event.name for event in events] == ["photo"] * len(sizes) + ["caption"]
+
+
+@pytest.mark.parametrize("size", [10, 5000])
+@simulated
+async def test_a_room_that_is_called_for_does_not_wait_for_other_full_rooms(world, size):
+    """The program calls for all rooms. The one that gets space has just had its turn."""
+    client = await connect(world, "gateway")
+    rooms = [client.open(f"the secret of room {number}", owns_client=False) for number in range(20)]
+    asked, purged = [], []
+
+    def refuse(serve):
+        async def run(store, log, *arguments):
+            if log.room not in purged:
+                asked.append(log.room)
+                raise LogError("quota", "it is full")
+            return await serve(store, log, *arguments)
+
+        return run
+
+    with mock.patch.multiple(Store, append=refuse(Store.append), probe=refuse(Store.probe)):
+        for room in rooms:
+            await room.queue("reading", bytes(size))
+        await asyncio.sleep(300)
+        purged.append(asked[-1])
+        asked.clear()
+
+        for _ in range(7):
+            sends = [room.send("reading") for room in rooms]
+            outcomes = await asyncio.gather(*sends, return_exceptions=True)
+            await asyncio.sleep(1)
+
+    assert sum(isinstance(each, NotAcceptedError) for each in outcomes) == 19
+    assert sum(not room.queued for room in rooms) == 1
+    assert len(asked) < 3 * len(rooms)
+
+
 @simulated
 async def test_a_discarded_event_takes_its_pause_along(world):
     await world.configure(history_room_bytes=20_000)

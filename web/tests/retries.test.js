@@ -89,6 +89,8 @@ scenario('all listeners are back within a second of the storage', async at => {
   const gate = refuse(service, ['back'], BROKEN)
   const shown = watch(room, 30)
   await stage.pass(36_000)
+  assert.deepEqual([shown.length, room.status.code], [0, 'offline'])
+  assert.ok(gate.refused > 30)
 
   gate.left = Infinity
   await stage.pass(1000)
@@ -134,6 +136,47 @@ scenario('a refused event costs little, and goes when it fits', async at => {
 
   const isLarge = service.records.map(({ bytes }) => bytes.length > 50_000)
   assert.deepEqual(isLarge, [true, false])
+})
+
+scenario('an event that is queued after a refusal stays behind', async at => {
+  const { stage, room, service } = at
+  service.quotaBytes = 10_000
+  await stage.wait(room.queue('photo', new Uint8Array(30_000)))
+  await stage.expect(() => room.status.code === 'quota')
+
+  await stage.wait(room.queue('caption', 1))
+  await stage.pass(20_000)
+  service.quotaBytes = Infinity
+  await stage.wait(room.flush())
+
+  const isLarge = service.records.map(({ bytes }) => bytes.length > 30_000)
+  assert.deepEqual(isLarge, [true, false])
+})
+
+scenario('a room that is called for does not wait for other full rooms', async at => {
+  const { stage, room, service } = at
+  const { append } = service.operations
+  const asked = []
+  let purged
+  service.operations.append = (header, ...rest) => {
+    if (header.room === purged) return append(header, ...rest)
+    asked.push(header.room)
+    return FULL
+  }
+  const rooms = await stage.wait(joinRooms(room, 20))
+  await stage.wait(Promise.all(rooms.map(each => each.queue('reading', 1))))
+  await stage.pass(60_000)
+  purged = asked.splice(0).at(-1) // it has just had its turn
+
+  let outcomes
+  for (let second = 0; second < 7; second++) {
+    outcomes = await stage.wait(Promise.allSettled(rooms.map(each => each.send('reading', 2))))
+    await stage.pass(1000)
+  }
+
+  assert.equal(outcomes.filter(({ reason }) => reason?.code === 'quota').length, 19)
+  assert.equal(rooms.filter(each => !each.queued).length, 1)
+  assert.ok(asked.length < 3 * rooms.length)
 })
 
 scenario(

@@ -102,9 +102,16 @@ export class Sender {
   /** @type {(name: string, data: unknown, wait: Wait) => Promise<any>} */
   send(name, data, wait) {
     const encoded = this.#encode(name, data)
+    this.#hasten()
     const refusal = this.findRefusal()
     if (refusal) throw toNotAccepted(refusal)
     return this.#submit(encoded, true, wait)
+  }
+
+  /** A call depends on the oldest event, which may be waiting for its turn among other rooms. */
+  #hasten() {
+    const [oldest] = this.entries
+    this.network.log.retries.hasten(this.publisher.appender.places.get(oldest))
   }
 
   /** @type {Sender['send']} */
@@ -319,6 +326,7 @@ export class Sender {
   /** @param {Wait} wait */
   async flush(wait) {
     this.hold.end()
+    this.#hasten()
     const { progress } = this.network
     const { ticket } = progress
     await until(progress, () => this.#isClosed || !this.isPending(ticket), wait)

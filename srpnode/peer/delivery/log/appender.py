@@ -22,6 +22,7 @@ from srpnode.peer.delivery.log.connection import (
     LimitError,
     unavailable,
 )
+from srpnode.peer.delivery.log.retries import CHEAP_BYTES_MAX
 from srpnode.peer.delivery.publishing.outbox import Entry, Outbox
 from srpnode.peer.errors import HistoryError
 from srpnode.peer.waiting import Alarm, Waiters
@@ -29,7 +30,6 @@ from srpnode.peer.waiting import Alarm, Waiters
 RECORDS_IN_FLIGHT = 128
 PARTS_IN_FLIGHT = 4
 BYTES_IN_FLIGHT = PARTS_IN_FLIGHT * PART_BYTES  # of small records
-UNPROBED_BYTES_MAX = 1000  # such a record costs hardly more than its probe
 NO_SNAPSHOTS = (
     "this server allows no snapshots: the operator can set `history_snapshots = true` on "
     "srpnode 0.4.0 or later"
@@ -215,7 +215,7 @@ class Appender:
         room_id = entry.subcluster_id
         wake, size = partial(self._wake, room_id), entry.size
         is_full = error.code == "quota" or isinstance(error, LimitError)
-        if is_full and self._history.can_probe and size > UNPROBED_BYTES_MAX and not entry.replaces:
+        if is_full and self._history.can_probe and size > CHEAP_BYTES_MAX and not entry.replaces:
             wake, size = partial(self._probe, room_id, error), 0
         entry.place = self._history.retries.defer(error, wake, size, entry.place)
 

@@ -8,13 +8,16 @@ Invariants:
     number of requests. If that one fails again, it joins the end, so none can block the others.
   - Each success wakes several more, until the line is empty or the refusal is back.
   - The pause of reads is at most PAUSE_MAX_S, and everybody in line is reminded after each.
+  - A request that a call waits for need not wait for its turn.
 """
 
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Awaitable, Callable
-from typing import NamedTuple, TypeVar
+from dataclasses import dataclass
+from typing import TypeVar
 
 from srpnode.core.logwire import PART_BYTES
 from srpnode.peer.clock import monotonic
@@ -27,6 +30,8 @@ AGE_PART = 0.1  # of the time that a refusal has lasted: the further growth
 OUTAGE_AGE_PART = 0.01  # of the time that the server's storage has failed: the pause
 LASTING_BYTES_PER_S = 200  # of refused records: 17 MB a day, like a read every PAUSE_MAX_S
 REFUSED_BYTES_PER_S = 50_000  # the same, while the refusal is new
+CHEAP_BYTES_MAX = 1000  # such a record costs hardly more than a read
+BURST_S = 3600  # of LASTING_BYTES_PER_S, which calls may use at once
 WAKES = 8  # by one success; the server may have had room for that request alone
 
 T = TypeVar("T")
@@ -47,7 +52,8 @@ def _ignore(_: object) -> None:
     pass
 
 
-class Place(NamedTuple):
+@dataclass(eq=False)
+class Place:
     """Of one request in its line."""
 
     wake: Callable[[], None]
@@ -56,6 +62,7 @@ class Place(NamedTuple):
     cause: Cause
     size: int
     since_s: float  # when the request was first refused for this cause
+    called_s: float  # when it goes if a call waits for it; infinite once that is arranged
 
 
 def _find_pause_s(place: Place) -> float:
@@ -78,6 +85,7 @@ class Retries:
         self._connected = connected
         self._lines: dict[Cause, list[Place]] = {}  # none is empty, and each has a pause
         self._pauses: dict[Cause, asyncio.TimerHandle] = {}
+        self._spent_s = -math.inf  # until when calls have used up their traffic
 
     async def run(
         self,
@@ -129,17 +137,36 @@ class Retries:
         # Reads, small records and large ones wait apart, because their pauses differ.
         cause = error.code, str(error), (size > 0) + (size > PART_BYTES)
         since_s = last.since_s if last and last.cause == cause else monotonic()
-        place = Place(wake, remind, error, cause, size, since_s)
+        place = Place(wake, remind, error, cause, size, since_s, monotonic() + PAUSE_MAX_S)
         self._lines.setdefault(cause, []).append(place)
         if cause not in self._pauses:
             self._start_pause(cause)
         return place
 
-    def leave(self, place: Place | None) -> None:
-        if place and place in (line := self._lines.get(place.cause, [])):
-            line.remove(place)
-            if not line:
-                self._wake(place.cause, 0)
+    def leave(self, place: Place | None) -> bool:
+        """Returns whether it was in line."""
+        if not place or place not in (line := self._lines.get(place.cause, [])):
+            return False
+        line.remove(place)
+        if not line:
+            self._wake(place.cause, 0)
+        return True
+
+    def hasten(self, place: Place | None) -> None:
+        """A call waits for this request. For larger records, all calls share a rate limit."""
+        if not place or place.called_s == math.inf:
+            return
+        if place.size > CHEAP_BYTES_MAX:
+            if self._spent_s > monotonic():
+                return
+            self._spent_s = max(self._spent_s, monotonic() - BURST_S)
+            self._spent_s += place.size / LASTING_BYTES_PER_S
+        asyncio.get_running_loop().call_later(place.called_s - monotonic(), self._call, place)
+        place.called_s = math.inf
+
+    def _call(self, place: Place) -> None:
+        if self.leave(place):
+            place.wake()
 
     def note_success(self, place: Place | None) -> None:
         if place and (line := self._lines.get(place.cause)):

@@ -14,10 +14,10 @@ import { PARTS_IN_FLIGHT, PART_BYTES, writeRecord } from '../../wire/logwire.js'
 import { encode } from '../../wire/packet.js'
 import { loadPackets } from '../state/spool.js'
 import { isTransient } from './connection.js'
+import { CHEAP_BYTES_MAX } from './retries.js'
 
 const RECORDS_IN_FLIGHT = 128
 const BYTES_IN_FLIGHT = PARTS_IN_FLIGHT * PART_BYTES
-const UNPROBED_BYTES_MAX = 1000 // such a record costs hardly more than its probe
 
 /** @typedef {import('../publishing/publisher.js').Entry} Entry */
 
@@ -242,7 +242,7 @@ export class Appender {
     const { log, places } = this
     const size = sizeOf(entry)
     const isFull = error.code === 'quota' || error.retryMs !== undefined
-    const isProbed = isFull && log.canProbe && size > UNPROBED_BYTES_MAX && !entry.snapshot
+    const isProbed = isFull && log.canProbe && size > CHEAP_BYTES_MAX && !entry.snapshot
     let hasLeft = false
     const wait = (/** @type {HistoryError} */ refusal) => {
       const next = isProbed ? probe : wake

@@ -9,6 +9,7 @@
  *     number of requests. If that one fails again, it joins the end, so none can block the others.
  *   - Each success wakes several more, until the line is empty or the refusal is back.
  *   - The pause of reads is at most PAUSE_MAX_MS, and everybody in line is reminded after each.
+ *   - A request that a call waits for need not wait for its turn.
  */
 
 import { PART_BYTES } from '../../wire/logwire.js'
@@ -20,6 +21,8 @@ const AGE_PART = 0.1 // of the time that a refusal has lasted: the further growt
 const OUTAGE_AGE_PART = 0.01 // of the time that the server's storage has failed: the pause
 const LASTING_BYTES_PER_MS = 0.2 // of refused records: 17 MB a day, like a read every PAUSE_MAX_MS
 const REFUSED_BYTES_PER_MS = 50 // the same, while the refusal is new
+export const CHEAP_BYTES_MAX = 1000 // such a record costs hardly more than a read
+const BURST_MS = 3_600_000 // of LASTING_BYTES_PER_MS, which calls may use at once
 const WAKES = 8 // by one success; the server may have had room for that request alone
 
 /** @import { HistoryError } from '../../base/errors.js' */
@@ -44,6 +47,7 @@ const WAKES = 8 // by one success; the server may have had room for that request
  * @property {string} cause
  * @property {number} size
  * @property {number} sinceMs  when the request was first refused for this cause
+ * @property {number} calledMs  when it goes if a call waits for it; infinite once that is arranged
  */
 
 /** @type {(place: Place, nowMs: number) => number} */
@@ -65,6 +69,7 @@ function findPauseMs({ error, size, sinceMs }, nowMs) {
 export class Retries {
   /** @type {Map<string, Place[]>} by cause; none is empty, and each has a pause */
   #lines = new Map()
+  #spentMs = -Infinity // until when calls have used up their traffic
   #waiters
   #isConnected
 
@@ -121,18 +126,34 @@ export class Retries {
   defer(error, wake, size, last, remind) {
     // Reads, small records and large ones wait apart, because their pauses differ.
     const cause = [error.code, error.message, size > 0, size > PART_BYTES].join()
-    const sinceMs = last?.cause === cause ? last.sinceMs : this.#waiters.clock.now()
-    const place = { wake, remind, error, cause, size, sinceMs }
+    const nowMs = this.#waiters.clock.now()
+    const sinceMs = last?.cause === cause ? last.sinceMs : nowMs
+    const place = { wake, remind, error, cause, size, sinceMs, calledMs: nowMs + PAUSE_MAX_MS }
     if (this.#lines.has(cause)) this.#lines.get(cause).push(place)
     else this.#startPause(cause, [place])
     return place
   }
 
-  /** @param {Place} place */
+  /** @type {(place?: Place) => boolean} returns whether it was in line */
   leave(place) {
-    const line = this.#lines.get(place.cause)
-    if (line?.includes(place)) line.splice(line.indexOf(place), 1)
-    if (!line?.length) this.#lines.delete(place.cause)
+    const line = this.#lines.get(place?.cause)
+    if (!line?.includes(place)) return false
+    line.splice(line.indexOf(place), 1)
+    if (!line.length) this.#lines.delete(place.cause)
+    return true
+  }
+
+  /** @param {Place} [place]  which a call waits for; for larger records, calls share a rate limit */
+  hasten(place) {
+    const { clock } = this.#waiters
+    if (!place || place.calledMs === Infinity) return
+    if (place.size > CHEAP_BYTES_MAX) {
+      if (this.#spentMs > clock.now()) return
+      this.#spentMs = Math.max(this.#spentMs, clock.now() - BURST_MS)
+      this.#spentMs += place.size / LASTING_BYTES_PER_MS
+    }
+    clock.after(Math.max(0, place.calledMs - clock.now()), () => this.leave(place) && place.wake())
+    place.calledMs = Infinity
   }
 
   /** @param {Place} [place] */
