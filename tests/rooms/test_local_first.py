@@ -6,6 +6,7 @@ import dataclasses
 import json
 import logging
 import os
+import threading
 from pathlib import Path
 from unittest import mock
 
@@ -14,6 +15,7 @@ import pytest
 import srpnode
 from srpnode.peer.delivery.state import copies
 from tests.rooms.virtual import KEY, URL, connect, consume_all, crash, expire, join, outage
+from tests.support.base.waiting import DEADLINE_S
 from tests.support.clients.simulated import simulated
 
 VECTORS = json.loads((Path(__file__).parents[1] / "vectors/copies.json").read_bytes())
@@ -164,10 +166,86 @@ async def test_a_copy_that_cannot_be_written_is_dropped(world):
     operator = await pause_device(world)
     await operator.set_value("paused", "no")
 
-    with mock.patch.object(Path, "write_bytes", side_effect=OSError("no space left")):
+    with full_disk():
         assert await run_once(world) == ["yes (copy)", "no"]
 
     assert await run_offline(world) == []
+
+
+def full_disk():
+    return mock.patch.object(Path, "write_bytes", side_effect=OSError("no space left"))
+
+
+async def change_on_full_disk(operator, device):
+    with full_disk():
+        await operator.set_value("paused", "no")
+        await asyncio.sleep(2.5 * copies.RETRY_S)
+    return "no (copy)"
+
+
+async def give_way(operator, device):
+    insert = mock.Mock(side_effect=[srpnode.StateError("full"), None])
+    device.client.network._parts.state.claim_space(insert)
+    return "yes (copy)"
+
+
+async def crash_later(device):
+    await asyncio.sleep(copies.RETRY_S)
+    await crash(device)
+
+
+@pytest.mark.parametrize("end", [crash_later, lambda device: device.close()])
+@pytest.mark.parametrize("lose_copy", [change_on_full_disk, give_way])
+@simulated
+async def test_a_copy_returns_when_the_disk_has_space_again(world, lose_copy, end):
+    """test_offline.py fills a real disk."""
+    operator = await pause_device(world)
+    device, _ = await boot(world)
+    expected = await lose_copy(operator, device)
+    assert list_files(world) == []
+
+    await end(device)
+
+    assert await run_offline(world) == [expected]
+
+
+@pytest.mark.parametrize("listened", ["paused", "other"])
+@pytest.mark.parametrize(("data", "expected"), [("no", ["no (copy)"]), (None, [])])
+@simulated
+async def test_a_device_boots_with_its_own_change(world, listened, data, expected):
+    await pause_device(world)
+    device, _ = await boot(world, listened)
+
+    await device.set_value("paused", "first")
+    await (device.set_value("paused", data) if data else device.delete_value("paused"))
+    await device.set_value("unwatched", 1)
+    await device.close()
+
+    assert await run_offline(world) == expected
+    assert len(list_files(world)) == 1
+
+
+@simulated
+async def test_a_sync_delays_no_callback_and_no_call(world):
+    operator = await join(world)
+    has_begun, may_end = threading.Event(), threading.Event()
+
+    def hang(descriptor):
+        has_begun.set()
+        may_end.wait(DEADLINE_S)
+
+    with mock.patch.object(os, "fsync", side_effect=hang) as fsync:
+        device, seen = await boot(world)
+        for number in range(5):
+            await operator.set_value("paused", number)
+            await asyncio.sleep(1)
+        await device.close()
+        assert has_begun.wait(DEADLINE_S)
+        syncs = fsync.call_count
+        may_end.set()
+
+    assert describe(seen) == [None, *"01234"]
+    assert syncs <= 2  # the first round, and that of close()
 
 
 @simulated

@@ -21,10 +21,11 @@ export function memoryDisk(entries = new Map(), files = new Map()) {
     readFiles: async room => new Map(files.get(room)),
     async writeFiles(changes) {
       if (this.isFull) throw new Error('ENOSPC')
-      for (const { room, name, bytes, isAppended } of changes) {
+      for (const { room, name, bytes, isAppended, onFailure } of changes) {
         const named = files.get(room) ?? files.set(room, new Map()).get(room)
         if (!name) files.delete(room)
         else if (!bytes) named.delete(name)
+        else if (isAppended && onFailure && !named.has(name)) onFailure()
         else named.set(name, concat((isAppended && named.get(name)) || new Uint8Array(), bytes))
       }
     },

@@ -1,4 +1,4 @@
-"""The local copy of one on_value(): the record of the last version that came from the server.
+"""The local copy of a value: the record of the last version that the server has sent or stored.
 
 docs/internals/local-copy.md has the format, which later versions must keep reading.
 """
@@ -8,6 +8,7 @@ from hashlib import blake2b
 from nacl.exceptions import CryptoError
 from nacl.secret import SecretBox
 
+from srpnode.core.logwire import position
 from srpnode.peer.delivery.state.state import State
 from srpnode.rooms.values.layout import UnreadableValueError, Value, mark_as_copy
 from srpnode.rooms.values.register import Reading, Register
@@ -16,7 +17,7 @@ NAME_BYTES = 16
 
 
 class ValueCopy:
-    """It keeps nothing in memory, so several listeners can share the file."""
+    """The listeners and the changes of one value share it."""
 
     def __init__(self, state: State, room_id: bytes, room_key: bytes, register: Register) -> None:
         seed = b"srpnode\0copy" + room_key + register.name.encode()
@@ -25,9 +26,12 @@ class ValueCopy:
         self._copies = state.copies
         self._box = SecretBox(key)
         self._name = f"{room_id.hex()}-{blake2b(key, digest_size=NAME_BYTES).hexdigest()}"
+        self._had_listener = False
+        self._saved: tuple[object, int] = None, 0  # the version's connection and position
 
     def load(self) -> Value | None:
         """The version, with `synced` false. A deletion is none: None must come from the server."""
+        self._had_listener = True
         try:
             value = self._register.unpack(self._open(self._copies.use(self._name)))
         except UnreadableValueError:  # no copy, or the server's record was unreadable too
@@ -36,8 +40,22 @@ class ValueCopy:
             mark_as_copy(value)
         return value
 
-    def save(self, reading: Reading) -> None:
-        """Writes nothing for the same record, as after a renewal or a reconnection."""
+    def save_own(self, stored: Reading) -> None:
+        """The listener may never get our change, as when close() follows."""
+        if self._had_listener or self._copies.read(self._name):
+            self.save(stored)
+
+    def save(self, reading: Reading, *, is_restored: bool = False) -> None:
+        """Writes nothing for the same record, as after a renewal or a reconnection.
+
+        A page can be older than a confirmation, and the other way round. Positions from another
+        connection do not compare, because the server may have been restored.
+        """
+        connection, saved = self._saved
+        is_outdated = connection is self._register.log.connection and position(reading.head) < saved
+        if is_outdated and not is_restored:
+            return
+        self._saved = self._register.log.connection, position(reading.head)
         record = reading.record.data if reading.record else None
         if record == self._open(self._copies.read(self._name)):
             return

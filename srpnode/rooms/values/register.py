@@ -8,6 +8,7 @@ import asyncio
 import contextlib
 import logging
 import math
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import lru_cache
 from typing import NamedTuple
@@ -99,6 +100,7 @@ class Register:
         self.name = name
         self.log = log
         self.archive = Archive(log, self._room)
+        self.on_stored: Callable[[Reading], None] = lambda _: None  # gets each confirmed change
         self._setbacks = setbacks
         self._known: tuple[Reading, Connection | None, float] | None = None  # from where, and when
         self._rewriting: tuple[str, asyncio.Future[Frame]] | None = None  # the head, the response
@@ -194,11 +196,14 @@ class Register:
         """One request. Raises HistoryError."""
         start_s = monotonic()
         response = await self._request(connection, old, record, is_repeat)
+        head = str(response.header.get("cursor"))
+        stored = Reading(head, Listed(head, 0, len(record), record), 0, old.retention_s)
+        with contextlib.suppress(LogError):
+            self.on_stored(stored)
         if is_repeat:  # which may be confirmed although it has been replaced since
             return
-        head = str(response.header.get("cursor"))
         with contextlib.suppress(LogError):
-            self.note(Reading(head, Listed(head, 0, len(record), record), 0, old.retention_s))
+            self.note(stored)
         self._writes += 1
         if self._writes % WRITES_BEFORE_REST == 0:
             rest_s = min(REST_WRITES * (monotonic() - start_s), REST_MAX_S)

@@ -47,6 +47,7 @@ class Values:
         self._log = server.log
         self._make_register = partial(Register, context, server.log, setbacks, reads, room_key)
         self._registers: WeakValueDictionary[str, Register] = WeakValueDictionary()
+        self._copies: WeakValueDictionary[str, ValueCopy] = WeakValueDictionary()
         self._recent = lru_cache(CACHED_KEYS)(self._find_register)
         self._queues: WeakValueDictionary[str, CallQueue] = WeakValueDictionary()
         self._changes: dict[Call, CallQueue] = {}  # that have not ended
@@ -69,8 +70,7 @@ class Values:
 
     def watch(self, name: str, callback: Callback) -> Remover:
         register = self._open(name)
-        copy = self._open_copy(register) if self._open_copy else None
-        return Watcher(register, callback, copy).stop
+        return Watcher(register, callback, self._copies.get(name)).stop
 
     async def finish(self, timeout_s: float | None, handle: Waits | None = None) -> None:
         """Waits for the changes of a closed handle, or of all handles. The rest fail."""
@@ -107,6 +107,9 @@ class Values:
         """Listeners and calls share it, so a change can start from the version of a listener."""
         register = self._registers.get(name) or self._make_register(name)
         self._registers[name] = register
+        if self._open_copy and name not in self._copies:
+            self._copies[name] = copy = self._open_copy(register)
+            register.on_stored = copy.save_own
         return register
 
     async def _run(self, name: str, edit: bytes | Callback | None, caller: Caller) -> Value | None:

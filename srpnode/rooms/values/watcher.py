@@ -90,7 +90,7 @@ class Watcher:
     def _show(self, reading: Reading) -> None:
         """A renewal has the same bytes, and calls nobody."""
         if self._copy:
-            self._copy.save(reading)
+            self._copy.save(reading, is_restored=position(reading.head) < position(self._head))
         self._head = reading.head
         content = (reading.record.data,) if reading.record else ()
         if content == self._shown:

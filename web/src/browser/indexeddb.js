@@ -63,7 +63,7 @@ const changeEntries = changes => store => {
  * @param {IDBObjectStore} store
  * @param {import('../delivery/state/state.js').FileChange} change
  */
-function changeFile(store, { room, name, bytes, isAppended }) {
+function changeFile(store, { room, name, bytes, isAppended, onFailure }) {
   const keys = name ? chunkKeys(room, name) : chunkKeys(room)
   if (!isAppended) {
     store.delete(keys)
@@ -73,7 +73,8 @@ function changeFile(store, { room, name, bytes, isAppended }) {
   const finding = store.openCursor(keys, 'prev')
   finding.onsuccess = () => {
     const last = finding.result
-    if (last?.value.length < CHUNK_BYTES) last.update(concat(last.value, bytes))
+    if (!last && onFailure) onFailure()
+    else if (last?.value.length < CHUNK_BYTES) last.update(concat(last.value, bytes))
     else store.put(bytes, [room, name, last ? last.key[2] + 1 : 0])
   }
 }

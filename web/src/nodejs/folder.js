@@ -11,11 +11,12 @@
 
 import { createHash } from 'node:crypto'
 import fs from 'node:fs'
-import { dirname, join } from 'node:path'
+import { dirname, join, resolve } from 'node:path'
 import { getHeapStatistics } from 'node:v8'
 import { StateError } from '../base/errors.js'
 import { ID_BYTES } from '../base/ids.js'
 import { lockFolder } from './lock.js'
+import { Syncer } from './syncer.js'
 
 const { O_CREAT, O_RDWR } = fs.constants
 const CHECKSUM_DIGITS = 16
@@ -30,7 +31,11 @@ const REMOVAL = { force: true, recursive: true }
 const OWN_FILES = ['rooms', 'journal.new', 'journal']
 
 /** @typedef {import('../delivery/state/state.js').Change} Change */
+/** @typedef {import('../delivery/state/state.js').FileChange} FileChange */
 /** @typedef {import('../delivery/state/state.js').Storage} Storage */
+
+/** @param {FileChange} change */
+const isCopy = change => Boolean(change.onFailure)
 
 /** @param {string} text */
 const checksum = text => createHash('sha256').update(text).digest('hex').slice(0, CHECKSUM_DIGITS)
@@ -72,6 +77,7 @@ class Journal {
     BACKLOG_PACKETS_MAX,
     Math.max(0, getHeapStatistics().heap_size_limit - YOUNG_BYTES) / HEAP_BYTES_PER_PACKET
   )
+  syncer = new Syncer()
 
   /**
    * @param {string} folder
@@ -165,16 +171,25 @@ class Journal {
   /** @type {Storage['writeFiles']} */
   async writeFiles(changes, isDurable) {
     const rooms = join(this.folder, 'rooms')
-    for (const { room, name = '', bytes, isAppended } of changes) {
-      const path = join(rooms, room, name)
-      if (!bytes) for (const each of [path, `${path}.new`]) fs.rmSync(each, REMOVAL)
-      else if (isAppended) writeFile(path, 'a', bytes, isDurable)
-      else {
-        writeFile(`${path}.new`, 'w', bytes, isDurable)
-        fs.renameSync(`${path}.new`, path)
-      }
-      if (bytes && isDurable) [dirname(path), rooms, this.folder].forEach(syncFolder)
+    for (const change of changes.filter(isCopy)) this.writeCopy(change)
+    for (const change of changes.filter(each => !isCopy(each))) {
+      const path = join(rooms, change.room, change.name ?? '')
+      changeFile(path, change, isDurable)
+      if (change.bytes && isDurable) [dirname(path), rooms, this.folder].forEach(syncFolder)
     }
+  }
+
+  /** @param {FileChange} change */
+  writeCopy(change) {
+    const rooms = join(this.folder, 'rooms')
+    const path = join(rooms, change.room, change.name)
+    const { isAppended, onFailure } = change
+    // On a full disk, the failed attempt frees the space of the old content for the next one.
+    const isWritten = isAppended
+      ? fs.existsSync(path) && changeOrRemove(path, change)
+      : changeOrRemove(path, change) || changeOrRemove(path, change)
+    if (!isWritten) onFailure()
+    if (!isAppended) this.syncer.add([path, dirname(path), rooms, this.folder])
   }
 
   compact() {
@@ -197,8 +212,37 @@ class Journal {
   close() {
     this.compactBeyond(CLOSING_SLACK_BYTES)
     this.isClosed = true
+    this.syncer.close()
     this.closeFile()
     this.unlock()
+  }
+}
+
+/**
+ * @param {string} path
+ * @param {Partial<FileChange>} change
+ */
+function changeFile(path, { bytes, isAppended }, isDurable = false) {
+  if (!bytes) for (const each of [path, `${path}.new`]) fs.rmSync(each, REMOVAL)
+  else if (isAppended) writeFile(path, 'a', bytes, isDurable)
+  else {
+    writeFile(`${path}.new`, 'w', bytes, isDurable)
+    fs.renameSync(`${path}.new`, path)
+  }
+}
+
+/**
+ * Returns whether the file has the change.
+ * @param {string} path
+ * @param {FileChange} change
+ */
+function changeOrRemove(path, change) {
+  try {
+    changeFile(path, change)
+    return true
+  } catch {
+    changeFile(path, { bytes: null })
+    return false
   }
 }
 
@@ -245,10 +289,11 @@ function syncFolder(folder) {
 }
 
 /**
- * @param {string} folder
+ * @param {string} name  a path, which a later chdir() must not move
  * @returns {Promise<Storage>}
  */
-export async function openFolder(folder) {
+export async function openFolder(name) {
+  const folder = resolve(name)
   fs.mkdirSync(folder, { recursive: true, mode: 0o700 })
   const unlock = await lockFolder(folder)
   try {

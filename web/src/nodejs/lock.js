@@ -17,7 +17,7 @@ import { warnOnce } from '../base/warn.js'
 
 const SOCKET_NAME = /^lock-[\da-f-]+\.sock$/
 const IN_USE = 'in_use'
-const WITH_SOCKET = 'socket' // in the lock file of a process that also listens
+const WITH_SOCKET_BYTES = 6 // the size of the lock file of a process that also listens
 const RETRY_MS = 100
 const NO_SOCKETS = ['EPERM', 'ENOTSUP', 'EINVAL', 'EIO', 'EAFNOSUPPORT']
 
@@ -153,7 +153,7 @@ function removeStaleFiles(folder) {
   for (const name of fs.readdirSync(folder).filter(each => /^lock-\d+$/.test(each))) {
     const path = join(folder, name)
     const file = fs.statSync(path, { throwIfNoEntry: false })
-    const hasListened = file?.size === WITH_SOCKET.length
+    const hasListened = file?.size === WITH_SOCKET_BYTES
     const isStale =
       hasListened || name === `lock-${process.pid}` || file?.mtimeMs < Date.now() - 1000 * uptime()
     if (isStale) fs.rmSync(path, { force: true })
@@ -168,8 +168,9 @@ function removeStaleFiles(folder) {
  */
 function claimByProcessId(folder, hasSocket, defer) {
   const own = lockName(process.pid) || `lock-${process.pid}`
-  fs.writeFileSync(join(folder, own), hasSocket ? WITH_SOCKET : '', { flag: 'wx' })
+  fs.writeFileSync(join(folder, own), '', { flag: 'wx' })
   defer(() => fs.rmSync(join(folder, own), { force: true }))
+  if (hasSocket) fs.truncateSync(join(folder, own), WITH_SOCKET_BYTES) // a hole needs no free space
   for (const name of fs.readdirSync(folder)) {
     const pid = name.match(/^lock-(\d+)(-\d+)?$/)?.[1]
     if (!pid || name === own) continue

@@ -40,6 +40,7 @@ const FIRST_CONTACT_MS = 2000 // after which a client starts offline, if it may
 const OFFLINE_REMEDY = 'To start while the server is away, pass startOffline: true'
 const REVIEW_MS = 1000
 const RECHECK_MS = 10_000 // for history that a room is waiting for
+const RESTORE_MS = 10_000 // for local copies that had no space
 const DAY_MS = 86_400_000
 
 /** @import { Network, Options } from '../network.js' */
@@ -107,6 +108,7 @@ export class Client {
       if (!this.#closing) this.#rooms.forEach(({ status }) => status.logIfUnheard())
     })
     network.clock.every(RECHECK_MS, () => this.#recheckHistory())
+    if (isLocalFirst) network.clock.every(RESTORE_MS, () => network.state.copies.restoreValues())
     network.clock.every(DAY_MS, () => this.#rooms.forEach(({ positions }) => positions.touch()))
   }
 

@@ -18,7 +18,7 @@ class Retraction:
 
     def __init__(self, store: Store, subcluster_id: bytes, earlier: Position) -> None:
         """earlier: the room's position while the events were unfinished"""
-        self._path = store.path.absolute()
+        self._path = store.path
         self._subcluster_id = subcluster_id
         self._earlier = earlier
         self._marks: dict[bytes, int] = {}  # by the event's ID; see suspects.py

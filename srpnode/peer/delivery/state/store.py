@@ -61,8 +61,9 @@ class Store:
         self.failure: StateError | None = None
         self.is_closed = False
         self.path = Path(folder).expanduser() / FILE_NAME
-        self.copies = Copies(self.path.parent)
         with self.explained():
+            self.path = self.path.absolute()  # so that chdir() does not move the copies
+            self.copies = Copies(self.path.parent)
             self.path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
             if not self.path.exists():  # closing any descriptor would release SQLite's lock
                 self.path.touch(mode=0o600)
@@ -93,6 +94,7 @@ class Store:
         if not self.is_closed:
             self.is_closed = True
             self.compact()
+            self.copies.close()
             self.db.close()
 
     def compact(self) -> None:
@@ -121,7 +123,7 @@ class Store:
         try:
             return write()
         except StateError:
-            if self.is_closed or not self.copies.remove_all():
+            if self.is_closed or not self.copies.give_way():
                 raise
         return write()
 

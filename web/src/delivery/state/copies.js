@@ -5,12 +5,17 @@
  * `copy/NAME` has its room, its size and its rank in the order of use, so that a start reads only
  * the files that it shows.
  *
- * Invariant: a copy is only a cache. No method throws, and a file that fails is deleted.
+ * Invariants:
+ *   - A copy is only a cache. No method throws, and a file that fails is deleted.
+ *   - A value whose file is lost stays in memory until restoreValues() has written it again.
  */
+
+import { BoundedMap } from '../../base/limits.js'
 
 export const COPIES = 'copies'
 const PREFIX = 'copy/'
 const BYTES_MAX = 32 << 20
+const VALUES_MAX = 1024 // in memory
 const BLOCK_BYTES = 4096 // sizes are rounded up, which limits the files and spares most entry writes
 
 /** @typedef {{room: string, blocks: number, rank: number}} Listing */
@@ -19,6 +24,8 @@ export class Copies {
   bytesMax = BYTES_MAX
   /** @type {Map<string, Listing> | undefined} */
   #loaded
+  /** @type {Map<string, {room: string, bytes: Uint8Array}>} that this run has read or written */
+  #values = new BoundedMap(VALUES_MAX)
   #blocks = 0
   #rank = 0
   #storedRank = 0 // the highest of earlier runs
@@ -52,25 +59,28 @@ export class Copies {
 
   /** @param {string} name */
   has(name) {
-    return this.#listings.has(name)
+    return this.#listings.has(name) || this.#values.has(name)
   }
 
   /**
    * It asks the storage even for an unlisted name, because another tab may have written the file.
    * @param {string} room
    * @param {string} name
+   * @param {boolean} isValue
    * @returns {Promise<Uint8Array | undefined>}
    */
-  async read(room, name) {
+  async read(room, name, isValue) {
     const state = this.#state
+    if (this.#values.has(name) && !this.#listings.has(name)) return this.#values.get(name).bytes
     if (state.unsavedFiles.has(`${COPIES}/${name}`)) state.saveFiles()
     try {
       const bytes = (await state.storage.readFiles(COPIES, name)).get(name)
+      if (bytes && isValue && !this.#values.has(name)) this.#values.set(name, { room, bytes })
       if (bytes) this.#list(room, name, bytes.length)
-      else if (this.has(name)) this.remove(name)
+      else if (this.has(name)) this.#removeFile(name)
       return bytes
     } catch {
-      this.remove(name)
+      this.#removeFile(name)
     }
   }
 
@@ -80,31 +90,62 @@ export class Copies {
    * @param {string} name
    * @param {Uint8Array} bytes
    * @param {number} offset  0, or the size of the file
+   * @param {() => void} [onLoss]  is called if that has failed, and the copy is deleted
    */
-  write(room, name, bytes, offset) {
-    this.#state.noteFile({ room: COPIES, name, bytes, isAppended: offset > 0 })
+  write(room, name, bytes, offset, onLoss) {
+    const onFailure = () => {
+      this.#removeFile(name)
+      onLoss?.()
+    }
+    this.#state.noteFile({ room: COPIES, name, bytes, isAppended: offset > 0, onFailure })
     this.#list(room, name, offset + bytes.length)
+  }
+
+  /**
+   * @param {string} room
+   * @param {string} name
+   * @param {Uint8Array} bytes
+   */
+  writeValue(room, name, bytes) {
+    this.#values.delete(name) // so that it becomes the newest
+    this.#values.set(name, { room, bytes })
+    this.write(room, name, bytes, 0)
+  }
+
+  /** A value may never change again, so nothing else would bring its file back. */
+  restoreValues() {
+    for (const [name, { room, bytes }] of this.#values) {
+      if (!this.#listings.has(name)) this.write(room, name, bytes, 0)
+    }
   }
 
   /** @param {string} name */
   remove(name) {
-    this.#state.noteFile({ room: COPIES, name, bytes: null })
-    if (!this.has(name)) return
+    this.#values.delete(name)
+    this.#removeFile(name)
+  }
+
+  /** @param {string} name */
+  #removeFile(name) {
+    this.#state.noteFile({ room: COPIES, name, bytes: null, onFailure() {} })
+    if (!this.#listings.has(name)) return
     this.#blocks -= this.#listings.get(name).blocks
     this.#listings.delete(name)
     this.#state.note(PREFIX + name, null)
   }
 
-  /** Also deletes the files that only other tabs know. */
+  /** Frees the space of all files, including those that only other tabs know. */
   async removeAll() {
     const state = this.#state
-    for (const name of [...this.#listings.keys()]) this.remove(name)
+    for (const name of [...this.#listings.keys()]) this.#removeFile(name)
     await state.storage.writeFiles([{ room: COPIES }], false).catch(() => {})
   }
 
   /** @param {string} room */
   removeRoom(room) {
-    for (const [name, listing] of this.#listings) if (listing.room === room) this.remove(name)
+    for (const [name, copy] of [...this.#listings, ...this.#values]) {
+      if (copy.room === room) this.remove(name)
+    }
   }
 
   /**

@@ -22,7 +22,7 @@
 import { concat, fromHex, toHex } from '../../base/bytes.js'
 import { StateError } from '../../base/errors.js'
 import { Encryption } from '../../wire/crypto.js'
-import { COPIES, Copies } from './copies.js'
+import { Copies } from './copies.js'
 
 const FORMAT = 1
 const RESTRICTED_FORMAT = 2
@@ -39,6 +39,8 @@ const ROOM_KEYS = ['clock', 'cursor', 'heard', 'suspects', 'used', 'worked']
  * @property {string} [name]  without it, all files of the room are deleted
  * @property {Uint8Array | null} [bytes]  null deletes the file
  * @property {boolean} [isAppended]
+ * @property {() => void} [onFailure]  marks a local copy. The storage calls it in place of appending
+ *   to a missing file, and may call it in place of throwing
  */
 
 /** @typedef {{type: string, from?: string, key?: string, value?: any}} Notice */
@@ -190,9 +192,9 @@ export class State {
     if (!this.unsavedFiles.size) return
     const changes = [...this.unsavedFiles.values()]
     this.saved = this.writeFiles(false).catch(error => {
-      for (const { room, name, bytes } of changes) {
-        if (room !== COPIES) this.warnOfRepeats(error)
-        else if (bytes) this.copies.remove(name)
+      for (const { onFailure } of changes) {
+        if (onFailure) onFailure()
+        else this.warnOfRepeats(error)
       }
     })
   }
@@ -382,6 +384,7 @@ export class State {
 
   /** Resolves like save(). */
   close() {
+    this.copies.restoreValues()
     const saving = this.save()
     this.storage?.close()
     this.storage = null

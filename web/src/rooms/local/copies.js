@@ -7,6 +7,8 @@ import { ValueCopy } from './value.js'
 
 /** @internal */
 export class RoomCopies {
+  /** @type {WeakMap<import('../values/register.js').Register, ValueCopy>} */
+  #values = new WeakMap()
   #open
 
   /**
@@ -29,8 +31,11 @@ export class RoomCopies {
     return new ListCopy(copy, latest, `watch(${describeNames(names)})`)
   }
 
-  /** @param {import('../values/register.js').Register} register */
+  /** @param {import('../values/register.js').Register} register  whose listeners share the copy */
   openValue(register) {
-    return new ValueCopy(this.#open('value', register.name), register)
+    if (!this.#values.has(register)) {
+      this.#values.set(register, new ValueCopy(this.#open('value', register.name), register))
+    }
+    return this.#values.get(register)
   }
 }

@@ -19,7 +19,9 @@ const roundUp = size => ID_BYTES * Math.ceil(size / ID_BYTES)
 /** @internal */
 export class Copy {
   size = 0 // of the file, without what other tabs have appended
+  onLoss = () => {} // must replace the file
   #replacedMs = -Infinity
+  #isValue
   #clock
   #copies
   #roomId
@@ -34,6 +36,7 @@ export class Copy {
    */
   constructor({ clock, state }, roomId, roomKey, label) {
     const seed = concat(toBytes('srpnode\0copy'), roomKey, toBytes(JSON.stringify(label)))
+    this.#isValue = label[0] === 'value'
     this.#clock = clock
     this.#copies = state.copies
     this.#roomId = roomId
@@ -41,7 +44,7 @@ export class Copy {
     this.#name = toHex(blake2b(this.#key, { dkLen: NAME_BYTES }))
   }
 
-  /** False also after an eviction, or a write that has failed. */
+  /** False also after an eviction, or after a write of a list has failed. */
   get exists() {
     return this.#copies.has(this.#name)
   }
@@ -57,7 +60,7 @@ export class Copy {
    * @returns {Promise<string[]>}
    */
   async read() {
-    const bytes = await this.#copies.read(this.#roomId, this.#name)
+    const bytes = await this.#copies.read(this.#roomId, this.#name, this.#isValue)
     const texts = []
     try {
       for (let at = 0; at < bytes?.length;) {
@@ -89,11 +92,20 @@ export class Copy {
     const length = NONCE_BYTES + box.length
     const padding = new Uint8Array(roundUp(LENGTH_BYTES + length) - LENGTH_BYTES - length)
     const frame = concat(toUint(length, LENGTH_BYTES), nonce, box, padding)
-    this.#copies.write(this.#roomId, this.#name, frame, this.size)
+    const onLoss = this.size ? () => this.restoreIfLost() : undefined
+    if (this.#isValue) this.#copies.writeValue(this.#roomId, this.#name, frame)
+    else this.#copies.write(this.#roomId, this.#name, frame, this.size, onLoss)
     this.size += frame.length
   }
 
+  restoreIfLost() {
+    if (!this.size || this.exists) return
+    this.#replacedMs = -Infinity
+    this.onLoss()
+  }
+
   remove() {
+    this.size = 0
     this.#replacedMs = -Infinity
     if (this.exists) this.#copies.remove(this.#name)
   }

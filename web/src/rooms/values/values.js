@@ -148,7 +148,9 @@ export class Values {
   /** @param {string} name */
   #createQueue(name) {
     const { reads, roomKey, server, setbacks } = this
-    return new CallQueue(new Register(server.network, roomKey, name, reads, setbacks), this.#slots)
+    const register = new Register(server.network, roomKey, name, reads, setbacks)
+    this.copies?.openValue(register) // our changes update the copy, also without a listener
+    return new CallQueue(register, this.#slots)
   }
 
   /**
