@@ -147,6 +147,30 @@ revisit('a whole list reads on from its cursor', async ({ stage, room, disk, ser
   assert.ok(service.sentBytes < 2000, `${service.sentBytes} bytes`)
 })
 
+for (const [what, news, others, isReadOn] of [
+  ['nothing new', 0, 0, true],
+  ['one new event', 1, 0, true],
+  ['many events of other names', 1, 60, true],
+  ['more new events than it shows', 30, 0, false]
+]) {
+  const way = isReadOn ? 'reads on from its cursor' : 'is read anew'
+  scenario(`after ${what}, a list with latest ${way}`, async ({ stage, room, service }) => {
+    const disk = memoryDisk()
+    await stage.sendAll(room, 'a', range(20))
+    await stage.wait((await visit(stage, disk, { latest: 20 })).room.close())
+    await stage.sendAll(room, 'b', range(others))
+    await stage.sendAll(room, 'a', range(news))
+    service.sentBytes = 0
+
+    const { lists } = await visit(stage, disk, { latest: 20 })
+
+    const records = service.sentBytes / service.records[0].bytes.length
+    assert.ok(records < (isReadOn ? news : 24) + 5, `${records} records`)
+    assert.deepEqual(dataOf(lists[1]), [...range(20), ...range(news)].slice(-20))
+    assert.equal(lists[1].includes(lists[0].at(-1)), isReadOn)
+  })
+}
+
 revisit('a list that stays connected notices an expiry too', async ({ stage, disk }) => {
   const room = await stage.enter(disk, { localFirst: true })
   const { waiters } = room.client.network.log
@@ -361,7 +385,93 @@ for (const [what, change, last] of [
   })
 }
 
+reboot('our change enters the copy, also without a listener', async ({ stage, disk }) => {
+  const room = await stage.enter(disk, { localFirst: true })
+
+  await stage.wait(Promise.all([room.setValue('a', 'new'), room.setValue('b', 1), room.close()]))
+
+  assert.deepEqual(await describeOffline(stage, disk, VALUE), ['new (copy)'])
+  assert.equal(filesOf(disk).size, 1)
+})
+
+for (const [when, goOn] of [
+  ['within seconds', stage => stage.pass(11_000)],
+  ['at close()', (stage, device) => stage.wait(device.client.close())]
+]) {
+  reboot(`a value that found the disk full is written ${when}`, async ({ stage, room, disk }) => {
+    const { room: device } = await visit(stage, disk, VALUE)
+    disk.isFull = true
+    for (const data of ['newer', 'newest']) await stage.wait(room.setValue('a', data))
+    await stage.pass(1000)
+
+    disk.isFull = false
+    await goOn(stage, device)
+
+    assert.deepEqual(await describeOffline(stage, disk, VALUE), ['newest (copy)'])
+  })
+
+  reboot(`a value that gave way to an event returns ${when}`, async ({ stage, disk }) => {
+    const { room: device } = await visit(stage, disk, VALUE)
+    stage.service.isFull = true // it has one log, so the event would replace the value
+    mock.method(disk, 'write', () => Promise.reject(new Error('ENOSPC')), { times: 1 })
+    await device.queue('b', 1)
+    assert.equal(filesOf(disk).size, 0)
+
+    await goOn(stage, device)
+
+    assert.deepEqual(await describeOffline(stage, disk, VALUE), ['old (copy)'])
+  })
+}
+
+reboot('a value that is deleted while the disk is full stays so', async ({ stage, room, disk }) => {
+  const { room: device } = await visit(stage, disk, VALUE)
+  mock.method(disk, 'writeFiles', () => Promise.reject(new Error('ENOSPC')), { times: 1 })
+  await stage.wait(room.setValue('a', 'new'))
+  await stage.wait(room.deleteValue('a'))
+  await stage.pass(1000)
+
+  await stage.wait(device.client.close())
+
+  assert.deepEqual(await describeOffline(stage, disk, VALUE), [])
+})
+
 // --- format, damage and limits ---
+
+scenario('a list whose file has vanished is written whole', async ({ stage, room }) => {
+  const disk = memoryDisk()
+  await stage.sendAll(room, 'a', range(3))
+  const { room: page } = await visit(stage, disk)
+  disk.files.clear()
+
+  await stage.sendAll(page, 'a', [3, 4])
+
+  assert.deepEqual(await describeOffline(stage, disk), ['0,1,2,3,4 (copy)'])
+})
+
+revisit('the changes that 0.8.0 appends to a vanished file are no copy', async context => {
+  const { stage, disk } = context
+  const [[name, { length }]] = filesOf(disk)
+  const { room: page } = await visit(stage, disk)
+  await stage.sendAll(page, 'a', [3, 4])
+  await stage.wait(page.close())
+
+  filesOf(disk).set(name, filesOf(disk).get(name).slice(length))
+
+  assert.ok(filesOf(disk).get(name).length)
+  assert.deepEqual(await describeOffline(stage, disk), [])
+})
+
+revisit('a list that found the disk full is written at close()', async ({ stage, room, disk }) => {
+  const { room: device } = await visit(stage, disk)
+  disk.isFull = true
+  await stage.sendAll(room, 'a', [3])
+  await stage.pass(1000)
+  disk.isFull = false
+
+  await stage.wait(device.close())
+
+  assert.deepEqual(await describeOffline(stage, disk), ['0,1,2,3 (copy)'])
+})
 
 scenario('the copies of 0.8.0 still open', async ({ stage }) => {
   const files = Object.entries(VECTORS.javascript).map(([name, text]) => [

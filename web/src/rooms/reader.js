@@ -22,6 +22,8 @@ import { abortable, onExpiry, until } from './waiting.js'
 const RECENT_MAX = 8192 // IDs, to drop repeats: more than an outbox holds
 const OTHERS_MAX = 10_000 // records of other names in one look back
 const PAGE_GROWTH = 4
+const SAMPLE_PART = 1 / 5 // of the wanted events
+const SHARE_MIN = 1 / 8 // the round trip of a page costs as much as this part of its records
 const OWN_SKEW_MS = 60_000 // of our clock, which stands in for that of a 0.3.0 server
 const NO_EVENT = '0'.repeat(64)
 
@@ -41,9 +43,19 @@ const NO_EVENT = '0'.repeat(64)
  * @property {RoomEvent} [event]
  * @property {number} [committedMs]  of the event
  * @property {Gap} [gap]
+ * @property {boolean} [isRepeat]  of a recent event
  * @property {boolean} [isFirst]  its cursor stands for 'start'
  * @property {boolean} [endsPage]
  * @property {boolean} [isAtEnd]  of the log
+ */
+
+/**
+ * @typedef {object} Found
+ * @property {ReturnType<typeof toList>} events  oldest first
+ * @property {string} [before]  continues the search
+ * @property {string} end  of the log
+ * @property {Gap} [gap]
+ * @property {boolean} hasExpired  the search has reached removed records
  */
 
 /** @param {number} position */
@@ -69,6 +81,15 @@ function findGap(after, page) {
   const code = positionOf(cursorBefore(page)) > positionOf(after) ? 'expired' : 'restored'
   return { code, nextMs: page.records[0]?.committedMs }
 }
+
+/**
+ * Compares the records that each way downloads. The server filters `read` by name, but not `back`.
+ * @param {number} behind  the records up to the end of the log
+ * @param {number} share  of the reader's names in them
+ * @param {number} count  of the wanted events
+ */
+const isLookingBackCheaper = (behind, share, count) =>
+  Math.min(count / share, count + OTHERS_MAX) < behind * Math.max(share, SHARE_MIN)
 
 /** @internal */
 export class Reader {
@@ -250,7 +271,8 @@ export class Reader {
       record.bytes ?? (head && (await this.#persist(() => this.archive.download(record))))
     if (!bytes) return { cursor, gap: this.#noteGap() }
     const message = openRecord(this.archive, bytes)
-    if (!message || !this.#admit(message.trace.id)) return { cursor }
+    if (!message) return { cursor }
+    if (!this.#admit(message.trace.id)) return { cursor, isRepeat: true }
     const event = toEvent(name, message, cursor)
     free(message)
     return { cursor, event, committedMs: record.committedMs }
@@ -346,10 +368,10 @@ export class Reader {
   }
 
   /**
-   * The newest events, oldest first. `before` continues the search, and `end` is the log's end.
-   * `hasExpired` says that the search has reached removed records.
+   * The newest events.
    * @param {number} count
    * @param {string} [before]  a cursor
+   * @returns {Promise<Found>}
    */
   async lookBack(count, before) {
     /** @type {RoomEvent[]} */
@@ -379,6 +401,62 @@ export class Reader {
     }
     const hasExpired = !more && events.length < count && floor > 0
     return { events: toList(events.reverse(), !hasStopped && !gap), before, end, gap, hasExpired }
+  }
+
+  /**
+   * Gets the result of lookBack() from a local copy and the records after it. Returns null if the
+   * copy cannot serve, or if looking back is cheaper.
+   * @param {number} count
+   * @param {import('./local/list.js').List} kept
+   * @returns {Promise<Found | null>}
+   */
+  async readOn(count, kept) {
+    const [floor, news] = await Promise.all([this.findFloor(), this.#readNews(count, kept.cursor)])
+    if (!news) return null
+    const { end } = news
+    const since = Math.max(kept.since, floor)
+    const retained = [...kept.events, ...news.events].filter(
+      each => positionOf(each.cursor) > since
+    )
+    const events = toList(retained.slice(-count), true)
+    const hasRepeat = new Set(retained.map(({ id }) => id)).size < retained.length
+    if (hasRepeat) return null
+    if (events.length === count) return { events, before: events[0].cursor, end, hasExpired: false }
+    const hasSearchedAll = since === floor
+    if (!hasSearchedAll && positionOf(end) - since < OTHERS_MAX) return null
+    const before = positionOf(end) > floor ? cursorAt(since + 1) : undefined
+    return { events, before, end, hasExpired: hasSearchedAll && floor > 0 }
+  }
+
+  /**
+   * The newest events after a cursor. Returns null at a gap or a repeat, which a look back treats
+   * differently, and as soon as that is cheaper. So the first page is only a small sample.
+   * @param {number} count
+   * @param {string} after
+   */
+  async #readNews(count, after) {
+    const { names } = this.archive
+    let limit = Math.min(Math.ceil(count * SAMPLE_PART), PAGE_RECORDS_MAX)
+    const readPage = () => this.#page({ op: 'read', after, limit, names })
+    const [first, head] = await Promise.all([readPage(), this.#page({ op: 'back', limit: 0 })])
+    /** @type {RoomEvent[]} */
+    let events = []
+    for (let page = first; !page.gap; page = await readPage()) {
+      const found = []
+      for (const record of page.records) {
+        const { event, gap, isRepeat } = await this.#open(record)
+        if (gap || isRepeat) return null
+        if (event) found.push(event)
+      }
+      events = events.concat(found).slice(-count)
+      const behind = positionOf(head.cursor) - positionOf(page.cursor)
+      if (!page.more || behind <= 0) return { events, end: page.cursor }
+      const share = found.length / (positionOf(page.cursor) - positionOf(after))
+      if (isLookingBackCheaper(behind, share, count)) return null
+      after = page.cursor
+      limit = Math.min(PAGE_GROWTH * limit, PAGE_RECORDS_MAX)
+    }
+    return null
   }
 }
 

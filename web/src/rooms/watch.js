@@ -42,6 +42,7 @@ export class Watch {
   #own = new Map()
   /** @type {string | undefined} */
   #before // where older() continues; there is nothing older without it
+  #since = Infinity // the position after which the list is what a look back would find
   #isLookingBack = false
   #hasNews = true // the first list is due even if it is empty
   #isSynced = false // the last page has reached the end of the log
@@ -81,6 +82,7 @@ export class Watch {
     const kept = copy && (await copy.load())
     this.reader.signal.throwIfAborted()
     this.#copy = copy
+    copy?.onLoss(() => this.#saveSoon())
     this.sender.watchers.add(this.#noteOwn)
     for (const entry of this.sender.entries) this.#noteOwn(entry)
     if (kept) this.#hold(kept.events.concat(kept.own), kept.expired)
@@ -93,6 +95,7 @@ export class Watch {
    */
   async #read(latest, kept) {
     if (kept?.cursor && latest === undefined) await this.#resume(kept)
+    else if (kept?.since < Infinity) await this.#resumeLatest(latest, kept)
     for (;;) {
       const after = latest === undefined ? 'start' : (await this.#lookBack(this.reader, latest)).end
       await this.#follow(after)
@@ -121,6 +124,18 @@ export class Watch {
   }
 
   /**
+   * @param {number} latest
+   * @param {import('./local/list.js').Kept} kept
+   */
+  async #resumeLatest(latest, kept) {
+    const found = await this.reader.readOn(latest, kept)
+    if (!found) return this.reader.forgetEvents()
+    this.#prepend(found)
+    this.#endLookBack()
+    await this.#follow(found.end)
+  }
+
+  /**
    * Returns only with `localFirst`, when the list must be read again after a gap.
    * @param {string} after
    * @param {boolean} [isResumed]  from the copy, whose gap loses nothing that a new list would have
@@ -128,8 +143,9 @@ export class Watch {
   async #follow(after, isResumed = false) {
     let isLoading = after === 'start' // the next attempt would meet the same lost records
     for await (const step of this.reader.follow(after)) {
-      const { cursor, event, gap, isFirst, endsPage, isAtEnd } = step
+      const { cursor, event, gap, isRepeat, isFirst, endsPage, isAtEnd } = step
       const isBroken = gap?.code === 'restored' || (gap?.code === 'expired' && !isLoading)
+      if (gap || isRepeat || this.#ids.has(event?.id)) this.#since = Infinity
       if (gap || (isFirst && positionOf(cursor) > 0)) this.#noteExpiry()
       if (gap && !(isBroken && isResumed && this.#held)) await this.gaps.call(gap)
       if (isBroken && this.#copy) return this.#startAgain()
@@ -170,6 +186,7 @@ export class Watch {
   async #dropRemoved() {
     this.#floorConnection = this.reader.log.connection
     const floor = await this.reader.findFloor()
+    this.#since = Math.max(this.#since, floor)
     const removed = this.#stored.filter(({ cursor }) => positionOf(cursor) <= floor)
     if (removed.length || (floor > 0 && !this.#before)) this.#noteExpiry()
     if (!removed.length) return
@@ -210,7 +227,8 @@ export class Watch {
     queueMicrotask(() => {
       this.#isSaveDue = false
       const own = [...this.#own.values()]
-      const list = { events: this.#stored, cursor: this.#cursor, expired: this.#hasExpired }
+      const { events, expired } = this.#live
+      const list = { events, expired, cursor: this.#cursor, since: this.#since }
       this.#copy.save(own, this.#isSynced && this.#cursor ? list : null)
     })
   }
@@ -220,6 +238,7 @@ export class Watch {
     this.reader.stop()
     this.listener.close()
     this.gaps.close()
+    this.#copy?.restoreIfLost()
   }
 
   /**
@@ -244,37 +263,48 @@ export class Watch {
     this.#isLookingBack = true
     try {
       const found = await reader.lookBack(count, this.#before)
-      if (!this.#before) this.#startAt(found.end)
-      if (found.gap || found.hasExpired) this.#noteExpiry()
-      this.#before = found.before
-      this.#stored = this.#admit(found.events).concat(this.#stored)
-      if (found.gap) this.gaps.replace(found.gap)
-      this.#saveSoon()
-      this.#showNews()
+      this.#prepend(found)
       return found
     } finally {
-      this.#isLookingBack = false
-      reader.log.waiters.notify()
+      this.#endLookBack()
     }
   }
 
-  /** @param {string} end  of the log, when the newest events were read */
-  #startAt(end) {
-    this.#cursor = end === 'start' ? START : end
+  #endLookBack() {
+    this.#isLookingBack = false
+    this.reader.log.waiters.notify()
+  }
+
+  /** @param {import('./reader.js').Found} found */
+  #prepend(found) {
+    if (!this.#before) this.#startAt(found)
+    if (found.gap || found.hasExpired) this.#noteExpiry()
+    if (found.gap) this.#since = Infinity
+    this.#before = found.before
+    this.#stored = this.#admit(found.events).concat(this.#stored)
+    if (found.gap) this.gaps.replace(found.gap)
+    this.#saveSoon()
+    this.#showNews()
+  }
+
+  /** @param {import('./reader.js').Found} newest */
+  #startAt({ before, end }) {
+    this.#dropOwnThrough(end === 'start' ? START : end)
+    this.#since = before ? positionOf(before) - 1 : positionOf(this.#cursor)
     this.#floorConnection = this.reader.log.connection
     this.#held = null
     this.#setSynced(true)
   }
 
   /**
-   * Returns the events that are not listed yet.
-   * @param {import('./schema.js').RoomEvent[]} events
+   * Returns the events that are not listed yet. Those from the copy stay the same objects.
+   * @param {(import('./schema.js').RoomEvent | Watched)[]} events
    */
   #admit(events) {
     const news = events.filter(({ id }) => !this.#ids.has(id))
     for (const { id } of news) this.#ids.add(id)
     if (news.length) this.#hasNews = true
-    const admitted = news.map(event => ({ ...event, pending: false }))
+    const admitted = news.map(event => ('pending' in event ? event : { ...event, pending: false }))
     this.#copy?.remember(admitted)
     return admitted
   }

@@ -4,6 +4,7 @@
  *
  * Invariants:
  *   - The cursor is the reader's, and `events` has exactly the listed events up to it.
+ *   - With `latest`, those are the newest ones, and none is missing after the position `since`.
  *   - Our other events are in `own` from the moment they are queued, so they stay listed even if
  *     they leave the outbox while nobody watches.
  *   - Tabs append to the same file. A change counts only where it continues those before it.
@@ -25,6 +26,7 @@ const UNSAVED_RECORDS_MAX = 256 // of other names, before the cursor alone is wo
  * @property {Watched[]} events
  * @property {string} [cursor]  none until the server's list was complete once
  * @property {boolean} expired
+ * @property {number} since  Infinity if a list with `latest` must be read anew
  */
 
 /** @typedef {List & {own: Watched[]}} Kept */
@@ -39,10 +41,19 @@ const listAfter = (events, cursor) =>
  */
 const hasPassed = (cursor, after) => cursor === after || positionOf(cursor) > positionOf(after)
 
+/**
+ * Release 0.8.0 appends even if the file has been deleted, which leaves only the later changes.
+ * @param {string} text
+ */
+function isWholeList(text) {
+  const { after, expired } = JSON.parse(text.split('\n', 1)[0])
+  return after === undefined && expired !== undefined
+}
+
 /** @internal */
 export class ListCopy {
   /** @type {List} */
-  #list = { events: [], expired: false } // as in the file
+  #list = { events: [], expired: false, since: Infinity } // as in the file
   /** @type {Map<string, Watched>} */
   #own = new Map() // as in the file, by ID
   /** @type {Set<string>} */
@@ -67,18 +78,31 @@ export class ListCopy {
 
   /** @returns {Promise<Kept | null>} */
   async load() {
-    for (const text of await this.#copy.read()) this.#apply(text)
+    const texts = await this.#copy.read()
+    if (texts.length && !isWholeList(texts[0])) this.#copy.remove()
+    else for (const text of texts) this.#apply(text)
     const { events, cursor, expired } = this.#list
     for (const { id } of this.#own.size ? events : []) this.#own.delete(id)
     this.#list.events = events.slice(-this.#latest)
     if (!cursor && !this.#own.size) return null
-    return { events: this.#list.events, cursor, expired, own: [...this.#own.values()] }
+    const oldest = events.at(-this.#latest) // a full list may have dropped those before it
+    const since = Math.max(this.#list.since, oldest ? positionOf(oldest.cursor) - 1 : 0)
+    return { events: this.#list.events, cursor, expired, since, own: [...this.#own.values()] }
+  }
+
+  /** @param {() => void} save  is called if the file has lost a change */
+  onLoss(save) {
+    this.#copy.onLoss = save
+  }
+
+  restoreIfLost() {
+    this.#copy.restoreIfLost()
   }
 
   /** @param {string} text  one change */
   #apply(text) {
     const [header, ...lines] = text.split('\n')
-    const { after, cursor, expired, own, dropped } = JSON.parse(header)
+    const { after, cursor, expired, since, own, dropped } = JSON.parse(header)
     const list = this.#list
     if (cursor && !hasPassed(list.cursor, after)) return
     const items = lines.map(line => this.#parse(line))
@@ -86,6 +110,7 @@ export class ListCopy {
     for (const event of items.slice(0, own)) this.#own.set(event.id, event)
     if (!cursor || (list.cursor && hasPassed(list.cursor, cursor))) return
     for (const event of listAfter(items.slice(own), list.cursor)) list.events.push(event)
+    list.since = Math.max(list.cursor ? list.since : 0, since ?? Infinity)
     Object.assign(list, { cursor, expired })
   }
 
@@ -139,9 +164,9 @@ export class ListCopy {
    * Leaves out the events of a page that the reader has not finished.
    * @param {List} list
    */
-  #cut({ events, cursor, expired }) {
-    const end = events.length - listAfter(events, cursor).length
-    return { events: events.slice(Math.max(0, end - this.#latest), end), cursor, expired }
+  #cut(list) {
+    const end = list.events.length - listAfter(list.events, list.cursor).length
+    return { ...list, events: list.events.slice(Math.max(0, end - this.#latest), end) }
   }
 
   /** @param {Watched[]} events */
@@ -164,8 +189,9 @@ export class ListCopy {
   }
 
   /** @param {List} list */
-  #isContinuedBy({ events, cursor, expired }) {
+  #isContinuedBy({ events, cursor, expired, since }) {
     const saved = this.#list
+    if (since < saved.since) return false
     const continued = saved.events.concat(listAfter(events, saved.cursor)).slice(-this.#latest)
     if (!hasPassed(cursor, saved.cursor) || Boolean(cursor) !== Boolean(saved.cursor)) return false
     if (expired !== saved.expired || events.length !== continued.length) return false
@@ -183,7 +209,8 @@ export class ListCopy {
     const dropped = [...this.#own.keys()].filter(id => !own.has(id))
     const isFar = positionOf(list.cursor) - positionOf(after) >= UNSAVED_RECORDS_MAX
     if (!events.length && !changed.length && !dropped.length && !isFar) return
-    const range = list.cursor === after ? {} : { after, cursor: list.cursor, expired: list.expired }
+    const { cursor, expired, since } = list
+    const range = cursor === after ? {} : { after, cursor, expired, since }
     this.#copy.append(this.#toText({ ...range, dropped }, changed, events))
     this.#list = list
     this.#own = own
@@ -194,8 +221,8 @@ export class ListCopy {
    * @param {Map<string, Watched>} own
    */
   #replace(list, own) {
-    const { events, cursor, expired } = list
-    this.#copy.replace(this.#toText({ cursor, expired, dropped: [] }, [...own.values()], events))
+    const { events, ...header } = list
+    this.#copy.replace(this.#toText({ ...header, dropped: [] }, [...own.values()], events))
     this.#list = list
     this.#own = own
   }
