@@ -26,7 +26,6 @@ from srpnode.peer.options import RANGES
 from srpnode.peer.subcluster import Subcluster
 from srpnode.rooms.keys import fingerprint
 
-SECOND_ADDRESS_S = 1.0
 TOKEN_BYTES_MAX = 1024
 
 Given = ParamSpec("Given")
@@ -118,19 +117,12 @@ async def opened(
     via: Sequence[Via], clock: Clock, cluster_id: bytes, **more: Any
 ) -> AsyncIterator[Network]:
     """Starts a peer of a cluster from the peers in `via`. Raises OperatorError, NetworkError."""
-    too_few = OperatorError(
-        "two different peers are needed: name a second one with --via HOST:PORT"
-    )
     if not via and not more.get("lan"):
-        raise too_few
+        raise OperatorError("no node is known: name one with --via HOST")
     peers = [at if isinstance(at, str) else format_endpoint(*at) for at in via]
     _, least_s, most_s = RANGES["timeout_s"]
     more["timeout_s"] = round(min(max(clock.left_s(), least_s), most_s), 2)  # errors quote it
     async with await network(cluster_id=cluster_id, peers=peers, **more) as net:
-        try:  # a single name may have several addresses
-            await net.wait_for_nodes(SECOND_ADDRESS_S, nodes=2)
-        except NetworkError:
-            raise too_few from None
         yield net
 
 

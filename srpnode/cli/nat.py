@@ -47,6 +47,7 @@ ONE_ADDRESS = (
     "both peers have one address: an address-restricted NAT looks like an open one (15 like 31). "
     "Name a second peer at another address"
 )
+ONE_PEER = "only one peer answers: open the port of the other, or name a second one with --via"
 TWO_ADDRESSES = (
     "the two peers see different addresses of ours: several uplinks, or a NAT address pool"
 )
@@ -94,7 +95,10 @@ async def _discover(via: Sequence[Via], clock: Clock) -> dict[str, Any]:
     cluster_id = Encryption.create_cluster_id()
     async with opened(via, clock, cluster_id, tcp_fallback=False, history=False) as net:
         net.on("#error", lambda _: None)  # NAT discovery needs no token
-        return describe(await net.discover(clock.left_s()))
+        info = await net.discover(clock.left_s())
+    if len({reflector.peer for reflector in info.reflectors}) == 1:
+        return _unknown(ONE_PEER)
+    return describe(info)
 
 
 def _unknown(reason: str) -> dict[str, Any]:

@@ -60,13 +60,21 @@ cdef inline void read_gauges(State *s, Gauges *g) noexcept nogil:
     g.unvalidated_per_second = admission.allowed_per_second(s)
     srp.memcpy(g.summary, s.cache.top, 20)
 
-cdef inline int32_t greet(State *s, srp.Endpoint at) noexcept nogil:
-    """Pings an endpoint known from before a restart. Its answer validates it."""
+cdef inline int32_t greet(State *s, srp.Endpoint at, const uint8_t *ids) noexcept nogil:
+    """Pings an endpoint known from before a restart. Its answer validates it.
+
+    ids: of a cluster and a subcluster, for a connection ping; or NULL
+    """
     cdef output.Writer w
     cdef uint32_t allowance = 1
+    cdef bint is_written
     ipv6.adopt(s, &at)
-    return 0 if validation.write_question(s, &w, at, True) \
-        and output.probe(s, at, w.data, w.size, &allowance) else -srp.ENOBUFS
+    if ids == NULL:
+        is_written = validation.write_question(s, &w, at, True)
+    else:
+        reflection.assume_nat_type(s)
+        is_written = validation.write_greeting(s, &w, at, ids, ids + 32)
+    return 0 if is_written and output.probe(s, at, w.data, w.size, &allowance) else -srp.ENOBUFS
 
 cdef inline int32_t send_own(State *s, uint32_t kind, const uint8_t *data,
                              uint32_t size) noexcept nogil:
@@ -148,7 +156,9 @@ cdef inline int32_t execute(State *s, uint32_t kind, void *data, uint32_t size) 
     elif kind == commands.GAUGES and size == sizeof(Gauges):
         read_gauges(s, <Gauges *>data)
     elif kind == commands.GREET and size == sizeof(srp.Endpoint):
-        return greet(s, (<srp.Endpoint *>data)[0])
+        return greet(s, (<srp.Endpoint *>data)[0], NULL)
+    elif kind == commands.GREET and size == sizeof(srp.Endpoint) + 64:
+        return greet(s, (<srp.Endpoint *>data)[0], <uint8_t *>data + sizeof(srp.Endpoint))
     elif kind == commands.ASSIGN and size == sizeof(srp.Endpoint):
         reflection.assign(s, (<srp.Endpoint *>data)[0])
         paths.on_network_change(s)

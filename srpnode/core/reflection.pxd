@@ -17,6 +17,10 @@ what the firewall checks:
 
 If both reflectors have one address, the last two cases look the same. The timeouts are those of the
 reference peer.
+
+A client that finds no second reflector within five seconds asks the first in both roles. That shows
+its endpoint, but neither a symmetric nor an open NAT. So such a result never replaces that of two
+reflectors, and the discovery is repeated as soon as two bootstrap nodes answer.
 """
 from libc.stdint cimport int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 
@@ -40,6 +44,7 @@ cdef enum:
     RETRY_US = 256000
     RETRIES = 16
     GATHER_US = 100000          # for further nodes, so that the reflectors have two addresses
+    PATIENCE_US = 5000000       # for a second reflector; long enough for a lossy link
     PROBED_S = 300              # our NAT may let in answers to the probe socket for that time
     LOOK = 64                   # peers looked at for a reflector, and peers that are told our type
     AGAIN_US = 10000000         # between two checks whether anybody is still heard
@@ -52,6 +57,7 @@ cdef inline void restart(State *s) noexcept nogil:
     if s.reflection.wanted:
         s.reflection.stage = SEARCH
         s.reflection.retries = 0
+        s.reflection.settle_us = 0
         s.reflection.due_us = s.now.us
         state.wake(s, state.REFLECT, s.now.us)
 
@@ -61,9 +67,19 @@ cdef inline void enter(State *s, uint8_t stage, int64_t timeout_us) noexcept nog
     state.wake(s, state.REFLECT, s.reflection.due_us)
 
 cdef inline void hurry(State *s) noexcept nogil:
-    """A node has answered: a search that has backed off goes on."""
-    if s.reflection.stage == SEARCH and s.bootstrap.up >= 2:
-        enter(s, SEARCH, min(s.reflection.due_us - s.now.us, <int64_t>GATHER_US))
+    """A node has answered: a search that has backed off goes on, or one reflector gets a second."""
+    cdef const Reflection *r = &s.reflection
+    if s.bootstrap.up < 2:
+        return
+    if r.stage == SEARCH:
+        enter(s, SEARCH, min(r.due_us - s.now.us, <int64_t>GATHER_US))
+    elif r.stage == IDLE and r.ready and not r.is_compared and not r.is_assigned:
+        restart(s)
+
+cdef inline void assume_nat_type(State *s) noexcept nogil:
+    """A connection ping needs a NAT type. Nobody chooses a peer of this type as a reflector."""
+    if not srp.nat_is_valid(s.me.nat_type):
+        s.me.nat_type = srp.NAT_INDEPENDENT | srp.NAT_KNOWN_PORT
 
 cdef inline void search_again(State *s) noexcept nogil:
     s.reflection.retries = s.reflection.retries + 1 if s.reflection.retries < RETRIES else 1
@@ -131,6 +147,26 @@ cdef inline srp.Peer *choose_reflectors(State *s, uint32_t candidates) noexcept 
     s.reflection.reflector[1] = srp.handle_of(&s.peers, second)
     return first
 
+cdef inline srp.Peer *settle_for_one(State *s) noexcept nogil:
+    """Chooses one reflector for both roles, once we have waited for a second. Else returns NULL."""
+    cdef Reflection *r = &s.reflection
+    cdef uint32_t n = min(s.peers.indexed_count + s.peers.live_count, <uint32_t>LOOK)
+    cdef srp.Peer *p = choose_first(s, 0, n) if s.is_client and not r.is_compared else NULL
+    if p == NULL:
+        r.settle_us = 0
+        return NULL
+    if r.settle_us == 0:
+        r.settle_us = s.now.us + PATIENCE_US
+        r.retries = 0  # the second gets several pings in that time
+    if s.now.us < r.settle_us:
+        return NULL
+    r.reflector[0] = srp.handle_of(&s.peers, p)
+    r.reflector[1] = r.reflector[0]
+    return p
+
+cdef inline bint has_one_reflector(const Reflection *r) noexcept nogil:
+    return r.reflector[0] == r.reflector[1]
+
 # --- asking ---
 
 cdef inline void draw_id(State *s) noexcept nogil:
@@ -191,6 +227,8 @@ cdef inline void search(State *s) noexcept nogil:
     cdef srp.Peer *p = choose_reflectors(s, s.peers.indexed_count)
     if p == NULL:
         p = choose_reflectors(s, s.peers.indexed_count + s.peers.live_count)
+    if p == NULL:
+        p = settle_for_one(s)
     if p != NULL:
         s.counter[counters.REFLECTIONS] += 1
         draw_id(s)
@@ -220,6 +258,7 @@ cdef inline void finish(State *s) noexcept nogil:
     srp.memcpy(s.me.address6, seen.addr6, 16)
     s.me.port = seen.port
     s.reflection.ready = True
+    s.reflection.is_compared = not has_one_reflector(&s.reflection)
     s.heartbeat.heard_us = s.now.us
     enter(s, IDLE, AGAIN_US)
     state.wake(s, state.BOOTSTRAP, s.now.us)
@@ -323,6 +362,9 @@ cdef inline bint take_pong(State *s, const Packet *packet) noexcept nogil:
     r.seen[0 if who == FIRST else 1] = ipv6.named_in(s, packet)
     note_mapping(s, srp.peer_of(&s.peers, r.reflector[0 if who == FIRST else 1]), packet)
     r.answers |= who
+    if has_one_reflector(r):
+        r.seen[1] = r.seen[0]
+        r.answers = BOTH
     if r.answers != BOTH:
         enter(s, SECOND, SECOND_ANSWER_US)
         return True

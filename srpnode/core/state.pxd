@@ -486,10 +486,12 @@ ctypedef struct Reflection:
     uint8_t knocks
     bint dependent
     bint again                  # missing knocks were requested a second time
+    bint is_compared            # the last result is that of two reflectors
     char id[13]
     uint32_t reflector[2]       # handles; our probe socket talks only to the first
     srp.Endpoint seen[2]        # our endpoint as each reflector sees it
     uint16_t probe_port         # of our probe socket, seen from outside
+    int64_t settle_us           # from then on, one reflector is enough; 0: none has answered
     int64_t due_us
 
 # A prepared pong. Only a few fields change from one answer to the next.

@@ -20,7 +20,7 @@ class NoPeersError(NetworkError, ValueError):
 
 
 class NotReadyError(NetworkError, TimeoutError):
-    """Fewer than two bootstrap nodes responded in time."""
+    """The peer did not learn its address in time: no bootstrap node responded."""
 
 
 class UnreachableError(NetworkError):

@@ -77,7 +77,7 @@ class Network(Emitter):
 
     @property
     def online(self) -> bool:
-        """False until #ready, and from #offline (no bootstrap node responds) to the next #ready."""
+        """False until #ready, and while no bootstrap node responds (#offline)."""
         return self._parts.status.online or self._parts.estimate_info() is not None
 
     @property
@@ -362,7 +362,7 @@ async def network(**options: Unpack[Options]) -> Network:
     While another peer has the `state` folder, it waits up to `timeout_s`.
     The peer belongs to the running event loop: calls from elsewhere raise RuntimeError.
 
-    Raises NoPeersError, UnreachableError (no two bootstrap nodes respond), KeyLengthError,
+    Raises NoPeersError, UnreachableError (no bootstrap node responds), KeyLengthError,
     StateError, NetworkError.
     """
     options = complete(options)

@@ -33,7 +33,7 @@ class Options(TypedDict, total=False):
     publish_per_minute  the rate limit for published packets, or 0 for none; by default the rate
                         that the bootstrap nodes accept
     privileged_ports    whether to contact peers on ports below 1024
-    timeout_s           how long network() waits for two bootstrap nodes to respond, or for
+    timeout_s           how long network() waits for a bootstrap node to respond, or for
                         another peer to release `state`
     metered             whether to save traffic by carrying no packets of other rooms
     local_addresses     whether to offer members this peer's LAN and IPv6 addresses as paths

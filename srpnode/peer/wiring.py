@@ -70,7 +70,9 @@ from srpnode.peer.transport.status import Info, Reflector, Status
 if TYPE_CHECKING:
     from srpnode.peer.transport.lan import Lan
 
-NODES_FIRST_S = 3.0  # before a peer without rooms turns to its saved peers
+GREETING_S = 3.0  # between two greetings of saved peers; the nodes get that long to answer first
+GREETINGS = 20
+NO_ROOM = bytes(32)
 PUBLISH_PER_MINUTE = 900  # for each indexed peer; nodes accept 1024 from one endpoint
 
 
@@ -128,7 +130,7 @@ class Wiring:
 
     def start(self) -> None:
         """The part of construction that needs a running event loop."""
-        saved_peers = self.state.get("peers", []) if self.state else []
+        self._saved_peers = self.state.get("peers", []) if self.state else []
         me = self.me
         self._home.enter()
         self._runner.loop = asyncio.get_running_loop()
@@ -170,7 +172,7 @@ class Wiring:
             self._start_peer()
         self.is_started = True
         self._start_tasks()
-        for address, port in saved_peers:
+        for address, port in self._saved_peers:
             core.add_acquaintance(address, port)
 
     def _start_tasks(self) -> None:
@@ -195,25 +197,38 @@ class Wiring:
         start("TCP fallback", partial(self.fallback.run, self.core, flows))
         if self.lan:
             start("LAN discovery", partial(self.lan.run, self.status.on_lan))
-        if self.state and (self.bootstrap.entries or self.bootstrap.services):
-            start("offline warning", self._warn_if_offline)
+        if self.bootstrap.entries or self.bootstrap.services:
+            start("offline warning", self._warn_of_silence)
             start("known peers", self._greet_if_alone)
 
     async def _greet_if_alone(self) -> None:
-        """Without a room or a node, saved peers are the only way in. A room decides by itself."""
-        await asyncio.sleep(NODES_FIRST_S)
-        if not self.bootstrap.answering and not self.rooms.joined:
-            with contextlib.suppress(NetworkError):
-                self.core.greet_acquaintances()
+        """Until a node answers, saved peers are the only way in. Each round names another room.
 
-    async def _warn_if_offline(self) -> None:
-        """network() does not wait for this peer's nodes, so it cannot raise the reason."""
+        A greeting shows our address, so a peer whose rooms are all without presence sends none.
+        """
+        greetings = 0
+        while self._saved_peers and greetings < GREETINGS:
+            await asyncio.sleep(GREETING_S)
+            if self.bootstrap.answering:
+                return
+            if rooms := list(self.rooms.present) if self.rooms.joined else [NO_ROOM]:
+                room = rooms[greetings % len(rooms)]
+                for address, port in self._saved_peers:
+                    self.core.connect((address, port), self.me.cluster_id, room)
+                greetings += 1
+
+    async def _warn_of_silence(self) -> None:
+        """network() has returned without these nodes, so it cannot raise the reason."""
         while reason := await self.bootstrap.explain_silence(float(self._options["timeout_s"])):
             if self.loop_watch.is_blocked:  # which has its own warning
                 continue
-            tcp = f" TCP failed too: {self.fallback.problem}" if self.fallback.problem else ""
-            text = "the peer is offline, keeps its events and keeps trying: %s%s"
-            logging.getLogger("srpnode").warning(text, reason, tcp)
+            if self.bootstrap.answering:
+                text = "only one bootstrap node answers, so more peers may need a relay: %s"
+                logging.getLogger("srpnode").warning(text, reason)
+            elif self.state:
+                tcp = f" TCP failed too: {self.fallback.problem}" if self.fallback.problem else ""
+                text = "the peer is offline, keeps its events and keeps trying: %s%s"
+                logging.getLogger("srpnode").warning(text, reason, tcp)
             return
 
     async def wait_for_nodes(self, timeout_s: float, nodes: int) -> None:

@@ -16,7 +16,7 @@ from dataclasses import replace
 
 from srpnode.errors import OperatorError
 from srpnode.peer.crypto import KeyPair
-from srpnode.peer.errors import NetworkError, NotReadyError, UnreachableError
+from srpnode.peer.errors import NotReadyError, UnreachableError
 from srpnode.peer.network import Network
 from srpnode.peer.options import TokenOption, complete
 from srpnode.peer.server import Handler
@@ -26,7 +26,6 @@ from srpnode.transfer.ticket import Kind, Ticket, derive, fingerprint_of, format
 
 HOST_S = 60.0  # after a crash of its node, a host may need a keep-alive of 30 s to join again
 NOTICE_S = 5.0
-SECOND_ADDRESS_S = 1.0
 SIDE_ROOMS = 12  # a node of version 0.2.0 keeps 15 rooms of a peer
 SIDE_ROOM_GUESTS = 3  # even in a crowded room, a restarted host is introduced to this many
 SIDE_ROOM_S = 0.5
@@ -45,7 +44,7 @@ async def started(
     keys: KeyPair | None = None,
     token: TokenOption = None,
 ) -> AsyncIterator[Network]:
-    """Starts a peer in the ticket's cluster. Raises OperatorError, NetworkError."""
+    """Starts a peer in the ticket's cluster. Raises NetworkError."""
     options = complete(
         {
             "cluster_id": derive("cluster", ticket.secret),
@@ -58,11 +57,6 @@ async def started(
     async with Network(options) as net:
         net.on("#error", lambda error: note(f"Refused: {error}") if net.info else None)
         await _wait_for_nodes(net, timeout_s or math.inf, note)
-        try:  # a single name may have several addresses
-            await net.wait_for_nodes(SECOND_ADDRESS_S, nodes=2)
-        except NetworkError:
-            text = "two different peers are needed: name a second one with --via HOST:PORT"
-            raise OperatorError(text) from None
         yield net
 
 

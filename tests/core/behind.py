@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Any
 
 from srpnode.core import codec
@@ -19,6 +20,7 @@ class Behind:
         self.nat_type = nat_type
         self.address = "203.0.113.5"
         self.lost: set[int] = set()  # sockets whose datagrams do not arrive
+        self.is_lost: Callable[[Sent], bool] = lambda ping: False
         self.world = client(nat_type=0, address=0, port=0, probe_port=0, siblings=HUBS)
 
     def outside_port(self, socket: int, hub: Peer) -> int:
@@ -51,7 +53,8 @@ class Behind:
     def carry(self, sent: list[Sent]) -> None:
         """Has the hubs answer pings, through the NAT."""
         for item in only(sent, codec.PING):
-            if item.to in {hub.endpoint for hub in HUBS} and item.socket not in self.lost:
+            is_lost = item.socket in self.lost or self.is_lost(item)
+            if item.to in {hub.endpoint for hub in HUBS} and not is_lost:
                 for data, socket in zip(self.answer(item), (item.socket, PROBE), strict=True):
                     if data is not None:
                         self.carry(self.world.send(item.to, data, socket=socket))

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import random
+
 import pytest
 
 from srpnode.core import codec
@@ -33,6 +35,55 @@ def test_lost_answers_delay_it(socket: int) -> None:
     assert nat.find_out(5) == ()
     nat.lost = set()
     assert nat.find_out(10)[1] == 15
+
+
+def behind_a_firewall(nat_type: int) -> Behind:
+    """It admits only the first hub."""
+    nat = Behind(nat_type)
+    nat.is_lost = lambda ping: ping.to == HUBS[1].endpoint
+    return nat
+
+
+@pytest.mark.parametrize(("nat_type", "guess"), [(5, 7), (7, 7), (15, 15), (31, 15)])
+def test_one_reflector_is_enough_until_the_second_answers(nat_type: int, guess: int) -> None:
+    nat = behind_a_firewall(nat_type)
+    assert nat.find_out(5) == ()
+    _, found, place, _ = nat.find_out(3)
+    assert (found, place) == (guess, (nat.address, nat.outside_port(MAIN, HUBS[0])))
+
+    nat.is_lost = lambda ping: False
+    assert nat.find_out(KEEP_ALIVE + 5)[1] == nat_type
+
+
+def test_a_peer_with_one_reflector_discovers_once_and_follows_its_address() -> None:
+    nat = behind_a_firewall(7)
+    nat.find_out()
+    assert nat.find_out(4 * KEEP_ALIVE) == ()
+    assert nat.world.node.counters()["reflections"] == 1
+
+    nat.address = "203.0.113.99"
+    assert nat.find_out(KEEP_ALIVE + 10)[2][0] == nat.address
+
+
+def test_one_reflector_does_not_overrule_two() -> None:
+    nat = Behind(5)
+    assert nat.find_out()[1] == 5
+    nat.is_lost = lambda ping: ping.to == HUBS[1].endpoint
+    assert nat.find_out(2 * KEEP_ALIVE) == ()
+    nat.world.node.reflect()
+    assert nat.find_out(KEEP_ALIVE) == ()
+
+
+@pytest.mark.parametrize("outage_s", [0, 20])
+@pytest.mark.parametrize("seed", range(10))
+def test_a_lossy_link_does_not_hide_a_symmetric_nat(seed: int, outage_s: int) -> None:
+    """The wait for the second reflector starts when the first answers."""
+    nat = Behind(5)
+    nat.is_lost = lambda ping: True
+    assert nat.find_out(outage_s) == ()
+    draw = random.Random(seed).random
+    nat.is_lost = lambda ping: draw() < 0.3
+    assert nat.find_out(60)[1] == 5
 
 
 def test_another_address_starts_a_new_discovery() -> None:

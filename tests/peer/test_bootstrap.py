@@ -8,12 +8,13 @@ from contextlib import AsyncExitStack
 import pytest
 
 from srpnode import UnreachableError, find_peers
-from tests.support.base.coroutines import asynchronous
+from tests.support.base.coroutines import aside, asynchronous
 from tests.support.base.waiting import DEADLINE_S, EXPIRING_S
 from tests.support.base.waiting import eventually_async as eventually
 
 pytestmark = pytest.mark.full
 
+KEY = bytes(range(32))
 unpinned = "{address}:{port}".format_map
 
 
@@ -44,7 +45,7 @@ async def test_pinned_names_work_beside_one_that_does_not_resolve(new_world, nam
 
 @asynchronous
 async def test_a_name_with_another_peer_id_than_the_pinned_one_is_refused(new_world, named):
-    peers = [named[0], {**named[1], "peerId": "0" * 64}]
+    peers = [{**named[1], "peerId": "0" * 64}]
     with pytest.raises(UnreachableError, match=f"its peer ID is {named[1]['peerId']}"):
         await new_world(AsyncExitStack()).peer(peers=peers, timeout_s=EXPIRING_S)
 
@@ -60,10 +61,55 @@ async def test_no_other_entry_replaces_a_pinned_peer_id(new_world, node, named):
 
 
 @asynchronous
-async def test_two_names_of_one_node_are_called_the_same_peer(new_world, node, named):
+async def test_two_names_of_one_node_are_called_the_same_peer(node, named):
     peers = [unpinned(named[0]), unpinned(node.entries[0].wire())]
     with pytest.raises(UnreachableError, match="are the same peer"):
-        await new_world(AsyncExitStack()).peer(peers=peers, timeout_s=EXPIRING_S)
+        await find_peers(peers, EXPIRING_S)
+
+
+async def meet(one, other):
+    """Returns when a direct message of `one` has reached `other`."""
+    heard = []
+    await eventually(lambda: one.peers and other.peers, "the members meet")
+    next(iter(other.peers.values())).on("hello", heard.append)
+    await next(iter(one.peers.values())).emit("hello", {"to": "you"})
+    await eventually(lambda: heard == [{"to": "you"}], lambda: heard)
+
+
+@asynchronous
+async def test_one_of_two_ports_is_enough_with_a_warning(new_world, node, caplog):
+    closed = f"{node.entries[1].address}:9"
+    async with AsyncExitStack() as stack:
+        world = new_world(stack)
+        member = await world.peer()
+        net = await world.peer(peers=[node.entries[0].endpoint, closed], timeout_s=10)
+        await net.ready(DEADLINE_S)
+        assert net.online
+        await meet(await net.subcluster(KEY), await member.subcluster(KEY))
+        await eventually(lambda: closed in caplog.text, "a warning")
+    assert "only one bootstrap node answers" in caplog.text
+
+
+@asynchronous
+async def test_a_saved_member_replaces_a_dead_server(new_world, start_node, tmp_path):
+    server = start_node()
+    peers = [entry.endpoint for entry in server.entries]
+    async with AsyncExitStack() as stack:
+        world = new_world(stack)
+        member = await world.peer(peers=peers)
+        there = await member.subcluster(KEY)
+        before = await world.peer(peers=peers, state=tmp_path)
+        await meet(await before.subcluster(KEY), there)
+        await eventually(lambda: member.peer_id in str(before.peers()), "a direct path")
+        await before.close()
+        await aside(server.close)
+
+        net = await world.peer(peers=peers, state=tmp_path)
+        await meet(await net.subcluster(KEY), there)
+        await net.ready(DEADLINE_S)
+
+        assert not net.online
+        assert [row["indexed"] for row in net.peers() if row["validated"]] == [False]
 
 
 @asynchronous

@@ -279,11 +279,12 @@ class TestBadInput:
         assert "Traceback" not in done.stderr.decode()
 
     @pytest.mark.full
-    def test_one_peer_is_not_enough(self, node: Introducer) -> None:
-        for words in (["nat"], ["publish", "e", "x", *WHERE]):
-            done = run(*words, "--via", node.entries[0].endpoint)
-            assert done.returncode == 1
-            assert "name a second one" in done.stderr.decode()
+    def test_one_peer_is_enough_except_for_the_nat_type(self, node: Introducer) -> None:
+        via = "--via", node.entries[0].endpoint
+        assert run("publish", "e", "x", *WHERE, *via).returncode == 0
+        done = run("nat", *via)
+        assert done.returncode == 1
+        assert "name a second one" in done.stdout.decode()
 
     @pytest.mark.full
     def test_event_and_data(self, via: list[str]) -> None:

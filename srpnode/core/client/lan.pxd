@@ -1,7 +1,7 @@
 """Connects to members that the application has discovered on its LAN, without any introducer."""
 from libc.stdint cimport uint8_t, uint32_t
 
-from srpnode.core cimport membership, output, srp, state, validation
+from srpnode.core cimport membership, output, reflection, srp, state, validation
 from srpnode.core.client cimport routes
 from srpnode.core.state cimport Route, State, Subscription
 
@@ -23,9 +23,7 @@ cdef inline int meet(State *s, const Neighbour *n) noexcept nogil:
     if r == NULL:
         return -srp.ENOBUFS
     r.candidate[state.LOCAL] = n.endpoint
-    # A connection ping needs a NAT type. Nobody chooses a peer of this type as a reflector.
-    if not srp.nat_is_valid(s.me.nat_type):
-        s.me.nat_type = srp.NAT_INDEPENDENT | srp.NAT_KNOWN_PORT
+    reflection.assume_nat_type(s)
     allowance = output.allow_probes(s, n.endpoint.addr, 1, False)
     if validation.write_greeting(s, &w, n.endpoint, n.cluster_id, n.subcluster_id):
         output.probe(s, n.endpoint, w.data, w.size, &allowance)

@@ -23,7 +23,8 @@ from srpnode.peer.transport.find import Entry
 from srpnode.peer.transport.probe import Pong
 from srpnode.peer.transport.service import Service
 
-NEEDED = 2  # for NAT discovery
+NEEDED = 2  # for a complete NAT discovery
+PATIENCE_S = 5.0  # for a second node, as in core/reflection.pxd
 SEARCH_S = 4.0  # of pings after one lookup
 PAUSE_MAX_S = 15.0
 FETCH_AGAIN_S = 2.0
@@ -101,17 +102,29 @@ class Bootstrap:
         _pulse(self._changed)
 
     async def wait(self, timeout_s: float, nodes: int = 0, spent_s: float = 0.0) -> None:
-        """Waits until enough nodes are known. Raises UnreachableError."""
-        nodes = nodes or (NEEDED if self.services else min(NEEDED, len(self.entries)))
+        """Waits until enough nodes are known. Raises UnreachableError.
+
+        Unless `nodes` asks for more, one that answers is enough after a wait for the second.
+        """
+        wanted = nodes or (NEEDED if self.services else min(NEEDED, len(self.entries)))
+
+        def is_over() -> bool:
+            return len(self.nodes) >= wanted or self._is_misconfigured()
+
+        def may_go_on() -> bool:
+            return not nodes and bool(self.answering)
+
         self._pause_max_s = find.LOOKUP_AGAIN_S
         try:
             async with asyncio.timeout(timeout_s - spent_s):
-                await self.until(lambda: len(self.nodes) >= nodes or self._is_misconfigured())
+                await self.until(lambda: is_over() or may_go_on())
+                await self.pause(PATIENCE_S, is_over)
+                await self.until(lambda: is_over() or may_go_on())
         except TimeoutError:
             pass
         finally:
             self._pause_max_s = PAUSE_MAX_S
-        if len(self.nodes) < nodes:
+        if len(self.nodes) < wanted and not may_go_on():
             raise self._explain([at for at in self.entries if not self._nodes_of(at)], timeout_s)
 
     def _is_misconfigured(self) -> bool:

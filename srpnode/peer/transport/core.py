@@ -155,7 +155,8 @@ class Core:
         self, cluster_id: bytes, subcluster_id: bytes, tag: bytes = b"", wants_all: bool = False
     ) -> None:
         self._command(node.JOIN_WHOLE if wants_all else node.JOIN, cluster_id + subcluster_id + tag)
-        self.greet_acquaintances()
+        while self._acquaintances:
+            self._ask(node.GREET, node.pack_endpoint(*self._acquaintances.pop()))
 
     def note_member(self, ids: bytes, is_listed: bool) -> None:
         """A path lasts while its peer is a member. ids: of cluster, subcluster and peer"""
@@ -207,9 +208,10 @@ class Core:
         """Notes a peer known from before a restart. A ping shows our address, so that waits."""
         self._acquaintances.append((address, port))
 
-    def greet_acquaintances(self) -> None:
-        while self._acquaintances:
-            self._ask(node.GREET, node.pack_endpoint(*self._acquaintances.pop()))
+    def connect(self, peer: Endpoint, cluster_id: bytes, subcluster_id: bytes) -> None:
+        """Sends an ordinary peer one connection ping, without an introduction."""
+        with contextlib.suppress(NetworkError):
+            self._ask(node.GREET, node.pack_endpoint(*peer) + cluster_id + subcluster_id)
 
     def meet(self, peer: tuple[str, int, bytes], cluster_id: bytes, subcluster_id: bytes) -> None:
         """Pings a member on our LAN, given by address, port and peer ID."""

@@ -191,9 +191,10 @@ async def find_peers(
     ]
 
 
-def same_peer(entries: Iterable[Entry]) -> UnreachableError:
+def same_peer(entries: list[Entry]) -> UnreachableError:
     names = " and ".join(map(str, entries))
-    return UnreachableError(f"{names} are the same peer: two different peers are needed")
+    problem = "are the same peer" if len(entries) > 1 else "is a single peer"
+    return UnreachableError(f"{names} {problem}: name a second one")
 
 
 async def _first_answer(entry: Entry, timeout_s: float) -> probe.Pong | None:

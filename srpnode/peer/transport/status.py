@@ -67,7 +67,7 @@ class Status:
         await self._waiters.wait(outcome, timeout_s)
         if isinstance(result := outcome(), Info):
             return result
-        reason = "two of the given peers must answer; try `srpnode ping HOST:PORT`"
+        reason = "one of the given peers must answer; try `srpnode ping HOST:PORT`"
         if self._access.is_awaited:
             reason = "the token function has not returned"
         raise result or NotReadyError(f"not ready after {timeout_s:g} s: {reason}")
@@ -75,9 +75,10 @@ class Status:
     def on_discovery(
         self, nat_type: int, endpoint: tuple[str, int], reflectors: tuple[Reflector, ...]
     ) -> None:
+        """If only members have answered, the peer is ready but not online, as on a LAN."""
         self._discovered = Info(self._peer_id, *endpoint, nat_type, reflectors)
-        self.online = self._access.is_admitted
-        if self.online:
+        self.online = self._any_answers and self._access.is_admitted
+        if self._access.is_admitted:
             self._report_ready(self._discovered)
         self._waiters.check()
 
@@ -104,7 +105,7 @@ class Status:
         elif (
             not self.online and self._discovered and self._any_answers and self._access.is_admitted
         ):
-            self.online = True  # NAT discovery follows an outage, but it needs two nodes
+            self.online = True  # NAT discovery follows an outage, but it may wait for two nodes
             self._report_ready(self._discovered)
         self._waiters.check()
 
