@@ -4,6 +4,7 @@ import asyncio
 import sqlite3
 import subprocess
 import sys
+import tracemalloc
 from contextlib import closing
 
 import pytest
@@ -39,6 +40,26 @@ async def test_the_events_of_an_early_client_move_behind_the_backup(machine, new
         assert await new.command("import", file) == {"imported": 300, "reordered": 1}
         assert await room.read_all() == await room.read_all(cursors[-1]) == records + early
         assert await new.command("import", file) == {"imported": 0}
+
+
+@staged
+async def test_a_repeated_import_takes_no_memory_for_each_record(sqlite, tmp_path):
+    """SQLite's own memory is not traced, but its cache has a limit."""
+
+    async def add_and_measure(count):
+        await room.fill(count)
+        await sqlite.command("export", file := tmp_path / "backup")
+        tracemalloc.start()
+        try:
+            assert await sqlite.command("import", file) == {"imported": 0}
+            return tracemalloc.get_traced_memory()[1]
+        finally:
+            tracemalloc.stop()
+
+    room = await sqlite.room()
+    small, large = await add_and_measure(1_000), await add_and_measure(3_000)
+
+    assert large - small < 50 * 3_000
 
 
 @staged

@@ -26,6 +26,7 @@ from srpnode.core.stamps import Stamps
 from srpnode.history import identity, tombstones
 from srpnode.history.backup import archive, renewals
 from srpnode.history.backup.archive import Section, Summary
+from srpnode.history.backup.inventory import Inventory
 from srpnode.history.backup.tombstone_sets import STEP_ROWS, Tombstones, TombstoneSets, open_sets
 from srpnode.history.engine import STALE, START, UNLIMITED, Append, Engine, Record, Room, Stored
 from srpnode.history.scan import load, scan_readable
@@ -72,8 +73,8 @@ async def import_file(
     async def work(sets: TombstoneSets) -> None:
         for section in remaining:
             cutoff_ms = cutoffs_ms.get(section.room.cluster, 0)
-            with sets.new() as erased:
-                room_import = RoomImport(engine, section.room, cutoff_ms, counts, erased)
+            with sets.new() as erased, sets.new_inventory() as present:
+                room_import = RoomImport(engine, section.room, cutoff_ms, counts, erased, present)
                 await room_import.run(section, sets, warn)
 
     with open_sets() as sets:
@@ -120,15 +121,20 @@ def _guess_identities(sections: list[Section], had: Had | None) -> list[str]:
 
 class RoomImport:
     def __init__(
-        self, engine: Engine, room: Room, cutoff_ms: int, counts: Counter[str], erased: Tombstones
+        self,
+        engine: Engine,
+        room: Room,
+        cutoff_ms: int,
+        counts: Counter[str],
+        erased: Tombstones,
+        present: Inventory,
     ) -> None:
         self._engine = engine
         self._room = room
         self._cutoff_ms = cutoff_ms
         self._counts = counts
         self._erased = erased  # of the store and the file
-        self._present: dict[bytes, int] = {}  # the store's positions, by record ID
-        self._times_ms: dict[int, int] = {}  # and its times, by position
+        self._present = present  # the store's records, before the import adds any
         self._added = 0
         self._has_moved = False
         self._oldest_ms = UNLIMITED  # of the added records
@@ -161,8 +167,7 @@ class RoomImport:
         bounds = await self._engine.bounds(self._room, certain=True)
         bounds = bounds._replace(floor=max(bounds.floor, outdated or START, key=position))
         async for record in scan_readable(self._engine, self._room, bounds):
-            self._present[record.id] = record.position
-            self._times_ms[record.position] = record.time_ms
+            self._present.add(record)
         # In this order, a record that a client erases meanwhile is either present or erased.
         await self._erased.load(self._engine.tombstones(self._room))
 
@@ -182,7 +187,7 @@ class RoomImport:
 
         if self._added:
             await self._restore_order(old_head)
-        elif await self._move_newer(self._present.get(first.id, 1) - 1, first.time_ms + 1):
+        elif await self._move_newer(self._present.find_position(first) - 1, first.time_ms + 1):
             self._counts["reordered"] += 1  # an earlier import was interrupted
         if self._has_moved:  # a move may have carried a record past an erase
             with sets.new() as since:
@@ -272,12 +277,15 @@ class RoomImport:
         """Whether a record of the file may be in the store. Counts why not."""
         if record.time_ms < self._cutoff_ms:
             reason = "expired"
-        elif self._erased.covers(record) and record.id not in self._present:
+        elif self._erased.covers(record) and self._is_absent(record):
             reason = "erased"
         else:
             return True
         self._counts[reason] += not record.is_hole
         return False
+
+    def _is_absent(self, record: Record) -> bool:
+        return not self._present.find_position(record)
 
     def _find_missing(self, records: Iterator[Record], floor: int) -> Iterator[Record]:
         """Holes go with the record that follows them. The last ones go with the one before."""
@@ -287,7 +295,7 @@ class RoomImport:
             if record.is_hole:
                 holes.append(record)
                 continue
-            is_missing = record.id not in self._present and self._admit(record)
+            is_missing = self._is_absent(record) and self._admit(record)
             if is_missing:
                 yield from filter(self._is_open, holes)
                 yield record
@@ -296,8 +304,8 @@ class RoomImport:
 
     def _is_open(self, hole: Record) -> bool:
         """An older backup may have filled it. A newer record at its position is another one."""
-        is_filled = self._times_ms.get(hole.position, UNLIMITED) <= hole.time_ms
-        return not is_filled and hole.id not in self._present and self._admit(hole)
+        is_filled = self._present.find_time_ms(hole.position) <= hole.time_ms
+        return not is_filled and self._is_absent(hole) and self._admit(hole)
 
     async def _add(self, appends: list[Append]) -> list[Stored | None]:
         results = await self._engine.append(self._room, appends)
@@ -315,8 +323,7 @@ class RoomImport:
         head = position((await self._engine.bounds(self._room, certain=True)).head)
         moved = await self._move_newer(old_head, self._newest_ms)
         was_interrupted = head > old_head + self._added
-        unmoved_ms = list(self._times_ms.values())[moved:]
-        if was_interrupted or max(unmoved_ms, default=0) > self._oldest_ms:
+        if was_interrupted or self._present.find_newest_ms(skipped=moved) > self._oldest_ms:
             self._counts["unordered"] += 1
         elif moved:
             self._counts["reordered"] += 1

@@ -13,6 +13,8 @@ from collections.abc import AsyncIterable, Iterator
 from contextlib import closing, contextmanager
 
 from srpnode.history import tombstones
+from srpnode.history.backup import inventory
+from srpnode.history.backup.inventory import Inventory
 from srpnode.history.engine import UNLIMITED, EngineError, Record
 from srpnode.history.tombstones import CHECK, CHECK_TIME_MASK, ERASE_NOTE_MS, NAME_BYTES, TOMBSTONE
 
@@ -27,6 +29,7 @@ CREATE TABLE erased (owner, name, time_ms, PRIMARY KEY (owner, name)) WITHOUT RO
 CREATE TABLE purged (owner, rank, name, time_ms, PRIMARY KEY (owner, rank)) WITHOUT ROWID;
 CREATE UNIQUE INDEX names ON purged (owner, name);
 CREATE INDEX ages ON purged (owner, time_ms);
+{inventory.SCHEMA}
 BEGIN;
 """
 KEEP_NEWER = (
@@ -134,7 +137,7 @@ class Tombstones:
 
 
 class TombstoneSets:
-    """Makes sets that share one cache."""
+    """Makes sets and inventories that share one cache."""
 
     def __init__(self, db: sqlite3.Connection) -> None:
         self._db = db
@@ -147,6 +150,12 @@ class TombstoneSets:
         self._db.execute("DELETE FROM erased WHERE owner = ?", (owner,))
         self._db.execute("DELETE FROM purged WHERE owner = ?", (owner,))
 
+    @contextmanager
+    def new_inventory(self) -> Iterator[Inventory]:
+        owner = next(self._owners)
+        yield Inventory(self._db, owner)
+        self._db.execute("DELETE FROM present WHERE owner = ?", (owner,))
+
 
 @contextmanager
 def open_sets() -> Iterator[TombstoneSets]:
@@ -158,9 +167,7 @@ def open_sets() -> Iterator[TombstoneSets]:
             yield TombstoneSets(db)
     except sqlite3.OperationalError as error:
         remedy = "make space in /var/tmp, or name another folder in TMPDIR"
-        raise EngineError(
-            f"cannot sort tombstones in a temporary file: {error}; {remedy}"
-        ) from None
+        raise EngineError(f"cannot sort records in a temporary file: {error}; {remedy}") from None
 
 
 def _has_temporary_space() -> bool:
