@@ -107,7 +107,7 @@ def check(options: argparse.Namespace) -> int:
     try:
         loaded = configuration.load(options.config)
         problems = preflight.find_problems(loaded)
-        advice = preflight.find_advice(loaded.config)
+        advice = preflight.find_outages(loaded.config) + preflight.find_advice(loaded.config)
         warnings = (*loaded.warnings, *preflight.find_warnings(loaded), *advice)
         loaded = configuration.Loaded(loaded.config, loaded.files, warnings)
     except OperatorError as error:

@@ -47,6 +47,12 @@ def find_warnings(loaded: Loaded) -> list[str]:
     ]
 
 
+def find_outages(config: Config) -> list[str]:
+    """What the running service has found, such as a damaged file."""
+    figures = (service.read_status(config.http) or {}).get("history")
+    return [f"history is unavailable: {figures['error']}"] if figures and figures["error"] else []
+
+
 def find_advice(config: Config) -> list[str]:
     """Defaults that work, but that an operator who reviews the configuration should change."""
     has_history = any(application.history != "off" for application in config.application)
