@@ -72,8 +72,8 @@ async def meet(one, other):
     heard = []
     await eventually(lambda: one.peers and other.peers, "the members meet")
     next(iter(other.peers.values())).on("hello", heard.append)
-    await next(iter(one.peers.values())).emit("hello", {"to": "you"})
-    await eventually(lambda: heard == [{"to": "you"}], lambda: heard)
+    await next(iter(one.peers.values())).emit("hello", b"there")
+    await eventually(lambda: heard == [b"there"], "a direct message")
 
 
 @asynchronous
