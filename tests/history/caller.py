@@ -2,7 +2,9 @@
 
 Each makes several calls at once, which it may merge. The last client only reads, so that no stalled
 change of its own holds up its reads. Each version is a unique text, and linearizability.py checks
-the reports. It takes the requests of writers.py on standard input. caller.mjs is for Node.js.
+the reports. Three clients also share a list of jobs, whose data returns to an earlier state.
+
+It takes the requests of writers.py on standard input. caller.mjs is for Node.js.
 """
 
 import asyncio
@@ -42,7 +44,8 @@ class Caller:
             *(
                 self.keep_calling(room, f"{run} {at}", KINDS if at < MEMBERS - 1 else READS)
                 for at, room in enumerate(self.rooms)
-            )
+            ),
+            self.keep_working(run, *self.rooms[:3]),
         )
 
     async def keep_calling(self, room, member, kinds):
@@ -53,6 +56,29 @@ class Caller:
                     if stagger_s := random.choice(STAGGER_S):
                         await asyncio.sleep(stagger_s)
             await asyncio.sleep(random.uniform(0, PAUSE_MAX_S))
+
+    async def keep_working(self, run, producer, *workers):
+        while self.is_calling:
+            await self.change_jobs(producer, added=f"{run} {next(self.numbers)}")
+            await asyncio.gather(*map(self.change_jobs, workers))
+            await asyncio.sleep(random.uniform(0, PAUSE_MAX_S))
+
+    async def change_jobs(self, room, added=None):
+        """Adds a job, or else takes one. It reports the job that each run has taken."""
+        taken = []
+
+        def update(jobs):
+            jobs = jobs or []
+            taken.append(jobs.pop(0) if jobs and not added else None)
+            return [*jobs, added] if added else jobs
+
+        try:
+            await room.update_value("jobs", update)
+            say("worked", taken)
+        except (ClosedError, NotAcceptedError, StalledError, UnknownOutcomeError):
+            pass
+        except Exception as error:
+            say("problem", repr(error))
 
     async def call(self, room, member, kind):
         name = f"{member} {next(self.numbers)}"

@@ -8,6 +8,7 @@ form chains, each of which starts with a `set` or with the missing value:
 2. The calls of a chain have one possible order, and none ends before an earlier one starts.
 3. No two chains must each come before the other.
 4. A member's calls follow its earlier changes, and a listener never goes back.
+5. A call's outcome is that of its function's last run, so no two calls take the same job.
 
 A change with an unknown outcome may take effect late, but before its member's next successful call.
 """
@@ -28,6 +29,7 @@ class Call:
     end_s: float = math.inf
     outcome: str = "unreported"
     result: str | None = None
+    last_made: str | None = None
 
 
 class History:
@@ -37,6 +39,7 @@ class History:
         self.calls = {}
         self._makers = {}  # the call that has made each version
         self._parents = {}  # of the versions that functions have made
+        self._jobs = Counter()  # how often each was taken by the last run of a confirmed call
         self._listeners = []  # the versions that each one has seen
         for reports in runs:
             self._listeners.append([])
@@ -60,6 +63,7 @@ class History:
     def check(self):
         """Raises AssertionError."""
         self._check_effects()
+        self._check_last_runs()
         for calls in self._chains.values():
             self._check_times(calls)
         for one, other in itertools.combinations(self._chains, 2):
@@ -88,6 +92,9 @@ class History:
         elif kind == "made":
             name, version, self._parents[version] = facts
             self._makers[version] = self.calls[name]
+            self.calls[name].last_made = version
+        elif kind == "worked":
+            self._jobs[facts[0][-1]] += 1
         elif kind == "seen":
             self._listeners[-1].append(facts[0])
         else:
@@ -128,6 +135,13 @@ class History:
         for call in self.calls.values():
             if call.outcome == "confirmed" and call.kind in ("set", "update"):
                 assert self._makers.get(call.result) is call, f"not its own result: {call}"
+
+    def _check_last_runs(self):
+        for call in self.calls.values():
+            if call.outcome == "confirmed" and call.kind == "update":
+                assert call.result == call.last_made, f"not its last run: {call}"
+        repeated = [job for job, count in self._jobs.items() if job and count > 1]
+        assert not repeated, f"taken twice: {repeated}"
 
     def _check_times(self, calls):
         latest = None  # the call of a lower rank that has started last

@@ -15,6 +15,10 @@ def call(member, kind, start_s, result=None, old=None, outcome="confirmed"):
     return [(event, ["one", *facts]) for event, facts in reports]
 
 
+def worked(*taken):
+    return [("worked", ["one", taken])]
+
+
 def check(*calls):
     History([call("Ann", "set", 0, "a"), *calls]).check()
 
@@ -37,9 +41,17 @@ def test_an_unknown_change_takes_effect_late_only_for_other_members(kind):
         (call("Ann", "set", 2, "b"), call("Bob", "get", 4, "a"), "stale"),
         (call("Ann", "get", 2, "a"), call("Bob", "get", 4, None), "stale"),
         (call("Ann", "set", 2, "b", outcome="refused"), call("Bob", "get", 4, "b"), "refused"),
+        (worked(None, "wash"), worked(None, "wash"), "taken twice"),
     ],
 )
 def test_a_wrong_history_is_rejected(first, second, complaint):
     check(first)
     with pytest.raises(AssertionError, match=complaint):
         check(first, second)
+
+
+def test_the_result_of_an_earlier_run_is_rejected():
+    reports = call("Ann", "update", 2, "b", "a")
+    reports.insert(2, ("made", ["one", "Ann 2", "c", "a"]))
+    with pytest.raises(AssertionError, match="not its last run"):
+        check(reports)

@@ -488,6 +488,11 @@ def read_history(clients, *more):
     return History([*(run.reports for client in clients for run in client.runs), *more])
 
 
+def has_lost_a_job(client):
+    """Whether a worker has found the list empty, then with a job, and then lost that job."""
+    return any(not taken[0] and any(taken) and not taken[-1] for _, taken in client.said("worked"))
+
+
 def read_value(urls):
     """The last version, and the reports of its read."""
     with sync.join(urls, "chat", "one") as room:
@@ -509,6 +514,7 @@ def test_the_calls_of_ten_members_on_a_value_are_linearizable(link, tmp_path, en
             stack.enter_context(closing(client)).start()
             stack.push(client.describe_failure)
         eventually(lambda: all(len(each.said("confirmed")) >= 30 for each in clients), "calls")
+        eventually(lambda: all(map(has_lost_a_job, clients)), "a lost race for a job")
         patient = (call for call in read_history(clients).calls.values() if call.timeout_s > 1)
         assert {call.outcome for call in patient} <= {"confirmed", "unreported"}
 

@@ -17,6 +17,7 @@ from srpnode.core import logwire
 from srpnode.history.engine import EngineError
 from srpnode.peer.clock import monotonic
 from srpnode.rooms.values.register import Register
+from srpnode.rooms.values.values import CLOSING_S
 from tests.rooms.virtual import SECRET, connect, count_up, join, outage, watch
 from tests.support.clients.simulated import DELAY_S, simulated
 
@@ -233,6 +234,30 @@ async def test_a_function_that_stores_nothing_runs_again_on_a_fresh_read(world, 
     assert (await bob.get_value("door")).data == "locked"
 
 
+@pytest.mark.parametrize("raises", [False, True])
+@simulated
+async def test_the_outcome_is_that_of_the_last_run_when_the_data_returns(world, raises):
+    alice, wire = await join_on_wire(world)
+    bob = await join(world)
+    await bob.get_value("jobs")
+    await alice.set_value("jobs", [])
+    await bob.set_value("jobs", ["wash"])
+    runs = []
+
+    def take(jobs):
+        runs.append(list(jobs))
+        return jobs[1:] if jobs or not raises else jobs.pop()
+
+    wire.holds_next = True
+    calls = start(alice.update_value("jobs", take))
+    await wire.held
+    await bob.set_value("jobs", [])
+    await wire.release()
+
+    assert await outcomes(calls) == [IndexError if raises else []]
+    assert runs == [[], ["wash"], []]
+
+
 @simulated
 async def test_a_read_never_takes_the_response_to_an_earlier_one(world):
     alice, bob = await join(world), await join(world)
@@ -292,7 +317,11 @@ async def test_closing_waits_as_long_as_there_is_progress(world):
     with mock.patch("tests.support.clients.simulated.DELAY_S", 0.75):
         calls = start(room.set_value("a", 1))
         await asyncio.sleep(0)
+        start_s = monotonic()
         await room.close()
+
+    assert monotonic() - start_s > CLOSING_S
+    assert calls[0].done()
     assert await outcomes(calls) == [1]
 
 

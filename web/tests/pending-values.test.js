@@ -129,3 +129,33 @@ screen('null shows only when the server has the deletion', async ({ stage, mine,
   await stage.pass(1000)
   assert.deepEqual(seen, ['0', null])
 })
+
+screen('a write that must wait stores the result of the last run', async scene => {
+  const { stage, service, mine } = scene
+  mock.method(service.operations, 'replace', () => ({ error: 'busy' }), { times: 1 })
+  let runs = 0
+
+  const stored = await stage.wait(mine.updateValue('a', () => `run ${++runs}`))
+
+  assert.equal(stored.data, `run ${runs}`)
+})
+
+scenario('a run for a listener on older data is not the last', async ({ stage, room, service }) => {
+  await stage.wait(room.setValue('a', '0'))
+  const mine = await stage.enter(memoryDisk(), { localFirst: true })
+  const stop = mine.onValue('a', () => {})
+  await stage.pass(2000)
+  stop()
+  await stage.wait(room.setValue('a', '1'))
+  await stage.pass(2000)
+  mock.method(service.operations, 'replace', () => ({ error: 'busy' }), { times: 1 })
+  let runs = 0
+  const updating = mine.updateValue('a', text => `${text}, run ${++runs}`)
+  await stage.pass(300)
+
+  const seen = watch(mine)
+  const stored = await stage.wait(updating)
+
+  assert.equal(seen[0], '0, run 2?')
+  assert.equal(stored.data, `1, run ${runs}`)
+})

@@ -30,9 +30,8 @@ function listOperations(service) {
   return ops
 }
 
-/** Holds back the next `replace` of the newest connection. The result sends it late. */
-function holdNextWrite(service) {
-  const socket = [...service.sockets].at(-1)
+/** Holds back the next `replace` of a connection. The result sends it late. */
+function holdNextWrite(service, socket = [...service.sockets].at(-1)) {
   const { send } = socket
   let held
   socket.send = bytes => {
@@ -129,6 +128,30 @@ for (const lock of [() => 'locked', door => (door === 'open' ? 'locked' : assert
     await stage.wait(room.updateValue('a', lock))
 
     assert.deepEqual(await outcomes(stage, [other.getValue('a')]), ['locked'])
+  })
+}
+
+for (const throws of [false, true]) {
+  const name = `the outcome is that of the last run, which ${throws ? 'throws' : 'stores nothing'}`
+  scenario(name, async ({ stage, room, service }) => {
+    const socket = [...service.sockets].at(-1)
+    const other = await stage.enter()
+    await stage.wait(other.getValue('a'))
+    await stage.wait(room.setValue('a', []))
+    await stage.wait(other.setValue('a', ['wash']))
+    const sendLate = holdNextWrite(service, socket)
+    const runs = []
+
+    const call = room.updateValue('a', jobs => {
+      runs.push([...jobs])
+      return jobs.length || !throws ? jobs.slice(1) : assert.fail()
+    })
+    await stage.pass(500)
+    await stage.wait(other.setValue('a', []))
+    sendLate()
+
+    assert.deepEqual(await outcomes(stage, [call]), [throws ? 'AssertionError' : []])
+    assert.deepEqual(runs, [[], ['wash'], []])
   })
 }
 

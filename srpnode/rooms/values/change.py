@@ -44,7 +44,8 @@ class Call:
         self.replaces: str | None = None
         self.conflicts = 0
         self._edit = edit
-        self._declined: tuple[str, Exception | None] | None = None  # the data, and the exception
+        # If the last run stored nothing: its data, and its exception.
+        self._declined: tuple[str, Exception | None] | None = None
         self._context = contextvars.copy_context()  # the function runs in another task
 
     async def apply(self, read_data: Callable[[], object]) -> bytes | None:
@@ -70,9 +71,10 @@ class Call:
         return error
 
     async def _ask(self, function: Callback, data: object) -> bytes | None:
-        """A function that has stored nothing runs again only for other data."""
+        """A function whose last run stored nothing runs again only for other data."""
         before = repr(data)  # the function may change it in place, and == takes True for 1
         if not self._declined or self._declined[0] != before:
+            self._declined = None
             try:
                 if payload := await self._update(function, data, before):
                     return payload

@@ -3,6 +3,7 @@
 Invariants:
   - A request names the record that it replaces, so a repeat can never overwrite a later version.
   - A change runs again only when no request with it can have been stored. So it applies once.
+  - A call's outcome is that of its function's last run.
   - A request is sent only while all of its changes are wanted, unless it may be stored already.
   - A call that stores nothing ends on a read that began after the call, or else with the write of
     the changes before it, whose success proves that their version was current.

@@ -32,12 +32,13 @@ export class Call {
   /** @type {string | null} the head named by a request with this change, which may be stored */
   replaces = null
   conflicts = 0
+  isPreviewed = false // its function's last run was for a listener, so it has no outcome
   /** @type {(outcome: Outcome) => void} */
   end
   /** @type {(job: () => void) => void} */
   #post
-  /** @type {{before: Uint8Array, effect: Effect} | null} the last run that stored nothing */
-  #declined = null
+  /** @type {{before: Uint8Array, effect: Effect} | null} unless it was for a preview */
+  #lastRun = null
   #edit
 
   /**
@@ -54,25 +55,20 @@ export class Call {
   }
 
   /**
+   * The payload that a listener sees while the change is pending.
    * @param {() => any} readData
-   * @returns {Effect}
    */
-  apply(readData) {
-    if (typeof this.#edit !== 'function') return { payload: this.#edit }
-    try {
-      return { payload: update(this.#edit, readData()) }
-    } catch (error) {
-      return { error }
-    }
+  preview(readData) {
+    return this.#apply(readData, true).payload
   }
 
   /**
-   * Like apply(), but the function sees its own caller's AsyncLocalStorage, and not another's.
+   * The function sees its own caller's AsyncLocalStorage, and not another's.
    * @param {() => any} readData
    * @returns {Promise<Effect>}
    */
   applyAsCaller(readData) {
-    return new Promise(resolve => this.#post(() => resolve(this.#applyUnlessDeclined(readData))))
+    return new Promise(resolve => this.#post(() => resolve(this.#apply(readData, false))))
   }
 
   /**
@@ -94,18 +90,23 @@ export class Call {
   }
 
   /**
-   * A function that has stored nothing runs again only for other data.
+   * For the same data, a preview reuses the last run. So does an attempt, if that stored nothing.
    * @param {() => any} readData
+   * @param {boolean} isPreview
    * @returns {Effect}
    */
-  #applyUnlessDeclined(readData) {
-    if (typeof this.#edit !== 'function') return this.apply(readData)
+  #apply(readData, isPreview) {
+    if (typeof this.#edit !== 'function') return { payload: this.#edit }
+    if (!isPreview) this.isPreviewed = false
     try {
       const data = readData()
       const before = encode(data)
-      if (this.#declined && isEqual(this.#declined.before, before)) return this.#declined.effect
-      const effect = this.apply(() => data)
-      if (!effect.payload) this.#declined = { before, effect }
+      const last = this.#lastRun
+      const isReusable = last && (isPreview || !last.effect.payload)
+      if (isReusable && isEqual(last.before, before)) return last.effect
+      const effect = run(this.#edit, data)
+      this.isPreviewed = isPreview
+      this.#lastRun = isPreview ? null : { before, effect }
       return effect
     } catch (error) {
       return { error }
@@ -122,6 +123,15 @@ export class Call {
 
 function refuseDataField() {
   throw new TypeError('the function of updateValue() gets the data itself: leave out `.data`')
+}
+
+/** @type {(edit: (data: any) => any, data: any) => Effect} */
+function run(edit, data) {
+  try {
+    return { payload: update(edit, data) }
+  } catch (error) {
+    return { error }
+  }
 }
 
 /**

@@ -88,7 +88,7 @@ export class PendingView {
     for (const call of calls) {
       if (register.log.connection) this.#shownCalls.add(call)
       const isLeft = this.#shownCalls.has(call) && !sent?.merged.has(call)
-      if (isLeft) payload = call.apply(readData).payload ?? payload
+      if (isLeft) payload = call.preview(readData) ?? payload
     }
     return payload
   }

@@ -4,6 +4,7 @@
  * Invariants:
  *   - A request names the record that it replaces, so a repeat can never overwrite a later version.
  *   - A change runs again only when no request with it can have been stored. So it applies once.
+ *   - A call's outcome is that of its function's last run. After a preview, it must run again.
  *   - A request is sent only while all of its changes are wanted, unless it may be stored already.
  *   - A call that stores nothing ends on a read that began after the call, or else with the write
  *     of the changes before it, whose success proves that their version was current.
@@ -158,8 +159,9 @@ export class CallQueue {
       const effect = await call.applyAsCaller(() => this.#readData(reading, payload))
       if (!this.#calls.has(call)) continue
       payload = effect.payload ?? payload
+      const mayEnd = earlier.has(call) && !call.isPreviewed
       if (payload) merged.set(call, { ...effect, payload })
-      else if (earlier.has(call)) this.#end(call, 'error' in effect ? effect : this.#keep(reading))
+      else if (mayEnd) this.#end(call, 'error' in effect ? effect : this.#keep(reading))
       else break
     }
     signal.throwIfAborted()
@@ -225,13 +227,14 @@ export class CallQueue {
   #replace(reading, record, changes, signal) {
     const { register } = this
     const isWaiting = (/** @type {Call} */ call) => this.#calls.has(call)
+    const isCurrent = (/** @type {Call} */ call) => isWaiting(call) && !call.isPreviewed
     const markChanges = (/** @type {string | null} */ head) => {
       for (const call of changes) call.replaces = head
       this.#announce()
     }
     let mayBeStored = false
     const attempt = async () => {
-      const isWanted = mayBeStored ? changes.some(isWaiting) : changes.every(isWaiting)
+      const isWanted = mayBeStored ? changes.some(isWaiting) : changes.every(isCurrent)
       if (!isWanted) return false
       markChanges(reading.head)
       try {
