@@ -6,7 +6,7 @@ import random
 import pytest
 
 from srpnode.config.load import load
-from srpnode.core.logwire import LogError
+from srpnode.core.logwire import LogError, position
 from srpnode.daemon.health import history
 from srpnode.history.engine import EngineError
 from tests.history.requests import send
@@ -63,6 +63,49 @@ async def test_an_append_may_follow_one_that_exceeded_the_quota(stage):
     _, second = await send(room, small := room.make(), first_id)
     await second
     assert (await first, await room.read_all()) == ("quota", [small])
+
+
+@pytest.mark.parametrize("is_answered", [False, True])
+@pytest.mark.parametrize("key", ["history_room_bytes", "history_bytes"])
+@staged
+async def test_a_raised_quota_lets_no_append_pass_a_refused_one(sqlite, key, is_answered):
+    sqlite.configure(**{key: 2_000})
+    room, engine = await sqlite.room(), sqlite.service._store.engine
+    commit, arrived, may_commit = engine.append, asyncio.Event(), asyncio.Event()
+
+    async def commit_late(*arguments):
+        arrived.set()
+        await may_commit.wait()
+        return await commit(*arguments)
+
+    engine.append = commit_late
+    records = [room.make(5_000) for _ in range(3)]
+    first_id, first = await send(room, records[0])
+    await arrived.wait()
+    if is_answered:
+        may_commit.set()
+        await first
+
+    await sqlite.service.reload(sqlite.configure())
+    second_id, second = await send(room, records[1], first_id)
+    _, third = await send(room, records[2], second_id)
+    await room.ask("ping")
+    may_commit.set()
+
+    assert await asyncio.gather(first, second, third) == ["quota", "busy", "busy"]
+    await write(room, records, random.Random(0))
+    assert await room.read_all() == records
+
+
+@staged
+async def test_a_reload_during_a_burst_fails_no_append(sqlite):
+    room = await sqlite.room()
+    first_id, first = await send(room, room.make())
+    await first
+
+    await sqlite.service.reload(sqlite.configure(history_room_bytes=100_000))
+
+    assert position(await room.append(room.make(), follows=first_id)) == 2
 
 
 @staged

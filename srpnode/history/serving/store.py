@@ -269,6 +269,7 @@ class Store:
         replaced = None if request.partial else request.replaces
         is_dropped = replaced and await self._is_dropped(log, replaced, request.expected)
 
+        turn.limits = quota.application
         exceeded = _find_exceeded(quota, source, record.size, share, frees_space)
         room_limit = quota.application.history_room_bytes or UNLIMITED
         append = Append(
