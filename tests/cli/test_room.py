@@ -15,6 +15,7 @@ from srpnode import CallError, create_secret, sync
 from srpnode.cli.main import main, parse_words
 from srpnode.rooms import lookback
 from srpnode.rooms.room import Room
+from tests.support.base.ports import free_port
 from tests.support.base.waiting import DEADLINE_S
 from tests.support.clients.manual import shell
 from tests.support.servers.command import EXECUTABLE
@@ -254,6 +255,13 @@ def test_a_failure_says_which_lines_are_stored(fail, give_input, content, cause,
 
 def test_a_wrong_server_says_that_no_line_is_stored(site, fail):
     assert fail("send", "n", f"--server={site.url}/wrong/").endswith("\nnothing was sent\n")
+
+
+def test_a_server_that_is_down_promises_no_queue():
+    result = pipe(b"", "send", "n", "1", f"--server=http://127.0.0.1:{free_port()}", "--timeout=8")
+
+    _cause, outcome = result.stderr.decode().splitlines()
+    assert outcome == "nothing was sent"
 
 
 def test_an_outage_says_which_lines_are_stored_and_promises_no_queue(site):
