@@ -36,6 +36,7 @@ from srpnode.history.engines.nats.batches import Batch, Link
 from srpnode.history.engines.nats.broker import PATIENCE_S, Broker, Message, Source
 from srpnode.history.engines.nats.capacity import Capacity
 from srpnode.history.engines.nats.floors import Floors
+from srpnode.history.engines.nats.shared_reads import SharedReads
 from srpnode.history.engines.nats.streams import NOTICES, Streams, stream_of, subject_of
 from srpnode.history.scan import drop_older, scan_readable
 
@@ -73,6 +74,7 @@ class JetStreamEngine:
         self._streams = Streams(self._broker, settings.replicas)
         self._floors = Floors(self._broker)
         self._capacity = Capacity(self._broker, LOCAL_STORE)
+        self._shared_reads = SharedReads(self._read_readable_bounds)
         self._is_replicated = settings.replicas > 1
         self._prepared: set[bytes] = set()
         self._swept_ms: dict[bytes, int] = {}  # by cluster: the time up to which rooms were checked
@@ -88,6 +90,7 @@ class JetStreamEngine:
             self._prepared.add(cluster)
 
     async def close(self) -> None:
+        self._shared_reads.close()
         await self._broker.close()
 
     async def identities(self) -> list[str]:
@@ -162,10 +165,7 @@ class JetStreamEngine:
         return _to_bounds(*await self._load(room, Source.TRUE_LEADER if certain else Source.LEADER))
 
     async def readable_bounds(self, room: Room) -> Bounds:
-        floor, head = await self._load(room, Source.TRUE_LEADER)
-        if head:
-            floor = await self._find_floor(room, floor, head)
-        return _to_bounds(floor, head)
+        return await self._shared_reads.read(room)
 
     async def needs_poll(self) -> bool:
         return True
@@ -387,6 +387,12 @@ class JetStreamEngine:
             watch.floor = floor
             watch.head = head.link if head else None
         return floor, head
+
+    async def _read_readable_bounds(self, room: Room) -> Bounds:
+        floor, head = await self._load(room, Source.TRUE_LEADER)
+        if head:
+            floor = await self._find_floor(room, floor, head)
+        return _to_bounds(floor, head)
 
     async def _read_head(self, room: Room, source: Source) -> Batch | None:
         message = await self._get_last(room, "batch", source)
