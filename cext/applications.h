@@ -12,7 +12,8 @@ enum { SRP_OTHER = 0, SRP_APPLICATION_SLOTS = 64 };
 
 typedef struct srp_application {
     uint8_t cluster_id[32];
-    uint32_t peers_max; /* 0: unlimited */
+    uint32_t peers_max;   /* 0: unlimited */
+    uint32_t retention_s; /* cache_retention; 0: off */
     srp_rate bandwidth;
     srp_bucket sent;
     uint64_t in_bytes, out_bytes, dropped;
@@ -47,6 +48,12 @@ static inline uint8_t srp_application_of(const srp_applications *t, const uint8_
     const uint8_t *field = data + SRP_FIELDS_OFFSET;
     if (field[0] != 0 || field[1] != 32) return SRP_OTHER;
     return t->index[srp_application_cell(t, field + 2)];
+}
+
+/* The retention of a publish. A sender that asks for less than the default lifetime gets none. */
+static inline uint32_t srp_retention_of(const srp_application *a, const uint8_t *data)
+{
+    return srp_get32(data + SRP_TTL_OFFSET) >= SRP_TTL_MS ? a->retention_s : 0;
 }
 
 #endif

@@ -105,6 +105,7 @@
     X(unparked)           /* queued packets released after validation */                           \
     X(cache_inserted)     /* packets added to the cache, including restored ones */                \
     X(cache_ejected)      /* packets evicted from the cache before their expiry */                 \
+    X(cache_retained)     /* packets that stayed after their expiry, for `cache_retention` */      \
     X(cache_expired)      /* cached packets that expired */                                        \
     X(self_tests)         /* datagrams that the watchdog sent to the node itself */                \
     X(cache_refused)      /* packets not cached: too many have a similar packet ID */              \

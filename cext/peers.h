@@ -96,7 +96,8 @@ typedef struct srp_member {
     uint32_t ring_prev, ring_next; /* the members of one cluster, in one of its two rings */
     uint32_t peer_next;            /* the memberships of one peer, newest first; or free list */
     uint32_t renewed_s;            /* last join */
-    uint32_t owed;                 /* which cached packets the peer still gets (sync.pxd) */
+    uint16_t owed;                 /* which cached packets the peer still gets (sync.pxd) */
+    bool is_new;                   /* it has yet to get the retained packets (retention.pxd) */
 } srp_member;
 
 /* Members of a crowd, a /24 with many peers, have a ring of their own. So a crowd on one machine

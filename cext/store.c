@@ -4,7 +4,7 @@
 
 enum { DIRTY = 0, EMPTY = 1, FULL = 2 };
 enum { NEWEST_PART = 4, DISTANT_LOOKS = 384 }; /* see distant_packet() */
-enum { SMALL_PART = 128 };                     /* of the cache; see fair_victim() */
+enum { SMALL_PART = 128, LARGE_PART = 4 };     /* of the cache; see fair_victim() */
 
 _Static_assert(sizeof(SHA_CTX) <= sizeof(((srp_store *)0)->refresh_sha), "room for the hash state");
 
@@ -144,7 +144,8 @@ static bool is_usual_for_nodes(const srp_store *s, const srp_share *address, uin
 }
 
 /* The packet to evict from a reservation, or with NULL from the shared cache. Among small shares,
- * age decides. Otherwise thousands of old rooms would leave a new one only a few packets. */
+ * age decides. Otherwise thousands of old rooms would leave a new one only a few packets.
+ * Retained packets give way to current ones, unless those are a flood. */
 static uint32_t fair_victim(const srp_store *s, const srp_application *a)
 {
     const uint32_t at = s->largest[a ? a - s->applications->slot : SRP_OTHER];
@@ -161,8 +162,11 @@ static uint32_t fair_victim(const srp_store *s, const srp_application *a)
                 room = all[top->child[side]].largest;
             }
     }
-    if (weight > blocks / SMALL_PART) return s->rooms.share[room].oldest;
-    return a ? a->oldest : s->oldest;
+    const uint32_t oldest = a ? a->oldest : s->oldest, own = s->rooms.share[room].oldest;
+    if (weight <= blocks / SMALL_PART) return oldest;
+    const srp_share *retained = srp_store_room(s, srp_retained_room(srp_store_room_of(s, own)));
+    if (retained) return retained->oldest;
+    return weight > blocks / LARGE_PART || srp_store_is_current(s, oldest) ? own : oldest;
 }
 
 /* The application in this slot if it has a reservation, else NULL. */
@@ -175,6 +179,13 @@ static srp_application *reservation(const srp_store *s, unsigned slot)
 static unsigned slot_of(const srp_store *s, const uint8_t *data, uint32_t size)
 {
     return s->applications ? srp_application_of(s->applications, data, size) : SRP_OTHER;
+}
+
+static void set_retention(const srp_store *s, srp_entry *x, const uint8_t *data)
+{
+    x->retention_s = 0;
+    if (x->slot != SRP_OTHER)
+        x->retention_s = srp_retention_of(&s->applications->slot[x->slot], data) & 0x3fffffffu;
 }
 
 static uint32_t entries_reserved(const srp_application *a)
@@ -265,15 +276,15 @@ static void charge_room(srp_store *s, const srp_entry *x, uint32_t address)
     if (weight != 0) weigh_room(s, x->room, weight);
 }
 
-static void append_to_room(srp_store *s, uint32_t e, const srp_arrival *packet)
+static inline void append_to_room(srp_store *s, uint32_t e, uint64_t key, uint32_t address)
 {
     srp_entry *x = &s->entry[e];
-    x->room = srp_find_share(&s->rooms, packet->room);
-    if (x->room == SRP_NONE) x->room = srp_add_share(&s->rooms, packet->room);
+    x->room = srp_find_share(&s->rooms, key);
+    if (x->room == SRP_NONE) x->room = srp_add_share(&s->rooms, key);
     srp_share *room = &s->rooms.share[x->room];
     if (room->weight == 0 ||
-        (packet->address != SRP_UNKNOWN_ADDRESS && srp_store_payer(s, e) == SRP_UNKNOWN_ADDRESS))
-        charge_room(s, x, packet->address);
+        (address != SRP_UNKNOWN_ADDRESS && srp_store_payer(s, e) == SRP_UNKNOWN_ADDRESS))
+        charge_room(s, x, address);
     x->room_older = room->newest;
     x->room_newer = SRP_NONE;
     *(room->newest != SRP_NONE ? &s->entry[room->newest].room_newer : &room->oldest) = e;
@@ -405,6 +416,9 @@ uint32_t srp_store_insert(srp_store *s, const srp_arrival *packet)
     x->carried = 0;
     x->serial = s->serial++;
     x->expires_s = packet->expires_s;
+    x->arrived_s = packet->arrived_s;
+    x->phase = SRP_CURRENT;
+    set_retention(s, x, packet->data);
     s->bytes += packet->size;
     write_blocks(s, &x->block, packet->data, packet->size);
 
@@ -415,7 +429,7 @@ uint32_t srp_store_insert(srp_store *s, const srp_arrival *packet)
     *chain = e;
 
     append_newest(s, e);
-    append_to_room(s, e, packet);
+    append_to_room(s, e, packet->room, packet->address);
     count_packet(s, packet->id, 1);
     return e;
 }
@@ -490,6 +504,23 @@ void srp_store_remove(srp_store *s, uint32_t e)
     s->count--;
 }
 
+void srp_store_retain(srp_store *s, uint32_t e)
+{
+    const uint64_t room = srp_store_room_of(s, e);
+    const uint32_t payer = srp_store_payer(s, e);
+    remove_from_room(s, e);
+    append_to_room(s, e, srp_retained_room(room), payer);
+    s->entry[e].phase = SRP_FADING;
+}
+
+void srp_store_hide(srp_store *s, uint32_t e)
+{
+    srp_entry *x = &s->entry[e];
+    x->phase = SRP_RETAINED;
+    x->expires_s = x->arrived_s + x->retention_s;
+    count_packet(s, x->id, 0);
+}
+
 uint32_t srp_store_copy(const srp_store *s, uint32_t e, uint8_t *out)
 {
     const srp_entry *x = &s->entry[e];
@@ -500,12 +531,28 @@ uint32_t srp_store_copy(const srp_store *s, uint32_t e, uint8_t *out)
     return x->size;
 }
 
+static bool has_expired(const srp_entry *x, uint32_t now_s)
+{
+    return x->kind != 0 && (int32_t)(x->expires_s - now_s) <= 0;
+}
+
+/* The entry to expire for the one that the sweep has found. The oldest packet of its room goes
+ * first, so that retained packets stay in order of arrival. */
+static uint32_t first_to_expire(srp_store *s, uint32_t now_s)
+{
+    const srp_entry *x = &s->entry[s->swept];
+    if (x->retention_s == 0 || !srp_store_is_current(s, s->swept)) return s->swept;
+    const uint32_t oldest = s->rooms.share[x->room].oldest;
+    if (oldest == s->swept || !has_expired(&s->entry[oldest], now_s)) return s->swept;
+    s->swept--; /* the sweep finds this entry again */
+    return oldest;
+}
+
 uint32_t srp_store_expired(srp_store *s, uint32_t now_s, uint32_t *looks)
 {
     for (; *looks != 0 && s->high != 0; --*looks) {
         s->swept = s->swept + 1u < s->high ? s->swept + 1u : 0;
-        if (s->entry[s->swept].kind != 0 && (int32_t)(s->entry[s->swept].expires_s - now_s) <= 0)
-            return s->swept;
+        if (has_expired(&s->entry[s->swept], now_s)) return first_to_expire(s, now_s);
     }
     *looks = 0;
     return SRP_NONE;
@@ -568,8 +615,11 @@ uint32_t srp_store_reserve(srp_store *s, srp_applications *t)
         s->unused_entries += entries_reserved(a);
     }
     for (uint32_t i = 0; i < held; i++) { /* one full rotation keeps the order */
-        const srp_entry *x = &s->entry[s->oldest];
-        move_packet(s, s->oldest, slot_of(s, s->block + (size_t)x->block * SRP_BLOCK, x->size));
+        srp_entry *x = &s->entry[s->oldest];
+        const uint8_t *data = s->block + (size_t)x->block * SRP_BLOCK;
+        move_packet(s, s->oldest, slot_of(s, data, x->size));
+        set_retention(s, x, data);
+        if (x->phase == SRP_RETAINED) x->expires_s = x->arrived_s + x->retention_s;
     }
     for (uint32_t slot = 0; slot <= t->count; slot++)
         for (uint32_t e; (e = make_room(s, reservation(s, slot), 0, 0)) != SRP_NONE;)
@@ -668,14 +718,18 @@ static void flush_ids(id_text *t)
     t->used = 0;
 }
 
-/* Hashes the id of an entry. Several packets with one id are neighbours in their chain, and only
- * the last one counts. */
-static void hash_id(const srp_store *s, id_text *t, const srp_entry *x)
+/* Hashes the id of an entry, and returns true, unless it is hidden. Several packets with one id
+ * are neighbours in their chain, and only the last one counts. */
+static bool hash_id(const srp_store *s, id_text *t, const srp_entry *x)
 {
-    if (x->chain_next != SRP_NONE && memcmp(s->entry[x->chain_next].id, x->id, 32) == 0) return;
+    if (x->phase >= SRP_RETAINED) return false;
+    for (uint32_t e = x->chain_next; e != SRP_NONE && memcmp(s->entry[e].id, x->id, 32) == 0;
+         e = s->entry[e].chain_next)
+        if (s->entry[e].phase < SRP_RETAINED) return true;
     srp_write_hex(x->id, 32, t->text + t->used);
     t->used += 64;
     if (t->used == sizeof t->text) flush_ids(t);
+    return true;
 }
 
 /* Hashes a bucket: the text of all ids with this prefix, sorted. */
@@ -692,8 +746,7 @@ static void hash_bucket(srp_store *s, const srp_prefix *prefix, srp_range *out, 
     for (uint32_t c = next_chain(s, first, end); c < end; c = next_chain(s, c + 1u, end))
         for (uint32_t e = s->chain[c]; e != SRP_NONE; e = s->entry[e].chain_next)
             if (starts_with(s->entry[e].id, prefix)) {
-                hash_id(s, &text, &s->entry[e]);
-                any = true;
+                any |= hash_id(s, &text, &s->entry[e]);
                 ++*work;
             }
     flush_ids(&text);
@@ -783,8 +836,7 @@ bool srp_store_refresh(srp_store *s, uint32_t ids)
         const uint32_t *chain = &s->chain[(uint32_t)s->refresh_digit * per_digit];
         for (; s->refresh_chain < per_digit && work < ids * 16u; s->refresh_chain++, work++)
             for (uint32_t e = chain[s->refresh_chain]; e != SRP_NONE; e = s->entry[e].chain_next) {
-                hash_id(s, &text, &s->entry[e]);
-                s->refresh_any = true;
+                s->refresh_any |= hash_id(s, &text, &s->entry[e]);
                 work += 16u;
             }
         flush_ids(&text);

@@ -15,7 +15,10 @@
  * attacker cannot choose ids that replace certain packets.
  *
  * An application may reserve part of the cache. Its packets then stay outside the shared order:
- * they evict only each other, by the same rule. */
+ * they evict only each other, by the same rule.
+ *
+ * An application may also retain its packets after their expiry (core/retention.pxd). These form a
+ * room of their own beside the current packets, and are evicted first. */
 #ifndef SRP_STORE_H
 #define SRP_STORE_H
 
@@ -40,6 +43,9 @@ enum { SRP_SUMMARY_LEVELS = 5 }; /* most levels of bucket hashes that are kept: 
 /* The kind of an entry: a packet, or the id of a removed packet. */
 enum { SRP_HELD = 1, SRP_SEEN = 2 };
 
+/* The phase of an entry. From SRP_RETAINED on, its id is in no summary. */
+enum { SRP_CURRENT = 0, SRP_FADING = 1, SRP_RETAINED = 2, SRP_ENDED = 3 };
+
 typedef struct srp_entry {
     uint8_t id[32];
     uint32_t content;      /* fingerprint of the packet */
@@ -53,8 +59,11 @@ typedef struct srp_entry {
     uint32_t older, newer; /* packets by arrival; ids by the time when their packets were removed */
     uint32_t room;         /* its share; SRP_NONE: removed */
     uint32_t room_older, room_newer;
-    uint32_t expires_s; /* seconds of the monotonic clock */
+    uint32_t expires_s; /* the end of its phase, in seconds of the monotonic clock */
+    uint32_t arrived_s; /* of its first copy */
     uint32_t serial;    /* order of arrival, wraps */
+    unsigned retention_s : 30;
+    unsigned phase : 2;
 } srp_entry;
 
 /* A bucket: all packets whose ids have the same first digits. */
@@ -119,6 +128,11 @@ static inline bool srp_store_holds(const srp_store *s, uint32_t entry)
 {
     return s->entry[entry].size != 0;
 }
+/* Whether an entry holds a packet that any peer may get. */
+static inline bool srp_store_is_current(const srp_store *s, uint32_t entry)
+{
+    return srp_store_holds(s, entry) && s->entry[entry].phase == SRP_CURRENT;
+}
 static inline uint32_t srp_store_chain(const srp_store *s, const uint8_t id[32])
 {
     return srp_get32(id) >> (32u - s->bits);
@@ -132,7 +146,7 @@ static inline void srp_store_prefetch(const srp_store *s, const uint8_t id[32])
 /* A packet to insert. data is the datagram. */
 typedef struct srp_arrival {
     const uint8_t *id, *data;
-    uint32_t content, hops, address, expires_s;
+    uint32_t content, hops, address, arrived_s, expires_s;
     uint16_t size;
     uint64_t room; /* a secret hash */
 } srp_arrival;
@@ -145,6 +159,10 @@ uint32_t srp_store_insert(srp_store *s, const srp_arrival *packet);
 void srp_store_remove(srp_store *s, uint32_t entry);
 /* Removes a packet, but keeps its id. */
 void srp_store_forget(srp_store *s, uint32_t entry);
+/* Moves a current packet to the retained packets of its room. Its id stays in the summaries. */
+void srp_store_retain(srp_store *s, uint32_t entry);
+/* Takes an entry that is no current packet out of the summaries, until its retention ends. */
+void srp_store_hide(srp_store *s, uint32_t entry);
 /* Copies the datagram. Returns its size, 0 for an id without a packet. */
 uint32_t srp_store_copy(const srp_store *s, uint32_t entry, uint8_t *out);
 /* Looks for an expired entry among the next *looks entries, and counts *looks down. After the last
@@ -156,6 +174,14 @@ uint32_t srp_store_walk(const srp_store *s, uint32_t entry);
 
 /* The room with this key, or NULL if it has no packet. */
 const srp_share *srp_store_room(const srp_store *s, uint64_t key);
+/* The key under which a room's retained packets are found, and the other way round. */
+static inline uint64_t srp_retained_room(uint64_t key) { return ~key; }
+/* The key of the room that a packet was published in. */
+static inline uint64_t srp_store_room_of(const srp_store *s, uint32_t entry)
+{
+    const uint64_t key = s->rooms.share[s->entry[entry].room].key;
+    return s->entry[entry].phase == SRP_CURRENT ? key : srp_retained_room(key);
+}
 /* The address that the room of a packet is charged to. */
 static inline uint32_t srp_store_payer(const srp_store *s, uint32_t entry)
 {
@@ -190,7 +216,7 @@ typedef struct srp_prefix {
  * one. */
 uint32_t srp_store_after(const srp_store *s, const srp_prefix *prefix, const uint8_t *id,
                          uint32_t content);
-/* The number of entries with the prefix. */
+/* The number of entries with the prefix, including hidden ones. */
 uint32_t srp_store_below(const srp_store *s, const srp_prefix *prefix);
 
 /* The hashes of the sixteen buckets below the prefix, and the hash of these hashes. Returns a mask

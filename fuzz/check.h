@@ -203,18 +203,23 @@ static inline int srp_check_order(const void *a, const void *b)
     return memcmp(*(uint8_t *const *)a, *(uint8_t *const *)b, 32);
 }
 
-/* SHA-1 of the sorted ids from .. end as text, each once. */
-static inline void srp_check_bucket(uint8_t **from, uint8_t **end, uint8_t out[20])
+/* SHA-1 of the sorted ids from .. end as text, each once. They are the first bytes of entries.
+ * Returns false if all are hidden. */
+static inline bool srp_check_bucket(uint8_t **from, uint8_t **end, uint8_t out[20])
 {
+    const uint8_t *last = NULL;
     SHA_CTX sha;
     SHA1_Init(&sha);
     for (; from < end; from++) {
         char text[64];
-        if (from + 1 < end && memcmp(from[0], from[1], 32) == 0) continue;
+        if (((const srp_entry *)(void *)*from)->phase >= SRP_RETAINED) continue;
+        if (last && memcmp(last, *from, 32) == 0) continue;
+        last = *from;
         srp_write_hex(*from, 32, text);
         SHA1_Update(&sha, text, sizeof text);
     }
     SHA1_Final(out, &sha);
+    return last != NULL;
 }
 
 /* Returns the weight of a heap of shares. Counts the packets of those that are consistent. */
@@ -340,10 +345,9 @@ static inline const char *srp_check_store(const srp_store *s)
             uint8_t digest[20];
             SRP_CHECK(h->count == end - first, "count of bucket %x of level %u", at, level);
             if (h->state == 0) continue;
-            SRP_CHECK(h->state == (first == end ? 1 : 2), "bucket %x of level %u", at, level);
-            srp_check_bucket(sorted + first, sorted + end, digest);
-            SRP_CHECK(first == end || memcmp(digest, h->hash, 20) == 0, "hash %x of level %u", at,
-                      level);
+            const bool any = srp_check_bucket(sorted + first, sorted + end, digest);
+            SRP_CHECK(h->state == (any ? 2 : 1), "bucket %x of level %u", at, level);
+            SRP_CHECK(!any || memcmp(digest, h->hash, 20) == 0, "hash %x of level %u", at, level);
         }
     }
     if (!s->top_dirty && !s->refreshing) {
@@ -353,9 +357,9 @@ static inline const char *srp_check_store(const srp_store *s)
         for (uint32_t i = 0, first = 0, end; i < 16; i++, first = end) {
             char text[40];
             for (end = first; end < n && srp_check_digit(sorted[end], 0) == i; end++);
-            srp_check_bucket(sorted + first, sorted + end, digest);
+            const bool any = srp_check_bucket(sorted + first, sorted + end, digest);
             srp_write_hex(digest, 20, text);
-            if (first != end) SHA1_Update(&sha, text, sizeof text);
+            if (any) SHA1_Update(&sha, text, sizeof text);
         }
         SHA1_Final(digest, &sha);
         SRP_CHECK(memcmp(digest, s->top, 20) == 0, "summary of %u entries", n);

@@ -74,6 +74,7 @@ static void put(world *w, const uint8_t id[32], uint16_t size, uint8_t hops, uin
                           content,
                           hops,
                           size % ADDRESSES,
+                          w->now_s,
                           w->now_s + ttl_s,
                           size,
                           srp_hash_word(&w->store.key, hops)};

@@ -5,7 +5,7 @@ import hashlib
 import re
 
 from srpnode import parse
-from srpnode.config.schema import Access, Application, Config
+from srpnode.config.schema import Access, Application, Cache, Config
 from srpnode.config.validate import Validator
 from srpnode.errors import OperatorError
 
@@ -28,6 +28,12 @@ def retention_s(application: Application) -> int:
     """0 if its history is off, or kept forever."""
     text = application.history
     return 0 if text in ("off", "forever") else round(parse.seconds(text))
+
+
+def cache_retention_s(application: Application) -> int:
+    """0 if it is off."""
+    text = application.cache_retention
+    return 0 if text == "off" else round(parse.seconds(text))
 
 
 def effective_access(config: Config) -> Access:
@@ -65,6 +71,7 @@ def check(validator: Validator, config: Config) -> None:
         if not validator.is_given(("application", position, "history_snapshots")):
             application.history_snapshots = cluster_id(application) == YJS_CLUSTER_ID
         _warn_of_retention(validator, application, position)
+        _warn_of_cache_retention(validator, config, position)
         if application.name:  # else that has been reported
             _check_entry(validator, config, position)
     if (needed := cache_bytes_needed(config)) > config.cache.max_bytes:
@@ -90,6 +97,20 @@ def _warn_of_retention(validator: Validator, application: Application, position:
     else:
         return
     validator.warn(("application", position, "history"), reason)
+
+
+def _warn_of_cache_retention(validator: Validator, config: Config, position: int) -> None:
+    application = config.application[position]
+    seconds = cache_retention_s(application)
+    if 0 < seconds <= (usual_s := min(config.cache.ttl, Cache().ttl)):
+        reason = f"{seconds} s has no effect, because packets stay cached for {usual_s} s anyway"
+        reason += '; for a week, write "7d"'
+    elif 0 < retention_s(application) < seconds:
+        reason = f"events also leave the cache when history ends, after {application.history}"
+        reason += "; raise history, or lower this"
+    else:
+        return
+    validator.warn(("application", position, "cache_retention"), reason)
 
 
 def _check_entry(validator: Validator, config: Config, position: int) -> None:

@@ -264,7 +264,7 @@ def _give_up_http_port(validator: Validator, config: Config) -> None:
 def _warn(validator: Validator, config: Config) -> None:
     """Points out valid settings that rarely do what the operator wants."""
     if config.cache.ttl > schema.Cache().ttl:
-        reason = "events live six hours at most; use an application's history for longer"
+        reason = "events live six hours at most; see application.history and cache_retention"
         validator.warn(("cache", "ttl"), reason)
     if has_history(config) and config.peer and config.history.engine == "sqlite":
         reason = "servers do not share a SQLite history; use NATS, or give clients only one URL"

@@ -94,6 +94,10 @@ class Application:
     """Peers that may join the cluster."""
     cache_bytes: int = key(0, low=0, high=64_000_000_000, unit="bytes", zero="the shared cache")
     """Part of cache.max_bytes reserved for this application, which uses no more than that."""
+    cache_retention: str = key("off", form="cache_retention")
+    """How long the cache keeps published packets for new members that are plain SRP peers, such as
+    "7d"; at most 31 days, and in memory only. srpnode's own clients use history instead.
+    """
     bytes_per_second: int = rate(0, 100_000_000_000, "bytes per second")
     """Published packets, relayed streams and queries sent for this application."""
     history: str = key("off", form="retention")
@@ -164,7 +168,7 @@ class Cache:
     """Memory for cached packets."""
     ttl: int = key(21_600, low=1, high=604_800, unit="seconds", restart=True)
     """Maximum time that a packet stays cached. Clients ask for six hours at most, so a higher value
-    has no effect; use an application's history to keep events longer.
+    has no effect; an application's history or cache_retention keeps events longer.
     """
 
 

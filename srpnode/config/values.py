@@ -16,6 +16,7 @@ HTTP_PORT = 3516
 METRICS_PORT = 9511
 NATS_PORT = 4222
 RETENTION_S_MAX = 100 * 366 * 86_400
+CACHE_RETENTION_S_MAX = 31 * 86_400
 ID_PATTERN = "[0-9a-f]{64}|[0-9a-f]{16}"  # `top` and `peers` print 16 digits
 KINDS = {
     int: "an integer",
@@ -52,6 +53,8 @@ def convert(entry: Entry, known: Key, value: Any) -> Any:
         return [_string(known, item) for item in items]
     if isinstance(value, bool) and "off" in known.choices:
         value = "on" if value else "off"
+    if known.form.endswith("retention") and not isinstance(value, str):
+        raise InputError('a duration in quotes such as "7d", or "off"', value)
     if entry.kind is not str or not isinstance(value, str):
         raise InputError(KINDS[entry.kind], value)
     return _string(known, value)
@@ -164,6 +167,15 @@ def _retention(text: str) -> str | None:
     return text.strip() if 1 <= parse.seconds(text) <= RETENTION_S_MAX else None
 
 
+def _cache_retention(text: str) -> str | None:
+    found = _retention(text)
+    if found is None or found == "off":
+        return found
+    if found == "forever" or parse.seconds(found) > CACHE_RETENTION_S_MAX:
+        raise LookupError("the cache retains packets for a month at most; use history for longer")
+    return found
+
+
 def _engine(text: str) -> str | None:
     if text.strip().lower() == "sqlite":
         return "sqlite"
@@ -187,6 +199,7 @@ FORMS: dict[str, tuple[Callable[[str], str | None], str]] = {
         "1 to 64 letters, digits, - or _",
     ),
     "retention": (_retention, "a duration such as 7d or 6mo, or forever, or off"),
+    "cache_retention": (_cache_retention, "a duration such as 7d, or off"),
     "engine": (_engine, "sqlite, or a list of nats://HOST[:PORT] or tls://HOST[:PORT]"),
     "id": (parse.hex_id, "64 hexadecimal digits"),
     "short_id": (

@@ -10,6 +10,7 @@ ctypedef struct Setting:
     uint64_t peers
     uint64_t cache_bytes
     uint64_t bytes_per_second
+    uint64_t retention_s
 
 ctypedef struct Usage:
     uint64_t peers
@@ -77,6 +78,7 @@ cdef inline int32_t configure(State *s, const Setting *rows, uint32_t count) noe
             a[0] = s.applications.slot[before]
         srp.copy_id(a.cluster_id, rows[i].cluster_id)
         a.peers_max = <uint32_t>rows[i].peers
+        a.retention_s = <uint32_t>rows[i].retention_s
         a.blocks_max = <uint32_t>(rows[i].cache_bytes // srp.BLOCK)
         a.bandwidth = srp.rate_of(rows[i].bytes_per_second, 1000 * <int64_t>state.SECOND_US)
         table.index[srp.application_cell(&table, a.cluster_id)] = <uint8_t>(i + 1)
@@ -84,8 +86,9 @@ cdef inline int32_t configure(State *s, const Setting *rows, uint32_t count) noe
         return -srp.ENOSPC
     srp.store_unreserve(&s.cache)
     s.applications = table
-    if count != 0:
-        s.counter[counters.CACHE_EJECTED] += srp.store_reserve(&s.cache, &s.applications)
+    s.counter[counters.CACHE_EJECTED] += srp.store_reserve(&s.cache, &s.applications)
+    if count == 0:  # the empty table has ended all retentions, and would now only cost time
+        srp.store_unreserve(&s.cache)
     return 0
 
 cdef inline int32_t read_usage(State *s, Usage *rows, uint32_t count) noexcept nogil:

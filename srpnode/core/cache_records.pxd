@@ -2,32 +2,53 @@
 
 A record is a packet's expiry (seconds of CLOCK_BOOTTIME), its size, both 32 bits in network byte
 order, and the datagram. Changing this requires a new version in daemon/state/handover.py.
-The datagram may be padded with the address that its room is charged to. 0.2.0 ignores padding.
+The datagram may be padded with the address that its room is charged to, and then with the time of
+its first arrival. Releases ignore padding that they do not know.
+The expiry of a retained packet is in the past.
 """
 from libc.stdint cimport int32_t, uint8_t, uint32_t
 
-from srpnode.core cimport membership, publish, srp
+from srpnode.core cimport applications, membership, publish, retention, srp
 from srpnode.core.state cimport Packet, State
 
 cdef enum:
     CURSOR_BYTES = 4
     HEADER_BYTES = 8
     PAYER_BYTES = 4
-    RECORD_MAX = HEADER_BYTES + srp.DATAGRAM_MAX + PAYER_BYTES
+    PADDING_BYTES = 8
+    RECORD_MAX = HEADER_BYTES + srp.DATAGRAM_MAX + PADDING_BYTES
 
 cdef inline uint32_t copy_padded(State *s, uint32_t entry, uint8_t *out) noexcept nogil:
     """Returns the size. A datagram that ends inside its last field cannot be padded."""
     cdef uint32_t size = srp.store_copy(&s.cache, entry, out)
     cdef srp.Frame frame
     srp.put32(out + size, srp.store_payer(&s.cache, entry))
-    if srp.decode(out, size + PAYER_BYTES, &frame) == srp.OK and frame.size == size:
-        return size + PAYER_BYTES
+    srp.put32(out + size + PAYER_BYTES, s.cache.entry[entry].arrived_s)
+    if srp.decode(out, size + PADDING_BYTES, &frame) == srp.OK and frame.size == size:
+        return size + PADDING_BYTES
     return size
 
 cdef inline uint32_t read_payer(State *s, const Packet *packet) noexcept nogil:
-    if packet.size == packet.frame.size + PAYER_BYTES and not s.is_client:
+    if packet.size >= packet.frame.size + PAYER_BYTES and not s.is_client:
         return srp.get32(packet.data + packet.frame.size)
     return publish.payer_of(s, packet)
+
+cdef inline uint32_t read_arrival_s(State *s, const Packet *packet,
+                                    uint32_t expires_s) noexcept nogil:
+    """Without padding, the expiry tells the arrival of the last copy."""
+    if packet.size == packet.frame.size + PADDING_BYTES:
+        return srp.get32(packet.data + packet.frame.size + PAYER_BYTES)
+    return min(<int32_t>(expires_s - publish.lifetime_s(s, packet.frame.ttl)), <int32_t>s.now.s)
+
+cdef inline uint32_t expiry_s(State *s, uint32_t entry) noexcept nogil:
+    cdef const srp.Entry *e = &s.cache.entry[entry]
+    if e.phase == srp.CURRENT:
+        return e.expires_s
+    return min(e.arrived_s + publish.lifetime_s(s, srp.TTL_MS), s.now.s)
+
+cdef inline bint is_retained(State *s, const Packet *packet, uint32_t arrived_s) noexcept nogil:
+    cdef const srp.Application *a = applications.find(s, packet.data, packet.size)
+    return s.now.s - arrived_s < srp.retention_of(a, packet.data)
 
 cdef inline int32_t export_records(State *s, uint8_t *data, uint32_t size) noexcept nogil:
     """Writes the next records, and returns their size: 0 at the end.
@@ -46,7 +67,7 @@ cdef inline int32_t export_records(State *s, uint8_t *data, uint32_t size) noexc
         if entry == srp.NONE:
             break
         length = copy_padded(s, entry, data + used + HEADER_BYTES)
-        srp.put32(data + used, s.cache.entry[entry].expires_s)
+        srp.put32(data + used, expiry_s(s, entry))
         srp.put32(data + used + 4, length)
         srp.put32(data + size, entry + 1)
         used += HEADER_BYTES + length
@@ -54,19 +75,26 @@ cdef inline int32_t export_records(State *s, uint8_t *data, uint32_t size) noexc
 
 cdef inline bint import_packet(State *s, uint8_t *data, uint32_t size,
                                uint32_t expires_s) noexcept nogil:
-    """Caches a packet unless it has expired. Returns False if it is not a valid publish."""
+    """Caches a packet unless its time is over. Returns False if it is not a valid publish."""
     cdef Packet packet
-    cdef uint32_t entry
+    cdef uint32_t entry, arrived_s
     if not membership.read_kept(s, &packet, NULL, data, size) or packet.frame.type != srp.PUBLISH \
             or packet.frame.field[srp.PACKET_ID].len != 32:
         return False
     packet.content = publish.fingerprint(s, data, packet.frame.size)
     entry = srp.store_same(&s.cache, data + packet.frame.field[srp.PACKET_ID].at,
                            <uint32_t>(packet.content >> 32))
-    if entry == srp.NONE and expires_s > s.now.s:
-        entry = publish.store(s, &packet, read_payer(s, &packet), False)
-        if entry != srp.NONE:
-            s.cache.entry[entry].expires_s = min(expires_s, s.now.s + s.publish.ttl_s + 1)
+    arrived_s = read_arrival_s(s, &packet, expires_s)
+    if entry != srp.NONE or (expires_s <= s.now.s and not is_retained(s, &packet, arrived_s)):
+        return True
+    entry = publish.store(s, &packet, read_payer(s, &packet), False)
+    if entry == srp.NONE:
+        return True
+    s.cache.entry[entry].arrived_s = arrived_s
+    s.cache.entry[entry].expires_s = min(expires_s, s.now.s + s.publish.ttl_s + 1)
+    if expires_s <= s.now.s:
+        retention.begin(s, entry)
+        srp.store_hide(&s.cache, entry)
     return True
 
 cdef inline int32_t import_records(State *s, uint8_t *data, uint32_t size) noexcept nogil:

@@ -1,10 +1,10 @@
 """Takes the packets that history has removed out of the cache.
 
-Their packetIds stay until the packets would have expired, so the cache refuses a member's copy.
+Their packetIds stay until the packets would have left it, so the cache refuses a member's copy.
 """
-from libc.stdint cimport int32_t, int64_t, uint8_t, uint32_t
+from libc.stdint cimport int32_t, uint8_t, uint32_t
 
-from srpnode.core cimport srp
+from srpnode.core cimport retention, srp
 from srpnode.core.state cimport State
 
 cdef enum:
@@ -26,12 +26,11 @@ cdef inline bint has_id(const uint8_t *data, const srp.Frame *frame, uint32_t fi
 cdef inline bint is_meant(State *s, uint32_t entry, const Question *q) noexcept nogil:
     cdef uint8_t data[srp.DATAGRAM_MAX]
     cdef srp.Frame frame
-    cdef uint32_t size = srp.store_copy(&s.cache, entry, data)
-    cdef int64_t arrived_s = <int64_t>s.cache.entry[entry].expires_s - 1
-    if size == 0 or srp.decode(data, size, &frame) != srp.OK:
+    cdef uint32_t size
+    if q.age_s != 0 and retention.age_s(s, entry) <= q.age_s:
         return False
-    arrived_s -= min(frame.ttl // 1000, s.publish.ttl_s)  # the cache keeps the ttl of the arrival
-    return (q.age_s == 0 or arrived_s + q.age_s < s.now.s) \
+    size = srp.store_copy(&s.cache, entry, data)
+    return size != 0 and srp.decode(data, size, &frame) == srp.OK \
         and has_id(data, &frame, srp.CLUSTER_ID, q.cluster_id) \
         and (not q.has_room or has_id(data, &frame, srp.SUBCLUSTER_ID, q.room_id))
 

@@ -388,6 +388,7 @@ cdef inline int64_t send_heartbeats(State *s) noexcept nogil:
             return s.heartbeat.paced_us + step_us
         s.heartbeat.paced_us += step_us
         srp.set_due(&s.peers, p, s.now.us + every_us)
+        sync.offer_retained(s, p)
         membership.end_stale(s, p)
         if access.is_token_due(s, p, every_us):
             validation.ask_peer(s, p, True)

@@ -2,11 +2,12 @@
 
 Packets are sealed, so a node cannot read them. Nobody checks packetIds, so two packets are the same
 only if their content is the same. A packet that expires or has to leave a full cache is relayed one
-last time.
+last time, unless its application retains it (retention.pxd).
 """
 from libc.stdint cimport int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 
-from srpnode.core cimport counters, dedup, events, membership, output, rate, selection, srp, state
+from srpnode.core cimport counters, dedup, events, membership, output, rate, retention, selection
+from srpnode.core cimport srp, state
 from srpnode.core.state cimport Asked, Choice, Packet, Source, State, Subscription, Walk
 
 cdef enum:
@@ -51,8 +52,10 @@ cdef inline uint32_t copy_entry(State *s, uint32_t entry, uint8_t *out) noexcept
     cdef uint32_t size = srp.store_copy(&s.cache, entry, out)
     cdef int64_t left_ms = 1000 * (<int64_t>s.cache.entry[entry].expires_s - 1 - s.now.s)
     # To the reference peer, 0 means the longest time.
-    if size != 0:
+    if srp.store_is_current(&s.cache, entry):
         srp.put32(out + srp.TTL_OFFSET, <uint32_t>max(left_ms, <int64_t>1))
+    elif size != 0:
+        retention.mark_copy(out)
     return size
 
 cdef inline bint read_entry(State *s, uint32_t entry, Packet *packet) noexcept nogil:
@@ -70,7 +73,7 @@ cdef inline void let_go(State *s, uint32_t entry) noexcept nogil:
     send their packets round in circles: each packet that comes back pushes out another one.
     """
     cdef Packet packet
-    if srp.store_holds(&s.cache, entry) and s.cache.entry[entry].hops < srp.HOPS_MAX \
+    if srp.store_is_current(&s.cache, entry) and s.cache.entry[entry].hops < srp.HOPS_MAX \
             and s.peers.live_count + s.peers.indexed_count != 0 and read_entry(s, entry, &packet):
         relay(s, &packet, output.STORED)
     srp.store_forget(&s.cache, entry)
@@ -83,8 +86,11 @@ cdef inline uint32_t payer_of(State *s, const Packet *packet) noexcept nogil:
         return srp.UNKNOWN_ADDRESS
     return packet.source.addr
 
+cdef inline uint32_t lifetime_s(const State *s, uint32_t ttl_ms) noexcept nogil:
+    return min(ttl_ms // 1000, s.publish.ttl_s) + 1
+
 cdef inline uint32_t expiry_s(const State *s, const Packet *packet) noexcept nogil:
-    return s.now.s + min(packet.frame.ttl // 1000, s.publish.ttl_s) + 1
+    return s.now.s + lifetime_s(s, packet.frame.ttl)
 
 cdef inline uint32_t store(State *s, Packet *packet, uint32_t payer,
                            bint relay_evicted) noexcept nogil:
@@ -114,11 +120,22 @@ cdef inline uint32_t store(State *s, Packet *packet, uint32_t payer,
     arrival.hops = packet.frame.hops
     arrival.room = membership.room_of(packet)
     arrival.address = payer
+    arrival.arrived_s = s.now.s
     arrival.expires_s = expiry_s(s, packet)
     s.counter[counters.CACHE_INSERTED] += 1
     state.wake(s, state.EXPIRE_PACKETS, s.now.us + state.SECOND_US)
     state.wake(s, state.REFRESH_SUMMARY, s.now.us)
     return srp.store_insert(&s.cache, &arrival)
+
+cdef inline void expire(State *s, uint32_t entry) noexcept nogil:
+    if retention.is_running(s, entry):
+        retention.begin(s, entry)
+    else:
+        let_go(s, entry)
+        s.counter[counters.CACHE_EXPIRED] += 1
+    # The packetId stays for a while, because other peers relay the expired packet now, too.
+    s.cache.entry[entry].expires_s = s.now.s \
+        + <uint32_t>(SEEN_KEEP_ALIVES * s.keep_alive_us // state.SECOND_US) + 1
 
 cdef inline int64_t expire_packets(State *s) noexcept nogil:
     """Takes expired packets out of the cache, a bounded number in each tick."""
@@ -127,14 +144,10 @@ cdef inline int64_t expire_packets(State *s) noexcept nogil:
         entry = srp.store_expired(&s.cache, s.now.s, &looks)
         if entry == srp.NONE:
             return s.now.us + (state.SECOND_US if s.cache.count != 0 else state.MINUTE_US)
-        if srp.store_holds(&s.cache, entry):
-            let_go(s, entry)
-            s.counter[counters.CACHE_EXPIRED] += 1
-            # The packetId stays for a while, because other peers relay the expired packet now, too.
-            s.cache.entry[entry].expires_s = s.now.s \
-                + <uint32_t>(SEEN_KEEP_ALIVES * s.keep_alive_us // state.SECOND_US) + 1
+        if srp.store_is_current(&s.cache, entry):
+            expire(s, entry)
         else:
-            srp.store_remove(&s.cache, entry)
+            retention.advance(s, entry)
             state.wake(s, state.REFRESH_SUMMARY, s.now.us)
     return s.now.us + state.SECOND_US // 1000
 
@@ -210,7 +223,7 @@ cdef inline bint handle_copy(State *s, Packet *packet) noexcept nogil:
         return False
     state.drop(s, counters.DROP_DUPLICATE)
     e = &s.cache.entry[packet.entry]
-    if e.size != 0 and packet.sender != NULL:
+    if srp.store_is_current(&s.cache, packet.entry) and packet.sender != NULL:
         e.expires_s = max(e.expires_s, expiry_s(s, packet))
         if packet.frame.hops < FAR_HOPS <= e.hops:
             e.hops = packet.frame.hops

@@ -42,7 +42,7 @@ cdef inline uint32_t next_twin(const srp.Store *cache, const uint8_t *id,
     cdef uint32_t at = srp.store_find(cache, id)
     while at != srp.NONE and srp.is_same_id(cache.entry[at].id, id):
         x = &cache.entry[at]
-        if x.size != 0 \
+        if srp.store_is_current(cache, at) \
                 and (last == srp.NONE or <int32_t>(x.serial - cache.entry[last].serial) > 0) \
                 and (best == srp.NONE or <int32_t>(cache.entry[best].serial - x.serial) > 0):
             best = at

@@ -446,6 +446,8 @@ ctypedef struct SyncJob:
     bint started                # the walk through all packets has reached last_id
     uint8_t last_id[32]
     uint32_t last_content
+    uint64_t retained_room      # whose retained packets it gets; 0: it has got none
+    uint64_t retained_cursor
 
 ctypedef struct Sync:
     SyncJob *job

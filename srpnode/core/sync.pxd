@@ -5,12 +5,13 @@ Two peers compare their summaries. If one has no packet for a digit, the other s
 the hashes differ, they compare summaries with a prefix that is longer by this digit.
 
 Each peer has at most one job. It sends summaries, then packets of the peer's own rooms, then all
-others, at a rate that a peer can handle. Current clients mostly use catchup.pxd instead.
+others, then retained ones (retention.pxd), at a rate that a peer can handle. Current clients mostly
+use catchup.pxd instead.
 """
 from libc.stdint cimport int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 
 from srpnode.core cimport counters, dedup, events, labels, membership, output, pages, publish, rate
-from srpnode.core cimport selection, srp, state, summary, traits, validation
+from srpnode.core cimport retention, selection, srp, state, summary, traits, validation
 from srpnode.core.state cimport Cells, Packet, Range, State, SyncJob
 
 cdef enum:
@@ -95,7 +96,7 @@ cdef inline bint awaits_rooms(State *s, const SyncJob *job, const srp.Peer *p) n
                 or srp.store_room(&s.cache, s.peers.cluster[s.peers.member[m].cluster].key) != NULL:
             break
         m = s.peers.member[m].peer_next
-    return m != srp.NONE
+    return m != srp.NONE or job.retained_room != 0
 
 cdef inline bint gives_way(State *s, const SyncJob *job, const SyncJob *next_job,
                            const srp.Peer *newcomer) noexcept nogil:
@@ -204,6 +205,14 @@ cdef inline void note_equal(State *s, srp.Peer *p) noexcept nogil:
     elif not p.is_synced and not s.is_client:
         offer(s, p)
 
+cdef inline void offer_retained(State *s, srp.Peer *p) noexcept nogil:
+    """Starts a job for a new member's retained packets. Each heartbeat tries again.
+
+    Such a job is long, and starts over if it gives way. So it leaves half of the places free.
+    """
+    if retention.review_members(s, p) != NULL and 2 * s.sync.active < s.sync.capacity:
+        job_of(s, p)
+
 cdef inline void send_room(State *s, srp.Peer *p, uint64_t room) noexcept nogil:
     """Sends a room's packets to a new member that does not request them itself.
 
@@ -211,6 +220,7 @@ cdef inline void send_room(State *s, srp.Peer *p, uint64_t room) noexcept nogil:
     """
     cdef srp.Member *m
     cdef SyncJob *job
+    offer_retained(s, p)
     if p.traits & traits.FETCHES_ROOMS or srp.store_room(&s.cache, room) == NULL:
         return
     m = srp.membership(&s.peers, p, srp.find_cluster(&s.peers, room))
@@ -242,7 +252,7 @@ cdef inline void begin_pass(State *s, SyncJob *job, const srp.Peer *p) noexcept 
             job.others.word[i] |= job.lacks.word[i] & ~job.taken.word[i]
             job.taken.word[i] |= job.lacks.word[i]
     while m != srp.NONE:
-        s.peers.member[m].owed = max(s.peers.member[m].owed, <uint32_t>LACKING)
+        s.peers.member[m].owed = max(s.peers.member[m].owed, <uint16_t>LACKING)
         m = s.peers.member[m].peer_next
 
 cdef inline void begin_room(State *s, SyncJob *job, const srp.Peer *p) noexcept nogil:
@@ -279,7 +289,7 @@ cdef inline bint allow_refill(State *s, const srp.Peer *p) noexcept nogil:
     return False
 
 cdef inline bint is_of_member(State *s, const srp.Peer *p, uint32_t entry) noexcept nogil:
-    return membership.is_member(s, p, s.cache.rooms.share[s.cache.entry[entry].room].key)
+    return membership.is_member(s, p, srp.store_room_of(&s.cache, entry))
 
 cdef inline bint send_entry(State *s, srp.Peer *p, uint32_t entry) noexcept nogil:
     """Sends one packet. Returns False if there is no room or a limit is used up."""
@@ -371,7 +381,7 @@ cdef inline void serve_others(State *s, SyncJob *job, srp.Peer *p, uint32_t pack
             job.others.word[job.cell // 64] &= ~(<uint64_t>1 << job.cell % 64)
             job.started = False
             continue
-        if srp.store_holds(&s.cache, entry) and not is_of_member(s, p, entry):
+        if srp.store_is_current(&s.cache, entry) and not is_of_member(s, p, entry):
             if not send_entry(s, p, entry):
                 job.next_us = s.now.us + NO_SHARE_US
                 if not p.flags & srp.PEER_INDEXED:
@@ -382,6 +392,28 @@ cdef inline void serve_others(State *s, SyncJob *job, srp.Peer *p, uint32_t pack
         job.started = True
         srp.copy_id(job.last_id, s.cache.entry[entry].id)
         job.last_content = s.cache.entry[entry].content
+
+cdef inline bint serve_retained(State *s, SyncJob *job, srp.Peer *p) noexcept nogil:
+    """Sends retained packets of a room that the peer has newly joined. False if none are left."""
+    cdef srp.Member *m = retention.review_members(s, p)
+    cdef uint64_t room
+    cdef uint32_t entry, _
+    if m == NULL:
+        return False
+    room = srp.retained_room(s.peers.cluster[m.cluster].key)
+    if room != job.retained_room:
+        job.retained_room = room
+        job.retained_cursor = 0
+    for _ in range(STEP_PACKETS):
+        entry = srp.store_following(&s.cache, room, job.retained_cursor)
+        if entry == srp.NONE:
+            m.is_new = False
+            break
+        if not send_history(s, p, entry):
+            job.next_us = s.now.us + NO_SHARE_US
+            break
+        job.retained_cursor = srp.store_cursor(&s.cache, entry)
+    return True
 
 # --- working on jobs ---
 
@@ -449,8 +481,10 @@ cdef inline void serve(State *s, SyncJob *job, srp.Peer *p) noexcept nogil:
     left = serve_rooms(s, job, p, STEP_PACKETS)
     if left != 0:
         serve_others(s, job, p, left)
-    if not (job.offers or job.in_pass or job.has_reported) and job.compare.digits == 0 \
-            and first_cell(&job.others) == CELLS:
+    if job.offers or job.in_pass or job.has_reported or job.compare.digits != 0 \
+            or first_cell(&job.others) != CELLS:
+        return
+    if not serve_retained(s, job, p):
         finish(s, job, p)
 
 cdef inline int64_t work_on_jobs(State *s) noexcept nogil:
@@ -517,7 +551,7 @@ cdef inline bint send_bucket(State *s, srp.Peer *p, const srp.Prefix *bucket) no
             or (is_current_node(p) and bucket.len <= CELL_DIGITS):
         return False
     while entry != srp.NONE:
-        if srp.store_holds(&s.cache, entry) and not send_entry(s, p, entry) \
+        if srp.store_is_current(&s.cache, entry) and not send_entry(s, p, entry) \
                 and (p.flags & srp.PEER_INDEXED or is_of_member(s, p, entry)):
             return False
         entry = srp.store_after(&s.cache, bucket, s.cache.entry[entry].id,

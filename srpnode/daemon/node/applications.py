@@ -3,11 +3,11 @@
 import struct
 from typing import Any
 
-from srpnode.config.applications import OTHER, cluster_id
+from srpnode.config.applications import OTHER, cache_retention_s, cluster_id
 from srpnode.config.schema import Application
 
 # Setting and Usage of core/applications.pxd.
-SETTING = struct.Struct("32s3Q")
+SETTING = struct.Struct("32s4Q")
 USAGE_KEYS = ("peers", "cache_packets", "cache_bytes", "in_bytes", "out_bytes", "dropped")
 USAGE = struct.Struct(f"{len(USAGE_KEYS)}Q")
 
@@ -15,7 +15,13 @@ USAGE = struct.Struct(f"{len(USAGE_KEYS)}Q")
 def pack_settings(applications: list[Application]) -> bytes:
     """Returns the data of an APPLICATIONS command."""
     return b"".join(
-        SETTING.pack(bytes.fromhex(cluster_id(a)), a.peers, a.cache_bytes, a.bytes_per_second)
+        SETTING.pack(
+            bytes.fromhex(cluster_id(a)),
+            a.peers,
+            a.cache_bytes,
+            a.bytes_per_second,
+            cache_retention_s(a),
+        )
         for a in applications
     )
 

@@ -5,12 +5,13 @@ import time
 from collections.abc import Iterator
 from typing import Any
 
-from srpnode.config.applications import cluster_id, retention_s
+from srpnode.config.applications import cache_retention_s, cluster_id, retention_s
 from srpnode.core import codec
 from srpnode.daemon.node.identities import Identities
 from srpnode.daemon.node.worker import Worker
 from srpnode.daemon.state import cache_records
 from srpnode.daemon.state.cache_records import CacheRecord
+from srpnode.daemon.state.handover import End
 from srpnode.errors import OperatorError
 from srpnode.process import journal
 from srpnode.process.journal import Journal
@@ -42,12 +43,12 @@ class Purges:
         self._log.write(journal.REMOVED, f"purged {amount(size, 'B')} of the history of {where}")
         problem = ""
         deadline_s = time.monotonic() + WALK_S
-        may_be_cached = age_s < self._identities.config.cache.ttl
+        may_be_cached = age_s < self._cached_s(cluster)
         workers = self._identities.workers if may_be_cached else ()
         for worker in workers:
             records = self._find(worker, cluster, room, age_s, deadline_s)
             try:
-                self._identities.handover.keep_purged(worker.name, records)
+                self._identities.handover.keep_purged(worker.name, records, self._make_end())
             except OSError as error:
                 problem = str(error.strerror)
             except OperatorError:
@@ -56,18 +57,40 @@ class Purges:
 
     def expire(self) -> None:
         """Applies each retention that is shorter than the time in the cache."""
-        self._identities.handover.expire_purged()
+        self._identities.handover.expire_purged(self._make_end())
         config = self._identities.config
         now_s = time.monotonic()
         swept_s = {}
         for application in config.application:
-            if 0 < (age_s := retention_s(application)) < config.cache.ttl:
+            cached_s = max(config.cache.ttl, cache_retention_s(application))
+            if 0 < (age_s := retention_s(application)) < cached_s:
                 cluster = cluster_id(application)
                 swept_s[cluster] = self._swept_s.get(cluster, 0)
                 if now_s - swept_s[cluster] >= min(age_s / 10, SWEEP_MAX_S):
                     self._forget(bytes.fromhex(cluster), None, age_s)
                     swept_s[cluster] = now_s
         self._swept_s = swept_s
+
+    def _list_retentions(self) -> dict[bytes, int]:
+        """The cache retention in seconds, for each cluster that has one."""
+        return {
+            bytes.fromhex(cluster_id(application)): seconds
+            for application in self._identities.config.application
+            if (seconds := cache_retention_s(application))
+        }
+
+    def _cached_s(self, cluster: bytes) -> int:
+        return max(self._identities.config.cache.ttl, self._list_retentions().get(cluster, 0))
+
+    def _make_end(self) -> End:
+        retentions = self._list_retentions().items()
+        return lambda record: (
+            record.expires_s
+            + max(
+                (seconds for cluster, seconds in retentions if cluster in record.datagram),
+                default=0,
+            )
+        )
 
     def _find(
         self, worker: Worker, cluster: bytes, room: bytes | None, age_s: int, deadline_s: float
@@ -80,12 +103,11 @@ class Purges:
                 raise OSError(errno.ETIMEDOUT, "the cache is too large to search")
             if cluster in record.datagram:
                 packet = codec.decode(record.datagram)
-                arrived_s = record.expires_s - 1 - min(packet["ttl"] // 1000, ttl_s)
                 is_here = packet["cluster_id"] == cluster and room in (
                     None,
                     packet["subcluster_id"],
                 )
-                if is_here and (not age_s or arrived_s + age_s < now_s):
+                if is_here and (not age_s or record.arrived_s(ttl_s) + age_s < now_s):
                     yield record
 
     def _forget(self, cluster: bytes, room: bytes | None, age_s: int) -> int:

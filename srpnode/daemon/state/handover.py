@@ -4,7 +4,8 @@ The file is MAGIC, a version byte, and chunks of the records that core/cache_rec
 Each chunk starts with its size and its CRC-32. An empty chunk marks the end.
 
 A core recognises a packet by a hash with a key of its own. So that the next core also refuses the
-packets that were purged, a second file has them until they expire. It imports and forgets them.
+packets that were purged, a second file has them until they would have left the cache. It imports
+and forgets them.
 """
 
 import contextlib
@@ -13,7 +14,7 @@ import os
 import re
 import struct
 import zlib
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import BinaryIO
 
 from srpnode.core import codec
@@ -32,6 +33,8 @@ PURGED = ".purged"  # follows the name of an identity, which has no dot
 PURGED_BYTES_MAX = 16_000_000  # of each identity: a default cache
 CHUNK_BYTES = 1 << 18
 SLOWEST_BYTES_PER_SECOND = 20_000_000  # assumed when asking systemd for more time
+
+End = Callable[[CacheRecord], int]  # tells until when a purged packet is refused
 
 
 def write_cache(core: Node, file: BinaryIO) -> None:
@@ -76,6 +79,10 @@ def read_cache(
     return packets, "is damaged"
 
 
+def _expiry_s(record: CacheRecord) -> int:
+    return record.expires_s
+
+
 class Handover:
     """The caches that the previous process left, and those that this one leaves."""
 
@@ -83,7 +90,7 @@ class Handover:
         self._log = log
         self._inherited: dict[str, int] = {}
         self._restored: set[str] = set()
-        self._purged: dict[str, list[CacheRecord]] = {}  # by identity, in order of expiry
+        self._purged: dict[str, list[CacheRecord]] = {}  # by identity, in order of their end
 
     def inherit(self, descriptors: Iterable[int]) -> None:
         """Picks the caches from the descriptors that systemd has passed in."""
@@ -127,7 +134,9 @@ class Handover:
             problem = f"the cache cannot be saved ({error.strerror}); its packets are lost"
             self._log.write(journal.STATE, f"{name}: {problem}")
 
-    def keep_purged(self, name: str, records: Iterable[CacheRecord]) -> None:
+    def keep_purged(
+        self, name: str, records: Iterable[CacheRecord], end_s: End = _expiry_s
+    ) -> None:
         """Leaves purged packets with systemd at once, so that a crash keeps them too.
 
         Raises OSError, also if there are too many. It has then kept the first ones.
@@ -135,7 +144,7 @@ class Handover:
         if not systemd.is_managed():
             return
         now_s = cache_records.now_s()
-        kept = [each for each in self._purged.pop(name, ()) if each.expires_s > now_s]
+        kept = [each for each in self._purged.pop(name, ()) if end_s(each) > now_s]
         size = sum(len(each.datagram) for each in kept)
         try:
             for record in records:
@@ -145,15 +154,15 @@ class Handover:
         finally:
             systemd.forget_named(f"cache-{name}{PURGED}")
             if kept:
-                self._purged[name] = sorted(kept)
+                self._purged[name] = sorted(kept, key=end_s)
                 with open(_create_memfd(f"cache-{name}{PURGED}"), "wb") as file:
                     _write_chunks(map(CacheRecord.pack, kept), file)
                     systemd.store_named(f"cache-{name}{PURGED}", file.fileno())
 
-    def expire_purged(self) -> None:
+    def expire_purged(self, end_s: End = _expiry_s) -> None:
         for name, records in list(self._purged.items()):
-            if records[-1].expires_s <= cache_records.now_s():
-                self.keep_purged(name, ())
+            if end_s(records[-1]) <= cache_records.now_s():
+                self.keep_purged(name, (), end_s)
 
     def _restore_purged(self, name: str, core: Node) -> None:
         """The cache is still empty, so the core forgets nothing else."""
