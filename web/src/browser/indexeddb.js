@@ -168,6 +168,13 @@ class Database {
     return /** @type {IDBRequest} */ (request).result
   }
 
+  /** @type {Storage['readKeys']} */
+  async readKeys() {
+    let request
+    await this.run(store => (request = store.getAllKeys(entryKeys())), false)
+    return /** @type {IDBRequest} */ (request).result
+  }
+
   /** @type {Storage['write']} */
   write(changes, isDurable) {
     return this.run(changeEntries(changes), isDurable)

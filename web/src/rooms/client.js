@@ -140,6 +140,19 @@ export class Client {
   }
 
   /**
+   * The number of events that the server has not confirmed, in all rooms and in all tabs of our
+   * state. removeState() would delete them. Throws StateError.
+   * @returns {Promise<number>}
+   */
+  async countUnsent() {
+    const { entries, spool } = this.#network.publisher
+    const shared = await spool.listShared()
+    if (this.#closing) throw new ClosedError('this client is closed: count before you close it')
+    const own = [...entries].map(entry => entry.key ?? entry)
+    return new Set([...shared, ...own]).size
+  }
+
+  /**
    * @param {string} secret
    * @param {boolean} closesClient
    * @returns {Promise<Room<any>>}

@@ -113,6 +113,15 @@ export class Spool {
     return stored.map(([number, value]) => this.read(PREFIX + number, value, packers))
   }
 
+  /** The keys of all tabs' events. A frozen tab answers no question, so this reads the storage. */
+  async listShared() {
+    const { state } = this
+    await state.save() // our confirmed events leave the storage
+    if (!this.isDurable || !state.tabs) return []
+    const keys = await state.attempt(() => state.storage.readKeys())
+    return keys.filter(key => key.startsWith(PREFIX))
+  }
+
   /**
    * Our next event gets a higher number, so that a later start keeps the order of all tabs.
    * @param {string} key

@@ -63,6 +63,7 @@ const ROOM_KEYS = ['clock', 'cursor', 'heard', 'suspects', 'used', 'worked']
  * @property {Promise<unknown>} [lastWrite]  if it queues writes: resolves once those so far have ended
  * @property {() => Map<string, any> | Promise<Map<string, any>>} read  State keeps the map current
  * @property {(key: string) => Promise<any>} [readEntry]  if it is shared
+ * @property {() => Promise<string[]>} [readKeys]  if it is shared
  * @property {(changes: Change[], isDurable: boolean) => Promise<void>} write  all or nothing
  * @property {(room: string, name?: string) => Promise<Map<string, Uint8Array>>} readFiles  all, or one
  * @property {(changes: FileChange[], isDurable: boolean) => Promise<void>} writeFiles
