@@ -99,7 +99,7 @@
     X(members_postponed)  /* skipped introductions between members of one room */                  \
     X(joins_relayed)      /* joins relayed to other peers */                                       \
     X(joins_known)        /* relayed joins whose origin is already connected */                    \
-    X(joins_echoed)       /* joins echoed to announce a further subcluster */                      \
+    X(joins_echoed)       /* joins that tell a reference peer of a member or remind it of one */   \
     X(deferred)           /* joins and pings delayed briefly */                                    \
     X(parked)             /* packets queued until their source is validated */                     \
     X(unparked)           /* queued packets released after validation */                           \

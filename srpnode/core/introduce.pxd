@@ -3,6 +3,7 @@ from libc.stdint cimport int64_t, uint8_t, uint16_t, uint32_t
 
 from srpnode.core cimport counters, lookup, membership, output, presence, rate, renewal
 from srpnode.core cimport selection, srp, state, traits, validation, verdicts, whole_room
+from srpnode.core.client cimport punch
 from srpnode.core.state cimport Choice, Deferred, Packet, State
 
 cdef enum:
@@ -14,6 +15,7 @@ cdef enum:
 cdef enum:
     ECHO = 1
     RELAY = 2
+    REMIND = 3
 
 # --- deferred joins ---
 
@@ -44,6 +46,17 @@ cdef inline Deferred *defer(State *s, uint8_t kind, srp.Peer *p, srp.Peer *cause
                 return w
     state.drop(s, counters.DROP_DEFERRED_FULL)
     return NULL
+
+cdef inline bint defer_join(State *s, uint8_t kind, const Packet *join,
+                            int64_t after_us) noexcept nogil:
+    """Keeps a received join for later. Returns False if there is no room."""
+    cdef Deferred *w = NULL
+    if join.frame.size <= sizeof(w.data):
+        w = defer(s, kind, join.sender, join.sender, after_us)
+    if w != NULL:
+        srp.memcpy(w.data, join.data, join.frame.size)
+        w.size = <uint16_t>join.frame.size
+    return w != NULL
 
 cdef inline void release(State *s, Deferred *w) noexcept nogil:
     cdef srp.Peer *cause = srp.peer_of(&s.peers, w.cause)
@@ -179,6 +192,11 @@ cdef inline bint allow_introduction(State *s, srp.Peer *joiner, srp.Peer *other,
     s.counter[counters.MEMBERS_POSTPONED] += part == rate.ALL
     return False
 
+cdef inline bint is_worth_meeting(State *s, const srp.Peer *joiner, const srp.Peer *other,
+                                  const Packet *join) noexcept nogil:
+    """Only members of one room guess ports, which looks like a port scan and delays others."""
+    return not punch.needs_pool(joiner, other) or membership.has_joined(s, other, join)
+
 cdef inline uint32_t enough_introductions(State *s, const Packet *join) noexcept nogil:
     """The number of members that a joiner is introduced to.
 
@@ -268,7 +286,7 @@ cdef inline void introduce_to_members(State *s, Packet *join, bint joined_before
             continue
         if joiner.flags & srp.PEER_METERED and not membership.has_joined(s, other, join):
             continue
-        if not other.flags & srp.PEER_NAMED:
+        if not other.flags & srp.PEER_NAMED or not is_worth_meeting(s, joiner, other, join):
             continue
         # A membership of the cluster outlasts the last room.
         if not selection.may_be_introduced(s, other) and not membership.has_joined(s, other, join):

@@ -5,11 +5,11 @@ direct join    it comes from the joiner (hops at most 1). The joiner is introduc
 relayed join   it comes from another peer. It goes on to members of its cluster. They answer to the
                rendezvous peer, which validated the joiner and introduces them.
 """
-from libc.stdint cimport int64_t, uint16_t, uint32_t, uint64_t
+from libc.stdint cimport int64_t, uint32_t, uint64_t
 
 from srpnode.core cimport applications, counters, dedup, introduce, ipv6, lookup, membership, output
-from srpnode.core cimport peers, presence, publish, rate, renewal, selection, srp, state, sync
-from srpnode.core cimport traits, validation, verdicts, whole_room
+from srpnode.core cimport partners, peers, presence, publish, rate, renewal, selection, srp, state
+from srpnode.core cimport sync, traits, validation, verdicts, whole_room
 from srpnode.core.client cimport parting, punch, subscriptions
 from srpnode.core.state cimport Choice, Deferred, Packet, State, Subscription
 
@@ -118,7 +118,8 @@ cdef inline void answer_rendezvous(State *s, Packet *packet) noexcept nogil:
             introduce.bridge(s, packet, joiner, False)
         else:
             state.drop(s, counters.DROP_RENDEZVOUS_UNKNOWN)
-    elif introduce.allow_introduction(s, p, joiner, packet):
+    elif introduce.is_worth_meeting(s, joiner, p, packet) \
+            and introduce.allow_introduction(s, p, joiner, packet):
         introduce.start(s, &x, packet, True)
         introduce.introduce(s, &x, p, joiner)
 
@@ -211,6 +212,7 @@ cdef inline void on_direct_join(State *s, Packet *packet) noexcept nogil:
         return
     presence.note_own_claim(s, packet)
     parting.note_need(s, p)
+    partners.note_join(s, packet)
     if drop_repeated(s, packet):
         if not srp.has(&packet.message, srp.RENDEZVOUS_REQUESTER_PEER_ID) \
                 and not renewal.is_renewal(packet):
@@ -250,6 +252,11 @@ cdef inline bint is_joiner_here(State *s, const Packet *packet) noexcept nogil:
         return False
     s.counter[counters.JOINS_KNOWN] += 1
     return True
+
+cdef inline bint may_answer(State *s, const srp.Peer *p, const Packet *join) noexcept nogil:
+    """A reference peer answers for any room, and another server takes it for a member."""
+    return not punch.guesses_ports(p.nat_type, join.message.nat_type) \
+        or membership.has_joined(s, p, join)
 
 cdef inline void relay_foreign(State *s, Packet *packet) noexcept nogil:
     """Relays a relayed join to members of its cluster.
@@ -291,12 +298,12 @@ cdef inline void relay_foreign(State *s, Packet *packet) noexcept nogil:
     w.draft.hops = srp.HOPS_MAX
     if output.write(s, &w):
         for i in range(choice.count):
-            output.send_join(s, choice.peer[i], w.data, w.size, output.LIVE)
+            if may_answer(s, choice.peer[i], packet):
+                output.send_join(s, choice.peer[i], w.data, w.size, output.LIVE)
         s.counter[counters.JOINS_RELAYED] += 1
 
 cdef inline void on_relayed_join(State *s, Packet *packet) noexcept nogil:
     """Answers a relayed join for one of our subclusters, and relays it a moment later."""
-    cdef Deferred *waiting
     cdef Subscription *own = membership.subscription_of(s, packet)
     if not srp.has(&packet.message, srp.RENDEZVOUS_ADDRESS | srp.RENDEZVOUS_PORT):
         state.drop(s, counters.DROP_CLAIM)
@@ -309,16 +316,16 @@ cdef inline void on_relayed_join(State *s, Packet *packet) noexcept nogil:
         return
     if own != NULL:
         subscriptions.answer_rendezvous(s, packet, own)
-    if packet.frame.hops < srp.HOPS_MAX and packet.frame.size <= sizeof(waiting.data):
-        waiting = introduce.defer(s, introduce.RELAY, packet.sender, packet.sender, RELAY_US)
-        if waiting != NULL:
-            srp.memcpy(waiting.data, packet.data, packet.frame.size)
-            waiting.size = <uint16_t>packet.frame.size
+    if packet.frame.hops < srp.HOPS_MAX:
+        introduce.defer_join(s, introduce.RELAY, packet, RELAY_US)
 
-cdef inline void relay_waiting(State *s, srp.Peer *p, Deferred *waiting) noexcept nogil:
+cdef inline void resume_join(State *s, srp.Peer *p, Deferred *waiting) noexcept nogil:
     cdef Packet packet
-    if membership.read_kept(s, &packet, p, waiting.data, waiting.size) \
-            and not is_joiner_here(s, &packet):
+    if not membership.read_kept(s, &packet, p, waiting.data, waiting.size):
+        return
+    if waiting.kind == introduce.REMIND:
+        partners.send_reminders(s, &packet)
+    elif not is_joiner_here(s, &packet):
         relay_foreign(s, &packet)
 
 cdef inline int64_t work_on_deferred(State *s) noexcept nogil:
@@ -341,7 +348,7 @@ cdef inline int64_t work_on_deferred(State *s) noexcept nogil:
             if w.kind == introduce.ECHO:
                 introduce.send_echo(s, p, w)
             else:
-                relay_waiting(s, p, w)
+                resume_join(s, p, w)
         introduce.release(s, w)
     return next_us
 

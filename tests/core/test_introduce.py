@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from srpnode.core import codec
-from tests.core.joins import introduced, join
+from tests.core.joins import introduced, join, passed_on, stamped
 from tests.support.core import inside
 from tests.support.core.world import (
     KEEP_ALIVE,
@@ -126,13 +126,45 @@ def test_repeated_joins_go_round_a_large_cluster() -> None:
 
 @pytest.mark.parametrize("one", HARD + EASY)
 @pytest.mark.parametrize("two", HARD + EASY)
-def test_only_members_meet_if_both_are_behind_hard_nats(one: int, two: int) -> None:
-    """They cannot connect, but the introduction makes us their proxy."""
+def test_peers_of_other_clusters_meet_only_if_a_few_pings_connect_them(one: int, two: int) -> None:
+    """The others would need us as their proxy, or the port pool."""
+    is_cheap = {one, two} <= set(EASY) or bool({one, two} & {15, 31})
     for cluster in ("cluster", "another"):
         world = World()
         world.connect(Peer("198.51.101.1", nat_type=one, cluster=named(cluster)))
         met = join(world, world.connect(Peer("198.51.100.7", nat_type=two)))
-        assert len(met) == (cluster == "cluster" or not {one, two} <= set(HARD))
+        assert len(met) == (cluster == "cluster" or is_cheap)
+
+
+@pytest.mark.parametrize(("one", "two"), [(5, 7), (7, 5)])
+@pytest.mark.parametrize("room", [SUB, named("another")])
+def test_only_members_of_one_room_guess_ports(world: World, one: int, two: int, room: bytes):
+    world.connect(Peer("198.51.101.1", nat_type=one, subcluster=room))
+    met = join(world, world.connect(Peer("198.51.100.7", nat_type=two, subcluster=SUB)))
+    assert len(met) == (room == SUB)
+
+
+@pytest.mark.parametrize(("nat_type", "meets"), [(5, False), (7, True)])
+def test_a_rendezvous_makes_no_stranger_guess_ports(world: World, nat_type: int, meets: bool):
+    """A reference peer answers relayed joins for all rooms of its cluster."""
+    joiner = world.connect(Peer("198.51.100.7", nat_type=7, subcluster=SUB))
+    stranger = world.connect(Peer("198.51.101.1", nat_type=nat_type, subcluster=named("another")))
+    join(world, stranger)
+    stranger.subcluster = SUB
+    answer = stranger.join(hops=0, rendezvousRequesterPeerId=joiner.peer_id.hex())
+    assert bool(only(world.send(stranger, answer), codec.INTRO)) == meets
+
+
+def test_the_join_of_another_server_reaches_no_stranger_that_would_guess_ports() -> None:
+    server = Peer("203.0.113.6", 3511)
+    world = World(siblings=(server,))
+    world.advance(1)
+    member = world.connect(Peer("198.51.100.1", nat_type=5, subcluster=SUB))
+    cheap = world.connect(Peer("198.51.101.1", nat_type=7, subcluster=named("another")))
+    world.connect(Peer("198.51.102.1", nat_type=5, subcluster=named("another")))
+    joiner = Peer("192.0.2.77", nat_type=7, subcluster=SUB)
+    sent = passed_on(world, server, stamped(joiner, server))
+    assert {item.to for item in sent} == {member.endpoint, cheap.endpoint}
 
 
 @pytest.mark.parametrize("own", ["203.0.113.5", "10.0.0.1", "127.0.0.1"])
@@ -271,9 +303,10 @@ def test_a_joiner_of_a_second_subcluster_and_its_members_hear_of_each_other_by_j
 
 @pytest.mark.parametrize(("joiner", "member"), [(31, 31), (7, 31), (5, 7), (5, 5)])
 def test_nobody_else_gets_an_echo(world: World, joiner: int, member: int) -> None:
+    """Only the reminders of test_partners.py, which have a deadline."""
     world.connect(Peer("198.51.100.8", nat_type=member))
     join(world, world.connect(Peer("198.51.100.9", nat_type=joiner)))
-    assert only(world.advance(3), codec.JOIN) == []
+    assert all("rendezvousDeadline" in item.message for item in only(world.advance(3), codec.JOIN))
 
 
 def test_a_joiner_that_leaves_gets_no_echo(world: World) -> None:

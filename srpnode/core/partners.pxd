@@ -1,0 +1,120 @@
+"""Keeps a reference peer from forgetting the members that it reaches through us.
+
+At each of its keep-alives, a reference peer removes the partners that it has not heard of since the
+last one, and then drops all messages to and from them. A relayed stream does not count, but a join
+that names the partner does. So we answer each join of a reference peer with reminders: one about
+each relayed partner, and one to each such partner that is a reference peer too.
+
+A reminder is a join whose rendezvous deadline has passed. The receiver notes that the partner is
+alive, and neither answers nor relays it.
+"""
+from libc.stdint cimport int64_t, uint32_t, uint64_t
+
+from srpnode.core cimport counters, dedup, introduce, membership, output, rate, renewal, selection
+from srpnode.core cimport srp, state, validation, whole_room
+from srpnode.core.client cimport punch
+from srpnode.core.state cimport Choice, Packet, State
+
+cdef enum:
+    DELAY_US = 1500000          # so that a reminder outlasts a late timer of its receiver
+    FORGETS_KEEP_ALIVES = 2     # a reference peer has removed a silent partner after this time
+    PAST_DEADLINE_MS = 1
+
+cdef inline bint is_reference(const srp.Peer *p) noexcept nogil:
+    """All our releases send cookies. They keep their relayed members by themselves."""
+    return p.cookie == srp.NO_COOKIE and not p.has_traits and p.traits == 0
+
+cdef inline bint has_only_relay(const State *s, const srp.Peer *a,
+                                const srp.Peer *b) noexcept nogil:
+    return (srp.nat_is_hard(a.nat_type) and srp.nat_is_hard(b.nat_type)) \
+        or srp.is_ipv6(a.endpoint.addr) != srp.is_ipv6(b.endpoint.addr) \
+        or introduce.is_inside(s, a) != introduce.is_inside(s, b)
+
+cdef inline bint may_use_relay(const srp.Peer *a, const srp.Peer *b) noexcept nogil:
+    """Whether hole punching often fails: it guesses ports, or needs a router with hairpinning."""
+    return punch.needs_pool(a, b) \
+        or (a.endpoint.addr == b.endpoint.addr and a.nat_type != srp.NAT_UNRESTRICTED)
+
+cdef inline bint check_place(State *s, const srp.Peer *p) noexcept nogil:
+    """Whether a peer has kept its endpoint since the last reminders about it.
+
+    A partner with a direct path to the old endpoint ignores introductions until it has forgotten
+    the peer, so the reminders pause for that long.
+    """
+    cdef uint64_t name = srp.hash(&s.key, p.id, 32)
+    cdef uint32_t place = <uint32_t>srp.endpoint_hash(&s.peers, p.endpoint)
+    cdef srp.RecentCell *known = srp.recent_find(&s.dedup.joins, name, s.now.ms)
+    if known != NULL and known.value != place:
+        return False
+    if known != NULL:
+        known.key = 0
+    s.counter[counters.DEDUP_EVICTED] += srp.recent_add(
+        &s.dedup.joins, name, s.now.ms, state.keep_alives_ms(s, FORGETS_KEEP_ALIVES), place)
+    return True
+
+cdef inline bint check_pair(State *s, const srp.Peer *joiner, const srp.Peer *p) noexcept nogil:
+    """Whether a member needs reminders. One lost ping does not end them."""
+    if not p.flags & srp.PEER_NAMED or (validation.is_silent(s, p) and not renewal.is_heard(s, p)):
+        return False
+    return has_only_relay(s, joiner, p) \
+        or (may_use_relay(joiner, p) and check_place(s, joiner) and check_place(s, p))
+
+cdef inline void choose(State *s, Choice *partners, const Packet *join) noexcept nogil:
+    """Finds the relayed partners of a joiner. In a large room, we cannot know whom it has met."""
+    cdef uint32_t room = srp.find_cluster(&s.peers, membership.room_of(join))
+    cdef uint32_t i
+    cdef Choice members
+    partners.count = 0
+    members.count = 0
+    if room == srp.NONE or s.peers.cluster[room].members > selection.CHOICE_MAX:
+        return
+    whole_room.take_ring(s, &members, s.peers.cluster[room].ring, join.sender)
+    whole_room.take_ring(s, &members, s.peers.cluster[room].crowd, join.sender)
+    for i in range(members.count):
+        if check_pair(s, join.sender, members.peer[i]):
+            selection.add(partners, members.peer[i])
+
+cdef inline void remind(State *s, Packet *join, srp.Peer *to, const srp.Peer *about) noexcept nogil:
+    """Joins may be forged, so reminders count as introductions, and leave most of that limit."""
+    cdef output.Writer w
+    if not rate.take(s, &to.introductions, &s.limits.introductions_per_minute, 1, rate.QUARTER):
+        s.counter[counters.INTRODUCTIONS_FULL] += 1
+        return
+    output.start(&w, srp.JOIN)
+    output.set_new_id(s, &w)
+    output.copy_field(&w, srp.CLUSTER_ID, join)
+    output.describe(s, &w, about.id, about.nat_type, srp.ipv4_endpoint(s.me.address, s.me.port))
+    w.message.has |= srp.RENDEZVOUS_DEADLINE
+    w.message.rendezvous_deadline = PAST_DEADLINE_MS
+    w.draft.hops = srp.HOPS_MAX
+    if output.write(s, &w):
+        s.counter[counters.JOINS_ECHOED] += output.send(s, to, w.data, w.size, output.COMMON)
+
+cdef inline void send_reminders(State *s, Packet *join) noexcept nogil:
+    cdef Choice partners
+    cdef uint32_t i
+    choose(s, &partners, join)
+    for i in range(partners.count):
+        remind(s, join, join.sender, partners.peer[i])
+        if is_reference(partners.peer[i]):
+            remind(s, join, partners.peer[i], join.sender)
+
+cdef inline void note_join(State *s, Packet *join) noexcept nogil:
+    """Sends the reminders for a direct join a moment later, or at once if many joins wait.
+
+    They also serve the joins that follow within two thirds of that moment.
+    """
+    cdef Choice partners
+    cdef int64_t delay_us = min(<int64_t>DELAY_US, s.keep_alive_us // 2)
+    cdef uint32_t serves_ms = <uint32_t>(delay_us // 1000 * 2 // 3)
+    cdef uint64_t key
+    if s.is_client or not is_reference(join.sender) \
+            or not membership.has_joined(s, join.sender, join):
+        return
+    key = srp.endpoint_hash(&s.peers, join.source) ^ membership.room_of(join)
+    choose(s, &partners, join)
+    if partners.count == 0 or not dedup.remember(s, &s.dedup.joins, key, serves_ms):
+        return
+    if s.introduce.count >= s.introduce.capacity // 2 \
+            or not introduce.defer_join(s, introduce.REMIND, join, delay_us):
+        send_reminders(s, join)
