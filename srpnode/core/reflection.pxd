@@ -20,7 +20,7 @@ reference peer.
 
 A client that finds no second reflector within five seconds asks the first in both roles. That shows
 its endpoint, but neither a symmetric nor an open NAT. So such a result never replaces that of two
-reflectors, and the discovery is repeated as soon as two bootstrap nodes answer.
+reflectors. As soon as two bootstrap nodes answer, they replace any result that was not theirs.
 """
 from libc.stdint cimport int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 
@@ -66,14 +66,25 @@ cdef inline void enter(State *s, uint8_t stage, int64_t timeout_us) noexcept nog
     s.reflection.due_us = s.now.us + timeout_us
     state.wake(s, state.REFLECT, s.reflection.due_us)
 
+cdef inline bint is_result_of_nodes(State *s) noexcept nogil:
+    """Other peers may not knock, as Node.js does not, and so hide that our NAT is open."""
+    cdef const srp.Peer *p
+    cdef int i
+    for i in range(2):
+        p = srp.peer_of(&s.peers, s.reflection.reflector[i])
+        if p == NULL or not p.flags & srp.PEER_INDEXED:
+            return False
+    return s.reflection.is_compared
+
 cdef inline void hurry(State *s) noexcept nogil:
-    """A node has answered: a search that has backed off goes on, or one reflector gets a second."""
+    """A node has answered: a search that has backed off goes on, or a stopgap is replaced."""
     cdef const Reflection *r = &s.reflection
     if s.bootstrap.up < 2:
         return
     if r.stage == SEARCH:
         enter(s, SEARCH, min(r.due_us - s.now.us, <int64_t>GATHER_US))
-    elif r.stage == IDLE and r.ready and not r.is_compared and not r.is_assigned:
+    elif s.is_client and r.stage == IDLE and r.ready and not r.is_assigned \
+            and not is_result_of_nodes(s):
         restart(s)
 
 cdef inline void assume_nat_type(State *s) noexcept nogil:

@@ -74,6 +74,12 @@ def test_one_reflector_does_not_overrule_two() -> None:
     assert nat.find_out(KEEP_ALIVE) == ()
 
 
+def test_two_nodes_are_asked_only_once() -> None:
+    nat = Behind(7)
+    nat.find_out()
+    assert nat.find_out(2 * KEEP_ALIVE) == ()
+
+
 @pytest.mark.parametrize("outage_s", [0, 20])
 @pytest.mark.parametrize("seed", range(10))
 def test_a_lossy_link_does_not_hide_a_symmetric_nat(seed: int, outage_s: int) -> None:

@@ -1,6 +1,8 @@
 """Bootstrap entries with names and pinned peer IDs. tests/lab/test_paths.py moves real servers."""
 
 import asyncio
+import os
+import signal
 import socket
 import threading
 from contextlib import AsyncExitStack
@@ -8,7 +10,7 @@ from contextlib import AsyncExitStack
 import pytest
 
 from srpnode import UnreachableError, find_peers
-from tests.support.base.coroutines import aside, asynchronous
+from tests.support.base.coroutines import asynchronous
 from tests.support.base.waiting import DEADLINE_S, EXPIRING_S
 from tests.support.base.waiting import eventually_async as eventually
 
@@ -102,7 +104,8 @@ async def test_a_saved_member_replaces_a_dead_server(new_world, start_node, tmp_
         await meet(await before.subcluster(KEY), there)
         await eventually(lambda: member.peer_id in str(before.peers()), "a direct path")
         await before.close()
-        await aside(server.close)
+        os.kill(server.pid, signal.SIGSTOP)
+        stack.callback(os.kill, server.pid, signal.SIGCONT)
 
         net = await world.peer(peers=peers, state=tmp_path)
         await meet(await net.subcluster(KEY), there)
@@ -110,6 +113,10 @@ async def test_a_saved_member_replaces_a_dead_server(new_world, start_node, tmp_
 
         assert not net.online
         assert [row["indexed"] for row in net.peers() if row["validated"]] == [False]
+
+        os.kill(server.pid, signal.SIGCONT)
+        await eventually(lambda: net.online, "the server")
+        await eventually(lambda: net.info.nat_type == 31, "the NAT type that two nodes find")
 
 
 @asynchronous
