@@ -13,12 +13,14 @@ from rich.console import Group, RenderableType
 from rich.table import Column, Table
 from rich.text import Text
 
-from srpnode.cli.formatting import fields, meter, show, table
+from srpnode.cli.formatting import Rows, fields, meter, show, table
 from srpnode.config import load as configuration
+from srpnode.config.applications import OTHER
 from srpnode.config.schema import Config
 from srpnode.daemon.commands import control
 from srpnode.daemon.commands.info import NAT_NAMES, endpoints
 from srpnode.daemon.health.conditions import CRITICAL
+from srpnode.daemon.health.history import figures_of
 from srpnode.errors import OperatorError
 from srpnode.process.units import amount, duration
 from srpnode.terminal import printable
@@ -41,13 +43,13 @@ def cache(gauges: Mapping[str, int]) -> Text:
     return Text.assemble(meter(used, most), f"  {amount(used, 'B')} of {amount(most, 'B')}")
 
 
-def packets(counters: Counters, unit: str = "") -> Table:
+def packets(counters: Counters, unit: str = "") -> Rows:
     """Packets by type, both ways."""
     rows = [(name, *(amount(counters[way + name]) for way in ("in_", "out_"))) for name in TYPES]
     return table("packets", f">in{unit}", f">out{unit}", rows=rows)
 
 
-def largest(head: str, counters: Counters) -> Table:
+def largest(head: str, counters: Counters) -> Rows:
     """Counters that are not zero, the largest first."""
     found = sorted(((count, name) for name, count in counters.items() if count), reverse=True)
     return table(head, ">", rows=[(name, amount(count)) for count, name in found] or [("none", "")])
@@ -79,28 +81,49 @@ def _health(figures: Figures) -> Iterator[RenderableType]:
         yield table("server", "address", "peer", "state", rows=rows)
 
 
-def applications(identities: list[Figures]) -> Iterator[RenderableType]:
-    """Usage by application and identity, if the node has named any."""
+def applications(figures: Figures) -> Iterator[RenderableType]:
+    """Usage of each application at history and at each identity, if the node has named any.
 
-    def used(value: int, limit: int, unit: str = "") -> str:
-        return amount(value, unit) + (f" of {amount(limit, unit)}" if limit else "")
-
+    A client of join() may use history alone. An identity that it never reaches then has no row.
+    """
+    history = figures_of(figures)
+    stored = history["applications"] if history else {}
     rows = [
         (
             name,
+            "history",
+            amount(usage["clients"]),
+            _used(usage["bytes"], usage["max_bytes"], "B"),
+            amount(usage["in_bytes"], "B"),
+            amount(usage["out_bytes"], "B"),
+            "-",
+        )
+        for name, usage in stored.items()
+        if "clients" in usage  # an older service does not tell
+    ]
+    at_history = {row[0] for row in rows}
+    rows += [
+        (
+            name,
             identity["name"],
-            used(usage["peers"], usage["max_peers"]),
-            used(usage["cache_bytes"], usage["cache_max_bytes"], "B"),
+            _used(usage["peers"], usage["max_peers"]),
+            _used(usage["cache_bytes"], usage["cache_max_bytes"], "B"),
             amount(usage["in_bytes"], "B"),
             amount(usage["out_bytes"], "B"),
             amount(usage["dropped"]),
         )
-        for identity in identities
+        for identity in figures["identities"]
         for name, usage in identity.get("applications", {}).items()
+        if name not in at_history or any(usage.values())
     ]
     if rows:
+        rows.sort(key=lambda row: (row[0] == OTHER, row[0]))
         yield ""
-        yield table("application", "at", ">peers", ">cache", ">in", ">out", ">dropped", rows=rows)
+        yield table("application", "at", ">clients", ">size", ">in", ">out", ">dropped", rows=rows)
+
+
+def _used(value: int, limit: int, unit: str = "") -> str:
+    return amount(value, unit) + (f" of {amount(limit, unit)}" if limit else "")
 
 
 def _identity(identity: Figures) -> Iterator[RenderableType]:
@@ -189,7 +212,7 @@ def _history(history: Figures) -> Iterator[RenderableType]:
 def status(figures: Figures) -> Group:
     """The text of `srpnode status --all`."""
     parts = [part for identity in figures["identities"] for part in _identity(identity)]
-    parts += applications(figures["identities"])
+    parts += applications(figures)
     return Group(
         headline(figures),
         *_health(figures),
@@ -216,7 +239,7 @@ def peers(rows: list[Figures]) -> Group:
     return Group(*tables)
 
 
-def _peers(rows: list[Figures]) -> Table:
+def _peers(rows: list[Figures]) -> Rows:
     heads = ("identity", "address", "peer", "NAT", "state", "path", ">distance", ">seen")
     if any("subject" in row for row in rows):
         cells = ((*_peer(row), row.get("subject", "-")) for row in rows)
@@ -291,7 +314,7 @@ def ask(options: argparse.Namespace) -> int:
     if options.command == "peers":  # scripts expect a peer in each row of the JSON
         arguments["with_history"] = options.all or not options.json
     _, answer = query(options.config, options.command, arguments)
-    show(options, answer, TEXTS[options.command](answer))
+    show(options, answer, "" if options.json else TEXTS[options.command](answer))
     for text in answer.get("warnings", ()) if isinstance(answer, dict) else ():
         print(printable(f"warning: {text}"), file=sys.stderr)
     return 0

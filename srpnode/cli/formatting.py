@@ -10,9 +10,11 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import Any
 
-from rich.console import Console, RenderableType
+from rich.cells import cell_len, set_cell_size
+from rich.console import Console, ConsoleOptions, RenderableType
+from rich.measure import Measurement
 from rich.progress import BarColumn, Progress, TaskProgressColumn, TextColumn, TimeRemainingColumn
-from rich.segment import Segments
+from rich.segment import Segment, Segments
 from rich.table import Table
 from rich.text import Text
 from rich.theme import Theme
@@ -22,6 +24,7 @@ from srpnode.terminal import printable
 STYLES = {"fine": "green", "warning": "yellow", "bad": "red", "in": "green", "out": "cyan"}
 PIPE_COLUMNS = 200  # width without a terminal
 NARROWEST = 16  # a wider column may be cut to this width
+GAP = "  "  # between columns
 METER = 12  # width of a meter
 
 
@@ -52,24 +55,54 @@ def write(text: RenderableType) -> None:
     print("\n".join(line.rstrip() for line in captured.get().split("\n")), end="", flush=True)
 
 
-def table(*heads: str, rows: Iterable[Sequence[str | Text]]) -> Table:
+class Rows:
+    """A table with one line for each row.
+
+    The tables of rich need a millisecond for a row, and a node may know 100 000 peers.
+    """
+
+    def __init__(self, heads: Sequence[str], rows: Iterable[Sequence[str | Text]]) -> None:
+        self._rows = [[Text(head.lstrip(">"), "bold") for head in heads], *rows]
+        self.columns: list[tuple[int, bool]] = []  # width, and whether it aligns to the right
+        room = console.width
+        for head, cells in zip(heads, zip(*self._rows, strict=True), strict=True):
+            width = max(cell_len(str(cell)) for cell in cells)
+            if room < min(width, NARROWEST):
+                break
+            self.columns.append((min(width, room), head.startswith(">")))
+            room -= width + len(GAP)
+
+    def __rich_measure__(self, _console: Console, _options: ConsoleOptions) -> Measurement:
+        width = sum(width + len(GAP) for width, _ in self.columns) - len(GAP)
+        return Measurement(width, width)
+
+    def __rich_console__(self, screen: Console, _options: ConsoleOptions) -> Iterator[Segment]:
+        for row in self._rows:
+            plain = ""  # adjacent cells without a style are one segment
+            gap = ""
+            for cell, (width, is_right) in zip(row, self.columns, strict=False):
+                missing = width - cell_len(str(cell))
+                plain += gap + " " * (missing if is_right else 0)
+                if missing < 0:
+                    plain += set_cell_size(str(cell), width - 1) + "…"
+                elif isinstance(cell, Text):
+                    yield Segment(plain)
+                    yield from Segment.apply_style(
+                        cell.render(screen), screen.get_style(cell.style)
+                    )
+                    plain = ""
+                else:
+                    plain += cell
+                gap = " " * (0 if is_right else missing) + GAP
+            yield Segment(plain + "\n")
+
+
+def table(*heads: str, rows: Iterable[Sequence[str | Text]]) -> Rows:
     """A table. A head that begins with > aligns its column to the right.
 
-    The last columns are left out if the terminal is too narrow. Each column is one text, because
-    rich needs a millisecond for a row of cells, and a node may know 100 000 peers.
+    The last columns are left out if the terminal is too narrow.
     """
-    grid, texts, room = Table.grid(padding=(0, 2)), [], console.width
-    for head, *cells in zip(heads, *rows, strict=True):
-        title = str(head).lstrip(">")
-        width = max(map(len, (title, *cells)))
-        if room < min(width, NARROWEST):
-            break
-        room -= width + 2
-        lines = (part for cell in cells for part in ("\n", cell))
-        texts.append(Text.assemble((title, "bold"), *lines, overflow="ellipsis"))
-        grid.add_column(justify="left" if title == head else "right", no_wrap=True)
-    grid.add_row(*texts)
-    return grid
+    return Rows(heads, rows)
 
 
 def fields(rows: Mapping[str, RenderableType]) -> Table:

@@ -20,7 +20,7 @@ from rich.table import Table
 
 from srpnode.cli import answers, traffic
 from srpnode.cli.answers import Figures
-from srpnode.cli.formatting import console, meter, spark, table, write
+from srpnode.cli.formatting import Rows, console, meter, spark, table, write
 from srpnode.config import load as configuration
 from srpnode.daemon.commands import control
 from srpnode.daemon.commands.info import NAT_NAMES
@@ -44,8 +44,9 @@ def add_totals(history: History, figures: Figures) -> None:
         total.update({f"web_{name}": n for name, n in figures["web"]["counters"].items()})
     for process, carried in traffic.by_process(figures).items():
         total.update({f"{process}.{name}": n for name, n in carried._asdict().items()})
-    # Gossip delivers each packet several times, so duplicates are listed but not charted.
-    total["dropped"] = int(sum(answers.drops(total).values())) - total["drop_duplicate"]
+    # Listed but not charted: gossip delivers each packet several times, and events are log entries.
+    harmless = total["drop_duplicate"] + total["drop_events_full"]
+    total["dropped"] = int(sum(answers.drops(total).values())) - harmless
     if not history or figures["uptime"] <= history[-1][0]:
         history.clear()
         history.append((0.0, Counter()))
@@ -106,7 +107,7 @@ def frame(figures: Figures, overview: Figures, history: History) -> Group:
         _charts(history),
         "",
         table("identity", "address", ">peers", ">connected", "cache", rows=identities),
-        *answers.applications(figures["identities"]),
+        *answers.applications(figures),
         "",
         Columns(lists, padding=(1, 4)),
     )
@@ -137,14 +138,14 @@ def _charts(history: History) -> Table:
     return grid
 
 
-def _drops(now: answers.Counters, ever: answers.Counters) -> Table:
+def _drops(now: answers.Counters, ever: answers.Counters) -> Rows:
     counts = answers.drops(ever)
     found = sorted(((now["drop_" + name], count, name) for name, count in counts.items() if count))
     rows = [(name, amount(rate), amount(count)) for rate, count, name in found[: -ROWS - 1 : -1]]
     return table("dropped", ">/s", ">ever", rows=rows or [("nothing", "", "")])
 
 
-def _shares(head: str, counts: dict[str, int]) -> Table:
+def _shares(head: str, counts: dict[str, int]) -> Rows:
     """The number of peers of each kind, as a table."""
     most = Counter(counts).most_common(ROWS)
     rows = [(name, str(n), meter(n, sum(counts.values()))) for name, n in most]

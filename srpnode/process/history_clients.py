@@ -12,7 +12,7 @@ import os
 import socket
 import struct
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Annotated, NotRequired, TypedDict
 
 from srpnode.config.schema import Config
@@ -82,16 +82,16 @@ def _user_of(connection: socket.socket) -> int:
     return int(user)
 
 
-def read(config: Config) -> list[Figures]:
+def read(config: Config) -> Iterator[Figures]:
     """The side of the node: rows for `srpnode peers`. Raises OSError or ValueError."""
     with socket.socket(socket.AF_UNIX) as connection:
         connection.settimeout(TIMEOUT_S)
         try:
             connection.connect(socket_path(config))
         except (FileNotFoundError, ConnectionRefusedError):  # it is stopped, or an older release
-            return []
+            return iter(())
         clients = exchange.decode(_receive_all(connection), list[HistoryClient])
-    return [{**AS_PEER, **client} for client in clients]
+    return ({**AS_PEER, **client} for client in clients)
 
 
 def _receive_all(connection: socket.socket) -> bytes:

@@ -55,11 +55,21 @@ def refuse(request: dict[str, Any]) -> Any:
     raise OperatorError("not today")
 
 
+def count_rows(request: dict[str, Any]) -> Iterator[int]:
+    for number in range(request["rows"]):
+        MADE[0] = number
+        yield number
+    if request.get("fails"):
+        raise OperatorError('the "loop" is stalled')
+
+
+MADE = [0]
 FAULTS: list[str] = []
 COMMANDS: dict[str, control.Command] = {
     "echo": lambda request: request,
     "big": lambda request: ["x" * 100] * 20_000,
     "refuse": refuse,
+    "rows": count_rows,
     "fault": lambda request: request["none"],
 }
 
@@ -97,6 +107,29 @@ def test_a_fault_in_one_answer_is_told_and_ends_nothing(path: str) -> None:
         ask(path, "fault")
     assert FAULTS.pop() == "a request failed: KeyError: 'none'"
     assert ask(path, "echo")
+
+
+@pytest.mark.parametrize("rows", [0, 1, control.ROWS_AT_ONCE, 100_000])
+def test_a_list_arrives_whole_in_the_one_line_that_every_release_reads(
+    path: str, rows: int
+) -> None:
+    (line,) = exchange(path, b'{"command":"rows","rows":%d}\n' % rows).splitlines(keepends=True)
+    assert line.endswith(b"\n")
+    assert json.loads(line) == {"ok": True, "result": list(range(rows))}
+
+
+def test_a_list_that_fails_halfway_is_an_error(path: str) -> None:
+    with pytest.raises(OperatorError, match='the "loop" is stalled'):
+        ask(path, "rows", rows=1000, fails=True)
+
+
+def test_a_list_is_made_no_faster_than_it_is_read(path: str) -> None:
+    with socket.socket(socket.AF_UNIX) as slow:
+        slow.connect(path)
+        slow.sendall(b'{"command":"rows","rows":10000000}\n')
+        assert slow.recv(1) == b"{"
+        assert ask(path, "echo")
+        assert MADE[0] < 1_000_000
 
 
 def exchange(path: str, data: bytes) -> bytes:

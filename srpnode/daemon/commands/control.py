@@ -1,16 +1,18 @@
 """The control socket: a unix stream socket, mode 0660, JSON lines.
 
 A connection carries one request, a line {"command": NAME, …}, and one answer, a line {"ok": true,
-"result": …} or {"ok": false, "error": …}.
+"result": …} or {"ok": false, "error": …}. A command that returns an iterator sends its list a few
+rows at a time, so that neither the list nor its text is ever in memory as a whole.
 """
 
 import contextlib
+import itertools
 import json
 import os
 import socket
 import stat
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any
 
 from srpnode.config.schema import Config
@@ -21,6 +23,7 @@ from srpnode.process import state_dir
 ANSWER_MAX = 256_000_000  # bytes; 100 000 peers take about 30 MB
 TIMEOUT_S = 30.0
 POLL_S = 0.1
+ROWS_AT_ONCE = 256
 
 Command = Callable[[dict[str, Any]], Any]
 
@@ -76,11 +79,34 @@ def handler(commands: dict[str, Command]) -> Handler:
         except OperatorError as error:
             return {"ok": False, "error": str(error)}
 
-    def handle(received: bytes) -> bytes | None:
+    def handle(received: bytes) -> bytes | Iterator[bytes] | None:
         line, newline, _ = received.partition(b"\n")
-        return json.dumps(answer(line), separators=(",", ":")).encode() + b"\n" if newline else None
+        if not newline:
+            return None
+        response = answer(line)
+        if isinstance(response.get("result"), Iterator):
+            return _encode_rows(response["result"])
+        return _encode(response) + b"\n"
 
     return handle
+
+
+def _encode(value: object) -> bytes:
+    return json.dumps(value, separators=(",", ":")).encode()
+
+
+def _encode_rows(rows: Iterator[Any]) -> Iterator[bytes]:
+    """The parts of one answer. "ok" comes last, because any row may fail."""
+    yield b'{"result":['
+    separator = b""
+    try:
+        while some := list(itertools.islice(rows, ROWS_AT_ONCE)):
+            yield separator + _encode(some)[1:-1]
+            separator = b","
+    except OperatorError as error:
+        yield b'],"ok":false,"error":%s}\n' % _encode(str(error))
+    else:
+        yield b'],"ok":true}\n'
 
 
 def ask(config: Config, command: str, timeout_s: float = TIMEOUT_S, **arguments: Any) -> Any:

@@ -6,6 +6,7 @@ import copy
 import itertools
 import os
 import time
+from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from typing import Any
 
@@ -133,16 +134,18 @@ class Commands:
         rows = itertools.islice(self.identities.workers[0].each_peer(), SAMPLED_CLIENTS)
         return [row["address"] for row in rows if not row["indexed"] and not row["browser"]]
 
-    def peers(self, request: dict[str, Any]) -> list[dict[str, Any]]:
+    def peers(self, request: dict[str, Any]) -> Iterator[dict[str, Any]]:
         """All known peers, and on request the clients of history."""
-        rows = list(self.identities.each_peer())
+        clients = self._each_history_client() if request.get("with_history") else ()
+        for row in itertools.chain(self.identities.each_peer(), clients):
+            yield add_aliases(row, OLD_PEER_KEYS)
+
+    def _each_history_client(self) -> Iterator[dict[str, Any]]:
         try:
-            if request.get("with_history"):
-                rows += history_clients.read(self.identities.config)
+            yield from history_clients.read(self.identities.config)
         except (OSError, ValueError) as error:
             text = f"the list of peers lacks the clients of history ({error})"
             self.log.write(journal.TROUBLE, f"{text}: check the HTTP service", source="peers")
-        return [add_aliases(row, OLD_PEER_KEYS) for row in rows]
 
     def overview(self, _request: dict[str, Any]) -> dict[str, Any]:
         """Peers by NAT type, and the clusters with most peers."""

@@ -9,15 +9,16 @@ import os
 import selectors
 import socket
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 
 CONNECTIONS_MAX = 32
 REQUEST_MAX = 65_536  # bytes
 IDLE_S = 30.0
 CHUNK_BYTES = 262_144
 
-# Gets the request so far. Returns the answer, or None if the request is not complete.
-Handler = Callable[[bytes], bytes | None]
+# Gets the request so far. Returns the answer, or None if the request is not complete. A long answer
+# comes in parts, each of which is made when the client has taken the one before.
+Handler = Callable[[bytes], bytes | Iterator[bytes] | None]
 
 
 class _Connection:
@@ -27,6 +28,7 @@ class _Connection:
         self.sock = sock
         self.received = b""
         self.unsent = memoryview(b"")
+        self.parts: Iterator[bytes] = iter(())
         self.last_s = time.monotonic()
 
 
@@ -82,7 +84,8 @@ class StreamServer:
         answer = self._handler(connection.received)
         if answer is None:
             return bool(data) and len(connection.received) <= REQUEST_MAX
-        connection.unsent = memoryview(answer)
+        connection.parts = iter([answer]) if isinstance(answer, bytes) else answer
+        connection.unsent = memoryview(next(connection.parts))
         key = self._selector.get_key(connection.sock)
         self._selector.modify(connection.sock, selectors.EVENT_WRITE, key.data)
         return True
@@ -90,7 +93,7 @@ class StreamServer:
     def _write(self, connection: _Connection) -> bool:
         """Sends a part of the answer. Returns False after the last part."""
         sent = connection.sock.send(connection.unsent[:CHUNK_BYTES])
-        connection.unsent = connection.unsent[sent:]
+        connection.unsent = connection.unsent[sent:] or memoryview(next(connection.parts, b""))
         return bool(connection.unsent)
 
     def _close(self, connection: _Connection) -> None:
