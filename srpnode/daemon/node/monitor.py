@@ -110,6 +110,9 @@ class Monitor:
         del now["duplicate"]  # copies from other servers and members are normal
         new = now - self._dropped.get(worker.name, Counter())
         self._dropped[worker.name] = now
+        if skipped := new.pop("events_full", 0):  # the core counts these like packets
+            text = f"skipped {skipped} log entries in a minute, because they came too fast"
+            self._log.write(journal.DROPS, f"{worker.name}: {text}")
         if new:
             most = ", ".join(f"{name} {count}" for name, count in new.most_common(REASONS))
             text = f"{worker.name}: dropped {new.total()} packets in a minute: {most}"
