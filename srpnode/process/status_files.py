@@ -74,6 +74,9 @@ class ApplicationHistory(TypedDict):
     bytes: int
     max_bytes: int
     retention_s: int
+    clients: NotRequired[int]
+    in_bytes: NotRequired[int]
+    out_bytes: NotRequired[int]
     bypassed_room: NotRequired[Text]
     uncached_room: NotRequired[Text]
     damaged_room: NotRequired[Text]

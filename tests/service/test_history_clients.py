@@ -62,11 +62,15 @@ def test_the_operator_sees_a_client_without_a_peer(site, monkeypatch):
         assert all(row["peerId"] for row in json.loads(output_of(site, "peers", "--json")))
         assert client.keys() == sibling.keys() | {"subject", "expires"} | HISTORY_KEYS
         assert "0 peers, 1 history client" in output_of(site, "status")
-        assert "1 history client" in output_of(site, "top", "-n", "1")
+        assert "0 peers, 1 history client" in site.node.http("/")[1]
+        top = output_of(site, "top", "-n", "1")
+        assert "1 history client" in top
+        assert re.search(r"\nchat +history +1 +0 B of 2.0 GB +[1-9]\d* B +[1-9]\d* B", top), top
         row = output_of(site, "peers").splitlines()[-1]
         shown = r"127.0.0.1 +chat +[\d.]+ k?B of 200.0 MB +(1 h|5\d min.*) +node:sensor +\w{16}"
         assert re.fullmatch(shown, row)
     eventually(lambda: not identities_of(site, "sensor"), "its departure")
+    assert site.status()["history"]["applications"]["chat"]["clients"] == 0
 
 
 def test_the_operator_sees_what_a_client_has_stored(site):

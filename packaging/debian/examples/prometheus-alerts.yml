@@ -25,13 +25,22 @@ groups:
           summary: srpnode on {{ $labels.instance }} needs attention ({{ $labels.condition }})
           description: "srpnode status shows the cause and the remedy"
       # Packet counters would not do: the identities of a node ping each other.
+      # The counters notice clients that come and go between two scrapes. Clients of join() may use
+      # history alone, which excuses an identity unless peers reach another one.
       - alert: SrpnodeHearsNothing
-        expr: max_over_time(srpnode_connected_peers[15m]) == 0
+        expr: |
+          max_over_time(srpnode_connected_peers[15m]) == 0
+          unless on (instance, identity)
+            increase(srpnode_events_total{event="connections"}[15m]) > 0
+          unless on (instance) (
+            increase(srpnode_history_sent_bytes_total[15m]) > 0
+            unless on (instance) max_over_time(srpnode_connected_peers[15m]) > 0
+          )
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: identity {{ $labels.identity }} on {{ $labels.instance }} has had no client for 15 minutes
-          description: "a firewall may block it, or the advertised address is wrong: srpnode doctor"
+          description: "a firewall may block it, the advertised address may be wrong, or the reverse proxy may be down: srpnode doctor"
       - alert: SrpnodeHistoryDown
         expr: srpnode_history_up == 0
         for: 2m
@@ -50,7 +59,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: the kernel drops datagrams for identity {{ $labels.identity }} on {{ $labels.instance }}
-          description: "the receive buffer is full: raise net.core.rmem_max and restart srpnode"
+          description: "unless this is a flood of garbage, the receive buffer is full: raise net.core.rmem_max and restart srpnode"
       - alert: SrpnodeRateLimited
         expr: sum by (instance, identity, reason) (rate(srpnode_packets_dropped_total{reason=~"rate_.*|bandwidth|queue_full"}[10m])) > 10
         for: 10m

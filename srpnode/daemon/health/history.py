@@ -14,6 +14,9 @@ METRICS = {
     "srpnode_history_up": ("", "1 while the history engine works."),
     "srpnode_history_connections": ("", "Clients that are connected to the history."),
     "srpnode_history_open_rooms": ("", "Rooms that these clients have open."),
+    "srpnode_history_clients": ("application", "Connected clients that history has admitted."),
+    "srpnode_history_received_bytes_total": ("application", "Messages from these clients."),
+    "srpnode_history_sent_bytes_total": ("application", "Messages to these clients."),
     "srpnode_history_bytes": ("application", "Size of the stored history."),
     "srpnode_history_max_bytes": ("application", "Limit of the stored history; 0 is unlimited."),
     "srpnode_history_events_total": ("event", "Records stored and read, gaps, and full quotas."),
@@ -109,13 +112,19 @@ def metrics(status: Figures) -> Iterator[tuple[str, list[tuple[str, float]]]]:
     """Each metric with its labels and values."""
     if not (figures := figures_of(status)):
         return
-    applications = figures["applications"].items()
+
+    def by_application(key: str) -> dict[str, int]:
+        return {name: usage[key] for name, usage in figures["applications"].items() if key in usage}
+
     values = {
         "up": {"": int(figures["ready"] and not figures["error"])},
         "connections": {"": figures["connections"]},
         "open_rooms": {"": figures["open_rooms"]},
-        "bytes": {name: usage["bytes"] for name, usage in applications},
-        "max_bytes": {name: usage["max_bytes"] for name, usage in applications},
+        "clients": by_application("clients"),
+        "received_bytes_total": by_application("in_bytes"),
+        "sent_bytes_total": by_application("out_bytes"),
+        "bytes": by_application("bytes"),
+        "max_bytes": by_application("max_bytes"),
         "events_total": figures["events"],
         "refused_total": figures["refusals"],
     }

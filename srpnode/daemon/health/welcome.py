@@ -6,6 +6,7 @@ from string import Template
 from typing import Any
 
 from srpnode.daemon.commands import info
+from srpnode.daemon.health.assessment import clients
 from srpnode.daemon.health.conditions import describe
 from srpnode.process.units import amount, duration
 
@@ -29,6 +30,7 @@ def page(status: dict[str, Any], entries: list[dict[str, Any]]) -> str:
     return Template(Path(__file__).with_suffix(".html").read_text("utf-8")).substitute(
         version=status["version"],
         uptime=duration(status["uptime"]),
+        clients=clients(status),
         identities="\n".join("<tr>" + "".join(f"<td>{cell}" for cell in row) for row in rows),
         conditions=conditions or "<li>No problems.",
         entries=info.text(entries),

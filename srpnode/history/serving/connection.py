@@ -92,13 +92,14 @@ class Connection:
     async def receive(self, message: bytes) -> bool:
         """Returns False if the connection must end."""
         request_id = 0
-        if self.grant:
+        if quota := self._outlet.quota:
             self._admission.count(len(message))
+            quota.in_bytes += len(message)
         try:
             frame = logwire.decode(message)
             request_id = frame.request_id
             response = await self._handle(parse(frame))
-            if response and not (self.grant and self._outlet.deliver_now(request_id, response)):
+            if response and not self._outlet.deliver_now(request_id, response):
                 await self._outlet.respond(request_id, response)
         except Exception as error:
             refusal = self._outlet.make_refusal(error)
@@ -128,6 +129,8 @@ class Connection:
 
     async def close(self) -> None:
         """Appends in progress finish, so that they are counted and their readers are woken."""
+        if quota := self._outlet.quota:
+            quota.clients -= 1
         self._end_upload()
         for follower in self._followers.values():
             follower.end()
@@ -180,11 +183,14 @@ class Connection:
             raise LogError("denied", "the URL's host is not in history.hosts of this server")
         if request.cluster not in self._store.quotas:
             self.on_no_history(request.cluster)
-        terms = self._store.quota_of(request.cluster).terms()
+        quota = self._store.quota_of(request.cluster)
+        terms = quota.terms()
         context = tokens.log_context(self._nonce, request.cluster, request.host)
         applicant = Applicant(self._address, request.cluster, *request.access, context)
         self.grant = await self._admission.admit(applicant)
-        self._outlet.is_metered = True
+        if not self._outlet.quota:  # a client repeats its hello to renew a token
+            self._outlet.quota = quota
+            quota.clients += 1
         self.cluster = request.cluster
         self._host = request.host
         return Page(terms)

@@ -11,6 +11,7 @@ from aiohttp import WSMessage
 from srpnode.history.engine import EngineError
 from srpnode.history.serving.admission import Admission
 from srpnode.history.serving.pages import Page
+from srpnode.history.serving.quota import Quota
 from srpnode.history.serving.repeats import UnstoredError
 from srpnode.history.serving.store import DailyLimitError, HistoryOffError, Store
 
@@ -35,7 +36,7 @@ class Socket(Protocol):
 class Outlet:
     """Responses that have to wait leave in the order of the calls.
 
-    is_metered   the client is admitted, so its traffic is counted and paced
+    quota        that of the application, once the client is admitted: it counts the traffic
     sent_s       when the last response left
     tasks        those that will respond
     """
@@ -49,13 +50,13 @@ class Outlet:
         "_source",
         "_store",
         "_waiting",
-        "is_metered",
+        "quota",
         "sent_s",
         "tasks",
     )
 
     def __init__(self, store: Store, admission: Admission, source: bytes, socket: Socket) -> None:
-        self.is_metered = False
+        self.quota: Quota | None = None
         self.sent_s = 0.0
         self.tasks: set[asyncio.Task[None]] = set()
         self._loop = asyncio.get_running_loop()
@@ -90,13 +91,14 @@ class Outlet:
 
     def deliver_now(self, request_id: int, page: Page) -> int:
         """Sends a page without a task or the budget. Returns its size, or 0 if it has to wait."""
-        if self._waiting or not self._socket.is_drained():
+        if not self.quota or self._waiting or not self._socket.is_drained():
             return 0
         message = page.encode(request_id)
         size = len(message)
         if not self._admission.allow_message(size):
             return 0
         self._count(page)
+        self.quota.out_bytes += size
         self._socket.send_now(message)
         self.sent_s = time.monotonic()
         return size
@@ -140,9 +142,10 @@ class Outlet:
             if self._is_closed and response.body:
                 return
             message = response.encode(request_id)
-            if self.is_metered:
+            if self.quota:
                 await self._admission.pace(self._source, len(message))
                 self._admission.count(len(message))
+                self.quota.out_bytes += len(message)
             with suppress(OSError):
                 await self._socket.send_bytes(message)
             self.sent_s = time.monotonic()

@@ -52,6 +52,9 @@ class Quota:
         self.application = application
         self.is_prepared = False  # in the engine, which has reported stored_bytes
         self.stored_bytes = 0
+        self.clients = 0  # admitted connections
+        self.in_bytes = 0  # of their messages
+        self.out_bytes = 0
         self.pending_bytes = 0  # by which the commits in progress may raise stored_bytes
         self.bypassed = "", 0.0  # the last room whose events missed the log, and when
         self.uncached = "", 0.0  # the same for a document that the caches of nodes lack
