@@ -135,7 +135,7 @@ def _backups(status: dict[str, Any]) -> Iterator[Finding]:
     """An operator may have other means, so a server without the timer is fine."""
     parts = [backup.summarize(status)]
     if status.get("backup", {}).get("timer") == "off":
-        parts.append("`systemctl enable --now srpnode-backup.timer` makes one every night")
+        parts.append(backup.TURN_ON)
     if any(parts) and not any(backup.conditions(status)):
         yield Finding("backup", FINE, "; ".join(filter(None, parts)))
 

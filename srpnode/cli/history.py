@@ -16,8 +16,9 @@ from rich.text import Text
 
 from srpnode.cli.formatting import show, table
 from srpnode.config import load as configuration
+from srpnode.config import locations
 from srpnode.config.applications import cluster_id
-from srpnode.config.schema import Config
+from srpnode.config.schema import DEFAULT_FILE, Config
 from srpnode.core import stamps
 from srpnode.core.logwire import LogError, position
 from srpnode.daemon.commands import control
@@ -73,8 +74,11 @@ async def _run(config: Config, options: argparse.Namespace) -> Result:
     known = histories.KnownHistories(config.state_dir, Journal("error"))
     if options.action != "import":
         store.require_file(config, known)
-    elif engine_name(config) == "sqlite" and not os.path.exists(config.http.state_dir):
-        state_dir.prepare(config.http.state_dir)  # a restore comes before the service's first start
+    elif engine_name(config) == "sqlite":  # a restore comes before the service's first start
+        if locations.is_default(options.config or DEFAULT_FILE):
+            store.make_state_dir(config.http.state_dir, "srpnode-http")
+        if not os.path.exists(config.http.state_dir):
+            state_dir.prepare(config.http.state_dir)
     engine = create_engine(config)
     try:
         if options.action == "export":

@@ -15,7 +15,7 @@ from srpnode.daemon.state import histories
 from srpnode.errors import OperatorError
 from srpnode.history.backup import merge, tarball
 from srpnode.history.engine import Engine, Room, is_identity
-from srpnode.recovery import store
+from srpnode.recovery import store, unpacking
 from srpnode.recovery.store import STDIO, count
 
 IMPORT_NOTES = {
@@ -54,6 +54,7 @@ async def import_path(
             file = stack.enter_context(tempfile.TemporaryFile(dir=directory))
             shutil.copyfileobj(pipe, file)
             file.flush()
+        file = stack.enter_context(unpacking.open_plain(file, path))
         start = 0
         if tarball.is_backup(file):
             made = tarball.read(file)

@@ -17,7 +17,9 @@ from typing import Any, BinaryIO, NamedTuple
 from srpnode import disk
 from srpnode.config import installation, locations
 from srpnode.config import load as configuration
+from srpnode.config.load import Loaded
 from srpnode.config.schema import DEFAULT_FILE, Config
+from srpnode.daemon.health import backup, sandbox
 from srpnode.daemon.state import own_places, server_files
 from srpnode.daemon.state.owners import acting_as_owner
 from srpnode.daemon.state.server_files import CONFIGURATION, MEMORY, Place
@@ -26,13 +28,14 @@ from srpnode.history.backup import tarball
 from srpnode.history.backup.tarball import Backup
 from srpnode.history.engines import create_engine, database_path, engine_name
 from srpnode.process import gateway, service, state_dir
-from srpnode.recovery import imports, store
+from srpnode.recovery import imports, store, unpacking
 
 RUNNING = "the server is running; stop it first, with the packages by `systemctl stop srpnode`"
 NOT_IMPORTED = (
     "the history was not imported, because the NATS servers may still have it; "
     "if they have lost it, run this again with --with-history"
 )
+TIMER_NOTE = f"nightly backups are off; once the server runs, {backup.TURN_ON}"
 ADDRESS_NOTE = "the configuration names an address; change it if this machine has another"
 
 
@@ -72,8 +75,9 @@ def open_checked(path: Path, config_path: str | None) -> Iterator[Checked]:
     """Changes nothing. Raises OperatorError or OSError."""
     if path.exists() and not path.is_file():
         raise OperatorError(f"{path} is not a regular file; name the backup itself")
-    with path.open("rb") as file:
+    with path.open("rb") as given, contextlib.ExitStack() as stack:
         try:
+            file = stack.enter_context(unpacking.open_plain(given, path))
             made = tarball.read(file)
             config, places = _interpret(made, config_path or made.about.configuration or None)
         except (OperatorError, ValueError) as error:
@@ -123,6 +127,10 @@ def put_back(checked: Checked, options: Choices) -> tuple[dict[str, Any], list[s
                 raise OperatorError(RUNNING)
             _lock(locks, present.state_dir)
         changes = _plan(made, places)
+        credentials = [each for each in changes if server_files.find_lender(each.place.path)]
+        for each in credentials:  # systemd makes these files, so they are no reason to refuse
+            if own_places.find_foreign([each.place.path], path, present, options.allow):
+                changes.remove(each)
         targets = [change.place.path for change in changes if not change.is_configuration]
         targets.append(os.path.join(config.state_dir, "lock"))
         if has_import and engine_name(config) == "sqlite":
@@ -130,6 +138,8 @@ def put_back(checked: Checked, options: Choices) -> tuple[dict[str, Any], list[s
         _refuse_foreign(targets, path, present, options.allow)
         if not options.replace:
             _refuse_used(changes, config)
+        if locations.is_default(path):
+            _make_state_dirs(config, targets)
         if not present or os.path.realpath(present.state_dir) != os.path.realpath(config.state_dir):
             _lock(locks, config.state_dir)
         kept = _apply(changes, is_packaged=locations.is_default(path))
@@ -144,6 +154,11 @@ def put_back(checked: Checked, options: Choices) -> tuple[dict[str, Any], list[s
             lines.append(NOT_IMPORTED)
     if any(at.advertise != "auto" or at.address != "0.0.0.0" for at in config.listen):
         lines.append(ADDRESS_NOTE)
+    lines += map(_describe_credential, credentials)
+    if locations.is_default(path) and sandbox.find_user("srpnode"):
+        lines += (f"warning: {each}" for each in sandbox.find_problems(Loaded(config, (path,))))
+        if backup.describe(config.state_dir, is_service=True)["timer"] == "off":
+            lines.append(TIMER_NOTE)
     return figures, lines
 
 
@@ -215,6 +230,21 @@ def _refuse_used(changes: list[Change], config: Config) -> None:
 # --- writing ---
 
 
+def _make_state_dirs(config: Config, targets: list[str]) -> None:
+    """Those that get a file. On a new volume, they would otherwise belong to root."""
+    used = {os.path.dirname(os.path.abspath(path)) for path in targets}
+    directories = config.state_dir, config.web.state_dir, config.http.state_dir
+    for unit, path in zip(("srpnode", "srpnode-web", "srpnode-http"), directories, strict=True):
+        if os.path.abspath(path) in used:
+            store.make_state_dir(path, unit)
+
+
+def _describe_credential(change: Change) -> str:
+    cause = f"{change.place.path} comes from LoadCredential=, which a restore does not set up"
+    command = f"tar -xOf BACKUP {shlex.quote(change.name)}"
+    return f"{cause}; `{command}` prints the secret for the file that this setting names"
+
+
 def _apply(changes: list[Change], is_packaged: bool) -> dict[str, str]:
     """Returns the new names of the replaced files. On a full disk, it replaces none."""
     suffix = time.strftime(".before-restore-%Y%m%dT%H%M%SZ", time.gmtime())
@@ -243,7 +273,9 @@ def _stage(change: Change, is_packaged: bool, cleanup: contextlib.ExitStack) -> 
     directory = os.path.dirname(path)
     is_configuration = change.is_configuration
     with acting_as_owner(directory):
-        _make_directory(Path(directory), 0o755 if is_configuration or change.place.group else 0o700)
+        store.make_directory(
+            Path(directory), 0o755 if is_configuration or change.place.group else 0o700
+        )
         temporary = state_dir.write_temporary(path, change.new)
         cleanup.callback(Path(temporary).unlink, missing_ok=True)
         if is_packaged and (is_configuration or change.name == server_files.AUTHORITIES):
@@ -253,15 +285,6 @@ def _stage(change: Change, is_packaged: bool, cleanup: contextlib.ExitStack) -> 
                 shutil.chown(temporary, group=change.place.group)
                 os.chmod(temporary, 0o640)
     return temporary
-
-
-def _make_directory(path: Path, mode: int) -> None:
-    """Whatever the umask is, and so that it survives a power failure."""
-    if not path.is_dir():
-        _make_directory(path.parent, 0o755)
-        path.mkdir(mode)
-        path.chmod(mode)
-        disk.sync_name(path)
 
 
 def _describe_change(change: Change, kept: dict[str, str]) -> str:
@@ -293,7 +316,7 @@ def _import(
             engine = create_engine(config)
             with acting_as_owner(directory):
                 if engine_name(config) == "sqlite":
-                    _make_directory(Path(directory).absolute(), 0o700)
+                    store.make_directory(Path(directory).absolute(), 0o700)
                 return asyncio.run(run())
     except OperatorError as error:
         remedy = "run this again once that is solved"

@@ -2,15 +2,18 @@
 
 import errno
 import os
+import pwd
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
+from srpnode import disk
 from srpnode.config.applications import cluster_id, retention_s
 from srpnode.config.schema import Config
 from srpnode.core.logwire import LogError
 from srpnode.core.stamps import Stamps
+from srpnode.daemon.health import sandbox
 from srpnode.daemon.state import histories
 from srpnode.daemon.state.owners import acting_as_owner
 from srpnode.errors import OperatorError
@@ -36,6 +39,34 @@ def explaining_errors(file: Path | str) -> Iterator[None]:
         elif error.errno in (errno.ENOSPC, errno.EDQUOT):
             remedy = "; make room on its disk, or choose another"
         raise OperatorError(f"{error.filename or file}: {error.strerror}{remedy}") from None
+
+
+def make_directory(path: Path, mode: int) -> None:
+    """Whatever the umask is, and so that it survives a power failure."""
+    if not path.is_dir():
+        make_directory(path.parent, 0o755)
+        path.mkdir(mode)
+        path.chmod(mode)
+        disk.sync_name(path)
+
+
+def make_state_dir(directory: str, unit: str) -> None:
+    """Gives a missing or empty directory to the user of an installed service, if root asks."""
+    path = Path(directory).absolute()
+    if os.geteuid() or path.resolve().is_relative_to("/etc"):  # a backup may be forged
+        return
+    with suppress(KeyError):  # that service is not installed
+        user = pwd.getpwnam(sandbox.find_user(unit))
+        with acting_as_owner(directory):
+            make_directory(path, 0o700)
+            descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
+            is_reached_by_owner = os.fstat(descriptor).st_uid == os.geteuid()  # no planted link
+        try:
+            if is_reached_by_owner and {*os.listdir(descriptor)} <= {"lost+found"}:
+                os.fchown(descriptor, user.pw_uid, user.pw_gid)
+                os.fchmod(descriptor, 0o700)
+        finally:
+            os.close(descriptor)
 
 
 def read_known(config: Config) -> histories.KnownHistories:

@@ -14,6 +14,7 @@ ENABLED = "/etc/systemd/system/timers.target.wants/srpnode-backup.timer"
 FAILED = "/run/srpnode-backup/failed"  # systemd writes it, because a killed backup could not
 OVERDUE_HOURS = 36
 REMEDY = "see journalctl -u srpnode-backup, then systemctl start srpnode-backup"
+TURN_ON = "`systemctl enable --now srpnode-backup.timer` makes one every night"
 METRICS = {"srpnode_backup_age_seconds": ("", "Age of the last good backup, or infinity.")}
 
 

@@ -3,6 +3,9 @@
 import contextlib
 import os
 import pwd
+import re
+import shlex
+import stat
 import subprocess
 from collections.abc import Iterator
 from dataclasses import dataclass, field
@@ -14,9 +17,12 @@ from srpnode.config.load import Loaded
 from srpnode.config.schema import DEFAULT_FILE, Config
 from srpnode.daemon.health.conditions import UNSERVED_REMEDY
 from srpnode.daemon.state import issuers, server_files
+from srpnode.errors import OperatorError
+from srpnode.process import state_dir
 
 HIDDEN = {"ProtectHome": ("/home", "/root", "/run/user"), "PrivateTmp": ("/tmp", "/var/tmp")}
 TIMEOUT_S = 10.0
+FOLLOWS_LINKS_SINCE = 254  # the version of systemd whose StateDirectory= may be a link
 
 Properties = dict[str, str]  # of a unit, as `systemctl show` prints them
 
@@ -29,6 +35,8 @@ class Needs:
     directories: dict[str, str]  # to write in, by key
     ports: dict[str, int]  # by key
     secrets: dict[str, str] = field(default_factory=dict)  # and how to make each readable
+    # By the key of their directory, with the option of `test` for the access that each needs.
+    files: dict[str, dict[str, str]] = field(default_factory=dict)
 
 
 def find_problems(loaded: Loaded) -> Iterator[str]:
@@ -41,7 +49,8 @@ def find_problems(loaded: Loaded) -> Iterator[str]:
             elif os.path.exists(path) and _is_denied(unit, user, "-r", path):
                 remedy = needs.secrets.get(path, f"chmod a+rX {path}")
                 yield f"{path}:1: file: the user {user} cannot read it; {remedy}"
-        yield from _unwritable(needs, unit, user)
+        yield from _linked(needs, unit)
+        yield from _unwritable(needs, unit)
         yield from _privileged(needs, unit)
 
 
@@ -53,10 +62,19 @@ def find_warnings(loaded: Loaded) -> Iterator[str]:
         for path in _required_paths(needs, unit):
             if _is_missing(path):
                 yield f"{needs.unit} cannot start: {path} does not exist; mount or create it"
+        yield from _failed_mounts(needs, unit)
+        for key, path in needs.directories.items():
+            if os.path.normpath(path) in _own_directories(unit):  # a start may repair it
+                yield from _denied(needs, key, unit)
     is_installed = units.get("srpnode", {}).get("LoadState") == "loaded"
     has_history = any(each.history != "off" for each in loaded.config.application)
     if is_installed and has_history and "srpnode-http" not in units:
         yield f"history: nothing is stored without the HTTP service; {UNSERVED_REMEDY}"
+
+
+def find_user(service: str) -> str:
+    """Empty unless systemd has this service."""
+    return _show(f"{service}.service").get("User", "")
 
 
 def _services(loaded: Loaded) -> Iterator[tuple[Needs, Properties]]:
@@ -64,9 +82,9 @@ def _services(loaded: Loaded) -> Iterator[tuple[Needs, Properties]]:
     if loaded.files[:1] != (DEFAULT_FILE,):
         return
     # Without the unit, as in a container, the node may run as any user, who then owns state_dir.
-    owns_state = _show("srpnode").get("LoadState") == "loaded"
+    owns_state = _show("srpnode.service").get("LoadState") == "loaded"
     for needs in _needs(loaded.config, owns_state):
-        unit = _show(needs.unit)
+        unit = _show(f"{needs.unit}.service")
         is_in_use = unit.get("UnitFileState") == "enabled" or unit.get("MainPID", "0") != "0"
         if is_in_use or needs.unit == "srpnode":
             yield needs, unit
@@ -106,15 +124,22 @@ def _needs(config: Config, owns_state: bool) -> Iterator[Needs]:
         at: secret_files.hand_over(at) for at in issuers.generated_files(config) if owns_state
     }
     secrets |= {at: secret_files.hand_over(at, "srpnode") for at in issuers.named_files(config)}
-    yield Needs("srpnode", paths, ports, secrets)
+    keys = {f"{at.name}.key": "-r" for at in config.listen}
+    yield Needs("srpnode", paths, ports, secrets, {"state_dir": {"lock": "-w", **keys}})
     paths = {"web.state_dir": web.state_dir, "web.status_file": _parent(web.status_file)}
-    yield Needs("srpnode-web", paths, {"web.port": web.port})
+    yield Needs(
+        "srpnode-web", paths, {"web.port": web.port}, {}, {"web.state_dir": {"gateway.pem": "-r"}}
+    )
     if http.listen:
         paths = {"http.state_dir": http.state_dir, "http.status_file": _parent(http.status_file)}
+        is_sqlite = config.history.engine == "sqlite"
+        if is_sqlite and os.path.islink(database := f"{http.state_dir}/history.sqlite"):
+            paths[database] = _parent(os.path.realpath(database))  # SQLite writes its log there
         ports = {"http.listen": _port_of(http.listen)}
         files = server_files.nats_files(config).values()
         secrets = {at: secret_files.hand_over(at, "srpnode-http") for at in files}
-        yield Needs("srpnode-http", paths, ports, secrets)
+        history = {f"history.sqlite{end}": "-w" for end in ("", "-wal", "-shm") if is_sqlite}
+        yield Needs("srpnode-http", paths, ports, secrets, {"http.state_dir": history})
 
 
 def _parent(path: str) -> str:
@@ -125,10 +150,10 @@ def _port_of(endpoint: str) -> int:
     return (parse.endpoint(endpoint)[1] or 0) if endpoint else 0
 
 
-def _show(unit: str) -> Properties:
-    """Includes the operator's overrides. Empty without systemd."""
+def _show(*words: str) -> Properties:
+    """Of a unit with the operator's overrides, or else of systemd. Empty without systemd."""
     try:
-        command = ["systemctl", "show", f"{unit}.service"]
+        command = ["systemctl", "show", *words]
         done = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT_S)
     except (OSError, subprocess.TimeoutExpired):
         return {}
@@ -165,20 +190,80 @@ def _is_denied(unit: Properties, user: str, test: str, path: str) -> bool:
     return False
 
 
-def _unwritable(needs: Needs, unit: Properties, user: str) -> Iterator[str]:
+def _own_directories(unit: Properties) -> list[str]:
+    """Those that systemd makes for the service."""
+    own = [f"/var/lib/{name}" for name in unit.get("StateDirectory", "").split()]
+    return own + [f"/run/{name}" for name in unit.get("RuntimeDirectory", "").split()]
+
+
+def _linked(needs: Needs, unit: Properties) -> Iterator[str]:
+    for path in filter(os.path.islink, _own_directories(unit)):
+        version = re.match(r"\d+", _show("--property=Version").get("Version", ""))
+        if version and int(version[0]) < FOLLOWS_LINKS_SINCE:
+            target = os.path.realpath(path).replace(" ", r"\040")
+            entry = shlex.quote(f"{target} {path} none bind,nofail")
+            steps = f"rm {path}", f"mkdir {path}", f"echo {entry} >>/etc/fstab"
+            remedy = " && ".join([*steps, "systemctl daemon-reload", f"mount {path}"])
+            yield f"{needs.unit} cannot start: systemd refuses the link {path}; run `{remedy}`"
+
+
+def _failed_mounts(needs: Needs, unit: Properties) -> Iterator[str]:
+    """systemd does not even try to start a service whose directory it cannot mount."""
+    for name in shlex.split(unit.get("Requires", "")) if unit.get("MainPID") == "0" else ():
+        mount = _show("--", name) if name.endswith(".mount") else {}
+        if mount.get("ActiveState") in ("inactive", "failed") and mount.get("SourcePath"):
+            remedy = f"run `mount {mount['Where']} && systemctl restart srpnode`"
+            yield f"{needs.unit} cannot start: {mount['Where']} is not mounted; {remedy}"
+
+
+def _unwritable(needs: Needs, unit: Properties) -> Iterator[str]:
     if unit.get("ProtectSystem") != "strict" or _has_own_mounts(unit):
         return
-    own = [f"/var/lib/{name}" for name in unit.get("StateDirectory", "").split()]
-    own += [f"/run/{name}" for name in unit.get("RuntimeDirectory", "").split()]
+    own = _own_directories(unit)
     writable = [path.lstrip("-+") for path in unit.get("ReadWritePaths", "").split()]
     for key, path in needs.directories.items():
-        if _is_below(path, [*own, "/dev/shm", *HIDDEN["PrivateTmp"]]):
+        if _is_below(path, ["/dev/shm", *HIDDEN["PrivateTmp"]]):
             continue
-        if not _is_below(path, writable):
+        if _is_hidden(unit, path):
+            yield f"{key}: the sandbox of {needs.unit} hides {path}; move it, for example to /srv"
+        elif not _is_below(path, [*own, *writable]):
             remedy = f"add ReadWritePaths={path} with `systemctl edit {needs.unit}`"
             yield f"{key}: the sandbox forbids writing to {path}; {remedy}"
-        elif os.path.exists(path) and _is_denied(unit, user, "-w", path):
-            yield f"{key}: the user {user} cannot write to {path}; chown {user} {path}"
+        elif os.path.normpath(path) not in own:
+            yield from _denied(needs, key, unit)
+
+
+def _denied(needs: Needs, key: str, unit: Properties) -> Iterator[str]:
+    """What keeps a service's user from one of its directories, and from its files there."""
+    user = unit.get("User") or needs.unit
+    path = needs.directories[key]
+    if not os.path.exists(path):
+        return
+    if os.statvfs(path).f_flag & ~os.statvfs("/etc").f_flag & os.ST_RDONLY:  # not only our view
+        yield f"{key}: the disk of {path} is read-only; see `dmesg`, and mount it writable"
+    elif _is_denied(unit, user, "-e", path):
+        way = map(str, Path(path).resolve().parents)
+        closed = shlex.join(at for at in way if not os.stat(at).st_mode & stat.S_IXOTH)
+        yield f"{key}: the user {user} cannot reach {path}; run `chmod a+x {closed}`"
+    else:
+        files = {os.path.join(path, name): test for name, test in needs.files.get(key, {}).items()}
+        files = {at: test for at, test in files.items() if _is_own_file(at)}
+        denied = (
+            at for at, test in {path: "-w", **files}.items() if _is_denied(unit, user, test, at)
+        )
+        if names := shlex.join(denied):
+            remedy = f"chown {user} {names} && chmod u+rwX {names} && systemctl restart srpnode"
+            yield f"{key}: the user {user} cannot write to {names}; run `{remedy}`"
+    if key == "http.state_dir":
+        try:
+            state_dir.prepare(path)
+        except OperatorError as error:
+            yield f"{key}: {error}"
+
+
+def _is_own_file(path: str) -> bool:
+    """No remedy names the target of a link, which the service may have planted."""
+    return os.path.isfile(path) and not os.path.islink(path)
 
 
 def _privileged(needs: Needs, unit: Properties) -> Iterator[str]:

@@ -13,6 +13,7 @@ from srpnode.errors import OperatorError
 
 CONFIGURATION = "config/srpnode.toml"
 DROP_IN = re.compile(r"config/srpnode\.toml\.d/([^/\0]*\.toml)")
+CREDENTIAL = re.compile(r"/run/credentials/([\w@.-]+)/[^/]+")
 CERTIFICATE = "web/gateway.pem"
 AUTHORITIES = "named/history.ca_file"  # it is public, and other programs may read it too
 # The node writes these as it runs, and only when it has something to remember.
@@ -48,6 +49,11 @@ def nats_files(config: Config) -> dict[str, str]:
     names = ("credentials_file", "ca_file", "certificate_file")
     files = {f"history.{name}": getattr(config.history, name) for name in names}
     return {key: at for key, at in files.items() if at and config.history.engine != "sqlite"}
+
+
+def find_lender(path: str) -> str:
+    """The unit for which systemd makes this file from LoadCredential=, or ""."""
+    return found[1] if (found := CREDENTIAL.fullmatch(path)) else ""
 
 
 def locate_configuration(files: list[str]) -> dict[str, Place]:
