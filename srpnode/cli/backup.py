@@ -14,7 +14,6 @@ from srpnode.config import locations
 from srpnode.config.schema import Config
 from srpnode.daemon.health.backup import Note, write_note
 from srpnode.daemon.state.owners import acting_as_owner
-from srpnode.errors import OperatorError
 from srpnode.history.backup.tarball import Backup
 from srpnode.process import state_dir
 from srpnode.process.units import amount, count
@@ -35,8 +34,6 @@ def backup(options: argparse.Namespace) -> int:
         locations.follow_with_gateway(loaded.config)
         path, made, removed = back_up(loaded, options.file, not options.no_history, options.keep)
         size = path.stat().st_size
-    if made.about.problem:
-        raise OperatorError(f"wrote {path}, but it is incomplete: {made.about.problem}")
     if not loaded.files:
         print(NO_CONFIGURATION, file=sys.stderr)
     _tell_node(

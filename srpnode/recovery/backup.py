@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import copy
 import errno
 import fcntl
 import io
@@ -11,7 +12,7 @@ import tempfile
 import time
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any, BinaryIO
+from typing import Any, BinaryIO, NamedTuple
 
 from srpnode import __version__, disk
 from srpnode.config import load as configuration
@@ -28,19 +29,26 @@ from srpnode.history.engines import create_engine, database_path, engine_name
 from srpnode.history.engines.sqlite import LOW_BYTES
 from srpnode.process import state_dir
 from srpnode.process.units import amount
-from srpnode.recovery import exports, store
+from srpnode.recovery import exports, remedies, store
 
 PARTIAL = ".srpnode-partial-"
 
 
-def back_up(
-    loaded: Loaded, target: str, has_history: bool, keep: int
-) -> tuple[Path, Backup, list[Path]]:
-    """Returns the new file, its content, and the earlier backups that it has replaced."""
+class Outcome(NamedTuple):
+    path: Path
+    made: Backup
+    removed: list[Path]  # the earlier backups that it has replaced
+
+
+def back_up(loaded: Loaded, target: str, has_history: bool, keep: int) -> Outcome:
+    """Raises OperatorError if the backup is incomplete, but still writes what there is."""
     is_folder = os.path.isdir(target) or target.endswith("/")
     path = _choose_path(Path(target), is_folder)
-    made = _make(loaded, path, has_history)
-    return path, made, backups.prune(path, made, keep) if is_folder else []
+    made, repair = _make(loaded, path, has_history)
+    removed = backups.prune(path, made, keep) if is_folder else []
+    if made.about.problem:
+        raise OperatorError(f"wrote {path}, but it is incomplete: {made.about.problem}{repair}")
+    return Outcome(path, made, removed)
 
 
 def _choose_path(given: Path, is_folder: bool) -> Path:
@@ -56,10 +64,11 @@ def _choose_path(given: Path, is_folder: bool) -> Path:
     return path
 
 
-def _make(loaded: Loaded, path: Path, has_history: bool) -> Backup:
-    """Raises OperatorError or OSError, and then leaves `path` as it was."""
+def _make(loaded: Loaded, path: Path, has_history: bool) -> tuple[Backup, str]:
+    """Also returns how to repair any damage. After an error, `path` is as it was."""
     with _open_partial(path.parent, loaded.config) as (file, partial):
-        _write(loaded, tarball.Writer(file), has_history)
+        damage = _write(loaded, tarball.Writer(file), has_history)
+        repair = remedies.for_damage(loaded, path, damage.damaged_room) if damage else ""
         os.fsync(file.fileno())
         os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)  # read from the disk
         try:
@@ -69,29 +78,33 @@ def _make(loaded: Loaded, path: Path, has_history: bool) -> Backup:
                 f"the backup cannot be read back; check the disk of {path}"
             ) from None
         if (previous := backups.read_backup(path)) and (loss := backups.find_loss(made, previous)):
-            raise OperatorError(f"{path} stays as it is, because {loss}; choose another name")
+            refusal = f"{path} stays as it is, because {loss}; choose another name"
+            raise OperatorError(refusal + repair)
         partial.replace(path)
     disk.sync_name(path)
-    return made
+    return made, repair
 
 
-def _write(loaded: Loaded, writer: tarball.Writer, has_history: bool) -> None:
+def _write(loaded: Loaded, writer: tarball.Writer, has_history: bool) -> Export | None:
+    """Returns the export if it has found damage."""
     config = loaded.config
     places = server_files.locate_configuration([*loaded.files]) | server_files.locate(config)
+    lent = _find_credentials([place.path for place in places.values()])
     files = {}
     problems = []
     for name, place in places.items():
-        if (content := server_files.read(place.path)) is not None:
+        if (content := server_files.read(lent.get(place.path, place.path))) is not None:
             files[name] = content
             writer.add(name, content)
             if issuers.is_damaged(config, place.path, content):
                 problems.append(f"{place.path} holds no valid secret; bring the right file back")
         elif name not in (server_files.CERTIFICATE, *server_files.MEMORY):
-            problems.append(f"{place.path} is missing; bring it back, or restart if it is new")
+            problems.append(remedies.for_missing(place.path))
     if not (peer_ids := server_files.find_peer_ids(config, files)):
         remedy = "start the server once, or name its configuration with -c in its folder"
         raise OperatorError(f"{config.state_dir} has no key of a server; {remedy}")
-    if has_history and (problem := _add_history(config, writer)):
+    problem, damage = _add_history(config, writer, lent) if has_history else ("", None)
+    if problem:
         problems.append(problem)
     path = loaded.files[0] if loaded.files else ""
     about = About(
@@ -104,30 +117,52 @@ def _write(loaded: Loaded, writer: tarball.Writer, has_history: bool) -> None:
         problem="; ".join(problems),
     )
     writer.finish(about)
+    return damage
 
 
-def _add_history(config: Config, writer: tarball.Writer) -> str:
-    """Returns what the export lacks. A relay has nothing to export."""
+def _find_credentials(paths: list[str]) -> dict[str, str]:
+    """Our copies of the credentials that systemd shows only to other services, by their paths."""
+    if not (folder := os.environ.get("CREDENTIALS_DIRECTORY")):
+        return {}
+    theirs = {*filter(server_files.find_lender, paths)}
+    ours = {path: os.path.join(folder, os.path.basename(path)) for path in theirs}
+    copies = [*ours.values()]
+    return {path: at for path, at in ours.items() if copies.count(at) == 1 and os.path.exists(at)}
+
+
+def _add_history(
+    config: Config, writer: tarball.Writer, lent: dict[str, str]
+) -> tuple[str, Export | None]:
+    """Returns what the export lacks, and the export if that is damage. A relay has none."""
     known = store.read_known(config)
     directory = config.http.state_dir
+    config = copy.deepcopy(config)
+    is_lent = False
+    for key, path in server_files.nats_files(config).items():
+        if path in lent:
+            setattr(config.history, key.removeprefix("history."), lent[path])
+            is_lent = True
+        elif server_files.find_lender(path) and not os.path.exists(path):
+            raise OperatorError(remedies.for_missing(path))
     engine = create_engine(config)
 
-    async def export(file: BinaryIO) -> str:
+    async def fill(export: Export) -> tuple[str, Export | None]:
         try:
-            _, harm, missing = await exports.fill_export(engine, config, known, Export(file))
-            return harm or missing
+            _, harm, missing = await exports.fill_export(engine, config, known, export)
+            return harm or missing, export if harm else None
         finally:
             await engine.close()
 
-    with acting_as_owner(directory):
+    # Only root can read our credentials, and NATS needs nothing in the directory.
+    with contextlib.nullcontext() if is_lent else acting_as_owner(directory):
         if engine_name(config) == "nats":
             has_store = bool(known.locations) or configuration.has_history(config)
         elif has_store := database_path(config).exists():
             _require_writable(directory)
         if not has_store:
-            return store.describe_missing(config, known, [])
+            return store.describe_missing(config, known, []), None
         with writer.add_history() as file:
-            return asyncio.run(export(file))
+            return asyncio.run(fill(Export(file)))
 
 
 def _require_writable(directory: str) -> None:
@@ -173,6 +208,8 @@ def _open_partial(folder: Path, config: Config) -> Iterator[tuple[BinaryIO, Path
     try:
         descriptor, name = tempfile.mkstemp(prefix=PARTIAL, dir=folder)
     except OSError as error:
+        if remedy := remedies.for_timer(error, folder):
+            raise OperatorError(f"{folder}: {remedy}") from None
         raise OSError(error.errno, error.strerror, str(folder)) from None
     try:
         with io.BufferedRandom(_SparingFile(descriptor, config), CHUNK_BYTES) as file:

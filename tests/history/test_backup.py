@@ -2,11 +2,14 @@
 
 import asyncio
 import contextlib
+import gzip
 import hashlib
 import io
 import json
 import os
+import shlex
 import shutil
+import sqlite3
 import subprocess
 import tarfile
 import tempfile
@@ -18,9 +21,13 @@ from unittest import mock
 import pytest
 
 from srpnode.cli.main import main
+from srpnode.config.applications import cluster_id
 from srpnode.config.load import load
 from srpnode.daemon.health import backup as health
 from srpnode.daemon.state import identity, issuers
+from srpnode.history.engine import Room
+from srpnode.history.engines.nats.broker import Broker
+from srpnode.history.engines.nats.streams import stream_of
 from srpnode.history.engines.sqlite import LOW_BYTES
 from srpnode.process import state_dir
 from tests.history.machines import Machine
@@ -324,6 +331,87 @@ def test_history_goes_into_nats_only_on_request(tmp_path, new, file):
         new.succeed("backup", file)
 
 
+# --- as people keep it ---
+
+
+def shell(script, folder):
+    subprocess.run(["sh", "-ec", script], cwd=folder, check=True)
+
+
+def test_a_gzipped_backup_is_checked_restored_and_imported(old, new, file):
+    records = old.fill(3)
+    old.succeed("backup", file)
+    old.succeed("history", "export", export := file.with_name("export"))
+    shell(f"gzip {file} {export}", file.parent)
+
+    assert "the file is intact" in new.succeed("restore", "--check", f"{file}.gz")
+    assert "imported 3 records" in new.succeed("restore", f"{file}.gz")
+
+    assert (new.files(), new.fill(0)) == (old.files(), records)
+    for packed in (f"{file}.gz", f"{export}.gz"):
+        new.succeed("history", "purge", "--application", "chat")
+        assert "imported 3 records" in new.succeed("history", "import", packed)
+
+
+def test_a_gzipped_backup_gets_every_check(old, new, file):
+    old.fill(2)
+    old.succeed("backup", file)
+    whole = gzip.compress(plain := file.read_bytes())
+    flipped = whole[:-9] + bytes([whole[-9] ^ 1]) + whole[-8:]
+
+    for content in (whole[:20], whole[:-1], flipped, gzip.compress(plain[:-1024])):
+        file.write_bytes(content)
+        assert "damaged" in new.fail("restore", file)
+
+    assert not list(new.path.iterdir())
+
+
+def test_unpacking_stops_before_the_disk_is_full(old, new, file, monkeypatch):
+    old.fill(25, size=50_000)
+    old.succeed("backup", file)
+    file.write_bytes(gzip.compress(file.read_bytes(), 1))
+    tight = os.statvfs_result((1, 1, 10**10, *[LOW_BYTES + 1_000] * 2, 0, 0, 0, 0, 255))
+    monkeypatch.setattr(os, "statvfs", lambda _: tight)
+
+    assert "name another disk in TMPDIR" in new.fail("restore", file)
+    assert not list(new.path.iterdir())
+
+
+UNPACK = "mkdir x; tar -C x -xf srpnode.tar; "
+
+
+@pytest.mark.parametrize(
+    ("packing", "cause"),
+    [
+        ("xz -0 <srpnode.tar", "compressed with xz"),
+        (UNPACK + "tar -c -C x .", "packed again"),
+        (UNPACK + "touch x/.DS_Store; tar -cz x", "packed again"),
+        (UNPACK + "cd x; tar -c FORMAT SHA256SUMS [a-z]*", "packed again"),
+        (UNPACK + "cd x; tar -c --format=pax $(tar -tf ../srpnode.tar)", "packed again"),
+        ("tar -cz srpnode.tar", "contains the backup"),
+    ],
+)
+def test_another_packing_is_named_with_a_command_that_undoes_it(old, new, file, packing, cause):
+    old.fill(1)
+    old.succeed("backup", file)
+    shell(f"({packing}) >'my copy'", file.parent)
+
+    said, command = new.fail("restore", file.with_name("my copy")).splitlines()
+    shell(command, new.path)
+
+    assert cause in said
+    assert (plain := file.with_name("plain-my copy.tar")).stat().st_mode & 0o777 == 0o600
+    assert "imported 1 record" in new.succeed("restore", plain)
+    assert new.files() == old.files()
+
+
+@pytest.mark.parametrize("options", ["-cf", "-czf"])
+def test_an_archive_of_an_earlier_release_keeps_its_advice(old, new, file, options):
+    shell(f"tar {options} {file} node.toml .srpnode", old.path)
+
+    assert "of 0.7.0 with tar" in new.fail("restore", file)
+
+
 # --- damaged and forged files ---
 
 
@@ -494,6 +582,58 @@ def test_no_incomplete_or_foreign_backup_displaces_a_good_one(old, nights, file,
     assert (Path(is_noted) in good) == bool(status)
 
 
+def follow_repair(server, nights):
+    """Runs the commands that a failed backup prints."""
+    said = server.fail("backup", nights)
+    assert "incomplete: left out 1 damaged record" in said
+    _, _, export, *commands = said.splitlines()
+    assert "left out 1" in server.fail(*shlex.split(export, comments=True)[1:])
+    for command in commands:
+        if (words := shlex.split(command))[0] == "srpnode":
+            server.succeed(*words[1:])
+        else:
+            shell(command, server.path)
+
+
+@pytest.mark.parametrize(("position", "lost"), [(2, 0), (4, 1)])
+def test_a_damaged_record_fails_backups_until_their_remedy_is_run(old, nights, position, lost):
+    old.fill(3)
+    old.succeed("backup", nights)
+    records = old.fill(2)
+    database = sqlite3.connect(old.path / ".srpnode/http/history.sqlite")
+    with contextlib.closing(database), database:
+        database.execute("UPDATE records SET data = zeroblob(size) WHERE position = ?", [position])
+    old.fail("backup", nights)
+
+    follow_repair(old, nights)
+
+    assert f"{5 - lost} records of history" in old.succeed("backup", nights)
+    content = max(nights.glob("*.tar")).read_bytes()
+    assert [record in content for record in records] == [True, True, True, not lost, True]
+
+
+@pytest.mark.full
+def test_the_remedy_for_a_damaged_record_works_on_nats(tmp_path, nights):
+    async def lose_third_message(config):
+        await (broker := Broker(config.history)).connect()
+        room = Room(bytes.fromhex(cluster_id(config.application[0])), bytes.fromhex(listed["room"]))
+        await broker.call(f"MSG.DELETE.{stream_of(room)}", {"seq": 3})
+        await broker.close()
+
+    with Cluster(1) as cluster:
+        old = Folder(tmp_path / "old").set_up(f'[history]\nengine = "{cluster.url}"\nreplicas = 1')
+        old.fill(5)
+        old.succeed("backup", nights)
+        records = old.fill(2)
+        (listed,) = json.loads(old.succeed("history", "--application", "chat", "--json"))
+        asyncio.run(lose_third_message(load(str(old.path / "node.toml")).config))
+
+        follow_repair(old, nights)
+
+        assert "7 records of history" in old.succeed("backup", nights)
+        assert old.fill(0) == records
+
+
 def test_a_backup_without_history_displaces_none_with_it(old, file):
     old.fill(1)
     old.succeed("backup", file)
@@ -547,6 +687,7 @@ def service():
         Path(name).chmod(0o755)
         server = Folder(Path(name, "server")).set_up()
         server.fill(2)
+        server.write(".srpnode/blocks.json", "{}")
         subprocess.run(["chown", "-R", f"{NOBODY}:{NOBODY}", server.path / ".srpnode"], check=True)
         server.write("private/file", "only for root")
         yield server
@@ -567,18 +708,20 @@ def test_root_leaves_the_state_to_its_owner(service, file):
 
 @needs.root("changing the user")
 @pytest.mark.parametrize(
-    ("link", "target"),
+    ("link", "target", "backup_says", "restore_says"),
     [
-        ("blocks.json", "private/file"),
-        ("lock", "private/file"),
-        ("backup.json", "private/file"),
-        ("web", "private"),
-        ("http", "private"),
-        ("http/history.sqlite", "private/new"),
-        ("http/history.sqlite-wal", "private/file"),
+        ("blocks.json", "private/file", "blocks.json: Permission", "blocks.json: Permission"),
+        ("lock", "private/file", "wrote and checked", "lock: cannot be opened"),
+        ("backup.json", "private/file", "wrote and checked", "imported 0 records"),
+        ("web", "private", "gateway.pem: Permission", "gateway.pem: Permission"),
+        ("http", "private", "sqlite: Permission", "sqlite: Permission"),
+        ("http/history.sqlite", "private/new", "sqlite: Permission", "sqlite: Permission"),
+        ("http/history.sqlite-wal", "private/file", "unable to open", "unable to open"),
     ],
 )
-def test_root_follows_no_link_of_the_service(service, file, tmp_path, link, target):
+def test_root_follows_no_link_of_the_service(
+    service, file, tmp_path, link, target, backup_says, restore_says
+):
     service.succeed("backup", file)
     service.write("private/gateway.pem", "only for root")
     path = service.path / ".srpnode" / link
@@ -586,9 +729,10 @@ def test_root_follows_no_link_of_the_service(service, file, tmp_path, link, targ
     path.symlink_to(service.path / target)
     os.lchown(path, NOBODY, NOBODY)
 
-    service.run("backup", tmp_path)
-    service.run("restore", file, "--replace")
+    assert backup_says in service.run("backup", tmp_path)[1]
+    assert restore_says in service.run("restore", file, "--replace")[1]
 
+    assert path.is_symlink() == (link != "backup.json")  # the note replaces the link
     assert not any(b"only for root" in each.read_bytes() for each in tmp_path.glob("*.tar"))
     private = {each.name: each.read_text() for each in (service.path / "private").iterdir()}
     assert private == dict.fromkeys(("file", "gateway.pem"), "only for root")

@@ -26,6 +26,7 @@ class Export:
     def __init__(self, file: BinaryIO) -> None:
         self.records = 0  # that an import would find
         self.damaged = 0  # records that were left out
+        self.damaged_room: Room | None = None  # the last one with such a record
         self.is_selection = False  # whether an application was left out
         self.stamps: Stamps | None = None  # of the store, if they could be read
         self._file = file
@@ -46,6 +47,8 @@ class Export:
                         self.records = records
                         self.damaged = damaged
                         bounds = await engine.readable_bounds(room)
+                    if self.damaged > damaged:
+                        self.damaged_room = room
 
     def add_wreck(self, wreck: Wreck, is_wanted: Callable[[bytes], bool]) -> None:
         self.records = 0
