@@ -22,6 +22,7 @@ from srpnode.process import state_dir
 
 HIDDEN = {"ProtectHome": ("/home", "/root", "/run/user"), "PrivateTmp": ("/tmp", "/var/tmp")}
 TIMEOUT_S = 10.0
+EXIT_STATE_DIRECTORY = "238"
 FOLLOWS_LINKS_SINCE = 254  # the version of systemd whose StateDirectory= may be a link
 
 Properties = dict[str, str]  # of a unit, as `systemctl show` prints them
@@ -199,7 +200,8 @@ def _own_directories(unit: Properties) -> list[str]:
 def _linked(needs: Needs, unit: Properties) -> Iterator[str]:
     for path in filter(os.path.islink, _own_directories(unit)):
         version = re.match(r"\d+", _show("--property=Version").get("Version", ""))
-        if version and int(version[0]) < FOLLOWS_LINKS_SINCE:
+        has_refused = unit.get("ExecMainStatus") == EXIT_STATE_DIRECTORY
+        if has_refused or (version and int(version[0]) < FOLLOWS_LINKS_SINCE):
             target = os.path.realpath(path).replace(" ", r"\040")
             entry = shlex.quote(f"{target} {path} none bind,nofail")
             steps = f"rm {path}", f"mkdir {path}", f"echo {entry} >>/etc/fstab"
