@@ -3,6 +3,7 @@
 import contextlib
 import json
 import re
+import shlex
 import shutil
 import subprocess
 import sys
@@ -17,6 +18,7 @@ from tests.packaging.machine import ROOT, connect
 from tests.packaging.server import (
     CONF,
     HISTORY,
+    LOGGED,
     NAP_S,
     apt,
     conditions_of,
@@ -73,6 +75,20 @@ federation_secret_file = "/etc/shop.secret"
 {HISTORY}"""
 SECRET = """umask 027; cd /etc; head -c 32 /dev/urandom | sha256sum | cut -c -64 >shop.secret
 chgrp srpnode shop.secret"""
+
+PODMAN = """cd /root; install -d -o srpnode $V
+AS="-q --collect --uid=srpnode -p ProtectSystem=strict -p BindPaths=$V:/var/lib/srpnode"
+in_container() { systemd-run $AS --pipe --wait "$@"; }
+podman() {
+    case $1 in
+    exec) shift 2; in_container "$@" ;;
+    cp) cp "$V/${2#node:/var/lib/srpnode/}" "$3" ;;
+    run) while [ $1 != --entrypoint ]; do shift; done; program=$2; shift 3
+        cat | in_container $program "$@" ;;
+    esac
+}"""
+START = """systemd-run $AS --unit=node srpnode run --web
+until [ -e /dev/shm/srpnode-http.json -a -e /dev/shm/srpnode-web.json ]; do sleep 0.2; done"""
 
 
 def follow_manual(machine, heading):
@@ -142,6 +158,7 @@ def test_a_backup_of_the_timer_survives_a_purge_and_restores_the_server(server):
     assert re.search(r"imported [1-9]\d* records", said)
     assert said.endswith(info)
     assert list_strangers(server) == []
+    assert show(server, "ActiveState", TIMER) == "active"
     server.run("sh", "-ec", "rm /var/lib/srpnode*/*.before-restore-* /root/srpnode.tar")
 
 
@@ -202,6 +219,73 @@ def test_history_on_another_disk_needs_the_documented_override(server):
     server.run("systemctl", "start", SERVICE)
 
 
+def fail_timer(machine):
+    """Returns what this run has said."""
+    machine.run("journalctl", "--rotate", "--vacuum-time=1us")
+    assert machine.run("systemctl", "start", SERVICE, check=False).returncode
+    return machine.run("journalctl", "--output=cat", "-u", SERVICE).stdout
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("folder", [FOLDER, "/srv/fetched", "/home/fetched"])
+def test_the_timer_says_how_it_can_write_into_the_folder_of_a_user(server, folder):
+    server.run("install", "-d", "-m", "700", "-o", "nobody", "-g", "nogroup", folder)
+    lines = ["ExecStart=", f"ExecStart=/usr/bin/srpnode backup {folder}/"]
+    override(server, SERVICE, *lines)
+
+    if folder != FOLDER:
+        lines += re.findall(r"(?:ProtectHome|ReadWritePaths)=\S+", fail_timer(server))
+        override(server, SERVICE, *lines)
+    server.run("sh", "-ec", re.search("run `(.*)`", fail_timer(server))[1])
+    override(server, SERVICE, *lines, f"ExecStartPost=+/bin/chown -R nobody {folder}")
+    server.run("systemctl", "start", SERVICE)
+
+    as_user = "setpriv", "--reuid=65534", "--regid=65534", "--clear-groups"
+    server.run(*as_user, "sh", "-ec", f"srpnode restore --check {folder}/*.tar")
+    server.run("rm", "-r", folder)
+
+
+@pytest.mark.long
+def test_a_credential_is_backed_up_once_the_timer_has_its_line(server):
+    line, path = "LoadCredential=shop:/root/shop", "/run/credentials/srpnode.service/shop"
+    server.run("sh", "-ec", f"umask 077; echo {'ab' * 32} >/root/shop")
+    override(server, "srpnode", line)
+    configure(server, f'access.federation_secret_file = "{path}"\n{HISTORY}')
+    systemctl(server, "restart", "srpnode")
+
+    assert "the same LoadCredential= line" in fail_timer(server)
+    override(server, SERVICE, line)
+    server.run("systemctl", "start", SERVICE)
+
+    newest = status_of(server)["backup"]["last"]["file"]
+    systemctl(server, "stop", "srpnode")
+    server.path(f"{CONF}.d/test.toml").unlink()
+    command = re.search("`(tar .*)`", server.run("srpnode", "restore", newest).stdout)[1]
+    assert server.run("sh", "-ec", command.replace("BACKUP", newest)).stdout == "ab" * 32 + "\n"
+    server.run("rm", "/root/shop")
+
+
+@pytest.mark.long
+def test_the_commands_for_a_container_back_up_and_restore(machine):
+    """No container engine runs here. A unit has the image's user, files and read-only root."""
+    back_up, restore = blocks("docs/server/backup.md", "sh", "In a container")
+    systemctl(machine, "stop", "srpnode")
+    shutil.copy(machine.path("/usr/share/srpnode/container.toml"), machine.path(f"{CONF}.d"))
+    configure(machine, f"private_network = true\n{HISTORY}")
+
+    def run(volume, script):
+        return machine.run("sh", "-ec", f"V=/srv/{volume}\n{PODMAN}\n{script}").stdout
+
+    run("old", f"{START}\nsrpnode publish news kept {shlex.join(LOGGED)}")
+    info = run("old", f"{back_up}\nin_container srpnode info; systemctl stop node")
+    assert "imported 1 record" in run("new", restore)
+
+    said = run("new", f"{START}\nsrpnode listen news -n1 {shlex.join(LOGGED)}")
+    assert '"kept"' in said
+    assert info.endswith(run("new", "in_container srpnode info; systemctl stop node"))
+    machine.run("rm", "-r", "/srv/old", "/srv/new", "/root/srpnode.tar")
+
+
 @pytest.mark.long
 def test_the_sandbox_lets_a_backup_reach_nats(machine):
     program = UNPACKED / "usr/sbin/nats-server"
@@ -214,6 +298,13 @@ def test_the_sandbox_lets_a_backup_reach_nats(machine):
                 systemctl(machine, "restart", "srpnode")
                 machine.run("sh", "-ec", SEND.format(3))
                 machine.run("systemctl", "start", SERVICE)
+                lent = "/run/credentials/srpnode-http.service/nats"
+                configure(machine, NATS.replace("/etc/srpnode-nats.secret", lent) + HISTORY)
+                assert "the same LoadCredential= line" in fail_timer(machine)
+                override(machine, SERVICE, "LoadCredential=nats:/etc/srpnode-nats.secret")
+                machine.run("systemctl", "start", SERVICE)
+                machine.run("rm", f"{FOLDER}/{list_backups(machine)[-1]}")
+                configure(machine, NATS + HISTORY)
             finally:
                 nats.kill()
     systemctl(machine, "stop", "srpnode")
