@@ -95,6 +95,8 @@ async def test_appends_stop_before_the_disk_of_a_local_nats_is_full(sqlite, tmp_
     records, _ = await room.fill(1)
     filler.write_bytes(bytes(8_000_000))
     assert await refusal(room.fill(1)) == "unavailable"
+    assert await refusal(room.ask("probe", size=2_000)) == "unavailable"
     filler.unlink()
+    await room.ask("probe", size=2_000)
     later, _ = await room.fill(1)
     assert await room.read_all() == records + later

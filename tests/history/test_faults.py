@@ -153,11 +153,14 @@ async def test_a_full_disk_refuses_appends_until_there_is_space(sqlite, monkeypa
 
     assert await refusal(room.fill(1)) == "unavailable"
     assert await refusal(room.append(room.make(200_000))) == "unavailable"
+    if reserve:
+        assert await refusal(room.ask("probe", size=2_000)) == "unavailable"
     assert "is full" in sqlite.service.status()["error"]
     assert "is full" in await sqlite.command("purge", "--application=chat")
     assert await room.read_all() == records
 
     filler.unlink()
+    await room.ask("probe", size=2_000)
     later, _ = await room.fill(1)
     assert not sqlite.service.status()["error"]
     assert await (await sqlite.room()).read_all() == records + later

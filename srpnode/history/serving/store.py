@@ -299,7 +299,7 @@ class Store:
         return stored.cursor
 
     async def probe(self, log: RoomLog, source: bytes, request: Request) -> None:
-        """Raises the LogError with which a limit would refuse a new record of this size."""
+        """Raises the LogError that a limit or the storage has for a new record of this size."""
         assert self.engine is not None  # the room is open
         quota = self.quota_of(log.room.cluster)
         size = request.size
@@ -308,6 +308,12 @@ class Store:
         exceeded = _find_exceeded(quota, source, size, share)
         if exceeded or room_bytes > (quota.application.history_room_bytes or UNLIMITED):
             raise self._refuse(log.room, source, size, exceeded or "room")
+        trial = Record(0, bytes(16), self.now_ms(log.room.cluster), 1, b"", b"\0")
+        try:
+            await self.engine.append(log.room, [Append(trial, NOTHING_NEW)])
+        except EngineError as error:
+            self.write_error = str(error), time.monotonic()
+            raise
 
     async def _is_dropped(self, log: RoomLog, cursor: str, expected: Expected | None) -> bool:
         """The commit checks an expectation, which saves a query."""

@@ -90,7 +90,7 @@ class Appender:
             if entry.place or isinstance(error, LimitError):
                 self._window = 1
             self._waits[room_id] = entry
-            self._defer(entry, error)
+            self._defer(entry, error, self._may_probe(entry, error))
         self.paused.add(room_id)
 
     async def upload(self) -> None:
@@ -210,13 +210,18 @@ class Appender:
         if self._barriers.get(entry.subcluster_id) is entry:
             self._refill()
 
-    def _defer(self, entry: Entry, error: HistoryError) -> None:
+    def _may_probe(self, entry: Entry, error: HistoryError) -> bool:
         """The service refuses a record only when all of it has arrived, so a probe goes first."""
-        room_id = entry.subcluster_id
-        wake, size = partial(self._wake, room_id), entry.size
-        is_full = error.code == "quota" or isinstance(error, LimitError)
-        if is_full and self._history.can_probe and size > CHEAP_BYTES_MAX and not entry.replaces:
-            wake, size = partial(self._probe, room_id, error), 0
+        if not self._history.can_probe or entry.size <= CHEAP_BYTES_MAX or entry.replaces:
+            return False
+        if error.code == "unavailable":  # after a second one, probes do not see this failure
+            return not entry.place or entry.place.error.code != error.code
+        return error.code == "quota" or isinstance(error, LimitError)
+
+    def _defer(self, entry: Entry, error: HistoryError, is_probed: bool = True) -> None:
+        wake, size = partial(self._wake, entry.subcluster_id), entry.size
+        if is_probed:
+            wake, size = partial(self._probe, entry.subcluster_id, error), 0
         entry.place = self._history.retries.defer(error, wake, size, entry.place)
 
     def _probe(self, room_id: bytes, refusal: HistoryError) -> None:

@@ -241,7 +241,9 @@ export class Appender {
   defer(entry, error, wake) {
     const { log, places } = this
     const size = sizeOf(entry)
-    const isFull = error.code === 'quota' || error.retryMs !== undefined
+    // After a second `unavailable`, probes do not see this failure of the storage.
+    const isFailing = error.code === 'unavailable' && places.get(entry)?.error.code !== error.code
+    const isFull = isFailing || error.code === 'quota' || error.retryMs !== undefined
     const isProbed = isFull && log.canProbe && size > CHEAP_BYTES_MAX && !entry.snapshot
     let hasLeft = false
     const wait = (/** @type {HistoryError} */ refusal) => {
