@@ -109,7 +109,7 @@ class Sender:
     async def send(self, name: str, data: object, timeout_s: float | None) -> Event:
         entry, message = self._records.pack(name, data)
         self._note_call()
-        if (refusal := self._find_refusal()) and not self._server.log.is_rechecking:
+        if refusal := self._find_refusal():
             raise refusal
         loop = asyncio.get_running_loop()
         awaited = Awaited(entry, message, loop.create_future())
@@ -168,6 +168,7 @@ class Sender:
             is_offering = any(map(self.appender.is_in_flight, self._backlog.numbers))
             return self._is_closed or not is_offering or not self._find_obstacle()
 
+        await self._server.log.recheck_refusal()
         await self._waiters.wait(is_decided, None)
         obstacle = self._find_obstacle()
         if self._is_closed or not obstacle:
@@ -267,11 +268,16 @@ class Sender:
         return self._find_refusal()
 
     def _explain(self) -> str:
-        problem = self._find_refusal() or self._server.log.problem or self.problem
+        server = self._server
+        problem = (
+            self._find_refusal() or server.last_refusal() or server.log.problem or self.problem
+        )
         return str(problem or "the server has not responded in time")
 
     def _time_out(self, number: int, awaited: Awaited) -> None:
-        if self._server.log.is_rechecking and (refusal := self._find_refusal()):
+        if (refusal := self._server.last_refusal()) and not self.appender.is_in_flight(
+            awaited.entry
+        ):
             self._refuse(number, awaited, refusal)
             self._announce()
         else:

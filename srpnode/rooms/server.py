@@ -5,7 +5,7 @@ import json
 from collections.abc import Callable
 
 from srpnode.peer.delivery.log.client import LogClient
-from srpnode.peer.errors import AccessError, UnreachableError
+from srpnode.peer.errors import AccessError, HistoryError, UnreachableError
 from srpnode.peer.transport.access import Access
 from srpnode.peer.transport.status import Status as NodeStatus
 from srpnode.rooms.errors import NoHistoryError, NotAcceptedError
@@ -68,8 +68,14 @@ class Server:
         return None if self._nodes.online or self._nodes.has_lan else NO_PATH
 
     def refusal(self) -> NotAcceptedError | None:
-        """Why the server takes no event now. An outage is no such reason."""
-        refusal = self.log.refusal
+        """Why a call that sends must fail now. An outage is no such reason."""
+        return self._explain(self.log.refusal)
+
+    def last_refusal(self) -> NotAcceptedError | None:
+        """The same, even while the client is asking whether that still holds."""
+        return self._explain(self.log.last_refusal)
+
+    def _explain(self, refusal: HistoryError | None) -> NotAcceptedError | None:
         if self.lacks_history or (refusal and refusal.code == "no_history"):
             return self.explain_no_history()
         return self.add_cause(NotAcceptedError(str(refusal), refusal.code)) if refusal else None
@@ -83,7 +89,7 @@ class Server:
             return ONLINE
         if self.log.has_history is False and not needs_history:
             return self._status_of_nodes()
-        if problem := self.refusal() or self.log.problem:
+        if problem := self.last_refusal() or self.log.problem:
             return Status.of(problem)
         return CONNECTING
 

@@ -6,10 +6,11 @@ from unittest import mock
 
 import pytest
 
-from srpnode import AccessError, HistoryError, NotAcceptedError
+from srpnode import AccessError, HistoryError, NotAcceptedError, StalledError
 from srpnode.core.logwire import LogError
 from srpnode.core.tokens import EXPLANATIONS
 from srpnode.history.engine import EngineError
+from srpnode.history.engines import sqlite
 from srpnode.history.serving.quota import Quota
 from srpnode.history.serving.store import Store
 from srpnode.peer.delivery.log.retries import Retries
@@ -169,9 +170,13 @@ async def test_a_refused_event_costs_little_and_goes_when_it_fits(world, traffic
     assert [event.name for event in events] == ["photo", "photo", "caption"]
 
 
-@pytest.mark.parametrize("sizes", [[30_000], [100_000], [30_000, 30_000]])
+@pytest.mark.parametrize(("sizes", "can_probe"), [([30_000], False), ([30_000, 30_000], True)])
 @simulated
-async def test_an_event_that_is_queued_after_a_refusal_stays_behind(world, sizes):
+async def test_an_event_that_is_queued_after_a_refusal_stays_behind(
+    world, monkeypatch, sizes, can_probe
+):
+    terms = Quota.terms
+    monkeypatch.setattr(Quota, "terms", lambda quota: terms(quota) | {"probe": can_probe})
     await world.configure(history_room_bytes=10_000)
     room = await join(world, "camera")
     await asyncio.gather(*(room.queue("photo", bytes(size)) for size in sizes))
@@ -221,6 +226,72 @@ async def test_a_room_that_is_called_for_does_not_wait_for_other_full_rooms(worl
     assert sum(isinstance(each, NotAcceptedError) for each in outcomes) == 19
     assert sum(not room.queued for room in rooms) == 1
     assert len(asked) < 3 * len(rooms)
+
+
+def fill_disk():
+    return mock.patch.object(sqlite, "RESERVE_BYTES", 10**18)
+
+
+@pytest.mark.parametrize("size", [10, 50_000])
+@simulated
+async def test_a_full_disk_costs_little_and_its_end_is_noticed_soon(world, traffic, size):
+    room = await join(world, "camera")
+    watch(room, 20)
+    await asyncio.sleep(1)
+    with fill_disk():
+        await room.queue("photo", bytes(size))
+        await asyncio.sleep(1000)
+
+        assert await measure_daily_bytes(traffic, 600) < DAILY_BYTES_MAX
+        assert (room.status.code, room.queued) == ("offline", 1)
+        assert 5 < room.client.network.counters()["history_disconnects"] < 15
+
+    await asyncio.sleep(10)
+    assert (room.status.code, room.queued) == ("online", 0)
+    assert world.service.status()["events"]["appended"] == 1
+
+
+@pytest.mark.long
+@simulated
+async def test_a_call_ends_the_pause_if_probes_miss_the_full_disk(world, traffic):
+    """So does the probe of 0.8.0."""
+    room = await join(world, "camera")
+    with fill_disk(), mock.patch.object(Store, "probe"):
+        await room.queue("photo", bytes(30_000))
+        await asyncio.sleep(15_000)
+        assert await measure_daily_bytes(traffic, 1000) < DAILY_BYTES_MAX
+        before = traffic.bytes
+        while traffic.bytes < before + 30_000:  # until the longest pause has just begun
+            await asyncio.sleep(1)
+        await asyncio.sleep(1)
+
+    assert await room.send("caption", timeout_s=6)
+
+
+@simulated
+async def test_calls_offer_a_large_event_only_at_a_limited_rate(world, traffic):
+    room = await join(world, "camera")
+    with mock.patch.object(Store, "append", side_effect=LogError("busy", "no")):
+        await room.queue("photo", bytes(50_000))
+        for _ in range(2):
+            before = traffic.bytes
+            for _ in range(120):
+                with pytest.raises(StalledError):
+                    await room.flush(5)
+
+    assert traffic.bytes - before < 15 * 85_000  # 120 offers without the limit
+
+
+@simulated
+async def test_discard_asks_again_after_a_long_refusal(world):
+    with mock.patch.object(world.service._admission, "admit", side_effect=LogError("denied", "no")):
+        room = await join(world, "camera")
+        await room.queue("said")
+        await asyncio.sleep(100)
+        assert room.status.code == "denied"
+
+    assert await room.discard() == []
+    await room.flush(1)
 
 
 @simulated

@@ -46,7 +46,8 @@ class Directory {
       this.shareEntries()
     }
     standby.withPeer(() => this.shareEntries())
-    if (log?.isExpected || this.services.some(service => service.listing?.log)) this.shareLogs()
+    if (log?.link.isExpected || this.services.some(service => service.listing?.log))
+      this.shareLogs()
     for (const service of this.services) this.follow(service)
   }
 
@@ -94,7 +95,10 @@ class Directory {
     if (this.isClosed) return
     if (service.error) {
       core.count('lookups_failed')
-      if (services.every(each => each.error)) standby.noteFailure()
+      if (services.every(each => each.error)) {
+        core.credential.isAway = true
+        standby.noteFailure()
+      }
       if (!standby.isActive && !core.nodes.bootstrap.searches.length) core.nodes.reportOffline()
     } else if (JSON.stringify(service.listing) !== before) {
       this.state.note(KEY, Object.fromEntries(services.map(each => [each.url, each.listing])))
@@ -139,7 +143,7 @@ class Directory {
     if (!log) return
     const offering = services.filter(each => each.listing?.log)
     // A client that has had history asks the services themselves whether it is off or will return.
-    const asked = offering.length || !(log.isExpected || this.sharedLogs) ? offering : services
+    const asked = offering.length || !(log.link.isExpected || this.sharedLogs) ? offering : services
     const logs = asked.map(each => `${each.socketUrl}/srp/log`)
     const isKnown =
       services.some(each => each.listing) && services.every(each => each.listing || each.error)

@@ -119,11 +119,11 @@ export class Standby {
   }
 
   #followLog() {
-    const { connection, isAbsent, problem, turn, urls } = this.#log
+    const { connection, isAbsent, link, problem } = this.#log
     if (connection) this.#contactMs = Math.min(this.#contactMs, this.#core.clock.now())
     if (connection && this.#core.link.correctClock) this.#correctClock(connection.offsetMs)
     if (isAbsent) this.end()
-    else if (problem && turn >= urls.length) this.noteFailure()
+    else if (problem && link.turn >= link.urls.length) this.noteFailure()
     if (this.isActive && RENEWABLE.includes(problem?.reason)) this.#core.credential.reject()
   }
 

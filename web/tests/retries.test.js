@@ -179,6 +179,58 @@ scenario('a room that is called for does not wait for other full rooms', async a
   assert.ok(asked.length < 3 * rooms.length)
 })
 
+/** Returns the gate of the appends. The probes of 0.8.0 do not see the disk. */
+async function fillDisk({ stage, service }, ops) {
+  const { hello } = service.operations
+  service.operations.hello = () => ({ ...hello(), probe: true })
+  service.operations.probe = () => ({})
+  await stage.setDown(true)
+  await stage.setDown(false)
+  return refuse(service, ops, BROKEN)
+}
+
+scenario('a full disk costs little, and its end is noticed soon [full]', async at => {
+  const { stage, room, service } = at
+  const gate = await fillDisk(at, ['append', 'probe'])
+  await stage.wait(room.queue('photo', new Uint8Array(50_000)))
+  await stage.pass(600_000)
+
+  assert.ok((await measureDailyBytes(stage, gate, 300_000)) < DAILY_BYTES_MAX)
+  assert.deepEqual([room.status.code, room.queued], ['offline', 1])
+  const { history_disconnects: changeovers } = room.client.network.counters
+  assert.ok(changeovers > 5 && changeovers < 20, `${changeovers} changeovers`)
+  gate.left = Infinity
+  await stage.pass(5500)
+
+  assert.equal(service.records.length, 1)
+})
+
+scenario('a call ends the pause if probes miss the full disk [full]', async at => {
+  const { stage, room } = at
+  const gate = await fillDisk(at, ['append'])
+  await stage.wait(room.queue('photo', new Uint8Array(30_000)))
+  await stage.pass(1_500_000)
+  const { refused } = gate
+  await stage.expect(() => gate.refused > refused)
+  await stage.pass(100)
+  gate.left = Infinity
+
+  await stage.wait(room.send('caption', 1, { timeoutMs: 6000 }))
+})
+
+scenario('discard() asks again after a long refusal', async ({ stage, room, service }) => {
+  const gate = refuse(service, ['hello'], { error: 'denied', message: 'no' })
+  await stage.setDown(true)
+  await stage.setDown(false)
+  await stage.wait(room.queue('said', 1))
+  await stage.pass(40_000)
+  assert.equal(room.status.code, 'denied')
+  gate.left = Infinity
+
+  assert.deepEqual(await stage.wait(room.discard()), [])
+  await stage.wait(room.flush({ timeoutMs: 1000 }))
+})
+
 scenario(
   'an old server is offered a large event less and less, until discard() [full]',
   async at => {

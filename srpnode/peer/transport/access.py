@@ -26,6 +26,7 @@ RENEW_AT = 0.8  # of the time that a token has left
 JOIN_NODES = 3  # get each join (core/client/subscriptions.pxd)
 JOIN_S = 1.0  # for a refusal to arrive, from a node that does not confirm
 RENEWABLE = ("token_invalid", "token_expired", "token_revoked")
+OF_TOKEN = (*RENEWABLE, "token_missing")
 
 Source = Callable[[], object]
 E = TypeVar("E", bound=BaseException)
@@ -34,7 +35,8 @@ E = TypeVar("E", bound=BaseException)
 class Access:
     """Calls its watchers when the token or a verdict changes.
 
-    is_awaited  the first call of the token function has not ended yet
+    is_awaited  the first call of the token function, or the first after an outage, has not ended
+    is_away     the server was unreachable, and has not judged our token since
     """
 
     def __init__(self, options: Options, bootstrap: Bootstrap) -> None:
@@ -43,6 +45,7 @@ class Access:
         self._source: Source | None = given if callable(given) else None
         self.token = None if given is None or self._source else tokens.read(given)
         self.is_awaited = self._source is not None
+        self.is_away = False
         self.watchers: list[Callable[[], None]] = []
         self._bootstrap = bootstrap
         self._refusal_s = 1.25 * float(options["keep_alive_s"])  # until the next join is refused
@@ -116,7 +119,8 @@ class Access:
             raise error
 
     def note_verdict(self, node: bytes, verdict: str, room: bytes) -> None:
-        if verdict in RENEWABLE or verdict == "token_missing":
+        is_early = verdict in OF_TOKEN and self.renew_after_outage()
+        if verdict in OF_TOKEN:
             self._note_refusal()
         if room:
             self._joins.setdefault(room, {})[node] = verdict, monotonic() + self._refusal_s
@@ -127,10 +131,22 @@ class Access:
         elif verdict == "admitted":
             self._verdicts.pop(node, None)
             self._may_renew = self._source is not None
+        elif is_early:
+            self._verdicts.setdefault(node, "pending")
         else:
             is_asked_again = verdict == "token_missing" and self.token is not None
             self._verdicts[node] = "pending" if is_asked_again else verdict
         self.announce()
+
+    def renew_after_outage(self) -> bool:
+        """Returns whether a refusal of the token is early: the function needs the network too."""
+        if self._source and self.is_away:
+            self.is_awaited = True
+            self._is_back = True
+            self._alarm.ring()
+            self._waiters.check()
+        self.is_away = False
+        return self.is_awaited
 
     def note_history(self, refuses_token: bool) -> None:
         """Takes the place of the nodes' verdicts for a client without a peer."""
@@ -194,9 +210,10 @@ class Access:
 
     def _needs_token(self) -> bool:
         is_refused = any(verdict in RENEWABLE for verdict in self._current_verdicts())
-        return is_refused or self._history_refuses or wall_s() >= self._renew_s
+        return self.is_awaited or is_refused or self._history_refuses or wall_s() >= self._renew_s
 
     async def _renew(self, source: Source) -> None:
+        self._is_back = False
         try:
             async with asyncio.timeout(CALLBACK_S):
                 text = source()
@@ -213,7 +230,7 @@ class Access:
             left_s = token.expires_s - wall_s()  # negative if our clock is ahead
             self._renew_s = wall_s() + (RENEW_AT * left_s if left_s > 0 else RETRY_MAX_S)
         self._may_renew = self.is_admitted and not self.is_awaited
-        self.is_awaited = False
+        self.is_awaited &= self._is_back  # a call that began during the outage does not count
         self.announce()
 
     def _current_verdicts(self) -> list[str]:

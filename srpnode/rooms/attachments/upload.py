@@ -76,7 +76,7 @@ class Upload:
     def _find_refusal(self) -> NotAcceptedError | None:
         if error := self._refusal:
             return NotAcceptedError(f"the file was not accepted: {error}", error.code)
-        return None if self._server.log.is_rechecking else self._server.refusal()
+        return self._server.refusal()
 
     def _on_response(self, entry: Entry, error: HistoryError | None) -> None:
         self._outbox.remove(entry)

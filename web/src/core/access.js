@@ -14,6 +14,7 @@ const RENDEZVOUS_KEEP_ALIVES = 4
 const JOIN_KEEP_ALIVES = 1.25 // a refusal holds until that of the next join is due
 const QUOTA_MS = 60_000 // a node at its quota responds to few pings
 export const RENEWABLE = ['token_invalid', 'token_expired', 'token_revoked']
+export const OF_TOKEN = [...RENEWABLE, 'token_missing']
 const CLONED = 16 // a verdict that refuses nothing
 const OF_JOINS = ['cluster', 'application_full']
 
@@ -106,12 +107,13 @@ export class Access {
       this.#refusedJoins.set(node, { verdict, untilMs })
       return this.#review()
     }
+    const isEarly = OF_TOKEN.includes(verdict) && credential.renewAfterOutage()
     const isRenewable = RENEWABLE.includes(verdict)
     const lacksToken = verdict === 'token_missing' && credential.failure
     if (isRenewable || lacksToken) credential.reject()
     const mayRecover = isRenewable && credential.isRenewing && this.#mayRenew
     const isAskedAgain = verdict === 'token_missing' && credential.token
-    this.#note(node, mayRecover || isAskedAgain ? 'pending' : verdict)
+    this.#note(node, isEarly || mayRecover || isAskedAgain ? 'pending' : verdict)
   }
 
   /**

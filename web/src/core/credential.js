@@ -17,10 +17,12 @@ export class Credential {
   token = null
   /** @type {Set<() => void>} */
   watchers = new Set() // called after each call of the function
-  isAwaited = false // its first call has not ended
+  isAwaited = false // its first call, or the first after an outage, has not ended
+  isAway = false // the server was unreachable, and has not judged our token since
   isRenewing = false
   /** @type {unknown} */
   failure // what its last call threw
+  #isOwed = false // a call that begins after the outage
   #rejectedMs = -Infinity
   #renewMs = 0 // on the wall clock, which also runs during a suspend
   #earliestMs = 0
@@ -42,6 +44,17 @@ export class Credential {
     } else if (given) {
       this.token = given instanceof Token ? given : new Token(given)
     }
+  }
+
+  /** Returns whether a refusal of the token is early: the function needs the network too. */
+  renewAfterOutage() {
+    if (this.#source && this.isAway) {
+      this.isAwaited = this.#isOwed = true
+      this.#renewMs = this.#earliestMs = 0
+      this.#renewIfDue()
+    }
+    this.isAway = false
+    return this.isAwaited
   }
 
   /** A node has refused the token. Asks for another, with backoff; returns false if it cannot. */
@@ -74,6 +87,7 @@ export class Credential {
     const isRetry = clock.now() < this.#earliestMs + RETRY_MAX_MS && !this.#renewMs
     this.#pauseMs = isRetry ? Math.min(2 * this.#pauseMs, RETRY_MAX_MS) : RETRY_MS
     this.isRenewing = true
+    this.#isOwed = false
     try {
       this.token = new Token(await this.#call())
       this.failure = undefined
@@ -84,8 +98,9 @@ export class Credential {
       this.#renewMs = 0
       warnOnce(`the token function failed and will be called again: ${error}`)
     }
-    this.#earliestMs = clock.now() + this.#pauseMs
-    this.isRenewing = this.isAwaited = false
+    this.isRenewing = false
+    this.isAwaited = this.#isOwed && this.#renewMs === 0
+    this.#earliestMs = this.isAwaited ? 0 : clock.now() + this.#pauseMs
     clock.after(0, () => this.watchers.forEach(watcher => watcher())) // not after close()
   }
 

@@ -257,7 +257,7 @@ export class Sender {
   async #stopWaiting(call) {
     if (this.#blocked.has(call)) return this.#fail(call, this.#noteFull())
     await call.storing
-    const refusal = this.network.log.isRechecking && this.server.findLastObstacle()
+    const refusal = !this.network.log.isSettled && this.server.findLastObstacle()
     const isUnsent = call.awaitsCommit && this.#accepted.has(call) && !call.entry.appends
     if (refusal && isUnsent) return this.#refuse(call, refusal)
     const problem = `the server has not confirmed '${call.name}' yet (${this.explainDelay()})`
@@ -340,10 +340,13 @@ export class Sender {
 
   /** @param {Wait} wait */
   async discard(wait) {
+    const { log } = this.network
+    log.noteCall()
     const isRefused = () =>
       this.server.findLastObstacle() ?? this.#queue?.refusal ?? this.#queue?.limit
     // The server may yet store an event that is on its way.
-    const isSettled = () => !this.isStoring && ![...this.entries].some(at => this.#isInFlight(at))
+    const isSettled = () =>
+      log.isSettled && !this.isStoring && ![...this.entries].some(at => this.#isInFlight(at))
     while (isRefused() && !isSettled()) {
       if (await until(this.network.progress, () => !isRefused() || isSettled(), wait)) continue
       throw new StalledError('the server has not responded to the last attempt: discard again')

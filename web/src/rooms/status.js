@@ -38,13 +38,12 @@ export class Server {
     this.application = application
   }
 
-  /** Why the server takes no events, unless waiting is likely to help. */
+  /** Why a call must fail, unless waiting is likely to help. */
   findObstacle() {
-    const { isAbsent, isRechecking } = this.network.log
-    return isRechecking && !isAbsent ? null : this.findLastObstacle()
+    return this.network.log.isSettled ? this.findLastObstacle() : null
   }
 
-  /** The same, even while the client is asking whether that still holds. */
+  /** For a status: the same, even while the client is asking whether that still holds. */
   findLastObstacle() {
     const { core, log } = this.network
     if (log.connection) return null
@@ -84,6 +83,7 @@ export class Server {
     const obstacle = this.findLastObstacle()
     const refusal = [obstacle, problem].find(each => each instanceof AccessError)
     if (refusal) return toStatus('denied', refusal.message)
+    if (!obstacle && log.isRenewing) return CONNECTING
     if (obstacle && !problem) return toStatus('no_history', obstacle.message)
     const failure = obstacle ? problem : (log.problem ?? problem)
     return failure ? toStatus('offline', failure.message) : CONNECTING

@@ -1,4 +1,4 @@
-"""Keeps a connection to one of the log services, and knows whether the application has history.
+"""Keeps a connection to one of the log services, as link.py decides.
 
 A service that stays silent loses its connection (connection.py), and the next one is tried. Only
 then has a stalled log failed: `problem` is set, and synced rooms report #unsynced. Attempts never
@@ -8,7 +8,6 @@ end, and repeated failures log one warning.
 from __future__ import annotations
 
 import asyncio
-import itertools
 import logging
 import math
 import random
@@ -16,6 +15,7 @@ from collections.abc import Callable, Sequence
 from urllib.parse import urlsplit
 
 from srpnode.core import logwire
+from srpnode.core.tokens import Token
 from srpnode.peer.clock import monotonic
 from srpnode.peer.delivery.log.connection import (
     PATIENCE_TICKS,
@@ -25,24 +25,19 @@ from srpnode.peer.delivery.log.connection import (
     unavailable,
     unsupported,
 )
+from srpnode.peer.delivery.log.link import Ending, Link
 from srpnode.peer.delivery.log.retries import Retries
 from srpnode.peer.delivery.room import Room
 from srpnode.peer.delivery.state.state import State
 from srpnode.peer.errors import HistoryError, NetworkError
 from srpnode.peer.tasks import cancel
 from srpnode.peer.transport import web
-from srpnode.peer.transport.access import Access
+from srpnode.peer.transport.access import OF_TOKEN, Access
 from srpnode.peer.waiting import Alarm, Waiters
 from srpnode.peer.wire.ownership import Rule
 
-RETRY_S = 0.25
-RETRY_MAX_S = 5.0
-REFUSED_MAX_S = 30.0  # reached after half an hour; each attempt costs a TLS handshake
-# The operator may turn history on. The pause is a tenth of the time that it has been off.
-RECHECK_S = 2.0
-RECHECK_MAX_S = 600.0
 AWAITED_RECHECK_S = 10.0
-FAILURES_BEFORE_WARNING = 6
+WARNING_PAUSE_S = 1.75  # that of the seventh failure in a row
 DOWNLOADS_MAX = 2  # large records in memory
 NO_HISTORY = "no history"  # in the state folder; False once the client has seen history
 NO_GOSSIP = "no gossip"  # in the state folder
@@ -84,7 +79,6 @@ class LogClient:
     def __init__(
         self, cluster_id: bytes, state: State | None, urls: Sequence[str], access: Access
     ) -> None:
-        self.has_history: bool | None = None if urls else False
         self.wants_gossip = False
         self.allows_snapshots = False
         self.can_probe = False
@@ -92,7 +86,6 @@ class LogClient:
         self.refuses_gossip: bool | None = state.get(NO_GOSSIP, None) if state else None
         self.connection: Connection | None = None
         self.problem: HistoryError | None = None
-        self.is_rechecking = False  # the refusal is old, so calls wait for the running attempt
         self.url = ""  # of the last service
         self.endpoint = ("", 0)  # of that URL
         self.watchers: list[Callable[[], None]] = []
@@ -104,12 +97,9 @@ class LogClient:
         self._cluster_id = cluster_id
         self._state = state
         self.urls = random.sample(urls, len(urls))  # spreads clients over the services
-        self._without_history: set[str] = set()
-        self._has_seen = state is not None and state.get(NO_HISTORY, None) is False
-        self._absent_s = math.inf  # since when no service has history
-        self._recheck_max_s = RECHECK_MAX_S
-        self._failures = 0  # since the last connection that lasted
-        self._busy_until_s = -math.inf  # the application has recently waited for the service
+        lacked = state.get(NO_HISTORY, None) if state else None
+        self._link = Link(self.urls, None if lacked is None else not lacked, random.random)
+        self._absent_pause_max_s = math.inf
         self._failed_probes = 0
         self._patience_ticks = PATIENCE_TICKS
         self._warnings: set[str] = set()
@@ -119,6 +109,10 @@ class LogClient:
         access.watchers.append(self._follow_token)
 
     @property
+    def has_history(self) -> bool | None:
+        return self._link.has_history if self.urls else False
+
+    @property
     def is_used(self) -> bool:
         """Whether the application has history, or may have."""
         return self.has_history is not False
@@ -126,23 +120,27 @@ class LogClient:
     @property
     def is_first_contact(self) -> bool:
         """Whether no service has ever accepted this client, so that none has an event of it."""
-        return self.refuses_gossip is None and not self._has_seen
+        return self.refuses_gossip is None and not self._link.is_expected
 
     @property
     def has_tried_all(self) -> bool:
-        """Whether every service has failed since the last connection that lasted."""
-        return self._failures >= len(self.urls)
+        return self._link.turn >= len(self.urls)
 
     @property
     def refusal(self) -> HistoryError | None:
-        """Why the service turns us away, unless waiting is likely to help."""
+        """Why a call must fail, unless waiting is likely to help. The call uses note_call()."""
+        return None if self._link.phase == "rechecking" else self.last_refusal
+
+    @property
+    def last_refusal(self) -> HistoryError | None:
+        """For a status: the same, even while the client is asking whether that still holds."""
         if self.problem and self.problem.code == "no_history":
-            return self.problem if self._has_seen else None
+            return self.problem if self._link.is_expected else None
         return self.problem if self.problem and self.problem.code not in TRANSIENT else None
 
     def obstacle(self, rule: Rule | None) -> HistoryError | None:
         """Why the server cannot carry a log-only room. An outage is no such reason."""
-        if self.has_history is False and self._without_history:
+        if self.has_history is False and self._link.lacking:
             return HistoryError(LOG_ONLY, "no_history")
         return (
             unsupported() if rule and self.connection and not self.connection.has_owners else None
@@ -153,8 +151,8 @@ class LogClient:
         if url in self.urls and not self.connection:
             if has_log:
                 self._alarm.ring()
-            elif not self._has_seen:
-                self._note_absence(url)
+            else:
+                self._link.handle("unlisted", monotonic(), url)
                 self._announce()
 
     def recheck(self) -> None:
@@ -165,22 +163,23 @@ class LogClient:
 
     def hurry(self) -> None:
         """Ends the pause between two attempts."""
-        if not self.connection and self.has_history is not False:
+        if not self.connection and self.is_used:
             self._alarm.ring()
 
     def note_call(self) -> None:
-        """A call needs the service. Only an idle client may dial slowly while it is refused."""
-        if self._may_dial_slowly():
-            self.hurry()
-            self.is_rechecking = self.is_used
-        self._busy_until_s = monotonic() + REFUSED_MAX_S
+        was_paused = self._link.phase == "paused"
+        self._link.handle("call", monotonic())
+        if was_paused and self._link.phase == "rechecking":
+            self._alarm.ring()
 
-    def _may_dial_slowly(self) -> bool:
-        return self.refusal is not None and monotonic() > self._busy_until_s
+    async def recheck_refusal(self) -> None:
+        """For a call that acts on `refusal` at once: waits until that is recent."""
+        self.note_call()
+        await self.waiters.wait(lambda: self._link.phase != "rechecking", None)
 
     def expect_history(self) -> None:
         """The application cannot do without history, so it must notice soon when that is on."""
-        self._recheck_max_s = AWAITED_RECHECK_S
+        self._absent_pause_max_s = AWAITED_RECHECK_S
         if self.has_history is False:
             self._alarm.ring()
 
@@ -212,23 +211,31 @@ class LogClient:
         return self.connection
 
     async def run(self) -> None:
-        for url in itertools.cycle(self.urls):
-            try:
-                await self._use(url)
-            except HistoryError as error:
-                self._lose(url, error)
-            except (NetworkError, OSError) as error:
-                self._lose(url, unavailable(str(error)))
-            longest_s = REFUSED_MAX_S if self._may_dial_slowly() else RETRY_MAX_S
-            pause_s = min(RETRY_S * self._failures, longest_s)
-            if self._without_history.issuperset(self.urls):
-                self._absent_s = min(self._absent_s, monotonic())
-                pause_s = min(RECHECK_S + (monotonic() - self._absent_s) / 10, self._recheck_max_s)
-            await self._alarm.sleep_until(monotonic() + pause_s * random.uniform(0.5, 1.5))
+        link = self._link
+        try:
+            while self.urls:
+                token = await self._access.current_token()
+                try:
+                    await self._use(self.urls[link.turn % len(self.urls)])
+                except HistoryError as error:
+                    self._lose(error, token)
+                except (NetworkError, OSError) as error:
+                    self._lose(unavailable(str(error)), token)
+                due_s = link.due_s if link.phase == "paused" else 0
+                if link.history == "absent":
+                    due_s = min(due_s, monotonic() + self._absent_pause_max_s)
+                await self._alarm.sleep_until(due_s)
+                link.handle("due", monotonic())
+        finally:  # no call waits for an attempt that has ended with this task
+            link.handle("outage", monotonic())
+            self.waiters.check()
+
+    def _note_storage_failure(self) -> bool:
+        self._link.handle("storage_failed", monotonic())
+        return self._link.phase == "leaving"
 
     async def _use(self, url: str) -> None:
         """Raises the reason why the connection has ended."""
-        await self._access.current_token()
         self.url = url
         parts = urlsplit(url)
         self.endpoint = parts.hostname or "", parts.port or (443 if parts.scheme == "https" else 80)
@@ -237,13 +244,14 @@ class LogClient:
             connection = Connection(socket, self._cluster_id, self.endpoint[0])
             connection.failed_probes = self._failed_probes
             connection.patience_ticks = self._patience_ticks
+            connection.must_leave = self._note_storage_failure
             work = (
                 connection.receive(),
                 connection.transmit(),
                 connection.watch(),
                 connection.run_probes(),
             )
-            tasks = [asyncio.create_task(each) for each in (self._greet(url, connection), *work)]
+            tasks = [asyncio.create_task(each) for each in (self._greet(connection), *work)]
             try:
                 # gather() would replace our cancellation with a simultaneous failure.
                 done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_EXCEPTION)
@@ -255,69 +263,60 @@ class LogClient:
                 connection.close()
                 await cancel(tasks)
 
-    async def _greet(self, url: str, connection: Connection) -> None:
+    async def _greet(self, connection: Connection) -> None:
         token = self._access.token
         terms = await connection.greet(token)
         self.connection = connection
         self.problem = None
-        self.is_rechecking = False
-        self.has_history = True
+        self._link.handle("accepted", monotonic())
+        self._access.is_away = False
         self.wants_gossip = terms.get("gossip") is not False
         self.refuses_gossip = not self.wants_gossip
         self.allows_snapshots = terms.get("snapshots") is True
         self.can_probe = terms.get("probe") is True
         if isinstance(retention_s := terms.get("retention_s"), int | float):
             self.retention_s = retention_s or math.inf
-        self._without_history.clear()
-        self._has_seen = True
-        self._absent_s = math.inf
         if self._state:
             self._state.note(NO_HISTORY, False)
             self._state.note(NO_GOSSIP, self.refuses_gossip)
         self._announce()
         self.retries.hurry()
-        while True:
-            if await self._access.wait_for_renewal(token, RETRY_MAX_S if self._failures else None):
-                token = self._access.token
-                await connection.greet(token)
-            self._failures = 0
+        while await self._access.wait_for_renewal(token, None):
+            token = self._access.token
+            await connection.greet(token)
 
     def _follow_token(self) -> None:
         """A new token may end a refusal, so it is shown at once."""
-        if self._token != self._access.token and self.refusal:
+        if self._token != self._access.token and self.problem:
             self.hurry()
         self._token = self._access.token
 
-    def _lose(self, url: str, error: HistoryError) -> None:
+    def _lose(self, error: HistoryError, token: Token | None) -> None:
+        """`token` is the one with which the attempt began."""
+        link, access = self._link, self._access
+        is_judged = error.reason in OF_TOKEN and link.phase in ("dialling", "rechecking")
+        if is_judged and (access.renew_after_outage() or token != access.token):
+            self.problem = self.last_refusal  # the attempt goes on with the next token
+            self._announce()
+            return
+        ending: Ending = "outage" if error.code in TRANSIENT else "refused"
+        if error.code == "no_history":
+            ending = "off" if isinstance(error, HistoryOffError) else "lacking"
+        link.handle(ending, monotonic(), self.url)
+        access.is_away = ending == "outage"
         self.problem = error
-        self.is_rechecking = False
-        self._failures += 1
-        if error.code == "no_history" and self._has_seen and not isinstance(error, HistoryOffError):
+        if ending == "lacking" and link.is_expected:
             self.problem = HistoryError(MISSING, error.code)
-            self.has_history = True
-            self._without_history.discard(url)
             self.warn_once("events wait in the outbox: %s", MISSING)
-        elif error.code == "no_history":
-            self._note_absence(url)
-        else:
+        elif error.code != "no_history":
             self.counters["history_disconnects"] += 1
-            if self._state and self._state.get(NO_HISTORY, False):
-                self.has_history = False
-            if self._failures >= FAILURES_BEFORE_WARNING and self.has_history is not False:
+            if link.pause_s >= WARNING_PAUSE_S and self.is_used:
                 self.warn_once("the peer keeps trying; events, if any, are queued: %s", error)
         self._announce()
 
-    def _note_absence(self, url: str) -> None:
-        """One service without history does not overrule another that is known to have it."""
-        self._without_history.add(url)
-        is_unknown = self.has_history is None and self.has_tried_all
-        if (is_unknown and not self._has_seen) or self._without_history.issuperset(self.urls):
-            self.has_history = False
-            self._has_seen = False
-            if self._state:
-                self._state.note(NO_HISTORY, True)
-
     def _announce(self) -> None:
+        if self._state and self.obstacle(None) and not self._state.get(NO_HISTORY, False):
+            self._state.note(NO_HISTORY, True)
         for watcher in tuple(self.watchers):
             watcher()
         self.waiters.check()

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import copy
-import itertools
 import math
 from collections import deque
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Protocol
 
@@ -46,7 +46,6 @@ PROBE_ROUND_TRIPS = 3
 PROBE_S = (1.5, 1.5, 6.0, 24.0, 96.0, math.inf)
 SILENT = "the service does not respond; check the network"
 UNUSED_TICKS = 8  # after which a room is closed; opening it again costs more than a small event
-LOYALTY_TICKS = 4  # to a service whose engine fails, before the next one is tried
 TRANSIENT = {*logwire.RETRYABLE, "closed", "no_history"}
 # A service of 0.7.0 or earlier sends no `reason`, but always these sentences.
 REASONS = {text: reason for reason, text in tokens.EXPLANATIONS.items()}
@@ -146,6 +145,7 @@ class Connection:
         self.upload_ticks = 0
         self.has_owners = False
         self.can_follow = False
+        self.must_leave: Callable[[], bool] = lambda: False  # is asked while the storage fails
         self._has_engine_failed = False
         self._socket = socket
         self._cluster_id = cluster_id
@@ -251,10 +251,10 @@ class Connection:
 
     async def watch(self) -> None:
         """Counts ticks instead of time, so that a suspended process does not blame the service."""
-        for tick in itertools.count(1):
+        while True:
             await asyncio.sleep(TICK_S)
             self._check_progress()
-            if self._has_engine_failed and tick >= LOYALTY_TICKS:
+            if self._has_engine_failed and self.must_leave():
                 raise unavailable("the server's storage fails; see `srpnode status` there")
             self._has_engine_failed = False
             self._idle_ticks += 1

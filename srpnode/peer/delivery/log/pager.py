@@ -59,16 +59,13 @@ class Pager:
         """Concurrent calls get consecutive pages. Raises HistoryError."""
         log = self._log
         async with self._turn:
-            await log.waiters.wait(self._is_decided, None)
+            await log.recheck_refusal()
+            await log.waiters.wait(lambda: self._edge or self._is_absent() or log.refusal, None)
             if refusal := log.refusal:
                 raise HistoryError(str(refusal), refusal.code)
             if self._edge is None or self._is_absent():
                 return []
             return await self._page_back(self._edge, count)
-
-    def _is_decided(self) -> bool:
-        log = self._log
-        return not log.is_rechecking and bool(self._edge or self._is_absent() or log.refusal)
 
     def _is_absent(self) -> bool:
         return self._log.has_history is False and not self._needs_log

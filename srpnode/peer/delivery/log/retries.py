@@ -25,9 +25,9 @@ from srpnode.peer.delivery.log.connection import TRANSIENT, LimitError
 from srpnode.peer.errors import HistoryError
 
 PAUSE_S = 0.5
-PAUSE_MAX_S = 5.0  # the pause doubles up to this; only that of a record grows further
-AGE_PART = 0.1  # of the time that a refusal has lasted: the further growth
-OUTAGE_AGE_PART = 0.01  # of the time that the server's storage has failed: the pause
+PAUSE_MAX_S = 5.0  # only the pause of a record grows further
+# The first pause, the one up to which it doubles, and later its part of the refusal's age.
+PAUSES_S = {"storage": (PAUSE_S, PAUSE_S, 0.01), "limit": (5, 5, 0.1), "other": (PAUSE_S, 5, 0.1)}
 LASTING_BYTES_PER_S = 200  # of refused records: 17 MB a day, like a read every PAUSE_MAX_S
 REFUSED_BYTES_PER_S = 50_000  # the same, while the refusal is new
 CHEAP_BYTES_MAX = 1000  # such a record costs hardly more than a read
@@ -65,15 +65,13 @@ class Place:
     called_s: float  # when it goes if a call waits for it; infinite once that is arranged
 
 
-def _find_pause_s(place: Place) -> float:
-    error, size = place.error, place.size
-    age_s = monotonic() - place.since_s
+def find_pause_s(error: HistoryError, size: int, age_s: float) -> float:
+    row = "limit" if isinstance(error, LimitError) else "other"
+    first_s, doubled_s, age_part = PAUSES_S["storage" if error.code == "unavailable" else row]
     longest_s = PAUSE_MAX_S + size / LASTING_BYTES_PER_S
-    if error.code == "unavailable":
-        return min(max(PAUSE_S, OUTAGE_AGE_PART * age_s), longest_s)
-    pause_s = max(PAUSE_S, min(age_s, PAUSE_MAX_S), min(AGE_PART * age_s, longest_s))
+    pause_s = max(first_s, min(age_s, doubled_s), min(age_part * age_s, longest_s))
     if isinstance(error, LimitError):  # an earlier attempt only helps if the operator raises it
-        return min(max(pause_s, PAUSE_MAX_S), max(error.retry_s, PAUSE_S))
+        return min(pause_s, max(error.retry_s, PAUSE_S))
     return pause_s if is_transient(error) else max(pause_s, size / REFUSED_BYTES_PER_S)
 
 
@@ -191,5 +189,6 @@ class Retries:
             place.remind(line[0].error)
 
     def _start_pause(self, cause: Cause) -> None:
-        pause_s = _find_pause_s(self._lines[cause][0])
+        first = self._lines[cause][0]
+        pause_s = find_pause_s(first.error, first.size, monotonic() - first.since_s)
         self._pauses[cause] = asyncio.get_running_loop().call_later(pause_s, self._wake, cause, 1)

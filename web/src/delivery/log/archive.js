@@ -98,7 +98,7 @@ export class Archive {
   untilOrRefused(isMet, endMs) {
     const { log } = this
     log.noteCall()
-    return this.until(() => !log.isRechecking && (isMet() || log.refusal), endMs)
+    return this.until(() => log.isSettled && (isMet() || log.refusal), endMs)
   }
 
   /** @param {Header} header */

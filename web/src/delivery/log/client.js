@@ -1,6 +1,5 @@
 /**
- * Keeps a connection to one of the log services, and knows whether the application has history.
- * Once it has had history, only the operator's explicit "off" ends that. Anything else is an outage.
+ * Keeps a connection to one of the log services, as link.js decides.
  *
  * A service that stays silent loses its connection (connection.js), and the next one is tried. Only
  * then has a stalled log failed: `problem` is set, and synced rooms report #unsynced. Attempts
@@ -9,17 +8,12 @@
 
 import { HistoryError } from '../../base/errors.js'
 import { Waiters } from '../../base/waiters.js'
+import { OF_TOKEN } from '../../core/access.js'
 import { Connection, isTransient, unavailable } from './connection.js'
+import { Link } from './link.js'
 import { Patience } from './patience.js'
 import { Retries } from './retries.js'
 
-const RETRY_MS = 250
-const RETRY_MAX_MS = 5000
-const REFUSED_MAX_MS = 30_000 // reached after half an hour; each attempt costs a TLS handshake
-const RECHECK_MS = 600_000 // the operator may turn history on
-const OFF_RECHECK_MS = 2000
-const OFF_RECHECK_PART = 0.1 // of the time for which history has been off
-const LOYALTY_MS = 10_000 // to a service whose engine is failing
 const HISTORY_KEY = 'hasHistory'
 const NO_HISTORY_KEY = 'noHistory'
 const GOSSIP_KEY = 'gossip'
@@ -29,8 +23,6 @@ const NO_LOG = 'this room needs history, and the server has none: turn it on for
 const NO_OWNERS = 'this server does not know rooms with an owner: upgrade it to 0.4.0 or later'
 
 export class LogClient {
-  /** @type {boolean | null} */
-  hasHistory = false
   wantsGossip = true
   allowsSnapshots = false
   knowsOwners = false
@@ -43,28 +35,18 @@ export class LogClient {
   attempt = null
   /** @type {HistoryError | null} */
   problem = null // why there is no connection
+  isRenewing = false // the attempt goes on with the next token
   mayBeSlow = false // `problem` may only be a slow response; the next attempt will tell
   /** @type {Set<() => void>} */
   watchers = new Set() // called when any of the above changes
   /** @type {Map<string, import('./follower.js').Follower>} */
   followers = new Map() // by room ID
-  /** @type {string[]} */
-  urls = []
-  /** @type {Set<string>} */
-  lacking = new Set() // URLs that have responded with no_history since the last connection
-  /** @type {number | undefined} */
-  offSinceMs // when one of them said that the operator has turned history off
-  isAbsent = false // the server has said in this run that the application has no history
-  isMissing = false // the services deny the history that the application had
   isUsed = false // whether we have a URL, and may use history
   isAwaited = () => false // whether events or readers wait for the operator to turn history on
   overdue = () => {} // a response is late
   patience = new Patience()
-  turn = 0
-  retryMs = RETRY_MS
-  connectedMs = Infinity
-  busyUntilMs = -Infinity // the application has recently waited for the service
-  isRechecking = false // an old refusal, so calls wait for the attempt that is running
+  connect = () => this.handle('due') // ends the pause, even if history is absent
+  noteCall = () => this.handle('call')
 
   /**
    * @param {Pick<import('../../core/core.js').Core,
@@ -78,9 +60,8 @@ export class LogClient {
     this.waiters = new Waiters(core.clock)
     this.retries = new Retries(this.waiters, () => this.connection)
     const hasCursor = state.list('room/').some(([key]) => key.endsWith('/cursor')) // from 0.3.0
-    /** Whether only a commit confirms an event, whatever a service says. */
-    this.isExpected =
-      !state.entries.has(NO_HISTORY_KEY) && (state.entries.has(HISTORY_KEY) || hasCursor)
+    const hadHistory = state.entries.has(HISTORY_KEY) || hasCursor || null
+    this.link = new Link(state.entries.has(NO_HISTORY_KEY) ? false : hadHistory)
     /** @type {boolean | undefined} `wantsGossip` at the last contact, also in an earlier run */
     this.wantedGossip = state.entries.get(GOSSIP_KEY)
     this.termsDueMs = core.clock.now() + TERMS_MS
@@ -91,6 +72,7 @@ export class LogClient {
   /** If the new token is refused, the connection lasts as long as the old one. */
   showToken() {
     this.attempt?.sayHello().catch(() => {})
+    this.dialIfDue()
     this.hurry()
   }
 
@@ -100,13 +82,9 @@ export class LogClient {
    */
   use(urls, dial) {
     this.isUsed = true
-    if (urls?.length === 0 && !this.isExpected) this.isAbsent = true
-    else if (!this.urls.length) this.isAbsent = false
-    if (urls?.length === 0 && !this.isExpected) this.hasHistory = false
-    else if (!this.urls.length && !this.hasHistory) this.hasHistory = null
-    this.urls = urls ?? []
     this.dial = dial
-    if (!this.urls.length) this.attempt?.end(unavailable('no service offers it any more'))
+    this.link.handle('listed', this.clock.now(), urls)
+    if (!urls?.length) this.attempt?.end(unavailable('no service offers it any more'))
     this.announce()
     this.connect()
   }
@@ -122,8 +100,8 @@ export class LogClient {
 
   /** The network has certainly changed, so even a transfer or a dial must respond soon. */
   noteRoaming() {
-    this.retryMs = RETRY_MS
     this.attempt?.probe()
+    this.handle('roamed')
     this.hurry()
   }
 
@@ -132,28 +110,22 @@ export class LogClient {
     if (this.hasHistory !== false) this.connect()
   }
 
-  /** A call needs the service. Only an idle client may dial slowly while it is refused. */
-  noteCall() {
-    if (this.mayDialSlowly) {
-      this.hurry()
-      this.isRechecking = Boolean(this.attempt)
-    }
-    this.busyUntilMs = this.clock.now() + REFUSED_MAX_MS
+  /** @type {(event: string, urls?: string[]) => void} */
+  handle(event, urls) {
+    this.link.handle(event, this.clock.now(), urls)
+    this.dialIfDue()
   }
 
-  get mayDialSlowly() {
-    return Boolean(this.refusal || this.isMissing) && this.clock.now() > this.busyUntilMs
-  }
-
-  async connect() {
-    if (this.attempt || !this.urls.length || this.waiters.isClosed) return
-    if (this.core.credential.isAwaited) return
-    const url = this.urls[this.turn++ % this.urls.length]
+  async dialIfDue() {
+    const { phase, turn, urls } = this.link
+    const { isAwaited, token } = this.core.credential
+    if (phase !== 'dialling' && phase !== 'rechecking') return
+    if (this.attempt || !urls.length || isAwaited || this.waiters.isClosed) return
     const attempt = new Connection(
-      url,
+      urls[turn % urls.length],
       this.core.clusterId,
       this.clock,
-      error => this.lose(error),
+      error => this.lose(error, token),
       this.patience
     )
     attempt.overdue = () => {
@@ -165,11 +137,8 @@ export class LogClient {
     const terms = await attempt.start(this.dial, this.core.credential)
     if (!terms || attempt.error) return
     this.connection = attempt
-    this.connectedMs = this.clock.now()
-    this.isRechecking = false
-    this.lacking.clear()
     this.problem = null
-    this.hasHistory = true
+    this.core.credential.isAway = false
     this.wantsGossip = terms.gossip !== false
     if (this.wantedGossip !== this.wantsGossip) this.state.note(GOSSIP_KEY, this.wantsGossip)
     this.wantedGossip = this.wantsGossip
@@ -178,66 +147,66 @@ export class LogClient {
     this.canProbe = terms.probe === true
     this.allowsSnapshots = terms.snapshots === true
     this.retentionMs = 1000 * terms.retention_s || Infinity
-    this.offSinceMs = undefined
-    this.isAbsent = false
-    this.isMissing = false
-    if (!this.isExpected) this.state.note(NO_HISTORY_KEY, null)
+    if (!this.link.isExpected) this.state.note(NO_HISTORY_KEY, null)
     if (!this.state.entries.has(HISTORY_KEY)) this.state.note(HISTORY_KEY, true)
-    this.isExpected = true
+    this.handle('accepted')
     this.announce()
     this.retries.hurry()
   }
 
-  /** @param {HistoryError} error */
-  lose(error) {
-    const { clock, state, turn } = this
-    const isLacking = error.code === 'no_history'
-    if (isLacking) this.lacking.add(this.attempt.url)
-    if (error.isOff) this.offSinceMs ??= clock.now()
-    const isLackingAll = isLacking && this.urls.every(url => this.lacking.has(url))
-    const isAbsent = isLackingAll && (!this.isExpected || this.offSinceMs !== undefined)
-    if (this.connection && clock.now() - this.connectedMs > RETRY_MAX_MS) this.retryMs = RETRY_MS
+  /** @type {(error: HistoryError, token: unknown) => void} the attempt began with `token` */
+  lose(error, token) {
+    const { clock, link, state } = this
+    const { credential } = this.core
+    const { url } = this.attempt
+    const isJudged = OF_TOKEN.includes(error.reason) && !this.connection
     this.mayBeSlow = Boolean(this.connection?.mayBeSlow)
     this.connection = null
     this.attempt = null
-    this.isRechecking = false
+    this.isRenewing = isJudged && (credential.renewAfterOutage() || token !== credential.token)
+    if (this.isRenewing) {
+      this.problem = this.refusal
+      this.dialIfDue()
+      return this.announce()
+    }
     // An expired token must not fail the waiting events while its successor is on the way.
-    const mayRenew = error.reason === 'token_expired' && this.core.credential.reject()
+    const mayRenew = error.reason === 'token_expired' && credential.reject()
     this.problem = mayRenew ? unavailable(error.message) : error
+    const isLacking = error.code === 'no_history'
+    credential.isAway = isTransient(error) && !isLacking
+    if (isLacking) this.handle(error.isOff ? 'off' : 'lacking', [url])
+    else this.handle(this.refusal ? 'refused' : 'outage', [url])
     if (this.waiters.isClosed) return
-    if (isAbsent) this.giveUp()
-    else this.core.count('history_disconnects')
-    this.isMissing = isLackingAll && !isAbsent
-    // A service that is down counts as having history only if we know that it has.
-    const isUnlikely = !this.hasHistory && this.lacking.size && turn >= this.urls.length
-    if (this.isMissing) this.hasHistory = true
-    const isOff = isAbsent || isUnlikely || state.entries.has(NO_HISTORY_KEY)
-    if (isOff && !this.isExpected) this.hasHistory = false
-    const longestMs = this.mayDialSlowly ? REFUSED_MAX_MS : RETRY_MAX_MS
-    const pauseMs = Math.min(this.retryMs, longestMs)
-    const waitMs = (isAbsent ? this.recheckMs : pauseMs) * (0.5 + Math.random() / 2)
-    this.retryMs = Math.max(Math.min(2 * pauseMs, RETRY_MAX_MS), pauseMs + RETRY_MS)
-    clock.after(waitMs, () => this.turn === turn && this.connect())
+    if (!this.isAbsent || !isLacking) this.core.count('history_disconnects')
+    else if (!state.entries.has(NO_HISTORY_KEY)) {
+      state.note(HISTORY_KEY, null)
+      state.note(NO_HISTORY_KEY, true)
+    }
+    const { dueMs } = link
+    clock.after(dueMs - clock.now(), () => link.dueMs === dueMs && this.connect())
     this.announce()
-  }
-
-  giveUp() {
-    this.isAbsent = true
-    this.isExpected = false
-    if (this.state.entries.has(NO_HISTORY_KEY)) return
-    this.state.note(HISTORY_KEY, null)
-    this.state.note(NO_HISTORY_KEY, true)
-  }
-
-  get recheckMs() {
-    if (this.offSinceMs === undefined) return RECHECK_MS
-    const partMs = OFF_RECHECK_PART * (this.clock.now() - this.offSinceMs)
-    return Math.min(Math.max(OFF_RECHECK_MS, partMs), RECHECK_MS)
   }
 
   announce() {
     for (const watcher of this.watchers) watcher()
     this.waiters.notify()
+  }
+
+  get hasHistory() {
+    return this.isUsed && this.link.hasHistory
+  }
+
+  get isAbsent() {
+    return this.link.history === 'absent'
+  }
+
+  get isMissing() {
+    return this.link.history === 'missing'
+  }
+
+  /** Whether a call may act on `refusal` and `isMissing`. Otherwise it waits for the attempt. */
+  get isSettled() {
+    return this.link.phase !== 'rechecking' || this.isAbsent
   }
 
   /** The reason why the service turns us away, unless waiting is likely to help. */
@@ -247,7 +216,7 @@ export class LogClient {
 
   /** Whether no service has ever accepted this client, so that none has an event of it. */
   get isFirstContact() {
-    return this.wantedGossip === undefined && !this.isExpected
+    return this.wantedGossip === undefined && !this.link.isExpected
   }
 
   /** Whether the first response of a service is about to say if it wants gossip. */
@@ -275,8 +244,8 @@ export class LogClient {
     try {
       return await connection.request(packer, header, body, subscription)
     } catch (error) {
-      const isDue = this.clock.now() - this.connectedMs > LOYALTY_MS
-      if (error.code === 'unavailable' && isDue) connection.end(error)
+      if (error.code === 'unavailable' && !connection.error) this.handle('storage_failed')
+      if (this.link.phase === 'leaving') connection.end(error)
       throw error
     }
   }

@@ -16,9 +16,9 @@ import { PART_BYTES } from '../../wire/logwire.js'
 import { isTransient } from './connection.js'
 
 const PAUSE_MS = 500
-const PAUSE_MAX_MS = 5000 // the pause doubles up to this; only that of a record grows further
-const AGE_PART = 0.1 // of the time that a refusal has lasted: the further growth
-const OUTAGE_AGE_PART = 0.01 // of the time that the server's storage has failed: the pause
+const PAUSE_MAX_MS = 5000 // only the pause of a record grows further
+/** The first pause, the one up to which it doubles, and later its part of the refusal's age. */
+const PAUSES_MS = { storage: [500, 500, 0.01], limit: [5000, 5000, 0.1], other: [500, 5000, 0.1] }
 const LASTING_BYTES_PER_MS = 0.2 // of refused records: 17 MB a day, like a read every PAUSE_MAX_MS
 const REFUSED_BYTES_PER_MS = 50 // the same, while the refusal is new
 export const CHEAP_BYTES_MAX = 1000 // such a record costs hardly more than a read
@@ -51,18 +51,18 @@ const WAKES = 8 // by one success; the server may have had room for that request
  */
 
 /** @type {(place: Place, nowMs: number) => number} */
-function findPauseMs({ error, size, sinceMs }, nowMs) {
+export function findPauseMs({ error, size, sinceMs }, nowMs) {
+  const row = error.retryMs === undefined ? 'other' : 'limit'
+  const [firstMs, doubledMs, agePart] = PAUSES_MS[error.code === 'unavailable' ? 'storage' : row]
   const ageMs = nowMs - sinceMs
   const longestMs = PAUSE_MAX_MS + size / LASTING_BYTES_PER_MS
-  if (error.code === 'unavailable') {
-    return Math.min(Math.max(PAUSE_MS, OUTAGE_AGE_PART * ageMs), longestMs)
-  }
-  const grownMs = Math.min(AGE_PART * ageMs, longestMs)
-  const pauseMs = Math.max(PAUSE_MS, Math.min(ageMs, PAUSE_MAX_MS), grownMs)
-  if (error.retryMs !== undefined) {
-    // An earlier attempt only helps if the operator raises the limit.
-    return Math.min(Math.max(pauseMs, PAUSE_MAX_MS), Math.max(error.retryMs, PAUSE_MS))
-  }
+  const pauseMs = Math.max(
+    firstMs,
+    Math.min(ageMs, doubledMs),
+    Math.min(agePart * ageMs, longestMs)
+  )
+  // An earlier attempt only helps if the operator raises the limit.
+  if (row === 'limit') return Math.min(pauseMs, Math.max(error.retryMs, PAUSE_MS))
   return isTransient(error) ? pauseMs : Math.max(pauseMs, size / REFUSED_BYTES_PER_MS)
 }
 

@@ -75,8 +75,8 @@ export class GossipPolicy {
    * @param {Audience} [room]
    */
   isCutOff(room) {
-    const { mayBeSlow, problem, urls } = this.history
-    const isUnreachable = (problem !== null && !mayBeSlow) || !urls.length
+    const { link, mayBeSlow, problem } = this.history
+    const isUnreachable = (problem !== null && !mayBeSlow) || !link.urls.length
     return (isUnreachable || this.appender.hasEngineFailed) && room?.peers.size > 0
   }
 

@@ -1,0 +1,114 @@
+"""Decides when a client dials a log service, and what it knows of history. No I/O.
+
+    DIALLING, RECHECKING --accepted--> CONNECTED --storage_failed, for a while--> LEAVING
+    any phase --outage, refused, lacking, off--> PAUSED --due--> DIALLING
+    PAUSED, DIALLING --call, after an old refusal--> RECHECKING, in which calls wait for the result
+
+Invariants, which tests/policy/link.json checks here and in link.js:
+  - Attempts never end, and take the URLs in turn. Only an idle client dials slowly when refused.
+  - Once the application has had history, only the operator's explicit "off" ends that.
+"""
+
+import math
+from collections.abc import Callable
+from typing import Literal
+
+Phase = Literal["dialling", "rechecking", "connected", "leaving", "paused"]
+# expected: an earlier run had it. missing: all services deny it since. unlikely: none has shown it.
+History = Literal["unknown", "expected", "present", "missing", "unlikely", "absent"]
+Ending = Literal["outage", "refused", "lacking", "off"]  # the last two are kinds of no_history
+Event = Ending | Literal["accepted", "storage_failed", "due", "call", "unlisted"]
+
+PAUSES_S = {  # the first, the factor and the step by which each next one grows, and the longest
+    "outage": (0.25, 1, 0.25, 5),
+    "refused": (0.25, 1, 0.25, 30),  # each attempt costs a TLS handshake
+    "absent": (2, 1.07, 0, 600),  # the operator may turn history on
+    "storage": (9, 1.5, 0, 3600),  # on a connection whose storage fails, before the next is tried
+}
+JITTER_MAX_S = 2.5  # shortens a pause, by at most half
+LASTING_S = 5  # after such a connection, the pauses start afresh
+BUSY_S = 30  # after a call, for which a refusal has the pauses of an outage
+CALM_S = 300  # a failure of the storage that comes this late is a new one
+
+
+def _grow(row: str, pause_s: float) -> float:
+    first_s, factor, step_s, longest_s = PAUSES_S[row]
+    return min(max(first_s, factor * pause_s + step_s), longest_s)
+
+
+class Link:
+    def __init__(
+        self, urls: list[str], had_history: bool | None, dice: Callable[[], float]
+    ) -> None:
+        self.phase: Phase = "dialling"
+        self.history: History = "expected" if had_history else "unknown"
+        self.lacking: dict[str, bool] = {}  # since the last connection: URLs, and if they said off
+        self.turn = 0  # counts the endings
+        self.pause_s = 0.0  # the last one, as the table has it
+        self.due_s = -math.inf  # the end of the pause
+        self._urls = urls
+        self._had_history = had_history
+        self._dice = dice
+        self._is_refused = False
+        self._connected_s = math.inf
+        self._called_s = -math.inf
+        self._stay_s = _grow("storage", 0)
+
+    @property
+    def is_expected(self) -> bool:
+        return self.history in ("expected", "present", "missing")
+
+    @property
+    def has_history(self) -> bool | None:
+        return None if self.history in ("unknown", "expected") else self.is_expected
+
+    def handle(self, event: Event, now_s: float, url: str = "") -> None:
+        is_idle = now_s > self._called_s + BUSY_S
+        connected_s = now_s - self._connected_s
+        match event:
+            case "accepted":
+                self.phase, self.history = "connected", "present"
+                self.lacking.clear()
+                self._is_refused = False
+                self._connected_s = now_s
+            case "storage_failed" if self.phase == "connected" and connected_s >= self._stay_s:
+                is_new = connected_s > self._stay_s + CALM_S
+                self._stay_s = _grow("storage", 0 if is_new else self._stay_s)
+                self.phase = "leaving"
+            case "outage" | "refused" | "lacking" | "off":
+                self.phase = "paused"
+                self.turn += 1
+                self._learn(event, url)
+                self._is_refused = event == "refused" or self.history == "missing"
+                self._connected_s = math.inf
+                self.due_s = now_s + self._choose_pause_s(connected_s > LASTING_S, is_idle)
+            case "due" if self.phase == "paused":
+                self.phase = "dialling"
+            case "call":
+                self._called_s = now_s
+                if self._is_refused and is_idle and self.has_history is not False:
+                    self.phase = "rechecking"
+            case "unlisted" if not self.is_expected:  # /srp/peers offers no history
+                self._learn("lacking", url)
+
+    def _learn(self, ending: Ending, url: str) -> None:
+        """One service without history does not overrule another that may have it."""
+        if is_lacking := ending in ("lacking", "off"):
+            self.lacking[url] = ending == "off"
+        lack_all = is_lacking and self.lacking.keys() >= set(self._urls)
+        have_all_failed = self.lacking and self.turn >= len(self._urls)
+        was_absent = self._had_history is False and not is_lacking
+        if lack_all and (not self.is_expected or any(self.lacking.values())):
+            self.pause_s = self.pause_s if self.history == "absent" else 0
+            self.history = "absent"
+        elif self.is_expected and (is_lacking or self.history == "missing"):
+            self.history = "missing" if lack_all else "present"
+        elif self.history == "unknown" and (have_all_failed or was_absent):
+            self.history = "unlikely"
+
+    def _choose_pause_s(self, is_afresh: bool, is_idle: bool) -> float:
+        row = "absent" if self.history == "absent" else "refused" if self._is_refused else "outage"
+        self.pause_s = _grow(row, 0 if is_afresh else self.pause_s)
+        longest_s = PAUSES_S["outage" if row == "refused" and not is_idle else row][-1]
+        pause_s = min(self.pause_s, longest_s)
+        return pause_s - self._dice() * min(pause_s / 2, JITTER_MAX_S)

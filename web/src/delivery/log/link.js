@@ -1,0 +1,118 @@
+/**
+ * Decides when a client dials a log service, and what it knows of history. No I/O.
+ *
+ *   dialling, rechecking --accepted--> connected --storage_failed, for a while--> leaving
+ *   any phase --outage, refused, lacking, off--> paused --due--> dialling
+ *   paused, dialling --call, after an old refusal--> rechecking, in which calls wait for the result
+ *
+ * link.py is its twin, with the invariants and the meaning of each value of `history`.
+ */
+
+/** The first, the factor and the step by which each next one grows, and the longest. */
+const PAUSES_MS = {
+  outage: [250, 1, 250, 5000],
+  refused: [250, 1, 250, 30_000], // each attempt costs a TLS handshake
+  absent: [600_000, 1, 0, 600_000], // Python uses the next row, which would cost every visitor
+  off: [2000, 1.07, 0, 600_000], // the operator may turn history on again
+  storage: [9000, 1.5, 0, 3_600_000] // on a connection whose storage fails, before the next
+}
+const JITTER_MAX_MS = 2500 // shortens a pause, by at most half
+const LASTING_MS = 5000 // after such a connection, the pauses start afresh
+const BUSY_MS = 30_000 // after a call, for which a refusal has the pauses of an outage
+const CALM_MS = 300_000 // a failure of the storage that comes this late is a new one
+
+/** @type {(row: keyof PAUSES_MS, pauseMs: number) => number} */
+function grow(row, pauseMs) {
+  const [firstMs, factor, stepMs, longestMs] = PAUSES_MS[row]
+  return Math.min(Math.max(firstMs, factor * pauseMs + stepMs), longestMs)
+}
+
+export class Link {
+  /** @type {'dialling' | 'rechecking' | 'connected' | 'leaving' | 'paused'} */
+  phase = 'dialling' // also while the owner waits for a URL or a token
+  urls = /** @type {string[]} */ ([])
+  turn = 0 // counts the endings
+  dueMs = -Infinity // the end of the pause
+  #lacking = new Map() // since the last connection: URLs, and whether they said off
+  #pauseMs = 0 // the last one, as the table has it
+  #isRefused = false
+  #connectedMs = Infinity
+  #calledMs = -Infinity
+  #stayMs = grow('storage', 0)
+
+  /** @param {boolean | null} hadHistory */
+  constructor(hadHistory, random = Math.random) {
+    /** @type {'unknown' | 'expected' | 'present' | 'missing' | 'unlikely' | 'absent'} */
+    this.history = hadHistory ? 'expected' : 'unknown'
+    this.hadHistory = hadHistory
+    this.random = random
+  }
+
+  get isExpected() {
+    return ['expected', 'present', 'missing'].includes(this.history)
+  }
+
+  get hasHistory() {
+    return ['unknown', 'expected'].includes(this.history) ? null : this.isExpected
+  }
+
+  /** @type {(event: string, nowMs: number, urls?: string[] | null) => void} */
+  handle(event, nowMs, urls) {
+    const isIdle = nowMs > this.#calledMs + BUSY_MS
+    const connectedMs = nowMs - this.#connectedMs
+    if (event === 'accepted') {
+      this.phase = 'connected'
+      this.history = 'present'
+      this.#lacking.clear()
+      this.#isRefused = false
+      this.#connectedMs = nowMs
+    } else if (event === 'storage_failed') {
+      if (this.phase !== 'connected' || connectedMs < this.#stayMs) return
+      this.#stayMs = grow('storage', connectedMs > this.#stayMs + CALM_MS ? 0 : this.#stayMs)
+      this.phase = 'leaving'
+    } else if (['outage', 'refused', 'lacking', 'off'].includes(event)) {
+      this.phase = 'paused'
+      this.turn++
+      this.#learn(event, urls[0])
+      this.#isRefused = event === 'refused' || this.history === 'missing'
+      this.#connectedMs = Infinity
+      this.dueMs = nowMs + this.#choosePauseMs(connectedMs > LASTING_MS, isIdle)
+    } else if (event === 'due') {
+      if (this.phase === 'paused') this.phase = 'dialling'
+    } else if (event === 'call') {
+      this.#calledMs = nowMs
+      if (this.#isRefused && isIdle && this.hasHistory !== false) this.phase = 'rechecking'
+    } else if (event === 'roamed') {
+      this.#pauseMs = 0
+    } else if (event === 'listed') {
+      if (!this.isExpected && urls?.length === 0) this.history = 'absent'
+      else if (!this.isExpected && !this.urls.length) this.history = 'unknown'
+      this.urls = urls ?? [] // null until the services are known
+    }
+  }
+
+  /** @type {(ending: string, url: string) => void} one service does not overrule another */
+  #learn(ending, url) {
+    const isLacking = ending === 'lacking' || ending === 'off'
+    if (isLacking) this.#lacking.set(url, ending === 'off')
+    const lackAll = isLacking && this.urls.every(each => this.#lacking.has(each))
+    const haveAllFailed = this.#lacking.size && this.turn >= this.urls.length
+    const wasAbsent = this.hadHistory === false && !isLacking
+    if (lackAll && (!this.isExpected || [...this.#lacking.values()].includes(true))) {
+      if (this.history !== 'absent') this.#pauseMs = 0
+      this.history = 'absent'
+    } else if (this.isExpected && (isLacking || this.history === 'missing')) {
+      this.history = lackAll ? 'missing' : 'present'
+    } else if (this.history === 'unknown' && (haveAllFailed || wasAbsent)) this.history = 'unlikely'
+  }
+
+  /** @type {(isAfresh: boolean, isIdle: boolean) => number} */
+  #choosePauseMs(isAfresh, isIdle) {
+    const absent = [...this.#lacking.values()].includes(true) ? 'off' : 'absent'
+    const row = this.history === 'absent' ? absent : this.#isRefused ? 'refused' : 'outage'
+    this.#pauseMs = grow(row, isAfresh ? 0 : this.#pauseMs)
+    const longestMs = PAUSES_MS[row === 'refused' && !isIdle ? 'outage' : row].at(-1)
+    const pauseMs = Math.min(this.#pauseMs, longestMs)
+    return pauseMs - this.random() * Math.min(pauseMs / 2, JITTER_MAX_MS)
+  }
+}
