@@ -1,7 +1,8 @@
-"""A release's feeds, inboxes, floors, tombstones, values and client state open whole."""
+"""A release's feeds, inboxes, floors, tombstones, values, copies, backups and state open whole."""
 
 import json
 import shutil
+import subprocess
 import time
 from contextlib import ExitStack, contextmanager
 
@@ -219,3 +220,46 @@ def test_values_keep_their_last_version_and_can_change(
 
     assert opened == expected
     assert changed == expected | changes
+
+
+@pytest.mark.parametrize("commit", releases_with("copies"))
+@pytest.mark.parametrize("kind", ["python", "nodejs", "page"])
+def test_local_copies_show_offline_and_then_catch_up(commit, kind, tmp_path):
+    folder = shutil.copytree(stage.HERE / commit / "copies", tmp_path / "stored")
+    recorded = json.loads((folder / "recorded.json").read_text())
+    now = {"time_s": int(time.time())}
+    arguments = {"state": kind, "names": list(stage.COPIED_VALUES), **now}
+
+    with stage.open_client(kind, TODAY, folder, recorded["databases"]) as client:
+        offline = client.request("show", server=stage.URL, synced=False, **arguments)
+        with restored_server(folder, "sqlite", kind) as site:
+            writer = stage.Application("python", TODAY, tmp_path)
+            writer.request("work", server=site.url, state=None, send=["new"], **now)
+            online = client.request("show", server=site.url, synced=True, **arguments)
+
+    def expect(events):
+        lists = {} if kind == "python" else {"all": events, "latest": events[-2:]}
+        return stage.COPIED_VALUES | lists
+
+    assert offline == expect(stage.DATA)
+    assert online == expect([*stage.DATA, "new"])
+
+
+@pytest.mark.parametrize("commit", releases_with("backup"))
+def test_a_backup_restores_its_keys_events_and_values(commit, tmp_path):
+    folder = stage.HERE / commit / "backup"
+    restore = [*TODAY.srpnode, "restore", folder / "srpnode.tar", "-c", "node.toml"]
+    client = stage.Application("python", TODAY, tmp_path)
+    site = stage.public_site(TODAY)
+
+    subprocess.run(restore, cwd=tmp_path, check=True)
+    shutil.copytree(tmp_path / ".srpnode", site.node.directory / "state", dirs_exist_ok=True)
+    with site:
+        arguments = {"time_s": int(time.time()), "server": site.url}
+        peer_ids = [entry["peerId"] for entry in site.node.ask("info")]
+        events = client.request("work", state="reader", consume=True, **arguments)["handled"]
+        values = client.request("values", read=list(stage.COPIED_VALUES), **arguments)
+
+    assert peer_ids == json.loads((folder / "peer_ids.json").read_text())
+    assert (events, values) == (stage.DATA, stage.COPIED_VALUES)
+    assert (tmp_path / ".srpnode/web/gateway.pem").exists()

@@ -169,6 +169,29 @@ const steps = {
     return found
   },
 
+  /** Also shows the events `job` as two lists, `all` and `latest`. */
+  async show(_, { server, state, names, synced }, library) {
+    const srpnode = await import(library)
+    const room = await srpnode.join(server, 'rooms', SECRET, { state, localFirst: true })
+    const shown = {}
+    const lists = { all: {}, latest: { latest: 2 } }
+    for (const name of names) {
+      room.onValue(name, ({ data, synced: isSynced }) => {
+        if (isSynced !== synced) return
+        shown[name] ??= name.startsWith('bytes') ? new TextDecoder().decode(data) : data
+      })
+    }
+    for (const [name, options] of Object.entries(lists)) {
+      const note = events => {
+        if (events.synced === synced) shown[name] ??= events.map(event => event.data)
+      }
+      room.watch('job', note, options)
+    }
+    while (![...names, ...Object.keys(lists)].every(name => name in shown)) await sleep(50)
+    await room.close({ timeoutMs: 0 })
+    return shown
+  },
+
   async idle(member, { reader }) {
     await member(reader)
     await sleep(90_000)

@@ -184,6 +184,23 @@ async def values(server, store=(), read=()):
     return found
 
 
+async def show(server, state, names, synced):
+    """Returns the first data of each value that is from its local copy, or else from the server."""
+    room = await srpnode.join(server, "rooms", SECRET, state=state, local_first=True)
+    shown = {}
+
+    def note(name, version):
+        if version.synced == synced:
+            shown.setdefault(name, version.data.decode() if "bytes" in name else version.data)
+
+    for name in names:
+        room.on_value(name, lambda version, name=name: note(name, version))
+    while len(shown) < len(names):
+        await asyncio.sleep(0.05)
+    await room.close(0)
+    return shown
+
+
 async def idle(reader):
     async with member(reader):
         await asyncio.sleep(90)

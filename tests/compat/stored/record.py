@@ -14,6 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from tests.compat.stored import stage
+from tests.compat.stored.record_copies import record_backup, record_copies
 from tests.compat.stored.record_history import record_history
 from tests.compat.stored.record_join import record_join
 from tests.compat.stored.record_rooms import record_compact, record_rooms
@@ -139,6 +140,8 @@ def main(commit):
     record_unfinished(release, target / "unfinished")
     record_join(release, target / "join")
     record_values(release, target / "values")
+    record_copies(release, target / "copies")
+    record_backup(release, target / "backup")
 
 
 if __name__ == "__main__":

@@ -64,6 +64,9 @@ def values_of(writer):
     return {f"{name} by {writer}": data for name, data in values.items()}
 
 
+COPIED_VALUES = {name: data for name, data in values_of("python").items() if data is not None}
+
+
 @contextmanager
 def fixed_node(command, **start):
     with closing(Node()) as node:
