@@ -15,8 +15,7 @@ cdef enum:
     RULES = 103                 # Rules
     EVENTS = 104                # room for events; number of bytes written
     GAUGES = 105                # Gauges
-    GREET = 106                 # Endpoint of a peer that was known before a restart: pings it;
-                                # followed by cluster id and subcluster id: connects to it
+    GREET = 106                 # Endpoint of a saved peer: pings it; with two room ids, connects
     REFLECT = 107               # none: the network has changed
     JOIN = 108                  # cluster id and subcluster id, 64 bytes; then perhaps our tag
     LEAVE = 109                 # the two ids
