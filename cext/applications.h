@@ -50,10 +50,14 @@ static inline uint8_t srp_application_of(const srp_applications *t, const uint8_
     return t->index[srp_application_cell(t, field + 2)];
 }
 
+/* A copy from a cache has lost the time that it spent there, and nodes compare their caches every
+ * ten minutes at least. So a ttl counts as the default one if it is this much lower. */
+enum { SRP_TTL_SLACK_MS = 1800000 };
+
 /* The retention of a publish. A sender that asks for less than the default lifetime gets none. */
 static inline uint32_t srp_retention_of(const srp_application *a, const uint8_t *data)
 {
-    return srp_get32(data + SRP_TTL_OFFSET) >= SRP_TTL_MS ? a->retention_s : 0;
+    return srp_get32(data + SRP_TTL_OFFSET) >= SRP_TTL_MS - SRP_TTL_SLACK_MS ? a->retention_s : 0;
 }
 
 #endif

@@ -85,11 +85,12 @@ def test_a_new_member_gets_its_room_after_six_days_and_nothing_after_seven():
 def test_only_the_default_lifetime_of_that_application_is_retained():
     host = Host(WEEK, Application("plain"))
     retained = publish(host, 1)
-    publish(host, 1, ttl=codec.TTL_MS - 1)
+    retained += publish(host, 1, ttl=codec.TTL_MS - 600_000)  # as from another node's cache
+    publish(host, 1, ttl=5 * HOUR * 1000)
     host.publish("plain", 1)
     host.publish("unnamed", 1)
     wait(host, 7 * HOUR)
-    assert (host.held("cluster"), host.cached()) == (retained, 1)
+    assert (host.held("cluster"), host.cached()) == (retained, 2)
 
 
 def test_a_peer_without_a_room_gets_the_packets_of_its_cluster():
