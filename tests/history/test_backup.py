@@ -383,7 +383,7 @@ UNPACK = "mkdir x; tar -C x -xf srpnode.tar; "
 @pytest.mark.parametrize(
     ("packing", "cause"),
     [
-        ("xz -0 <srpnode.tar", "compressed with xz"),
+        pytest.param("xz -0 <srpnode.tar", "compressed with xz", marks=needs.program("xz")),
         (UNPACK + "tar -c -C x .", "packed again"),
         (UNPACK + "touch x/.DS_Store; tar -cz x", "packed again"),
         (UNPACK + "cd x; tar -c FORMAT SHA256SUMS [a-z]*", "packed again"),
