@@ -28,6 +28,7 @@ async function upgrade(factory, name, isWanted) {
   while (isWanted()) {
     const current = await settle(factory.open(name))
     current.close()
+    if (!isWanted()) break // or this would create the database of a removed state again
     const request = factory.open(name, current.version + 1)
     let isOurs = false
     request.onupgradeneeded = () => {
