@@ -1,8 +1,9 @@
 /**
  * A service worker that opens the page from a cache, without a request.
  *
- * Once the page has started, it asks for an update. Changed files are replaced all together or not
- * at all, because a page and its library must match. The next visit uses them.
+ * Each navigation also looks for changed files, so even a page that cannot start gets its repair.
+ * A page and its library must match. So each release has a cache of its own, and a page keeps the
+ * release that was the newest at its navigation. The next visit uses the new one.
  */
 
 const FILES = [
@@ -16,30 +17,70 @@ const FILES = [
   '../style.css',
   '../../dist/srpnode.js'
 ]
-const CACHE = self.registration.scope // each path of an origin has a cache of its own
+const SCOPE = self.registration.scope // starts the name of each cache, as paths share an origin
+const INDEX = `${SCOPE} index` // has the name of a release for NEWEST, and for each page's ID
+const NEWEST = 'newest'
 
-/** @param {Request} request */
-async function hasChanged(request) {
-  const cached = await caches.match(request, { cacheName: CACHE })
-  const served = await fetch(request)
-  return (await cached?.text()) !== (await served.text())
+const lookUp = async key => (await caches.match(key, { cacheName: INDEX }))?.text()
+const note = async (key, release) => (await caches.open(INDEX)).put(key, new Response(release))
+const find = (request, release) => caches.match(request, { cacheName: release, ignoreSearch: true })
+
+/** A redirect may lead to a login page. */
+const toRequest = file => new Request(file, { cache: 'no-cache', redirect: 'error' })
+
+/** @param {string} release */
+async function isCurrent(release) {
+  const matches = FILES.map(toRequest).map(async request => {
+    const [cached, served] = await Promise.all([find(request, release), fetch(request)])
+    return (await cached?.text()) === (await served.text())
+  })
+  return !(await Promise.all(matches)).includes(false)
 }
 
-/** Most visits find no change, and then write nothing. A redirect may lead to a login page. */
-async function update() {
-  const requests = FILES.map(file => new Request(file, { cache: 'no-cache', redirect: 'error' }))
-  const changes = await Promise.all(requests.map(hasChanged))
-  if (!changes.includes(true)) return
-  const cache = await caches.open(CACHE)
-  await cache.addAll(requests)
+async function download() {
+  const newest = await lookUp(NEWEST)
+  if (newest && (await isCurrent(newest))) return
+  const release = `${SCOPE} ${crypto.randomUUID()}`
+  const cache = await caches.open(release)
+  await cache.addAll(FILES.map(toRequest))
+  // The server may have been upgraded between two of these requests.
+  if (!(await isCurrent(release))) await cache.addAll(FILES.map(toRequest))
+  await note(NEWEST, release)
 }
 
-/** @param {Request} request */
-async function respond(request) {
-  const cached = await caches.match(request, { cacheName: CACHE, ignoreSearch: true })
-  return cached ?? fetch(request)
+/** Forgets the pages that are gone, and deletes the releases that nobody needs. */
+async function prune() {
+  const index = await caches.open(INDEX)
+  const needed = [INDEX]
+  for (const { url } of await index.keys()) {
+    const key = url.split('/').pop()
+    if (key === NEWEST || (await self.clients.get(key))) needed.push(await lookUp(key))
+    else await index.delete(key)
+  }
+  const ours = (await caches.keys()).filter(name => name.split(' ')[0] === SCOPE)
+  for (const name of ours) if (!needed.includes(name)) await caches.delete(name)
 }
 
-addEventListener('install', event => event.waitUntil(update().then(() => self.skipWaiting())))
-addEventListener('message', event => event.waitUntil(update().catch(() => {}))) // fails offline
-addEventListener('fetch', event => event.respondWith(respond(event.request)))
+/** The lock also covers a new version of this worker, which installs while the old one runs. */
+const inTurn = work => navigator.locks.request(SCOPE, work)
+const update = () => inTurn(() => prune().then(download)).catch(() => {}) // fails offline
+
+/** @param {FetchEvent} event */
+async function respond({ request, clientId, resultingClientId }) {
+  // A page that an earlier worker has opened may still load from the cache named SCOPE.
+  const own = request.mode === 'navigate' ? null : ((await lookUp(clientId)) ?? SCOPE)
+  const release = own && (await caches.has(own)) ? own : await lookUp(NEWEST)
+  if (!release) return fetch(request)
+  if (resultingClientId) await note(resultingClientId, release).catch(() => {}) // a full disk
+  return (await find(request, release)) ?? fetch(request)
+}
+
+addEventListener('install', event =>
+  event.waitUntil(inTurn(download).then(() => self.skipWaiting()))
+)
+addEventListener('message', event => event.waitUntil(update())) // a page that stays open can ask
+addEventListener('fetch', event => {
+  const response = respond(event)
+  event.respondWith(response)
+  if (event.request.mode === 'navigate') event.waitUntil(response.then(update, update))
+})
