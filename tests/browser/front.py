@@ -32,11 +32,13 @@ class Front:
     server        the URL behind PATH
     line          "up"; "down", which refuses; or "silent", which does not respond
     drops_reads   clients get their confirmations, but no events
+    spared_reads  the number of messages with events that pass in spite of drops_reads
     edits         functions that change a file, by the end of its path
     """
 
     def __init__(self, driver):
         self.server, self.line, self.drops_reads, self.edits = "", "up", False, {}
+        self.spared_reads = 0
         self.origin = f"http://127.0.0.1:{(port := free_port())}"
         self._driver, self._unanswered, self._connections = driver, 0, set()
         self._line_changed = asyncio.Event()
@@ -90,6 +92,7 @@ class Front:
             if request.path.endswith(ending):
                 status, body = edit(body)
         headers = {"Content-Type": answer.content_type, "Cache-Control": "no-cache"}
+        headers["Access-Control-Allow-Origin"] = "*"
         return web.Response(status=status, body=body, headers=headers)
 
     async def _relay(self, request, url):
@@ -109,8 +112,11 @@ class Front:
     async def _pass_down(self, server, client):
         with contextlib.suppress(ConnectionError):
             async for message in server:
-                if not (self.drops_reads and has_records(message.data)):
-                    await client.send_bytes(message.data)
+                if self.drops_reads and has_records(message.data):
+                    if not self.spared_reads:
+                        continue
+                    self.spared_reads -= 1
+                await client.send_bytes(message.data)
         await client.close()
 
     def close(self):

@@ -7,11 +7,13 @@ from types import SimpleNamespace
 
 import pytest
 
+from srpnode.core.logwire import PAGE_RECORDS
 from srpnode.sync import create_secret, join
 from tests.browser.front import PATH, Front
 from tests.support.base.waiting import DEADLINE_S, eventually
 from tests.support.clients.manual import shell
 from tests.support.clients.pages import Browser, WebServer, poll
+from tests.support.clients.release import WITH_COPIES
 from tests.support.clients.visiting import leave, sees, visit
 from tests.support.lab.fixtures import laboratory
 from tests.support.servers.site import Site
@@ -23,6 +25,7 @@ pytestmark = [pytest.mark.full, pytest.mark.xdist_group("list")]  # they share t
 
 HERE = SimpleNamespace(enter=list, socket=socket.socket)  # the namespace of the test's process
 LIST = f"{PATH}/srp/examples/list/"
+LIBRARY = "../../dist/srpnode.js"
 
 
 def start_server(history="7d"):
@@ -65,6 +68,23 @@ class Tab:
             error.add_note(f"the tab shows {self.read()}")
             raise
 
+    def forget_own_list(self, front):
+        self.page.request("store", item=f"shopping list of {front.origin}{PATH}/", value="")
+
+    def visit_until(self, secret, selector):
+        """Each visit runs the files that the one before it has fetched."""
+
+        def has_it():
+            self.open(secret)
+            poll(lambda: self.page.request("has", selector=ended), "a list or an error")
+            return self.page.request("has", selector=selector)
+
+        ended = "[data-synced=true], #problem:not([hidden]), #broken"
+        poll(has_it, f"a release with {selector}", nap_s=1)
+
+    def list_caches(self):
+        return self.page.request("listCaches")["names"]
+
     def is_current(self):
         poll(lambda: self.page.request("has", selector="[data-synced=true]"), "the server's list")
 
@@ -73,7 +93,7 @@ class User:
     """A browser with two tabs."""
 
     def __init__(self, kind, driver, front):
-        self._names, self._driver = (kind, f"{kind}-tab"), driver
+        self._names, self._driver, self._front = (kind, f"{kind}-tab"), driver, front
         self._make_tabs()
         self.browser = Browser(kind, HERE, f"{front.origin}/tabs?name={kind}")
         self._await_tabs()
@@ -93,6 +113,7 @@ class User:
         self._make_tabs()
         self.browser.start()
         self._await_tabs()
+        self.tab.forget_own_list(self._front)
         self.tab.open(secret)
 
 
@@ -139,6 +160,10 @@ def write(server, secret, *names, status="needed"):
     with join(server.url, "hello", secret) as room:
         for name in names:
             room.send("item", {"name": name, "status": status})
+
+
+def list_statuses(room):
+    return [event.data["status"] for event in room.latest("item", 9)]
 
 
 def test_two_users_edit_offline_across_restarts_and_end_with_one_list(stage, front, secret):
@@ -188,6 +213,64 @@ def test_two_tabs_edit_offline_and_one_closes_for_good(stage, front, user, secre
 
     user.tab.shows("bread", "milk (bought)", "tea", arrange=sorted)
     user.other_tab.shows(*user.tab.read())
+
+
+def test_an_older_edit_of_a_closed_tab_arrives_last_and_loses(stage, front, user, secret):
+    write(stage.site, secret, "milk")
+    user.tab.install(secret)
+    user.other_tab.install(secret)
+
+    front.set_line("down")
+    user.tab.buy("milk")
+    user.tab.shows("milk (bought) (not sent)")
+    user.other_tab.remove("milk")
+    user.other_tab.shows()
+    leave(user.tab.page)
+    front.set_line("up")
+
+    arrived = ["needed", "removed", "bought", "removed"]
+    with join(stage.site.url, "hello", secret) as room:
+        eventually(lambda: list_statuses(room) == arrived, "the repeated removal")
+    user.other_tab.shows()
+
+
+def test_a_first_visit_says_loading_and_shows_no_removed_item(stage, front, user, secret, tmp_path):
+    with join(stage.site.url, "hello", secret, state=tmp_path) as room:
+        for _ in range(PAGE_RECORDS):
+            room.queue("item", {"name": "milk", "status": "needed"})
+        room.flush()
+    write(stage.site, secret, "milk", status="removed")
+    write(stage.site, secret, "tea")
+    front.drops_reads, front.spared_reads = True, 1
+
+    user.tab.open(secret)
+
+    poll(lambda: user.tab.page.request("has", selector="[data-synced=false]"), "a partial list")
+    assert "loading" in user.tab.page.request("text")
+    assert user.tab.read() == []
+    user.tab.add("eggs")
+    front.drops_reads = False
+    front.set_line("up")
+    user.tab.shows("tea", "eggs")
+    assert "loading" not in user.tab.page.request("text")
+
+
+def test_the_link_of_a_friend_leaves_the_own_list_in_place(stage, front, user, secret):
+    friends = create_secret()
+    write(stage.site, secret, "milk")
+    write(stage.site, friends, "beer")
+    user.tab.forget_own_list(front)
+    user.tab.install(secret)
+
+    user.tab.open(friends)
+    user.tab.shows("beer")
+    sees(user.tab.page, "My list")
+    assert user.tab.page.request("audit")["found"] == []
+    user.tab.open()
+
+    user.tab.shows("milk")
+    user.tab.page.request("click", selector=f'#lists [href="#{friends}"]')
+    user.tab.shows("beer")
 
 
 def test_offline_edits_of_two_tabs_keep_their_order_after_a_reload(stage, front, user, secret):
@@ -321,21 +404,74 @@ def test_an_upgrade_replaces_the_files_all_together(front, user, secret):
     sees(user.tab.page, "New library")
 
 
-def test_an_upgrade_repairs_a_list_that_cannot_open(front, user, secret):
-    def reloads_with(text):
-        user.tab.open(secret)
-        poll(lambda: user.tab.page.request("has", selector=ended), "a list or an error")
-        return text in user.tab.page.request("text")
+def break_page(_):
+    return 200, b"document.body.id = 'broken'; throw new Error('a bad release')"
 
-    ended = "[data-synced=true], #problem:not([hidden])"
-    broken = b"export async function openList() { throw new Error('a bad release') }"
+
+def test_an_upgrade_repairs_a_page_whose_script_throws(front, user, secret):
     user.tab.install(secret)
-    front.edits = {"/list.js": lambda _: (200, broken)}
-    poll(lambda: reloads_with("a bad release"), "the broken files", nap_s=1)
+    front.edits = {"/page.js": break_page}
+    user.tab.visit_until(secret, "#broken")
 
     front.edits = {}
 
-    poll(lambda: reloads_with("The list is empty"), "the repaired files", nap_s=1)
+    user.tab.visit_until(secret, "[data-synced=true]")
+
+
+def test_a_page_keeps_its_release_until_it_is_gone(front, user, secret):
+    old, new = user.tab, user.other_tab
+    old.install(secret)
+    old.open(secret)
+    old.is_current()
+    front.edits = {
+        "/list/": lambda body: (200, body + b"<p id=new>"),
+        "/srpnode.js": lambda body: (200, body + b"// new"),
+    }
+    new.visit_until(secret, "#new")
+    front.edits["/worker.js"] = lambda body: (200, body + b"// without the memory of the last")
+    new.page.request("replaceWorker")
+    new.visit_until(secret, "#new")
+
+    assert not old.page.request("load", url=LIBRARY).endswith("// new")
+    assert new.page.request("load", url=LIBRARY).endswith("// new")
+
+    def has_one_release():
+        new.page.request("tellWorker", text="update")
+        return len(new.list_caches()) == 2  # with the index
+
+    leave(old.page)
+    poll(has_one_release, "the end of the old release", nap_s=1)
+
+
+@pytest.mark.long
+def test_a_page_of_0_8_0_shares_the_list_and_gets_its_repair(stage, front, user, secret):
+    def serve(path):
+        return lambda _: (200, (WITH_COPIES.web / "examples/list" / path).read_bytes())
+
+    WITH_COPIES.require()
+    old, new = user.tab, user.other_tab
+    old.install(secret)
+    files = {f"/{name}": serve(name) for name in ("page.js", "list.js", "worker.js")}
+    front.edits = files | {"/list/": serve("index.html"), "/srpnode.js": serve(LIBRARY)}
+    old.visit_until(secret, "#room:not(:has(#lists))")
+    poll(lambda: front.origin + LIST in old.list_caches(), "the worker of 0.8.0")
+    old.visit_until(secret, "#room:not(:has(#lists))")
+    old.add("milk")
+    front.edits["/page.js"] = break_page
+    new.visit_until(secret, "#broken")
+
+    front.edits = {}
+
+    new.visit_until(secret, "#room:has(#lists) [data-synced=true]")
+    new.buy("milk")
+    old.shows("milk (bought)")
+    old.remove("milk")
+    new.shows()
+    with join(stage.site.url, "hello", secret) as room:
+        room.send("item", {"name": "milk", "status": "needed", "time": 1})
+        eventually(lambda: list_statuses(room)[-2:] == ["needed", "removed"], "the winner")
+    old.shows()
+    assert new.read() == []
 
 
 def test_the_server_has_the_manifest_and_its_icon(stage):

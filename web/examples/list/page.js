@@ -6,7 +6,9 @@ import { keepAboveKeyboard } from '../keyboard.js'
 import { openList } from './list.js'
 
 const SERVER = new URL('../../..', location.href).href // a proxy may add a path
-const LAST_LIST = `shopping list of ${SERVER}`
+const OWN_LIST = `shopping list of ${SERVER}`
+const OTHER_LISTS = `other lists of ${SERVER}`
+const OTHER_LISTS_MAX = 5
 const RETENTION = `retention of ${SERVER}`
 const HOUR_MS = 3_600_000
 const DAY_MS = 24 * HOUR_MS
@@ -14,6 +16,7 @@ const DAY_MS = 24 * HOUR_MS
 const $ = id => document.getElementById(id)
 /** @type {Map<string, HTMLElement>} by the item's name */
 const rows = new Map()
+let hasBeenOnline = false
 
 /** @param {{message: string}} problem */
 function showProblem({ message }) {
@@ -21,12 +24,27 @@ function showProblem({ message }) {
   $('problem').hidden = !message
 }
 
-/** An installed application starts without the link, so it opens the list that was open last. */
+/** An installed application starts without the link, so it opens the user's own list. */
 function chooseSecret() {
-  const secret = location.hash.slice(1) || localStorage[LAST_LIST] || createSecret()
+  const secret = location.hash.slice(1) || localStorage[OWN_LIST] || createSecret()
   history.replaceState(null, '', `#${secret}`)
   addEventListener('hashchange', () => location.reload())
   return secret
+}
+
+/** The first list on this device is the user's own. The page links to it and to the latest others. */
+function rememberList(secret) {
+  const own = (localStorage[OWN_LIST] ||= secret)
+  const opened = new Set([secret, ...JSON.parse(localStorage[OTHER_LISTS] ?? '[]')])
+  const others = [...opened].filter(each => each !== own).slice(0, OTHER_LISTS_MAX)
+  localStorage[OTHER_LISTS] = JSON.stringify(others)
+  for (const each of [own, ...others.sort()]) {
+    const link = Object.assign(document.createElement('a'), { href: `#${each}` })
+    link.append(each === own ? 'My list' : `List ${each.slice(0, 4)}`)
+    if (each === secret) link.setAttribute('aria-current', 'page')
+    $('lists').append(link)
+  }
+  $('lists').hidden = !others.length
 }
 
 /** @param {string} name */
@@ -75,7 +93,10 @@ function showExpiry(retentionMs) {
 }
 
 function show(items, { synced, retentionMs }) {
-  showItems(items)
+  // The local copy comes first, and is whole. A part of the server's list has long-removed items.
+  const isPartial = !synced && hasBeenOnline
+  showItems(isPartial ? items.filter(item => item.pending || rows.has(item.name)) : items)
+  $('loading').hidden ||= synced
   showExpiry(retentionMs)
   $('hint').hidden = items.length > 0 || !synced
   $('items').dataset.synced = synced
@@ -107,20 +128,18 @@ async function addItem(event) {
 
 async function keepFiles() {
   if (!navigator.serviceWorker) throw new Error('only pages from https:// or localhost can')
-  const { active } = await navigator.serviceWorker.register('worker.js')
-  active?.postMessage('update')
+  await navigator.serviceWorker.register('worker.js')
 }
 
 addEventListener('error', ({ error }) => error && showProblem(error))
 
 const secret = chooseSecret()
-const { room, set } = await openList(SERVER, secret, show).finally(() => {
-  // Also after a failure, or the page would never get the files that repair it.
-  keepFiles().catch(error => showProblem({ message: `Cannot open offline: ${error.message}` }))
-})
-localStorage[LAST_LIST] = secret
+const { room, set } = await openList(SERVER, secret, show)
+keepFiles().catch(error => showProblem({ message: `Cannot open offline: ${error.message}` }))
+rememberList(secret)
 
 room.onStatus(({ ok, code, message }) => {
+  hasBeenOnline ||= ok
   $('state').classList.toggle('alarm', !ok && code !== 'connecting')
   $('state').textContent = code === 'offline' ? 'offline: your edits will be sent later' : message
 })
