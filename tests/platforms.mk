@@ -44,11 +44,12 @@ $(STAMPS)/runtimes: | $(STAMPS)/nodejs
 
 platforms: $(STAMPS)/node-frameworks
 
-# Next.js, Express and Vitest, with a Node.js that is new enough for them.
+# Next.js, Express, Vitest and Vite, with a Node.js that is new enough for them.
 $(STAMPS)/node-frameworks: | $(STAMPS)
 	$(call conda,build/frameworks/nodejs,nodejs=24)
 	PATH="$(CURDIR)/build/frameworks/nodejs/bin:$$PATH" npm install --silent --ignore-scripts --no-audit --no-fund \
-	  --prefix build/frameworks next react react-dom typescript @types/node @types/react express compression vitest jsdom
+	  --prefix build/frameworks next react react-dom typescript @types/node @types/react express compression vitest jsdom \
+	  vite vite-plugin-pwa
 	@touch $@
 
 # The Socket runtime links with WebKitGTK. It knows public servers, so none of its code runs here.

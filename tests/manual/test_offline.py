@@ -109,7 +109,7 @@ def test_the_list_has_the_newest_event_of_each_item(room, sample):
 def test_the_samples_for_pages_are_those_of_the_shopping_list():
     """tests/browser/test_list.py runs them there."""
     (logic,) = blocks(PAGE, "js", "Edit offline")
-    (registration,) = blocks(PAGE, "js", "Load the page offline")
+    (registration,) = blocks(PAGE, "js", "Without a build step")
 
     assert logic in (EXAMPLE / "list.js").read_text()
     assert registration in (EXAMPLE / "page.js").read_text().replace("\n  ", "\n")
