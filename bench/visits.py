@@ -51,8 +51,7 @@ QUIET_BYTES = 1500  # in that time: only keepalives
 
 LOCAL_FIRST = ", { state: location.pathname, localFirst: true })"
 REGISTER = """
-const { active } = await navigator.serviceWorker.register('worker.js')
-active?.postMessage('update')
+await navigator.serviceWorker.register('worker.js')
 </script>"""
 SOCKET_IO = """<script type="module">
 import { io } from '/socket.io/socket.io.esm.min.js'
