@@ -253,18 +253,20 @@ async def test_a_full_store_fails_only_an_erase_that_has_something_to_do(machine
 
 @pytest.mark.full
 @needs.root("a mount namespace")
-def test_tombstones_need_no_temporary_space(tmp_path):
+@pytest.mark.parametrize(("options", "user"), [("size=4k", 0), ("size=1g,mode=700", 65_534)])
+def test_tombstones_need_no_temporary_space(tmp_path, options, user):
     """With a small cache, a few tombstones stand in for millions."""
-    program = """
+    program = f"""
 import os
 from srpnode.history.backup import tombstone_sets as module
 from srpnode.history import tombstones
 module.SCHEMA = module.SCHEMA.replace(str(module.CACHE_KIB), "50")
+os.seteuid({user})
 with module.open_sets() as sets, sets.new() as removed:
     removed.add(b"".join(tombstones.encode(os.urandom(8), 1) for _ in range(20_000)))
     print(sum(map(len, removed.encode())))
 """
-    script = 'mount -t tmpfs -o size=4k none "$0" && TMPDIR="$0" "$@"'
+    script = f'mount -t tmpfs -o {options} none "$0" && TMPDIR="$0" "$@"'
     command = ["unshare", "--mount", "sh", "-c", script, tmp_path, sys.executable, "-c", program]
 
     assert int(subprocess.check_output(command)) == 16 * 20_000

@@ -180,6 +180,7 @@ def test_a_gigabyte_starts_moves_and_is_restored_twice_within_200_mb(tmp_path_fa
     count = 480_000
     disk, spare = (tmp_path_factory.mktemp(name) for name in ("disk", "spare"))
     disk.chmod(0o755)
+    spare.chmod(0o1777)
     with booted(MAIN, f"--bind={disk}:/mnt/data", f"--bind={spare}:/var/tmp") as machine:
         install(machine)
         configure(machine, PRIVATE)

@@ -173,5 +173,7 @@ def open_sets() -> Iterator[TombstoneSets]:
 def _has_temporary_space() -> bool:
     for folder in (*map(os.environ.get, FOLDER_VARIABLES), *FOLDERS):
         if folder and os.path.isdir(folder) and os.access(folder, os.W_OK | os.X_OK):
-            return shutil.disk_usage(folder).free >= FREE_BYTES_MIN
+            # SQLite chooses as the real user, but a restore writes as the service's user.
+            is_writable = os.access(folder, os.W_OK | os.X_OK, effective_ids=True)
+            return is_writable and shutil.disk_usage(folder).free >= FREE_BYTES_MIN
     return False
