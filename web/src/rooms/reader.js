@@ -411,9 +411,16 @@ export class Reader {
    * @returns {Promise<Found | null>}
    */
   async readOn(count, kept) {
-    const [floor, news] = await Promise.all([this.findFloor(), this.#readNews(count, kept.cursor)])
+    const asking = this.#page({ op: 'back', before: cursorAt(kept.since + 2), limit: 0 })
+    const [{ more: isRetained }, news] = await Promise.all([
+      asking,
+      this.#readNews(count, kept.cursor, asking)
+    ])
     if (!news) return null
     const { end } = news
+    // Asking for the floor costs a record, and it does not matter below a full list.
+    const isFull = kept.events.length + news.events.length >= count
+    const floor = isRetained && (isFull || !kept.since) ? 0 : await this.findFloor()
     const since = Math.max(kept.since, floor)
     const retained = [...kept.events, ...news.events].filter(
       each => positionOf(each.cursor) > since
@@ -433,12 +440,13 @@ export class Reader {
    * differently, and as soon as that is cheaper. So the first page is only a small sample.
    * @param {number} count
    * @param {string} after
+   * @param {Promise<Page>} asking  for the end of the log
    */
-  async #readNews(count, after) {
+  async #readNews(count, after, asking) {
     const { names } = this.archive
     let limit = Math.min(Math.ceil(count * SAMPLE_PART), PAGE_RECORDS_MAX)
     const readPage = () => this.#page({ op: 'read', after, limit, names })
-    const [first, head] = await Promise.all([readPage(), this.#page({ op: 'back', limit: 0 })])
+    const [first, head] = await Promise.all([readPage(), asking])
     /** @type {RoomEvent[]} */
     let events = []
     for (let page = first; !page.gap; page = await readPage()) {
