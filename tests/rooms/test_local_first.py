@@ -229,6 +229,9 @@ async def test_a_device_boots_with_its_own_change(world, listened, data, expecte
 async def test_a_sync_delays_no_callback_and_no_call(world):
     operator = await join(world)
     has_begun, may_end = threading.Event(), threading.Event()
+    for thread in threading.enumerate():
+        if thread.name == "srp-sync":  # of an earlier test
+            thread.join()
 
     def hang(descriptor):
         has_begun.set()

@@ -1,16 +1,19 @@
 """Programs with `localFirst` and a real server: their state on real disks, and in a page."""
 
+import base64
 import signal
 import subprocess
+from unittest import mock
 
 import pytest
 
-from srpnode import create_secret
+from srpnode import Encryption, create_secret
 from srpnode.sync import join
 from tests.support.base import needs
 from tests.support.base.waiting import DEADLINE_S
 from tests.support.clients.evaluator import Evaluator, start_browser, start_node
-from tests.support.clients.release import TODAY, WITH_VALUES, since
+from tests.support.clients.pages import Handler
+from tests.support.clients.release import TODAY, WITH_COPIES, WITH_VALUES, since
 from tests.support.servers.site import Site
 from tools.node import node
 
@@ -19,7 +22,7 @@ pytestmark = [pytest.mark.full, pytest.mark.xdist_group("rooms offline")]
 CHAT = '[[application]]\nname = "chat"\nhistory = "7d"'
 NOWHERE = "http://127.0.0.1:9"
 # Each device prints the first version of its settings if it has `local`, and queues `readings`.
-# Those are sizes, or "fill" to fill its disk.
+# Those are sizes, or steps: "fill" or "free" its disk, "chdir", "set" the settings, or "crash".
 PYTHON = """
 import os, queue, sys
 from srpnode.sync import join
@@ -32,6 +35,15 @@ with join(url, "chat", secret, state=state, **({"local_first": True} if local el
     for size in readings:
         if size == "fill":
             os.system(f"cat /dev/zero > {state}/filler 2> /dev/null")
+        elif size == "free":
+            os.remove(f"{state}/filler")
+        elif size == "chdir":
+            os.chdir("elsewhere")
+        elif size == "set":
+            room.set_value("settings", "active" + 39_000 * " ")
+        elif size == "crash":
+            room.flush()
+            os._exit(0)
         else:
             room.queue("reading", os.urandom(int(size)))
     if not url.endswith(":9"):
@@ -48,17 +60,41 @@ if (local) {
 const { exec } = await import('node:child_process')
 for (const size of readings) {
   if (size === 'fill') await new Promise(done => exec(`cat /dev/zero > ${state}/filler`, done))
+  else if (size === 'free') await new Promise(done => exec(`rm ${state}/filler`, done))
+  else if (size === 'chdir') process.chdir('elsewhere')
+  else if (size === 'set') await room.setValue('settings', 'active' + ' '.repeat(39_000))
+  else if (size === 'crash') await room.flush().then(() => process.exit())
   else await room.queue('reading', new Uint8Array(Number(size)))
 }
 if (!url.endsWith(':9')) await room.flush()
 await room.close()
+"""
+LATEST = """
+const [module, url, secret, state] = process.argv.slice(1)
+const { join } = await import(module)
+const room = await join(url, 'chat', secret, { state, localFirst: true })
+room.watch('said', list => {
+  console.log(list.map(({ data }) => data).join())
+  if (list.synced) room.close()
+}, { latest: 3 })
+"""
+IS_CLEARED = """
+const { connection } = my.room.client.network.state.storage
+await until(() => {
+  try {
+    connection.transaction('entries')
+  } catch {
+    return true
+  }
+})
 """
 VISIT = """
 await my.room?.close()
 my.room = await join(url, 'chat', secret, { state, localFirst: true })
 const describe = (data, { synced }) => `${data}${synced ? '' : ' (copy)'}`
 my.list = my.value = 'nothing yet'
-my.room.watch('said', list => (my.list = describe(list.map(({ data }) => data), list)))
+const show = list => (my.list = describe(list.map(({ data }) => data), list))
+my.room.watch('said', show, { latest: my.latest ?? undefined })
 my.room.onValue('settings', version => {
   my.value = version && describe(version.data.slice(0, 6), version)
 })
@@ -86,12 +122,12 @@ def operator(site, secret):
 
 @pytest.fixture(params=["python", "nodejs"])
 def boot(request, secret, operator):
-    def run(url, state, *sizes, version=TODAY, local="local"):
+    def run(url, state, *sizes, version=TODAY, local="local", cwd=None):
         command = [*version.python, "-c", PYTHON]
         if request.param == "nodejs":
             command = [node(), "--input-type=module", "-e", NODEJS, version.web / "src/node.js"]
         command += [url, secret, state, local, *map(str, sizes)]
-        return subprocess.check_output(command, text=True, timeout=DEADLINE_S).strip()
+        return subprocess.check_output(command, text=True, timeout=DEADLINE_S, cwd=cwd).strip()
 
     return run
 
@@ -133,6 +169,106 @@ def test_on_a_full_disk_the_copy_gives_way_to_an_event(boot, site, operator, sma
     assert list_sizes(operator) == [1, 5000]
 
 
+def test_a_device_starts_and_keeps_a_new_setting_on_a_full_disk(boot, site, small_disk):
+    boot(site.url, small_disk)
+
+    boot(site.url, small_disk, "fill", "set")
+    subprocess.run(f"cat /dev/zero >> {small_disk}/filler", shell=True, stderr=subprocess.DEVNULL)
+
+    assert boot(NOWHERE, small_disk) == "active false"
+
+
+@pytest.mark.long  # the gate has this in virtual time
+def test_a_copy_that_gave_way_returns_with_the_space(boot, site, small_disk):
+    boot(site.url, small_disk)
+
+    boot(NOWHERE, small_disk, 1, "fill", 5000, "free")
+
+    assert boot(NOWHERE, small_disk) == "paused false"
+
+
+def test_a_relative_state_stays_in_place_after_chdir(boot, site, tmp_path):
+    (tmp_path / "elsewhere").mkdir()
+
+    boot(site.url, "state", "chdir", "set", 1, cwd=tmp_path)
+
+    assert boot(NOWHERE, tmp_path / "state") == "active false"
+    assert list((tmp_path / "elsewhere").iterdir()) == []
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("release", since(WITH_COPIES))
+def test_a_release_and_today_show_each_others_copy_of_a_value(boot, site, release, tmp_path):
+    release.require()
+
+    boot(site.url, tmp_path, version=release)
+    assert boot(site.url, tmp_path, "set") == "paused false"
+
+    assert boot(NOWHERE, tmp_path, version=release) == "active false"
+
+
+@pytest.mark.parametrize("release", since(WITH_COPIES))
+def test_a_release_and_today_take_turns_with_a_list(site, secret, operator, release, tmp_path):
+    release.require()
+    shown = []
+
+    for number, version in enumerate([release, TODAY, TODAY, release, TODAY]):
+        operator.send("said", number)
+        command = [node(), "--input-type=module", "-e", LATEST, version.web / "src/node.js"]
+        command += [site.url, secret, tmp_path]
+        shown.append(subprocess.check_output(command, text=True, timeout=DEADLINE_S).split())
+
+    assert shown == [["0"], ["0", "0,1"], ["0,1", "0,1,2"], ["0,1,2", "1,2,3"], ["1,2,3", "2,3,4"]]
+
+
+@pytest.mark.long
+def test_a_state_has_what_the_manual_says(boot, site, secret, tmp_path, request):
+    """docs/guide/security.md, "What a device keeps"."""
+    key = Encryption.create_shared_key(secret)
+
+    def find(*texts):
+        contents = [file.read_bytes() for file in tmp_path.rglob("*") if file.is_file()]
+        return any(text in content for text in texts for content in contents)
+
+    def has_key():
+        return find(key, key.hex().encode(), base64.urlsafe_b64encode(key).rstrip(b"="))
+
+    boot(site.url, tmp_path)
+    assert not has_key()
+    assert not find(secret.encode(), b"paused")
+
+    boot(site.url, tmp_path, 1, "crash")
+    assert has_key()
+
+    boot(site.url, tmp_path)
+    assert has_key() == (request.node.callspec.params["boot"] == "nodejs")
+
+
+@pytest.mark.parametrize("kind", ["chromium", pytest.param("firefox", marks=pytest.mark.long)])
+def test_a_page_has_its_whole_copy_after_its_site_data_was_cleared(kind, site, secret, operator):
+    def clear_site_data(handler):
+        if handler.path == "/?clear":
+            handler.send_header("Clear-Site-Data", '"storage"')
+        end_headers(handler)
+
+    needs.require_root("a browser")
+    end_headers = Handler.end_headers
+    for number in 1, 2, 3:
+        operator.send("said", number)
+    with start_browser(kind) as browser:
+        page = Evaluator(browser.page("first"), secret=secret, state="cleared")
+        page(VISIT + SHOWS, url=site.url, list="1,2,3", value="paused")
+        with mock.patch.object(Handler, "end_headers", clear_site_data):
+            page("await fetch('/?clear'); " + IS_CLEARED)
+
+        page("for (const number of [4, 5]) await my.room.send('said', number)")
+        page(SHOWS, list="1,2,3,4,5", value="paused")
+
+        shown = page(VISIT + "await until(() => /copy/.test(my.list)); return my.list", url=NOWHERE)
+        assert shown == "1,2,3,4,5 (copy)"
+        assert page.driver.errors() == []
+
+
 @pytest.mark.parametrize("kind", ["chromium", pytest.param("firefox", marks=pytest.mark.long)])
 def test_a_page_keeps_its_copy_until_its_state_is_removed(kind, site, secret, operator):
     needs.require_root("a browser")
@@ -157,13 +293,15 @@ def test_a_page_keeps_its_copy_until_its_state_is_removed(kind, site, secret, op
 
 
 @pytest.mark.long  # the gate has this in virtual time
-def test_listeners_end_with_the_data_of_a_restored_and_a_purged_server(secret, tmp_path):
+@pytest.mark.parametrize("latest", [None, 2])
+def test_listeners_end_with_the_data_of_a_restored_and_a_purged_server(latest, secret, tmp_path):
     def history(*words):
         command = [*TODAY.srpnode, "history", *words, "-c", site.node.file]
         subprocess.run(command, check=True, timeout=DEADLINE_S)
 
     with Site(CHAT, gateway=False) as site, start_node() as process:
         nodejs = Evaluator(process, url=site.url, secret=secret, state=str(tmp_path / "state"))
+        nodejs("my.latest = latest", latest=latest)
         change = "await my.room.send('said', text); await my.room.setValue('settings', text);"
         nodejs(VISIT + change, text="old")
         history("export", tmp_path / "export")
