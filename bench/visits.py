@@ -24,7 +24,7 @@ from pathlib import Path
 import aiohttp
 
 from bench.support import devtools
-from srpnode import create_secret, join
+from srpnode import connect, create_secret, join
 from tests.support.base.waiting import DEADLINE_S
 from tests.support.clients.internet import Internet
 from tests.support.clients.manual import substitute
@@ -41,6 +41,7 @@ PAGES = f"http://{INTRODUCERS[0]}:{PAGES_PORT}"
 SERVER = f"http://{INTRODUCERS[0]}:3516"
 SECRET = create_secret()
 LIST_SECRET = create_secret()
+CHANNEL_SECRETS = [create_secret() for _ in range(20)]
 LINES = 50
 CHANGES = 3000
 ITEMS = 40
@@ -56,6 +57,16 @@ await navigator.serviceWorker.register('worker.js')
 SOCKET_IO = """<script type="module">
 import { io } from '/socket.io/socket.io.esm.min.js'
 io(OPTIONS).on('lines', lines => (talk.textContent = lines.map(line => line.text).join('\\n')))
+</script>"""
+CHANNELS = f"""<!doctype html><title>Channels</title><body><script type="module">
+import {{ connect }} from '{SERVER}/srp/srpnode.js'
+const client = await connect('{SERVER}', 'hello', {{ state: 'channels', localFirst: true }})
+for (const secret of {CHANNEL_SECRETS}) {{
+  const talk = document.body.appendChild(document.createElement('pre'))
+  const show = events => (talk.textContent = events.map(event => event.data.text).join('\\n'))
+  const room = await client.join(secret)
+  room.watch('said', show, {{ latest: {LINES} }})
+}}
 </script>"""
 # For each text, the milliseconds from the start of the navigation to the frame that has it.
 OBSERVER = """
@@ -105,6 +116,11 @@ def write_chats(folder: Path) -> dict[str, str]:
     return {title: f"{PAGES}/{number}/#{SECRET}" for number, title in enumerate(chats)}
 
 
+def write_channels(folder: Path) -> dict[str, str]:
+    write_chat(folder / "channels", CHANNELS, f"{SERVER}/srp/srpnode.js")
+    return {f"srpnode, {len(CHANNEL_SECRETS)} channels": f"{PAGES}/channels/"}
+
+
 def write_chat(folder: Path, page: str, library: str | None) -> None:
     folder.mkdir()
     if library:
@@ -116,9 +132,11 @@ def write_chat(folder: Path, page: str, library: str | None) -> None:
 
 
 @contextlib.contextmanager
-def serve_chats(namespace: Namespace) -> Iterator[dict[str, str]]:
+def serve_chats(
+    namespace: Namespace, write_pages: Callable[[Path], dict[str, str]]
+) -> Iterator[dict[str, str]]:
     with tempfile.TemporaryDirectory() as folder:
-        urls = write_chats(Path(folder))
+        urls = write_pages(Path(folder))
         command = [node(), str(installed(CALLERS) / "chat.js"), folder, str(PAGES_PORT)]
         with subprocess.Popen(namespace.enter(command), stdout=subprocess.PIPE) as server:
             try:
@@ -134,6 +152,13 @@ async def write_lines(texts: list[str]) -> None:
         for text in texts:
             await room.send("said", {"text": text})
             await web.post(f"{PAGES}/{text}")
+
+
+async def write_to_channels(secrets: list[str], texts: list[str]) -> None:
+    async with await connect(SERVER, "hello") as client:
+        for secret in secrets:
+            room = await client.join(secret)
+            await asyncio.gather(*(room.send("said", {"text": text}) for text in texts))
 
 
 async def write_items(names: list[str]) -> None:
@@ -216,8 +241,18 @@ def measure_chats(phone: Phone, servers: Namespace, runs: int) -> None:
     def write(*texts: str) -> None:
         servers.call(asyncio.run, write_lines(list(texts)))
 
-    with serve_chats(servers) as urls:
+    with serve_chats(servers, write_chats) as urls:
         write(*(f"line {number} of an ordinary conversation" for number in range(LINES)))
+        measure(phone, urls, write, runs)
+
+
+def measure_channels(phone: Phone, servers: Namespace, runs: int) -> None:
+    def write(text: str) -> None:
+        servers.call(asyncio.run, write_to_channels(CHANNEL_SECRETS[-1:], [text]))
+
+    lines = [f"line {number} of an ordinary conversation" for number in range(LINES)]
+    servers.call(asyncio.run, write_to_channels(CHANNEL_SECRETS, lines))
+    with serve_chats(servers, write_channels) as urls:
         measure(phone, urls, write, runs)
 
 
@@ -230,21 +265,22 @@ def measure_list(phone: Phone, servers: Namespace, runs: int) -> None:
     measure(phone, {f"shopping list after {CHANGES} changes": url}, write, runs)
 
 
+MEASUREMENTS = {"chats": measure_chats, "channels": measure_channels, "list": measure_list}
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--runs", type=int, default=7)
     parser.add_argument("--slowdown", type=int, default=4, help="of the page's main thread")
-    parser.add_argument("--only", choices=["chats", "list"])
+    parser.add_argument("--only", choices=MEASUREMENTS)
     options = parser.parse_args()
     web_dir()
     with Internet(LINK) as internet:
         internet.server.keep_history("hello")
         home = internet.home("phone").namespace
         with contextlib.closing(Phone(home, options.slowdown)) as phone:
-            if options.only != "list":
-                measure_chats(phone, internet.server.namespace, options.runs)
-            if options.only != "chats":
-                measure_list(phone, internet.server.namespace, options.runs)
+            for name in [options.only] if options.only else MEASUREMENTS:
+                MEASUREMENTS[name](phone, internet.server.namespace, options.runs)
 
 
 if __name__ == "__main__":
