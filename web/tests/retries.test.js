@@ -157,7 +157,7 @@ scenario('a room that is called for does not wait for other full rooms', async a
   const { stage, room, service } = at
   const { append } = service.operations
   const asked = []
-  let purged
+  let purged = null
   service.operations.append = (header, ...rest) => {
     if (header.room === purged) return append(header, ...rest)
     asked.push(header.room)

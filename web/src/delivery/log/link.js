@@ -21,7 +21,7 @@ const LASTING_MS = 5000 // after such a connection, the pauses start afresh
 const BUSY_MS = 30_000 // after a call, for which a refusal has the pauses of an outage
 const CALM_MS = 300_000 // a failure of the storage that comes this late is a new one
 
-/** @type {(row: keyof PAUSES_MS, pauseMs: number) => number} */
+/** @type {(row: keyof typeof PAUSES_MS, pauseMs: number) => number} */
 function grow(row, pauseMs) {
   const [firstMs, factor, stepMs, longestMs] = PAUSES_MS[row]
   return Math.min(Math.max(firstMs, factor * pauseMs + stepMs), longestMs)
