@@ -18,6 +18,7 @@ from srpnode.peer.errors import NetworkError, UnreachableError
 from srpnode.peer.network import Info
 from srpnode.peer.transport import netcheck
 from srpnode.peer.transport.probe import SIZES
+from srpnode.peer.transport.status import has_one_reflector
 
 # A NAT type has two bits for the mapping, then three for the firewall.
 MAPPINGS = {3: "the same for all peers", 1: "another for each peer"}
@@ -96,9 +97,7 @@ async def _discover(via: Sequence[Via], clock: Clock) -> dict[str, Any]:
     async with opened(via, clock, cluster_id, tcp_fallback=False, history=False) as net:
         net.on("#error", lambda _: None)  # NAT discovery needs no token
         info = await net.discover(clock.left_s())
-    if len({reflector.peer for reflector in info.reflectors}) == 1:
-        return _unknown(ONE_PEER)
-    return describe(info)
+    return _unknown(ONE_PEER) if has_one_reflector(info) else describe(info)
 
 
 def _unknown(reason: str) -> dict[str, Any]:

@@ -122,7 +122,7 @@ class Network(Emitter):
         return await self._parts.status.wait(timeout_s)
 
     async def discover(self, timeout_s: float) -> Info:
-        """Like ready(), even if the nodes refuse us.
+        """Like ready(), even if the nodes refuse us. Waits the whole time for a second reflector.
 
         :meta private:
         """

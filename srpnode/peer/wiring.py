@@ -223,8 +223,7 @@ class Wiring:
             if self.loop_watch.is_blocked:  # which has its own warning
                 continue
             if self.bootstrap.answering:
-                text = "only one bootstrap node answers, so more peers may need a relay: %s"
-                logging.getLogger("srpnode").warning(text, reason)
+                self.bootstrap.warn_of_one_node(reason)
             elif self.state:
                 tcp = f" TCP failed too: {self.fallback.problem}" if self.fallback.problem else ""
                 text = "the peer is offline, keeps its events and keeps trying: %s%s"

@@ -9,7 +9,7 @@ from contextlib import AsyncExitStack
 
 import pytest
 
-from srpnode import UnreachableError, find_peers
+from srpnode import StalledError, UnreachableError, find_peers
 from tests.support.base.coroutines import asynchronous
 from tests.support.base.waiting import DEADLINE_S, EXPIRING_S
 from tests.support.base.waiting import eventually_async as eventually
@@ -84,12 +84,26 @@ async def test_one_of_two_ports_is_enough_with_a_warning(new_world, node, caplog
     async with AsyncExitStack() as stack:
         world = new_world(stack)
         member = await world.peer()
-        net = await world.peer(peers=[node.entries[0].endpoint, closed], timeout_s=10)
+        net = await world.peer(peers=[node.entries[0].endpoint, closed])
         await net.ready(DEADLINE_S)
         assert net.online
         await meet(await net.subcluster(KEY), await member.subcluster(KEY))
-        await eventually(lambda: closed in caplog.text, "a warning")
-    assert "only one bootstrap node answers" in caplog.text
+    assert caplog.text.count("only one bootstrap node answers") == 1
+    assert f"no answer from {closed} within 5 s" in caplog.text
+
+
+@asynchronous
+async def test_the_network_report_waits_for_a_late_second_node(new_world, node, start_node):
+    late = start_node()
+    async with AsyncExitStack() as stack:
+        os.kill(late.pid, signal.SIGSTOP)
+        stack.callback(os.kill, late.pid, signal.SIGCONT)
+        net = await new_world(stack).peer(peers=[node.entries[0].wire(), late.entries[0].wire()])
+        discovery = asyncio.create_task(net.discover(DEADLINE_S))
+        await net.ready(DEADLINE_S)
+        os.kill(late.pid, signal.SIGCONT)
+
+        assert len({reflector.peer for reflector in (await discovery).reflectors}) == 2
 
 
 @asynchronous
@@ -114,8 +128,14 @@ async def test_a_saved_member_replaces_a_dead_server(new_world, start_node, tmp_
         assert not net.online
         assert [row["indexed"] for row in net.peers() if row["validated"]] == [False]
 
+        elsewhere = await net.subcluster(bytes(32))
+        await elsewhere.emit("note", b"for a room that the saved peer is not in")
+        with pytest.raises(StalledError):
+            await elsewhere.flush(2)
+
         os.kill(server.pid, signal.SIGCONT)
         await eventually(lambda: net.online, "the server")
+        await elsewhere.flush(DEADLINE_S)
         await eventually(lambda: net.info.nat_type == 31, "the NAT type that two nodes find")
 
 

@@ -29,6 +29,7 @@ SEARCH_S = 4.0  # of pings after one lookup
 PAUSE_MAX_S = 15.0
 FETCH_AGAIN_S = 2.0
 VALIDATION_S = 2.0  # for the core to reach a new endpoint, before another one may replace it
+ONE_NODE = "only one bootstrap node answers, so more peers may need a relay: %s"
 SEPARATE = (
     "%s and %s do not share a history, so clients miss each other's events: pass only one of these "
     "URLs, or keep the history in NATS"
@@ -73,6 +74,7 @@ class Bootstrap:
         self._changed = asyncio.Event()
         self._histories: dict[str, str] = {}  # the first identity that each URL has named
         self._hurries = 0
+        self._has_warned = False
         self._pause_max_s = PAUSE_MAX_S
         for entry in self.entries:
             if entry.pinned and find.is_address(entry.hosts[0]):
@@ -124,8 +126,18 @@ class Bootstrap:
             pass
         finally:
             self._pause_max_s = PAUSE_MAX_S
-        if len(self.nodes) < wanted and not may_go_on():
-            raise self._explain([at for at in self.entries if not self._nodes_of(at)], timeout_s)
+        if len(self.nodes) >= wanted:
+            return
+        silent = [at for at in self.entries if not self._nodes_of(at)]
+        if not may_go_on():
+            raise self._explain(silent, timeout_s)
+        self.warn_of_one_node(self._explain(silent, min(timeout_s, PATIENCE_S)))
+
+    def warn_of_one_node(self, reason: UnreachableError) -> None:
+        """Only the first call logs."""
+        if not self._has_warned:
+            self._has_warned = True
+            logging.getLogger("srpnode").warning(ONE_NODE, reason)
 
     def _is_misconfigured(self) -> bool:
         return not self.entries and all(service.is_misconfigured for service in self.services)

@@ -37,6 +37,11 @@ class Info:
     reflectors: tuple[Reflector, ...] = ()
 
 
+def has_one_reflector(info: Info) -> bool:
+    """Whether the NAT type is only a guess."""
+    return len({reflector.peer for reflector in info.reflectors}) == 1
+
+
 class Status:
     """See Network.info and Network.online."""
 
@@ -64,7 +69,14 @@ class Status:
                 return self._discovered
             return self.info if self.has_lan else self._access.refusal or self.info
 
-        await self._waiters.wait(outcome, timeout_s)
+        def is_settled() -> bool:
+            """A caller that wants only the NAT type gives a second reflector all the time."""
+            result = outcome()
+            if isinstance(result, Info) and not needs_admission:
+                return not has_one_reflector(result)
+            return result is not None
+
+        await self._waiters.wait(is_settled, timeout_s)
         if isinstance(result := outcome(), Info):
             return result
         reason = "one of the given peers must answer; try `srpnode ping HOST:PORT`"
