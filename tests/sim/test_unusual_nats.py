@@ -74,3 +74,11 @@ def test_no_keep_alive_drops_a_client_from_its_room(keep_alive, members):
             2 * members
         ] * 2
     assert [each.take("leave") for each in (a, *others)] == [[]] * members
+
+
+@pytest.mark.parametrize("theirs", [PORT_RESTRICTED, SYMMETRIC])
+def test_a_symmetric_nat_that_one_node_cannot_reveal_loses_no_messages(theirs):
+    internet = Internet(nodes=1)
+    a, b = internet.pair(SYMMETRIC, theirs)
+    assert a.path_to(b) == "relay"
+    assert internet.longest_gap_s(a, b, 100) == internet.longest_gap_s(b, a, 100) == 0
