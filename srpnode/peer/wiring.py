@@ -204,7 +204,7 @@ class Wiring:
     async def _greet_if_alone(self) -> None:
         """Until a node answers, saved peers are the only way in. Each round names another room.
 
-        A greeting shows our address, so a peer whose rooms are all without presence sends none.
+        A greeting shows our address, so none is sent if every joined room lacks presence.
         """
         greetings = 0
         while self._saved_peers and greetings < GREETINGS:
