@@ -171,6 +171,27 @@ for (const [what, news, others, isReadOn] of [
   })
 }
 
+scenario('a search that has reached its limit is not repeated [full]', async context => {
+  const { stage, room, service } = context
+  const disk = memoryDisk()
+  await stage.sendAll(room, 'a', ['far'])
+  await stage.sendAll(room, 'b', [0])
+  const { records } = service
+  while (records.length < 10_500) records.push({ ...records[1], cursor: `${records.length + 1}-0` })
+  await stage.sendAll(room, 'a', ['near'])
+  const first = await visit(stage, disk, { latest: 5 })
+  await stage.expect(() => first.lists.length)
+  await stage.wait(first.room.close())
+  service.sentBytes = 0
+
+  const { room: page, shown } = await visit(stage, disk, { latest: 5 })
+
+  assert.deepEqual(shown(), ['near (copy)', 'near'])
+  assert.ok(service.sentBytes < 3000, `${service.sentBytes} bytes`)
+  const { older } = page.watch('a', () => {}, { latest: 5 })
+  assert.deepEqual(dataOf(await stage.wait(older())), ['far'])
+})
+
 revisit('a list that stays connected notices an expiry too', async ({ stage, disk }) => {
   const room = await stage.enter(disk, { localFirst: true })
   const { waiters } = room.client.network.log
