@@ -1,6 +1,7 @@
 """Readers share the certain read of NATS. Only a stub can end each read at a chosen moment."""
 
 import asyncio
+import gc
 
 from srpnode.history.engine import EngineError
 from srpnode.history.engines.nats.shared_reads import SharedReads
@@ -54,3 +55,18 @@ async def test_a_failure_ends_the_waiting_readers_but_no_later_one():
     (later,) = await leader.arrive("a")
     leader.responses[1].set_result("new")
     assert await later == "new"
+
+
+@staged
+async def test_a_failure_is_not_logged_when_its_readers_have_gone():
+    logged = []
+    asyncio.get_running_loop().set_exception_handler(lambda _, context: logged.append(context))
+    leader = Leader()
+    (await leader.arrive("a")).pop().cancel()
+    await settle()
+
+    leader.responses.pop().set_exception(EngineError("no leader"))
+    await settle()
+    gc.collect()
+
+    assert not logged

@@ -20,6 +20,7 @@ class SharedReads:
     async def read(self, room: Room) -> Bounds:
         if room not in self._waiting:
             self._waiting[room] = asyncio.create_task(self._read_next(room))
+            self._waiting[room].add_done_callback(_retrieve_error)
         return await asyncio.shield(self._waiting[room])
 
     def close(self) -> None:
@@ -37,3 +38,9 @@ class SharedReads:
             return await self._read(room)
         finally:
             del self._running[room]
+
+
+def _retrieve_error(task: asyncio.Task[Bounds]) -> None:
+    """Keeps asyncio from logging the error of a read whose callers have all gone."""
+    if not task.cancelled():
+        task.exception()
