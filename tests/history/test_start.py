@@ -60,6 +60,8 @@ async def test_the_check_of_the_file_reads_no_page_after_its_time(sqlite, monkey
 
     assert stall.released.is_set()
     assert await room.read_all() == records
+    with pytest.raises(database.DamageError):  # every backup and export begins with this
+        await sqlite.service._store.engine.audit()
 
 
 @pytest.mark.parametrize("search", ["SELECT count(*) FROM records", "SELECT room FROM records"])
@@ -74,3 +76,19 @@ async def test_events_are_stored_during_the_search_for_expired_ones(sqlite, monk
 
     assert not stall.released.is_set()
     assert await room.read_all() == records
+
+
+@staged
+async def test_the_first_search_reads_the_open_file_although_it_was_moved(tmp_path):
+    """SQLite opens the write-ahead log by its name, at a connection's first read."""
+    (tmp_path / "moved").mkdir()
+    opened = database.Database(tmp_path / "history.sqlite", lambda: None)
+    await opened.open()
+    for file in list(tmp_path.glob("history.sqlite*")):
+        file.rename(tmp_path / "moved" / file.name)
+
+    try:
+        assert await opened.search("SELECT count(*) FROM records") == [(0,)]
+        assert not list(tmp_path.glob("history.sqlite*"))
+    finally:
+        await opened.close()

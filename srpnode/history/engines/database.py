@@ -287,7 +287,8 @@ class Database:
         self._real_path = self.path.resolve()
         self._inodes = self._find_inodes()
         searcher = self._connect("rw")
-        searcher.execute("PRAGMA temp_store = MEMORY")
+        # The first read opens the write-ahead log by its name, so it must precede a move.
+        searcher.executescript("PRAGMA temp_store = MEMORY; SELECT 1 FROM sqlite_master")
         self._connections = [self._connect("rw"), writer, searcher]
 
     def _connect(self, mode: str) -> sqlite3.Connection:
