@@ -44,7 +44,7 @@ def read_status(server):
 
 
 def test_events_need_no_gateway_session_and_calls_work_through_one_port(laboratory):
-    (settings,) = blocks("docs/server/gateway-deployment.md", "toml", "One port")
+    (settings,) = blocks("docs/reference/deployment.md", "toml", "One port")
     port = tomllib.loads(settings)["http"]["listen"].rpartition(":")[2]
     with Internet(link=None) as internet:
         server = internet.server

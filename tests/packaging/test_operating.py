@@ -74,7 +74,8 @@ def test_an_unreadable_drop_in_folder_fails_check_and_reload(machine):
 
 
 def test_the_documented_overrides_allow_a_low_port_and_another_state_dir(machine):
-    listed = re.findall(r"^\* .* needs .*", (ROOT / "docs/server/server.md").read_text(), re.M)
+    manual = (ROOT / "docs/reference/deployment.md").read_text()
+    listed = re.findall(r"^\* .* needs `[A-Z].*", manual, re.M)
     lines = re.findall(r"`([A-Z]\w+=\w+)`", "".join(listed).replace("DIRECTORY", "STATE"))
     override(machine, "srpnode", *(line.replace("STATE", "/srv/state") for line in lines))
     configure(machine, 'state_dir = "/srv/state"\nlisten = [{port = 443}, {}]')

@@ -43,7 +43,7 @@ def test_the_cookies_of_single_sign_on_pass(site, path):
 
 
 def test_the_manuals_caddy_passes_on_the_client_behind_a_load_balancer(site):
-    manual = (ROOT / "docs/server/gateway-deployment.md").read_text()
+    manual = (ROOT / "docs/reference/deployment.md").read_text()
     block = re.search(r"reverse_proxy [^{\n]*(\{.*?\})", manual, re.S)[1]
     block = block.replace("10.0.0.0/24", BALANCER)
     with proxies.running(
